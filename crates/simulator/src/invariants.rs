@@ -64,7 +64,8 @@ pub(crate) struct InvariantChecker {
     digests: BTreeMap<u64, u64>,
     /// Highest index that any node has applied.
     pub(crate) highest_applied: u64,
-    leaders: BTreeMap<u64, NodeId>,
+    /// The leader of each term, and the highest index that was applied before anybody knew it.
+    leaders: BTreeMap<u64, (NodeId, u64)>,
     /// Wall time of the last fact.
     pub(crate) wall_ms: u64,
     /// Node and run in which each attempt started.
@@ -156,11 +157,12 @@ impl InvariantChecker {
     }
 
     /// `one_leader_a_term`: a term has one leader. `acked_survives`: a node that starts to act as leader has applied all that any
-    /// node has applied.
+    /// node has applied before a later term began. A paused node may learn that it has won after another has taken over.
     pub(crate) fn promoted(&mut self, name: NodeId, term: u64, applied: u64) -> CheckResult {
-        let first = *self.leaders.entry(term).or_insert(name);
+        let (first, _) = *self.leaders.entry(term).or_insert((name, self.highest_applied));
         must(first == name, "one_leader_a_term", || format!("{first:?} and {name:?} both lead term {term}"))?;
-        let highest_applied = self.highest_applied;
+        let later_terms = self.leaders.range(term + 1..).map(|(_, (_, applied))| *applied);
+        let highest_applied = later_terms.fold(self.highest_applied, u64::min);
         must(applied >= highest_applied, "acked_survives", || {
             format!(
                 "{name:?} acts as leader of term {term} at index {applied}, index {highest_applied} was applied elsewhere"
@@ -171,7 +173,7 @@ impl InvariantChecker {
     /// `one_leader_a_term`: all followers in a term follow the same leader.
     pub(crate) fn followed(&mut self, name: usize, term: u64, leader: Option<NodeId>) -> CheckResult {
         let Some(leader) = leader else { return Ok(()) };
-        let first = *self.leaders.entry(term).or_insert(leader);
+        let (first, _) = *self.leaders.entry(term).or_insert((leader, self.highest_applied));
         must(first == leader, "one_leader_a_term", || {
             format!("n{name} follows {leader:?} in term {term}, which {first:?} leads")
         })

@@ -62,6 +62,11 @@ const ONCE_BROKEN: &[(u64, usize, &str)] = &[
         "told_once: a client had cancelled an evaluation, told of as failed, before its front end took it back",
     ),
     (75, 3, "logs_complete: time went back without a majority of the clocks, and without a fact"),
+    (
+        2234,
+        5,
+        "acked_survives: a paused node took its term up after a later one had begun (a fault of the check)",
+    ),
 ];
 
 #[test]
