@@ -14,6 +14,9 @@
 //! each peer first. It gives libzmq a separate routing id for each connection ([`ConnectionId`]), so that the program
 //! can distinguish connections, and it reports the end of each connection.
 //!
+//! The ROUTER ports for clients and workers need nothing more of libzmq, so they take each peer over after its handshake
+//! ([`Upstream::Service`]).
+//!
 //! **Decides:** who may connect, how large and how slow a message may be, how many bytes may be unread.
 //! **May not touch:** the content of messages. They are passed on unchanged, and never held as a whole.
 //! **Driven by:** connections to its port; [`Guard::acknowledge`].
@@ -24,12 +27,13 @@ mod budget;
 pub(crate) mod connections;
 pub(crate) mod events;
 pub(crate) mod limits;
-mod port;
+pub(crate) mod port;
 pub(crate) mod private_socket;
-mod reader;
+pub(crate) mod probe;
+pub(crate) mod reader;
 mod relay;
 pub(crate) mod rules;
-mod zmtp;
+pub(crate) mod zmtp;
 
 use std::io;
 use std::net::{SocketAddr, TcpListener as StdListener};
@@ -44,7 +48,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use budget::ByteBudget;
 use connections::{ConnectionId, ConnectionSlots, PROCESS_SLOTS, process_slots};
 use events::{GuardCounters, GuardEvent, GuardStats, RefusalLog};
-use port::GuardedPort;
+use port::{GuardedPort, Upstream};
 use private_socket::PrivateSocket;
 use relay::relay;
 use rules::{GuardError, PortRules};
@@ -104,6 +108,33 @@ impl Guard {
         rules: PortRules,
         on_event: impl Fn(GuardEvent) + Send + Sync + 'static,
     ) -> Result<Self, GuardError> {
+        let upstream = Upstream::Socket { socket: upstream.clone(), property: None };
+        Self::open_before(handle, address, upstream, rules, on_event)
+    }
+
+    /// Like [`Guard::open`], without events. The port's READY command has a further `property`, which
+    /// [`probe_pull_port`](crate::probe_pull_port) finds.
+    ///
+    /// # Errors
+    /// [`GuardError`], naming the address or the rule.
+    pub fn open_with_property(
+        handle: &Handle,
+        address: &str,
+        upstream: &PrivateSocket,
+        rules: PortRules,
+        property: &'static str,
+    ) -> Result<Self, GuardError> {
+        let upstream = Upstream::Socket { socket: upstream.clone(), property: Some(property) };
+        Self::open_before(handle, address, upstream, rules, |_| {})
+    }
+
+    pub(crate) fn open_before(
+        handle: &Handle,
+        address: &str,
+        upstream: Upstream,
+        rules: PortRules,
+        on_event: impl Fn(GuardEvent) + Send + Sync + 'static,
+    ) -> Result<Self, GuardError> {
         rules.check()?;
         let failed = |cause| GuardError::Bind { address: address.to_string(), cause };
         let listener = bind(address).map_err(failed)?;
@@ -118,7 +149,7 @@ impl Guard {
             tracing::info!(%address, wanted, seats = slots, "the limit of open files leaves fewer connections than wanted");
         }
         let port = Arc::new(GuardedPort {
-            upstream: upstream.clone(),
+            upstream,
             slots: Arc::new(ConnectionSlots::new(
                 rules.connections,
                 rules.connections_per_address,

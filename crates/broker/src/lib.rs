@@ -1,7 +1,8 @@
 //! The ZeroMQ core: the ports for other programs with their guard, and the broker link between nodes.
 //!
 //! ```text
-//!   other programs ══tcp══▶ guard ══unix socket══▶ ROUTER ports ──PortEvent──▶ node
+//!   other programs ══tcp══▶ guard ───────────────▶ ROUTER ports ──PortEvent──▶ node
+//!   other programs ══tcp══▶ guard ══unix socket══▶ PULL and XPUB sockets of other packages
 //!   other nodes    ══════════════════════════════▶ broker link  ──messages───▶ node
 //! ```
 //!
@@ -18,6 +19,7 @@ pub use guard::connections::ConnectionId;
 pub use guard::events::{GuardEvent, GuardStats};
 pub use guard::limits::{SUBSCRIPTION_CHANGES, SUBSCRIPTION_PERIOD};
 pub use guard::private_socket::{PRIVATE_SOCKET_FOLDER, PrivateSocket};
+pub use guard::probe::{PortKind, probe_pull_port};
 pub use guard::rules::{GuardError, PortRules, Refusal, SocketType};
 pub use guard::{Guard, ReadAck, StatsReader};
 pub use link::session_key::{KEY_BYTES, SessionKey, SessionKeySink};
@@ -25,6 +27,6 @@ pub use link::{
     BrokerLink, BrokerLinkError, BrokerLinkStats, DropReason, LeaderEndpoint, LinkMessage, RecipientFull,
 };
 pub use ports::{
-    Decoded, OutgoingMessage, PortCodec, PortEndpoint, PortError, PortEvent, PortOptions, PortSide,
-    RouterPorts, RoutingId,
+    Decoded, OutgoingMessage, PORT_BATCHES, PortBatch, PortCodec, PortError, PortEvent, PortOptions,
+    PortSide, RouterPorts, RoutingId,
 };

@@ -1,37 +1,37 @@
 //! ROUTER ports for programs that do not know this cluster: clients connect to one port, workers to the other.
 //!
 //! ```text
-//! program ══tcp══▶ guard ══▶ ROUTER ─┐                       ┌─ PortEvent ──────▶ event loop
-//!                                    ├─ thread ─ PortCodec ──┤
-//! program ◀══tcp══ guard ◀══ ROUTER ─┘                       └◀ OutgoingMessage ─
+//! program ══tcp══▶ guard ─▶ a task for each connection ─ PortCodec ─ PortBatch ──────▶ event loop
+//! program ◀══tcp═══════════              └──────────── its queue ◀── OutgoingMessage ─
 //! ```
-//! A guard protects each port: it limits incoming messages, assigns a routing id to every connection, and reports connections and
-//! disconnections. One thread owns the sockets of both ports. A [`PortCodec`] decodes their messages.
+//! A guard protects each port: it checks handshake and frames, and limits incoming messages. As with HTTP, one task reads and writes
+//! each connection, and nothing else stands between it and the event loop. A [`PortCodec`] decodes the messages.
 //!
 //! **Decides:** nothing. It only transports messages.
 
-mod mailbox;
-mod thread;
+mod connection;
+mod send_queue;
 
-use std::path::Path;
-use std::sync::Arc;
-use std::thread::JoinHandle;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
-use system::threads;
 use tokio::runtime::Handle;
-use tokio::sync::mpsc;
-use zmq::{Context, Socket};
+use tokio::sync::{Semaphore, mpsc};
+use zmq::{Context, DONTWAIT, Socket};
 
 use crate::guard::Guard;
 use crate::guard::connections::ConnectionId;
 use crate::guard::events::GuardEvent;
-use crate::guard::private_socket::{PRIVATE_SOCKET_FOLDER, PrivateSocket};
+use crate::guard::port::Upstream;
 use crate::guard::rules::PortRules;
-use mailbox::{ConnectionEvent, PortMailbox, QueuedMessage};
-use thread::PortThread;
+use connection::{PortService, Unread};
+use send_queue::SendQueues;
 
-/// Most messages that libzmq holds for one peer in each direction.
+/// Most events of connections that wait for the event loop. Then nothing more is read.
+const WAITING_EVENTS: usize = 8_192;
+/// The size that the channel to the event loop needs: for those events, and for as many about undelivered messages.
+pub const PORT_BATCHES: usize = 2 * WAITING_EVENTS;
+/// Most messages that libzmq holds for the external program.
 const HIGH_WATER: i32 = 1_000;
 /// Longest pause between two attempts to connect to the external program.
 const RECONNECT_LAST_MS: i32 = 1_000;
@@ -95,6 +95,22 @@ pub enum PortEvent<S> {
     },
 }
 
+/// Events of one connection. Until the batch is dropped, they count for the limits of their port.
+#[derive(Debug)]
+pub struct PortBatch<S> {
+    events: Vec<PortEvent<S>>,
+    _unread: Option<Unread>,
+}
+
+impl<S> IntoIterator for PortBatch<S> {
+    type Item = PortEvent<S>;
+    type IntoIter = std::vec::IntoIter<PortEvent<S>>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.events.into_iter()
+    }
+}
+
 /// Result of decoding a message.
 #[derive(Debug)]
 pub struct Decoded<S> {
@@ -104,14 +120,12 @@ pub struct Decoded<S> {
     pub reply: Option<Vec<Bytes>>,
 }
 
-/// Decodes the messages of both ports, on their thread.
+/// Decodes the messages of both ports, in the tasks of their connections.
 pub trait PortCodec: Send + 'static {
     /// Decoded message for the event loop.
     type Message: Send + 'static;
     /// Name of the ports in log lines.
     const NAME: &'static str;
-    /// Name of the thread, at most 15 bytes.
-    const THREAD: &'static str;
     /// Owner of the ports, for error texts.
     const OWNER: &'static str;
 
@@ -129,152 +143,127 @@ pub struct PortError {
     why: String,
 }
 
-/// Address of one port.
-pub struct PortEndpoint {
-    /// Name of the private socket behind the guard.
-    pub name: &'static str,
-    /// `HOST:PORT` to bind.
-    pub address: String,
-}
-
 /// Settings for opening the ports.
-pub struct PortOptions<'a> {
-    /// The data folder.
-    pub data: &'a Path,
-    /// Port for clients.
-    pub clients: PortEndpoint,
-    /// Port for workers.
-    pub workers: PortEndpoint,
+pub struct PortOptions {
+    /// `HOST:PORT` for clients.
+    pub clients: String,
+    /// `HOST:PORT` for workers.
+    pub workers: String,
     /// Returns the limits of each port.
     pub rules: fn() -> PortRules,
     /// Endpoint of an external program's ROUTER socket, to which this side connects. That program only receives messages.
     pub outward: Option<String>,
 }
 
-/// The running ports. Dropping this value closes them.
+/// The running ports. Dropping this value closes them and their connections, and then the addresses are free.
 pub struct RouterPorts {
     name: &'static str,
-    mailbox: Arc<PortMailbox>,
-    guards: Vec<Guard>,
-    thread: Option<JoinHandle<()>>,
+    queues: Arc<SendQueues>,
+    guards: [Guard; 2],
+    /// Reports a message that could not be delivered.
+    report: Box<dyn Fn(PortSide, RoutingId) + Send + Sync>,
+    /// Socket to the external program. Nothing is read from it.
+    outward: Option<Mutex<Socket>>,
 }
 
 impl RouterPorts {
-    /// Binds both ports and sends their events to `inbox`.
+    /// Binds both ports and sends their events to `inbox`, which has room for [`PORT_BATCHES`].
+    ///
+    /// # Errors
+    /// [`PortError`], naming the port.
     pub fn open<W: PortCodec>(
         handle: &Handle,
-        options: PortOptions<'_>,
+        options: PortOptions,
         codec: W,
-        inbox: mpsc::Sender<Vec<PortEvent<W::Message>>>,
+        inbox: mpsc::Sender<PortBatch<W::Message>>,
     ) -> Result<Self, PortError> {
-        let PortOptions { data, clients, workers, rules, outward } = options;
-        let context = Context::new();
+        let PortOptions { clients, workers, rules, outward } = options;
         let failed = |side: &'static str, address: &str, why: &dyn std::fmt::Display| PortError {
             whose: W::OWNER,
             side,
             address: address.to_owned(),
             why: why.to_string(),
         };
-        let thread_failed = |why: &dyn std::fmt::Display| failed("clients", &clients.address, why);
-        let mailbox = Arc::new(PortMailbox::new().map_err(|error| thread_failed(&error))?);
-        let (mut sockets, mut guards) = (Vec::new(), Vec::new());
-        for (side, side_name, endpoint) in
-            [(PortSide::Clients, "clients", &clients), (PortSide::Workers, "workers", &workers)]
-        {
-            let address = &endpoint.address;
-            let upstream = PrivateSocket::in_folder(&data.join(PRIVATE_SOCKET_FOLDER), endpoint.name)
-                .map_err(|error| failed(side_name, address, &error))?;
-            sockets
-                .push(bind_router(&context, &upstream).map_err(|error| failed(side_name, address, &error))?);
-            let event_mailbox = Arc::clone(&mailbox);
-            let on_event = move |event| on_guard_event::<W>(&event_mailbox, side, event);
-            let guard = Guard::open(handle, address, &upstream, rules(), on_event);
-            guards.push(guard.map_err(|error| failed(side_name, address, &error))?);
-        }
+        let (queues, codec) = (Arc::<SendQueues>::default(), Arc::new(Mutex::new(codec)));
+        let open = |side: PortSide, side_name: &'static str, address: &str| {
+            let service = PortService {
+                side,
+                codec: Arc::clone(&codec),
+                inbox: inbox.clone(),
+                // Each port has its own share, so that many requests do not keep results out.
+                room: Arc::new(Semaphore::new(WAITING_EVENTS / 2)),
+                queues: Arc::clone(&queues),
+            };
+            let on_event = move |event| {
+                if let GuardEvent::Refused { address, why } = event {
+                    tracing::warn!(%address, %why, ?side, "{}: a connection was refused", W::NAME);
+                }
+            };
+            let guard =
+                Guard::open_before(handle, address, Upstream::Service(Arc::new(service)), rules(), on_event);
+            guard.map_err(|error| failed(side_name, address, &error))
+        };
+        let guards =
+            [open(PortSide::Clients, "clients", &clients)?, open(PortSide::Workers, "workers", &workers)?];
         let connect =
             |endpoint: &String| outward_socket(endpoint).map_err(|error| failed("monitor", endpoint, &error));
-        let outward = outward.as_ref().map(connect).transpose()?;
-        let read_acks = guards.iter().map(Guard::read_ack).collect();
-        let port_thread =
-            PortThread::new((context, sockets), read_acks, outward, Arc::clone(&mailbox), inbox, codec);
-        let thread = threads::spawn(W::THREAD, move || port_thread.run());
-        let thread = thread.map_err(|error| thread_failed(&error))?;
-        Ok(Self { name: W::NAME, mailbox, guards, thread: Some(thread) })
+        let outward = outward.as_ref().map(connect).transpose()?.map(Mutex::new);
+        let report = Box::new(move |side, peer| {
+            // If there is no room, the end of the connection is reported nevertheless.
+            let _ = inbox
+                .try_send(PortBatch { events: vec![PortEvent::Undelivered { side, peer }], _unread: None });
+        });
+        Ok(Self { name: W::NAME, queues, guards, report, outward })
     }
 
-    /// Sends a message. Drops it if the peer is gone or too many messages are waiting.
-    pub fn send(&self, message: OutgoingMessage) {
-        self.mailbox.push(QueuedMessage::ToPeer(message));
+    /// The bound address of a port.
+    #[must_use]
+    pub fn address(&self, side: PortSide) -> std::net::SocketAddr {
+        self.guards[side as usize].address()
+    }
+
+    /// Sends a message. Drops it if the peer is gone or too many messages wait for it.
+    pub fn send(&self, OutgoingMessage { side, to, frames }: OutgoingMessage) {
+        if !ConnectionId::from_routing_id(&to.0).is_some_and(|conn| self.queues.push(conn, frames)) {
+            (self.report)(side, to);
+        }
     }
 
     /// Sends a message to the external program. The first frame is the program's name. The message
     /// is lost if the program is not connected.
     pub fn send_outward(&self, frames: Vec<Bytes>) {
-        self.mailbox.push(QueuedMessage::Outward(frames));
+        let Some(socket) = &self.outward else { return };
+        let socket = socket.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Err(error) = socket.send_multipart(frames.iter().map(|frame| &frame[..]), DONTWAIT) {
+            tracing::debug!(%error, "{}: a message outward was lost", self.name);
+        }
     }
 
     /// Closes ports and connections. When this returns, the ports are free.
-    pub fn close(mut self) {
-        self.end();
-    }
-
-    fn end(&mut self) {
-        self.guards.clear();
-        self.mailbox.close();
-        let name = self.name;
-        if self.thread.take().is_some_and(|thread| thread.join().is_err()) {
-            tracing::error!("{name}: the ports' thread ended by a panic");
-        }
-        if self.mailbox.dropped() > 0 {
-            tracing::warn!(dropped = self.mailbox.dropped(), "{name}: letters found no room");
-        }
+    pub fn close(self) {
+        drop(self);
     }
 }
 
 impl Drop for RouterPorts {
     fn drop(&mut self) {
-        self.end();
+        if let Some(outward) = self.outward.take() {
+            // Closing its context may take long. If no thread can be started, it is dropped here.
+            let _ = std::thread::Builder::new().spawn(move || drop(outward));
+        }
+        if self.queues.dropped() > 0 {
+            tracing::warn!(dropped = self.queues.dropped(), "{}: letters found no room", self.name);
+        }
     }
-}
-
-fn bind_router(context: &Context, upstream: &PrivateSocket) -> zmq::Result<Socket> {
-    let socket = router_socket(context)?;
-    // Makes a send to a disconnected peer fail instead of dropping the message silently.
-    socket.set_router_mandatory(true)?;
-    socket.bind(&upstream.endpoint())?;
-    Ok(socket)
 }
 
 /// Creates a socket that connects to `endpoint`. It has its own context, so that a slow name lookup does not delay other sockets.
 fn outward_socket(endpoint: &str) -> zmq::Result<Socket> {
-    let socket = router_socket(&Context::new())?;
-    socket.set_reconnect_ivl_max(RECONNECT_LAST_MS)?;
-    socket.connect(endpoint)?;
-    Ok(socket)
-}
-
-fn router_socket(context: &Context) -> zmq::Result<Socket> {
-    let socket = context.socket(zmq::ROUTER)?;
+    let socket = Context::new().socket(zmq::ROUTER)?;
     socket.set_linger(0)?;
     socket.set_rcvhwm(HIGH_WATER)?;
     socket.set_sndhwm(HIGH_WATER)?;
+    socket.set_reconnect_ivl_max(RECONNECT_LAST_MS)?;
+    socket.connect(endpoint)?;
     Ok(socket)
-}
-
-fn routing_id(conn: ConnectionId) -> RoutingId {
-    RoutingId(Bytes::copy_from_slice(&conn.routing_id()))
-}
-
-fn on_guard_event<W: PortCodec>(mailbox: &PortMailbox, side: PortSide, event: GuardEvent) {
-    match event {
-        GuardEvent::Opened { conn, identity, .. } => {
-            mailbox.push_event(ConnectionEvent { side, peer: routing_id(conn), identity: Some(identity) });
-        }
-        GuardEvent::Closed { conn } => {
-            mailbox.push_event(ConnectionEvent { side, peer: routing_id(conn), identity: None })
-        }
-        GuardEvent::Refused { address, why } => {
-            tracing::warn!(%address, %why, ?side, "{}: a connection was refused", W::NAME);
-        }
-    }
 }

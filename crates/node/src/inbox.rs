@@ -1,23 +1,19 @@
 //! Channels that bring events to the event loop. Each has a size limit.
 
-use broker::LinkMessage;
+use broker::{LinkMessage, PORT_BATCHES};
 use executor::ExecutorEvent;
 use protocol::{Load, Member};
 use tokio::sync::{mpsc, watch};
 use transport::LinkEvent;
 
-use crate::lab::LabEvent;
-use crate::recodex::RecodexEvent;
+use crate::lab::LabBatch;
+use crate::recodex::RecodexBatch;
 use crate::snapshots::SnapshotEvent;
 
 /// Limit of messages from peers.
 const PEER_INBOX: usize = 8_192;
 /// Limit of batches from the broker link.
 const BROKER_INBOX: usize = 64;
-/// Limit of batches from the lab's ports.
-const LAB_INBOX: usize = 16;
-/// Limit of batches from ReCodEx's ports.
-const RECODEX_INBOX: usize = 16;
 
 /// Last report of the disk thread.
 #[derive(Clone, Debug, Default)]
@@ -30,8 +26,8 @@ pub(crate) struct DiskSignals {
 pub(crate) struct EventReceivers {
     pub(crate) peers: mpsc::Receiver<LinkEvent>,
     pub(crate) broker: mpsc::Receiver<Vec<LinkMessage>>,
-    pub(crate) lab: mpsc::Receiver<Vec<LabEvent>>,
-    pub(crate) recodex: mpsc::Receiver<Vec<RecodexEvent>>,
+    pub(crate) lab: mpsc::Receiver<LabBatch>,
+    pub(crate) recodex: mpsc::Receiver<RecodexBatch>,
     pub(crate) disk: watch::Receiver<DiskSignals>,
     pub(crate) executor: mpsc::Receiver<ExecutorEvent>,
     pub(crate) load: watch::Receiver<Load>,
@@ -43,8 +39,8 @@ pub(crate) struct EventReceivers {
 pub(crate) struct EventSenders {
     pub(crate) peers: mpsc::Sender<LinkEvent>,
     pub(crate) broker: mpsc::Sender<Vec<LinkMessage>>,
-    pub(crate) lab: mpsc::Sender<Vec<LabEvent>>,
-    pub(crate) recodex: mpsc::Sender<Vec<RecodexEvent>>,
+    pub(crate) lab: mpsc::Sender<LabBatch>,
+    pub(crate) recodex: mpsc::Sender<RecodexBatch>,
     pub(crate) disk: watch::Sender<DiskSignals>,
     pub(crate) executor: mpsc::Sender<ExecutorEvent>,
     pub(crate) load: watch::Sender<Load>,
@@ -56,8 +52,8 @@ pub(crate) struct EventSenders {
 pub(crate) fn event_channels(slots: usize) -> (EventSenders, EventReceivers) {
     let (peers, peers_in) = mpsc::channel(PEER_INBOX);
     let (broker, broker_in) = mpsc::channel(BROKER_INBOX);
-    let (lab, lab_in) = mpsc::channel(LAB_INBOX);
-    let (recodex, recodex_in) = mpsc::channel(RECODEX_INBOX);
+    let (lab, lab_in) = mpsc::channel(PORT_BATCHES);
+    let (recodex, recodex_in) = mpsc::channel(PORT_BATCHES);
     let (disk, disk_in) = watch::channel(DiskSignals::default());
     // This channel never fills. Every running attempt ends once, and none starts before the last end was taken. What the node
     // lacks changes once a second at most.

@@ -24,7 +24,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use broker::{PortEndpoint, PortError, PortOptions, PortSide, RouterPorts};
+use broker::{PortError, PortOptions, PortSide, RouterPorts};
 use master::Ledger;
 use node_core::{Input, LabWorkerId, NodeCore};
 use protocol::{AttemptRef, Dispatch, Job, JobId, Request};
@@ -40,6 +40,8 @@ use crate::settings::Settings;
 
 /// Event from the lab's ports.
 pub(crate) type LabEvent = broker::PortEvent<LabMessage>;
+/// Such events of one connection.
+pub(crate) type LabBatch = broker::PortBatch<LabMessage>;
 
 /// Count of messages that the lab's ports dropped, over all runs of this process. Used for metrics.
 #[derive(Clone, Debug, Default)]
@@ -69,20 +71,12 @@ impl LabPorts {
         data: &Path,
         log: &logdb::Log,
         stats: LabStats,
-        inbox: mpsc::Sender<Vec<LabEvent>>,
+        inbox: mpsc::Sender<LabBatch>,
     ) -> Result<Self, PortError> {
         let log = LabLog(log.clone());
-        let endpoint = |name: &'static str, port: u16| {
-            let address = format!("{}:{port}", settings.listen_host);
-            PortEndpoint { name, address }
-        };
-        let options = PortOptions {
-            data,
-            clients: endpoint("clients", settings.clients_port),
-            workers: endpoint("workers", settings.workers_port),
-            rules,
-            outward: None,
-        };
+        let address = |port: u16| format!("{}:{port}", settings.listen_host);
+        let (clients, workers) = (address(settings.clients_port), address(settings.workers_port));
+        let options = PortOptions { clients, workers, rules, outward: None };
         let ports = RouterPorts::open(handle, options, LabCodec::default(), inbox)?;
         // The lab's original broker writes this line once, without name and class.
         log.info(None, "CONNECTED", b"", "");

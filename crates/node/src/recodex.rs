@@ -25,10 +25,9 @@ mod monitor;
 mod wire;
 mod workers;
 
-use std::path::Path;
 use std::time::Instant;
 
-use broker::{OutgoingMessage, PortEndpoint, PortError, PortOptions, PortSide, RouterPorts};
+use broker::{OutgoingMessage, PortError, PortOptions, PortSide, RouterPorts};
 use bytes::Bytes;
 use master::Ledger;
 use node_core::{Input, RecodexWorkerId};
@@ -47,6 +46,8 @@ use earlier_results::{EarlierContext, EarlierResults};
 
 /// Event from ReCodEx's ports.
 pub(crate) type RecodexEvent = broker::PortEvent<RecodexMessage>;
+/// Such events of one connection.
+pub(crate) type RecodexBatch = broker::PortBatch<RecodexMessage>;
 
 /// Both ports during one run of the node. Dropping this value closes them at once.
 pub(crate) struct RecodexPorts {
@@ -64,19 +65,14 @@ impl RecodexPorts {
     pub(crate) fn open(
         handle: &Handle,
         settings: &RecodexSettings,
-        data: &Path,
         log: &logdb::Log,
         node: &NodeHandle,
-        inbox: mpsc::Sender<Vec<RecodexEvent>>,
+        inbox: mpsc::Sender<RecodexBatch>,
     ) -> Result<Self, PortError> {
-        let endpoint = |name: &'static str, (host, port): &(String, u16)| {
-            let address = format!("{host}:{port}");
-            PortEndpoint { name, address }
-        };
+        let address = |(host, port): &(String, u16)| format!("{host}:{port}");
         let options = PortOptions {
-            data,
-            clients: endpoint("recodex-clients", &settings.clients),
-            workers: endpoint("recodex-workers", &settings.workers),
+            clients: address(&settings.clients),
+            workers: address(&settings.workers),
             rules,
             outward: settings.monitor.as_ref().map(|(host, port)| format!("tcp://{host}:{port}")),
         };

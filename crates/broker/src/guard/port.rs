@@ -1,23 +1,55 @@
 //! State shared by all connections of one guard, and functions for both sockets of a connection.
 
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Instant;
 use std::{fmt, io};
 
+use bytes::Bytes;
 use nix::sys::socket::{setsockopt, sockopt};
 use tokio::net::{TcpStream, UnixStream};
 
+use crate::guard::ReadAck;
 use crate::guard::budget::ByteBudget;
-use crate::guard::connections::ConnectionSlots;
+use crate::guard::connections::{ConnectionId, ConnectionSlots};
 use crate::guard::events::{GuardCounters, GuardEvent, GuardStats, RefusalLog};
 use crate::guard::limits;
 use crate::guard::private_socket::PrivateSocket;
+use crate::guard::reader::{CloseReason, PeerReader};
 use crate::guard::rules::{PortRules, Refusal};
+
+/// What gets the messages of a guard's peers.
+pub(crate) enum Upstream {
+    /// A socket of libzmq. Its READY command gets the `property`.
+    Socket { socket: PrivateSocket, property: Option<&'static str> },
+    /// Code of this package.
+    Service(Arc<dyn PeerService>),
+}
+
+/// Serves peers that have identified themselves.
+pub(crate) trait PeerService: Send + Sync {
+    /// Answers the peer's READY command and serves it until its connection ends.
+    fn serve<'a>(
+        &'a self,
+        peer: IdentifiedPeer<'a>,
+    ) -> Pin<Box<dyn Future<Output = CloseReason> + Send + 'a>>;
+}
+
+/// A peer after its READY command.
+pub(crate) struct IdentifiedPeer<'a> {
+    pub(crate) conn: ConnectionId,
+    pub(crate) identity: Bytes,
+    pub(crate) stream: &'a TcpStream,
+    pub(crate) reader: PeerReader<'a>,
+    /// Checked input that has arrived together with the READY command.
+    pub(crate) input: Vec<u8>,
+    pub(crate) read_ack: ReadAck,
+}
 
 pub(crate) struct GuardedPort {
     pub(crate) rules: Arc<PortRules>,
-    pub(crate) upstream: PrivateSocket,
+    pub(crate) upstream: Upstream,
     pub(crate) slots: Arc<ConnectionSlots>,
     /// `None`: unread bytes are not counted.
     pub(crate) budget: Option<Arc<ByteBudget>>,

@@ -18,19 +18,34 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
+use crate::guard::ReadAck;
 use crate::guard::connections::{ConnectionId, ConnectionSlot};
 use crate::guard::events::GuardEvent;
 use crate::guard::limits;
-use crate::guard::port::{GuardedPort, prepare, read_some, write_all};
+use crate::guard::port::{GuardedPort, IdentifiedPeer, PeerService, Upstream, prepare, read_some, write_all};
 use crate::guard::reader::{CloseReason, PeerReader};
 use crate::guard::rules::Refusal;
-use crate::guard::zmtp::{GREETING_BYTES, OWN_GREETING};
+use crate::guard::zmtp::{GREETING_BYTES, OWN_GREETING, PeerMetadata, ready_with};
 
 /// Reports the end of a connection that was reported as opened, however it ends.
 struct CloseNotice {
     port: Arc<GuardedPort>,
     conn: ConnectionId,
     opened: AtomicBool,
+}
+
+impl CloseNotice {
+    /// Reports that the peer has identified itself. Returns false if it was evicted just before.
+    fn open(&self, slot: &mut ConnectionSlot, metadata: PeerMetadata, address: SocketAddr) -> bool {
+        if !slot.mark_identified() {
+            return false;
+        }
+        self.opened.store(true, Ordering::Relaxed);
+        self.port.counters.opened();
+        let PeerMetadata { identity, kind } = metadata;
+        self.port.notify(GuardEvent::Opened { conn: self.conn, identity, address, kind });
+        true
+    }
 }
 
 impl Drop for CloseNotice {
@@ -89,7 +104,13 @@ async fn serve(
     if let Err(reason) = exchange_greetings(&mut reader, slot, peer, &mut out).await {
         return reason;
     }
-    let libzmq = match port.upstream.connect(handshake_deadline).await {
+    let (socket, property) = match &port.upstream {
+        Upstream::Socket { socket, property } => (socket, *property),
+        Upstream::Service(service) => {
+            return hand_over(&**service, close_notice, slot, (peer, address), reader, out).await;
+        }
+    };
+    let libzmq = match socket.connect(handshake_deadline).await {
         Ok(stream) => &*libzmq.insert(stream),
         Err(error) => {
             tracing::warn!(%address, %error, "no connection to the socket behind the gate");
@@ -101,13 +122,9 @@ async fn serve(
         loop {
             let mut begin = 0;
             if let Some((metadata, end)) = reader.take_metadata() {
-                if !slot.mark_identified() {
+                if !close_notice.open(slot, metadata, address) {
                     return CloseReason::Refused(Refusal::Evicted);
                 }
-                close_notice.opened.store(true, Ordering::Relaxed);
-                port.counters.opened();
-                let (identity, kind) = (metadata.identity, metadata.kind);
-                port.notify(GuardEvent::Opened { conn: close_notice.conn, identity, address, kind });
                 let (handshake, _) = out.split_at_checked(end).unwrap_or_default();
                 if write_all(libzmq, handshake).await.is_err() {
                     return CloseReason::Gone;
@@ -129,8 +146,34 @@ async fn serve(
     };
     tokio::select! {
         reason = to_libzmq => reason,
-        reason = forward_to_peer(libzmq, peer, &ready) => reason,
+        reason = forward_to_peer(libzmq, peer, property, &ready) => reason,
     }
+}
+
+/// Reads up to the peer's READY command, and leaves the rest to the service.
+async fn hand_over<'a>(
+    service: &'a dyn PeerService,
+    close_notice: &CloseNotice,
+    slot: &mut ConnectionSlot,
+    (stream, address): (&'a TcpStream, SocketAddr),
+    mut reader: PeerReader<'a>,
+    mut input: Vec<u8>,
+) -> CloseReason {
+    let (metadata, end) = loop {
+        if let Some(identified) = reader.take_metadata() {
+            break identified;
+        }
+        if let Err(reason) = reader.next(&mut input).await {
+            return reason;
+        }
+    };
+    let identity = metadata.identity.clone();
+    if !close_notice.open(slot, metadata, address) {
+        return CloseReason::Refused(Refusal::Evicted);
+    }
+    let input = input.split_off(end.min(input.len()));
+    let (conn, read_ack) = (close_notice.conn, ReadAck { budget: close_notice.port.budget.clone() });
+    service.serve(IdentifiedPeer { conn, identity, stream, reader, input, read_ack }).await
 }
 
 /// Exchanges greetings. Both sides send theirs at once; the guard sends the same as libzmq.
@@ -154,21 +197,27 @@ async fn exchange_greetings(
 
 /// Forwards from libzmq to the peer. If the peer can no longer be written to, this waits forever, so that earlier
 /// messages of the peer are still read. Notifies `ready` when libzmq has sent its READY command.
-async fn forward_to_peer(libzmq: &UnixStream, peer: &TcpStream, ready: &Notify) -> CloseReason {
-    // The guard has already sent a greeting to the peer.
-    let mut skip = GREETING_BYTES;
+async fn forward_to_peer(
+    libzmq: &UnixStream,
+    peer: &TcpStream,
+    property: Option<&str>,
+    ready: &Notify,
+) -> CloseReason {
+    let mut handshake = Some(Vec::new());
     loop {
-        let Ok(bytes) = read_some(libzmq).await else { return CloseReason::Gone };
+        let Ok(mut bytes) = read_some(libzmq).await else { return CloseReason::Gone };
         if bytes.is_empty() {
             return CloseReason::Gone;
         }
-        let forwarded = bytes.get(skip.min(bytes.len())..).unwrap_or_default();
-        skip = skip.saturating_sub(bytes.len());
-        if !forwarded.is_empty() {
-            // Repeated notifications are harmless: there is only one wait.
+        if let Some(begun) = &mut handshake {
+            begun.append(&mut bytes);
+            // The guard has already sent a greeting to the peer.
+            let after_greeting = begun.get(GREETING_BYTES..).unwrap_or_default();
+            let Some(complete) = ready_with(after_greeting, property) else { continue };
+            (bytes, handshake) = (complete, None);
             ready.notify_one();
         }
-        if write_all(peer, forwarded).await.is_err() {
+        if write_all(peer, &bytes).await.is_err() {
             return std::future::pending().await;
         }
     }

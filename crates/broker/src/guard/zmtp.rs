@@ -12,6 +12,7 @@
 
 mod frames;
 mod handshake;
+mod messages;
 
 use std::sync::Arc;
 
@@ -21,7 +22,8 @@ use crate::guard::rules::{PortRules, Refusal, SocketType};
 use frames::{Command, Frame, HeaderReader, Subscriptions};
 use handshake::Greeting;
 
-pub(crate) use handshake::{GREETING_BYTES, OWN_GREETING, PeerMetadata};
+pub(crate) use handshake::{GREETING_BYTES, OWN_GREETING, PeerMetadata, property_names, ready, ready_with};
+pub(crate) use messages::{MessageReader, PeerInput, append_message};
 
 /// Position of a peer in the protocol.
 #[derive(Debug)]
@@ -283,7 +285,7 @@ impl Parser {
 
     fn command(&mut self, body: &[u8]) -> Result<(), Refusal> {
         match Command::parse(body)? {
-            Command::Heartbeat => {}
+            Command::Ping { .. } | Command::Pong => {}
             Command::Subscribe(_) | Command::Cancel(_) if !self.only_subscribes() => {
                 return Err(Refusal::Command);
             }

@@ -11,6 +11,8 @@ mod harness;
 #[cfg(test)]
 mod messages;
 #[cfg(test)]
+mod ports;
+#[cfg(test)]
 mod publish;
 #[cfg(test)]
 mod slow;

@@ -14,7 +14,7 @@ use crate::error::NodeError;
 use crate::handle::NodeContext;
 use crate::inbox::EventSenders;
 use crate::recodex::actions::ClusterSnapshot;
-use crate::recodex::{RecodexEvent, RecodexPorts};
+use crate::recodex::{RecodexBatch, RecodexPorts};
 
 /// Opens the ports. Returns `None` without settings for them.
 pub(super) fn open(
@@ -23,8 +23,8 @@ pub(super) fn open(
     senders: &EventSenders,
 ) -> Result<Option<RecodexPorts>, NodeError> {
     let Some(settings) = &context.settings.recodex else { return Ok(None) };
-    let (data, inbox) = (&context.settings.data, senders.recodex.clone());
-    let ports = RecodexPorts::open(handle, settings, data, &context.log, &context.handle, inbox);
+    let inbox = senders.recodex.clone();
+    let ports = RecodexPorts::open(handle, settings, &context.log, &context.handle, inbox);
     usable(ports.map_err(NodeError::from), settings.is_required, &context.log)
 }
 
@@ -48,7 +48,7 @@ impl Driver {
     /// Handles messages from programs at ReCodEx's ports.
     pub(crate) fn on_recodex_events(
         &mut self,
-        batch: Vec<RecodexEvent>,
+        batch: RecodexBatch,
         core: &NodeCore,
         inputs: &mut Vec<Input>,
     ) {

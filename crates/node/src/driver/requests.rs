@@ -7,7 +7,7 @@ use protocol::Request;
 use system::clock::wall_ms;
 
 use super::Driver;
-use crate::lab::{self, LabEvent};
+use crate::lab::{self, LabBatch};
 use crate::requests::NodeRequest;
 
 impl Driver {
@@ -49,7 +49,7 @@ impl Driver {
     }
 
     /// Handles messages from programs at the lab's ports.
-    pub(crate) fn on_lab_events(&mut self, batch: Vec<LabEvent>, core: &NodeCore, inputs: &mut Vec<Input>) {
+    pub(crate) fn on_lab_events(&mut self, batch: LabBatch, core: &NodeCore, inputs: &mut Vec<Input>) {
         if self.closed_classes.is_empty() {
             self.closed_classes = lab::closed_classes(core);
         }

@@ -14,7 +14,7 @@ use crate::job_id::JobIdGenerator;
 /// Most connections of one port, and most of them from one address.
 const CONNECTIONS: usize = 8_192;
 const CONNECTIONS_AN_ADDRESS: usize = 4_096;
-/// Most bytes that have arrived at one port and that its thread has not read yet.
+/// Most bytes that have arrived at one port and that the event loop has not taken yet.
 const UNREAD_BYTES: usize = 32 << 20;
 /// Longest frame that is read. A longer text than a payload gets a reply that says so; beyond this the connection is closed.
 const FRAME_BYTES: usize = 2 * PAYLOAD_BYTES;
@@ -44,7 +44,6 @@ pub(super) struct LabCodec {
 impl PortCodec for LabCodec {
     type Message = LabMessage;
     const NAME: &'static str = "lab";
-    const THREAD: &'static str = "lab-ports";
     const OWNER: &'static str = "the lab's";
 
     fn decode(&mut self, side: PortSide, peer: &RoutingId, frames: &[Bytes]) -> Decoded<LabMessage> {

@@ -41,14 +41,13 @@ pub(super) struct RecodexCodec;
 impl PortCodec for RecodexCodec {
     type Message = RecodexMessage;
     const NAME: &'static str = "recodex";
-    const THREAD: &'static str = "recodex-ports";
     const OWNER: &'static str = "ReCodEx's";
 
     fn decode(&mut self, side: PortSide, _peer: &RoutingId, frames: &[Bytes]) -> Decoded<RecodexMessage> {
         match side {
             PortSide::Clients => {
                 let message = wire::parse_front_end_message(frames);
-                // A front end waits only a tenth of a second for `ack`, so the ports' thread answers without the event loop.
+                // A front end waits only a tenth of a second for `ack`, so the task of its connection answers without the event loop.
                 let is_job = matches!(message, FrontEndMessage::Eval(_) | FrontEndMessage::InvalidEval(_));
                 let reply = is_job.then(|| wire::one_word_message("ack"));
                 Decoded { message: Some(RecodexMessage::FrontEnd { message, at: Instant::now() }), reply }

@@ -8,9 +8,9 @@ use std::hash::BuildHasher;
 use crate::guard::limits;
 use crate::guard::rules::Refusal;
 
-const MORE: u8 = 1;
-const LONG: u8 = 2;
-const COMMAND: u8 = 4;
+pub(super) const MORE: u8 = 1;
+pub(super) const LONG: u8 = 2;
+pub(super) const COMMAND: u8 = 4;
 /// Size of the longest header.
 const HEADER_BYTES: usize = 9;
 
@@ -74,8 +74,10 @@ const CONTEXT_BYTES: usize = 16;
 /// A command that may be passed on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Command<'a> {
-    /// PING or PONG.
-    Heartbeat,
+    /// PING with its time to live in tenths of a second, and what the PONG repeats.
+    Ping { ttl_ds: u16, context: &'a [u8] },
+    /// PONG.
+    Pong,
     /// SUBSCRIBE with its topic.
     Subscribe(&'a [u8]),
     /// CANCEL with its topic.
@@ -92,8 +94,13 @@ impl<'a> Command<'a> {
         let (length, rest) = body.split_first().ok_or(Refusal::Command)?;
         let (name, data) = rest.split_at_checked(usize::from(*length)).ok_or(Refusal::Command)?;
         match name {
-            b"PING" if (TTL_BYTES..=TTL_BYTES + CONTEXT_BYTES).contains(&data.len()) => Ok(Self::Heartbeat),
-            b"PONG" if data.len() <= CONTEXT_BYTES => Ok(Self::Heartbeat),
+            b"PING" => match data.split_first_chunk::<TTL_BYTES>() {
+                Some((ttl, context)) if context.len() <= CONTEXT_BYTES => {
+                    Ok(Self::Ping { ttl_ds: u16::from_be_bytes(*ttl), context })
+                }
+                _ => Err(Refusal::Command),
+            },
+            b"PONG" if data.len() <= CONTEXT_BYTES => Ok(Self::Pong),
             b"SUBSCRIBE" => Ok(Self::Subscribe(data)),
             b"CANCEL" => Ok(Self::Cancel(data)),
             _ => Err(Refusal::Command),
@@ -183,9 +190,12 @@ mod tests {
 
     #[test]
     fn known_commands_pass() {
-        assert_eq!(Command::parse(b"\x04PING\0\0"), Ok(Command::Heartbeat));
-        assert_eq!(Command::parse(b"\x04PING\0\x010123456789abcdef"), Ok(Command::Heartbeat));
-        assert_eq!(Command::parse(b"\x04PONG"), Ok(Command::Heartbeat));
+        assert_eq!(Command::parse(b"\x04PING\0\0"), Ok(Command::Ping { ttl_ds: 0, context: b"" }));
+        assert_eq!(
+            Command::parse(b"\x04PING\0\x010123456789abcdef"),
+            Ok(Command::Ping { ttl_ds: 1, context: b"0123456789abcdef" })
+        );
+        assert_eq!(Command::parse(b"\x04PONG"), Ok(Command::Pong));
         assert_eq!(Command::parse(b"\x09SUBSCRIBEinfo/"), Ok(Command::Subscribe(b"info/")));
         assert_eq!(Command::parse(b"\x06CANCEL"), Ok(Command::Cancel(b"")));
     }

@@ -139,19 +139,50 @@ impl PeerMetadata {
     /// Creates the READY command for libzmq as a whole frame: with the same socket type, and the connection's routing
     /// id as identity.
     pub(crate) fn for_libzmq(&self, conn: ConnectionId) -> Vec<u8> {
-        let properties = [(SOCKET_TYPE, self.kind.as_str().as_bytes()), (IDENTITY, &conn.routing_id())];
-        let mut body = READY_NAME.to_vec();
-        for (name, value) in properties {
-            // These names and values are far shorter than 255 bytes.
-            body.push(u8::try_from(name.len()).unwrap_or_default());
-            body.extend_from_slice(name);
-            body.extend_from_slice(&u32::try_from(value.len()).unwrap_or_default().to_be_bytes());
-            body.extend_from_slice(value);
-        }
-        let mut frame = vec![COMMAND_FLAG, u8::try_from(body.len()).unwrap_or_default()];
-        frame.extend_from_slice(&body);
-        frame
+        ready(self.kind.as_str(), &conn.routing_id())
     }
+}
+
+/// Creates a READY command as a whole frame.
+pub(crate) fn ready(socket_type: &str, identity: &[u8]) -> Vec<u8> {
+    let mut body = READY_NAME.to_vec();
+    append_property(&mut body, SOCKET_TYPE, socket_type.as_bytes());
+    append_property(&mut body, IDENTITY, identity);
+    short_command(&body)
+}
+
+/// Returns these bytes once they begin with a whole READY command of libzmq, which gets a further property without a value.
+pub(crate) fn ready_with(bytes: &[u8], property: Option<&str>) -> Option<Vec<u8>> {
+    let [_, length, rest @ ..] = bytes else { return None };
+    let Some(property) = property else { return Some(bytes.to_vec()) };
+    let (body, rest) = rest.split_at_checked(usize::from(*length))?;
+    let mut body = body.to_vec();
+    append_property(&mut body, property.as_bytes(), b"");
+    Some([&short_command(&body), rest].concat())
+}
+
+/// Returns the names of the properties in the body of a READY command, or `None` if it is none.
+pub(crate) fn property_names(body: &[u8]) -> Option<Vec<String>> {
+    let (mut rest, mut names) = (body.strip_prefix(READY_NAME)?, Vec::new());
+    while !rest.is_empty() {
+        let name;
+        (name, _, rest) = property(rest)?;
+        names.push(String::from_utf8_lossy(name).into_owned());
+    }
+    Some(names)
+}
+
+fn append_property(body: &mut Vec<u8>, name: &[u8], value: &[u8]) {
+    // Our names are far shorter than 255 bytes.
+    body.push(u8::try_from(name.len()).unwrap_or_default());
+    body.extend_from_slice(name);
+    body.extend_from_slice(&u32::try_from(value.len()).unwrap_or_default().to_be_bytes());
+    body.extend_from_slice(value);
+}
+
+/// Creates the frame of one of our commands, which all have fewer than 256 bytes.
+pub(super) fn short_command(body: &[u8]) -> Vec<u8> {
+    [&[COMMAND_FLAG, u8::try_from(body.len()).unwrap_or_default()], body].concat()
 }
 
 /// Splits off the first property. Returns its name, its value, and the remaining bytes.
