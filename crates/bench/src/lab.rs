@@ -43,7 +43,7 @@ pub struct Load {
     pub requests: usize,
     /// Maximum number of open requests.
     pub outstanding: usize,
-    /// Number of workers.
+    /// Number of workers. With none, the nodes run the requests as jobs of the class `echo`.
     pub workers: usize,
     /// Size of each request and reply in bytes.
     pub bytes: usize,
@@ -66,6 +66,8 @@ pub struct LabResult {
 
 /// The workers' class, which no other worker has.
 const CLASS: &str = "bench";
+/// The class that the nodes run themselves.
+const BUILT_IN_CLASS: &str = "echo";
 
 /// Starts workers, sends the requests and measures the replies.
 ///
@@ -78,8 +80,9 @@ pub fn measure(addresses: &BrokerAddresses, load: Load) -> Result<LabResult, Ben
     let timeout_ms = i32::try_from(TIMEOUT.as_millis()).unwrap_or(i32::MAX);
     client.set_rcvtimeo(timeout_ms).map_err(failed)?;
     let text = vec![b'x'; load.bytes];
+    let class = if load.workers == 0 { BUILT_IN_CLASS } else { CLASS };
     // A first reply shows that a worker is connected.
-    send_request(&client, u64::MAX, &text)?;
+    send_request(&client, u64::MAX, &text, class)?;
     receive_reply(&client)?;
     let mut sent_at = Vec::with_capacity(load.requests);
     let (mut open, mut latencies) = (BTreeSet::new(), Vec::with_capacity(load.requests));
@@ -89,7 +92,7 @@ pub fn measure(addresses: &BrokerAddresses, load: Load) -> Result<LabResult, Ben
             let number = sent_at.len() as u64;
             sent_at.push(Instant::now());
             open.insert(number);
-            send_request(&client, number, &text)?;
+            send_request(&client, number, &text, class)?;
         }
         let number = receive_reply(&client)?;
         if !open.remove(&number) {
@@ -139,9 +142,9 @@ fn socket(context: &Context, kind: zmq::SocketType, name: &str, url: &str) -> Re
     Ok(socket)
 }
 
-fn send_request(client: &Socket, number: u64, text: &[u8]) -> Result<(), BenchError> {
+fn send_request(client: &Socket, number: u64, text: &[u8], class: &str) -> Result<(), BenchError> {
     let tag = number.to_string();
-    client.send_multipart([tag.as_bytes(), b"", text, CLASS.as_bytes()], 0).map_err(failed)
+    client.send_multipart([tag.as_bytes(), b"", text, class.as_bytes()], 0).map_err(failed)
 }
 
 /// Receives a reply and returns the number of its request.

@@ -98,6 +98,9 @@ pub(crate) struct LabFlags {
     /// Workers, which all answer at once
     #[arg(long, value_name = "N", default_value_t = 8, value_parser = bounded(WORKERS))]
     workers: usize,
+    /// Let the nodes run the requests as jobs of the class echo, as `bench http` does; only the bare broker gets workers
+    #[arg(long)]
+    echo: bool,
     /// Bytes of a request and of a reply
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = bounded(protocol::limits::PAYLOAD_BYTES))]
     bytes: usize,
@@ -168,7 +171,8 @@ fn lab(flags: &LabFlags) -> Outcome {
         // Each round needs a new one, because the minimal broker does not notice when workers disconnect.
         let baseline = BaselineBroker::start().map_err(|error| Failure::error(error.to_string()))?;
         baseline_results.push(run_round("bare", round, baseline.addresses(), load)?);
-        cluster_results.push(run_round("understudy", round, &cluster, load)?);
+        let workers = if flags.echo { 0 } else { load.workers };
+        cluster_results.push(run_round("understudy", round, &cluster, Load { workers, ..load })?);
     }
     let per_second =
         |results: &[LabResult]| median(results.iter().map(|measured| measured.per_second).collect());
