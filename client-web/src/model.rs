@@ -32,6 +32,8 @@ pub(crate) struct Status {
 #[serde(default)]
 pub(crate) struct Node {
     pub(crate) name: String,
+    /// Its number in log lines. Nodes before 0.3.0 do not send it.
+    pub(crate) number: Option<u32>,
     pub(crate) url: String,
     pub(crate) role: String,
     pub(crate) voter: bool,

@@ -15,6 +15,8 @@ use crate::context::ApiContext;
 pub(super) struct NodeJson {
     pub(super) id: String,
     pub(super) name: String,
+    /// Its number in log lines: `Container 2`.
+    number: u32,
     url: String,
     role: &'static str,
     voter: bool,
@@ -60,6 +62,7 @@ pub(super) fn node(context: &ApiContext, member: &Member, view: &NodeView) -> No
     NodeJson {
         id: member.id.to_string(),
         name: member.name.clone(),
+        number: member.number,
         url: format!("http://{}", member.http),
         role: role(alive && view.leader == Some(member.id)),
         voter: view.voters.contains(&member.id),

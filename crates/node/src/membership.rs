@@ -1,5 +1,7 @@
 //! How a node joins a cluster. It asks every address that it was given, and founds a cluster only if none of them names one.
 
+mod join_order;
+
 use std::time::Duration;
 
 use axum::http::HeaderMap;
@@ -203,6 +205,10 @@ pub async fn find(settings: &Settings, log: &logdb::Log) -> Result<(Identity, Ve
                 }
             };
             if let Some((cluster, founder)) = info.ids() {
+                let fetch =
+                    async || fetch_info(&client, address).await.ok().filter(|now| now.ids() == info.ids());
+                let own = format!("{}:{}", settings.advertise, settings.http_port);
+                let info = join_order::wait_for_turn(&settings.join, &own, info.clone(), fetch).await;
                 let members = info.members.iter().filter_map(MemberInfo::member).collect();
                 return Ok((Identity { cluster, node, founder }, members));
             }

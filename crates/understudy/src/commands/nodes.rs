@@ -29,7 +29,7 @@ pub(crate) async fn list(client: &Client) -> Outcome {
 
 /// Prints a table of nodes.
 pub(crate) fn print(nodes: &Value) -> Result<(), Failure> {
-    let header = ["NODE", "ROLE", "VOTER", "STATE", "CPU %", "MEMORY", "RUNNING", "URL"];
+    let header = ["NODE", "ROLE", "VOTER", "STATE", "CPU %", "MEMORY", "RUNNING", "URL", "CONTAINER"];
     let mut rows = vec![header.map(String::from).to_vec()];
     for node in nodes.as_array().into_iter().flatten() {
         let cell = |pointer| output::cell(node, pointer);
@@ -42,6 +42,7 @@ pub(crate) fn print(nodes: &Value) -> Result<(), Failure> {
             memory(node),
             format!("{}/{}", cell("/running"), cell("/slots")),
             cell("/url"),
+            cell("/number"),
         ]);
     }
     output::table_with_states(&rows, 3)

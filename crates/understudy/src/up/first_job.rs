@@ -8,7 +8,7 @@ use http_service::job::{output_of, wait_for_end};
 use serde_json::{Value, json};
 
 use super::ClusterDir;
-use super::plan::Plan;
+use super::plan::{NodePlan, Plan};
 use crate::commands::{Client, job};
 use crate::exit::Failure;
 use crate::{client, output};
@@ -19,6 +19,8 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Interval between two checks for readiness.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The ZeroMQ ports of a node for other programs, and what they are called for people.
+const NODE_PORTS: [(&str, &str); 3] = [("clients", "clients"), ("workers", "workers"), ("pub", "events")];
 /// Payload of the first job.
 const HELLO: &str = "Hello from Understudy";
 
@@ -50,8 +52,11 @@ pub(super) async fn run_first_job(
     let output = String::from_utf8_lossy(&output_of(&ended)?).into_owned();
     let node = output::cell(&ended, "/attempts/0/node");
     if json {
-        let nodes: Vec<Value> =
-            plan.nodes.iter().map(|node| json!({"name": node.name, "url": node.url()})).collect();
+        let described = |node: &NodePlan| {
+            let zeromq: Value = NODE_PORTS.iter().map(|(link, word)| (*word, node.zeromq(link))).collect();
+            json!({"name": node.name, "url": node.url(), "zeromq": zeromq})
+        };
+        let nodes: Vec<Value> = plan.nodes.iter().map(described).collect();
         let job = json!({"id": id.to_string(), "node": node, "output": output});
         output::line(
             &json!({"url": plan.user_url(), "dir": cluster_dir.path(), "nodes": nodes, "job": job})
@@ -80,18 +85,22 @@ pub(super) async fn wait_until_ready(
     Ok(client)
 }
 
-/// Waits until all voters are there and a node accepts writes.
+/// Waits until all nodes are members, the voters are there and a node accepts writes.
 async fn wait_for_voters(client: &Client, plan: &Plan) -> Result<(), Failure> {
     let deadline = Instant::now() + START_TIMEOUT;
     let (mut next_disk_check, mut had_disk_error) = (Instant::now() + DISK_CHECK_INTERVAL, false);
     loop {
-        let (voters, why) = match client.api.json(ApiRequest::get("/api/v1/status")).await {
+        let (is_complete, why) = match client.api.json(ApiRequest::get("/api/v1/status")).await {
             Ok(status) => {
-                (count_voters(&status), format!("{} of {} voters", count_voters(&status), plan.voters))
+                let (voters, members) =
+                    (count_voters(&status), status["nodes"].as_array().map_or(0, Vec::len));
+                let why =
+                    format!("{voters} of {} voters, {members} of {} nodes", plan.voters, plan.nodes.len());
+                (voters >= plan.voters && members >= plan.nodes.len(), why)
             }
-            Err(error) => (0, error.to_string()),
+            Err(error) => (false, error.to_string()),
         };
-        if voters >= plan.voters && client.api.send(ApiRequest::get("/readyz")).await.is_ok() {
+        if is_complete && client.api.send(ApiRequest::get("/readyz")).await.is_ok() {
             return Ok(());
         }
         let now = Instant::now();
@@ -151,6 +160,15 @@ fn print_addresses(plan: &Plan, cluster_dir: &ClusterDir) -> Result<(), Failure>
     output::line(&format!("Open {}", plan.user_url()))?;
     for node in plan.all() {
         output::line(&format!("  {:<10} {}  log {}", node.name, node.url(), node.console().display()))?;
+    }
+    output::line("ZeroMQ programs connect to any node:")?;
+    for node in plan.all() {
+        let ports = NODE_PORTS.iter().chain(&[("pull", "log lines")]);
+        let ports: Vec<String> =
+            ports.filter_map(|(link, word)| Some(format!("{word} {}", node.zeromq(link)?))).collect();
+        if !ports.is_empty() {
+            output::line(&format!("  {:<10} {}", node.name, ports.join("  ")))?;
+        }
     }
     output::line(&format!("Folder {} ({lifetime})", cluster_dir.path().display()))?;
     output::line(&format!("Try: understudy --server {} run sh 'echo $((6*7))'", plan.user_url()))

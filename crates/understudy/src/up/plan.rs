@@ -69,7 +69,8 @@ impl Plan {
         // In a new cluster there is no node to ask, so the master founds the cluster at once.
         let is_new = names.iter().all(|name| !dir.join(name).join("data").exists());
         let nodes = ports.iter().zip(&names).enumerate().map(|(k, (node_ports, name))| {
-            let others = ports.iter().enumerate().filter(|(other, _)| *other != k);
+            // New workers that find themselves in the list join in its order, and so get their numbers.
+            let others = ports.iter().enumerate().filter(|(other, _)| *other != k || (is_new && k > 0));
             let join: Vec<String> = others.map(|(_, ports)| format!("127.0.0.1:{}", ports.http)).collect();
             let folder = dir.join(name);
             let mut args = node_args(flags, name, node_ports, dir, voters);
@@ -131,6 +132,11 @@ impl NodePlan {
     /// Address of the HTTP server.
     pub(super) fn url(&self) -> String {
         format!("http://127.0.0.1:{}", self.http_port)
+    }
+
+    /// The ZeroMQ address with this name: `clients`, `workers`, `pub` or `pull`.
+    pub(super) fn zeromq(&self, name: &str) -> Option<String> {
+        self.links.iter().find(|(link, _)| link == name).map(|(_, port)| format!("tcp://127.0.0.1:{port}"))
     }
 
     /// Adds arguments to every start.
@@ -354,8 +360,9 @@ mod tests {
             assert!(settings.cluster_key.is_some());
             assert!(settings.webhooks.allow.check("http://10.1.2.3/").is_ok());
             assert_eq!(settings.webhooks.pages.as_deref(), Some("http://127.0.0.1:3001"));
-            assert_eq!(settings.join.len(), if k == 0 { 0 } else { 3 });
-            assert!(!settings.join.contains(&format!("127.0.0.1:{}", node.http_port)));
+            assert_eq!(settings.join.len(), if k == 0 { 0 } else { 4 });
+            let own = format!("{}:{}", settings.advertise, node.http_port);
+            assert_eq!(settings.join.get(k), (k > 0).then_some(&own), "its place gives it its number");
         }
         std::fs::create_dir_all(folder.path().join("worker2/data")).unwrap();
         let old = plan(&["--no-chaos"], folder.path()).unwrap();
