@@ -33,6 +33,8 @@ pub struct ClientWeb {
     pub logdb: Option<String>,
     /// Allowed host names in addition to `localhost` and IP addresses.
     pub hosts: Vec<String>,
+    /// The HTTP port of this container.
+    pub port: u16,
     /// Whether `/stop` is enabled.
     pub chaos: bool,
     /// The token that requests must present. It is also presented to nodes and log store.
@@ -48,10 +50,11 @@ pub struct ClientWeb {
 /// # Errors
 /// [`ClientWebError`] when the list of servers or the address of the log store is invalid.
 pub fn app(client_web: ClientWeb) -> Result<GuardedService, ClientWebError> {
-    let ClientWeb { servers, logdb, hosts, chaos, token, log, stop_switch } = client_web;
+    let ClientWeb { servers, logdb, hosts, port, chaos, token, log, stop_switch } = client_web;
     let log_store =
         logdb.map(|url| LogStoreClient::new(&url, token.as_ref(), stop_switch.watch())).transpose()?;
-    let proxy = ApiProxy::new(&servers, token.as_ref(), log.clone(), Arc::clone(&stop_switch))?;
+    let proxy = ApiProxy::new(&servers, token.as_ref(), log.clone(), port, Arc::clone(&stop_switch))?;
+    tokio::spawn(proxy.clone().follow_leader());
     // Subscribes before the task starts, so that no change is missed.
     tokio::spawn(follow_stop_switch(stop_switch.watch(), Arc::clone(&stop_switch), log.clone()));
     let access = AccessRules::new(log.name(), hosts, chaos, stop_switch).with_token(token);
@@ -106,6 +109,7 @@ mod tests {
             servers: vec!["http://127.0.0.1:1".to_string()],
             logdb: logdb.map(String::from),
             hosts: vec!["client".to_string()],
+            port: 3001,
             chaos,
             token: None,
             log: Log::in_memory("client"),

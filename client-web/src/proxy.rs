@@ -1,4 +1,4 @@
-//! API proxy: forwards each request to the node that answered last, and to the next one if that cannot answer.
+//! API proxy: forwards each request to the leader, or else to the node that answered last, and to the next one if that cannot answer.
 //!
 //! ```text
 //!   request ─▶ ProxiedCall (complete, with key) ─▶ node k ── answer ────▶ streamed to the caller, k remembered
@@ -9,6 +9,8 @@
 //! A write is repeated only with the same `Idempotency-Key`, so it takes effect once even if several nodes receive it.
 
 mod answer;
+mod job_lines;
+mod leader;
 mod limits;
 mod problem;
 mod request;
@@ -21,13 +23,15 @@ use axum::Router;
 use axum::extract::Request;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use http_service::{MetricsText, Problem, ProblemKind, StopSwitch, Token};
+use http_service::{CLIENT_PORT_HEADER, MetricsText, Problem, ProblemKind, StopSwitch, Token};
+use logdb::Log;
 use logdb::record::now_ms;
-use logdb::{Level, Log};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
 use answer::CallResult;
+use job_lines::AwaitedJobs;
+use leader::ServerNames;
 use limits::{BODY_UNITS, CALL_PATIENCE, CALLS, CONNECT_PATIENCE, SERVERS};
 use request::ProxiedCall;
 
@@ -75,8 +79,12 @@ pub struct ApiProxy(Arc<ProxyState>);
 #[derive(Debug)]
 struct ProxyState {
     servers: Vec<ApiServer>,
-    /// Index of the server that answered last.
+    /// Index of the server that is asked first.
     preferred: AtomicUsize,
+    names: ServerNames,
+    awaited: AwaitedJobs,
+    /// The HTTP port of this container, for log lines of the nodes.
+    port: u16,
     client: reqwest::Client,
     log: Log,
     stop_switch: Arc<StopSwitch>,
@@ -87,7 +95,7 @@ struct ProxyState {
 
 impl ApiProxy {
     /// Creates a proxy for these servers (`http://HOST:PORT`). It starts with the first one and presents `token` to all. `log`
-    /// receives lines about jobs submitted through the proxy. While `stop_switch` is stopped, nothing is forwarded.
+    /// receives lines about jobs submitted through the proxy, which listens on `port`. While `stop_switch` is stopped, nothing is forwarded.
     ///
     /// # Errors
     /// [`ServersError`] when an address is invalid, or there are no servers or too many.
@@ -95,6 +103,7 @@ impl ApiProxy {
         servers: &[String],
         token: Option<&Token>,
         log: Log,
+        port: u16,
         stop_switch: Arc<StopSwitch>,
     ) -> Result<Self, ServersError> {
         let servers = servers.iter().map(|given| parse_server(given)).collect::<Result<Vec<_>, _>>()?;
@@ -109,6 +118,9 @@ impl ApiProxy {
             .build()
             .map_err(|error| ServersError::Client(error.to_string()))?;
         Ok(Self(Arc::new(ProxyState {
+            names: ServerNames::new(servers.len()),
+            awaited: AwaitedJobs::default(),
+            port,
             servers,
             preferred: AtomicUsize::new(0),
             client,
@@ -158,7 +170,7 @@ impl ApiProxy {
         false
     }
 
-    /// Indexes of all servers, starting with the one that answered last.
+    /// Indexes of all servers, starting with the preferred one.
     fn server_order(&self) -> impl Iterator<Item = usize> + use<> {
         let (first, count) = (self.0.preferred.load(Ordering::Relaxed), self.0.servers.len());
         (0..count).map(move |k| (first + k) % count)
@@ -184,7 +196,10 @@ impl ApiProxy {
         let deadline = Instant::now() + CALL_PATIENCE + call.wait;
         // Number of attempts that may have taken effect, and the job ids from their responses.
         let (mut uncertain, mut ids) = (0_usize, BTreeSet::new());
-        let mut declined = None;
+        let (mut declined, mut sent) = (None, Vec::new());
+        if call.is_submission() {
+            call.headers.insert(CLIENT_PORT_HEADER, self.0.port.into());
+        }
         for at in self.server_order() {
             if Instant::now() >= deadline
                 || self.0.stop_switch.is_stopped()
@@ -196,12 +211,16 @@ impl ApiProxy {
             let result = self.send(&self.0.servers[at], &mut call).await;
             if !matches!(result, CallResult::Answered(_)) {
                 self.0.counts.failed_tries.fetch_add(1, Ordering::Relaxed);
+                self.on_failure(at);
+            }
+            if matches!(result, CallResult::Answered(_) | CallResult::Unknown(_)) {
+                sent.push((sent_ms, at));
             }
             match result {
                 CallResult::Answered(response) => {
-                    self.0.preferred.store(at, Ordering::Relaxed);
+                    self.on_answer(at, response.headers());
                     if call.is_submission() && is_new(&response, uncertain > 0) {
-                        self.log_submission(at, [began_ms, sent_ms], &response);
+                        self.log_submission(began_ms, &sent, &response);
                     }
                     return response;
                 }
@@ -236,20 +255,6 @@ impl ApiProxy {
             Ok(Err(_)) | Err(_) if call.is_write() => CallResult::Unknown(None),
             Ok(Err(_)) | Err(_) => CallResult::Unreachable,
         }
-    }
-
-    /// Logs `Created payload` and `Sent payload` for a job that was submitted through here. Only the answer has the job's id, so
-    /// both lines are logged late, with the times of the events.
-    fn log_submission(&self, at: usize, [created_ms, sent_ms]: [u64; 2], response: &Response) {
-        let location =
-            response.headers().get(axum::http::header::LOCATION).and_then(|location| location.to_str().ok());
-        let id = location.and_then(|location| location.rsplit('/').next()).and_then(|id| id.parse().ok());
-        let Some(id) = id else { return };
-        let port = self.0.servers[at].port;
-        let created = format!("Created payload: {id}");
-        self.0.log.record_at(created_ms, Level::Info, "accepted", Some(id), &created);
-        let sent = format!("Sent payload: {id} for execution to port: {port}");
-        self.0.log.record_at(sent_ms, Level::Info, "forwarded", Some(id), &sent);
     }
 }
 

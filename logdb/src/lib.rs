@@ -14,13 +14,15 @@
 //! - The texts of a node's lines are made in `node` (`log_lines.rs`).
 //! - Entry points: [`Log::record`], [`logging_router`], [`Shipper::start`] and [`store::run`].
 
-mod buffer;
+mod block;
 mod client;
 pub mod diagnostics;
 pub mod limits;
+mod line;
 pub mod log;
 mod log_file;
 pub mod logging;
+mod order;
 mod rate_limiter;
 pub mod record;
 mod rotating_file;
@@ -28,13 +30,15 @@ mod ship;
 pub mod store;
 mod writer;
 
-pub use buffer::StepText;
 pub use client::{LogStoreClient, LogStoreClientError};
+pub use line::{LAB_EVENT, Line, LineKind};
 pub use log::{EarlierRun, LOG_FOLDER, Log, LogFollower, OpenError};
 pub use log_file::{LogFile, LogFileSettings};
-pub use logging::{ClusterFactPage, ClusterFacts, LogHead, logging_router};
-pub use record::{Level, Record};
-pub use ship::{ShipError, Shipper};
+pub use logging::{ClusterFactPage, ClusterFacts, FactWording, LogHead, logging_router};
+pub use order::in_order;
+pub use rate_limiter::RateLimiter;
+pub use record::{CLUSTER, Level, Record};
+pub use ship::{OtherLogger, ShipError, Shipper};
 pub use store::port::PullError;
 pub use store::tables::StoreError;
 pub use store::{LogStore, LogStoreError, LogStoreSettings};

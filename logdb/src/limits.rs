@@ -65,8 +65,6 @@ pub const PULL_BATCH_BYTES: usize = 1 << 20;
 /// Maximum number of batches that wait for the store's writer. When the queue is full, the port stops reading and senders keep
 /// their lines.
 pub const PULL_BATCHES: usize = 64;
-/// Approximate number of lines per transaction. Large transactions are faster to write.
-pub const STORE_BATCH: usize = 20_000;
 /// Rows per statement. SQLite allows 32,766 bound values.
 pub const STORE_ROWS: usize = 200;
 /// Number of lines in the store. Beyond it, the oldest part is deleted.
@@ -106,10 +104,28 @@ pub const REMOTE_JOB_MS: u64 = 2_000;
 /// Maximum bytes of a response with the lines of one job.
 pub const REMOTE_BYTES: usize = 16 << 20;
 /// Lines sent to the store between two checks of the connection.
-pub const SHIP_BATCH: usize = 256;
-/// Sustained rate of lines sent to the store, low enough for a store that shares a machine with the cluster. If more are recorded
-/// for long, memory drops the oldest before they are sent, and the store misses them.
+pub const SHIP_BATCH: usize = 1_500;
+/// Sustained rate of lines that are sent as JSON, low enough for a store that shares a machine with the cluster. If more are recorded
+/// for long, memory drops the oldest before they are sent, and the store fetches them.
 pub const SHIP_LINES_A_SECOND: u64 = 5_000;
+/// How long the store holds a line before it numbers it, so that its causes from other containers can arrive.
+pub const HOLD_MS: u64 = 500;
+/// Shortest time between two transactions with lines that were held.
+pub const WRITE_EVERY_MS: u64 = 200;
+/// Approximate maximum bytes of lines that are held. Beyond it they are written at once.
+pub const HOLD_BYTES: usize = 64 << 20;
+/// How long lines are held while the store finds out whether it can fetch the facts that they repeat.
+pub const FIND_SOURCE_MS: u64 = 3_000;
+/// Minimum number of lines of one kind that share a row.
+pub const GROUP_LINES: usize = 8;
+/// Maximum number of lines that share a row.
+pub const GROUP_LINES_MOST: usize = 4_000;
+/// Lines that share a row are from one period of this length. The stored data depends on it.
+pub const GROUP_MS: u64 = 256;
+/// Shortest time between two requests for facts.
+pub const FETCH_FACTS_EVERY_MS: u64 = 100;
+/// Time limit for a node to say which facts it has.
+pub const FACT_HEAD_MS: u64 = 2_000;
 /// How often the store asks the containers for their newest numbers, and for what is missing.
 pub const FETCH_EVERY_MS: u64 = 1_000;
 /// How often it asks which members the cluster has.
@@ -118,6 +134,8 @@ pub const MEMBERS_EVERY_MS: u64 = 10_000;
 pub const FETCH_SOURCES: usize = 256;
 /// Lines that it asks for at once.
 pub const FETCH_LINES: usize = 2_000;
+/// Facts that it asks for at once. Their texts are short.
+pub const FETCH_FACTS: usize = PAGE_LINES_MOST;
 /// Lines that it asks one container for in a round. The rest follows in the next ones, so that no container is slowed down.
 pub const FETCH_LINES_A_ROUND: usize = 10_000;
 /// Facts that it asks for in a round.

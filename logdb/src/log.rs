@@ -11,8 +11,8 @@ use protocol::JobId;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, watch};
 
-use crate::buffer::{LineSlot, ServiceStep, StepText};
 use crate::limits;
+use crate::line::{Line, LineKind};
 use crate::record::{Level, Record, now_ms, safe_name};
 use crate::writer::{Console, LogWriter, NO_NUMBER, files};
 
@@ -67,13 +67,13 @@ pub struct EarlierRun {
 
 #[derive(Default)]
 struct RingBuffer {
-    lines: VecDeque<LineSlot>,
+    lines: VecDeque<Line>,
     bytes: usize,
     last: u64,
     /// Number of the last line that was taken to be written. `None` without a writer.
     taken: Option<u64>,
     /// Lines that have left memory before they were written. Very many lines about jobs must not hide these.
-    unwritten: VecDeque<LineSlot>,
+    unwritten: VecDeque<Line>,
 }
 
 #[derive(Clone, Copy)]
@@ -121,14 +121,20 @@ impl Log {
         self.record_at(now_ms(), level, event, job, message);
     }
 
-    /// Adds a routine line about a job. `text` formats the line only when it is read, because there are very many such lines.
-    pub fn record_step(&self, event: &'static str, job: JobId, port: Option<u16>, text: StepText) {
-        let step = ServiceStep { seq: 0, time_ms: now_ms(), event, job, port, text };
-        self.shared.push(|seq| LineSlot::Step(ServiceStep { seq, ..step }));
+    /// Adds a routine line about a job. There are very many of them, so they share their `kind`.
+    pub fn record_step(&self, time_ms: u64, kind: &Arc<LineKind>, job: JobId) {
+        self.shared.push(time_ms, Some(job), Arc::clone(kind));
         self.wake_writer();
     }
 
-    /// Adds a line about another node.
+    /// Adds a line that says nothing but what a fact of the ledger says.
+    pub fn record_fact(&self, level: Level, event: &'static str, job: Option<JobId>, message: &str) {
+        let kind = LineKind::of_text(level, event.into(), Arc::clone(&self.shared.name), job, message.into());
+        self.shared.push(now_ms(), job, Arc::new(kind.redundant()));
+        self.wake_writer();
+    }
+
+    /// Adds a line about another node, which logs the same itself.
     pub fn record_of<'m>(
         &self,
         node: &str,
@@ -137,7 +143,8 @@ impl Log {
         job: Option<JobId>,
         message: impl Into<Cow<'m, str>>,
     ) {
-        self.shared.add(now_ms(), Some(node), level, event.into(), job, message.into());
+        let kind = LineKind::of_text(level, event.into(), safe_name(node), job, message.into());
+        self.shared.push(now_ms(), job, Arc::new(kind.redundant()));
         self.wake_writer();
     }
 
@@ -150,7 +157,7 @@ impl Log {
         job: Option<JobId>,
         message: impl Into<Cow<'m, str>>,
     ) {
-        self.shared.add(time_ms, None, level, event.into(), job, message.into());
+        self.shared.add(time_ms, level, event.into(), job, message.into());
         self.wake_writer();
     }
 
@@ -193,7 +200,7 @@ impl Log {
     /// Number of the oldest line in memory, or 0 if there is none.
     #[must_use]
     pub fn first(&self) -> u64 {
-        self.shared.ring().lines.front().map_or(0, LineSlot::seq)
+        self.shared.ring().lines.front().map_or(0, |line| line.seq)
     }
 
     /// Number of the newest line, or 0 if there is none.
@@ -206,6 +213,24 @@ impl Log {
     #[must_use]
     pub fn after(&self, seq: u64, limit: usize) -> Vec<Arc<Record>> {
         self.shared.after(seq, limit)
+    }
+
+    /// Like [`Log::after`], without formatting the lines.
+    pub(crate) fn lines_after(&self, seq: u64, limit: usize) -> Vec<Line> {
+        self.shared.lines(limit, |lines| lines.partition_point(|line| line.seq <= seq))
+    }
+
+    /// The source of the lines: `NAME/INCARNATION`.
+    pub(crate) fn source(&self) -> &Arc<str> {
+        &self.shared.source
+    }
+
+    /// Returns the lines about this job that are in memory, in order.
+    #[must_use]
+    pub fn of_job(&self, job: JobId) -> Vec<Arc<Record>> {
+        let lines: Vec<Line> =
+            self.shared.ring().lines.iter().filter(|line| line.job == Some(job)).cloned().collect();
+        lines.iter().map(|line| Arc::new(line.record(self.source()))).collect()
     }
 
     /// Returns the newest `limit` lines, in order.
@@ -319,7 +344,7 @@ impl LogShared {
 
     /// Adds a line about the container in memory only. Used for problems of files and console.
     pub(crate) fn note(&self, level: Level, event: &'static str, message: &str) {
-        self.add(now_ms(), None, level, Cow::Borrowed(event), None, message.into());
+        self.add(now_ms(), level, Cow::Borrowed(event), None, message.into());
     }
 
     fn ring(&self) -> MutexGuard<'_, RingBuffer> {
@@ -336,31 +361,25 @@ impl LogShared {
         new_lines
     }
 
-    /// Adds a line about `node`, or about this container if that is `None`.
+    /// Adds a line about this container.
     fn add(
         &self,
         time_ms: u64,
-        node: Option<&str>,
         level: Level,
         event: Cow<'static, str>,
         job: Option<JobId>,
         message: Cow<'_, str>,
     ) {
-        let node = node.map_or_else(|| Arc::clone(&self.name), safe_name);
-        let source = Arc::clone(&self.source);
-        let mut record = Record::of_node(source, 0, time_ms, level, event, job, node, message);
-        self.push(|seq| {
-            record.seq = seq;
-            LineSlot::Formatted(Arc::new(record))
-        });
+        let node = Arc::clone(&self.name);
+        self.push(time_ms, job, Arc::new(LineKind::of_text(level, event, node, job, message)));
     }
 
     /// Numbers a line and adds it.
-    fn push(&self, line: impl FnOnce(u64) -> LineSlot) {
+    fn push(&self, time_ms: u64, job: Option<JobId>, kind: Arc<LineKind>) {
         let mut ring = self.ring();
         ring.last += 1;
-        let line = line(ring.last);
-        ring.push(line);
+        let seq = ring.last;
+        ring.push(Line { seq, time_ms, job, kind });
         // Notifies under the lock, so that followers see the numbers in order. Sending does not block. Without followers it is
         // skipped.
         if self.new_lines.receiver_count() > 0 {
@@ -370,46 +389,41 @@ impl LogShared {
 
     /// Returns the oldest `limit` lines with numbers above `seq`, in order.
     fn after(&self, seq: u64, limit: usize) -> Vec<Arc<Record>> {
-        self.read(limit, |lines| lines.partition_point(|line| line.seq() <= seq))
+        self.read(limit, |lines| lines.partition_point(|line| line.seq <= seq))
     }
 
     /// Takes the next lines to be written, after number `seq`. Of those that have left memory, only the important ones are there.
-    pub(crate) fn take_unwritten(&self, seq: u64, limit: usize) -> Vec<LineSlot> {
+    pub(crate) fn take_unwritten(&self, seq: u64, limit: usize) -> Vec<Line> {
         let mut ring = self.ring();
         let waiting = ring.unwritten.len().min(limit);
-        let mut lines: Vec<LineSlot> = ring.unwritten.drain(..waiting).collect();
-        let start = ring.lines.partition_point(|line| line.seq() <= seq);
+        let mut lines: Vec<Line> = ring.unwritten.drain(..waiting).collect();
+        let start = ring.lines.partition_point(|line| line.seq <= seq);
         lines.extend(ring.lines.iter().skip(start).take(limit - waiting).cloned());
-        ring.taken = Some(lines.last().map_or(seq, LineSlot::seq));
+        ring.taken = Some(lines.last().map_or(seq, |line| line.seq));
         lines
     }
 
-    fn slots(&self, limit: usize, start: impl FnOnce(&VecDeque<LineSlot>) -> usize) -> Vec<LineSlot> {
+    fn lines(&self, limit: usize, start: impl FnOnce(&VecDeque<Line>) -> usize) -> Vec<Line> {
         let ring = self.ring();
         ring.lines.iter().skip(start(&ring.lines)).take(limit).cloned().collect()
     }
 
     /// Formats at most `limit` lines, starting at the index that `start` returns.
-    fn read(&self, limit: usize, start: impl FnOnce(&VecDeque<LineSlot>) -> usize) -> Vec<Arc<Record>> {
-        let lines = self.slots(limit, start);
+    fn read(&self, limit: usize, start: impl FnOnce(&VecDeque<Line>) -> usize) -> Vec<Arc<Record>> {
+        let lines = self.lines(limit, start);
         // Formats after the lock is released, so that recording does not wait.
-        lines.into_iter().map(|line| self.record(line)).collect()
-    }
-
-    /// Formats a line.
-    pub(crate) fn record(&self, line: LineSlot) -> Arc<Record> {
-        line.record(&self.source, &self.name)
+        lines.iter().map(|line| Arc::new(line.record(&self.source))).collect()
     }
 }
 
 impl RingBuffer {
-    fn push(&mut self, line: LineSlot) {
+    fn push(&mut self, line: Line) {
         self.bytes += line.weight_bytes();
         self.lines.push_back(line);
         while self.lines.len() > limits::RING_LINES || self.bytes > limits::RING_BYTES {
             let Some(oldest) = self.lines.pop_front() else { break };
             self.bytes -= oldest.weight_bytes();
-            let is_unwritten = self.taken.is_some_and(|taken| oldest.seq() > taken);
+            let is_unwritten = self.taken.is_some_and(|taken| oldest.seq > taken);
             if is_unwritten && !oldest.is_common() && self.unwritten.len() < limits::UNWRITTEN_LINES {
                 self.unwritten.push_back(oldest);
             }
@@ -463,7 +477,7 @@ mod tests {
         let log = Log::in_memory("n1");
         log.record(Level::Info, "test", None, "before");
         let job = JobId(7);
-        log.record_step("sent", job, Some(3_002), |job, port| format!("{job} to {port:?}\n"));
+        log.record_step(now_ms(), &Arc::new(LineKind::step("sent", "n1", "", " to Some(3002)\n")), job);
         log.record(Level::Info, "sent", Some(job), format!("{job} to Some(3002)\n"));
         let [step, recorded] = &log.after(1, 9)[..] else { unreachable!("there are two more") };
         assert_eq!((step.seq, recorded.seq), (2, 3));

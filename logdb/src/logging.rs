@@ -17,15 +17,26 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{self, Stream, StreamExt as _};
 use serde::{Deserialize, Serialize};
 
-use crate::limits;
+use crate::line::Line;
 use crate::log::{EarlierRun, Log};
-use crate::record::Record;
+use crate::record::{CLUSTER, Record};
+use crate::{block, limits};
 use page::PageLine;
 use query::{Format, LogQuery, LogSource};
 
-/// Reads facts of the ledger as records. The arguments are `(after, limit)`: the result is the oldest `limit` facts above
+/// Reads facts of the ledger as lines. The arguments are `(after, limit, wording)`: the result is the oldest `limit` facts above
 /// `after`, or the newest ones if that is `None`.
-pub type ClusterFacts = Arc<dyn Fn(Option<u64>, usize) -> BoxFuture<'static, ClusterFactPage> + Send + Sync>;
+pub type ClusterFacts =
+    Arc<dyn Fn(Option<u64>, usize, FactWording) -> BoxFuture<'static, ClusterFactPage> + Send + Sync>;
+
+/// For which place facts are worded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FactWording {
+    /// A list of facts only: a job begins with its acceptance.
+    Alone,
+    /// Among the lines of containers, which tell what happened before: facts are the lines of the leader.
+    AmongLines,
+}
 
 /// A page of facts of the ledger, in order.
 #[derive(Clone, Debug, Default)]
@@ -35,7 +46,7 @@ pub struct ClusterFactPage {
     /// Number of the newest fact.
     pub last: u64,
     /// The requested facts.
-    pub records: Vec<Record>,
+    pub lines: Vec<Line>,
     /// Identifies the numbering: cluster and epoch.
     pub ledger: Option<String>,
 }
@@ -121,11 +132,15 @@ impl LineView {
     }
 
     fn own_lines(&self, query: &LogQuery) -> Response {
-        let lines = self.select(query);
-        let first = render(query, &self.head(), &lines);
-        if !query.follow {
-            return lines_response(query, Body::from(first));
+        if let (Some(Format::Block), Some(after)) = (query.format, query.after) {
+            let lines = self.log.lines_after(after, query.limit);
+            return block_response(query, &self.head(), self.log.source(), &lines);
         }
+        let lines = self.select(query);
+        if !query.follow {
+            return page_response(query, &self.head(), &lines);
+        }
+        let first = render(query, &self.head(), &lines);
         let seen = lines.last().map_or(query.after.unwrap_or(0).min(self.log.last()), |record| record.seq);
         let Some(follower) = self.log.follow(seen) else {
             let detail = format!("{} readers follow this log already", limits::FOLLOWERS);
@@ -182,19 +197,25 @@ impl LineView {
             }
         };
         let newest = &lines[lines.len().saturating_sub(query.limit)..];
-        lines_response(query, Body::from(render(query, &head, newest)))
+        page_response(query, &head, newest)
     }
 
     async fn cluster_lines(&self, query: &LogQuery) -> Response {
         let Some(source) = self.cluster.clone() else {
             return error_response(StatusCode::NOT_FOUND, "parameter source: only nodes have a ledger");
         };
-        let ClusterFactPage { first, last, records, ledger } = source(query.after, query.limit).await;
-        let lines: Vec<Arc<Record>> = records.into_iter().map(Arc::new).collect();
-        let begin = render(query, &LogHead { first, last, ledger, ..LogHead::default() }, &lines);
-        if !query.follow {
-            return lines_response(query, Body::from(begin));
+        let is_block = query.format == Some(Format::Block);
+        let wording = if is_block { FactWording::AmongLines } else { FactWording::Alone };
+        let ClusterFactPage { first, last, lines, ledger } = source(query.after, query.limit, wording).await;
+        let head = LogHead { first, last, ledger, ..LogHead::default() };
+        if is_block {
+            return block_response(query, &head, &Arc::from(CLUSTER), &lines);
         }
+        let lines = fact_records(&lines);
+        if !query.follow {
+            return page_response(query, &head, &lines);
+        }
+        let begin = render(query, &head, &lines);
         let seen = lines.last().map_or(query.after.unwrap_or(0).min(last), |record| record.seq);
         let format = query.format;
         let new_lines =
@@ -204,8 +225,8 @@ impl LineView {
                     if !is_behind {
                         tokio::time::sleep(Duration::from_millis(limits::CLUSTER_POLL_MS)).await;
                     }
-                    let page = source(Some(seen), limits::PAGE_LINES).await;
-                    let lines: Vec<_> = page.records.into_iter().map(Arc::new).collect();
+                    let page = source(Some(seen), limits::PAGE_LINES, wording).await;
+                    let lines = fact_records(&page.lines);
                     is_behind = lines.len() >= limits::PAGE_LINES;
                     if let Some(record) = lines.last() {
                         seen = record.seq;
@@ -217,8 +238,33 @@ impl LineView {
     }
 }
 
+fn fact_records(lines: &[Line]) -> Vec<Arc<Record>> {
+    let source = Arc::from(CLUSTER);
+    lines.iter().map(|line| Arc::new(line.record(&source))).collect()
+}
+
 fn line(record: &Record) -> PageLine {
-    PageLine { seq: record.seq, level: record.level, text: record.text() }
+    PageLine { seq: record.seq, level: record.level, time_ms: None, text: record.text() }
+}
+
+/// Answers with these lines, which are of one source.
+fn page_response(query: &LogQuery, head: &LogHead, records: &[Arc<Record>]) -> Response {
+    if query.format == Some(Format::Block) {
+        let source = records.first().map(|record| Arc::clone(&record.source)).unwrap_or_default();
+        let lines: Vec<Line> =
+            records.iter().map(|record| Line::of_record((**record).clone(), None)).collect();
+        return block_response(query, head, &source, &lines);
+    }
+    let mut records = records.to_vec();
+    if query.is_by_time {
+        records.sort_by_key(|record| record.time_ms);
+    }
+    lines_response(query, Body::from(render(query, head, &records)))
+}
+
+fn block_response(query: &LogQuery, head: &LogHead, source: &Arc<str>, lines: &[Line]) -> Response {
+    let (block, _) = block::encode(source, head.number, lines, usize::MAX);
+    lines_response(query, Body::from([head.line().into_bytes(), block].concat()))
 }
 
 /// Formats the lines. JSON lines start with a head.
@@ -249,6 +295,7 @@ fn as_stream(
 pub(crate) fn lines_response(query: &LogQuery, body: Body) -> Response {
     let kind = match query.format {
         Some(Format::Jsonl) => "application/x-ndjson",
+        Some(Format::Block) => "application/octet-stream",
         Some(Format::Text) | None => "text/plain; charset=utf-8",
     };
     with_safe_headers(([(header::CONTENT_TYPE, kind)], body))

@@ -3,7 +3,8 @@
 use std::time::{Duration, Instant};
 
 /// Permits per second, and the maximum that accumulates while idle.
-pub(crate) struct RateLimiter {
+#[derive(Debug)]
+pub struct RateLimiter {
     a_second: u64,
     most: u64,
     left: u64,
@@ -13,7 +14,8 @@ pub(crate) struct RateLimiter {
 
 impl RateLimiter {
     /// Starts with the maximum of permits.
-    pub(crate) fn new(a_second: u64, most: u64) -> Self {
+    #[must_use]
+    pub fn new(a_second: u64, most: u64) -> Self {
         Self { a_second, most, left: most, since: Instant::now() }
     }
 
@@ -26,7 +28,7 @@ impl RateLimiter {
     }
 
     /// Takes one permit. Returns false if none is available.
-    pub(crate) fn take(&mut self) -> bool {
+    pub fn take(&mut self) -> bool {
         let has_one = self.left() > 0;
         if has_one {
             self.try_take(1);

@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits;
 
+/// Source of facts of the ledger.
+pub const CLUSTER: &str = "cluster";
+
 /// Severity of a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -64,6 +67,9 @@ pub struct Record {
     pub node: Arc<str>,
     /// The text.
     pub message: String,
+    /// Whether the line says nothing but what a fact of the ledger says, or a line of the node that it is about.
+    #[serde(rename = "redundant", default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_redundant: bool,
 }
 
 impl Record {
@@ -83,31 +89,13 @@ impl Record {
         node: &str,
         message: &str,
     ) -> Self {
-        Self::of_node(source, seq, time_ms, level, event, job, safe_name(node), message.into())
-    }
-
-    /// Like [`Record::new`], for a node name that is already escaped and can be shared.
-    #[expect(clippy::too_many_arguments, reason = "as above")]
-    pub(crate) fn of_node(
-        source: impl Into<Arc<str>>,
-        seq: u64,
-        time_ms: u64,
-        level: Level,
-        event: impl Into<Cow<'static, str>>,
-        job: Option<JobId>,
-        node: Arc<str>,
-        message: Cow<'_, str>,
-    ) -> Self {
         let event = event.into();
         let event = match escape(&event, limits::NAME_BYTES) {
             Cow::Borrowed(_) => event,
             Cow::Owned(escaped) => Cow::Owned(escaped),
         };
-        let message = match escape(&message, limits::MESSAGE_BYTES) {
-            Cow::Borrowed(_) => message.into_owned(),
-            Cow::Owned(escaped) => escaped,
-        };
-        Self { source: source.into(), seq, time_ms, level, event, job, node, message }
+        let (node, message) = (safe_name(node), escape(message, limits::MESSAGE_BYTES).into_owned());
+        Self { source: source.into(), seq, time_ms, level, event, job, node, message, is_redundant: false }
     }
 
     /// Formats the line for people: number, time, level, node and message.
@@ -132,13 +120,6 @@ impl Record {
             Ok(()) => {}
             Err(error) => unreachable!("a record of texts and numbers is always JSON: {error}"),
         }
-    }
-
-    /// Approximate memory usage.
-    #[must_use]
-    pub fn weight_bytes(&self) -> usize {
-        let fixed = 160;
-        fixed + self.message.capacity() + self.event.len() + self.node.len()
     }
 }
 

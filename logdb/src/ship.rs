@@ -6,6 +6,10 @@
 //! ```
 //! PUSH sockets get no confirmations, and a lost connection also loses the messages in ZeroMQ's queues. So the shipper does not
 //! track delivery: after each reconnect it sends all lines in memory again.
+//!
+//! The form of the lines depends on who receives them ([`receiver`]).
+
+mod receiver;
 
 use std::io;
 use std::sync::Arc;
@@ -16,15 +20,24 @@ use tokio::runtime::Runtime;
 use tokio::sync::watch;
 use zmq::{DONTWAIT, Socket, SocketEvent};
 
-use crate::limits;
+use crate::line::{LAB_EVENT, Line};
 use crate::log::Log;
 use crate::rate_limiter::RateLimiter;
-use crate::store::port::IncomingRecord;
+use crate::store::input::IncomingRecord;
+use crate::{block, limits};
+pub use receiver::OtherLogger;
+use receiver::{LineForm, ReceiverProbe};
 
 /// How often an idle shipper checks its connection.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// Pause while the store accepts no lines.
 const PAUSE: Duration = Duration::from_millis(50);
+/// How long lines are collected before they are sent together.
+const GATHER: Duration = Duration::from_millis(30);
+/// The event of the line with which a container says that `/stop` has stopped it.
+const STOPPED_EVENT: &str = "stopped";
+/// How long a container that is told to stop goes on sending, until that line is sent.
+const STOP_PATIENCE: Duration = Duration::from_secs(1);
 /// How long the first lines wait until the container has its number.
 const NUMBER_PATIENCE: Duration = Duration::from_secs(5);
 /// How long ZeroMQ may send remaining messages after the socket is closed.
@@ -55,11 +68,16 @@ pub struct Shipper {
 
 impl Shipper {
     /// Starts to send `log` to `endpoint` (`tcp://HOST:PORT`). The host name is resolved at each attempt to connect. While
-    /// `stopped` is true, the socket is closed.
+    /// `stopped` is true, the socket is closed; the line that says so is the last one before.
     ///
     /// # Errors
     /// [`ShipError`] when the endpoint is invalid or no thread can be started.
-    pub fn start(log: &Log, endpoint: &str, stopped: watch::Receiver<bool>) -> Result<Self, ShipError> {
+    pub fn start(
+        log: &Log,
+        endpoint: &str,
+        other_logger: OtherLogger,
+        stopped: watch::Receiver<bool>,
+    ) -> Result<Self, ShipError> {
         let failed = |why: String| ShipError { endpoint: endpoint.to_string(), why };
         let connection = ShipConnection::open(endpoint).map_err(|error| failed(error.to_string()))?;
         let (deadline, deadline_receiver) = watch::channel(None);
@@ -68,7 +86,10 @@ impl Shipper {
             runtime: runtime.map_err(|error| failed(error.to_string()))?,
             log: log.clone(),
             endpoint: endpoint.to_string(),
+            other_logger,
             connection: Some(connection),
+            sent: 0,
+            stop: StopProgress::Running,
             stopped,
             deadline_receiver,
             started: Instant::now(),
@@ -101,11 +122,24 @@ struct ShipWorker {
     runtime: Runtime,
     log: Log,
     endpoint: String,
+    other_logger: OtherLogger,
     connection: Option<ShipConnection>,
+    /// Number of the last line that was sent.
+    sent: u64,
+    stop: StopProgress,
     stopped: watch::Receiver<bool>,
     deadline_receiver: watch::Receiver<Option<Instant>>,
     started: Instant,
     limiter: RateLimiter,
+}
+
+/// How far a container is with `/stop`.
+#[derive(Clone, Copy)]
+enum StopProgress {
+    Running,
+    /// It was told to stop at this time, and has not said yet that it has.
+    Stopping(Instant),
+    Stopped,
 }
 
 /// Result of one step.
@@ -122,7 +156,7 @@ enum ShipResult {
 impl ShipWorker {
     fn serve(&mut self) {
         loop {
-            let is_stopped = *self.stopped.borrow_and_update();
+            let is_stopped = self.has_stopped();
             let result = if is_stopped {
                 self.connection = None;
                 ShipResult::Idle
@@ -143,6 +177,19 @@ impl ShipWorker {
         }
     }
 
+    /// Returns true if the container is stopped and has sent its last line.
+    fn has_stopped(&mut self) -> bool {
+        self.stop = match (*self.stopped.borrow_and_update(), self.stop) {
+            (false, _) => StopProgress::Running,
+            (true, StopProgress::Running) => StopProgress::Stopping(Instant::now()),
+            (true, StopProgress::Stopping(since)) if since.elapsed() >= STOP_PATIENCE => {
+                StopProgress::Stopped
+            }
+            (true, stop) => stop,
+        };
+        matches!(self.stop, StopProgress::Stopped)
+    }
+
     /// Sends up to `SHIP_BATCH` new lines without blocking.
     fn send_batch(&mut self) -> ShipResult {
         let number = self.log.number();
@@ -157,25 +204,44 @@ impl ShipWorker {
             self.connection = ShipConnection::open(&self.endpoint).ok();
         }
         let Some(connection) = &mut self.connection else { return ShipResult::Stuck };
-        connection.restart_after_reconnect();
-        let most = usize::try_from(self.limiter.left()).unwrap_or(usize::MAX).min(limits::SHIP_BATCH);
+        if let Some(is_connected) = connection.last_change() {
+            connection.form = None;
+            connection.probe = is_connected.then(|| ReceiverProbe::start(&self.endpoint, self.other_logger));
+        }
+        if let Some(form) = connection.probe.as_mut().and_then(ReceiverProbe::form) {
+            (connection.form, connection.probe) = (Some(form), None);
+            // The lab's logger would write repeated lines twice.
+            if form != LineForm::LabText {
+                self.sent = 0;
+            }
+        }
+        let Some(form) = connection.form else {
+            return if self.log.last() > self.sent { ShipResult::Stuck } else { ShipResult::Idle };
+        };
+        let allowed = if form == LineForm::Json { self.limiter.left() } else { u64::MAX };
+        let most = usize::try_from(allowed).unwrap_or(usize::MAX).min(limits::SHIP_BATCH);
         if most == 0 {
             return ShipResult::Stuck;
         }
-        let lines = self.log.after(connection.seen, most);
-        self.limiter.try_take(lines.len() as u64);
-        for record in &lines {
-            let frame = IncomingRecord { record: (**record).clone(), number }.frame();
-            if connection.socket.send(frame.as_bytes(), DONTWAIT).is_err() {
-                return ShipResult::Stuck;
-            }
-            connection.seen = record.seq;
+        let lines = self.log.lines_after(self.sent, most);
+        let count = connection.send(form, self.log.source(), number, &lines);
+        let sent = &lines[..count];
+        self.limiter.try_take(count as u64);
+        self.sent = sent.last().map_or(self.sent, |line| line.seq);
+        if sent.last().is_some_and(|line| line.kind.event == STOPPED_EVENT) && *self.stopped.borrow() {
+            self.stop = StopProgress::Stopped;
         }
-        if lines.is_empty() { ShipResult::Idle } else { ShipResult::Busy }
+        match count {
+            _ if count < lines.len() => ShipResult::Stuck,
+            _ if count == most => ShipResult::Busy,
+            _ => ShipResult::Idle,
+        }
     }
 
     fn wait(&mut self, is_stopped: bool) {
-        let seen = self.connection.as_ref().map_or(u64::MAX, |connection| connection.seen);
+        let seen = self.sent;
+        // Recording then need not wake this thread for each line.
+        std::thread::sleep(GATHER);
         let Self { runtime, log, stopped, deadline_receiver, .. } = self;
         // Waits for the first of these events. If a sender is gone, only the others count.
         runtime.block_on(async {
@@ -189,11 +255,13 @@ impl ShipWorker {
     }
 }
 
-/// A PUSH socket with its connection events and the number of the last line sent.
+/// A PUSH socket with its connection events.
 struct ShipConnection {
     socket: Socket,
     monitor: Socket,
-    seen: u64,
+    /// `None` until the receiver of the current connection is known.
+    form: Option<LineForm>,
+    probe: Option<ReceiverProbe>,
     /// Last, so that it is dropped after the sockets.
     _context: broker::DialingContext,
 }
@@ -213,20 +281,38 @@ impl ShipConnection {
         socket.set_heartbeat_ivl(HEARTBEAT_MS)?;
         socket.set_heartbeat_timeout(SILENCE_MS)?;
         socket.set_heartbeat_ttl(SILENCE_MS)?;
-        socket.monitor(MONITOR, i32::from(SocketEvent::HANDSHAKE_SUCCEEDED.to_raw()))?;
+        let events = SocketEvent::HANDSHAKE_SUCCEEDED.to_raw() | SocketEvent::DISCONNECTED.to_raw();
+        socket.monitor(MONITOR, i32::from(events))?;
         let monitor = context.socket(zmq::PAIR)?;
         monitor.set_linger(0)?;
         monitor.connect(MONITOR)?;
         socket.connect(endpoint)?;
-        Ok(Self { socket, monitor, seen: 0, _context: context })
+        Ok(Self { socket, monitor, form: None, probe: None, _context: context })
     }
 
-    /// Starts again with the oldest line after each new connection.
-    fn restart_after_reconnect(&mut self) {
-        // Each event is a message of two frames, and only new connections are reported.
-        while self.monitor.recv_multipart(DONTWAIT).is_ok() {
-            self.seen = 0;
+    /// Returns whether there is a connection, if that has changed since the last call.
+    fn last_change(&self) -> Option<bool> {
+        // Each event is a message of two frames, and begins with its kind.
+        let event = std::iter::from_fn(|| self.monitor.recv_multipart(DONTWAIT).ok()).last()?;
+        Some(event.first()?.starts_with(&SocketEvent::HANDSHAKE_SUCCEEDED.to_raw().to_ne_bytes()))
+    }
+
+    /// Sends lines without blocking. Returns how many of them ZeroMQ has taken.
+    fn send(&self, form: LineForm, source: &Arc<str>, number: Option<u32>, lines: &[Line]) -> usize {
+        let mut sent = 0;
+        while let Some(line) = lines.get(sent) {
+            let (frame, count) = match form {
+                LineForm::Blocks => block::encode(source, number, &lines[sent..], limits::FRAME_BYTES),
+                LineForm::Json => (IncomingRecord { record: line.record(source), number }.frame().into(), 1),
+                LineForm::LabText if line.kind.event == LAB_EVENT => (line.message().into(), 1),
+                LineForm::LabText => (Vec::new(), 1),
+            };
+            if !frame.is_empty() && self.socket.send(frame, DONTWAIT).is_err() {
+                break;
+            }
+            sent += count;
         }
+        sent
     }
 }
 

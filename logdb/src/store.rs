@@ -9,6 +9,8 @@
 //! Pushing is quick, fetching is complete: a container numbers its lines, so the store knows which ones it lacks, and asks for them.
 
 mod fetch;
+mod held_lines;
+pub(crate) mod input;
 pub(crate) mod port;
 mod routes;
 mod search_routes;
@@ -29,11 +31,12 @@ use tokio::task::JoinHandle;
 use crate::record::{Level, Record, now_ms};
 use crate::writer::Console;
 use crate::{diagnostics, limits};
-use fetch::{Fetcher, Progress};
-use port::{IncomingRecord, PrivateEndpoint, PullError, PullPort, StoreInput};
+use fetch::{Directory, Fetcher};
+use input::{IncomingRecord, StoreInput};
+use port::{PrivateEndpoint, PullError, PullPort};
 use routes::StoreReader;
 use tables::{LogTables, PartSizes, StoreError};
-use writer::{StoreHealth, StoreWriter, TextFile};
+use writer::{StoreConsole, StoreHealth, StoreWriter, TextFile};
 
 /// Time limit at shutdown, for the port and for the writer.
 const SHUTDOWN_PATIENCE: Duration = Duration::from_secs(2);
@@ -135,7 +138,7 @@ pub struct LogStore {
     tables: LogTables,
     source: Arc<str>,
     /// A weak sender, because the writer ends when no strong sender is left.
-    own_lines: mpsc::WeakSender<StoreInput>,
+    own_lines: mpsc::WeakSender<Vec<StoreInput>>,
     ending: watch::Sender<bool>,
     port_controller: JoinHandle<()>,
     fetcher: Option<JoinHandle<()>>,
@@ -157,27 +160,28 @@ impl LogStore {
         let pull = PullPort::bind(&settings.pull, &private, lines.clone(), Arc::clone(&health.dropped))?;
         health.set_port(pull.meter());
         let pull_address = pull.address().to_string();
+        let directory = (!settings.sources.is_empty()).then(Arc::<Directory>::default);
         let writer = StoreWriter {
             appender,
             file,
-            console,
+            console: console.map(StoreConsole::new),
+            directory: directory.clone(),
             stopped: stop_switch.watch(),
             last,
             health: Arc::clone(&health),
         };
-        let progress = (!settings.sources.is_empty()).then(Arc::<Progress>::default);
-        let fetcher = match &progress {
-            Some(progress) => {
+        let fetcher = match &directory {
+            Some(directory) => {
                 let (lines, stopped) = (lines.downgrade(), stop_switch.watch());
                 let token = settings.token.as_ref();
                 let fetcher =
-                    Fetcher::new(&settings.sources, token, tables.clone(), lines, Arc::clone(progress));
+                    Fetcher::new(&settings.sources, token, tables.clone(), lines, Arc::clone(directory));
                 Some(tokio::spawn(fetcher.map_err(LogStoreError::Fetch)?.serve(stopped)))
             }
             None => None,
         };
         let reader =
-            StoreReader::new(&settings.name, tables.clone(), last_receiver, Arc::clone(&health), progress);
+            StoreReader::new(&settings.name, tables.clone(), last_receiver, Arc::clone(&health), directory);
         let mut hosts = settings.allowed_hosts.clone();
         hosts.push(settings.listen_host.clone());
         let access = AccessRules::new(&settings.name, hosts, settings.chaos, Arc::clone(&stop_switch));
@@ -235,7 +239,7 @@ impl LogStore {
             let source = Arc::clone(&source);
             let record =
                 Record::new(source, *last_seq, report.time_ms, level, event, None, &name, &report.text);
-            place.send(vec![IncomingRecord { record, number: None }].into());
+            place.send(vec![IncomingRecord { record, number: None }.into()]);
         });
     }
 
@@ -260,7 +264,7 @@ fn text_file(path: &Path) -> Result<TextFile, LogStoreError> {
 struct StoreLog {
     source: Arc<str>,
     last_seq: u64,
-    lines: mpsc::Sender<StoreInput>,
+    lines: mpsc::Sender<Vec<StoreInput>>,
 }
 
 impl StoreLog {
@@ -270,7 +274,7 @@ impl StoreLog {
         let record =
             Record::new(Arc::clone(&self.source), self.last_seq, time_ms, level, event, None, name, message);
         // Sending fails only when the store is ending.
-        let _ = self.lines.send(vec![IncomingRecord { record, number: None }].into()).await;
+        let _ = self.lines.send(vec![IncomingRecord { record, number: None }.into()]).await;
     }
 }
 

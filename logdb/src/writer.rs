@@ -10,11 +10,11 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use crate::buffer::LineSlot;
 use crate::limits;
+use crate::line::Line;
 use crate::log::LogShared;
 use crate::rate_limiter::RateLimiter;
-use crate::record::{Level, Record};
+use crate::record::Level;
 use files::TextFiles;
 
 /// Receives one or more console lines, separated by line ends and without a final one. Called on the log's writer thread.
@@ -35,7 +35,7 @@ const GATHER: Duration = Duration::from_millis(20);
 const WARN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Text of the warning, after the number of dropped lines.
-const DROPPED: &str = " lines came too fast for the log's console";
+pub(crate) const DROPPED: &str = " lines came too fast for the log's console";
 
 /// Messages that may wait for the thread: one that wakes it, and callers that wait for a flush.
 const WAITING_MESSAGES: usize = 16;
@@ -156,30 +156,19 @@ impl WriterThread {
     fn write_new(&mut self) {
         while let Some(shared) = self.shared.upgrade() {
             let lines = shared.take_unwritten(self.seen, limits::PAGE_LINES);
-            let Some(last) = lines.last().map(LineSlot::seq) else { break };
+            let Some(last) = lines.last().map(|line| line.seq) else { break };
             self.dropped += last - self.seen - lines.len() as u64;
             self.seen = last;
             self.open_files(&shared);
             let is_busy = lines.len() > limits::PACK_LINES;
-            for line in lines {
-                let is_printed = self.is_printed(&line);
-                match (&line, &mut self.files) {
-                    (LineSlot::Step(step), Some(files)) if is_busy => {
-                        files.pack(step);
-                        if is_printed {
-                            self.print(&shared, &shared.record(line));
-                        }
-                    }
-                    (_, None) if !is_printed => {}
-                    _ => {
-                        let record = shared.record(line);
-                        if is_printed {
-                            self.print(&shared, &record);
-                        }
-                        if let Some(Err(error)) = self.files.as_mut().map(|files| files.write(&record)) {
-                            self.give_up(&error);
-                        }
-                    }
+            for line in &lines {
+                if self.is_printed(line) {
+                    self.print(&shared, line);
+                }
+                let Some(files) = &mut self.files else { continue };
+                let is_packed = is_busy && files.pack(line);
+                if !is_packed && let Err(error) = files.write(&line.record(shared.source())) {
+                    self.give_up(&error);
                 }
             }
             self.print_out();
@@ -190,7 +179,7 @@ impl WriterThread {
     }
 
     /// Returns false if there is no console, or if it gets too many lines.
-    fn is_printed(&mut self, line: &LineSlot) -> bool {
+    fn is_printed(&mut self, line: &Line) -> bool {
         if self.console.is_none() {
             return false;
         }
@@ -200,14 +189,14 @@ impl WriterThread {
         is_printed
     }
 
-    fn print(&mut self, shared: &LogShared, record: &Record) {
+    fn print(&mut self, shared: &LogShared, line: &Line) {
         if !self.printing.is_empty() {
             self.printing.push('\n');
         }
         // Writing to a `String` cannot fail.
         let _ = match shared.number() {
-            NO_NUMBER => write!(self.printing, "-,{}", record.message),
-            number => write!(self.printing, "{number},{}", record.message),
+            NO_NUMBER => write!(self.printing, "-,{}", line.message()),
+            number => write!(self.printing, "{number},{}", line.message()),
         };
         if self.printing.len() >= limits::CONSOLE_BYTES {
             self.print_out();
@@ -262,7 +251,11 @@ mod tests {
     use std::time::Duration;
 
     use super::DROPPED;
-    use crate::{Level, Log, limits};
+    use crate::{Level, LineKind, Log, limits};
+
+    fn step() -> Arc<LineKind> {
+        Arc::new(LineKind::step("received", "n1", "", " of a job"))
+    }
 
     /// Number of lines about jobs that the rate limit permits in this time.
     fn pace(time: Duration) -> u64 {
@@ -296,7 +289,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let log = Log::open("n1", Some(folder.path()), None).unwrap();
         for n in 0..30_000 {
-            log.record_step("received", protocol::JobId(n), None, |_, _| "of a job".to_string());
+            log.record_step(0, &step(), protocol::JobId(n));
             // A burst that fits into memory, and then a moment to write it.
             if n % 10_000 == 9_999 {
                 log.flush(Duration::from_secs(20));
@@ -335,7 +328,7 @@ mod tests {
         for n in 0..20_000 {
             match n % 2 {
                 0 => log.record(Level::Info, "received", job, "of a job"),
-                _ => log.record_step("received", protocol::JobId(7), None, |_, _| "of a job".to_string()),
+                _ => log.record_step(0, &step(), protocol::JobId(7)),
             }
             if n % 5_000 == 0 {
                 log.record(Level::Info, "promoted", None, "of the cluster");

@@ -92,7 +92,7 @@ struct TestProxy {
 fn test_proxy(servers: &[&str]) -> TestProxy {
     let servers: Vec<String> = servers.iter().map(|url| (*url).to_string()).collect();
     let (log, stop_switch) = (Log::in_memory("client-web"), Arc::new(StopSwitch::default()));
-    let proxy = ApiProxy::new(&servers, None, log.clone(), Arc::clone(&stop_switch)).unwrap();
+    let proxy = ApiProxy::new(&servers, None, log.clone(), 3001, Arc::clone(&stop_switch)).unwrap();
     TestProxy { proxy, log, stop_switch }
 }
 
@@ -195,7 +195,7 @@ async fn a_stream_comes_through_as_it_comes_and_ends_with_the_soft_crash() {
 fn a_list_of_servers_is_one_to_many_addresses_without_a_path() {
     let proxy = |given: &[&str]| {
         let given: Vec<String> = given.iter().map(|one| (*one).to_string()).collect();
-        ApiProxy::new(&given, None, Log::in_memory("x"), Arc::new(StopSwitch::default())).map(drop)
+        ApiProxy::new(&given, None, Log::in_memory("x"), 3001, Arc::new(StopSwitch::default())).map(drop)
     };
     assert_eq!(proxy(&["http://127.0.0.1:3002", "http://server:3002/", "http://[::1]:1"]), Ok(()));
     assert_eq!(proxy(&[]), Err(ServersError::Count { count: 0 }));

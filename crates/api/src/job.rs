@@ -102,6 +102,7 @@ pub(super) async fn get(
     let wait = params.wait()?.or_else(|| super::params::prefer_wait(&headers));
     let mut found = find(&context, id, params.flag("stale")?).await?;
     if let Some(wait) = wait.filter(|_| !found.job.state.is_terminal()) {
+        super::logs::note_client(&context, &headers, id);
         if matches!(context.wait_for_end(id, wait).await, WaitResult::Stopped) {
             return Err(problem::stopped());
         }

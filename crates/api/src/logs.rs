@@ -4,19 +4,18 @@
 //! Facts have the `source` `cluster`. Old ones come from history. The newest ones are kept here too, apart from the ledger, so
 //! that `/logging` needs no leader, no quorum and no event loop: a stopped node shows what it knew last.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use axum::extract::{Path, RawQuery, State};
-use axum::http::Uri;
+use axum::http::{HeaderMap, Uri};
 use axum::response::{IntoResponse, Response};
 use http_service::{Problem, ProblemKind};
-use logdb::{ClusterFactPage, ClusterFacts, Record};
+use logdb::{CLUSTER, ClusterFactPage, ClusterFacts, FactWording, Record};
 use node::NodeView;
-use node::log_lines::cluster_record;
-use protocol::Member;
+use node::log_lines::FactLines;
 use protocol::limits::FACTS_KEPT;
+use protocol::{Fact, JobId, LeaderTerm};
 use serde::Serialize;
 
 use super::limits::LOG_RECORDS;
@@ -64,7 +63,6 @@ pub(super) async fn of_job(
         Some(store) => store.of_job(id, limit).await.unwrap_or_default(),
         None => Vec::new(),
     };
-    let own = context.node.log.after(0, usize::MAX).into_iter();
     let history = context.node.handle.history.now();
     let job = match context.job(&view, id).await {
         // The job may be in a part of history that this node still lacks. Some of its records may be here nevertheless.
@@ -76,40 +74,57 @@ pub(super) async fn of_job(
         None => Ok(Vec::new()),
     };
     let older = older.map_err(|error| problem::history(&error))?;
-    let known = context.node.handle.members.all();
-    let older = older
-        .iter()
-        .map(|fact| cluster_record(fact, &|id| view.ledger.member(id).or_else(|| known.get(&id))));
+    let members = context.node.handle.members.with(view.ledger.members());
+    let mut lines = FactLines::new(members, view.ledger.leaders(), FactWording::AmongLines);
+    let facts = view.ledger.facts_after(0).map(|fact| &**fact).chain(&older);
+    let source = Arc::from(CLUSTER);
+    let facts = facts.filter(|fact| fact.kind.job() == Some(id)).map(|fact| lines.line(fact).record(&source));
+    let own = context.node.log.of_job(id);
+    // A store that cannot fetch facts keeps the lines that repeat them, without their mark.
+    let facts: Vec<Arc<Record>> = facts.map(Arc::new).collect();
+    let repeats = |record: &Record| {
+        let is_same = |fact: &Arc<Record>| fact.node == record.node && fact.message == record.message;
+        // A leader that is gateway or worker too takes other steps with the same words.
+        let is_other_step = matches!(&*record.event, "forwarded" | "relayed" | "started");
+        record.is_redundant || (!is_other_step && facts.iter().any(is_same))
+    };
+    let others = own.into_iter().chain(stored.into_iter().map(Arc::new));
+    let others =
+        others.filter(|record| record.job == Some(id) && (record.source == source || !repeats(record)));
     let mut seen = BTreeSet::new();
-    let mut items: Vec<Arc<Record>> = of_view(&context, &view, 0)
-        .chain(older)
-        .map(Arc::new)
-        .chain(own)
-        .chain(stored.into_iter().map(Arc::new))
-        .filter(|record| record.job == Some(id) && seen.insert((Arc::clone(&record.source), record.seq)))
-        .collect();
+    let items = facts.iter().cloned().chain(others);
+    let items = items.filter(|record| seen.insert((Arc::clone(&record.source), record.seq)));
+    let mut items = logdb::in_order(items.collect(), |record: &Arc<Record>| record);
     if items.is_empty() && job.is_none() {
         context.job(&view, id).await?;
         return Err(problem::unknown_job(&view.ledger, id));
     }
-    // Each source numbers its own records, so records of different sources are ordered by time.
-    items.sort_by_key(|record| Reverse((record.time_ms, record.seq)));
+    items.reverse();
     items.truncate(limit);
     Ok(response::json(&LogPageJson { items, next: None, prev: None, behind: Vec::new() }))
 }
 
-/// The newest records so far, and access to the ledger and history for the others.
+/// Notes the port of the client-web that has sent a request about this job, if one has.
+pub(super) fn note_client(context: &ApiContext, headers: &HeaderMap, job: JobId) {
+    let port =
+        headers.get(http_service::CLIENT_PORT_HEADER).and_then(|port| port.to_str().ok()?.parse().ok());
+    if let Some(port) = port {
+        context.node.handle.client_ports.add(job, port);
+    }
+}
+
+/// The newest facts so far, and access to the ledger and history for the others.
 #[derive(Clone)]
 pub(super) struct ClusterLog {
     context: ApiContext,
-    recent: Arc<Mutex<RecentRecords>>,
+    recent: Arc<Mutex<RecentFacts>>,
 }
 
-/// The newest records, and the members known at that time.
+/// The newest facts, and the leaders known at that time.
 #[derive(Default)]
-struct RecentRecords {
-    records: VecDeque<Record>,
-    members: Arc<Vec<Member>>,
+struct RecentFacts {
+    facts: VecDeque<Arc<Fact>>,
+    leaders: Vec<LeaderTerm>,
     /// The cluster whose ledger numbers the records. A manual recovery makes another one, which may use numbers again.
     ledger: Option<String>,
 }
@@ -122,11 +137,11 @@ impl ClusterLog {
     /// Returns the function that gives the log's router its records.
     pub(super) fn source(&self) -> ClusterFacts {
         let log = self.clone();
-        Arc::new(move |after, limit| {
+        Arc::new(move |after, limit, wording| {
             let log = log.clone();
             Box::pin(async move {
                 log.refresh().await;
-                log.page(after, limit).await
+                log.page(after, limit, wording).await
             })
         })
     }
@@ -142,22 +157,28 @@ impl ClusterLog {
 
     fn update(&self, view: &NodeView) {
         let mut recent = self.recent();
-        let known = recent.records.back().map_or(0, |record| record.seq);
-        recent.records.extend(of_view(&self.context, view, known));
-        let surplus = recent.records.len().saturating_sub(FACTS_KEPT);
-        recent.records.drain(..surplus);
-        recent.members = Arc::new(view.ledger.members().cloned().collect());
+        let known = recent.facts.back().map_or(0, |fact| fact.number);
+        recent.facts.extend(view.ledger.facts_after(known).cloned());
+        let surplus = recent.facts.len().saturating_sub(FACTS_KEPT);
+        recent.facts.drain(..surplus);
+        recent.leaders = view.ledger.leaders().to_vec();
         recent.ledger = Some(view.cluster.to_string());
+        drop(self.context.node.handle.members.with(view.ledger.members()));
     }
 
-    async fn page(&self, after: Option<u64>, limit: usize) -> ClusterFactPage {
-        let (first, last, members, ledger) = {
-            let recent = self.recent();
-            let seq = |record: Option<&Record>| record.map_or(0, |record| record.seq);
-            let ledger = recent.ledger.clone();
-            (seq(recent.records.front()), seq(recent.records.back()), Arc::clone(&recent.members), ledger)
+    async fn page(&self, after: Option<u64>, limit: usize, wording: FactWording) -> ClusterFactPage {
+        let (first, last, ledger, mut lines, kept) = {
+            let RecentFacts { facts, leaders, ledger } = &*self.recent();
+            let number = |fact: Option<&Arc<Fact>>| fact.map_or(0, |fact| fact.number);
+            let begin = match after {
+                Some(after) => facts.partition_point(|fact| fact.number <= after),
+                None => facts.len().saturating_sub(limit),
+            };
+            let kept: Vec<Arc<Fact>> = facts.range(begin..).take(limit).cloned().collect();
+            let lines = FactLines::new(self.context.node.handle.members.all(), leaders, wording);
+            (number(facts.front()), number(facts.back()), ledger.clone(), lines, kept)
         };
-        let mut page = ClusterFactPage { first, last, records: Vec::new(), ledger };
+        let mut page = ClusterFactPage { first, last, lines: Vec::new(), ledger };
         let history = self.context.node.handle.history.now();
         if let Some(history) = &history {
             // If history cannot be read, the records kept here are still shown.
@@ -169,37 +190,19 @@ impl ClusterLog {
         {
             let Ok(older) = history.facts_after(after, limit).await else { return page };
             let upto = older.start + older.facts.len() as u64;
-            let known = self.context.node.handle.members.all();
-            let member = |id| members.iter().find(|member| member.id == id).or_else(|| known.get(&id));
             let older = older.facts.iter().filter(|fact| fact.number < first);
-            page.records.extend(older.map(|fact| cluster_record(fact, &member)));
+            page.lines.extend(older.take(limit).map(|fact| lines.line(fact)));
             // Facts between history and the kept records are missing for now: the page ends here, so no reader skips them.
             if upto < first {
                 return page;
             }
         }
-        let left = limit - page.records.len().min(limit);
-        let recent = self.recent();
-        let begin = match after {
-            Some(after) => recent.records.partition_point(|record| record.seq <= after),
-            None => recent.records.len().saturating_sub(left),
-        };
-        page.records.extend(recent.records.iter().skip(begin).take(left).cloned());
+        let left = limit - page.lines.len();
+        page.lines.extend(kept.iter().take(left).map(|fact| lines.line(fact)));
         page
     }
 
-    fn recent(&self) -> MutexGuard<'_, RecentRecords> {
+    fn recent(&self) -> MutexGuard<'_, RecentFacts> {
         self.recent.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// The facts above `number` that the ledger holds, as records in order.
-fn of_view<'a>(
-    context: &ApiContext,
-    view: &'a NodeView,
-    number: u64,
-) -> impl Iterator<Item = Record> + use<'a> {
-    let known = context.node.handle.members.all();
-    let facts = view.ledger.facts_after(number);
-    facts.map(move |fact| cluster_record(fact, &|id| view.ledger.member(id).or_else(|| known.get(&id))))
 }

@@ -17,7 +17,7 @@ use sha2::{Digest, Sha256};
 use system::clock::wall_ms;
 
 use super::params::{self, QueryParams};
-use super::{body, parents, problem, response, webhooks};
+use super::{body, logs, parents, problem, response, webhooks};
 use crate::context::{ApiContext, WaitResult};
 use crate::feasibility;
 
@@ -61,8 +61,10 @@ pub(super) async fn submit(
     let Submission { spec, fingerprint } = read.map_err(Problem::not_accepted)?;
     webhooks::check(&context, std::iter::once((String::new(), &*spec.extensions.webhooks)))?;
     drop(query);
+    let job = context.generate_id()?;
+    logs::note_client(&context, &parts.headers, job);
     drop(parts);
-    submit_job(&context, Arc::new(spec), key.map(|key| (key, fingerprint)), mode).await
+    submit_as(&context, job, Arc::new(spec), key.map(|key| (key, fingerprint)), mode).await
 }
 
 /// Submits a job and answers in this `mode`. `key` has the idempotency key and the fingerprint of the request.
@@ -72,8 +74,17 @@ pub(super) async fn submit_job(
     key: Option<(String, [u8; 32])>,
     mode: ReplyMode,
 ) -> Result<Response, Problem> {
-    let (job, (key, fingerprint)) =
-        (context.generate_id()?, key.map_or((None, [0; 32]), |(key, fingerprint)| (Some(key), fingerprint)));
+    submit_as(context, context.generate_id()?, spec, key, mode).await
+}
+
+async fn submit_as(
+    context: &ApiContext,
+    job: JobId,
+    spec: Arc<JobSpec>,
+    key: Option<(String, [u8; 32])>,
+    mode: ReplyMode,
+) -> Result<Response, Problem> {
+    let (key, fingerprint) = key.map_or((None, [0; 32]), |(key, fingerprint)| (Some(key), fingerprint));
     let request = Request::Submit { job, spec: Arc::clone(&spec), key, fingerprint };
     request_job(context, request, (job, spec), mode).await
 }

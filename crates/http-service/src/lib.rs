@@ -25,6 +25,9 @@ mod text;
 mod text_file;
 mod token;
 
+/// The request header in which client-web names its HTTP port, for log lines about its jobs.
+pub const CLIENT_PORT_HEADER: &str = "x-understudy-client-port";
+
 pub use access::AccessRules;
 pub use client::{
     ApiClient, ApiError, ApiRequest, FAILED_CHECK, PATIENCE, RandomKeyError, ServerListError, cluster_client,

@@ -116,10 +116,9 @@ impl Driver {
         let load = senders.load.subscribe();
         let pubsub =
             PubSub::open(handle, &context.handle, &settings, identity, me.clone(), load, quiet_index)?;
-        let observer = Observer::new(
-            context.handle.events.clone(),
-            EventLogger::new(identity.node, context.log.clone()).with_known(context.handle.members.clone()),
-        );
+        let (known, client_ports) = (context.handle.members.clone(), context.handle.client_ports.clone());
+        let logger = EventLogger::new(identity.node, context.log.clone(), known, client_ports);
+        let observer = Observer::new(context.handle.events.clone(), logger);
         // One of them may be the node that this one replaces, which its ledger will never have.
         members.iter().for_each(|member| context.handle.members.add(member));
         let announced = members.into_iter().map(|member| (member.id, (member.boot, member.link))).collect();
@@ -259,10 +258,9 @@ impl Driver {
     }
 
     /// Returns the outcome of an attempt that needs no time, or `None` if the attempt must be run.
-    pub(crate) fn immediate_outcome(&self, dispatch: &protocol::Dispatch) -> Option<Outcome> {
+    pub(crate) fn immediate_outcome(&mut self, dispatch: &protocol::Dispatch) -> Option<Outcome> {
         let outcome = Executor::immediate_outcome(dispatch)?;
-        self.observer.started(dispatch.attempt.job);
-        self.observer.finished(dispatch.attempt.job);
+        self.observer.ran_at_once(dispatch.attempt.job);
         Some(outcome)
     }
 
@@ -347,6 +345,7 @@ impl Driver {
                 other => self.observe(core, other),
             }
         }
+        self.observer.log_immediate();
         self.send_messages(core, messages);
         if outbox.send_all(&self.broker).is_err() {
             core.handle(Input::SessionLost, wall_ms());

@@ -38,6 +38,8 @@ pub struct NodeHandle {
     pub history: storage::CurrentHistory,
     /// Present and former members, for their names in log lines.
     pub members: crate::log_lines::KnownMembers,
+    /// Jobs for which a client-web waits here, for their log lines.
+    pub client_ports: crate::log_lines::ClientPorts,
     /// What all nodes publish about themselves, and the publisher for messages of local programs.
     pub pubsub: crate::pubsub::PubSubState,
 }
@@ -56,6 +58,7 @@ impl NodeHandle {
             outputs: executor::AttemptOutputs::default(),
             history: storage::CurrentHistory::default(),
             members: crate::log_lines::KnownMembers::default(),
+            client_ports: crate::log_lines::ClientPorts::default(),
             pubsub: crate::pubsub::PubSubState::default(),
         }
     }

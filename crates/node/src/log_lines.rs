@@ -1,36 +1,42 @@
 //! Turns facts into log lines for people. The wording is public: scripts search for it.
 //!
 //! ```text
-//!   gateway   Created payload: J ─▶ Sent payload: J for execution to port: P (the leader's)
+//!   client    Created payload: J ─▶ Sent payload: J for execution to port: P (the leader's)
 //!   leader    Received payload: J ─▶ Sent payload: J for execution to port: P (the worker's)
 //!   worker    Received payload: J ─▶ Sent result: J for leader to port: P
-//!   leader    Received result: J ─▶ Sent result: J for client to port: P (the gateway's)
+//!   leader    Received result: J ─▶ Sent result: J for client to port: P
+//!   client    Received result: J
 //! ```
+//! The client is client-web, or else the gateway. Lines of the leader that only repeat a fact are marked so.
 
+mod client_ports;
+mod fact_lines;
 mod fact_text;
 mod known_members;
+mod steps;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::fmt;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use logdb::{Level, Log, Record, StepText};
+use logdb::record::now_ms;
+use logdb::{Level, LineKind, Log};
 use master::Ledger;
-use protocol::{Fact, FactKind, JobId, JobState, Load, Member, NodeId};
+use protocol::{Fact, FactKind, JobId, JobState, Load, NodeId};
 
-use fact_text::{LogLine, line_of, lost_sentence};
+pub use client_ports::ClientPorts;
+pub use fact_lines::FactLines;
+use fact_text::{line_of, lost_sentence};
 pub use known_members::KnownMembers;
+use steps::{Members, Step};
 
 /// Limit of open jobs whose gateway is remembered. For further jobs, the line that names the gateway's port says `?`.
 const GATEWAYS: usize = 100_000;
 /// Loads are logged at most once in this time.
 const LOADS_INTERVAL: Duration = Duration::from_secs(1);
-/// Source name of records that are made from the ledger's facts.
-const CLUSTER: &str = "cluster";
-
-/// Looks a member up in the ledger.
-pub type MemberLookup<'a> = &'a dyn Fn(NodeId) -> Option<&'a Member>;
+/// Limit of kinds of routine lines that are kept for the next job.
+const KINDS: usize = 4_096;
 
 /// Writes the events of one node into its log.
 #[derive(Debug)]
@@ -40,29 +46,35 @@ pub struct EventLogger {
     gateways: BTreeMap<JobId, NodeId>,
     loads_at: Option<Instant>,
     known: KnownMembers,
+    client_ports: ClientPorts,
+    /// The routine lines so far. They name members, so they are dropped when those change.
+    kinds: BTreeMap<Step, Arc<LineKind>>,
 }
 
 impl EventLogger {
-    /// Creates a logger for node `me`.
+    /// Creates a logger for node `me`. It remembers members in `known`, where others can look them up too.
     #[must_use]
-    pub fn new(me: NodeId, log: Log) -> Self {
-        Self { me, log, gateways: BTreeMap::new(), loads_at: None, known: KnownMembers::default() }
-    }
-
-    /// Remembers members in `known`, where others can look them up too.
-    #[must_use]
-    pub fn with_known(self, known: KnownMembers) -> Self {
-        Self { known, ..self }
+    pub fn new(me: NodeId, log: Log, known: KnownMembers, client_ports: ClientPorts) -> Self {
+        Self {
+            me,
+            log,
+            gateways: BTreeMap::new(),
+            loads_at: None,
+            known,
+            client_ports,
+            kinds: BTreeMap::new(),
+        }
     }
 
     /// Remembers the members of this ledger, and the former ones that its facts still name.
-    pub fn remember(&self, ledger: &Ledger) {
+    pub fn remember(&mut self, ledger: &Ledger) {
         ledger.members().for_each(|member| self.known.add(member));
         for fact in ledger.facts_after(0) {
             if let FactKind::Joined { node, name } = &fact.kind {
                 self.known.add_name(*node, name);
             }
         }
+        self.kinds.clear();
     }
 
     /// Handles a fact of the ledger. Only the leader logs it (`leading`). Other nodes remember what later lines need.
@@ -72,71 +84,78 @@ impl EventLogger {
                 Some(member) => self.known.add(member),
                 None => self.known.add_name(*node, name),
             }
+            self.kinds.clear();
         }
-        let known = self.known.all();
-        self.process_fact(fact, &|id| ledger.member(id).or_else(|| known.get(&id)), leading);
+        self.process_fact(fact, leading);
     }
 
-    fn process_fact(&mut self, fact: &Fact, members: MemberLookup<'_>, leading: bool) {
+    fn process_fact(&mut self, fact: &Fact, leading: bool) {
         match &fact.kind {
             FactKind::Accepted { job, gateway } if self.gateways.len() < GATEWAYS => {
                 self.gateways.insert(*job, *gateway);
             }
             FactKind::Joined { node, .. } if *node == self.me => {
-                if let Some(member) = members(*node).filter(|member| member.number > 0) {
+                if let Some(member) = self.known.all().get(node).filter(|member| member.number > 0) {
                     self.log.set_number(member.number);
                 }
             }
             _ => {}
         }
         if leading {
-            self.log_fact(&fact.kind, members);
+            self.log_fact(fact);
         }
         if let Some(job) = ended_job(&fact.kind) {
-            self.gateways.remove(&job);
-        }
-    }
-
-    fn log_fact(&self, what: &FactKind, members: MemberLookup<'_>) {
-        match what {
-            FactKind::Accepted { job, .. } => self.step("received", *job, None, received),
-            FactKind::Assigned { attempt, node } => {
-                self.step("dispatched", attempt.job, port_of(*node, members), sent);
-            }
-            FactKind::Finished { attempt, state, .. } => {
-                let job = attempt.job;
-                match state {
-                    JobState::Succeeded => self.step("result", job, None, outcome_text),
-                    _ => self.record("result", job, &line_of(what, members)),
-                }
-                let port = self.gateways.get(&job).and_then(|gateway| port_of(*gateway, members));
-                self.step("answered", job, port, answered);
-            }
-            FactKind::Requeued { attempt, node, cause, .. } => {
-                let lost = lost_sentence(*attempt, &name_of(*node, members), *cause);
-                self.log.record(Level::Warn, "lost", Some(attempt.job), &lost);
-                let line = line_of(what, members);
-                self.record(line.event, attempt.job, &line);
-            }
-            _ => {
-                let line = line_of(what, members);
-                self.log.record(line.level, line.event, what.job(), &line.message);
+            let (gateway, client_port) = (self.gateways.remove(&job), self.client_ports.take(job));
+            if leading && matches!(fact.kind, FactKind::Finished { .. }) {
+                self.step(client_port.map_or(Step::Answered(gateway), Step::AnsweredClient), job);
             }
         }
     }
 
-    fn record(&self, event: &'static str, job: JobId, line: &LogLine) {
-        self.log.record(line.level, event, Some(job), &line.message);
+    fn log_fact(&mut self, fact: &Fact) {
+        let step = match fact.kind {
+            FactKind::Accepted { job, .. } => Some((Step::Received, job)),
+            FactKind::Assigned { attempt, node } => Some((Step::Dispatched(node), attempt.job)),
+            FactKind::Finished { attempt, state: JobState::Succeeded, .. } => {
+                Some((Step::Result, attempt.job))
+            }
+            _ => None,
+        };
+        if let Some((step, job)) = step {
+            return self.step(step, job);
+        }
+        let members = self.known.all();
+        if let FactKind::Requeued { attempt, node, cause, .. } = fact.kind {
+            // The cause has the time of the fact, because it stands before it.
+            let lost = lost_sentence(attempt, &name_of(node, &members), cause);
+            self.log.record_at(fact.wall_ms, Level::Warn, "lost", Some(attempt.job), lost);
+        }
+        let line = line_of(&fact.kind, &members);
+        let event =
+            if matches!(fact.kind, FactKind::Finished { .. }) { Step::Result.event() } else { line.event };
+        self.log.record_fact(line.level, event, fact.kind.job(), &line.message);
     }
 
     /// Logs a step that every job goes through.
-    fn step(&self, event: &'static str, job: JobId, port: Option<u16>, text: StepText) {
-        self.log.record_step(event, job, port, text);
+    fn step(&mut self, step: Step, job: JobId) {
+        if self.kinds.len() >= KINDS {
+            self.kinds.clear();
+        }
+        let kind = self.kinds.entry(step).or_insert_with(|| {
+            let kind = step.kind(step.event(), self.log.name(), &self.known.all());
+            let is_fact = matches!(step, Step::Received | Step::Dispatched(_) | Step::Result);
+            Arc::new(if is_fact { kind.redundant() } else { kind })
+        });
+        self.log.record_step(now_ms(), kind, job);
     }
 
-    /// Logs that this node accepted a user's request.
-    pub fn created(&self, job: JobId) {
-        self.step("accepted", job, None, created);
+    /// Logs that this node accepted a user's request. A job of client-web is created there, and a leader logs it with its fact.
+    pub fn created(&mut self, job: JobId, leader: Option<NodeId>) {
+        if !self.client_ports.has(job) {
+            self.step(Step::Created, job);
+        } else if leader != Some(self.me) {
+            self.step(Step::RelayReceived, job);
+        }
     }
 
     /// Logs that this node accepted a user's batch.
@@ -144,19 +163,23 @@ impl EventLogger {
         self.info("accepted", Some(first), format!("Created payloads: {first} to {last} ({jobs})"));
     }
 
-    /// Logs that the request was sent to the leader, whose HTTP port is `port`.
-    pub fn sent_to_leader(&self, job: JobId, port: Option<u16>) {
-        self.step("forwarded", job, port, sent);
+    /// Logs that the request was sent to the leader.
+    pub fn sent_to_leader(&mut self, job: JobId, leader: NodeId) {
+        if !self.client_ports.has(job) {
+            self.step(Step::Forwarded(leader), job);
+        } else if leader != self.me {
+            self.step(Step::Relayed(leader), job);
+        }
     }
 
     /// Logs that an attempt of the job starts on this node.
-    pub fn started(&self, job: JobId) {
-        self.step("started", job, None, received);
+    pub fn started(&mut self, job: JobId) {
+        self.step(Step::Started, job);
     }
 
-    /// Logs that an attempt of the job ended on this node. The result goes to the leader, whose HTTP port is `leader_port`.
-    pub fn finished(&self, job: JobId, leader_port: Option<u16>) {
-        self.step("finished", job, leader_port, reported);
+    /// Logs that an attempt of the job ended on this node. The result goes to the leader.
+    pub fn finished(&mut self, job: JobId, leader: Option<NodeId>) {
+        self.step(Step::Finished(leader), job);
     }
 
     /// Logs the loads that the leader compared to place a job. At most once a second, so that other lines stay visible.
@@ -164,7 +187,10 @@ impl EventLogger {
         if self.is_time_for_loads() {
             for (name, load) in loads {
                 for line in load_lines(load) {
-                    self.log.record_of(name.as_ref(), Level::Info, "load", None, line);
+                    match name.as_ref() {
+                        name if name == self.log.name() => self.info("load", None, line),
+                        name => self.log.record_of(name, Level::Info, "load", None, line),
+                    }
                 }
             }
         }
@@ -248,63 +274,10 @@ impl EventLogger {
     }
 }
 
-/// Converts a fact into a log record of the source `cluster`. It has the same number and time on every node.
-#[must_use]
-pub fn cluster_record(fact: &Fact, members: MemberLookup<'_>) -> Record {
-    let line = line_of(&fact.kind, members);
-    let node = line.node.map(|node| name_of(node, members)).unwrap_or_default();
-    Record::new(
-        CLUSTER,
-        fact.number,
-        fact.wall_ms,
-        line.level,
-        line.event,
-        fact.kind.job(),
-        &node,
-        &line.message,
-    )
-}
-
 fn load_lines(load: &Load) -> [String; 2] {
     let cpu = percent(load.cpu_used_milli.into(), load.cpu_total_milli.into());
     let memory = percent(load.memory_used_bytes, load.memory_total_bytes);
     [format!("The CPU usage is: {cpu}"), format!("RAM memory /%/ used: {memory}")]
-}
-
-fn created(job: JobId, _: Option<u16>) -> String {
-    format!("Created payload: {job}")
-}
-
-fn sent(job: JobId, port: Option<u16>) -> String {
-    format!("Sent payload: {job} for execution to port: {}", PortText(port))
-}
-
-fn received(job: JobId, _: Option<u16>) -> String {
-    format!("Received payload: {job}")
-}
-
-fn reported(job: JobId, port: Option<u16>) -> String {
-    format!("Sent result: {job} for leader to port: {}", PortText(port))
-}
-
-fn outcome_text(job: JobId, _: Option<u16>) -> String {
-    format!("Received result: {job}")
-}
-
-fn answered(job: JobId, port: Option<u16>) -> String {
-    format!("Sent result: {job} for client to port: {}", PortText(port))
-}
-
-/// A port in a log line; `?` if the node is unknown or no longer a member.
-struct PortText(Option<u16>);
-
-impl fmt::Display for PortText {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0 {
-            Some(port) => write!(f, "{port}"),
-            None => f.write_str("?"),
-        }
-    }
 }
 
 /// Returns the job that this fact ended for good, or `None` if no job ended.
@@ -319,13 +292,10 @@ fn ended_job(what: &FactKind) -> Option<JobId> {
     }
 }
 
-fn name_of<'a>(node: NodeId, members: MemberLookup<'a>) -> Cow<'a, str> {
-    members(node)
+fn name_of(node: NodeId, members: &Members) -> Cow<'_, str> {
+    members
+        .get(&node)
         .map_or_else(|| format!("a former member ({node})").into(), |member| member.name.as_str().into())
-}
-
-fn port_of(node: NodeId, members: MemberLookup<'_>) -> Option<u16> {
-    members(node).and_then(Member::http_port)
 }
 
 /// Returns `used` as a percentage of `total` with one decimal, in integer arithmetic.
@@ -335,154 +305,4 @@ fn percent(used: u64, total: u64) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use protocol::{AttemptRef, Boot, FailureReason, LossCause, Revision};
-
-    use super::*;
-
-    const JOB: JobId = JobId(7);
-    const LEADER: NodeId = NodeId(1);
-    const WORKER: NodeId = NodeId(2);
-    const GATEWAY: NodeId = NodeId(3);
-
-    fn member(id: NodeId, number: u32, name: &str, port: u16) -> Member {
-        let at = |port: u16| format!("127.0.0.1:{port}");
-        Member { id, number, boot: Boot(1), name: name.into(), http: at(port), link: at(1), broker: at(2) }
-    }
-
-    fn roster() -> Vec<Member> {
-        vec![member(LEADER, 1, "m", 3002), member(WORKER, 2, "w1", 3004), member(GATEWAY, 3, "w2", 3005)]
-    }
-
-    fn fact(kind: FactKind) -> Fact {
-        Fact { number: 9, rev: Revision::default(), wall_ms: 1_000, kind }
-    }
-
-    fn attempt() -> AttemptRef {
-        AttemptRef { job: JOB, attempt: 1 }
-    }
-
-    fn finished() -> FactKind {
-        FactKind::Finished { attempt: attempt(), node: WORKER, state: JobState::Succeeded, reason: None }
-    }
-
-    fn messages(log: &Log) -> Vec<String> {
-        log.after(0, 100).iter().map(|record| record.message.clone()).collect()
-    }
-
-    #[test]
-    fn the_leader_tells_a_jobs_walk_in_the_words_of_the_contract() {
-        let (roster, log) = (roster(), Log::in_memory("m"));
-        let find = |id| roster.iter().find(|member| member.id == id);
-        let mut logger = EventLogger::new(LEADER, log.clone());
-        logger.promoted(3);
-        logger.process_fact(&fact(FactKind::Accepted { job: JOB, gateway: GATEWAY }), &find, true);
-        logger.process_fact(&fact(FactKind::Assigned { attempt: attempt(), node: WORKER }), &find, true);
-        logger.process_fact(&fact(finished()), &find, true);
-        assert_eq!(
-            messages(&log),
-            [
-                "Is master container".to_string(),
-                "Leads in term 3".to_string(),
-                format!("Received payload: {JOB}"),
-                format!("Sent payload: {JOB} for execution to port: 3004"),
-                format!("Received result: {JOB}"),
-                format!("Sent result: {JOB} for client to port: 3005"),
-            ]
-        );
-        assert!(log.after(2, 9).iter().all(|record| record.job == Some(JOB)));
-        assert_eq!(log.after(3, 1)[0].event, "dispatched");
-        assert!(logger.gateways.is_empty(), "an ended job is forgotten");
-    }
-
-    #[test]
-    fn a_later_leader_knows_the_gateway_from_facts_it_did_not_tell() {
-        let (roster, log) = (roster(), Log::in_memory("w1"));
-        let find = |id| roster.iter().find(|member| member.id == id);
-        let mut logger = EventLogger::new(WORKER, log.clone());
-        logger.process_fact(&fact(FactKind::Accepted { job: JOB, gateway: GATEWAY }), &find, false);
-        assert!(messages(&log).is_empty(), "only a leader tells facts");
-        let lost = FactKind::Requeued {
-            attempt: attempt(),
-            node: LEADER,
-            cause: LossCause::Silent,
-            state: JobState::Queued,
-        };
-        logger.process_fact(&fact(lost), &find, true);
-        logger.process_fact(&fact(finished()), &find, true);
-        let events: Vec<_> = log.after(0, 9).iter().map(|record| record.event.to_string()).collect();
-        assert_eq!(events, ["lost", "requeued", "result", "answered"]);
-        assert!(messages(&log)[3].ends_with("for client to port: 3005"));
-    }
-
-    #[test]
-    fn gateway_worker_and_crash_use_the_seeds_words() {
-        let log = Log::in_memory("w1");
-        let logger = EventLogger::new(WORKER, log.clone());
-        logger.created(JOB);
-        logger.sent_to_leader(JOB, Some(3002));
-        logger.started(JOB);
-        logger.finished(JOB, Some(3002));
-        logger.stopped();
-        logger.resumed();
-        assert_eq!(
-            messages(&log),
-            [
-                format!("Created payload: {JOB}"),
-                format!("Sent payload: {JOB} for execution to port: 3002"),
-                format!("Received payload: {JOB}"),
-                format!("Sent result: {JOB} for leader to port: 3002"),
-                "CRASH :(".to_string(),
-                "RECOVERED :)".to_string(),
-            ]
-        );
-    }
-
-    #[test]
-    fn loads_have_one_decimal_name_their_node_and_come_once_a_second() {
-        let log = Log::in_memory("m");
-        let mut logger = EventLogger::new(LEADER, log.clone());
-        let load = Load {
-            cpu_used_milli: 1_234,
-            cpu_total_milli: 2_000,
-            memory_used_bytes: 1,
-            memory_total_bytes: 3,
-            ..Load::default()
-        };
-        logger.loads(&[("w1", load), ("w2", Load::default())]);
-        logger.loads(&[("w1", load)]);
-        assert_eq!(
-            messages(&log),
-            [
-                "The CPU usage is: 61.7",
-                "RAM memory /%/ used: 33.3",
-                "The CPU usage is: 0.0",
-                "RAM memory /%/ used: 0.0"
-            ]
-        );
-        assert_eq!((&*log.after(0, 1)[0].node, &*log.after(2, 1)[0].node), ("w1", "w2"));
-        let worker = Log::in_memory("w1");
-        let mut logger = EventLogger::new(WORKER, worker.clone());
-        logger.own_load(&load);
-        logger.own_load(&load);
-        assert_eq!(messages(&worker), ["The CPU usage is: 61.7", "RAM memory /%/ used: 33.3"]);
-    }
-
-    #[test]
-    fn a_fact_of_the_ledger_is_a_record_numbered_by_the_ledger() {
-        let roster = roster();
-        let find = |id| roster.iter().find(|member| member.id == id);
-        let record = cluster_record(&fact(FactKind::Accepted { job: JOB, gateway: GATEWAY }), &find);
-        assert_eq!((&*record.source, record.seq, record.time_ms), ("cluster", 9, 1_000));
-        assert_eq!((&*record.event, record.job, &*record.node), ("accepted", Some(JOB), "w2"));
-        let failed = FactKind::Finished {
-            attempt: attempt(),
-            node: WORKER,
-            state: JobState::Failed,
-            reason: Some(FailureReason::Timeout),
-        };
-        let record = cluster_record(&fact(failed), &|_| None);
-        assert_eq!(record.message, format!("Received result: {JOB} (failed: timeout)"));
-        assert_eq!(&*record.node, format!("a former member ({WORKER})"));
-    }
-}
+mod tests;

@@ -32,6 +32,8 @@ pub(crate) struct Observer {
     /// The last reported state. `None` before the first contact with a leader.
     reported_quorum: Option<bool>,
     unsent: Vec<JobId>,
+    /// Jobs whose attempts began and ended in this iteration.
+    immediate: Vec<JobId>,
     members: Arc<Vec<Member>>,
     voters: Vec<consensus::PeerId>,
 }
@@ -49,6 +51,7 @@ impl Observer {
             leaderless_since: Instant::now(),
             reported_quorum: None,
             unsent: Vec::new(),
+            immediate: Vec::new(),
             members: Arc::default(),
             voters: Vec::new(),
         }
@@ -92,7 +95,7 @@ impl Observer {
     }
 
     /// Remembers the members, so that log lines can name them after they have left.
-    pub(crate) fn remember_members(&self, ledger: &master::Ledger) {
+    pub(crate) fn remember_members(&mut self, ledger: &master::Ledger) {
         self.logger.remember(ledger);
     }
 
@@ -114,9 +117,9 @@ impl Observer {
 
     /// Reports that this node accepted a user's job.
     pub(crate) fn created(&mut self, job: JobId) {
-        self.logger.created(job);
-        match self.leader_port() {
-            port @ Some(_) => self.logger.sent_to_leader(job, port),
+        self.logger.created(job, self.leader);
+        match self.known_leader() {
+            Some(leader) => self.logger.sent_to_leader(job, leader),
             None if self.unsent.len() < UNSENT => self.unsent.push(job),
             None => {}
         }
@@ -130,13 +133,26 @@ impl Observer {
     }
 
     /// Reports that an attempt starts on this node.
-    pub(crate) fn started(&self, job: JobId) {
+    pub(crate) fn started(&mut self, job: JobId) {
         self.logger.started(job);
     }
 
     /// Reports that an attempt ended on this node, and its result is on its way.
-    pub(crate) fn finished(&self, job: JobId) {
-        self.logger.finished(job, self.leader_port());
+    pub(crate) fn finished(&mut self, job: JobId) {
+        self.logger.finished(job, self.leader);
+    }
+
+    /// Reports an attempt that needs no time. It is logged after the outputs of this iteration, among which may be its assignment.
+    pub(crate) fn ran_at_once(&mut self, job: JobId) {
+        self.immediate.push(job);
+    }
+
+    /// Logs those attempts, before their results leave.
+    pub(crate) fn log_immediate(&mut self) {
+        for job in self.immediate.drain(..) {
+            self.logger.started(job);
+            self.logger.finished(job, self.leader);
+        }
     }
 
     /// Reports that the process exits while `running` attempts are unfinished.
@@ -251,8 +267,8 @@ impl Observer {
         self.remember_port(core);
         let _ = self.events.send(NodeEvent::Leader { term, leader, previous: before, gap_ms });
         let unsent = std::mem::take(&mut self.unsent);
-        match self.leader_port() {
-            port @ Some(_) => unsent.into_iter().for_each(|job| self.logger.sent_to_leader(job, port)),
+        match self.known_leader() {
+            Some(leader) => unsent.into_iter().for_each(|job| self.logger.sent_to_leader(job, leader)),
             None => self.unsent = unsent,
         }
     }
@@ -276,9 +292,9 @@ impl Observer {
         }
     }
 
-    fn leader_port(&self) -> Option<u16> {
-        let leader = self.leader?;
-        self.members.iter().find(|member| member.id == leader)?.http_port()
+    /// The leader, if its address is known.
+    fn known_leader(&self) -> Option<NodeId> {
+        self.leader.filter(|leader| self.members.iter().any(|member| member.id == *leader))
     }
 
     fn nodes(&self, core: &NodeCore) {

@@ -119,7 +119,9 @@ async fn serve(
     let (requests, receiver) = crate::request_queue::request_queue(REQUESTS);
     let handle = NodeHandle::new(requests);
     // The shipper watches the stop switch too: a stopped node sends nothing.
-    let ship = |endpoint: &String| logdb::Shipper::start(&log, endpoint, handle.stop_switch.watch());
+    let ship = |endpoint: &String| {
+        logdb::Shipper::start(&log, endpoint, logdb::OtherLogger::at(endpoint), handle.stop_switch.watch())
+    };
     let shipper = settings.logger.as_ref().map(ship).transpose()?;
     let log_file = settings.recodex.as_ref().and_then(|recodex| copy_lines(&log, recodex.logger.as_ref()?));
     let log_file = log_file.transpose().map_err(RunError::Start)?;

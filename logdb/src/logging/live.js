@@ -13,15 +13,22 @@
   function add(record) {
     const stay = atEnd();
     const line = document.createElement("li");
-    // The log store numbers by arrival (n); a container's own log by itself (seq).
+    // The log store has its own numbers (n), and so has a container (seq).
     const number = record.n ?? record.seq;
     line.dataset.seq = number;
     line.dataset.level = record.level;
-    line.textContent =
-      record.n === undefined
-        ? `${record.seq} ${record.time} ${record.level} ${record.node} ${record.message}`
-        : `<Log ${record.n}, Container ${record.container ?? "-"}: ${record.message}>`;
-    list.append(line);
+    if (record.n === undefined) {
+      line.textContent = `${record.seq} ${record.time} ${record.level} ${record.node} ${record.message}`;
+      list.append(line);
+    } else {
+      const time = document.createElement("time");
+      time.textContent = record.time;
+      line.append(time, ` <Log ${record.n}, Container ${record.container ?? "-"}: ${record.message}>`);
+      // A line that arrives late stands where it happened. These times sort as texts.
+      let before = list.lastElementChild;
+      while (before && before.firstElementChild.textContent > record.time) before = before.previousElementSibling;
+      if (before) before.after(line); else list.prepend(line);
+    }
     while (list.children.length > most) list.firstElementChild.remove();
     last = number;
     if (stay) window.scrollTo(0, document.body.scrollHeight);

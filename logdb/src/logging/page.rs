@@ -7,7 +7,7 @@ use axum::http::header;
 use axum::routing::get;
 
 use super::with_safe_headers;
-use crate::record::Level;
+use crate::record::{Level, time_text};
 
 /// The page's script. It is a separate file because the content security policy forbids inline code.
 pub(crate) const LIVE_JS: &str = include_str!("live.js");
@@ -28,6 +28,8 @@ pub(crate) struct PageLine {
     /// Number of the line.
     pub(crate) seq: u64,
     pub(crate) level: Level,
+    /// The time, if the text does not have it.
+    pub(crate) time_ms: Option<u64>,
     /// The formatted line, not escaped yet.
     pub(crate) text: String,
 }
@@ -35,7 +37,7 @@ pub(crate) struct PageLine {
 /// Renders the page and escapes all texts. `has_ledger` adds a link to the facts of the ledger.
 pub(crate) fn page(name: &str, incarnation: &str, lines: &[PageLine], has_ledger: bool) -> String {
     let name = html(name);
-    let last = lines.last().map_or(0, |line| line.seq);
+    let last = lines.iter().map(|line| line.seq).max().unwrap_or(0);
     let cluster =
         if has_ledger { " · <a href=\"/logging?source=cluster&amp;format=text\">cluster</a>" } else { "" };
     let mut page = format!(
@@ -50,9 +52,10 @@ pub(crate) fn page(name: &str, incarnation: &str, lines: &[PageLine], has_ledger
          <ol id=\"log\" data-last=\"{last}\" data-incarnation=\"{}\">\n",
         html(incarnation)
     );
-    for PageLine { seq, level, text } in lines {
+    for PageLine { seq, level, time_ms, text } in lines {
         let level = level.word();
-        let _ = writeln!(page, "<li data-seq=\"{seq}\" data-level=\"{level}\">{}</li>", html(text));
+        let time = time_ms.map(|time_ms| format!("<time>{}</time> ", time_text(time_ms))).unwrap_or_default();
+        let _ = writeln!(page, "<li data-seq=\"{seq}\" data-level=\"{level}\">{time}{}</li>", html(text));
     }
     page.push_str("</ol></main></body></html>\n");
     page

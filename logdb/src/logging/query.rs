@@ -7,6 +7,8 @@ use crate::limits;
 pub(crate) enum Format {
     Text,
     Jsonl,
+    /// A head as in JSON lines, then one block. For the log store.
+    Block,
 }
 
 /// The log to read: the container's own lines or the facts of the cluster's ledger.
@@ -27,6 +29,8 @@ pub(crate) struct LogQuery {
     pub(crate) follow: bool,
     pub(crate) incarnation: Option<String>,
     pub(crate) source: LogSource,
+    /// Whether lines are sorted by their time, and not by their number.
+    pub(crate) is_by_time: bool,
 }
 
 /// An unknown parameter or invalid value.
@@ -47,6 +51,7 @@ impl LogQuery {
             follow: false,
             incarnation: None,
             source: LogSource::Own,
+            is_by_time: false,
         };
         for (name, value) in pairs {
             query.set(name, value).map_err(|detail| BadParameter {
@@ -54,6 +59,14 @@ impl LogQuery {
                 detail,
                 value: value.chars().take(64).collect(),
             })?;
+        }
+        if query.follow && query.format == Some(Format::Block) {
+            let (name, value) = ("format".to_string(), "block".to_string());
+            return Err(BadParameter {
+                name,
+                detail: "must be text or jsonl with follow".to_string(),
+                value,
+            });
         }
         Ok(query)
     }
@@ -72,6 +85,7 @@ impl LogQuery {
                 self.format = Some(match value {
                     "text" => Format::Text,
                     "jsonl" => Format::Jsonl,
+                    "block" => Format::Block,
                     _ => return Err("must be text or jsonl".to_string()),
                 });
             }
@@ -85,8 +99,10 @@ impl LogQuery {
             "incarnation" => self.incarnation = Some(value.to_string()),
             "source" if value == "cluster" => self.source = LogSource::Cluster,
             "source" => return Err("must be cluster".to_string()),
+            "order" if value == "time" => self.is_by_time = true,
+            "order" => return Err("must be time".to_string()),
             _ => {
-                let known = "after, limit, format, follow, incarnation and source";
+                let known = "after, limit, format, follow, incarnation, source and order";
                 return Err(format!("is not known (known are {known})"));
             }
         }

@@ -102,13 +102,18 @@ async fn bad_parameters_are_400_in_words() {
 
 #[tokio::test]
 async fn the_ledgers_facts_are_a_source_of_their_own() {
-    let fact = |seq| Record::new("cluster", seq, 0, Level::Info, "accepted", None, "n2", "Created payload");
-    let source: ClusterFacts = Arc::new(move |after, limit| {
-        let records = match after {
+    let fact = |seq| {
+        Line::of_record(
+            Record::new("cluster", seq, 0, Level::Info, "accepted", None, "n2", "Created payload"),
+            None,
+        )
+    };
+    let source: ClusterFacts = Arc::new(move |after, limit, _| {
+        let lines = match after {
             Some(after) => (4..=6).filter(|seq| *seq > after).take(limit).map(fact).collect(),
             None => (4..=6).skip(3_usize.saturating_sub(limit)).map(fact).collect(),
         };
-        Box::pin(async move { ClusterFactPage { first: 4, last: 6, records, ledger: None } })
+        Box::pin(async move { ClusterFactPage { first: 4, last: 6, lines, ledger: None } })
     });
     let router = logging_router(log_of(&["own"]), Some(source));
     let body = text(fetch(&router, "/logging?source=cluster&format=jsonl&limit=1", "").await).await;

@@ -20,8 +20,9 @@ use crate::limits;
 use crate::logging::page::{self, PageLine};
 use crate::logging::query::{Format, LogQuery, LogSource};
 use crate::logging::{error_response, join_lines, lines_response, wants_html, with_safe_headers};
-use crate::store::fetch::Progress;
-use crate::store::port::StoredLine;
+use crate::record::time_text;
+use crate::store::fetch::Directory;
+use crate::store::input::StoredLine;
 use crate::store::search_routes;
 use crate::store::tables::{LogTables, StoreError};
 use crate::store::writer::StoreHealth;
@@ -35,7 +36,7 @@ pub(crate) struct StoreReader {
     pub(crate) last: watch::Receiver<u64>,
     pub(crate) health: Arc<StoreHealth>,
     /// What the sources are asked for, or `None` if there are none.
-    pub(crate) progress: Option<Arc<Progress>>,
+    pub(crate) directory: Option<Arc<Directory>>,
     followers: Arc<Semaphore>,
 }
 
@@ -45,16 +46,16 @@ impl StoreReader {
         tables: LogTables,
         last: watch::Receiver<u64>,
         health: Arc<StoreHealth>,
-        progress: Option<Arc<Progress>>,
+        directory: Option<Arc<Directory>>,
     ) -> Self {
         let followers = Arc::new(Semaphore::new(limits::FOLLOWERS));
-        Self { name: Arc::from(name), tables, last, health, progress, followers }
+        Self { name: Arc::from(name), tables, last, health, directory, followers }
     }
 
     /// Returns true if missing lines of this source are asked for. The store's own ones are nowhere else.
     pub(crate) fn can_come(&self, source: &str) -> bool {
         let own = source.strip_prefix(&*self.name).is_some_and(|rest| rest.starts_with('/'));
-        self.progress.is_some() && !own
+        self.directory.is_some() && !own
     }
 
     /// Creates the routes, without access rules.
@@ -82,6 +83,9 @@ async fn logging(
     if query.source == LogSource::Cluster {
         return error_response(StatusCode::NOT_FOUND, "parameter source: only nodes have a ledger");
     }
+    if query.format == Some(Format::Block) {
+        return error_response(StatusCode::NOT_FOUND, "parameter format: a store has lines of many sources");
+    }
     if query.incarnation.as_deref().is_some_and(|wanted| wanted != reader.tables.id()) {
         return error_response(StatusCode::NOT_FOUND, "parameter incarnation: that is not this store");
     }
@@ -96,8 +100,13 @@ async fn lines_page(
     query: &LogQuery,
     headers: &HeaderMap,
 ) -> Result<Response, StoreError> {
-    let lines = reader.tables.by_number(query.after, query.limit).await?;
-    if query.format.is_none() && !query.follow && wants_html(headers) {
+    let mut lines = reader.tables.by_number(query.after, query.limit).await?;
+    let last = lines.last().map(|line| line.n);
+    let is_page = query.format.is_none() && !query.follow && wants_html(headers);
+    if is_page || query.is_by_time {
+        lines = by_time(lines);
+    }
+    if is_page {
         let lines: Vec<PageLine> = lines.iter().map(line).collect();
         let body = page::page(&reader.name, reader.tables.id(), &lines, false);
         return Ok(with_safe_headers(([(header::CONTENT_TYPE, "text/html; charset=utf-8")], body)));
@@ -108,7 +117,7 @@ async fn lines_page(
         let id = Value::from(reader.tables.id());
         let _ = writeln!(first, "{{\"first\":{oldest},\"last\":{newest},\"incarnation\":{id}}}");
     }
-    first.push_str(&formatted(query.format, &lines));
+    first.push_str(&formatted(query, &lines));
     if !query.follow {
         return Ok(lines_response(query, Body::from(first)));
     }
@@ -116,16 +125,25 @@ async fn lines_page(
         let detail = format!("{} readers follow this log already", limits::FOLLOWERS);
         return Ok(error_response(StatusCode::SERVICE_UNAVAILABLE, &detail));
     };
-    let seen = lines.last().map_or(query.after.unwrap_or(0).min(newest), |line| line.n);
-    let format = query.format;
+    let seen = last.unwrap_or(query.after.unwrap_or(0).min(newest));
     let follower =
         StoreFollower { tables: reader.tables.clone(), last: reader.last.clone(), seen, _permit: permit };
-    let new_lines = stream::unfold(follower, move |mut follower| async move {
+    let new_lines = stream::unfold((follower, query.clone()), async |(mut follower, query)| {
         let lines = follower.next().await?;
-        Some((formatted(format, &lines), follower))
+        Some((formatted(&query, &lines), (follower, query)))
     });
     let all = stream::iter([first]).chain(new_lines).map(|part| Ok::<_, Infallible>(Bytes::from(part)));
     Ok(lines_response(query, Body::from_stream(all)))
+}
+
+/// Puts lines that have arrived late where they happened. The others are numbered in that order.
+fn by_time(mut lines: Vec<StoredLine>) -> Vec<StoredLine> {
+    lines.sort_by_key(|line| line.record.time_ms);
+    let sorted = lines.chunk_by(|a, b| a.record.time_ms == b.record.time_ms).flat_map(|moment| {
+        let has_late = !moment.is_sorted_by(|a, b| a.n + 1 == b.n);
+        if has_late { crate::in_order(moment.to_vec(), |line| &line.record) } else { moment.to_vec() }
+    });
+    sorted.collect()
 }
 
 /// Reads new lines of the store as they arrive.
@@ -148,11 +166,20 @@ impl StoreFollower {
 }
 
 fn line(stored: &StoredLine) -> PageLine {
-    PageLine { seq: stored.n, level: stored.record.level, text: stored.text() }
+    PageLine {
+        seq: stored.n,
+        level: stored.record.level,
+        time_ms: Some(stored.record.time_ms),
+        text: stored.text(),
+    }
 }
 
-fn formatted(format: Option<Format>, lines: &[StoredLine]) -> String {
-    join_lines(lines, |line| if format == Some(Format::Jsonl) { line.json() } else { line.text() })
+fn formatted(query: &LogQuery, lines: &[StoredLine]) -> String {
+    join_lines(lines, |line| match query.format {
+        Some(Format::Jsonl) => line.json(),
+        _ if query.is_by_time => format!("{} {}", time_text(line.record.time_ms), line.text()),
+        _ => line.text(),
+    })
 }
 
 /// Answers 200 if the store can write lines, otherwise 503 with the reason.

@@ -176,7 +176,7 @@ pub(super) async fn missing(reader: &StoreReader) -> Result<(u64, u64), StoreErr
 }
 
 async fn missing_by_source(reader: &StoreReader) -> Result<(BTreeMap<String, u64>, u64), StoreError> {
-    let mut missing = reader.progress.as_ref().map(|progress| progress.missing()).unwrap_or_default();
+    let mut missing = reader.directory.as_ref().map(|directory| directory.missing()).unwrap_or_default();
     let mut lost = 0;
     for gap in reader.tables.missing(0, u64::MAX).await? {
         let lines = gap.last - gap.first + 1;

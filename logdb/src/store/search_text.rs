@@ -232,6 +232,8 @@ fn tagged(tag: &str) -> String {
 const WARN_TAG: &str = "lv2";
 const ERROR_TAG: &str = "lv3";
 const FACT_TAG: &str = "fact";
+/// Marks a row that stands for further lines.
+pub(crate) const GROUP_TAG: &str = "grp";
 
 /// A name as one word of the index, whatever characters it has.
 fn tag(kind: &str, name: &str) -> String {
@@ -258,7 +260,10 @@ pub(crate) fn tags(level: Level, node: &str, event: &str, is_fact: bool) -> Stri
         Level::Error => ERROR_TAG,
     };
     let fact = if is_fact { FACT_TAG } else { "" };
-    format!("{} {} {level} {fact}", node_tag(node), event_tag(event))
+    // The leader's own line about this fact has another event, and the fact stands for it.
+    let result = if is_fact && event == "finished" { event_tag("result") } else { String::new() };
+    let received = if is_fact && event == "accepted" { event_tag("received") } else { String::new() };
+    format!("{} {} {level} {fact} {result}{received}", node_tag(node), event_tag(event))
 }
 
 #[cfg(test)]

@@ -1,10 +1,12 @@
 //! The SQLite database of the log store: [`LogAppender`] writes, and any number of [`LogTables`] read.
 //!
-//! Each line is a row of a *part*, found by time, by number in the order of arrival, by job, and by words.
+//! Each line is a row of a *part*, found by time, by number in the order of arrival, by job, and by words. Many lines of one kind share a row
+//! ([`groups`]).
 
 mod append;
 mod earlier;
 mod find;
+mod groups;
 mod part;
 mod rows;
 mod sources;
@@ -26,14 +28,17 @@ use sqlx::{ConnectOptions as _, Row as _, SqlSafeStr as _, SqliteConnection};
 use crate::limits;
 use crate::record::now_ms;
 
-pub(crate) use append::LogAppender;
+pub(crate) use append::{Appended, LogAppender};
 pub(crate) use find::{FoundLines, LineFilter, Place};
 pub(crate) use part::PartSizes;
 pub(crate) use sources::LostRange;
 
 /// Migrations of the tables. A released one never changes. Each is a format of the store: older programs refuse newer ones.
-const VERSIONS: [(&str, &str); 2] =
-    [("lines", include_str!("001_lines.sql")), ("parts", include_str!("002_parts.sql"))];
+const VERSIONS: [(&str, &str); 3] = [
+    ("lines", include_str!("001_lines.sql")),
+    ("parts", include_str!("002_parts.sql")),
+    ("groups", include_str!("003_groups.sql")),
+];
 
 /// Errors of the database.
 #[derive(Debug, thiserror::Error)]
@@ -116,6 +121,9 @@ pub(crate) async fn open(path: &Path, sizes: PartSizes) -> Result<(LogTables, Lo
         .bind(format!("store-{:x}", now_ms()))
         .execute(&mut connection)
         .await?;
+    for part in part::Part::all(&mut connection).await? {
+        groups::create_table(&mut connection, part.number).await?;
+    }
     let id: String = sqlx::query_scalar("SELECT id FROM about").fetch_one(&mut connection).await?;
     let earlier = Arc::new(AtomicU64::new(0));
     let readers = SqlitePoolOptions::new()
@@ -222,6 +230,7 @@ async fn bounds(connection: &mut SqliteConnection) -> Result<(u64, u64), sqlx::E
     if let (Some(oldest), Some(newest)) = (parts.first(), parts.last()) {
         first = first.or(oldest.first_number(connection).await?);
         last = last.max(newest.last_number(connection).await?);
+        last = last.max(groups::last_number(connection, newest.number).await?);
     }
     Ok((first.unwrap_or(0), last.unwrap_or(0)))
 }

@@ -8,7 +8,7 @@ use serde_json::Value;
 use tower::ServiceExt as _;
 
 use super::*;
-use crate::{Log, Shipper};
+use crate::{Log, OtherLogger, Shipper};
 
 const JOB: &str = "01ARZ3NDEKTSV4RRFFQ69G5FAV";
 
@@ -70,7 +70,7 @@ fn container(name: &str, number: u32, endpoint: &str) -> (Log, Shipper, watch::S
     let log = Log::in_memory(name);
     log.set_number(number);
     let (stop, stopped) = watch::channel(false);
-    let shipper = Shipper::start(&log, endpoint, stopped).unwrap();
+    let shipper = Shipper::start(&log, endpoint, OtherLogger::Json, stopped).unwrap();
     (log, shipper, stop)
 }
 
@@ -92,7 +92,7 @@ async fn a_line_goes_from_a_container_to_the_page_the_file_and_over_a_restart() 
     let text = until_stored(&store, 10, "master").await;
     assert_eq!(text, "<Log 1, Container 1: Is <b>master</b> container>\n");
     let (_, page) = get_as(&store, "/logging", "text/html").await;
-    let escaped = "<li data-seq=\"1\" data-level=\"info\">&lt;Log 1, Container 1: Is &lt;b&gt;master";
+    let escaped = "Z</time> &lt;Log 1, Container 1: Is &lt;b&gt;master";
     assert!(page.contains(escaped) && page.contains("/logging/live.js"), "{page}");
     let jsonl = get(&store, "/logging?format=jsonl").await;
     let lines: Vec<Value> = jsonl.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
@@ -237,7 +237,7 @@ async fn a_stopped_store_keeps_nothing_shows_what_it_has_and_gets_the_rest_when_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stopped_container_sends_nothing_until_it_is_back() {
+async fn a_stopped_container_says_so_and_then_sends_nothing_until_it_is_back() {
     let store_folder = StoreFolder::new();
     let store = store_folder.open("tcp://127.0.0.1:*").await;
     let endpoint = store.pull_address().to_string();
@@ -245,15 +245,23 @@ async fn a_stopped_container_sends_nothing_until_it_is_back() {
     log.record(Level::Info, "test", None, "before");
     until_stored(&store, 10, "before").await;
     stop.send_replace(true);
-    let (other, _other_shipper, _other_stop) = container("worker2", 3, &endpoint);
-    // Longer than the shipper needs to notice the stop.
-    tokio::time::sleep(Duration::from_millis(500)).await;
     log.record(Level::Warn, "stopped", None, "CRASH :(");
+    until_stored(&store, 10, "Container 2: CRASH :(").await;
+    log.record_at(now_ms() - 1, Level::Info, "test", None, "meanwhile");
+    let (other, _other_shipper, _other_stop) = container("worker2", 3, &endpoint);
     other.record(Level::Info, "test", None, "from the other");
     let text = until_stored(&store, 10, "from the other").await;
-    assert!(!text.contains("CRASH"), "{text}");
+    assert!(!text.contains("meanwhile"), "{text}");
     stop.send_replace(false);
-    until_stored(&store, 10, "Container 2: CRASH :(").await;
+    until_stored(&store, 10, "<Log 4, Container 2: meanwhile>").await;
+    // The line is late, and stands where it happened.
+    let (by_time, (_, page)) =
+        (get(&store, "/logging?order=time").await, get_as(&store, "/logging", "text/html").await);
+    for text in [&by_time, &page] {
+        assert!(text.find("Log 4,") < text.find("Log 3,"), "{text}");
+    }
+    assert!(by_time.lines().all(|line| line[23..].starts_with("Z <Log ")), "{by_time}");
+    assert!(page.contains("data-last=\"4\""), "{page}");
     store.end().await;
 }
 

@@ -1,4 +1,4 @@
-//! The only task that writes to the log store. It stores received lines in one transaction, then passes them to file, console and
+//! The only task that writes to the log store. It holds received lines for a moment, stores them in one transaction, then passes them to file, console and
 //! readers.
 
 use std::fs::{File, OpenOptions};
@@ -11,11 +11,15 @@ use std::time::Duration;
 use broker::{GuardStats, StatsReader};
 use tokio::sync::mpsc::error::TryRecvError;
 use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 
 use crate::limits;
-use crate::store::port::{StoreInput, StoredLine};
-use crate::store::tables::LogAppender;
-use crate::writer::Console;
+use crate::rate_limiter::RateLimiter;
+use crate::store::fetch::Directory;
+use crate::store::held_lines::HeldLines;
+use crate::store::input::{NewLine, StoreInput};
+use crate::store::tables::{Appended, LogAppender};
+use crate::writer::{Console, DROPPED};
 
 /// State and counters of the store, for `/readyz` and `/metrics`.
 #[derive(Debug, Default)]
@@ -69,7 +73,7 @@ impl TextFile {
     }
 
     /// Appends lines. After an error the next call opens the file again.
-    fn append(&mut self, lines: &[StoredLine]) -> io::Result<()> {
+    fn append(&mut self, lines: &[NewLine]) -> io::Result<()> {
         let mut file = match self.file.take() {
             Some(file) => file,
             None => self.begin()?,
@@ -107,40 +111,109 @@ impl TextFile {
     }
 }
 
+/// The store's standard output. It takes as many lines about jobs as that of a node.
+pub(crate) struct StoreConsole {
+    print: Console,
+    job_lines: RateLimiter,
+}
+
+impl StoreConsole {
+    pub(crate) fn new(print: Console) -> Self {
+        Self {
+            print,
+            job_lines: RateLimiter::new(limits::CONSOLE_JOB_LINES_A_SECOND, limits::CONSOLE_JOB_LINES),
+        }
+    }
+
+    fn print(&mut self, lines: &[NewLine]) {
+        let (allowed, mut common) = (self.job_lines.left(), 0);
+        let printed = lines.iter().filter(|new| {
+            common += u64::from(new.line.is_common());
+            !new.line.is_common() || common <= allowed
+        });
+        let mut printed: Vec<String> = printed.map(NewLine::console).collect();
+        self.job_lines.try_take(common);
+        if common > allowed {
+            printed.push(format!("-,{}{DROPPED}", common - allowed));
+        }
+        if !printed.is_empty() {
+            (self.print)(&printed.join("\n"));
+        }
+    }
+}
+
 /// The writer task. It ends after the last sender is dropped and all received lines are processed.
 pub(crate) struct StoreWriter {
     pub(crate) appender: LogAppender,
     pub(crate) file: Option<TextFile>,
-    pub(crate) console: Option<Console>,
+    pub(crate) console: Option<StoreConsole>,
+    /// `None` if the store has no addresses to fetch from.
+    pub(crate) directory: Option<Arc<Directory>>,
     pub(crate) stopped: watch::Receiver<bool>,
     pub(crate) last: watch::Sender<u64>,
     pub(crate) health: Arc<StoreHealth>,
 }
 
 impl StoreWriter {
-    pub(crate) async fn serve(mut self, mut inbox: mpsc::Receiver<StoreInput>) {
-        while let Some(first) = self.next(&mut inbox).await {
-            let mut inputs = vec![first];
-            let mut received = inputs[0].lines.len();
-            while received < limits::STORE_BATCH {
-                let Ok(more) = inbox.try_recv() else { break };
-                received += more.lines.len();
-                inputs.push(more);
+    pub(crate) async fn serve(mut self, mut inbox: mpsc::Receiver<Vec<StoreInput>>) {
+        let (mut held, mut next_write) = (HeldLines::default(), Instant::now());
+        loop {
+            let received = match held.due().map(|due| due.max(next_write)) {
+                None => self.next(&mut inbox).await,
+                Some(due) => tokio::time::timeout_at(due, inbox.recv()).await.unwrap_or(Some(Vec::new())),
+            };
+            let Some(received) = received else { break };
+            // All that waits is taken first: it may have happened before what is due.
+            let waiting = std::iter::from_fn(|| inbox.try_recv().ok()).take(limits::PULL_BATCHES).flatten();
+            received.into_iter().chain(waiting).for_each(|input| self.hold(&mut held, input));
+            let now = Instant::now();
+            if held.is_full() {
+                self.write(held.take_all(), &inbox).await;
+            } else if let Some(due) = held.due().filter(|due| next_write.max(*due) <= now) {
+                next_write = now + Duration::from_millis(limits::WRITE_EVERY_MS);
+                let can_wait = now < due + Duration::from_millis(limits::FIND_SOURCE_MS);
+                if !(can_wait && self.directory.as_ref().is_some_and(|directory| directory.is_seeking())) {
+                    self.write(held.take_due(now), &inbox).await;
+                }
             }
-            // A stopped store discards lines that are not on disk, like a crash.
-            if *self.stopped.borrow() {
-                continue;
-            }
-            let Some(stored) = self.store_lines(&inputs, &inbox).await else { continue };
-            self.health.stored.fetch_add(stored.len() as u64, Ordering::Relaxed);
-            self.health.repeated.fetch_add((received - stored.len()) as u64, Ordering::Relaxed);
-            self.publish(&stored);
         }
+        self.write(held.take_all(), &inbox).await;
         self.appender.close().await;
     }
 
-    /// Waits for new lines. Lines of an earlier format move until some come, and between two batches if some always wait.
-    async fn next(&mut self, inbox: &mut mpsc::Receiver<StoreInput>) -> Option<StoreInput> {
+    fn hold(&self, held: &mut HeldLines, input: StoreInput) {
+        if let Some(directory) = &self.directory {
+            if let Some(last) = input.lines.last() {
+                directory.add_arrived(&input.key, last.seq);
+            }
+            if !input.is_fetched && input.has_redundant() {
+                directory.add_with_facts(&input.key);
+            }
+        }
+        held.add(input, Instant::now());
+    }
+
+    async fn write(&mut self, mut inputs: Vec<StoreInput>, inbox: &mpsc::Receiver<Vec<StoreInput>>) {
+        for input in &mut inputs {
+            let is_found = self.directory.as_ref().is_some_and(|directory| directory.is_found(&input.key));
+            input.has_facts = input.is_fetched || is_found;
+        }
+        // A stopped store discards lines that are not on disk, like a crash.
+        let is_stopped = *self.stopped.borrow();
+        let appended = if is_stopped { None } else { self.store_lines(&inputs, inbox).await };
+        let Some(Appended { lines, repeated }) = appended else {
+            self.directory.iter().for_each(|directory| directory.forget_arrived());
+            return;
+        };
+        self.health.stored.fetch_add(lines.len() as u64, Ordering::Relaxed);
+        self.health.repeated.fetch_add(repeated, Ordering::Relaxed);
+        self.publish(&lines);
+        // An error shows again when the store is idle.
+        let _ = self.appender.move_earlier().await;
+    }
+
+    /// Waits for new lines. Lines of an earlier format move until some come.
+    async fn next(&mut self, inbox: &mut mpsc::Receiver<Vec<StoreInput>>) -> Option<Vec<StoreInput>> {
         loop {
             match self.appender.move_earlier().await {
                 Ok(false) => return inbox.recv().await,
@@ -164,8 +237,8 @@ impl StoreWriter {
     async fn store_lines(
         &mut self,
         inputs: &[StoreInput],
-        inbox: &mpsc::Receiver<StoreInput>,
-    ) -> Option<Vec<StoredLine>> {
+        inbox: &mpsc::Receiver<Vec<StoreInput>>,
+    ) -> Option<Appended> {
         loop {
             match self.appender.append(inputs).await {
                 Ok(stored) => {
@@ -186,10 +259,9 @@ impl StoreWriter {
         }
     }
 
-    fn publish(&mut self, stored: &[StoredLine]) {
+    fn publish(&mut self, stored: &[NewLine]) {
         if let Some(console) = &mut self.console {
-            let lines: String = stored.iter().flat_map(|line| [line.console(), "\n".to_string()]).collect();
-            console(&lines);
+            console.print(stored);
         }
         if let Some(Err(error)) = self.file.as_mut().map(|file| file.append(stored)) {
             let path = self.file.as_ref().map(|file| file.path.display().to_string()).unwrap_or_default();
@@ -204,6 +276,24 @@ impl StoreWriter {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_console_gets_no_empty_line_and_counts_what_it_leaves_out() {
+        let (to, printed) = std::sync::mpsc::sync_channel(2);
+        let mut console = StoreConsole::new(Box::new(move |lines| to.send(lines.to_string()).unwrap()));
+        let kind = Arc::new(crate::LineKind::step("test", "n", "", " ran"));
+        let line = |n: u64| {
+            let job = (n < 5_000).then_some(protocol::JobId(7));
+            let line = crate::Line { seq: n, time_ms: 0, job, kind: Arc::clone(&kind) };
+            NewLine { n, source: 1, is_fact: false, container: Some(2), line }
+        };
+        console.print(&[]);
+        console.print(&(0..=5_000).map(line).collect::<Vec<_>>());
+        let printed: Vec<String> = printed.try_iter().collect();
+        let lines: Vec<&str> = printed.iter().flat_map(|lines| lines.split('\n')).collect();
+        let counted = format!("-,{}{DROPPED}", 5_000 - limits::CONSOLE_JOB_LINES);
+        assert_eq!(lines[limits::CONSOLE_JOB_LINES as usize..], ["2, ran", &counted]);
+    }
 
     #[test]
     fn a_full_text_file_replaces_the_older_one() {

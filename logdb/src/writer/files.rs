@@ -11,8 +11,8 @@ use std::sync::Arc;
 use serde::Deserialize;
 
 use super::packed::{PackedSteps, StepPack};
-use crate::buffer::ServiceStep;
 use crate::limits;
+use crate::line::Line;
 use crate::log::EarlierRun;
 use crate::record::Record;
 use crate::rotating_file::{RotatingFile, RotationLimits};
@@ -42,9 +42,9 @@ impl TextFiles {
         Ok(Self { file: RotatingFile::open(&rotation(folder))?, line: Vec::new(), steps })
     }
 
-    /// Writes a routine line together with those before and after it.
-    pub(crate) fn pack(&mut self, step: &ServiceStep) {
-        self.steps.add(step);
+    /// Writes a routine line together with those before and after it. Returns false if it is none.
+    pub(crate) fn pack(&mut self, line: &Line) -> bool {
+        self.steps.add(line)
     }
 
     fn write_packed(&mut self) -> io::Result<()> {

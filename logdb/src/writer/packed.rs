@@ -2,13 +2,14 @@
 //! their parts are written, and the texts once.
 
 use std::borrow::Cow;
+use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
 use protocol::JobId;
 use serde::{Deserialize, Serialize};
 
-use crate::buffer::ServiceStep;
+use crate::line::{Line, LineKind};
 use crate::record::{Level, Record};
 
 /// Stands for the job in a text.
@@ -27,15 +28,18 @@ pub(super) struct PackedSteps {
     node: Arc<str>,
     /// Event and text of each kind of line.
     texts: Vec<(Cow<'static, str>, String)>,
-    /// For each line its job, the index of its text, and its time after the first line, such as `01…5FAV,0,12`.
+    /// Indexes of the texts that only repeat a fact.
+    #[serde(default)]
+    redundant: Vec<usize>,
+    /// For each line its job if it has one, the index of its text, and its time after the first line, such as `01…5FAV,0,12`.
     steps: String,
 }
 
 /// Collects consecutive lines.
 pub(super) struct StepPack {
     packed: PackedSteps,
-    /// What made each text: the address of its function, and the port.
-    kinds: Vec<(&'static str, usize, Option<u16>)>,
+    /// The index of each kind's text.
+    kinds: HashMap<Arc<LineKind>, usize>,
 }
 
 impl StepPack {
@@ -48,28 +52,44 @@ impl StepPack {
             time_ms: 0,
             node,
             texts: Vec::new(),
+            redundant: Vec::new(),
             steps: String::new(),
         };
-        Self { packed, kinds: Vec::new() }
+        Self { packed, kinds: HashMap::new() }
     }
 
-    /// Adds the line after the last one.
-    pub(super) fn add(&mut self, step: &ServiceStep) {
-        if self.packed.count == 0 {
-            (self.packed.seq, self.packed.time_ms) = (step.seq, step.time_ms);
+    /// Adds the line after the last one. Returns false if it needs a line of its own.
+    pub(super) fn add(&mut self, line: &Line) -> bool {
+        let packed = &mut self.packed;
+        if packed.count > 0 && line.seq != packed.seq + packed.count {
+            return false;
         }
-        self.packed.count += 1;
-        let kind = (step.event, step.text as usize, step.port);
-        let text = self.kinds.iter().position(|known| *known == kind).unwrap_or_else(|| {
-            let any = JobId(0);
-            let text = (step.text)(any, step.port).replace(&any.to_string(), JOB);
-            self.packed.texts.push((Cow::Borrowed(step.event), text));
-            self.kinds.push(kind);
-            self.kinds.len() - 1
-        });
-        let after_ms = i128::from(step.time_ms) - i128::from(self.packed.time_ms);
+        let Some(text) = self.kinds.get(&line.kind).copied().or_else(|| {
+            let kind = &line.kind;
+            let is_routine = line.is_common() && kind.level == Level::Info && kind.node == packed.node;
+            // Names that users have chosen can contain anything.
+            if !is_routine || kind.message(None::<JobId>).contains(JOB) {
+                return None;
+            }
+            let text = packed.texts.len();
+            packed.texts.push((kind.event.clone(), kind.message(Some(JOB))));
+            packed.redundant.extend(kind.is_redundant.then_some(text));
+            self.kinds.insert(Arc::clone(kind), text);
+            Some(text)
+        }) else {
+            return false;
+        };
+        if packed.count == 0 {
+            (packed.seq, packed.time_ms) = (line.seq, line.time_ms);
+        }
+        packed.count += 1;
+        let after_ms = line.time_ms.wrapping_sub(packed.time_ms).cast_signed();
         // Writing to a `String` cannot fail.
-        let _ = write!(self.packed.steps, "{},{text},{after_ms} ", step.job);
+        let _ = match line.job {
+            Some(job) => write!(packed.steps, "{job},{text},{after_ms} "),
+            None => write!(packed.steps, ",{text},{after_ms} "),
+        };
+        true
     }
 
     /// Returns the collected lines as one line, and begins anew.
@@ -81,6 +101,7 @@ impl StepPack {
         self.packed.count = 0;
         self.packed.steps.clear();
         self.packed.texts.clear();
+        self.packed.redundant.clear();
         self.kinds.clear();
         line
     }
@@ -91,12 +112,15 @@ impl PackedSteps {
     pub(super) fn records(&self) -> impl Iterator<Item = Record> + '_ {
         (self.seq..).zip(self.steps.split_terminator(' ')).filter_map(|(seq, step)| {
             let mut parts = step.split(',');
-            let job: JobId = parts.next()?.parse().ok()?;
-            let (event, text) = self.texts.get(parts.next()?.parse::<usize>().ok()?)?;
+            let id = parts.next()?;
+            let job: Option<JobId> = if id.is_empty() { None } else { Some(id.parse().ok()?) };
+            let index: usize = parts.next()?.parse().ok()?;
+            let (event, text) = self.texts.get(index)?;
             let time_ms = self.time_ms.saturating_add_signed(parts.next()?.parse().ok()?);
-            let message = text.replace(JOB, &job.to_string()).into();
-            let (source, node) = (Arc::clone(&self.source), Arc::clone(&self.node));
-            Some(Record::of_node(source, seq, time_ms, Level::Info, event.clone(), Some(job), node, message))
+            let (source, message) = (Arc::clone(&self.source), text.replace(JOB, id));
+            let record =
+                Record::new(source, seq, time_ms, Level::Info, event.clone(), job, &self.node, &message);
+            Some(Record { is_redundant: self.redundant.contains(&index), ..record })
         })
     }
 }
@@ -104,34 +128,46 @@ impl PackedSteps {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::buffer::LineSlot;
+    use crate::line::LAB_EVENT;
+
+    fn of_lab(text: &str) -> Arc<LineKind> {
+        Arc::new(LineKind::of_text(Level::Info, LAB_EVENT.into(), Arc::from("n"), None, text.into()))
+    }
 
     #[test]
     fn packed_lines_are_read_as_they_would_have_been_written() {
         let (source, node): (Arc<str>, Arc<str>) = (Arc::from("n/1"), Arc::from("n"));
-        let sent = |job: JobId, port: Option<u16>| format!("Sent payload: {job} to port: {port:?}");
-        let received = |job: JobId, _: Option<u16>| format!("Received payload: {job}");
-        let step = |seq: u64, port| ServiceStep {
+        let kinds = [
+            of_lab("QUEUEING Worker W_1"),
+            Arc::new(LineKind::step("sent", "n", "Sent payload: ", " to port: 3002")),
+            Arc::new(LineKind::step("received", "n", "Received payload: ", "").redundant()),
+        ];
+        let step = |seq: u64| Line {
             seq,
-            time_ms: 1_000 - seq % 3,
-            event: if seq.is_multiple_of(2) { "sent" } else { "received" },
-            job: JobId(u128::from(seq) << 90),
-            port,
-            text: if seq.is_multiple_of(2) { sent } else { received },
+            time_ms: 1_000 - seq % 4,
+            job: (!seq.is_multiple_of(3)).then_some(JobId(u128::from(seq) << 90)),
+            kind: Arc::clone(&kinds[seq as usize % 3]),
         };
-        let steps: Vec<ServiceStep> =
-            (5..90).map(|seq| step(seq, seq.is_multiple_of(4).then_some(3_002))).collect();
-        let mut pack = StepPack::new(Arc::clone(&source), Arc::clone(&node));
+        let steps: Vec<Line> = (5..90).map(step).collect();
+        let mut pack = StepPack::new(Arc::clone(&source), node);
         for steps in [&steps[..40], &steps[40..]] {
-            steps.iter().for_each(|step| pack.add(step));
+            assert!(steps.iter().all(|step| pack.add(step)));
             let line = pack.take().unwrap();
             assert!(line.len() < 50 * steps.len() + 400, "{} bytes", line.len());
             let packed: PackedSteps = serde_json::from_slice(&line).unwrap();
-            let read: Vec<Record> = packed.records().collect();
-            let written = steps.iter().map(|step| LineSlot::Step(*step).record(&source, &node));
-            assert_eq!(read, written.map(|record| (*record).clone()).collect::<Vec<_>>());
+            let written: Vec<Record> = steps.iter().map(|step| step.record(&source)).collect();
+            assert_eq!(packed.records().collect::<Vec<_>>(), written);
             assert_eq!((packed.seq, packed.count), (steps[0].seq, steps.len() as u64));
         }
         assert!(pack.take().is_none());
+    }
+
+    #[test]
+    fn a_line_that_would_be_read_as_another_is_not_packed() {
+        let mut pack = StepPack::new(Arc::from("n/1"), Arc::from("n"));
+        let line = |seq, text| Line { seq, time_ms: 0, job: Some(JobId(7)), kind: of_lab(text) };
+        assert!(!pack.add(&line(1, "FROM Client {job}")));
+        assert!(pack.add(&line(2, "FROM Client C_1")));
+        assert!(!pack.add(&line(9, "FROM Client C_1")), "lines between have left memory unwritten");
     }
 }

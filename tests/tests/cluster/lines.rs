@@ -200,31 +200,52 @@ async fn the_store_has_each_fact_once_and_no_gap_after_it_and_a_worker_were_kill
         .await;
         assert!(facts.values().all(|count| *count == 1), "{event}: {facts:?}");
     }
-    // Each run of each container is there from its first line to its last.
+    let told = search(&store, "source:cluster").await.expect("an answer");
+    let numbers: Vec<u64> = told.iter().rev().filter_map(|line| line["seq"].as_u64()).collect();
+    assert_eq!(numbers, (1..=numbers.len() as u64).collect::<Vec<_>>(), "each fact once, in order");
+    // Each run of each container is there from its first line to its last, without those that the facts stand for.
     let mut runs = BTreeMap::new();
     for k in cluster.all() {
-        let name = &cluster.node(k).name;
-        let head = head_of(cluster.node(k)).await;
-        runs.insert(head["source"].as_str().expect("a source").to_string(), head["last"].as_u64());
-        for run in head["earlier"].as_array().expect("earlier runs") {
+        let node = cluster.node(k);
+        let head = head_of(node).await;
+        for run in head["earlier"].as_array().expect("earlier runs").iter().chain([&head]) {
             let incarnation = run["incarnation"].as_str().expect("text");
-            runs.insert(format!("{name}/{incarnation}"), run["last"].as_u64());
+            let last = run["last"].as_u64().expect("a number");
+            runs.insert(format!("{}/{incarnation}", node.name), own_numbers(node, incarnation, last).await);
         }
     }
-    assert_eq!(runs.len(), 4, "three nodes, one of them twice: {runs:?}");
+    assert_eq!(runs.len(), 4, "three nodes, one of them twice: {:?}", runs.keys());
     eventually("no line of a container is missing", async || {
         let mut numbers: BTreeMap<String, BTreeSet<u64>> = BTreeMap::new();
         for line in search(&store, "").await? {
             let (source, seq) = (line["source"].as_str()?.to_string(), line["seq"].as_u64()?);
             assert!(numbers.entry(source).or_default().insert(seq), "twice: {line}");
         }
-        let is_whole = |(source, last): (&String, &Option<u64>)| {
-            let last = last.expect("a number");
-            numbers.get(source).is_some_and(|numbers| numbers.range(1..=last).count() as u64 == last)
-        };
+        let is_whole =
+            |(source, wanted)| numbers.get(source).is_some_and(|numbers| numbers.is_superset(wanted));
         runs.iter().all(is_whole).then_some(())
     })
     .await;
+    assert_eq!(search(&store, "%22Received%20result%22").await.expect("an answer").len(), FACTS_OF);
+}
+
+/// The numbers up to `last` of the lines of a node's run that repeat no fact.
+async fn own_numbers(node: &Node, incarnation: &str, last: u64) -> BTreeSet<u64> {
+    let (mut numbers, mut after) = (BTreeSet::new(), 0);
+    while after < last {
+        let url = format!(
+            "{}/logging?format=jsonl&limit=10000&incarnation={incarnation}&after={after}",
+            node.url()
+        );
+        let text = http().get(url).send().await.expect("an answer").text().await.expect("text");
+        assert!(text.lines().count() > 1, "nothing after {after} of {last}");
+        for line in text.lines().skip(1).map(|line| serde_json::from_str::<Value>(line).expect("JSON")) {
+            after += 1;
+            assert_eq!(line["seq"], after);
+            numbers.extend(line["redundant"].is_null().then_some(after));
+        }
+    }
+    numbers
 }
 
 /// The first line of a node's own log.

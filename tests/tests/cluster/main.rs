@@ -19,6 +19,7 @@ mod holes;
 mod lacks;
 mod lines;
 mod local_disk;
+mod log_order;
 mod machines;
 mod membership;
 mod order;

@@ -9,7 +9,7 @@ use super::Driver;
 
 impl Driver {
     /// Handles an event of the executor: an attempt ended or did not start, or this node lacks something that programs need.
-    pub(crate) fn on_executor_event(&self, event: ExecutorEvent, inputs: &mut Vec<Input>) {
+    pub(crate) fn on_executor_event(&mut self, event: ExecutorEvent, inputs: &mut Vec<Input>) {
         match event {
             ExecutorEvent::Ended(attempt, outcome) => {
                 self.observer.finished(attempt.job);

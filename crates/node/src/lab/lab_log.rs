@@ -9,10 +9,15 @@ pub(crate) struct LabLog(pub(super) logdb::Log);
 impl LabLog {
     pub(crate) fn info(&self, job: Option<JobId>, prefix: &str, id: &[u8], class: &str) {
         let id = String::from_utf8_lossy(id);
-        self.0.record(logdb::Level::Info, "lab", job, format!("{prefix} {id} (class \"{class}\")"));
+        self.0.record(
+            logdb::Level::Info,
+            logdb::LAB_EVENT,
+            job,
+            format!("{prefix} {id} (class \"{class}\")"),
+        );
     }
 
     pub(crate) fn warn(&self, text: &str) {
-        self.0.record(logdb::Level::Warn, "lab", None, text);
+        self.0.record(logdb::Level::Warn, logdb::LAB_EVENT, None, text);
     }
 }

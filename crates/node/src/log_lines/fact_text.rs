@@ -6,7 +6,8 @@ use protocol::{
     RecentSlot, ScheduleChange, SlotOutcome, text_of_time,
 };
 
-use super::{MemberLookup, created, name_of, outcome_text, port_of, sent};
+use super::name_of;
+use super::steps::{Members, Step};
 
 /// The log line of a fact: its level, its kind, the node that it is about, and the text.
 pub(super) struct LogLine {
@@ -16,16 +17,18 @@ pub(super) struct LogLine {
     pub(super) message: String,
 }
 
-pub(super) fn line_of(what: &FactKind, members: MemberLookup<'_>) -> LogLine {
+pub(super) fn line_of(what: &FactKind, members: &Members) -> LogLine {
     let info = |event, node, message| LogLine { level: Level::Info, event, node, message };
     let warn = |event, node, message| LogLine { level: Level::Warn, event, node, message };
     match what {
-        FactKind::Accepted { job, gateway } => info("accepted", Some(*gateway), created(*job, None)),
+        FactKind::Accepted { job, gateway } => {
+            info("accepted", Some(*gateway), step_text(Step::Created, *job, members))
+        }
         FactKind::Assigned { attempt, node } => {
-            info("dispatched", Some(*node), sent(attempt.job, port_of(*node, members)))
+            info("dispatched", Some(*node), step_text(Step::Dispatched(*node), attempt.job, members))
         }
         FactKind::Finished { attempt, node, state, reason } => {
-            let message = outcome_text(attempt.job, None) + &ending(*state, *reason);
+            let message = step_text(Step::Result, attempt.job, members) + &ending(*state, *reason);
             info("finished", Some(*node), message)
         }
         FactKind::Failed { attempt, node, reason, .. } => {
@@ -84,6 +87,11 @@ pub(super) fn line_of(what: &FactKind, members: MemberLookup<'_>) -> LogLine {
         }
         FactKind::Answered { job, by } => info("cached", None, answered_by(*job, *by)),
     }
+}
+
+fn step_text(step: Step, job: JobId, members: &Members) -> String {
+    let (before, after) = step.text(members);
+    format!("{before}{job}{after}")
 }
 
 fn failed(attempt: AttemptRef, name: &str, reason: FailureReason) -> String {

@@ -20,6 +20,13 @@ impl KnownMembers {
         Arc::clone(&self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
+    /// All that are known after these are added.
+    #[must_use]
+    pub fn with<'a>(&self, members: impl Iterator<Item = &'a Member>) -> Arc<BTreeMap<NodeId, Member>> {
+        members.for_each(|member| self.add(member));
+        self.all()
+    }
+
     pub(crate) fn add(&self, member: &Member) {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if known.get(&member.id) == Some(member) {

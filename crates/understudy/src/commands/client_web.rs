@@ -52,14 +52,15 @@ async fn serve_until_signal(settings: ClientWebSettings) -> Outcome {
     log.set_number(NUMBER);
     logdb::diagnostics::send_to(&log);
     let stop_switch = Arc::new(StopSwitch::default());
-    let shipper = match logger {
-        Some(endpoint) => Some(logdb::Shipper::start(&log, &endpoint, stop_switch.watch()).map_err(usage)?),
-        None => None,
+    let ship = |endpoint: String| {
+        logdb::Shipper::start(&log, &endpoint, logdb::OtherLogger::at(&endpoint), stop_switch.watch())
     };
+    let shipper = logger.map(ship).transpose().map_err(usage)?;
     let program = ClientWeb {
         servers,
         logdb,
         hosts: service.hosts,
+        port: service.port,
         chaos: service.chaos,
         token: service.token,
         log: log.clone(),

@@ -1,21 +1,26 @@
 //! Reads `/logging` of containers.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use http_service::Token;
 use reqwest::{StatusCode, Url, header};
 use serde::de::DeserializeOwned;
 
-use crate::limits;
+use crate::line::Line;
 use crate::logging::LogHead;
 use crate::record::Record;
+use crate::{block, limits};
 
 /// Head and lines of one answer.
+#[derive(Default)]
 pub(super) struct Page {
     pub(super) head: LogHead,
-    pub(super) lines: Vec<Record>,
+    pub(super) source: Arc<str>,
+    pub(super) lines: Vec<Line>,
 }
 
+#[derive(Clone)]
 pub(super) struct SourceClient(reqwest::Client);
 
 impl SourceClient {
@@ -29,17 +34,25 @@ impl SourceClient {
         client.map(Self).map_err(|error| error.to_string())
     }
 
-    /// Reads a page of JSON lines. `None`: the container gives none now.
-    pub(super) async fn page(&self, url: &str) -> Option<Page> {
-        let (status, body) = self.get(url).await?;
-        if status.is_success() { read_page(&body) } else { None }
+    /// Reads a page of `/logging`, which is empty if the container has no such lines. `None`: it gives none now.
+    pub(super) async fn page(&self, base: &str, query: &str) -> Option<Page> {
+        let get = async |format: &str| self.get(&format!("{base}/logging?format={format}&{query}")).await;
+        match get("block").await? {
+            (StatusCode::NOT_FOUND, _) => Some(Page::default()),
+            // Containers before 0.3.0 know no blocks.
+            (StatusCode::BAD_REQUEST, _) => match get("jsonl").await? {
+                (StatusCode::NOT_FOUND, _) => Some(Page::default()),
+                (_, body) => read_json_lines(&body),
+            },
+            (_, body) => read_block(&body),
+        }
     }
 
     /// Returns status and body of an answer, unless the container says that it cannot answer now.
     pub(super) async fn get(&self, url: &str) -> Option<(StatusCode, Vec<u8>)> {
         let mut answer = self.0.get(url).send().await.ok()?;
         let status = answer.status();
-        if !status.is_success() && status != StatusCode::NOT_FOUND {
+        if !status.is_success() && !matches!(status, StatusCode::NOT_FOUND | StatusCode::BAD_REQUEST) {
             return None;
         }
         let mut body = Vec::new();
@@ -59,11 +72,22 @@ pub(super) fn base(address: &str) -> Option<String> {
     Some(format!("http://{}:{}", url.host_str()?, url.port_or_known_default()?))
 }
 
+/// Reads a head line and the block behind it.
+fn read_block(body: &[u8]) -> Option<Page> {
+    let (head, block) = body.split_at(body.iter().position(|byte| *byte == b'\n')? + 1);
+    let block = block::decode(block)?;
+    Some(Page { head: read_json(head)?, source: block.source, lines: block.lines })
+}
+
 /// Reads a head line and the records behind it. Returns `None` if one of them is invalid.
-pub(super) fn read_page(body: &[u8]) -> Option<Page> {
+fn read_json_lines(body: &[u8]) -> Option<Page> {
     let mut lines = body.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
     let head = read_json(lines.next()?)?;
-    Some(Page { head, lines: lines.map(read_json).collect::<Option<_>>()? })
+    let records: Vec<Record> = lines.map(read_json).collect::<Option<_>>()?;
+    let source = records.first().map(|record| Arc::clone(&record.source)).unwrap_or_default();
+    let lines = records.into_iter().filter(|record| record.source == source);
+    let lines = lines.map(|record| Line::of_record(record, None)).collect();
+    Some(Page { head, source, lines })
 }
 
 fn read_json<T: DeserializeOwned>(line: &[u8]) -> Option<T> {

@@ -13,9 +13,9 @@ use tokio::task::JoinHandle;
 use tower::ServiceExt as _;
 
 use super::*;
-use crate::record::Level;
+use crate::record::{Level, Record};
 use crate::store::{LogStore, LogStoreSettings};
-use crate::{ClusterFactPage, ClusterFacts, Log, logging_router};
+use crate::{ClusterFactPage, ClusterFacts, Line, Log, OtherLogger, Shipper, logging_router};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -162,14 +162,14 @@ async fn what_its_container_has_no_more_is_shown_with_its_size() {
 /// Facts `first` to `last` of a ledger.
 fn facts(ledger: &str, first: u64, last: u64, time_ms: u64) -> ClusterFacts {
     let ledger = Some(ledger.to_string());
-    Arc::new(move |after, limit| {
+    Arc::new(move |after, limit, _| {
         let fact =
             |seq| Record::new("cluster", seq, time_ms + seq, Level::Info, "accepted", None, "n", "Created");
         let from = after.map_or(last.saturating_sub(limit as u64), |after| after.max(first - 1)) + 1;
         let page = ClusterFactPage {
             first,
             last,
-            records: (from..=last).take(limit).map(fact).collect(),
+            lines: (from..=last).take(limit).map(|seq| Line::of_record(fact(seq), None)).collect(),
             ledger: ledger.clone(),
         };
         Box::pin(async move { page })
@@ -193,12 +193,12 @@ async fn facts_of_the_ledger_are_there_once_from_whichever_node() {
     let address = second.end().await;
     let recovered: ClusterFacts = {
         let (old, new) = (facts("b", 1, 5_400, 1_000), facts("b", 5_401, 5_600, 100_000));
-        Arc::new(move |after, limit| {
-            let (old, new) = (old(after, limit), new(after, limit));
+        Arc::new(move |after, limit, wording| {
+            let (old, new) = (old(after, limit, wording), new(after, limit, wording));
             Box::pin(async move {
                 let (mut page, new) = (old.await, new.await);
-                (page.last, page.records) =
-                    (new.last, page.records.into_iter().chain(new.records).take(limit).collect());
+                (page.last, page.lines) =
+                    (new.last, page.lines.into_iter().chain(new.lines).take(limit).collect());
                 page
             })
         })
@@ -208,4 +208,29 @@ async fn facts_of_the_ledger_are_there_once_from_whichever_node() {
     assert_eq!(items(&page).len(), 5_700, "5,500 of the old ledger and 200 new ones");
     opened.end().await;
     second.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_line_that_repeats_a_fact_is_kept_only_if_the_store_cannot_fetch_the_fact() {
+    let folder = tempfile::tempdir().unwrap();
+    let (known, stranger) = (Log::in_memory("n1"), Log::in_memory("other"));
+    let source = Source::start("127.0.0.1:0", &known, Some(facts("a", 1, 1, 1_000))).await;
+    let opened = store(folder.path(), vec![source.url.clone()]).await;
+    let (_stop, stopped) = watch::channel(false);
+    let _shippers = [&known, &stranger].map(|log| {
+        log.set_number(1);
+        log.record_fact(Level::Info, "received", None, &format!("repeated by {}", log.name()));
+        log.record(Level::Info, "answered", None, format!("said by {}", log.name()));
+        Shipper::start(log, opened.pull_address(), OtherLogger::Json, stopped.clone()).unwrap()
+    });
+    let messages = |page: &Value| -> HashSet<String> {
+        items(page).iter().map(|line| line["message"].as_str().unwrap().to_string()).collect()
+    };
+    let kept =
+        HashSet::from(["Created", "said by n1", "repeated by other", "said by other"].map(String::from));
+    let page = until(&opened, "", |page| messages(page).is_superset(&kept)).await;
+    assert_eq!(messages(&page), kept);
+    assert_eq!((&page["behind"], &page["lost"]), (&Value::Array(Vec::new()), &Value::Array(Vec::new())));
+    opened.end().await;
+    source.end().await;
 }

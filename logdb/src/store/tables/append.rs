@@ -1,5 +1,6 @@
-//! Writes lines: each once, numbered in the order of arrival, in one transaction with the state of their sources.
+//! Writes lines: each once, numbered in the order in which they happened, in one transaction with the state of their sources.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -7,10 +8,20 @@ use sqlx::sqlite::SqliteConnectOptions;
 use sqlx::{ConnectOptions as _, Connection as _, SqliteConnection};
 
 use super::part::{self, Part, PartSizes};
-use super::rows::{self, SourcedLine};
 use super::sources::{self, SourceBook, SourceChanges};
-use super::{StoreError, bounds, earlier};
-use crate::store::port::{IncomingRecord, StoreInput, StoredLine, TEXT};
+use super::{StoreError, bounds, earlier, groups, rows};
+use crate::order::{self, LinePlace};
+use crate::record::CLUSTER;
+use crate::store::input::{NewLine, StoreInput, TEXT};
+
+/// What a transaction has written.
+#[derive(Debug, Default)]
+pub(crate) struct Appended {
+    /// The new lines, in the order of their numbers.
+    pub(crate) lines: Vec<NewLine>,
+    /// How many lines were there already.
+    pub(crate) repeated: u64,
+}
 
 /// The only writer of the database.
 #[derive(Debug)]
@@ -64,7 +75,7 @@ impl LogAppender {
     }
 
     /// Writes the lines that are not stored yet, and returns them in order.
-    pub(crate) async fn append(&mut self, inputs: &[StoreInput]) -> Result<Vec<StoredLine>, StoreError> {
+    pub(crate) async fn append(&mut self, inputs: &[StoreInput]) -> Result<Appended, StoreError> {
         let stored = self.write(inputs).await;
         self.recover_from(stored).await
     }
@@ -93,26 +104,20 @@ impl LogAppender {
         Ok(outcome?)
     }
 
-    async fn write(&mut self, inputs: &[StoreInput]) -> Result<Vec<StoredLine>, sqlx::Error> {
+    async fn write(&mut self, inputs: &[StoreInput]) -> Result<Appended, sqlx::Error> {
         let mut write = self.connection.begin_with("BEGIN IMMEDIATE").await?;
         let mut changes = self.book.changes();
-        let (mut sources, mut stored) = (Vec::new(), Vec::new());
-        let mut last = self.last;
+        let mut stored = Appended::default();
         for input in inputs {
             if let Some(begin) = input.begin {
                 changes.begin(&input.key, begin);
             }
-            for line in &input.lines {
-                if let Some((source, line)) = take(&mut changes, input, line, last + 1) {
-                    last += 1;
-                    sources.push(source);
-                    stored.push(line);
-                }
-            }
+            take(&mut changes, input, &mut stored);
             input.lost.iter().for_each(|range| changes.lose(range));
         }
-        let lines: Vec<SourcedLine<'_>> = sources.into_iter().zip(&stored).collect();
-        insert(&mut write, self.sizes, &lines).await?;
+        stored.lines = numbered(&mut changes, stored.lines, self.last);
+        let last = self.last + stored.lines.len() as u64;
+        insert(&mut write, self.sizes, &stored.lines).await?;
         let written = changes.write(&mut write).await?;
         let first_part = self.sizes.oldest_part(last);
         let is_shorter = first_part > 0 && Part::drop_before(&mut write, first_part).await?;
@@ -145,47 +150,67 @@ impl LogAppender {
     }
 }
 
-/// Returns the line as number `n`, with its source, or `None` if it is here already.
-fn take(
-    changes: &mut SourceChanges<'_>,
-    input: &StoreInput,
-    line: &IncomingRecord,
-    n: u64,
-) -> Option<(i64, StoredLine)> {
-    let record = &line.record;
-    let key = if input.key.is_empty() { &record.source } else { &input.key };
-    if line.is_numbered() && !changes.is_full_for(key) {
-        let source = changes.take(key, record.seq, record.time_ms, n)?;
-        return Some((source, StoredLine { n, container: line.number, record: record.clone() }));
-    }
-    if !input.key.is_empty() {
-        // Without its number, the line would be fetched again and again.
-        return None;
+/// Adds the lines that are not stored yet. They have no number yet, but 1 in its place if their source has not numbered them either.
+fn take(changes: &mut SourceChanges<'_>, input: &StoreInput, stored: &mut Appended) {
+    let is_numbered = input.is_numbered() && changes.source(&input.key).is_some();
+    if !is_numbered && input.is_fetched {
+        // Without their numbers, the lines would be fetched again and again.
+        return;
     }
     // Lines of too many sources are kept as plain text: nobody could say which of them are missing.
-    let text = Arc::from(TEXT);
-    let source = changes.take_unnumbered(&text, n)?;
-    let mut record = record.clone();
-    (record.source, record.seq) = (text, n);
-    Some((source, StoredLine { n, container: line.number, record }))
+    let key = if is_numbered { Arc::clone(&input.key) } else { Arc::from(TEXT) };
+    let Some(source) = changes.source(&key) else { return };
+    let is_fact = rows::shown_source(&key) == CLUSTER;
+    for line in &input.lines {
+        if is_numbered && !source.take(line.seq, line.time_ms) {
+            stored.repeated += 1;
+        } else if !(input.has_facts && line.kind.is_redundant) {
+            let container = line.kind.container.or(input.number);
+            let n = u64::from(!is_numbered);
+            stored.lines.push(NewLine { n, source: source.id, is_fact, container, line: line.clone() });
+        }
+    }
+}
+
+/// Sorts lines and gives them the numbers after `last`.
+fn numbered(changes: &mut SourceChanges<'_>, lines: Vec<NewLine>, last: u64) -> Vec<NewLine> {
+    let mut lines = order::sorted(lines, |NewLine { source, is_fact, line, .. }| LinePlace {
+        time_ms: line.time_ms,
+        source: order::source_place(*source, *is_fact),
+        seq: line.seq,
+        job: line.job,
+        step: order::step_of(&line.kind.event, *is_fact),
+    });
+    let mut newest = HashMap::new();
+    for (n, new) in (last + 1..).zip(&mut lines) {
+        if new.n > 0 {
+            new.line.seq = n;
+        }
+        new.n = n;
+        newest.insert(new.source, n);
+    }
+    changes.set_last(&newest);
+    lines
 }
 
 /// Inserts lines, which are sorted by their numbers, into their parts.
 pub(super) async fn insert(
     write: &mut SqliteConnection,
     sizes: PartSizes,
-    lines: &[SourcedLine<'_>],
+    lines: &[NewLine],
 ) -> Result<(), sqlx::Error> {
-    let part_of = |(_, line): &SourcedLine<'_>| sizes.part_of(line.n);
-    for lines in lines.chunk_by(|a, b| part_of(a) == part_of(b)) {
-        let key = |(_, line): &SourcedLine<'_>| part::key(line.record.time_ms, line.n);
-        let mut lines = lines.to_vec();
-        // Both the table and the index are faster to write in the order of their keys.
-        lines.sort_unstable_by_key(key);
-        let (Some(oldest), Some(newest)) = (lines.first(), lines.last()) else { continue };
-        let part = Part { number: part_of(oldest), oldest: key(oldest), newest: key(newest) };
+    for lines in lines.chunk_by(|a, b| sizes.part_of(a.n) == sizes.part_of(b.n)) {
+        let key = |new: &NewLine| part::key(new.line.time_ms, new.n);
+        let (Some(oldest), Some(newest)) = (lines.iter().map(key).min(), lines.iter().map(key).max()) else {
+            continue;
+        };
+        let part = Part { number: sizes.part_of(lines[0].n), oldest, newest };
         Part::extend(write, part).await?;
-        rows::insert(write, part.number, &lines).await?;
+        let mut rows = groups::rows_of(lines);
+        // Both the table and the index are faster to write in the order of their keys.
+        rows.sort_unstable_by_key(|row| key(row.first));
+        rows::insert(write, part.number, &rows).await?;
+        groups::insert(write, part.number, &rows).await?;
     }
     Ok(())
 }

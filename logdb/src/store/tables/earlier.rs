@@ -1,14 +1,16 @@
 //! Lines of format 1, which had one table. They move into parts while the store works, newest first.
 
+use std::sync::Arc;
+
 use protocol::JobId;
 use sqlx::sqlite::SqliteRow;
 use sqlx::{Connection as _, Row as _, SqliteConnection};
 
 use super::part::PartSizes;
-use super::rows::{self, SourcedLine};
-use super::{append, number};
+use super::{append, number, rows};
 use crate::limits;
-use crate::store::port::StoredLine;
+use crate::line::Line;
+use crate::store::input::{NewLine, StoredLine};
 
 const COLUMNS: &str =
     "SELECT n, source, seq, time_ms, level, event, job, node, container, message FROM earlier_lines";
@@ -61,15 +63,16 @@ pub(super) async fn move_some(
     lines.retain(|line| sizes.part_of(line.n) >= oldest_part);
     if let Some(first) = lines.first().map(|line| line.n) {
         let sql = "SELECT id FROM sources WHERE name = ?";
-        let mut sourced: Vec<SourcedLine<'_>> = Vec::with_capacity(lines.len());
-        for line in &lines {
+        let mut sourced = Vec::with_capacity(lines.len());
+        let mut known: Option<(Arc<str>, i64)> = None;
+        for StoredLine { n, container, record } in lines {
             // The lines of a source often follow each other.
-            let known = sourced.last().filter(|(_, before)| before.record.source == line.record.source);
-            let source = match known {
-                Some((source, _)) => *source,
-                None => sqlx::query_scalar(sql).bind(&*line.record.source).fetch_one(&mut *write).await?,
+            let source = match known.filter(|(name, _)| *name == record.source) {
+                Some((_, source)) => source,
+                None => sqlx::query_scalar(sql).bind(&*record.source).fetch_one(&mut *write).await?,
             };
-            sourced.push((source, line));
+            known = Some((Arc::clone(&record.source), source));
+            sourced.push(NewLine { n, source, is_fact: false, container, line: Line::of_stored(record) });
         }
         append::insert(&mut write, sizes, &sourced).await?;
         sqlx::query("DELETE FROM earlier_lines WHERE n >= ?")

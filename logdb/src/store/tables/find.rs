@@ -1,14 +1,16 @@
 //! Finds lines by words, job, node, level and time, and counts them.
 
+use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
 use sqlx::pool::PoolConnection;
 use sqlx::{AssertSqlSafe, Connection as _, QueryBuilder, Row as _, Sqlite, SqliteConnection};
 
+use super::groups::GroupSearch;
 use super::part::{self, Part, key, time_of};
 use super::{LogTables, StoreError, bounds, earlier, number, rows};
 use crate::limits;
-use crate::store::port::StoredLine;
+use crate::store::input::StoredLine;
 use crate::store::search_text::LineMatch;
 
 /// SQLite's instructions between two checks whether a search takes too long.
@@ -57,9 +59,9 @@ pub(crate) struct Bar {
 
 /// A range of keys, both ends included.
 #[derive(Clone, Copy, Debug)]
-struct KeyRange {
-    first: i64,
-    last: i64,
+pub(super) struct KeyRange {
+    pub(super) first: i64,
+    pub(super) last: i64,
 }
 
 impl KeyRange {
@@ -68,17 +70,32 @@ impl KeyRange {
         Self { first, last: filter.to_ms.map_or(i64::MAX, |to_ms| part::first_key(to_ms) - 1) }
     }
 
+    pub(super) fn has(self, key: i64) -> bool {
+        (self.first..=self.last).contains(&key)
+    }
+
     fn has_any_of(self, part: &Part) -> bool {
         part.newest >= self.first && part.oldest <= self.last
     }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Order {
+pub(super) enum Order {
     NewestFirst,
     OldestFirst,
     /// First arrived first.
     Arrival,
+}
+
+impl Order {
+    /// A line with a higher rank is shown later.
+    pub(super) fn rank(self, time_ms: u64, n: u64) -> i64 {
+        match self {
+            Self::NewestFirst => -key(time_ms, n),
+            Self::OldestFirst => key(time_ms, n),
+            Self::Arrival => number(n),
+        }
+    }
 }
 
 impl LogTables {
@@ -162,12 +179,8 @@ impl LogTables {
 
     /// Returns the key of a line.
     async fn key_of(&self, read: &mut SqliteConnection, n: u64) -> Result<Option<i64>, sqlx::Error> {
-        let part = self.sizes.part_of(n);
-        if !Part::all(read).await?.iter().any(|known| known.number == part) {
-            return Ok(None);
-        }
-        let sql = AssertSqlSafe(format!("SELECT at FROM lines_{part} WHERE n = ?"));
-        sqlx::query_scalar(sql).bind(number(n)).persistent(false).fetch_optional(read).await
+        let next = self.arrived_after(read, &LineFilter::default(), n.saturating_sub(1), 1).await?;
+        Ok(next.first().filter(|line| line.n == n).map(|line| key(line.record.time_ms, n)))
     }
 
     /// Returns matching lines with numbers above `after`, in the order of arrival.
@@ -184,18 +197,7 @@ impl LogTables {
             if lines.len() >= limit {
                 break;
             }
-            let mut range = KeyRange::of(filter);
-            if part.number == first_part && filter.matches.with.is_some() {
-                // The index knows no numbers, so it is read from the oldest new line on.
-                let sql = AssertSqlSafe(format!(
-                    "SELECT min(at) FROM lines_{0} INDEXED BY lines_{0}_n WHERE n > ?",
-                    part.number
-                ));
-                let oldest = sqlx::query_scalar(sql).bind(number(after)).persistent(false);
-                let oldest: Option<i64> = oldest.fetch_one(&mut *read).await?;
-                let Some(oldest) = oldest else { continue };
-                range.first = range.first.max(oldest);
-            }
+            let range = KeyRange::of(filter);
             if range.has_any_of(part) {
                 let left = limit - lines.len();
                 let found = of_part(read, part, &filter.matches, range, Order::Arrival, left, after).await?;
@@ -265,6 +267,7 @@ async fn by_time(
     Ok(found.into_iter().map(|(_, line)| line).collect())
 }
 
+/// Returns the first `limit` matching lines of a part with numbers above `after`.
 async fn of_part(
     read: &mut SqliteConnection,
     part: &Part,
@@ -274,6 +277,31 @@ async fn of_part(
     limit: usize,
     after: u64,
 ) -> Result<Vec<StoredLine>, sqlx::Error> {
+    let mut lines = of_rows(read, part, matches, range, order, limit, after).await?;
+    lines.extend(GroupSearch { part: part.number, matches, range, order, after }.find(read, limit).await?);
+    lines.sort_by_key(|line| order.rank(line.record.time_ms, line.n));
+    lines.truncate(limit);
+    Ok(lines)
+}
+
+/// The same for lines that have a row of their own.
+async fn of_rows(
+    read: &mut SqliteConnection,
+    part: &Part,
+    matches: &LineMatch,
+    mut range: KeyRange,
+    order: Order,
+    limit: usize,
+    after: u64,
+) -> Result<Vec<StoredLine>, sqlx::Error> {
+    if order == Order::Arrival && matches.with.is_some() && part.first_number(read).await? <= Some(after) {
+        // The index knows no numbers, so it is read from the oldest new line on.
+        let sql = format!("SELECT min(at) FROM lines_{0} INDEXED BY lines_{0}_n WHERE n > ?", part.number);
+        let oldest = sqlx::query_scalar(AssertSqlSafe(sql)).bind(number(after)).persistent(false);
+        let oldest: Option<i64> = oldest.fetch_one(&mut *read).await?;
+        let Some(oldest) = oldest else { return Ok(Vec::new()) };
+        range.first = range.first.max(oldest);
+    }
     let mut query = QueryBuilder::<Sqlite>::new(format!("SELECT {} ", rows::columns()));
     let at = push_source(&mut query, part, matches, range, Some(order));
     if order == Order::Arrival {
@@ -322,7 +350,7 @@ fn push_source(
             };
             query.push(format!("FROM lines_{part} AS line{index} WHERE "));
             if let Some(job) = matches.job {
-                query.push("line.job = ").push_bind(job.0.to_be_bytes().to_vec()).push(" AND ");
+                query.push("line.job = ").push_bind(rows::job_bytes(job)).push(" AND ");
             }
             if let Some(with) = with {
                 push_exists(query, "", &words, with);
@@ -379,6 +407,16 @@ async fn count(
                 bar.lines += row.try_get::<i64, _>("lines")?.unsigned_abs();
             }
         }
+        let (part, matches) = (part.number, &filter.matches);
+        let further = GroupSearch { part, matches, range, order: Order::OldestFirst, after: 0 };
+        let counted = further.for_each(&mut read, |_, lines| {
+            for line in lines {
+                let bar = usize::try_from(line.time_ms.saturating_sub(from_ms) / width_ms).ok();
+                bar.and_then(|bar| all.get_mut(bar)).into_iter().for_each(|bar| bar.lines += 1);
+            }
+            ControlFlow::Continue(())
+        });
+        counted.await?;
     }
     Ok(all)
 }

@@ -5,7 +5,7 @@
 
 use sqlx::{AssertSqlSafe, Row as _, SqliteConnection};
 
-use super::{number, unsigned};
+use super::{groups, number, unsigned};
 use crate::limits;
 
 /// Bits of a key that hold the end of a line's number. A part has fewer lines, so no two of them have the same key.
@@ -118,6 +118,7 @@ impl Part {
         for sql in tables_sql(part) {
             sqlx::query(AssertSqlSafe(sql)).persistent(false).execute(&mut *connection).await?;
         }
+        groups::create_table(connection, part).await?;
         let insert = sqlx::query("INSERT INTO parts (number, oldest, newest) VALUES (?, ?, ?)");
         insert.bind(number(part)).bind(oldest).bind(newest).execute(connection).await.map(drop)
     }
@@ -132,7 +133,7 @@ impl Part {
             .fetch_all(&mut *connection)
             .await?;
         for part in &old {
-            for table in ["words", "lines"] {
+            for table in ["words", "groups", "lines"] {
                 let sql = AssertSqlSafe(format!("DROP TABLE {table}_{part}"));
                 sqlx::query(sql).persistent(false).execute(&mut *connection).await?;
             }

@@ -10,12 +10,16 @@ use sqlx::{AssertSqlSafe, Row as _, SqliteConnection};
 use super::part::{key, time_of};
 use super::{number, unsigned};
 use crate::limits;
-use crate::record::{Level, Record};
-use crate::store::port::{CLUSTER, StoredLine};
-use crate::store::search_text::tags;
+use crate::record::{CLUSTER, Level, Record};
+use crate::store::input::{NewLine, StoredLine};
+use crate::store::search_text::{GROUP_TAG, tags};
 
-/// A line and the number of its source.
-pub(super) type SourcedLine<'a> = (i64, &'a StoredLine);
+/// A row that is not written yet.
+pub(super) struct NewRow<'a> {
+    pub(super) first: &'a NewLine,
+    /// Further lines that it stands for.
+    pub(super) further: Vec<&'a NewLine>,
+}
 
 /// The columns that [`read`] needs, from the table `line`.
 pub(super) fn columns() -> String {
@@ -30,7 +34,7 @@ pub(super) fn columns() -> String {
 pub(super) async fn insert(
     write: &mut SqliteConnection,
     part: u64,
-    lines: &[SourcedLine<'_>],
+    lines: &[NewRow<'_>],
 ) -> Result<(), sqlx::Error> {
     let insert_lines = |rows| {
         let columns = "at, n, source, seq, level, container, job, event, node, message";
@@ -43,25 +47,25 @@ pub(super) async fn insert(
         let is_full = chunk.len() == limits::STORE_ROWS;
         let sql = if is_full { full_lines.clone() } else { insert_lines(chunk.len()) };
         let mut query = sqlx::query(AssertSqlSafe(sql)).persistent(is_full);
-        for (source, StoredLine { n, container, record }) in chunk {
+        for NewRow { first: NewLine { n, source, container, line, .. }, .. } in chunk {
             query = query
-                .bind(key(record.time_ms, *n))
+                .bind(key(line.time_ms, *n))
                 .bind(number(*n))
                 .bind(*source)
-                .bind(number(record.seq))
-                .bind(level_number(record.level))
+                .bind(number(line.seq))
+                .bind(level_number(line.kind.level))
                 .bind(container.map(i64::from))
-                .bind(record.job.map(|job| job.0.to_be_bytes().to_vec()))
-                .bind(&*record.event)
-                .bind(Arc::clone(&record.node))
-                .bind(record.message.as_str());
+                .bind(line.job.map(job_bytes))
+                .bind(&*line.kind.event)
+                .bind(Arc::clone(&line.kind.node))
+                .bind(line.message());
         }
         query.execute(&mut *write).await?;
         let sql = if is_full { full_words.clone() } else { insert_words(chunk.len()) };
         let mut query = sqlx::query(AssertSqlSafe(sql)).persistent(is_full);
-        for (_, line) in chunk {
-            let (words, tags) = indexed(&line.record);
-            query = query.bind(key(line.record.time_ms, line.n)).bind(words).bind(tags);
+        for row in chunk {
+            let (words, tags) = indexed(row);
+            query = query.bind(key(row.first.line.time_ms, row.first.n)).bind(words).bind(tags);
         }
         query.execute(&mut *write).await?;
     }
@@ -73,12 +77,15 @@ fn insert_of(table: &str, row: &str, rows: usize) -> String {
 }
 
 /// The text and the tags that the index gets. The line's own job is found by its column, and ids would be most of the index.
-fn indexed(record: &Record) -> (String, String) {
-    let words = match record.job {
-        Some(job) => record.message.replace(&job.to_string(), " "),
-        None => record.message.clone(),
-    };
-    (words, tags(record.level, &record.node, &record.event, &*record.source == CLUSTER))
+fn indexed(NewRow { first, further }: &NewRow<'_>) -> (String, String) {
+    let kind = &first.line.kind;
+    let tags = tags(kind.level, &kind.node, &kind.event, first.is_fact);
+    (kind.message(Some(" ")), if further.is_empty() { tags } else { format!("{tags} {GROUP_TAG}") })
+}
+
+/// A job as it is stored. The order of these bytes is that of the ids.
+pub(super) fn job_bytes(job: JobId) -> Vec<u8> {
+    job.0.to_be_bytes().to_vec()
 }
 
 /// Reads a line of a part.
@@ -102,6 +109,7 @@ pub(super) fn read_with(row: &SqliteRow, job: Option<JobId>) -> Result<StoredLin
         job,
         node: Arc::from(text("node")?),
         message: text("message")?,
+        is_redundant: false,
     };
     let container = container.and_then(|n| u32::try_from(n).ok());
     Ok(StoredLine { n: unsigned(row, "n")?, container, record })

@@ -8,7 +8,7 @@ use sqlx::{QueryBuilder, Row as _, Sqlite, SqliteConnection};
 
 use super::{number, unsigned};
 use crate::limits;
-use crate::store::port::TEXT;
+use crate::store::input::TEXT;
 
 /// All sources. Changes are collected in a [`SourceChanges`] and count only when they are written.
 #[derive(Debug, Default)]
@@ -19,8 +19,8 @@ pub(super) struct SourceBook {
 
 /// What is known of a source.
 #[derive(Clone, Debug, Default)]
-struct Source {
-    id: i64,
+pub(super) struct Source {
+    pub(super) id: i64,
     /// The highest number.
     upto: u64,
     /// Number of its newest line in the order of arrival.
@@ -107,7 +107,7 @@ impl SourceBook {
 
 impl SourceChanges<'_> {
     /// Returns the source with this name. `None` if it is new and there are too many.
-    fn source(&mut self, name: &Arc<str>) -> Option<&mut Source> {
+    pub(super) fn source(&mut self, name: &Arc<str>) -> Option<&mut Source> {
         if !self.changed.contains_key(name) {
             let known = self.book.sources.get(name);
             let is_full = self.book.sources.len() + self.changed.len() >= limits::SOURCES;
@@ -124,29 +124,11 @@ impl SourceChanges<'_> {
         self.changed.get_mut(name)
     }
 
-    /// Returns true if there is no room for this source.
-    pub(super) fn is_full_for(&mut self, name: &Arc<str>) -> bool {
-        self.source(name).is_none()
-    }
-
-    /// Takes line `seq`, which gets the number `n` in the store. Returns the number of its source, or `None` if the line must not
-    /// be kept: it is here already, or it would make too many gaps. Those lines come again, because they stay missing.
-    pub(super) fn take(&mut self, name: &Arc<str>, seq: u64, time_ms: u64, n: u64) -> Option<i64> {
-        let source = self.source(name)?;
-        if seq > source.upto {
-            source.advance(seq, time_ms);
-        } else if !source.fill(seq) {
-            return None;
+    /// Notes the number in the store of the newest line of each source, which is given by its id.
+    pub(super) fn set_last(&mut self, last: &HashMap<i64, u64>) {
+        for source in self.changed.values_mut() {
+            source.last_n = last.get(&source.id).copied().unwrap_or(source.last_n);
         }
-        source.last_n = n;
-        Some(source.id)
-    }
-
-    /// Takes a line without a number of its own.
-    pub(super) fn take_unnumbered(&mut self, name: &Arc<str>, n: u64) -> Option<i64> {
-        let source = self.source(name)?;
-        source.last_n = n;
-        Some(source.id)
     }
 
     /// Begins a new source after line `upto`, without a gap before it.
@@ -179,6 +161,15 @@ impl SourceChanges<'_> {
 }
 
 impl Source {
+    /// Takes line `seq`. Returns false if it is here already.
+    pub(super) fn take(&mut self, seq: u64, time_ms: u64) -> bool {
+        if seq <= self.upto {
+            return self.fill(seq);
+        }
+        self.advance(seq, time_ms);
+        true
+    }
+
     /// Takes a line above all others. The numbers between are a gap.
     fn advance(&mut self, seq: u64, time_ms: u64) {
         if seq > self.upto + 1 {

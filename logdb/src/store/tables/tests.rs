@@ -6,7 +6,7 @@ use protocol::JobId;
 
 use super::*;
 use crate::record::{Level, Record};
-use crate::store::port::{IncomingRecord, StoreInput, StoredLine};
+use crate::store::input::{IncomingRecord, StoreInput, StoredLine};
 use crate::store::search_text::LineMatch;
 
 const JOB: &str = "01ARZ3NDEKTSV4RRFFQ69G5FAV";
@@ -14,6 +14,10 @@ const JOB: &str = "01ARZ3NDEKTSV4RRFFQ69G5FAV";
 fn line(source: &str, seq: u64, message: &str) -> IncomingRecord {
     let record = Record::new(source, seq, 1_000 + seq, Level::Info, "test", None, "n", message);
     IncomingRecord { record, number: Some(1) }
+}
+
+fn inputs(lines: Vec<IncomingRecord>) -> Vec<StoreInput> {
+    lines.into_iter().map(StoreInput::from).collect()
 }
 
 fn texts(lines: &[StoredLine]) -> Vec<String> {
@@ -47,7 +51,9 @@ impl Store {
     }
 
     async fn append(&mut self, lines: Vec<IncomingRecord>) -> Vec<StoredLine> {
-        self.appender.append(&[lines.into()]).await.unwrap()
+        let before = self.appender.last();
+        let appended = self.appender.append(&inputs(lines)).await.unwrap();
+        self.tables.by_number(Some(before), appended.lines.len()).await.unwrap()
     }
 
     async fn all(&self) -> Vec<StoredLine> {
@@ -91,7 +97,7 @@ async fn a_repeated_record_is_kept_once_and_what_is_missing_is_known_over_a_rest
     assert_eq!(gaps(store.tables.open_gaps("a/").await.unwrap()), [(2, 3)]);
     let mut store = store.reopen(PartSizes::default()).await;
     let again = vec![line("a/1", 1, "x"), line("a/1", 2, "y"), line("a/1", 2, "y"), line("b/1", 1, "b")];
-    assert_eq!(texts(&store.append(again).await), ["<Log 3, Container 1: y>", "<Log 4, Container 1: b>"]);
+    assert_eq!(texts(&store.append(again).await), ["<Log 3, Container 1: b>", "<Log 4, Container 1: y>"]);
     let lost = LostRange { source: Arc::from("a/1"), first: 3, last: 3, time_ms: 7 };
     let input = StoreInput { lost: vec![lost], ..StoreInput::default() };
     store.appender.append(&[input]).await.unwrap();
@@ -109,13 +115,12 @@ async fn a_full_disk_keeps_no_line_out_once_there_is_room() {
     let mut store = Store::new(PartSizes::default()).await;
     store.append(vec![line("a/1", 1, "x")]).await;
     store.appender.fill_disk().await.unwrap();
-    let long = vec![line("a/1", 2, &"word ".repeat(1_600))].into();
-    let many: StoreInput =
-        (2..=200).map(|seq| line("a/1", seq, &"y".repeat(8_000))).collect::<Vec<_>>().into();
-    let error = store.appender.append(&[many]).await.unwrap_err();
+    let long = inputs(vec![line("a/1", 2, &"word ".repeat(1_600))]);
+    let many = inputs((2..=200).map(|seq| line("a/1", seq, &format!("{seq:y>8000}"))).collect());
+    let error = store.appender.append(&many).await.unwrap_err();
     assert!(error.to_string().contains("full"), "{error}");
     // The connection is a new one, which has no limit.
-    assert_eq!(store.appender.append(&[long]).await.unwrap().len(), 1);
+    assert_eq!(store.appender.append(&long).await.unwrap().lines.len(), 1);
     assert_eq!(store.tables.bounds().await.unwrap(), (1, 2));
 }
 
@@ -299,4 +304,89 @@ async fn the_deadline_of_a_search_ends_with_it() {
     drop(readers);
     let last: i64 = sqlx::query_scalar(long).fetch_one(&store.tables.pool).await.unwrap();
     assert_eq!(last, 50_000);
+}
+
+/// Lines of a few kinds from two sources, some of them late, with a rare kind among them.
+fn crowd() -> Vec<IncomingRecord> {
+    let line = |k: u64| {
+        let mixed = k.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 40;
+        let job = JobId(u128::from(k / 7 % 90));
+        let (level, job, text) = match mixed % 40 {
+            0 => (Level::Warn, Some(job), format!("Lost attempt {k} of {job}")),
+            1..10 => (Level::Info, None, "QUEUEING Worker".to_string()),
+            10..18 => (Level::Debug, Some(job), "TO Client".to_string()),
+            kind => (Level::Info, Some(job), format!("Sent {job} to port {}", kind % 2)),
+        };
+        let (source, time_ms) = (["a/1", "b/1"][k as usize % 2], 9_000 + k / 2 - mixed % 3 * 100);
+        let record = Record::new(source, k / 2 + 1, time_ms, level, "test", job, &source[..1], &text);
+        IncomingRecord { record, number: Some(k as u32 % 2) }
+    };
+    (0..2_400).map(line).collect()
+}
+
+#[tokio::test]
+async fn lines_that_share_rows_are_found_as_if_each_had_its_own() {
+    let mut store = Store::new(PartSizes { lines: 1_000, full_parts: 9 }).await;
+    let mut all = Vec::new();
+    for lines in crowd().chunks(700) {
+        let appended = store.appender.append(&inputs(lines.to_vec())).await.unwrap();
+        let source = |container| Arc::from(if container == Some(0) { "a/1" } else { "b/1" });
+        all.extend(appended.lines.into_iter().map(|new| StoredLine {
+            n: new.n,
+            container: new.container,
+            record: new.line.record(&source(new.container)),
+        }));
+    }
+    let store = store.reopen(PartSizes { lines: 1_000, full_parts: 9 }).await;
+    assert_eq!((store.all().await, store.appender.last()), (all.clone(), 2_400));
+    let rows: i64 =
+        sqlx::query_scalar("SELECT count(*) FROM lines_1").fetch_one(&store.tables.pool).await.unwrap();
+    assert!(rows < 250, "{rows} rows for 1,000 lines");
+    let of_job = JobId(17).to_string();
+    let searches: [(String, &dyn Fn(&Record) -> bool); 7] = [
+        (String::new(), &|_| true),
+        ("\"port 1\"".into(), &|line| line.message.ends_with("port 1")),
+        ("-sent level:info".into(), &|line| !line.message.starts_with("Sent") && line.level >= Level::Info),
+        ("node:b worker or lost".into(), &|line| &*line.node == "b" && line.message.starts_with(['Q', 'L'])),
+        ("level:warn".into(), &|line| line.level == Level::Warn),
+        (of_job.clone(), &|line| line.job == Some(JobId(17))),
+        (format!("{of_job} client"), &|line| line.job == Some(JobId(17)) && line.message == "TO Client"),
+    ];
+    let key = |line: &StoredLine| (line.record.time_ms, line.n);
+    for (text, is_met) in &searches {
+        for (from_ms, to_ms) in [(8_000, 11_000), (9_301, 9_777)] {
+            let is_wanted =
+                |line: &&StoredLine| is_met(&line.record) && (from_ms..to_ms).contains(&line.record.time_ms);
+            let matching: Vec<&StoredLine> = all.iter().filter(is_wanted).collect();
+            let (matches, range) = (LineMatch::parse(text).unwrap(), (Some(from_ms), Some(to_ms)));
+            let filter = LineFilter { matches, from_ms: range.0, to_ms: range.1, ..LineFilter::default() };
+            let bars = store.tables.bars(&filter, 7).await.unwrap();
+            assert_eq!(bars.iter().map(|bar| bar.lines).sum::<u64>(), matching.len() as u64, "{text}");
+            let mut by_time = matching.clone();
+            by_time.sort_by_key(|line| std::cmp::Reverse(key(line)));
+            for (n, limit) in [(5, 2), (999, 30), (1_717, 3_000)] {
+                let at = key(&all[n as usize - 1]);
+                let older = |skips: bool| {
+                    by_time.iter().copied().filter(move |line| key(line) < at || !skips && line.n == n)
+                };
+                let newer = by_time.iter().copied().rev().filter(|line| key(line) > at).take(limit / 2);
+                let after = matching.iter().copied().filter(|line| line.n > n).take(limit);
+                let reversed = |lines: Vec<_>| lines.into_iter().rev();
+                let places: [(Place, Vec<&StoredLine>); 4] = [
+                    (Place::Newest, by_time.clone()),
+                    (Place::Before(n), older(true).collect()),
+                    (Place::After(n), reversed(after.collect()).collect()),
+                    (Place::Around(n), reversed(newer.collect()).chain(older(false)).collect()),
+                ];
+                for (place, wanted) in places {
+                    let found =
+                        store.tables.find(&LineFilter { place, limit, ..filter.clone() }).await.unwrap();
+                    assert!(
+                        found.lines.iter().eq(wanted.into_iter().take(limit)),
+                        "{text:?} {place:?} from {from_ms}"
+                    );
+                }
+            }
+        }
+    }
 }

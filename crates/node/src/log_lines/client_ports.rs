@@ -1,0 +1,37 @@
+//! Which jobs a client-web has created or waits for at this node. It logs their first and last lines itself, and other lines name its
+//! port.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use protocol::JobId;
+
+/// Most jobs that are remembered. The oldest are dropped first.
+const JOBS: usize = 20_000;
+
+/// The HTTP port of each job's client-web. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct ClientPorts(Arc<Mutex<BTreeMap<JobId, u16>>>);
+
+impl ClientPorts {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<JobId, u16>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes the port until the job ends.
+    pub fn add(&self, job: JobId, port: u16) {
+        let mut ports = self.lock();
+        ports.insert(job, port);
+        if ports.len() > JOBS {
+            ports.pop_first();
+        }
+    }
+
+    pub(super) fn has(&self, job: JobId) -> bool {
+        self.lock().contains_key(&job)
+    }
+
+    pub(super) fn take(&self, job: JobId) -> Option<u16> {
+        self.lock().remove(&job)
+    }
+}
