@@ -8,6 +8,9 @@ const BLOCK: u16 = 100;
 /// First port of the first block. All blocks lie below the range that the kernel uses for outgoing connections.
 const FIRST: u16 = 12_000;
 const BLOCKS: u16 = 200;
+/// The blocks of the clusters whose data `tests/fixtures` has. A node that starts on that data calls its former peers there, and ends if
+/// another cluster answers.
+const RECORDED: [u16; 4] = [13_900, 14_100, 20_900, 29_100];
 /// Ports for one node.
 const EACH: u16 = 10;
 /// Ports after the HTTP port, in this order.
@@ -41,6 +44,9 @@ impl Ports {
         let start = (now ^ std::process::id().wrapping_mul(2_654_435_761)) % u32::from(BLOCKS);
         for step in 0..BLOCKS {
             let base = FIRST + (start as u16 + step) % BLOCKS * BLOCK;
+            if RECORDED.contains(&base) {
+                continue;
+            }
             let Ok(guard) = TcpListener::bind(("127.0.0.1", base + BLOCK - 1)) else { continue };
             let used = (0..NODES * EACH).any(|p| TcpListener::bind(("127.0.0.1", base + p)).is_err());
             if !used {
