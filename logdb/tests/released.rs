@@ -1,5 +1,7 @@
 //! Tests that the data folder of a released log store is still readable, with every line.
 
+use std::path::Path;
+
 use axum::body::{Body, to_bytes};
 use axum::http::Request;
 use fixtures::V0_1_0;
@@ -7,29 +9,50 @@ use logdb::{LogStore, LogStoreSettings};
 use serde_json::Value;
 use tower::ServiceExt as _;
 
+#[cfg(test)]
+async fn open(folder: &Path) -> LogStore {
+    let settings = LogStoreSettings {
+        name: "logdb".to_string(),
+        listen_host: "127.0.0.1".to_string(),
+        http_port: 0,
+        pull: "tcp://127.0.0.1:*".to_string(),
+        database: folder.join("logs.sqlite"),
+        file: None,
+        chaos: false,
+        allowed_hosts: Vec::new(),
+        token: None,
+        sources: Vec::new(),
+    };
+    LogStore::open(&settings, None).await.expect("the store opens")
+}
+
+#[cfg(test)]
+async fn get(store: &LogStore, path: &str) -> String {
+    let request = Request::get(path).header("host", "localhost").body(Body::empty());
+    let answer = store.router().oneshot(request.expect("a request")).await.expect("an answer");
+    let body = to_bytes(answer.into_body(), 16 << 20).await.expect("a body");
+    String::from_utf8(body.to_vec()).expect("text")
+}
+
+/// The store has the lines of three nodes that ran a batch of twelve jobs, so that five kinds of lines share rows.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_of_format_3_holds_every_line() {
+    let folder = tempfile::tempdir().expect("a folder");
+    std::fs::write(folder.path().join("logs.sqlite"), include_bytes!("format-3/logs.sqlite"))
+        .expect("a copy");
+    let store = open(folder.path()).await;
+    assert_eq!(get(&store, "/logging?format=jsonl").await, include_str!("format-3/lines.jsonl"));
+    let found = get(&store, "/api/v1/logs?q=source:cluster%20result").await;
+    assert_eq!(found.matches("Received result").count(), 12, "{found}");
+    store.end().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_folder_of_a_released_log_store_holds_every_line() {
     for release in V0_1_0.and_later() {
         let (folder, expected) = (release.unpack("logdb"), release.expected("logdb"));
-        let settings = LogStoreSettings {
-            name: "logdb".to_string(),
-            listen_host: "127.0.0.1".to_string(),
-            http_port: 0,
-            pull: "tcp://127.0.0.1:*".to_string(),
-            database: folder.path().join("logs.sqlite"),
-            file: None,
-            chaos: false,
-            allowed_hosts: Vec::new(),
-            token: None,
-            sources: Vec::new(),
-        };
-        let store = LogStore::open(&settings, None).await.expect("the store opens");
-        let get = async |path: &str| {
-            let request = Request::get(path).header("host", "localhost").body(Body::empty());
-            let answer = store.router().oneshot(request.expect("a request")).await.expect("an answer");
-            let body = to_bytes(answer.into_body(), 16 << 20).await.expect("a body");
-            String::from_utf8(body.to_vec()).expect("text")
-        };
+        let store = open(folder.path()).await;
+        let get = async |path: &str| get(&store, path).await;
         let search = async |query: &str| -> Value {
             serde_json::from_str(&get(&format!("/api/v1/logs?limit=500&{query}")).await).expect("JSON")
         };

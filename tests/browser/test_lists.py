@@ -144,6 +144,22 @@ class Lists(BrowserTest):
         page.goto(self.url + "/logs?q=%22open")
         expect(page.locator("main .error")).to_contain_text("there is no end of the quote")
 
+    def test_a_line_that_reaches_the_log_store_late_stands_where_it_happened(self):
+        host, port = self.url.rsplit(":", 1)
+        page = self.page()
+        page.goto(f"{host}:{int(port) + 2}/logging")
+        expect(page.locator("#conn")).to_have_text("live", timeout=PATIENCE_MS)
+        # The client learns the id only from the answer, so its first lines come after those of the nodes.
+        job = send(self.url, "/jobs?wait=30s", {"class": "sleep", "payload": "2s"})["id"]
+        lines = page.locator("#log li", has_text=job)
+        expect(lines).to_have_count(9, timeout=PATIENCE_MS)
+        expect(lines.first).to_contain_text(f"Container 0: Created payload: {job}")
+        numbers = lines.evaluate_all("all => all.map(line => Number(line.dataset.seq))")
+        self.assertGreater(numbers[0], numbers[2], "it has arrived late")
+        live = lines.all_text_contents()
+        page.reload()
+        expect(lines).to_have_text(live)
+
     def test_a_crash_is_shown_and_ends_with_a_receipt(self):
         page = self.live(self.page(), "/demo")
         page.get_by_role("button", name="Start").click()

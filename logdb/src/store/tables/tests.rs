@@ -306,6 +306,8 @@ async fn the_deadline_of_a_search_ends_with_it() {
     assert_eq!(last, 50_000);
 }
 
+type Condition = fn(&Record) -> bool;
+
 /// Lines of a few kinds from two sources, some of them late, with a rare kind among them.
 fn crowd() -> Vec<IncomingRecord> {
     let line = |k: u64| {
@@ -343,14 +345,14 @@ async fn lines_that_share_rows_are_found_as_if_each_had_its_own() {
         sqlx::query_scalar("SELECT count(*) FROM lines_1").fetch_one(&store.tables.pool).await.unwrap();
     assert!(rows < 250, "{rows} rows for 1,000 lines");
     let of_job = JobId(17).to_string();
-    let searches: [(String, &dyn Fn(&Record) -> bool); 7] = [
-        (String::new(), &|_| true),
-        ("\"port 1\"".into(), &|line| line.message.ends_with("port 1")),
-        ("-sent level:info".into(), &|line| !line.message.starts_with("Sent") && line.level >= Level::Info),
-        ("node:b worker or lost".into(), &|line| &*line.node == "b" && line.message.starts_with(['Q', 'L'])),
-        ("level:warn".into(), &|line| line.level == Level::Warn),
-        (of_job.clone(), &|line| line.job == Some(JobId(17))),
-        (format!("{of_job} client"), &|line| line.job == Some(JobId(17)) && line.message == "TO Client"),
+    let searches: [(String, Condition); 7] = [
+        (String::new(), |_| true),
+        ("\"port 1\"".into(), |line| line.message.ends_with("port 1")),
+        ("-sent level:info".into(), |line| !line.message.starts_with("Sent") && line.level >= Level::Info),
+        ("node:b worker or lost".into(), |line| &*line.node == "b" && line.message.starts_with(['Q', 'L'])),
+        ("level:warn".into(), |line| line.level == Level::Warn),
+        (of_job.clone(), |line| line.job == Some(JobId(17))),
+        (format!("{of_job} client"), |line| line.job == Some(JobId(17)) && line.message == "TO Client"),
     ];
     let key = |line: &StoredLine| (line.record.time_ms, line.n);
     for (text, is_met) in &searches {
