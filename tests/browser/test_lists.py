@@ -146,7 +146,8 @@ class Lists(BrowserTest):
 
     def test_a_line_that_reaches_the_log_store_late_stands_where_it_happened(self):
         host, port = self.url.rsplit(":", 1)
-        page = self.page()
+        # Not a watched page: those may ask only client-web.
+        page = self.context().new_page()
         page.goto(f"{host}:{int(port) + 2}/logging")
         expect(page.locator("#conn")).to_have_text("live", timeout=PATIENCE_MS)
         # The client learns the id only from the answer, so its first lines come after those of the nodes.
