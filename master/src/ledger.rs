@@ -1,9 +1,28 @@
 //! The replicated state. Every node builds the same ledger from the same log entries. `apply` defines the commands.
 
+mod apply;
 mod awaited;
+mod batches;
 mod changes;
 mod consistency;
+mod digest;
+pub(crate) mod ended_jobs;
+mod facts;
+mod gateway_sessions;
+mod idempotency;
+pub(crate) mod key_usage;
+mod leaders;
 mod lookup;
+mod members;
+#[cfg(feature = "mutants")]
+mod mutants;
+pub(crate) mod recodex;
+pub(crate) mod retention;
+mod schedules;
+mod sharded_map;
+pub(crate) mod snapshot;
+pub(crate) mod stored_job;
+mod webhooks;
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -15,22 +34,22 @@ use protocol::{
     Member, NodeId, Outcome, Revision,
 };
 
-use crate::batches::Batches;
-use crate::digest::RunningDigest;
-use crate::ended_jobs::{EndTimeIndex, EndedJobs};
-use crate::facts::RecentFacts;
-use crate::gateway_sessions::{GatewaySessions, RequestStatus};
-use crate::idempotency::IdempotencyKeys;
-use crate::key_usage::KeyUsageTable;
-use crate::leaders::Leaders;
 use crate::limits::{CORRECTION_MS, LedgerLimits};
-use crate::members::Members;
-use crate::recodex::RecodexState;
-use crate::retention::RetentionFloor;
-use crate::schedules::Schedules;
-use crate::sharded_map::{AcceptanceOrder, JobBitmap, ShardedMap};
-use crate::stored_job::{SpecInterner, StoredJob};
-use crate::webhooks::OwedCalls;
+use batches::Batches;
+use digest::RunningDigest;
+use ended_jobs::{EndTimeIndex, EndedJobs};
+use facts::RecentFacts;
+use gateway_sessions::{GatewaySessions, RequestStatus};
+use idempotency::IdempotencyKeys;
+use key_usage::KeyUsageTable;
+use leaders::Leaders;
+use members::Members;
+use recodex::RecodexState;
+use retention::RetentionFloor;
+use schedules::Schedules;
+use sharded_map::{AcceptanceOrder, JobBitmap, ShardedMap};
+use stored_job::{SpecInterner, StoredJob};
+use webhooks::OwedCalls;
 
 /// Number of priorities: 0 to 9.
 const LEVELS: usize = 10;

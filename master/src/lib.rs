@@ -18,71 +18,33 @@
 //! from applied entries.
 //! **Not included:** agreement on the order (`consensus`), execution of attempts (`worker`, `executor`), and the job history.
 //!
-//! Read [`ledger`] first, then `apply` and [`master`]. [`placement`] can be read on its own.
+//! Read [`ledger`] first, then [`leader`], which imports it and is not imported by it. [`placement`] can be read on its own.
 #![no_std]
 
 extern crate alloc;
 
-mod applied;
-mod apply;
-mod assign;
-mod batches;
-mod calendar;
-mod calls;
-mod delayed_jobs;
-mod digest;
-mod digest_check;
-mod disk_shortage;
-mod due_slots;
-mod ended_jobs;
-mod facts;
-mod feasibility;
-mod gateway_sessions;
-mod idempotency;
-mod key_limiter;
-mod key_usage;
-mod leaders;
+pub mod leader;
 pub mod ledger;
-mod level;
 pub mod limits;
-pub mod master;
-mod members;
-mod membership;
-#[cfg(feature = "mutants")]
-mod mutants;
-pub mod placement;
-mod queue;
-mod recodex;
-mod requests;
-mod reserved;
-pub mod retention;
-mod roster;
-mod schedules;
-mod settings;
-mod sharded_map;
-mod slot_usage;
-mod snapshot;
-mod stored_job;
-mod voters;
-mod webhooks;
 
-pub use disk_shortage::{DiskThresholds, Shortage};
-pub use due_slots::SlotFunctions;
+#[cfg(feature = "mutants")]
+pub use leader::Mutant;
+pub use leader::disk_shortage::{DiskThresholds, Shortage};
+pub use leader::due_slots::SlotFunctions;
+pub use leader::placement::{
+    self, ClusterView, NodeVerdict, PlacementReport, Policy, ReasonLine, RunsJobs, explain, placement_warning,
+};
+pub use leader::retention::Retention;
+pub use leader::settings::MasterSettings;
+pub use leader::voters::Configuration;
+pub use leader::{Action, Master};
 #[cfg(feature = "mutants")]
 pub use ledger::LedgerMutant;
+pub use ledger::recodex::RecodexCounts;
+pub use ledger::retention::RetentionFloor;
+pub use ledger::snapshot::{BadSnapshot, LedgerBuilder};
 pub use ledger::{Effect, Ledger, is_recorded};
 pub use limits::LedgerLimits;
-#[cfg(feature = "mutants")]
-pub use master::Mutant;
-pub use master::{Action, Master};
-pub use placement::{
-    ClusterView, NodeVerdict, PlacementReport, Policy, ReasonLine, RunsJobs, explain, placement_warning,
-};
-pub use recodex::RecodexCounts;
-pub use retention::{Retention, RetentionFloor};
-pub use settings::MasterSettings;
-pub use snapshot::{BadSnapshot, LedgerBuilder};
-pub use voters::Configuration;
 
 #[cfg(test)]
 extern crate std;

@@ -175,6 +175,25 @@ fn every_dependency_between_packages_is_allowed() {
 }
 
 #[test]
+fn the_ledger_imports_nothing_of_the_leader() {
+    let ledger = folder("master").join("src/ledger");
+    let files = package_files("master").into_iter().filter(|f| f.with_extension("").starts_with(&ledger));
+    let files: Vec<PathBuf> = files.collect();
+    assert!(files.len() > 1, "no files in {}", shown(&ledger));
+    let mut faults = Vec::new();
+    for file in files {
+        let code = source::code_without_tests(&read(&file));
+        // The crate's root exports the leader's names too, so they must not be reached through it.
+        let mut paths = code.split("crate::").skip(1);
+        let is_own = |path: &str| ["ledger", "limits", "Ledger"].iter().any(|own| path.starts_with(own));
+        if code.contains("leader::") || !paths.all(is_own) {
+            faults.push(format!("{}: imports from outside of ledger and limits", shown(&file)));
+        }
+    }
+    none_of(faults);
+}
+
+#[test]
 fn every_package_has_the_lints_of_the_workspace() {
     let faults = ARROWS.iter().map(|(package, _)| folder(package).join("Cargo.toml"));
     let faults = faults.filter(|f| !read(f).contains("[lints]\nworkspace = true"));

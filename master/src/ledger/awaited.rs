@@ -6,8 +6,8 @@ use alloc::vec::Vec;
 use protocol::{JobId, JobState, Parent, ParentsVerdict};
 
 use super::Ledger;
-use crate::sharded_map::JobBitmap;
-use crate::stored_job::{JobTimes, StoredJob};
+use crate::ledger::sharded_map::JobBitmap;
+use crate::ledger::stored_job::{JobTimes, StoredJob};
 
 /// A job or a batch that blocked jobs wait for.
 #[derive(Clone, Debug, Default)]

@@ -5,10 +5,10 @@ use alloc::sync::Arc;
 use protocol::{EndRecord, Job, JobId, JobSpec, JobState, Revision};
 
 use super::{Ledger, bytes_of, level_of, result_bytes, state_index};
-use crate::ended_jobs::EndMark;
+use crate::ledger::ended_jobs::EndMark;
+use crate::ledger::sharded_map::JobBitmap;
+use crate::ledger::stored_job::StoredJob;
 use crate::limits::LedgerLimits;
-use crate::sharded_map::JobBitmap;
-use crate::stored_job::StoredJob;
 
 impl Ledger {
     /// Adds a new job and assigns its order. It is queued, or scheduled or blocked if it may not start yet.

@@ -8,7 +8,7 @@ use alloc::sync::Arc;
 use protocol::{Job, JobId, JobSpec, JobState};
 
 use super::{Ledger, bytes_of};
-use crate::stored_job::StoredJob;
+use crate::ledger::stored_job::StoredJob;
 
 impl Ledger {
     /// Returns a job by its id, or `None` if it is not in the ledger. Open jobs always are; of ended ones, the latest.

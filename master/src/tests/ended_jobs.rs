@@ -145,17 +145,17 @@ fn what_is_past_its_retention_is_over_by_number_by_age_or_by_bytes() {
 #[test]
 fn marks_stay_bounded_however_long_history_grows() {
     let mut book = Book::with_limits(keeping(1));
-    let mut marks = crate::ended_jobs::EndTimeIndex::default();
+    let mut marks = crate::ledger::ended_jobs::EndTimeIndex::default();
     for hour in 0..100_000 {
         let clock_ms = hour * 3_600_000;
-        marks.record(crate::ended_jobs::EndMark {
+        marks.record(crate::ledger::ended_jobs::EndMark {
             number: hour + 1,
             clock_ms,
             wall_ms: clock_ms,
             bytes: hour,
         });
     }
-    let days_30 = |mark: &crate::ended_jobs::EndMark| mark.clock_ms + KEEP_MS <= 99_999 * 3_600_000;
+    let days_30 = |mark: &crate::ledger::ended_jobs::EndMark| mark.clock_ms + KEEP_MS <= 99_999 * 3_600_000;
     let exact = 100_000 - 30 * 24;
     let found = marks.newest(days_30).map_or(0, |mark| mark.number);
     assert!(found <= exact && exact - found <= 64, "{found} of {exact}: never too much, little too late");

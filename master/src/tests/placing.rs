@@ -1,8 +1,8 @@
 //! Compares placement with a small model: for any nodes and jobs, and for any history of a few workers.
 
 use super::scene::*;
-use crate::placement::{Candidate, choose, could_ever, score};
-use crate::reserved::ReservedResources;
+use crate::leader::placement::{Candidate, choose, could_ever, score};
+use crate::leader::reserved::ReservedResources;
 use crate::{Policy, RunsJobs};
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};

@@ -1,5 +1,5 @@
 use super::scene::*;
-use crate::queue::{JobQueue, QueueEntry, QueueScan};
+use crate::leader::queue::{JobQueue, QueueEntry, QueueScan};
 use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;

@@ -1,8 +1,8 @@
 //! Compares the order of the queue with a simple model, and measures its cost.
 
 use super::scene::*;
+use crate::leader::queue::JobQueue;
 use crate::limits::{AGEING_MS, SCAN_STEPS};
-use crate::queue::JobQueue;
 use alloc::collections::BTreeMap;
 use alloc::string::ToString;
 use alloc::sync::Arc;

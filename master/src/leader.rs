@@ -1,0 +1,503 @@
+//! The decisions of the leader. A `Master` is created from the ledger alone and dropped when this node stops leading.
+//!
+//! ```text
+//!   heard ──▶ waiting commands ─┐
+//!   tick  ──▶ (loss, release)   ├─▶ proposal ──▶ consensus ──▶ Ledger::apply ──▶ applied ──▶ answers, dispatches
+//!   queue ──▶ assignments ──────┘        ▲
+//!   restore_proposal ────────────────────┘
+//! ```
+//! Commands in flight are remembered only to avoid proposing them twice. After each entry, [`Master::on_applied`] compares
+//! every affected job with the ledger, so a command without effect leaves no stale state.
+
+mod applied;
+mod assign;
+mod calendar;
+mod calls;
+mod delayed_jobs;
+mod digest_check;
+pub(crate) mod disk_shortage;
+pub(crate) mod due_slots;
+mod feasibility;
+mod key_limiter;
+mod level;
+mod membership;
+pub mod placement;
+pub(crate) mod queue;
+mod requests;
+pub(crate) mod reserved;
+pub(crate) mod retention;
+mod roster;
+pub(crate) mod settings;
+mod slot_usage;
+pub(crate) mod voters;
+
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use protocol::limits::{ENTRY_COMMANDS, LIVENESS_MS};
+use protocol::{
+    AttemptRef, Boot, ClusterChange, Command, CommandBatch, IfUnsatisfiable, JobId, JobSpec, Load, LossCause,
+    Member, NodeId, NodeLoad, OwedCall, ToNode,
+};
+
+use crate::ledger::Ledger;
+use crate::limits::{REPEAT_MS, WAITING_PER_ENTRY};
+use calendar::CalendarClock;
+use calls::CallState;
+use delayed_jobs::DelayedJobs;
+use digest_check::DigestComparison;
+use due_slots::DueSlots;
+use key_limiter::KeyLimiter;
+use level::LevelState;
+use queue::JobQueue;
+use roster::{BusySlot, RosterNode};
+use settings::MasterSettings;
+use voters::VoterPlanner;
+
+/// A rule that is broken on purpose, to show that the invariant checks find the fault.
+#[cfg(feature = "mutants")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mutant {
+    /// Reassigns a worker's running attempts after one missed report.
+    RedispatchWhileHeld,
+    /// Frees a slot as soon as its job has ended.
+    SlotFreedByJobsEnd,
+    /// Does not count attempts that were sent since the worker's last report.
+    OverCapacity,
+    /// Does not notice a worker's restart, so its attempts stay assigned to it.
+    ForgetsRestarts,
+    /// Starts jobs regardless of the limits of their key.
+    IgnoresShares,
+    /// Follows its own clock instead of the median of the voters' clocks.
+    OwnClock,
+    /// As a new leader, does not look for jobs that wait for their time to start.
+    ForgetsDelayed,
+    /// Raises the level of the cluster as soon as the leader's own program knows a higher one.
+    LevelTooEarly,
+    /// Records a call to a webhook as delivered before it is made.
+    DeliveredUnsent,
+}
+
+/// An output of the leader, for its driver.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Send a message to a node, in the latest session of that node.
+    Send {
+        /// The receiver.
+        to: NodeId,
+        /// The message.
+        body: ToNode,
+    },
+    /// Change the consensus configuration to exactly these nodes, in one joint change. Repeated every second until done.
+    Members {
+        /// All voters.
+        voters: Vec<NodeId>,
+        /// All learners.
+        learners: Vec<NodeId>,
+    },
+    /// Transfer leadership.
+    Transfer {
+        /// The candidates. The one with the most complete log is chosen.
+        to: Vec<NodeId>,
+    },
+    /// A node's ledger digest differs from the leader's. Reported once.
+    Diverged {
+        /// The diverged node.
+        node: NodeId,
+        /// The checkpoint at which the digests differ.
+        index: u64,
+    },
+    /// A majority of the voters agrees on a digest that differs from this leader's. This node must stop.
+    LeaderDiverged {
+        /// The checkpoint at which the digests differ.
+        index: u64,
+    },
+    /// These members keep the level of the cluster from rising, because their program is older or they are silent.
+    /// Reported after each change.
+    Outdated {
+        /// The members, at least one.
+        nodes: Vec<NodeId>,
+    },
+    /// Call a webhook. [`Master::on_calls_settled`] reports what became of it.
+    Call(Arc<OwedCall>),
+    /// The loads that a placement decision compared. Reported at most once a second.
+    Loads {
+        /// Each candidate with its last reported load.
+        loads: Vec<(NodeId, Load)>,
+    },
+}
+
+/// State machine of the leader: accepts requests, schedules jobs and manages the membership.
+#[derive(Clone, Debug)]
+pub struct Master {
+    pub(crate) settings: MasterSettings,
+    pub(crate) term: u64,
+    /// Cluster time in milliseconds: starts at the ledger's and advances with each tick.
+    pub(crate) now_ms: u64,
+    pub(crate) peers: BTreeMap<NodeId, RosterNode>,
+    pub(crate) queue: JobQueue,
+    pub(crate) calendar: CalendarClock,
+    pub(crate) delayed_jobs: DelayedJobs,
+    pub(crate) due_slots: DueSlots,
+    pub(crate) calls: CallState,
+    pub(crate) key_limiter: KeyLimiter,
+    /// Commands for the next entries, in order. `waiting_bytes` is their approximate size.
+    pub(crate) waiting: VecDeque<Command>,
+    pub(crate) waiting_bytes: usize,
+    /// Entries that consensus did not accept. They are proposed again first.
+    returned: VecDeque<CommandBatch>,
+    /// `Assign` commands in flight.
+    pub(crate) planned: BTreeMap<JobId, PendingAssign>,
+    /// `Finish` commands in flight, with the node that waits for the confirmation.
+    pub(crate) results: BTreeMap<AttemptRef, NodeId>,
+    /// `Requeue` commands in flight.
+    pub(crate) requeueing: BTreeSet<AttemptRef>,
+    pub(crate) submits: BTreeSet<RequestOrigin>,
+    /// Attempts whose move to another node is in flight. They are not requeued meanwhile.
+    pub(crate) adopting: BTreeMap<RequestOrigin, AttemptRef>,
+    pub(crate) cancels: BTreeMap<JobId, Vec<RequestOrigin>>,
+    pub(crate) joins: BTreeMap<NodeId, (Member, Vec<RequestOrigin>)>,
+    /// Open requests to drain a node (true) or to end its drain (false).
+    pub(crate) drains: Vec<(RequestOrigin, NodeId, bool)>,
+    /// Open requests to remove a node from the members.
+    pub(crate) removals: Vec<(RequestOrigin, NodeId)>,
+    /// Queued jobs that must fail if no node can run them, while this is not known yet.
+    pub(crate) undecided: BTreeSet<JobId>,
+    pub(crate) last_chosen: NodeId,
+    pub(crate) voter_planner: VoterPlanner,
+    pub(crate) digest_comparison: DigestComparison,
+    pub(crate) level: LevelState,
+    pub(crate) opening: bool,
+    /// This leader is not recorded yet. The value is the time without a leader before.
+    pub(crate) unannounced: Option<Option<u64>>,
+    /// The history queue is too long: new jobs are refused.
+    pub(crate) overloaded: bool,
+    /// A `Forget` command is in flight. The value is the retention floor that it expects.
+    pub(crate) forgetting: Option<u64>,
+    pub(crate) loads_reported_ms: Option<u64>,
+    checked_ms: u64,
+    /// No jobs are assigned while this is set.
+    paused: bool,
+    pub(crate) outputs: Vec<Action>,
+}
+
+/// Identifies a request: its gateway, the run of that gateway, and the request's number in this run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct RequestOrigin {
+    pub(crate) gateway: NodeId,
+    pub(crate) boot: Boot,
+    pub(crate) number: u64,
+}
+
+/// An `Assign` command in flight.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct PendingAssign {
+    pub(crate) attempt: u32,
+    pub(crate) node: NodeId,
+    pub(crate) boot: Boot,
+}
+
+impl Master {
+    /// Creates the leader's state for `term` from the ledger alone. Queued jobs can be assigned at once. Workers of
+    /// running attempts have the full [`LIVENESS_MS`] to report. The ledger must have applied the first entry of that term.
+    #[must_use]
+    pub fn take_over(settings: MasterSettings, ledger: &Ledger, term: u64) -> Self {
+        let now_ms = ledger.clock_ms();
+        let mut master = Self {
+            settings,
+            term,
+            now_ms,
+            peers: BTreeMap::new(),
+            queue: JobQueue::default(),
+            calendar: CalendarClock::default(),
+            delayed_jobs: DelayedJobs::default(),
+            due_slots: DueSlots::default(),
+            calls: CallState::default(),
+            key_limiter: KeyLimiter::default(),
+            waiting: VecDeque::new(),
+            waiting_bytes: 0,
+            returned: VecDeque::new(),
+            planned: BTreeMap::new(),
+            results: BTreeMap::new(),
+            requeueing: BTreeSet::new(),
+            submits: BTreeSet::new(),
+            adopting: BTreeMap::new(),
+            cancels: BTreeMap::new(),
+            joins: BTreeMap::new(),
+            drains: Vec::new(),
+            removals: Vec::new(),
+            undecided: BTreeSet::new(),
+            last_chosen: NodeId(0),
+            voter_planner: VoterPlanner::default(),
+            digest_comparison: DigestComparison::default(),
+            level: LevelState::default(),
+            opening: false,
+            unannounced: None,
+            overloaded: false,
+            forgetting: None,
+            loads_reported_ms: None,
+            checked_ms: now_ms,
+            paused: false,
+            outputs: Vec::new(),
+        };
+        for member in ledger.members() {
+            let mut peer = RosterNode::new(member.id, now_ms);
+            (peer.boot, peer.member_boot, peer.trusted) = (member.boot, Some(member.boot), true);
+            peer.drain(ledger.is_draining(member.id));
+            master.peers.insert(member.id, peer);
+        }
+        for node in ledger.busy_nodes() {
+            let peer = master.peers.entry(node).or_insert_with(|| RosterNode::new(node, now_ms));
+            for (attempt, _) in ledger.attempts_on(node) {
+                let spec = ledger.spec(attempt.job);
+                peer.occupy(attempt, BusySlot::new(spec, false, 0, now_ms));
+            }
+        }
+        for id in ledger.queued().chain(ledger.scheduled()).chain(ledger.blocked()) {
+            #[cfg(feature = "mutants")]
+            if master.breaks(Mutant::ForgetsDelayed) && ledger.waits_for_start(id) {
+                continue;
+            }
+            master.sync_job(ledger, id);
+            let fails = |spec: &Arc<JobSpec>| spec.if_unsatisfiable == IfUnsatisfiable::Fail;
+            if ledger.spec(id).is_some_and(fails) && master.queue.contains(ledger, id) {
+                master.undecided.insert(id);
+            }
+        }
+        ledger.schedules().into_iter().for_each(|schedule| master.due_slots.wake(&schedule.spec.name));
+        master.found_level(ledger);
+        if master.settings.expected_voters <= 1 {
+            master.open(ledger);
+        }
+        master
+    }
+
+    /// Advances cluster time by one tick. Detects lost nodes, queues jobs whose time has come, and runs the checks
+    /// that are due each second.
+    pub fn tick(&mut self, ledger: &Ledger) {
+        self.now_ms = self.now_ms.saturating_add(self.settings.tick_ms);
+        let now_ms = self.now_ms;
+        let silent = |peer: &RosterNode| peer.status.alive && peer.silence_ms(now_ms) >= LIVENESS_MS;
+        let lost: Vec<NodeId> = self.peers.values().filter(|p| silent(p)).map(|p| p.status.id).collect();
+        for node in lost {
+            if let Some(peer) = self.peers.get_mut(&node) {
+                peer.status.alive = false;
+            }
+            self.requeue_lost(ledger, node);
+            // Jobs that only other nodes could run before may now be for the leader.
+            self.queue.wake();
+            self.queue.release_all();
+        }
+        self.retry_transfers();
+        self.follow_voters_clocks();
+        self.propose_announcement(ledger);
+        self.propose_due(ledger);
+        self.release_held_back();
+        #[cfg(feature = "mutants")]
+        self.requeue_too_early(ledger);
+        self.propose_forget(ledger);
+        self.advance_calls(ledger);
+        if now_ms.saturating_sub(self.checked_ms) >= REPEAT_MS {
+            self.checked_ms = now_ms;
+            let busy: Vec<NodeId> = ledger.busy_nodes().collect();
+            busy.into_iter().for_each(|node| self.requeue_lost(ledger, node));
+            self.decide_unsatisfiable(ledger);
+            self.transfer_from_full_disk();
+            self.raise_level(ledger);
+            self.propose_correction(ledger);
+        }
+    }
+
+    /// Resets the silence of all nodes. Called when this node was late by more than an election timeout and has been
+    /// confirmed as leader since: the silence was its own delay.
+    pub fn reset_silence(&mut self) {
+        let now_ms = self.now_ms;
+        self.peers.values_mut().for_each(|peer| peer.reset_silence(now_ms));
+        self.voter_planner.reset_silence(now_ms);
+    }
+
+    /// Returns the next log entry: waiting commands and new assignments. `own_wall_ms` is this node's clock, in milliseconds
+    /// since 1970. Returns `None` if there is nothing to propose.
+    ///
+    /// # Panics
+    /// If a command is not allowed at the ledger's level: some node may run a program that cannot apply it.
+    pub fn proposal(&mut self, ledger: &Ledger, own_wall_ms: u64) -> Option<CommandBatch> {
+        let wall_ms = self.entry_wall_ms(ledger, own_wall_ms);
+        if let Some(entry) = self.returned.pop_front() {
+            return Some(CommandBatch { clock_ms: self.now_ms, wall_ms, ..entry });
+        }
+        let mut commands = Vec::new();
+        let (mut bytes, mut jobs) = (0, 0);
+        while jobs < WAITING_PER_ENTRY {
+            let Some(next) = self.waiting.front() else { break };
+            let (next_bytes, next_jobs) = (weight_bytes(next), jobs_of(next));
+            let fits =
+                bytes + next_bytes <= self.settings.entry_full_bytes && jobs + next_jobs <= WAITING_PER_ENTRY;
+            if !fits && !commands.is_empty() {
+                break;
+            }
+            (bytes, jobs) = (bytes + next_bytes, jobs + next_jobs);
+            self.waiting_bytes -= next_bytes;
+            commands.extend(self.waiting.pop_front());
+        }
+        self.enqueue_submitted(ledger, &mut commands, wall_ms);
+        let max_jobs = ENTRY_COMMANDS.saturating_sub(commands.len());
+        // A job that expired before this node took over must not start before the time is known.
+        let knows_expired = self.calendar.due_ms(self.now_ms).is_some() || !self.delayed_jobs.has_expiries();
+        if !self.paused && knows_expired {
+            self.assign_waiting(ledger, max_jobs, &mut commands);
+        }
+        if commands.is_empty() {
+            return None;
+        }
+        let level = ledger.level();
+        assert!(
+            commands.iter().all(|command| command.level() <= level),
+            "same_ledger: a command above level {level}"
+        );
+        Some(CommandBatch { clock_ms: self.now_ms, wall_ms, term: self.term, commands })
+    }
+
+    /// Returns true if the waiting commands fill at least one log entry.
+    #[must_use]
+    pub fn has_whole_entry(&self) -> bool {
+        self.waiting_bytes >= self.settings.entry_full_bytes
+    }
+
+    /// Number of commands that wait for the next entry.
+    #[must_use]
+    pub fn waiting_commands(&self) -> usize {
+        self.waiting.len()
+    }
+
+    /// Returns true if waiting for more commands has no use: a whole entry is ready, or consensus gave one back.
+    #[must_use]
+    pub fn must_propose(&self) -> bool {
+        self.has_whole_entry() || !self.returned.is_empty()
+    }
+
+    /// Pauses (true) or resumes (false) the assignment of jobs. Existing assignments stay.
+    pub fn pause_assignments(&mut self, paused: bool) {
+        self.paused = paused;
+        self.queue.wake();
+    }
+
+    /// Takes back an entry that consensus did not accept now. It is proposed again before any other.
+    pub fn restore_proposal(&mut self, entry: CommandBatch) {
+        self.returned.push_back(entry);
+    }
+
+    /// Sets whether the history queue is too long. While it is, new jobs are refused as `Full`; everything else continues.
+    pub fn set_overloaded(&mut self, overloaded: bool) {
+        self.overloaded = overloaded;
+    }
+
+    /// Removes and returns the pending outputs, in order.
+    pub fn drain(&mut self) -> Vec<Action> {
+        core::mem::take(&mut self.outputs)
+    }
+
+    /// Drops the undrained messages to a node whose new session begins. Those that still matter are requested again.
+    pub fn drop_unsent(&mut self, to: NodeId) {
+        self.outputs.retain(|output| !matches!(output, Action::Send { to: other, .. } if *other == to));
+    }
+
+    /// The load of each member, by id. A new member counts as alive only after its first report.
+    #[must_use]
+    pub fn roster(&self, ledger: &Ledger) -> Vec<NodeLoad> {
+        let members = self.peers.values().filter(|peer| ledger.member(peer.status.id).is_some());
+        let load = |peer: &RosterNode| {
+            let alive = peer.status.alive && (peer.reported || peer.trusted);
+            NodeLoad { alive, ..peer.status.clone() }
+        };
+        members.map(load).collect()
+    }
+
+    pub(crate) fn push(&mut self, command: Command) {
+        self.waiting_bytes += weight_bytes(&command);
+        self.waiting.push_back(command);
+    }
+
+    pub(crate) fn send(&mut self, to: NodeId, body: ToNode) {
+        self.outputs.push(Action::Send { to, body });
+    }
+
+    pub(crate) fn open(&mut self, ledger: &Ledger) {
+        if !ledger.is_open() && !self.opening {
+            self.opening = true;
+            self.push(Command::Configure(ClusterChange::Open));
+        }
+    }
+
+    /// Requeues the attempts of a node that is lost or has restarted, each attempt once.
+    pub(crate) fn requeue_lost(&mut self, ledger: &Ledger, node: NodeId) {
+        let peer = self.peers.get(&node);
+        let is_lost = peer.is_none_or(|peer| !peer.status.alive);
+        let known_boot = peer.map_or(Boot(0), |peer| peer.boot);
+        let boot = ledger.member(node).map_or(known_boot, |member| member.boot.max(known_boot));
+        for (attempt, assigned_to) in ledger.attempts_on(node) {
+            #[cfg(feature = "mutants")]
+            let boot = if self.breaks(Mutant::ForgetsRestarts) { assigned_to } else { boot };
+            let cause = match (assigned_to < boot, is_lost) {
+                (true, _) => LossCause::Restarted,
+                (_, true) => LossCause::Silent,
+                _ => continue,
+            };
+            if !self.is_adopting(attempt) && self.requeueing.insert(attempt) {
+                self.push(Command::Requeue { job: attempt.job, attempt: attempt.attempt, cause });
+            }
+        }
+    }
+
+    pub(crate) fn is_adopting(&self, attempt: AttemptRef) -> bool {
+        self.adopting.values().any(|adopting| *adopting == attempt)
+    }
+
+    /// Returns true if this rule is broken on purpose.
+    #[cfg(feature = "mutants")]
+    pub(crate) fn breaks(&self, rule: Mutant) -> bool {
+        self.settings.mutant == Some(rule)
+    }
+
+    #[cfg(feature = "mutants")]
+    fn requeue_too_early(&mut self, ledger: &Ledger) {
+        if !self.breaks(Mutant::RedispatchWhileHeld) {
+            return;
+        }
+        let now_ms = self.now_ms;
+        let late = |peer: &&RosterNode| peer.silence_ms(now_ms) > 2 * protocol::limits::REPORT_MS;
+        let nodes: Vec<NodeId> = self.peers.values().filter(late).map(|peer| peer.status.id).collect();
+        for node in nodes {
+            for (attempt, _) in ledger.attempts_on(node) {
+                if self.requeueing.insert(attempt) {
+                    let cause = LossCause::Silent;
+                    self.push(Command::Requeue { job: attempt.job, attempt: attempt.attempt, cause });
+                }
+            }
+        }
+    }
+}
+
+/// Approximate size of a command in the log.
+fn weight_bytes(command: &Command) -> usize {
+    let fixed = 64;
+    fixed
+        + match command {
+            Command::Submit { spec, .. } => spec.weight_bytes() as usize + protocol::limits::KEY_BYTES,
+            Command::SubmitAll { batch, .. } => batch.weight_bytes() as usize,
+            Command::SubmitBatch { round, .. } => round.weight_bytes() as usize,
+            Command::Schedule { order, .. } => order.weight_bytes() as usize,
+            Command::Fire(fire) => fire.name.len() + fire.slots.len() * 8,
+            Command::SettleCalls { delivered, lost } => 8 * delivered.len() + 9 * lost.len(),
+            Command::Finish { outcome, .. }
+            | Command::FinishByRule { outcome, .. }
+            | Command::FinishFinal { outcome, .. } => outcome.weight_bytes(),
+            _ => 0,
+        }
+}
+
+/// Number of jobs that a command adds or changes: the work of applying it.
+fn jobs_of(command: &Command) -> usize {
+    command.batch().map_or(1, |batch| batch.specs.len())
+}

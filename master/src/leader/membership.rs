@@ -1,0 +1,206 @@
+//! Adds and removes members, decides who may use a name, and has the leader recorded.
+//!
+//! A drained node gets no new attempts. This is a property of the member in the log, so it survives
+//! changes of the leader and restarts of the node.
+
+use alloc::format;
+use alloc::string::ToString;
+use alloc::vec::Vec;
+
+use protocol::limits::MEMBERS;
+use protocol::{Answer, ClusterChange, Command, Member, NodeId, Refusal};
+
+use crate::leader::{Master, RequestOrigin};
+use crate::ledger::Ledger;
+
+/// State of a member whose name another node requests.
+enum NameHolder {
+    /// The member is alive, so the name is taken.
+    Alive,
+    /// The member is silent but may still return, or has not had the time to report to this leader.
+    MayReturn,
+    /// The member is lost. The new node can replace it.
+    Lost,
+}
+
+impl Master {
+    /// Adds a member, or updates its run or address. A lost member with the same name is removed. If that one is a
+    /// voter, it stays one, silent, until a learner that has caught up replaces it.
+    pub(crate) fn join(&mut self, ledger: &Ledger, requester: RequestOrigin, member: Member) {
+        if is_known(ledger, &member) {
+            self.answer(requester, Answer::Done);
+            return;
+        }
+        let known = ledger.member(member.id);
+        if known.is_some_and(|known| known.boot > member.boot) {
+            self.answer(requester, Answer::Refused(Refusal::Stale));
+            return;
+        }
+        let holder = ledger.member_named(&member.name).map(|holder| holder.id).filter(|id| *id != member.id);
+        match holder.map(|holder| self.name_holder(holder)) {
+            Some(NameHolder::Alive) => {
+                self.answer(requester, Answer::Refused(Refusal::NameTaken { name: member.name }));
+                return;
+            }
+            Some(NameHolder::MayReturn) => {
+                let text = format!("the node that has the name {} may return yet", member.name);
+                self.answer(requester, Answer::Refused(Refusal::NotNow(text)));
+                return;
+            }
+            Some(NameHolder::Lost) | None => {}
+        }
+        if known.is_none() && holder.is_none() && ledger.members().count() >= MEMBERS {
+            let text = format!("the cluster has {MEMBERS} members, which is its limit");
+            self.answer(requester, Answer::Refused(Refusal::Impossible(text)));
+            return;
+        }
+        if let Some((_, requesters)) =
+            self.joins.get_mut(&member.id).filter(|(pending, _)| *pending == member)
+        {
+            if !requesters.contains(&requester) {
+                requesters.push(requester);
+            }
+            return;
+        }
+        if let Some(holder) = holder {
+            self.push(Command::Configure(ClusterChange::Leave(holder)));
+        }
+        self.push(Command::Configure(ClusterChange::Member(member.clone())));
+        let mut requesters =
+            self.joins.remove(&member.id).map_or_else(Vec::new, |(_, requesters)| requesters);
+        requesters.push(requester);
+        self.joins.insert(member.id, (member, requesters));
+    }
+
+    /// Handles a user's request to remove a silent node from the cluster.
+    pub(crate) fn forget_node(&mut self, ledger: &Ledger, requester: RequestOrigin, node: NodeId) {
+        let Some(member) = ledger.member(node) else {
+            self.answer(requester, Answer::Done);
+            return;
+        };
+        let refusal = match self.name_holder(node) {
+            NameHolder::Alive => Refusal::Impossible(format!("{} is alive: stop it first", member.name)),
+            NameHolder::MayReturn => {
+                Refusal::NotNow(format!("{} has not been silent for long enough yet", member.name))
+            }
+            NameHolder::Lost => {
+                if !self.removals.iter().any(|(_, other)| *other == node) {
+                    self.push(Command::Configure(ClusterChange::Leave(node)));
+                }
+                if !self.removals.contains(&(requester, node)) {
+                    self.removals.push((requester, node));
+                }
+                return;
+            }
+        };
+        self.answer(requester, Answer::Refused(refusal));
+    }
+
+    /// Answers open removal requests, or tries them again. `changed` is the removed node, or `None` after a change
+    /// without effect.
+    pub(crate) fn retry_removals(&mut self, ledger: &Ledger, changed: Option<NodeId>) {
+        let requests = core::mem::take(&mut self.removals);
+        let (due, rest) =
+            requests.into_iter().partition(|(_, node)| changed.is_none_or(|changed| changed == *node));
+        self.removals = rest;
+        let due: Vec<(RequestOrigin, NodeId)> = due;
+        due.into_iter().for_each(|(requester, node)| self.forget_node(ledger, requester, node));
+    }
+
+    /// A silent voter counts as lost after the time for its replacement, a learner as soon as it is no longer alive.
+    fn name_holder(&self, holder: NodeId) -> NameHolder {
+        let peer = self.peers.get(&holder).filter(|peer| peer.status.alive);
+        if holder == self.settings.me || peer.is_some_and(|peer| peer.reported) {
+            return NameHolder::Alive;
+        }
+        if peer.is_some() {
+            // A new leader takes all members for alive until they were silent for too long.
+            return NameHolder::MayReturn;
+        }
+        let silent_ms = self.voter_planner.silence_ms(holder, self.now_ms);
+        let may_return = self.voter_planner.is_voter(holder) && silent_ms < self.settings.replace_after_ms;
+        if may_return || !self.voter_planner.is_known() { NameHolder::MayReturn } else { NameHolder::Lost }
+    }
+
+    /// Answers open join requests, or tries them again. `joined` is the new member, or `None` after a change without effect.
+    pub(crate) fn retry_joins(&mut self, ledger: &Ledger, joined: Option<NodeId>) {
+        let waiting: Vec<NodeId> =
+            self.joins.keys().copied().filter(|id| joined.is_none_or(|j| j == *id)).collect();
+        for id in waiting {
+            let Some((member, requesters)) = self.joins.remove(&id) else { continue };
+            for requester in requesters {
+                self.join(ledger, requester, member.clone());
+            }
+        }
+    }
+}
+
+/// Returns true if the ledger already contains this member with the same data, apart from its number.
+fn is_known(ledger: &Ledger, member: &Member) -> bool {
+    ledger.member(member.id).is_some_and(|known| Member { number: member.number, ..known.clone() } == *member)
+}
+
+impl Master {
+    /// Handles a request to start or end the drain of a node.
+    pub(crate) fn drain_node(
+        &mut self,
+        ledger: &Ledger,
+        requester: RequestOrigin,
+        node: NodeId,
+        draining: bool,
+    ) {
+        if let Some(answer) = already_done(ledger, node, draining) {
+            self.answer(requester, answer);
+            return;
+        }
+        let request = (requester, node, draining);
+        if !self.drains.contains(&request) {
+            self.push(Command::Configure(ClusterChange::Drain { node, draining }));
+            self.drains.push(request);
+        }
+    }
+
+    /// Answers the open requests that are fulfilled now, and tries the others again. `changed` is the changed node, or
+    /// `None` after a change without effect.
+    pub(crate) fn retry_drains(&mut self, ledger: &Ledger, changed: Option<NodeId>) {
+        let requests = core::mem::take(&mut self.drains);
+        for (requester, node, draining) in requests {
+            if changed.is_none_or(|changed| changed == node) {
+                self.drain_node(ledger, requester, node, draining);
+            } else {
+                self.drains.push((requester, node, draining));
+            }
+        }
+    }
+}
+
+/// The answer if nothing needs to be done, otherwise `None`.
+fn already_done(ledger: &Ledger, node: NodeId, draining: bool) -> Option<Answer> {
+    if ledger.member(node).is_none() {
+        let text = "it is no member of the cluster any more".to_string();
+        return Some(Answer::Refused(Refusal::Impossible(text)));
+    }
+    (ledger.is_draining(node) == draining).then_some(Answer::Done)
+}
+
+impl Master {
+    /// Has this leader recorded as soon as the cluster's level allows it. `silent_ms`: how long there was no leader before.
+    pub fn announce(&mut self, ledger: &Ledger, silent_ms: Option<u64>) {
+        self.unannounced = Some(silent_ms);
+        self.propose_announcement(ledger);
+    }
+
+    pub(crate) fn propose_announcement(&mut self, ledger: &Ledger) {
+        let node = self.settings.me;
+        // The founder joins its own cluster as a leader.
+        if ledger.member(node).is_none() {
+            return;
+        }
+        let lead = |silent_ms| Command::Configure(ClusterChange::Lead { node, silent_ms });
+        let command = self.unannounced.map(lead).filter(|command| command.level() <= ledger.level());
+        if let Some(command) = command {
+            self.unannounced = None;
+            self.push(command);
+        }
+    }
+}

@@ -1,0 +1,287 @@
+//! Placement: which node gets a job, and why.
+//!
+//! **Conditions.** A node can get a job only if it
+//! 1. is alive: it has reported in time, in the run that the ledger knows;
+//! 2. is not draining;
+//! 3. serves the job's class, itself or through an attached worker;
+//! 4. has the headers that the job requires ([`protocol::requires`]), and does not lack its working directory;
+//! 5. has a free slot, or a free attached worker of the class. If no node has one, a node that completes attempts of
+//!    this class quickly may get the job in advance (prefetching);
+//! 6. has enough processor time, memory and resources that its other attempts have not reserved;
+//! 7. is not the leader, unless the leader runs jobs: always, never, or (auto) only if no other node could ever run
+//!    this one. Workers attached to the leader get jobs like any other, because they do not load it.
+//!
+//! **Score.** Of these nodes, the one with the lowest score gets the job. The score adds up, per mille of the node's
+//! capacity: processor use, half of the memory use, the slots in use (so that a burst spreads before any load shows),
+//! and one core for each attempt that is missing in the node's last report. Time spent waiting for a processor or for
+//! memory adds a part. Ties go to the node with the fewest attempts, then to the next id after the last chosen one.
+//! A job that is tried again gets another node than last time if one is free.
+//!
+//! **Policies.** The above is `single`. With `multi`, each worker has its own queue: up to [`crate::limits::PREFETCHED`]
+//! prefetched attempts of each class. A job goes at once to the next worker in turn whose queue has space, however busy
+//! that worker is, and is never recalled. Queued jobs count with all they reserve, so jobs that do not fit still wait
+//! in the leader's queue: no node exceeds its capacity.
+//!
+//! Placement and its explanation share one function: [`find_obstacles`] lists what keeps a node from running a job, in the
+//! order above, and [`explain`] puts it into words.
+
+mod explain;
+mod explain_text;
+
+use crate::leader::reserved::ReservedResources;
+use crate::limits::{CPU_PRESSURE_PERMILLE, MEMORY_PRESSURE_PERMILLE, SENT_CPU_MILLI, SLOTS_PERMILLE};
+use protocol::recodex::pool_class;
+use protocol::requires::satisfies;
+use protocol::{JobSpec, NodeId, NodeLoad, Offer, PlacementReason};
+
+pub use explain::{ClusterView, NodeVerdict, PlacementReport, ReasonLine, explain, placement_warning};
+
+/// Whether the leader runs jobs itself.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RunsJobs {
+    /// Only jobs that no other node could ever run.
+    #[default]
+    Auto,
+    /// Like any other node.
+    Always,
+    /// Never.
+    Never,
+}
+
+/// How the leader distributes jobs to workers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Policy {
+    /// One queue: a job waits in it until a worker has a free slot, and goes to the least busy one.
+    #[default]
+    Single,
+    /// One queue for each worker: a job goes at once to the next suitable worker in turn and waits there. It moves to
+    /// another worker only when that one is lost.
+    Multi,
+}
+
+/// A node that may get a job, with the leader's own data about it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Candidate<'a> {
+    pub(crate) node: &'a NodeLoad,
+    /// A free worker of the job's class is attached to the node.
+    pub(crate) attached_free: bool,
+    /// The node's own slots, plus the attempts that may be prefetched.
+    pub(crate) own_slots: u32,
+    /// Attempts that use an own slot or wait for one.
+    pub(crate) own_used: u32,
+    /// Attempts that are assigned to the node but missing in its last report.
+    pub(crate) sent: u32,
+    /// Resources reserved by the node's attempts.
+    pub(crate) reserved: &'a ReservedResources,
+    pub(crate) leads: bool,
+}
+
+/// A reason why a node cannot run a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Obstacle<'a> {
+    Silent,
+    Draining,
+    /// The node has not reported its offer yet.
+    Unknown,
+    Class(&'a str),
+    Requires {
+        name: &'a str,
+        wanted: &'a str,
+    },
+    /// The node does not have the job's working directory.
+    Folder(&'a str),
+    /// The node has no slots, and no worker of the class is attached to it.
+    NoSlots,
+    /// The job reserves more than the node has, or more than is left.
+    Short(Shortage<'a>),
+    Slots {
+        used: u32,
+        total: u32,
+    },
+    Attached {
+        total: u32,
+    },
+    /// No ReCodEx worker on this node has the headers that the evaluation requires.
+    Headers,
+    Leads,
+    /// The job was tried there, and its command could not be run.
+    NoCommand,
+}
+
+/// A shortage of a resource, in thousandths or in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Shortage<'a> {
+    pub(crate) resource: Resource<'a>,
+    pub(crate) wanted: u64,
+    pub(crate) available: u64,
+    pub(crate) total: u64,
+}
+
+/// A resource that attempts reserve.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Resource<'a> {
+    Cpu,
+    Memory,
+    Named(&'a str),
+}
+
+/// Reports every obstacle between a job and a candidate, in the order of the conditions above. `others_could` tells
+/// whether any other node could ever run the job; it matters only for the leader's own slots.
+pub(crate) fn find_obstacles<'a>(
+    spec: &'a JobSpec,
+    candidate: &Candidate<'_>,
+    runs_jobs: RunsJobs,
+    others_could: bool,
+    mut found: impl FnMut(Obstacle<'a>),
+) {
+    let node = candidate.node;
+    if !node.alive {
+        found(Obstacle::Silent);
+    }
+    if node.offer.draining {
+        found(Obstacle::Draining);
+    }
+    if !node.has_reported() {
+        found(Obstacle::Unknown);
+    }
+    check_offer(spec, &node.offer, &mut found);
+    if !candidate.attached_free {
+        check_slots(spec, candidate, &mut found);
+    }
+    for (resource, wanted, total) in reservations(spec, node) {
+        let available = total.saturating_sub(candidate.reserved.of(resource));
+        if wanted > available {
+            found(Obstacle::Short(Shortage { resource, wanted, available, total }));
+        }
+    }
+    let is_excluded = match runs_jobs {
+        RunsJobs::Always => false,
+        RunsJobs::Auto => others_could,
+        RunsJobs::Never => true,
+    };
+    if candidate.leads && is_excluded && !candidate.attached_free {
+        found(Obstacle::Leads);
+    }
+}
+
+/// Reports the obstacle if no attached worker and no own slot is free.
+fn check_slots<'a>(spec: &JobSpec, candidate: &Candidate<'_>, found: &mut impl FnMut(Obstacle<'a>)) {
+    let offer = &candidate.node.offer;
+    if let Some(evaluation) = &spec.extensions.recodex {
+        let total =
+            offer.pools_for(evaluation).iter().map(|number| offer.workers_for(&pool_class(*number))).sum();
+        found(Obstacle::Attached { total });
+        return;
+    }
+    let attached = offer.workers_for(&spec.class);
+    if !offer.runs_itself(&spec.class) && attached > 0 {
+        found(Obstacle::Attached { total: attached });
+    } else if offer.slots > 0 && candidate.own_used >= candidate.own_slots {
+        found(Obstacle::Slots { used: candidate.own_used.min(offer.slots), total: offer.slots });
+    }
+}
+
+/// Reports permanent obstacles: class, required headers, working directory, and a node without any slots.
+fn check_offer<'a>(spec: &'a JobSpec, offer: &Offer, found: &mut impl FnMut(Obstacle<'a>)) {
+    if spec.extensions.recodex.is_some() {
+        if offer.pools.is_empty() {
+            found(Obstacle::Class(&spec.class));
+        } else if !offer.can_run(spec) {
+            found(Obstacle::Headers);
+        }
+        return;
+    }
+    if !offer.serves(&spec.class) {
+        found(Obstacle::Class(&spec.class));
+    }
+    for (name, wanted) in &spec.requires {
+        if !has_header(offer, name, wanted) {
+            found(Obstacle::Requires { name, wanted });
+        }
+    }
+    if let Some(folder) = spec.extensions.workdir.as_deref().filter(|folder| offer.lacks_folder(folder)) {
+        found(Obstacle::Folder(folder));
+    }
+    if offer.slots == 0 && offer.workers_for(&spec.class) == 0 {
+        found(Obstacle::NoSlots);
+    }
+}
+
+/// Returns true if the node has a required header.
+fn has_header(offer: &Offer, name: &str, wanted: &str) -> bool {
+    offer.headers.get(name).is_some_and(|values| satisfies(wanted, values))
+}
+
+/// Everything that a job reserves: the resource, the amount, and the node's total.
+fn reservations<'a>(spec: &'a JobSpec, node: &NodeLoad) -> impl Iterator<Item = (Resource<'a>, u64, u64)> {
+    // Several nodes of one machine must not each give away all of it.
+    let own = |total: u64| if node.offer.has_reservations() { total } else { 0 };
+    let cpu = (Resource::Cpu, u64::from(spec.cpu_milli), own(node.load.cpu_total_milli.into()));
+    let memory = (Resource::Memory, spec.memory_bytes, own(node.load.memory_total_bytes));
+    let resources = spec.extensions.resources.iter().map(move |(name, milli)| {
+        (Resource::Named(name.as_str()), *milli, own(node.offer.resource_milli(name)))
+    });
+    [cpu, memory].into_iter().chain(resources)
+}
+
+/// Returns true if the node could run the job when idle.
+pub(crate) fn could_ever(spec: &JobSpec, node: &NodeLoad) -> bool {
+    let mut is_suitable = true;
+    check_offer(spec, &node.offer, &mut |_| is_suitable = false);
+    is_suitable && reservations(spec, node).all(|(_, wanted, total)| wanted <= total)
+}
+
+/// Returns true if any present node except the leader could ever run the job. Draining nodes do not count.
+pub(crate) fn others_could<'a>(
+    spec: &JobSpec,
+    mut nodes: impl Iterator<Item = &'a NodeLoad>,
+    leader: Option<NodeId>,
+) -> bool {
+    nodes.any(|n| Some(n.id) != leader && n.alive && !n.offer.draining && could_ever(spec, n))
+}
+
+/// The load of a candidate: the sum of all kinds, each per mille of its capacity. The lowest score gets the job.
+pub(crate) fn score(candidate: &Candidate<'_>) -> u64 {
+    let load = &candidate.node.load;
+    let per_mille = |used: u64, total: u64| used.saturating_mul(1_000).checked_div(total).unwrap_or(0);
+    let sent_milli = u64::from(candidate.sent) * SENT_CPU_MILLI;
+    let cpu = per_mille(u64::from(load.cpu_used_milli) + sent_milli, u64::from(load.cpu_total_milli));
+    let memory = per_mille(load.memory_used_bytes, load.memory_total_bytes) / 2;
+    let slots = per_mille(u64::from(candidate.own_used), u64::from(candidate.node.offer.slots))
+        * SLOTS_PERMILLE
+        / 1_000;
+    let pressure = u64::from(load.cpu_pressure_permille) * CPU_PRESSURE_PERMILLE / 1_000
+        + u64::from(load.memory_pressure_permille) * MEMORY_PRESSURE_PERMILLE / 1_000;
+    cpu + memory + slots + pressure
+}
+
+/// Chooses the node for a job and returns the reason. `last` is the node that was chosen last.
+pub(crate) fn choose<'a>(
+    spec: &JobSpec,
+    candidates: impl Iterator<Item = Candidate<'a>>,
+    (runs_jobs, policy): (RunsJobs, Policy),
+    others_could: bool,
+    last: NodeId,
+) -> Option<(NodeId, PlacementReason)> {
+    let mut count = 0;
+    let suitable = candidates.filter(|candidate| {
+        let mut fits = true;
+        find_obstacles(spec, candidate, runs_jobs, others_could, |_| fits = false);
+        count += u32::from(fits);
+        fits
+    });
+    let rank = |candidate: &Candidate<'_>| {
+        let busy = match policy {
+            Policy::Single => (score(candidate), candidate.node.running),
+            Policy::Multi => (0, 0),
+        };
+        (busy, candidate.node.id <= last, candidate.node.id)
+    };
+    let candidate = suitable.min_by_key(rank)?;
+    let why = if count == 1 {
+        PlacementReason::Only
+    } else {
+        PlacementReason::LeastLoaded { candidates: count, score: score(&candidate) }
+    };
+    Some((candidate.node.id, why))
+}

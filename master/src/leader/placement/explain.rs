@@ -1,0 +1,243 @@
+//! Explains placement decisions to users: the obstacles that [`find_obstacles`] finds, in words. Every node can do this,
+//! because the explanation needs only the ledger and the roster that the leader sends to all nodes. Attempts that the
+//! leader has sent since a worker's last report are not included.
+
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec;
+use alloc::vec::Vec;
+
+use super::explain_text;
+use super::{Candidate, Obstacle, Policy, RunsJobs, choose, find_obstacles, others_could, score};
+use crate::leader::feasibility::excluded_nodes;
+use crate::leader::reserved::ReservedResources;
+use crate::leader::roster::{attached_free, pools_free};
+use crate::ledger::Ledger;
+use crate::ledger::key_usage::held_back_text;
+use protocol::{Job, JobSpec, JobState, NodeId, NodeLoad, text_of_time};
+
+/// The nodes, as the explaining node knows them.
+#[derive(Clone, Copy)]
+pub struct ClusterView<'a> {
+    /// The last roster that the leader sent.
+    pub roster: &'a [NodeLoad],
+    /// The current leader, if any.
+    pub leader: Option<NodeId>,
+    /// Whether the leader runs jobs itself.
+    pub runs_jobs: RunsJobs,
+    /// How jobs are distributed to workers.
+    pub policy: Policy,
+    /// Returns the display name of a node.
+    pub name: &'a dyn Fn(NodeId) -> String,
+}
+
+impl core::fmt::Debug for ClusterView<'_> {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("Cluster").field("roster", &self.roster).field("leader", &self.leader).finish()
+    }
+}
+
+/// The explanation of a job's state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PlacementReport {
+    /// The job's state.
+    pub state: JobState,
+    /// The explanation in one sentence.
+    pub text: String,
+    /// The node that runs the job, or would get it now.
+    pub chosen: Option<NodeId>,
+    /// A verdict on every node of the roster.
+    pub nodes: Vec<NodeVerdict>,
+}
+
+/// Whether one node could run one job.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeVerdict {
+    /// The node.
+    pub node: NodeId,
+    /// The node could take the job now. For the node that runs the job, always true.
+    pub fits: bool,
+    /// The obstacles. If there are none, one line that says so.
+    pub reasons: Vec<ReasonLine>,
+    /// The node's load, per mille, all kinds added. The lowest is chosen.
+    pub score: u64,
+}
+
+/// One reason, for programs and for people.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReasonLine {
+    /// Identifier for programs.
+    pub code: &'static str,
+    /// Sentence for people.
+    pub text: String,
+}
+
+/// A node with its obstacles for one job.
+#[derive(Debug)]
+pub(super) struct NodeAssessment<'a> {
+    pub(super) node: &'a NodeLoad,
+    pub(super) obstacles: Vec<Obstacle<'a>>,
+    pub(super) score: u64,
+}
+
+/// Explains where a job stands. `wall_ms` is in milliseconds since 1970.
+#[must_use]
+pub fn explain(job: &Job, ledger: &Ledger, cluster: &ClusterView<'_>, wall_ms: u64) -> PlacementReport {
+    let spec = &job.spec;
+    let excluded = excluded_nodes(ledger, job);
+    let is_open = |node: &&NodeLoad| !excluded.contains(&node.id);
+    let others = others_could(spec, cluster.roster.iter().filter(is_open), cluster.leader);
+    let held: Vec<HeldResources> =
+        cluster.roster.iter().map(|node| HeldResources::on(node, ledger, job)).collect();
+    let candidates: Vec<Candidate<'_>> =
+        cluster.roster.iter().zip(&held).map(|(node, held)| held.candidate(node, cluster.leader)).collect();
+    let assessments: Vec<NodeAssessment<'_>> = candidates
+        .iter()
+        .map(|candidate| {
+            let mut found = Vec::new();
+            if !is_open(&candidate.node) {
+                found.push(Obstacle::NoCommand);
+            }
+            find_obstacles(spec, candidate, cluster.runs_jobs, others, |obstacle| found.push(obstacle));
+            NodeAssessment { node: candidate.node, obstacles: found, score: score(candidate) }
+        })
+        .collect();
+    let held_back = held_back_text(ledger, job);
+    let chosen = match job.state {
+        _ if held_back.is_some() => None,
+        JobState::Running => job.current().map(|attempt| attempt.node),
+        JobState::Queued if cluster.leader.is_some() => {
+            let rules = (cluster.runs_jobs, cluster.policy);
+            let open = candidates.iter().copied().filter(|candidate| is_open(&candidate.node));
+            choose(spec, open, rules, others, NodeId(0)).map(|(node, _)| node)
+        }
+        _ => None,
+    };
+    let text = match (job.state, chosen) {
+        (JobState::Queued, _) if let Some(text) = held_back => text,
+        (JobState::Running, Some(node)) => explain_text::running_text(job, node, &assessments, cluster),
+        (JobState::Queued, Some(node)) => {
+            format!("could start on {} now, and waits for its turn", (cluster.name)(node))
+        }
+        (JobState::Queued, None) if cluster.leader.is_none() => {
+            "waits: the cluster has no leader now".to_string()
+        }
+        (JobState::Queued, None) => {
+            format!("waits: {}", explain_text::queued_text(spec, &assessments, cluster))
+        }
+        (JobState::Scheduled, _) => explain_text::delayed_text(job, wall_ms),
+        (JobState::Blocked, _) => explain_text::blocked_text(job, ledger),
+        (JobState::Failed, _) => explain_text::failed_text(job),
+        (JobState::Succeeded, _) if let Some(by) = job.answered_by() => {
+            format!("never ran: it has the result of job {by}, which does the same")
+        }
+        (state, _) => format!("is {}", state.name()),
+    };
+    let text = match excluded.as_slice() {
+        [_, ..] if !job.state.is_terminal() => explain_text::with_excluded(text, &excluded, cluster),
+        _ => text,
+    };
+    let text = match job.expires_wall_ms().filter(|_| job.attempts.is_empty() && !job.state.is_terminal()) {
+        Some(expires_ms) => format!("{text}; expires at {} unless it has started", text_of_time(expires_ms)),
+        None => text,
+    };
+    let runs_on = chosen.filter(|_| job.state == JobState::Running);
+    let nodes = assessments.iter().map(|assessment| verdict(assessment, runs_on)).collect();
+    PlacementReport { state: job.state, text, chosen, nodes }
+}
+
+/// Returns a warning if no present node could ever run the job, however idle it were.
+#[must_use]
+pub fn placement_warning(spec: &JobSpec, cluster: &ClusterView<'_>) -> Option<String> {
+    let reason = explain_text::unservable_text(spec, cluster)?;
+    Some(format!("no present node could ever run this job: {reason}"))
+}
+
+fn verdict(assessment: &NodeAssessment<'_>, runs_on: Option<NodeId>) -> NodeVerdict {
+    let NodeAssessment { node, obstacles, score } = assessment;
+    let line = |obstacle: &Obstacle<'_>| match (obstacle, node.offer.missing_resource()) {
+        (Obstacle::Draining, Some(lacks)) => {
+            ReasonLine { code: "lacks", text: format!("can start no programs: it lacks {lacks}") }
+        }
+        _ => obstacle.line(),
+    };
+    let mut reasons: Vec<ReasonLine> = obstacles.iter().map(line).collect();
+    let fits = reasons.is_empty();
+    if runs_on == Some(node.id) {
+        reasons = vec![ReasonLine { code: "runs", text: "runs it".to_string() }];
+    } else if fits {
+        reasons.push(ReasonLine { code: "fits", text: format!("could take it, score {score}") });
+    }
+    NodeVerdict { node: node.id, fits: fits || runs_on == Some(node.id), reasons, score: *score }
+}
+
+/// Resources held by a node's attempts, without those of the job in question.
+struct HeldResources {
+    reserved: ReservedResources,
+    attached_free: bool,
+    own_used: u32,
+}
+
+impl HeldResources {
+    fn on(node: &NodeLoad, ledger: &Ledger, job: &Job) -> Self {
+        let (mut reserved, mut classes, mut own_used) =
+            (ReservedResources::default(), Vec::new(), node.running);
+        for (attempt, _) in ledger.attempts_on(node.id) {
+            let Some(spec) = ledger.spec(attempt.job) else { continue };
+            if attempt.job == job.id {
+                own_used = own_used.saturating_sub(1);
+                continue;
+            }
+            reserved.add(Some(spec));
+            classes.push(spec.class.as_str());
+        }
+        let attached_free = match &job.spec.extensions.recodex {
+            Some(evaluation) => pools_free(&node.offer, evaluation, classes.iter().copied()),
+            None => attached_free(&node.offer, &job.spec.class, classes.iter().copied()),
+        };
+        // The leader's own count is exact, but does not tell which attempts run on attached workers.
+        if node.offer.attached_workers() > 0 {
+            own_used = node.offer.own_slots_in_use(classes.into_iter());
+        }
+        Self { reserved, attached_free, own_used }
+    }
+
+    fn candidate<'a>(&'a self, node: &'a NodeLoad, leader: Option<NodeId>) -> Candidate<'a> {
+        Candidate {
+            node,
+            attached_free: self.attached_free,
+            own_slots: node.offer.slots,
+            own_used: self.own_used,
+            sent: 0,
+            reserved: &self.reserved,
+            leads: Some(node.id) == leader,
+        }
+    }
+}
+
+impl Obstacle<'_> {
+    pub(super) fn line(&self) -> ReasonLine {
+        let (code, text) = match self {
+            Self::Silent => ("silent", "has not been heard within the liveness".to_string()),
+            Self::Draining => ("draining", "takes no new jobs".to_string()),
+            Self::Unknown => ("unknown", "has not said yet what it has".to_string()),
+            Self::Class(class) => ("class", format!("does not serve class {class}")),
+            Self::Requires { name, wanted: "*" } => ("requires", format!("does not carry any header {name}")),
+            Self::Requires { name, wanted } => {
+                ("requires", format!("does not carry the header {name}={wanted}"))
+            }
+            Self::Folder(folder) => ("workdir", format!("has no folder {folder}")),
+            Self::NoSlots => ("slots", "has no slots".to_string()),
+            Self::Slots { used, total } => ("slots", format!("{used} of {total} slots are in use")),
+            Self::Attached { total: 1 } => ("slots", "the attached worker of its class is busy".to_string()),
+            Self::Attached { total } => {
+                ("slots", format!("all {total} attached workers of its class are busy"))
+            }
+            Self::Short(shortage) => (shortage.resource.code(), shortage.text()),
+            Self::Headers => ("requires", "no worker attached to it has the headers it asks for".to_string()),
+            Self::Leads => ("master", "leads, and leaves jobs to the others".to_string()),
+            Self::NoCommand => ("command", "could not run its command, and is not tried again".to_string()),
+        };
+        ReasonLine { code, text }
+    }
+}

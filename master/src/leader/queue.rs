@@ -1,0 +1,470 @@
+//! The waiting jobs and the order in which they start.
+//!
+//! **Rounds.** Submitters of one priority are served in rounds. In each round, every submitter with a startable job
+//! starts one: its oldest that fits on a node. The submitter that has waited longest goes first. A new submitter joins
+//! in the next round. So while two submitters have startable jobs of one priority, neither gets more than two jobs
+//! ahead of the other. A job with `k` older jobs of its submitter and priority waits for at most `k + 2` rounds. Jobs
+//! without a submitter take the turn of their user, and the empty name counts as one submitter.
+//!
+//! **Ageing.** Each priority has one next job. Of these, the job that was accepted first is started first, where each
+//! priority level counts as an acceptance [`AGEING_MS`] earlier. So a waiting job gains one level in 30 s over new
+//! ones, and no job of another priority that was accepted more than 270 s later overtakes it. No submitter starves:
+//! every round ends, because new submitters wait for the next one. Ranks do not change with time, so nothing is
+//! recomputed. A new leader begins with the first round.
+//!
+//! **Requirements.** Jobs with equal requirements (class, headers, processor, memory, resources, key limits, and the nodes that
+//! could not run their command) are treated alike: if the first one fits nowhere, none of them does. So a scan checks requirements instead of jobs, a
+//! limited number in each step, and the next step continues where the scan stopped. Jobs whose key limit is reached are
+//! held back: they are skipped until part of the limit is free again.
+//!
+//! The queue can hold a million jobs. It stores only their positions; the ledger maps a position to its job.
+
+mod positions;
+mod priority;
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use crate::leader::feasibility::nodes_without_command;
+use crate::ledger::Ledger;
+use crate::limits::AGEING_MS;
+use priority::{PriorityLevel, ScanProgress};
+use protocol::{JobId, JobSpec, KeyLimits, NodeId};
+
+/// Number of priorities: 0 to 9.
+const LEVELS: usize = 10;
+
+/// Everything that decides on which nodes a job may run, and whether it may start.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Requirements {
+    class: String,
+    requires: BTreeMap<String, String>,
+    cpu_milli: u32,
+    memory_bytes: u64,
+    /// The job is not prefetched ([`starts_at_once`]).
+    starts_at_once: bool,
+    resources: BTreeMap<String, u64>,
+    workdir: Option<String>,
+    key_limits: Option<KeyLimits>,
+    /// Headers that an evaluation requires of its worker, sorted.
+    evaluation: Option<Vec<(String, String)>>,
+    /// Nodes that could not run the job's command.
+    failed_on: Vec<NodeId>,
+}
+
+impl Requirements {
+    fn of(spec: &JobSpec, failed_on: Vec<NodeId>) -> Self {
+        Self {
+            class: spec.class.clone(),
+            requires: spec.requires.clone(),
+            cpu_milli: spec.cpu_milli,
+            memory_bytes: spec.memory_bytes,
+            starts_at_once: starts_at_once(spec),
+            resources: spec.extensions.resources.clone(),
+            workdir: spec.extensions.workdir.clone(),
+            key_limits: spec.extensions.limits.clone(),
+            evaluation: spec.extensions.recodex.as_ref().map(|evaluation| {
+                let mut headers = evaluation.headers.clone();
+                headers.sort();
+                headers
+            }),
+            failed_on,
+        }
+    }
+
+    /// Returns true if these are the requirements of the job. Always false for evaluations.
+    fn is_of(&self, spec: &JobSpec, nodes: &[NodeId]) -> bool {
+        // Destructured by name, so that the compiler reports a new field that is missing here.
+        let Self {
+            class,
+            requires,
+            cpu_milli,
+            memory_bytes,
+            starts_at_once: at_once,
+            resources,
+            workdir,
+            key_limits,
+            evaluation,
+            failed_on,
+        } = self;
+        (evaluation.is_none() && spec.extensions.recodex.is_none())
+            && *class == spec.class
+            && (*cpu_milli, *memory_bytes) == (spec.cpu_milli, spec.memory_bytes)
+            && *at_once == starts_at_once(spec)
+            && *requires == spec.requires
+            && *resources == spec.extensions.resources
+            && *workdir == spec.extensions.workdir
+            && *key_limits == spec.extensions.limits
+            && failed_on == nodes
+    }
+}
+
+/// Returns true if the job's own fields require that its attempts start as soon as they are assigned.
+pub(crate) fn starts_at_once(spec: &JobSpec) -> bool {
+    spec.extensions.at_most_once || spec.extensions.expires.is_some()
+}
+
+/// First order of jobs that are not in the ledger yet. They come after all accepted ones, in order of arrival.
+const ARRIVING: u64 = u64::MAX / 2;
+
+/// Rank of a job. The lowest starts first; `order` decides between equal due times.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct QueuePosition {
+    due_ms: u64,
+    order: u64,
+}
+
+impl QueuePosition {
+    fn of(spec: &JobSpec, accepted_ms: u64, order: u64) -> Self {
+        let levels = (LEVELS - 1 - level_of(spec)) as u64;
+        Self { due_ms: accepted_ms.saturating_add(levels * AGEING_MS), order }
+    }
+}
+
+fn level_of(spec: &JobSpec) -> usize {
+    usize::from(spec.priority).min(LEVELS - 1)
+}
+
+/// Jobs with the same priority, submitter ([`JobSpec::turn`]) and requirements.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct JobGroup {
+    level: usize,
+    submitter: Arc<str>,
+    requirements_id: u64,
+}
+
+/// Position of a job in the queue.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct QueueEntry {
+    group: JobGroup,
+    position: QueuePosition,
+}
+
+/// A job whose `Submit` command is in flight.
+#[derive(Clone, Debug)]
+struct NewJob {
+    spec: Arc<JobSpec>,
+    /// `None` if the job has left the queue because a slot was found.
+    entry: Option<QueueEntry>,
+}
+
+/// A scan over the first jobs of all requirements, in rank order.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct QueueScan {
+    /// Steps that are left in this iteration.
+    steps: usize,
+    /// Requirements whose first job fits nowhere.
+    ruled_out: BTreeSet<u64>,
+    progress: [ScanProgress; LEVELS],
+}
+
+impl QueueScan {
+    /// Uses up `steps`. Returns false if fewer are left.
+    pub(crate) fn spend_steps(&mut self, steps: usize) -> bool {
+        let left = self.steps.checked_sub(steps);
+        self.steps = left.unwrap_or(0);
+        left.is_some()
+    }
+
+    /// Records that the job fits on no node, so all jobs with its requirements are skipped.
+    pub(crate) fn rule_out(&mut self, entry: &QueueEntry) {
+        self.ruled_out.insert(entry.group.requirements_id);
+    }
+
+    /// Steps used so far, given the initial number.
+    #[cfg(test)]
+    pub(crate) fn steps_used(&self, initial: usize) -> usize {
+        initial - self.steps
+    }
+
+    fn is_ruled_out(&self, requirements_id: u64) -> bool {
+        self.ruled_out.contains(&requirements_id)
+    }
+}
+
+/// Requirements, with the number of job groups that have them.
+#[derive(Clone, Debug)]
+struct RequirementsEntry {
+    requirements: Arc<Requirements>,
+    groups: usize,
+}
+
+/// The waiting jobs.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct JobQueue {
+    requirements_ids: BTreeMap<Arc<Requirements>, u64>,
+    requirements: BTreeMap<u64, RequirementsEntry>,
+    levels: [PriorityLevel; LEVELS],
+    /// Job groups held back by the limits of their key.
+    held_back: BTreeMap<KeyLimits, BTreeSet<JobGroup>>,
+    /// Jobs that are proposed but not applied yet.
+    arriving: BTreeMap<JobId, NewJob>,
+    /// Those of them that are in the queue, by their order.
+    arriving_by_order: BTreeMap<u64, JobId>,
+    arrivals: u64,
+    last_requirements_id: u64,
+    /// A job was added or capacity became free since the last scan began.
+    changed: bool,
+    /// An unfinished scan.
+    paused_scan: Option<QueueScan>,
+}
+
+impl JobQueue {
+    /// Adds a job of the ledger, or does nothing if it is already here. Ends its arrival.
+    pub(crate) fn insert(&mut self, ledger: &Ledger, job: JobId) {
+        let before = self.arriving.remove(&job).and_then(|arrival| arrival.entry);
+        let Some((waiting, position)) = position_of(ledger, job) else {
+            if let Some(entry) = before {
+                self.remove_entry(&entry);
+            }
+            return;
+        };
+        self.changed = true;
+        match before {
+            Some(entry) if self.reorder_arrived(&entry, &waiting, position) => {}
+            Some(entry) => {
+                self.remove_entry(&entry);
+                self.add(waiting, position);
+            }
+            None => drop(self.add(waiting, position)),
+        }
+    }
+
+    /// Moves an arrived job to its final rank within its group. Returns false if it belongs to another group or is not there.
+    fn reorder_arrived(
+        &mut self,
+        QueueEntry { group, position: before }: &QueueEntry,
+        WaitingJob { spec, failed_on }: &WaitingJob<'_>,
+        position: QueuePosition,
+    ) -> bool {
+        let fits = group.level == level_of(spec)
+            && *group.submitter == *spec.turn()
+            && self
+                .requirements
+                .get(&group.requirements_id)
+                .is_some_and(|known| known.requirements.is_of(spec, failed_on));
+        if fits
+            && self.levels[group.level].reorder(&group.submitter, group.requirements_id, *before, position)
+        {
+            self.arriving_by_order.remove(&before.order);
+            return true;
+        }
+        false
+    }
+
+    /// Adds a job whose `Submit` command is proposed.
+    pub(crate) fn add_arriving(&mut self, job: JobId, spec: &Arc<JobSpec>, now_ms: u64) {
+        self.end_arrival(job);
+        self.arrivals += 1;
+        let order = ARRIVING + self.arrivals;
+        let waiting = WaitingJob { spec, failed_on: Vec::new() };
+        let entry = self.add(waiting, QueuePosition::of(spec, now_ms, order));
+        self.arriving_by_order.insert(order, job);
+        self.arriving.insert(job, NewJob { spec: Arc::clone(spec), entry: Some(entry) });
+        self.changed = true;
+    }
+
+    /// Removes a job whose `Submit` command is applied.
+    pub(crate) fn end_arrival(&mut self, job: JobId) {
+        if let Some(entry) = self.arriving.remove(&job).and_then(|arrival| arrival.entry) {
+            self.remove_entry(&entry);
+        }
+    }
+
+    /// The specification of an arriving job, or `None` if the job is not arriving.
+    pub(crate) fn arriving(&self, job: JobId) -> Option<&Arc<JobSpec>> {
+        self.arriving.get(&job).map(|arrival| &arrival.spec)
+    }
+
+    /// Removes a job from the queue. An arriving job still counts as arriving.
+    pub(crate) fn remove(&mut self, ledger: &Ledger, job: JobId) {
+        if let Some(entry) = self.arriving.get_mut(&job).and_then(|arrival| arrival.entry.take()) {
+            self.remove_entry(&entry);
+        }
+        if let Some(entry) = self.entry_of(ledger, job) {
+            self.remove_entry(&entry);
+        }
+    }
+
+    /// Removes a job that starts. This ends its submitter's turn in the round.
+    pub(crate) fn start_job(&mut self, entry: &QueueEntry) {
+        self.remove_job(entry, true);
+    }
+
+    /// Removes a job that does not start.
+    pub(crate) fn remove_entry(&mut self, entry: &QueueEntry) {
+        self.remove_job(entry, false);
+    }
+
+    fn remove_job(&mut self, entry: &QueueEntry, starts: bool) {
+        if let Some(job) = self.arriving_by_order.remove(&entry.position.order)
+            && let Some(arrival) = self.arriving.get_mut(&job)
+        {
+            arrival.entry = None;
+        }
+        let JobGroup { level, submitter, requirements_id } = &entry.group;
+        if self.levels[*level].remove(submitter, *requirements_id, entry.position, starts) {
+            self.forget_group(&entry.group);
+        }
+    }
+
+    /// Returns true if this job of the ledger is in the queue.
+    pub(crate) fn contains(&self, ledger: &Ledger, job: JobId) -> bool {
+        let entry = self.entry_of(ledger, job);
+        entry.is_some_and(|QueueEntry { group, position }| {
+            self.levels[group.level].contains(&group.submitter, group.requirements_id, position)
+        })
+    }
+
+    /// Requests a new scan, because capacity may have become free.
+    pub(crate) fn wake(&mut self) {
+        self.changed = true;
+    }
+
+    /// Begins a scan, or continues an unfinished one, with a limit of `steps`. Returns `None` if there is nothing to scan.
+    pub(crate) fn begin_scan(&mut self, steps: usize) -> Option<QueueScan> {
+        if let Some(scan) = self.paused_scan.take() {
+            return Some(QueueScan { steps, ..scan });
+        }
+        let begin = self.changed && self.levels.iter().any(|level| !level.is_idle());
+        self.changed = false;
+        begin.then(|| QueueScan { steps, ..QueueScan::default() })
+    }
+
+    /// Keeps an unfinished scan for the next iteration.
+    pub(crate) fn pause(&mut self, scan: QueueScan) {
+        self.paused_scan = Some(scan);
+    }
+
+    /// The next job whose requirements are not ruled out. Returns `None` if there is none or no steps are left.
+    pub(crate) fn next(&self, scan: &mut QueueScan) -> Option<QueueEntry> {
+        let mut next: Option<QueueEntry> = None;
+        for (level, jobs) in self.levels.iter().enumerate().filter(|(_, jobs)| !jobs.is_idle()) {
+            let mut progress = core::mem::take(&mut scan.progress[level]);
+            let first = jobs.first(&mut progress, scan);
+            scan.progress[level] = progress;
+            if let Some((position, requirements_id, submitter)) = first
+                && next.as_ref().is_none_or(|next| position < next.position)
+            {
+                next = Some(QueueEntry { group: JobGroup { level, submitter, requirements_id }, position });
+            }
+        }
+        next.filter(|_| scan.steps > 0)
+    }
+
+    /// The job at this position.
+    pub(crate) fn job_at(&self, ledger: &Ledger, entry: &QueueEntry) -> Option<JobId> {
+        let order = entry.position.order;
+        self.arriving_by_order.get(&order).copied().or_else(|| ledger.job_by_order(order))
+    }
+
+    /// Holds back the job's whole group, because the limit of its key is reached.
+    pub(crate) fn hold_back(&mut self, entry: &QueueEntry) {
+        let limits = self
+            .requirements
+            .get(&entry.group.requirements_id)
+            .and_then(|known| known.requirements.key_limits.clone());
+        if let Some(limits) = limits {
+            let JobGroup { level, submitter, requirements_id } = &entry.group;
+            self.levels[*level].hold_back(submitter, *requirements_id, true);
+            self.held_back.entry(limits).or_default().insert(entry.group.clone());
+        }
+    }
+
+    /// The limits of this key that hold jobs back.
+    pub(crate) fn limits_holding_back(&self, key: &str) -> impl Iterator<Item = &KeyLimits> {
+        let first = KeyLimits { key: key.into(), concurrency: None, rate: None };
+        self.held_back.range(first..).map(|(limits, _)| limits).take_while(move |limits| limits.key == key)
+    }
+
+    /// Includes the jobs that these limits hold back in the next scan again.
+    pub(crate) fn release(&mut self, limits: &KeyLimits) {
+        for JobGroup { level, submitter, requirements_id } in
+            self.held_back.remove(limits).unwrap_or_default()
+        {
+            self.levels[level].hold_back(&submitter, requirements_id, false);
+            self.changed = true;
+        }
+    }
+
+    /// Includes all jobs that are held back in the next scan again.
+    pub(crate) fn release_all(&mut self) {
+        while let Some(limits) = self.held_back.keys().next().cloned() {
+            self.release(&limits);
+        }
+    }
+
+    fn add(&mut self, waiting: WaitingJob<'_>, position: QueuePosition) -> QueueEntry {
+        let spec = waiting.spec;
+        let (level, requirements_id) = (level_of(spec), self.requirements_id_of(waiting));
+        let (submitter, first) = self.levels[level].insert(spec.turn(), requirements_id, position);
+        if first && let Some(known) = self.requirements.get_mut(&requirements_id) {
+            known.groups += 1;
+        }
+        QueueEntry { group: JobGroup { level, submitter, requirements_id }, position }
+    }
+
+    /// Cleans up after the last job of a group is removed.
+    fn forget_group(&mut self, group: &JobGroup) {
+        let Some(known) = self.requirements.get_mut(&group.requirements_id) else { return };
+        known.groups -= 1;
+        if let Some(limits) = &known.requirements.key_limits
+            && let Some(groups) = self.held_back.get_mut(limits)
+        {
+            groups.remove(group);
+            if groups.is_empty() {
+                self.held_back.remove(limits);
+            }
+        }
+        if known.groups == 0 {
+            self.requirements_ids.remove(&known.requirements);
+            self.requirements.remove(&group.requirements_id);
+        }
+    }
+
+    /// The position that a job of the ledger has if it is in the queue. It can be computed because a waiting job does
+    /// not change.
+    fn entry_of(&self, ledger: &Ledger, job: JobId) -> Option<QueueEntry> {
+        let (WaitingJob { spec, failed_on }, position) = position_of(ledger, job)?;
+        let requirements_id = *self.requirements_ids.get(&Requirements::of(spec, failed_on))?;
+        let submitter = Arc::from(spec.turn());
+        Some(QueueEntry { group: JobGroup { level: level_of(spec), submitter, requirements_id }, position })
+    }
+
+    /// Returns the number of the job's requirements and registers new ones. The caller then adds the job to a group.
+    fn requirements_id_of(&mut self, WaitingJob { spec, failed_on }: WaitingJob<'_>) -> u64 {
+        // Most jobs have the newest requirements. Comparing with those first avoids building a copy.
+        if let Some((number, newest)) = self.requirements.last_key_value()
+            && newest.requirements.is_of(spec, &failed_on)
+        {
+            return *number;
+        }
+        let requirements = Arc::new(Requirements::of(spec, failed_on));
+        if let Some(number) = self.requirements_ids.get(&requirements) {
+            return *number;
+        }
+        self.last_requirements_id += 1;
+        self.requirements.insert(
+            self.last_requirements_id,
+            RequirementsEntry { requirements: Arc::clone(&requirements), groups: 0 },
+        );
+        self.requirements_ids.insert(requirements, self.last_requirements_id);
+        self.last_requirements_id
+    }
+}
+
+/// What decides on a waiting job's requirements.
+struct WaitingJob<'a> {
+    spec: &'a JobSpec,
+    /// Nodes that could not run its command.
+    failed_on: Vec<NodeId>,
+}
+
+fn position_of(ledger: &Ledger, job: JobId) -> Option<(WaitingJob<'_>, QueuePosition)> {
+    let stored = ledger.jobs.get(&job)?;
+    let spec = stored.spec();
+    let failed_on = stored.changed().map_or_else(Vec::new, |job| nodes_without_command(job));
+    Some((WaitingJob { spec, failed_on }, QueuePosition::of(spec, stored.accepted_ms, stored.order())))
+}

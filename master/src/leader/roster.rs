@@ -1,0 +1,377 @@
+//! The leader's view of each node: its run and session, its offer and load, and the slots in use. *A slot stays in use
+//! until its worker reports that the attempt is gone.*
+
+use alloc::borrow::Cow;
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use protocol::limits::{LIVENESS_MS, PROGRESS_SHOWN};
+use protocol::recodex::{CLASS, Evaluation, pool_class, pool_number};
+use protocol::{AttemptRef, Boot, JobSpec, KeyLimits, NodeId, NodeLoad, Offer, WorkerReport};
+
+use crate::leader::placement::Candidate;
+use crate::leader::slot_usage::{ClassThroughput, SlotUsage};
+use crate::limits::PREFETCHED;
+
+/// A node that has sent a message or is known from the ledger.
+#[derive(Clone, Debug)]
+pub(crate) struct RosterNode {
+    /// The published part. This module updates `alive` and `running`.
+    pub(crate) status: NodeLoad,
+    pub(crate) boot: Boot,
+    pub(crate) session: u64,
+    /// The node's run according to the ledger. `None` if the node is not a member.
+    pub(crate) member_boot: Option<Boot>,
+    /// The node has reported in this run, so its offer is known.
+    pub(crate) reported: bool,
+    /// The node was a member before this leader took over. It counts as alive until it is silent for too long.
+    pub(crate) trusted: bool,
+    /// A user drains this node. It is shown as draining even before it knows.
+    drained: bool,
+    /// The node's wall time minus cluster time, as of its last report in this run.
+    pub(crate) clock_offset_ms: Option<i64>,
+    /// Cluster time of the last valid sign of life.
+    last_seen_ms: u64,
+    /// Cluster time at which the session began.
+    session_ms: u64,
+    /// Number of the last report in this session.
+    last_report: u64,
+    /// Number of the leader's last answer in this session.
+    pub(crate) last_answer: u64,
+    /// Recent answers with their times. A report that echoes one of them is a sign of life.
+    answers: VecDeque<(u64, u64)>,
+    slots: BTreeMap<AttemptRef, BusySlot>,
+    /// Sums over `slots`, updated with each change.
+    usage: SlotUsage,
+    /// Completion rate of each class on this node.
+    throughput: ClassThroughput,
+}
+
+/// One slot in use.
+#[derive(Clone, Debug)]
+pub(crate) struct BusySlot {
+    /// The `Assign` command is not applied yet.
+    pub(crate) planned: bool,
+    /// Number of the leader's last answer before the dispatch. If the worker echoes a later answer and does not list
+    /// the attempt, the dispatch was lost.
+    pub(crate) sent_after: u64,
+    /// The worker has listed the attempt in a report.
+    pub(crate) reported: bool,
+    /// Cluster time at which the slot was taken.
+    pub(crate) since_ms: u64,
+    /// The job, if it is known.
+    pub(crate) spec: Option<Arc<JobSpec>>,
+    /// Pool of the ReCodEx worker that has the attempt or is planned to get it. Replaces the job's class.
+    pool: Option<Arc<str>>,
+}
+
+impl BusySlot {
+    pub(crate) fn new(spec: Option<&Arc<JobSpec>>, planned: bool, sent_after: u64, now_ms: u64) -> Self {
+        Self { planned, sent_after, reported: false, since_ms: now_ms, spec: spec.cloned(), pool: None }
+    }
+
+    /// Returns this slot as one of the given pool.
+    pub(crate) fn with_pool(self, pool: Option<u32>) -> Self {
+        Self { pool: pool.map(|number| Arc::from(pool_class(number))), ..self }
+    }
+
+    /// Records that a worker of this pool has the attempt.
+    pub(crate) fn set_pool(&mut self, number: u32) {
+        if self.pool_number() != Some(number) {
+            self.pool = Some(Arc::from(pool_class(number)));
+        }
+    }
+
+    pub(crate) fn pool_number(&self) -> Option<u32> {
+        self.pool.as_deref().and_then(pool_number)
+    }
+
+    pub(crate) fn class(&self) -> &str {
+        match &self.pool {
+            Some(pool) => pool,
+            None => self.spec.as_ref().map_or("", |spec| &spec.class),
+        }
+    }
+
+    /// The limits that the job shares through its key.
+    pub(crate) fn key_limits(&self) -> Option<&KeyLimits> {
+        self.spec.as_ref().and_then(|spec| spec.extensions.limits.as_ref())
+    }
+}
+
+/// How many attempts may be prefetched: sent to a node before a slot is free.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PrefetchLimit {
+    /// No attempts.
+    None,
+    /// As many as the node completes within a short time.
+    Quick,
+    /// As many as the node's own queue holds.
+    Queue,
+}
+
+/// What a report changes for placement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ReportEffect {
+    /// The report is a duplicate or out of date.
+    Old,
+    /// Nothing.
+    Same,
+    /// The node's offer, capacity or liveness.
+    Changed,
+}
+
+impl RosterNode {
+    /// Creates a node without messages so far. It has the full [`LIVENESS_MS`] to send one.
+    pub(crate) fn new(id: NodeId, now_ms: u64) -> Self {
+        let (offer, load) = Default::default();
+        Self {
+            status: NodeLoad { id, alive: true, offer, load, running: 0, progress: Vec::new(), level: None },
+            boot: Boot(0),
+            session: 0,
+            member_boot: None,
+            reported: false,
+            trusted: false,
+            drained: false,
+            clock_offset_ms: None,
+            last_seen_ms: now_ms,
+            session_ms: now_ms,
+            last_report: 0,
+            last_answer: 0,
+            answers: VecDeque::new(),
+            slots: BTreeMap::new(),
+            usage: SlotUsage::default(),
+            throughput: ClassThroughput::default(),
+        }
+    }
+
+    /// Checks the run and session of a message. Returns `None` if they are older than the known ones, otherwise whether
+    /// the node has restarted.
+    pub(crate) fn accept_session(&mut self, boot: Boot, session: u64, now_ms: u64) -> Option<bool> {
+        if (boot, session) < (self.boot, self.session) {
+            return None;
+        }
+        let restarted = boot > self.boot;
+        if (boot, session) > (self.boot, self.session) {
+            (self.boot, self.session, self.session_ms) = (boot, session, now_ms);
+            (self.last_report, self.last_answer) = (0, 0);
+            self.answers.clear();
+            // Dispatches of the ended session may never arrive.
+            self.slots.values_mut().for_each(|slot| slot.sent_after = 0);
+        }
+        if restarted {
+            self.reported = false;
+            self.status.level = None;
+            self.clock_offset_ms = None;
+            self.slots.clear();
+            self.throughput = ClassThroughput::default();
+            self.recount();
+        }
+        Some(restarted)
+    }
+
+    /// Processes a report, except for its list of held attempts.
+    pub(crate) fn on_report(&mut self, report: &WorkerReport, now_ms: u64) -> ReportEffect {
+        if report.number <= self.last_report {
+            return ReportEffect::Old;
+        }
+        self.last_report = report.number;
+        let wall_ms = i64::try_from(report.wall_ms).unwrap_or(i64::MAX);
+        self.clock_offset_ms = Some(wall_ms.saturating_sub_unsigned(now_ms));
+        let old = |at_ms: u64| now_ms.saturating_sub(at_ms) >= LIVENESS_MS;
+        while self.answers.front().is_some_and(|(_, at_ms)| old(*at_ms)) {
+            self.answers.pop_front();
+        }
+        let echoed = self.answers.iter().any(|(number, _)| *number == report.last_answer);
+        let too_early_to_echo = report.last_answer == 0 && !old(self.session_ms);
+        let was_alive = self.status.alive && self.reported;
+        if echoed || too_early_to_echo {
+            self.last_seen_ms = now_ms;
+            self.status.alive = true;
+        }
+        self.reported = true;
+        let totals = |load: &protocol::Load| (load.cpu_total_milli, load.memory_total_bytes);
+        let offer = if self.drained && !report.offer.draining {
+            Cow::Owned(Offer { draining: true, ..report.offer.clone() })
+        } else {
+            Cow::Borrowed(&report.offer)
+        };
+        let is_unchanged = was_alive == self.status.alive
+            && self.status.offer == *offer
+            && totals(&self.status.load) == totals(&report.load);
+        self.status.load = report.load;
+        self.status.level = Some(report.level);
+        self.status.progress.clone_from(&report.progress);
+        self.status.progress.truncate(PROGRESS_SHOWN);
+        self.throughput.advance(now_ms);
+        if self.status.offer != *offer {
+            self.status.offer = offer.into_owned();
+            self.recount();
+        }
+        if is_unchanged { ReportEffect::Same } else { ReportEffect::Changed }
+    }
+
+    /// Registers an answer that is sent now. Returns its number.
+    pub(crate) fn register_answer(&mut self, now_ms: u64) -> u64 {
+        self.last_answer += 1;
+        self.answers.push_back((self.last_answer, now_ms));
+        self.last_answer
+    }
+
+    /// Milliseconds of cluster time since the last valid sign of life.
+    pub(crate) fn silence_ms(&self, now_ms: u64) -> u64 {
+        now_ms.saturating_sub(self.last_seen_ms)
+    }
+
+    /// Restarts the measurement of silence, unless the node is already lost.
+    pub(crate) fn reset_silence(&mut self, now_ms: u64) {
+        if self.status.alive {
+            self.last_seen_ms = now_ms;
+        }
+    }
+
+    /// Sets whether a user drains this node. After a drain, the node gets attempts again once it reports that it accepts them.
+    pub(crate) fn drain(&mut self, drained: bool) {
+        self.drained = drained;
+        self.status.offer.draining |= drained;
+    }
+
+    /// Returns true if the node itself accepts no work: it shuts down or cannot start anything for now.
+    pub(crate) fn is_leaving(&self) -> bool {
+        self.status.offer.draining && !self.drained
+    }
+
+    /// Returns true if the node may get work: it is alive, has reported, and its run is the one in the ledger.
+    pub(crate) fn is_available(&self) -> bool {
+        self.status.alive && self.reported && self.member_boot == Some(self.boot)
+    }
+
+    fn max_prefetched(&self, class: &str, limit: PrefetchLimit) -> u32 {
+        match limit {
+            PrefetchLimit::None => 0,
+            PrefetchLimit::Quick => self.throughput.prefetchable(class),
+            PrefetchLimit::Queue => PREFETCHED,
+        }
+    }
+
+    /// Returns true if a lab worker of this class (or a ReCodEx worker of this pool) is free, or may get a prefetched attempt.
+    fn attached_free(&self, class: &str, limit: PrefetchLimit) -> bool {
+        let attached = self.status.offer.workers_for(class);
+        let most = attached.saturating_add(self.max_prefetched(class, limit));
+        attached > 0 && self.usage.held(class) < most
+    }
+
+    /// The pool that an evaluation on this node counts in: one with a free worker, else one where the evaluation can wait.
+    pub(crate) fn choose_pool(&self, spec: &JobSpec) -> Option<u32> {
+        [PrefetchLimit::None, PrefetchLimit::Quick, PrefetchLimit::Queue]
+            .into_iter()
+            .find_map(|limit| self.pool_for(spec, limit))
+    }
+
+    /// A pool that can take this evaluation. `limit` also allows pools where it has to wait for a worker.
+    fn pool_for(&self, spec: &JobSpec, limit: PrefetchLimit) -> Option<u32> {
+        let pools = self.status.offer.pools_for(spec.extensions.recodex.as_ref()?);
+        pools.into_iter().find(|number| self.attached_free(&pool_class(*number), limit))
+    }
+
+    /// Describes this node as a candidate for a job. `limit` also allows jobs that have to wait here for a free slot.
+    pub(crate) fn candidate(&self, leader: NodeId, spec: &JobSpec, limit: PrefetchLimit) -> Candidate<'_> {
+        let class = &spec.class;
+        let attached_free = match &spec.extensions.recodex {
+            Some(_) => self.pool_for(spec, limit).is_some(),
+            None => self.attached_free(class, limit),
+        };
+        let prefetched = self.max_prefetched(class, limit);
+        Candidate {
+            node: &self.status,
+            attached_free,
+            own_slots: self.status.offer.slots.saturating_add(prefetched),
+            own_used: self.usage.own,
+            sent: self.usage.unreported,
+            reserved: &self.usage.reserved,
+            leads: self.status.id == leader,
+        }
+    }
+
+    /// Returns true if the node can start any attempt now, in an own slot or on an attached worker.
+    pub(crate) fn has_free_slot(&self) -> bool {
+        self.is_available() && (self.usage.own < self.status.offer.slots || self.usage.attached_free > 0)
+    }
+
+    /// Number of free slots, own and attached workers together.
+    pub(crate) fn free_slots(&self) -> u32 {
+        let own = self.status.offer.slots.saturating_sub(self.usage.own);
+        if self.is_available() { own.saturating_add(self.usage.attached_free) } else { 0 }
+    }
+
+    /// Returns true if attempts may be sent to this node before a slot is free.
+    pub(crate) fn can_prefetch(&self) -> bool {
+        self.is_available() && self.throughput.can_prefetch()
+    }
+
+    /// Sums over the slots in use.
+    pub(crate) fn usage(&self) -> &SlotUsage {
+        &self.usage
+    }
+
+    /// The slots in use.
+    pub(crate) fn slots(&self) -> &BTreeMap<AttemptRef, BusySlot> {
+        &self.slots
+    }
+
+    /// Changes the slots in use and recomputes the sums.
+    pub(crate) fn change_slots(&mut self, change: impl FnOnce(&mut BTreeMap<AttemptRef, BusySlot>)) {
+        change(&mut self.slots);
+        self.recount();
+    }
+
+    pub(crate) fn occupy(&mut self, attempt: AttemptRef, slot: BusySlot) {
+        self.free(attempt);
+        self.usage.add(&self.status.offer, &slot);
+        self.slots.insert(attempt, slot);
+        self.status.running = self.usage.running(&self.status.offer);
+    }
+
+    /// Frees the slot of an attempt. Returns false if it was not in use.
+    pub(crate) fn free(&mut self, attempt: AttemptRef) -> bool {
+        let Some(slot) = self.slots.remove(&attempt) else { return false };
+        self.usage.remove(&self.status.offer, &slot);
+        self.status.running = self.usage.running(&self.status.offer);
+        true
+    }
+
+    /// Frees the slot of an attempt that ended by itself and counts it in the completion rate. Returns false if the
+    /// slot was not in use.
+    pub(crate) fn complete(&mut self, attempt: AttemptRef) -> bool {
+        if let Some(slot) = self.slots.get(&attempt) {
+            self.throughput.count_ended(slot.class());
+        }
+        self.free(attempt)
+    }
+
+    /// Recomputes the sums from all slots in use.
+    fn recount(&mut self) {
+        self.usage = SlotUsage::of(&self.status.offer, self.slots.values());
+        self.status.running = self.usage.running(&self.status.offer);
+    }
+}
+
+/// Returns true if the node has a free lab worker of this class while it holds attempts of the classes in `held`.
+pub(crate) fn attached_free<'a>(offer: &Offer, class: &str, held: impl Iterator<Item = &'a str>) -> bool {
+    let attached = offer.workers_for(class);
+    attached > 0 && held.filter(|of| *of == class).count() < attached as usize
+}
+
+/// Returns true if a ReCodEx worker that accepts this evaluation is free while the node holds attempts of the classes
+/// in `held`. Only the leader knows which worker has which attempt, so each evaluation counts as if it occupied a
+/// suitable worker.
+pub(crate) fn pools_free<'a>(
+    offer: &Offer,
+    evaluation: &Evaluation,
+    held: impl Iterator<Item = &'a str>,
+) -> bool {
+    let workers: u32 =
+        offer.pools_for(evaluation).iter().map(|number| offer.workers_for(&pool_class(*number))).sum();
+    held.filter(|class| *class == CLASS).count() < workers as usize
+}

@@ -1,0 +1,212 @@
+//! Submits several jobs with one command, and retries and cancels the jobs of a batch.
+
+use alloc::collections::BTreeSet;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use super::EntryApplier;
+use crate::ledger::Effect;
+use crate::ledger::gateway_sessions::RequestStatus;
+use protocol::{
+    Answer, Batch, BatchCounts, BatchRecord, BatchRound, FinalJob, ForwardId, JobExtensions, JobId, JobSpec,
+    JobState, Refusal, RoundStart, WantedEnd,
+};
+
+impl EntryApplier<'_> {
+    /// Decides about a request, or repeats the recorded answer.
+    fn decide_once(&mut self, origin: &ForwardId, decide: impl FnOnce(&mut Self) -> Answer) -> Answer {
+        match self.ledger.gateways.status(origin) {
+            RequestStatus::Answered(answer) => answer,
+            RequestStatus::Stale => Answer::Refused(Refusal::Stale),
+            RequestStatus::Unanswered => {
+                let answer = decide(self);
+                self.ledger.gateways.record(origin, answer.clone(), self.ledger.limits.answers);
+                answer
+            }
+        }
+    }
+
+    /// Accepts all jobs of the batch or none. If the whole batch would exceed a limit, the whole batch is refused. With `round`,
+    /// the jobs begin that round of a batch with a record.
+    pub(super) fn submit_all(&mut self, batch: &Batch, round: Option<&BatchRound>, origin: &ForwardId) {
+        let answer = self.decide_once(origin, |this| this.decide_all(batch, round, origin));
+        self.effects.push(Effect::Decided {
+            origin: *origin,
+            job: batch.first,
+            jobs: batch.specs.len(),
+            answer,
+        });
+    }
+
+    fn decide_all(&mut self, batch: &Batch, round: Option<&BatchRound>, origin: &ForwardId) -> Answer {
+        let mut key: Option<Arc<str>> = batch.key.as_deref().map(Arc::from);
+        let jobs = batch.specs.len() as u32;
+        let repeated = self.repeated_answer(
+            batch.first,
+            key.as_ref(),
+            &batch.fingerprint,
+            #[cfg(feature = "mutants")]
+            origin.gateway,
+        );
+        match repeated {
+            Some(Answer::Accepted { job: first, replayed }) => {
+                return Answer::AllAccepted { first, jobs, replayed };
+            }
+            Some(answer) => return answer,
+            None => {}
+        }
+        if let Some(answer) = self.refusal(u64::from(jobs)).or_else(|| self.unsettled_batch(batch)) {
+            return answer;
+        }
+        if let Some(refusal) = round.and_then(|round| self.begin_round(round).err()) {
+            return Answer::Refused(refusal);
+        }
+        for (job, spec) in batch.jobs() {
+            self.accept(job, spec, key.take(), &batch.fingerprint, origin.gateway);
+        }
+        if let Some(round) = round {
+            // Nothing is left to wait for if only the final job is retried.
+            self.check_items(round.batch);
+        }
+        Answer::AllAccepted { first: batch.first, jobs, replayed: false }
+    }
+
+    /// Makes the record of a new batch, or opens that of a retried one. The jobs are accepted next.
+    fn begin_round(&mut self, round: &BatchRound) -> Result<(), Refusal> {
+        let (id, jobs) = (round.batch, &round.jobs);
+        let last = jobs.jobs().last().filter(|_| round.has_final).map(|(job, spec)| {
+            let wanted = spec.extensions.after.iter().find(|parent| parent.job == id);
+            FinalJob { job, on: wanted.map_or(WantedEnd::Ended, |parent| parent.on), end: None }
+        });
+        let items = (jobs.specs.len() - usize::from(last.is_some())) as u32;
+        let is_known = self.ledger.batch(id).is_some();
+        match &round.start {
+            RoundStart::First { name, webhooks } if !is_known => {
+                let wall_ms = self.ledger.wall_ms;
+                self.ledger.batches.add(BatchRecord {
+                    id,
+                    name: name.clone(),
+                    order: 0,
+                    round: 1,
+                    counts: BatchCounts { open: items, ..BatchCounts::default() },
+                    final_job: last,
+                    jobs: (jobs.first, jobs.specs.len() as u32),
+                    retried: Arc::default(),
+                    unsuccessful: Arc::default(),
+                    webhooks: webhooks.clone(),
+                    submitted_wall_ms: wall_ms,
+                    started_wall_ms: wall_ms,
+                    finished_wall_ms: None,
+                    ending: None,
+                });
+            }
+            RoundStart::Retry { ended } if is_known => {
+                self.check_retry(round, *ended)?;
+                self.ledger.reopen_batch(id);
+                let replaced = jobs.specs.iter().take(items as usize);
+                let replaced: Vec<JobId> = replaced.filter_map(|spec| spec.extensions.retry_of).collect();
+                self.replace_items(id, &replaced);
+                self.ledger.batches.change(id, |record| {
+                    record.final_job = last.or(record.final_job);
+                    record.jobs = (jobs.first, jobs.specs.len() as u32);
+                    record.retried = Arc::default();
+                });
+            }
+            _ => return Err(if is_known { Refusal::BatchOpen { batch: id } } else { Refusal::NotFound }),
+        }
+        Ok(())
+    }
+
+    /// Checks that the last round of a batch has ended, and that each job replaces another one that did not succeed.
+    fn check_retry(&self, round: &BatchRound, ended: u32) -> Result<(), Refusal> {
+        let record = self.ledger.batch(round.batch).ok_or(Refusal::NotFound)?;
+        let mut replaced: Vec<Option<JobId>> =
+            round.jobs.specs.iter().map(|spec| spec.extensions.retry_of).collect();
+        let last = if round.has_final { replaced.pop() } else { None };
+        let is_last = |old: Option<JobId>| {
+            record
+                .final_job
+                .is_some_and(|last| Some(last.job) == old && last.end != Some(JobState::Succeeded))
+        };
+        let items: BTreeSet<JobId> = replaced.iter().flatten().copied().collect();
+        let fits = record.round == ended
+            && record.finished_wall_ms.is_some()
+            && last.is_none_or(is_last)
+            && items.len() == replaced.len()
+            && items.iter().all(|old| record.unsuccessful.contains_key(old));
+        if fits { Ok(()) } else { Err(Refusal::BatchOpen { batch: round.batch }) }
+    }
+
+    /// Counts items as open whose jobs did not succeed and are replaced.
+    fn replace_items(&mut self, batch: JobId, replaced: &[JobId]) {
+        #[cfg(feature = "mutants")]
+        if self.ledger.breaks(crate::LedgerMutant::CountsRetries) {
+            self.ledger.batches.change(batch, |record| record.counts.open += replaced.len() as u32);
+            return;
+        }
+        self.ledger.batches.change(batch, |record| {
+            let unsuccessful = Arc::make_mut(&mut record.unsuccessful);
+            for state in replaced.iter().filter_map(|job| unsuccessful.remove(job)) {
+                *record.counts.of(state) -= 1;
+                record.counts.open += 1;
+            }
+        });
+    }
+
+    /// Lets a job that is retried by itself count for the batch of the earlier one, and returns its specification. If that one does
+    /// not count any more, because it was retried before or its batch is forgotten, the new job belongs to no batch.
+    pub(super) fn in_batch(&mut self, job: JobId, spec: &Arc<JobSpec>) -> Arc<JobSpec> {
+        let Some(batch) = spec.extensions.batch else { return Arc::clone(spec) };
+        if spec.extensions.retry_of.is_some_and(|old| self.retry_in_batch(batch, old, job)) {
+            return Arc::clone(spec);
+        }
+        let extensions = JobExtensions { batch: None, ..spec.extensions.clone() };
+        Arc::new(JobSpec { extensions, ..JobSpec::clone(spec) })
+    }
+
+    fn retry_in_batch(&mut self, batch: JobId, old: JobId, new: JobId) -> bool {
+        let Some(record) = self.ledger.batch(batch) else { return false };
+        let has_ended = record.finished_wall_ms.is_some();
+        let is_final = record.final_job.is_some_and(|last| last.job == old);
+        let counts = match &record.final_job {
+            // While items are open, the final job must not start.
+            Some(last) if is_final => has_ended && last.end != Some(JobState::Succeeded),
+            _ => record.unsuccessful.contains_key(&old),
+        };
+        if !counts {
+            return false;
+        }
+        if has_ended {
+            self.ledger.reopen_batch(batch);
+        }
+        if !is_final {
+            self.replace_items(batch, &[old]);
+        }
+        self.ledger.batches.change(batch, |record| {
+            if let Some(last) = record.final_job.as_mut().filter(|_| is_final) {
+                (last.job, last.end) = (new, None);
+            }
+            Arc::make_mut(&mut record.retried).insert(old, new);
+        });
+        true
+    }
+
+    /// Cancels all open jobs of a batch at once, so that none starts because another one was cancelled.
+    pub(super) fn cancel_batch(&mut self, batch: JobId, origin: &ForwardId) {
+        let answer = self.decide_once(origin, |this| {
+            let Some(record) = this.ledger.batch(batch) else { return Answer::Refused(Refusal::NotFound) };
+            match record.end() {
+                Some(JobState::Cancelled) => return Answer::Done,
+                Some(_) => return Answer::Refused(Refusal::Ended { job: batch }),
+                None => {}
+            }
+            // The final job comes first: it must not start when the others have ended.
+            let jobs: Vec<JobId> = record.newest_jobs().collect();
+            for job in jobs {
+                this.cancel(job);
+            }
+            Answer::Done
+        });
+        self.effects.push(Effect::Decided { origin: *origin, job: batch, jobs: 0, answer });
+    }
+}

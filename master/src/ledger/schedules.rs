@@ -1,0 +1,94 @@
+//! The schedules in the ledger.
+
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use protocol::limits::WAITING_SLOTS;
+use protocol::{JobId, JobState, Schedule};
+
+use crate::ledger::Ledger;
+use crate::ledger::sharded_map::ShardedMap;
+
+/// All schedules, by name.
+#[derive(Clone, Debug)]
+pub(crate) struct Schedules {
+    by_name: ShardedMap<String, Arc<Schedule>>,
+    /// Approximate size of all schedules.
+    bytes: u64,
+}
+
+impl Schedules {
+    pub(crate) fn new() -> Self {
+        Self { by_name: ShardedMap::new(), bytes: 0 }
+    }
+
+    pub(crate) fn get(&self, name: &str) -> Option<&Arc<Schedule>> {
+        self.by_name.get(&String::from(name))
+    }
+
+    /// Adds a schedule, or replaces the one with its name.
+    pub(crate) fn insert(&mut self, schedule: Schedule) {
+        self.remove(&schedule.spec.name);
+        self.bytes += schedule.spec.weight_bytes();
+        self.by_name.insert(schedule.spec.name.clone(), Arc::new(schedule));
+    }
+
+    /// Removes a schedule. Returns false if there is none with this name.
+    pub(crate) fn remove(&mut self, name: &str) -> bool {
+        let removed = self.by_name.remove(&String::from(name));
+        self.bytes -= removed.as_ref().map_or(0, |schedule| schedule.spec.weight_bytes());
+        removed.is_some()
+    }
+
+    /// Returns the state of a schedule for writing. Its definition must stay.
+    pub(crate) fn get_mut(&mut self, name: &str) -> Option<&mut Schedule> {
+        self.by_name.get_mut(&String::from(name)).map(Arc::make_mut)
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.by_name.len()
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// All schedules, sorted by name.
+    pub(crate) fn sorted(&self) -> Vec<&Arc<Schedule>> {
+        let mut all: Vec<&Arc<Schedule>> = self.by_name.iter().map(|(_, schedule)| schedule).collect();
+        all.sort_unstable_by(|one, other| one.spec.name.cmp(&other.spec.name));
+        all
+    }
+
+    /// Asserts that sizes and limits are right.
+    pub(crate) fn check(&self) {
+        let bytes: u64 = self.by_name.iter().map(|(_, schedule)| schedule.spec.weight_bytes()).sum();
+        assert!(bytes == self.bytes, "bytes match the schedules");
+        for (name, schedule) in self.by_name.iter() {
+            assert!(*name == schedule.spec.name, "a schedule is found by its name");
+            assert!(schedule.waiting.len() <= WAITING_SLOTS, "{name} has too many waiting slots");
+            assert!(schedule.waiting.is_sorted(), "the slots of {name} wait in order");
+        }
+    }
+}
+
+impl Ledger {
+    /// A schedule by its name.
+    #[must_use]
+    pub fn schedule(&self, name: &str) -> Option<&Arc<Schedule>> {
+        self.schedules.get(name)
+    }
+
+    /// All schedules, sorted by name.
+    #[must_use]
+    pub fn schedules(&self) -> Vec<&Arc<Schedule>> {
+        self.schedules.sorted()
+    }
+
+    /// The newest job of a schedule that later slots must not overlap, unless it has ended.
+    pub(crate) fn open_job_of(&self, schedule: &Schedule) -> Option<JobId> {
+        let is_open = |job: &JobId| self.state(*job).is_some_and(|state| !JobState::is_terminal(state));
+        schedule.last_job.filter(is_open)
+    }
+}
