@@ -75,7 +75,7 @@ fn leaders(view: &NodeView) -> Vec<LeaderJson> {
 pub(super) async fn status(State(context): State<ApiContext>, uri: Uri) -> Result<Response, Problem> {
     QueryParams::read(&uri, &[])?;
     let view = context.view().await?;
-    let outdated = protocol::level::outdated_nodes(view.roster.iter(), view.ledger.level());
+    let outdated = protocol::outdated_nodes(view.roster.iter(), view.ledger.level());
     let response = response::json(&StatusJson {
         cluster: view.cluster.to_string(),
         node: context.node.settings.name.clone(),

@@ -15,8 +15,6 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::job::{Attempt, AttemptState};
-
 /// Fields of an attempt that were added after the first version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(from = "AttemptDetailsWire")]
@@ -112,20 +110,6 @@ impl ResultRejection {
     }
 }
 
-impl Attempt {
-    /// Why the result of this attempt was not accepted. `None`: it was accepted, or there was no result. (A worker
-    /// repeats a result until it is settled. All repetitions are one result.)
-    #[must_use]
-    pub fn rejection(&self) -> Option<ResultRejection> {
-        match self.state {
-            AttemptState::Lost => self.reason.map(|_| ResultRejection::LateFailure),
-            AttemptState::Superseded => self.finished_wall_ms.map(|_| ResultRejection::JobEnded),
-            AttemptState::Cancelled => self.finished_wall_ms.map(|_| ResultRejection::JobCancelled),
-            AttemptState::Running | AttemptState::Succeeded | AttemptState::Failed => None,
-        }
-    }
-}
-
 /// The encoding. The order of the variants must not change.
 #[derive(Serialize, Deserialize)]
 enum AttemptDetailsWire {
@@ -174,7 +158,8 @@ mod tests {
     use super::*;
     use crate::codec;
     use crate::ids::{Boot, NodeId};
-    use crate::job::FailureReason;
+    use crate::job::Attempt;
+    use crate::states::{AttemptState, FailureReason};
 
     #[test]
     fn an_attempt_without_notes_is_written_as_the_first_version_did() {

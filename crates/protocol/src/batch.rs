@@ -14,10 +14,37 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::JobId;
-use crate::job::JobState;
+use crate::job::JobSpec;
 use crate::parents::WantedEnd;
-use crate::request::Batch;
+use crate::states::{BatchCounts, JobState};
 use crate::webhook::Webhook;
+
+/// Jobs that are accepted together. Their ids are consecutive, so the first one identifies them all.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Batch {
+    /// The id of the first job.
+    pub first: JobId,
+    /// The checked specifications, with defaults; at least one.
+    pub specs: Vec<Arc<JobSpec>>,
+    /// The user's idempotency key for all jobs.
+    pub key: Option<String>,
+    /// SHA-256 of the parsed request, before defaults.
+    pub fingerprint: [u8; 32],
+}
+
+impl Batch {
+    /// Approximate size of the jobs in memory and in the log.
+    #[must_use]
+    pub fn weight_bytes(&self) -> u64 {
+        let key = self.key.as_ref().map_or(0, String::len) as u64;
+        key + self.specs.iter().map(|spec| spec.weight_bytes()).sum::<u64>()
+    }
+
+    /// All jobs with their ids, in order.
+    pub fn jobs(&self) -> impl Iterator<Item = (JobId, &Arc<JobSpec>)> {
+        self.first.following(self.specs.len()).zip(&self.specs)
+    }
+}
 
 /// The jobs that begin a round of a batch. Each has the batch's id in [`crate::JobExtensions::batch`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,48 +85,6 @@ impl BatchRound {
             RoundStart::Retry { .. } => 0,
         };
         64 + name + self.jobs.weight_bytes()
-    }
-}
-
-/// Numbers of items by the state of their newest job.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BatchCounts {
-    /// Not ended.
-    pub open: u32,
-    /// Ended successfully.
-    pub succeeded: u32,
-    /// Failed.
-    pub failed: u32,
-    /// Cancelled.
-    pub cancelled: u32,
-}
-
-impl BatchCounts {
-    /// The number of items whose newest job is in this state. All open states have one number.
-    pub fn of(&mut self, state: JobState) -> &mut u32 {
-        match state {
-            JobState::Scheduled | JobState::Blocked | JobState::Queued | JobState::Running => &mut self.open,
-            JobState::Succeeded => &mut self.succeeded,
-            JobState::Failed => &mut self.failed,
-            JobState::Cancelled => &mut self.cancelled,
-        }
-    }
-
-    /// The number of all items.
-    #[must_use]
-    pub fn items(self) -> u32 {
-        self.open + self.succeeded + self.failed + self.cancelled
-    }
-
-    /// How the items ended together: as failed if one failed, else as cancelled if one was cancelled. `None`: some are open.
-    #[must_use]
-    pub fn end(self) -> Option<JobState> {
-        match self {
-            Self { open: 1.., .. } => None,
-            Self { failed: 1.., .. } => Some(JobState::Failed),
-            Self { cancelled: 1.., .. } => Some(JobState::Cancelled),
-            _ => Some(JobState::Succeeded),
-        }
     }
 }
 

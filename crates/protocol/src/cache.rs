@@ -10,8 +10,10 @@ use sha2::{Digest, Sha256};
 
 use crate::codec;
 use crate::ids::JobId;
-use crate::job::{Job, JobSpec, JobState, Outcome};
+use crate::job::{Job, JobSpec};
 use crate::job_extensions::JobExtensions;
+use crate::outcome::Outcome;
+use crate::states::JobState;
 
 /// Identifies jobs that do the same. See [`JobSpec::cache_key`].
 pub type CacheKey = [u8; 32];

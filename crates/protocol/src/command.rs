@@ -11,15 +11,16 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::attempt_details::PlacementReason;
-use crate::batch::BatchRound;
+use crate::batch::{Batch, BatchRound};
 use crate::codec::{self, DecodeError};
 use crate::ids::{Boot, ClusterId, JobId, NodeId};
-use crate::job::{FailureReason, JobSpec, Outcome};
+use crate::job::JobSpec;
 use crate::limits::ENTRY_COMMANDS;
 use crate::member::Member;
+use crate::outcome::Outcome;
 use crate::recodex::RecodexCommand;
-use crate::request::Batch;
 use crate::schedule::ScheduleOrder;
+use crate::states::FailureReason;
 use crate::webhook::CallLoss;
 
 /// One entry of the log: all commands that waited when the leader wrote it.

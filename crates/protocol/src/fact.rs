@@ -3,12 +3,11 @@
 use alloc::string::String;
 use serde::{Deserialize, Serialize};
 
-use crate::batch::BatchCounts;
 use crate::command::LossCause;
 use crate::ids::{AttemptRef, JobId, NodeId, Revision};
-use crate::job::{FailureReason, JobState};
 use crate::member::LeaderTerm;
 use crate::schedule::{RecentSlot, ScheduleChange};
+use crate::states::{BatchCounts, FailureReason, JobState};
 use crate::webhook::{CallLoss, CallSubject};
 
 /// A recorded event. It has the same content and number on every node.

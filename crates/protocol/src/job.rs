@@ -16,15 +16,18 @@
 //! failure counts only for the current attempt.
 
 use alloc::collections::BTreeMap;
+use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::attempt_details::AttemptDetails;
+use crate::attempt_details::{AttemptDetails, ResultRejection};
 use crate::ids::{Boot, JobId, NodeId, Revision};
 use crate::job_extensions::JobExtensions;
+use crate::outcome::Outcome;
+use crate::states::{AttemptState, FailureReason, JobState};
 
 /// The specification of a job, checked against the limits and with all defaults filled in. After the job is accepted, only the
 /// ends of its parents are added. (During decoding, the payload borrows from the input.)
@@ -124,101 +127,6 @@ pub enum IfUnsatisfiable {
     Fail,
 }
 
-/// State of a job. The last three are final.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum JobState {
-    /// Waits for a point in time, `not_before`: the job's own, or the end of the pause after a failure.
-    Scheduled,
-    /// Waits for other jobs, its parents.
-    Blocked,
-    /// Waits for a worker. No attempt is active.
-    Queued,
-    /// An attempt is assigned to a worker.
-    Running,
-    /// Ended successfully, with exactly one result.
-    Succeeded,
-    /// Ended by a failure. `reason` says why.
-    Failed,
-    /// Ended by a user's request.
-    Cancelled,
-}
-
-impl JobState {
-    /// Every state, in the order for display.
-    pub const ALL: [Self; 7] = [
-        Self::Scheduled,
-        Self::Blocked,
-        Self::Queued,
-        Self::Running,
-        Self::Succeeded,
-        Self::Failed,
-        Self::Cancelled,
-    ];
-
-    /// Whether the state is final: no command changes the job any more.
-    #[must_use]
-    pub fn is_terminal(self) -> bool {
-        matches!(self, Self::Succeeded | Self::Failed | Self::Cancelled)
-    }
-
-    /// The name in the public interfaces.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Scheduled => "scheduled",
-            Self::Blocked => "blocked",
-            Self::Queued => "queued",
-            Self::Running => "running",
-            Self::Succeeded => "succeeded",
-            Self::Failed => "failed",
-            Self::Cancelled => "cancelled",
-        }
-    }
-}
-
-/// Why a job or an attempt failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum FailureReason {
-    /// The program ended with a code other than 0, or could not be started.
-    Exit,
-    /// The program was ended by a signal that Understudy did not send.
-    Signal,
-    /// The program ran longer than `timeout`.
-    Timeout,
-    /// The program printed nothing for longer than `quiet_limit`.
-    Quiet,
-    /// The program was killed because it used too much memory.
-    Memory,
-    /// Too many workers were lost while they ran the job.
-    Lost,
-    /// The latest time to start has passed.
-    Expired,
-    /// A job that it depends on did not end as required.
-    Dependency,
-    /// No node could ever run the job, and it was submitted to fail in that case.
-    Unsatisfiable,
-}
-
-impl FailureReason {
-    /// The name in the public interfaces.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Exit => "exit",
-            Self::Signal => "signal",
-            Self::Timeout => "timeout",
-            Self::Quiet => "quiet",
-            Self::Memory => "memory",
-            Self::Lost => "lost",
-            Self::Expired => "expired",
-            Self::Dependency => "dependency",
-            Self::Unsatisfiable => "unsatisfiable",
-        }
-    }
-}
-
 /// A job in the ledger. Wall times are milliseconds since 1970. Those of past events are for display only.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Job {
@@ -289,6 +197,20 @@ impl Job {
     pub fn expires_wall_ms(&self) -> Option<u64> {
         self.spec.extensions.expires.map(|expires| expires.wall_ms(self.submitted_wall_ms))
     }
+
+    /// Says which parent ended otherwise than this job needed, if the job failed for that reason.
+    #[must_use]
+    pub fn dependency_error(&self) -> Option<String> {
+        let fails = self.reason == Some(FailureReason::Dependency);
+        let mut parents = self.spec.extensions.after.iter().filter(|_| fails);
+        parents.find_map(|parent| {
+            let end = match parent.ended.filter(|end| !parent.on.accepts(*end))? {
+                JobState::Cancelled => "was cancelled",
+                end => end.name(),
+            };
+            Some(format!("job {} {end}, and had to {} before this one starts", parent.job, parent.on.verb()))
+        })
+    }
 }
 
 /// One attempt of a job on one node.
@@ -320,109 +242,16 @@ pub struct Attempt {
     pub details: AttemptDetails,
 }
 
-/// State of an attempt.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum AttemptState {
-    /// Assigned to a worker, without a result so far.
-    Running,
-    /// Successful: ended the job.
-    Succeeded,
-    /// Failed.
-    Failed,
-    /// Its worker was silent for too long or restarted.
-    Lost,
-    /// Another attempt ended the job first.
-    Superseded,
-    /// The job was cancelled.
-    Cancelled,
-}
-
-impl AttemptState {
-    /// The name in the public interfaces.
+impl Attempt {
+    /// Why the result of this attempt was not accepted. `None`: it was accepted, or there was no result. (A worker
+    /// repeats a result until it is settled. All repetitions are one result.)
     #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Running => "running",
-            Self::Succeeded => "succeeded",
-            Self::Failed => "failed",
-            Self::Lost => "lost",
-            Self::Superseded => "superseded",
-            Self::Cancelled => "cancelled",
-        }
-    }
-}
-
-/// The end of an attempt, as reported by its worker.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum AttemptEnd {
-    /// Exit code 0.
-    Success,
-    /// Any other end.
-    Failure(FailureReason),
-}
-
-/// The result of one attempt from its worker. Its encoding, and how that may grow, is in `outcome.rs`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Outcome {
-    /// Whether the attempt was successful.
-    pub end: AttemptEnd,
-    /// Standard output, at most [`crate::limits::OUTPUT_BYTES`]. Of a longer output, the beginning and the end are kept.
-    pub output: Bytes,
-    /// Size of the whole output.
-    pub output_bytes: u64,
-    /// Whether the middle of the output is missing.
-    pub truncated: bool,
-    /// The end of standard error.
-    pub stderr: Bytes,
-    /// Exit code, if the program ended by itself.
-    pub exit_code: Option<i32>,
-    /// Signal, if one ended the program.
-    pub signal: Option<i32>,
-    /// Description of the error.
-    pub error: Option<String>,
-    /// Used processor time, if known.
-    pub cpu_ms: Option<u64>,
-    /// Largest resident memory, if known.
-    pub memory_peak_bytes: Option<u64>,
-    /// The output files that the job had named. May also hold the list for [`Outcome::left_behind`].
-    pub files: BTreeMap<String, Bytes>,
-}
-
-impl Outcome {
-    /// Approximate size in memory and in the log.
-    #[must_use]
-    pub fn weight_bytes(&self) -> usize {
-        let files: usize = self.files.iter().map(|(name, bytes)| name.len() + bytes.len() + 64).sum();
-        self.output.len() + self.stderr.len() + self.error.as_ref().map_or(0, String::len) + files
-    }
-
-    /// A success with this output, for the built-in classes.
-    #[must_use]
-    pub fn success(output: Bytes) -> Self {
-        let output_bytes = output.len() as u64;
-        Self { output_bytes, ..Self::with_defaults(AttemptEnd::Success, output, None) }
-    }
-
-    /// A failure without output.
-    #[must_use]
-    pub fn failure(reason: FailureReason, error: String) -> Self {
-        Self::with_defaults(AttemptEnd::Failure(reason), Bytes::new(), Some(error))
-    }
-
-    fn with_defaults(end: AttemptEnd, output: Bytes, error: Option<String>) -> Self {
-        Self {
-            end,
-            output,
-            output_bytes: 0,
-            truncated: false,
-            stderr: Bytes::new(),
-            exit_code: None,
-            signal: None,
-            error,
-            cpu_ms: None,
-            memory_peak_bytes: None,
-            files: BTreeMap::new(),
+    pub fn rejection(&self) -> Option<ResultRejection> {
+        match self.state {
+            AttemptState::Lost => self.reason.map(|_| ResultRejection::LateFailure),
+            AttemptState::Superseded => self.finished_wall_ms.map(|_| ResultRejection::JobEnded),
+            AttemptState::Cancelled => self.finished_wall_ms.map(|_| ResultRejection::JobCancelled),
+            AttemptState::Running | AttemptState::Succeeded | AttemptState::Failed => None,
         }
     }
 }

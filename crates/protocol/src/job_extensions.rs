@@ -28,11 +28,11 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use crate::cache::CacheRule;
 use crate::ids::JobId;
-use crate::job::{FailureReason, JobState};
 use crate::level::CORRECTION_LEVEL;
 use crate::parents::{Parent, ParentsVerdict};
 use crate::recodex::Evaluation;
 use crate::start_time::StartTime;
+use crate::states::{FailureReason, JobState};
 use crate::submit::CLIENT_FIELDS_LEVEL;
 use crate::webhook::Webhook;
 

@@ -3,8 +3,10 @@
 use alloc::format;
 use alloc::string::String;
 
-use crate::job::{Attempt, AttemptEnd, AttemptState, FailureReason, Job, Outcome};
+use crate::job::{Attempt, Job};
 use crate::limits::RESULT_FILES_BYTES;
+use crate::outcome::Outcome;
+use crate::states::{AttemptEnd, AttemptState, FailureReason};
 
 /// The level of the cluster from which on such failures are not tried again ([`crate::level`]).
 pub const LEVEL: u16 = 2;

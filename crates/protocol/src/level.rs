@@ -25,11 +25,6 @@
 //! What a new command or field needs: a line in the table above, one in [`crate::Command::level`] or in
 //! [`crate::JobExtensions::newer_fields`], and no change of anything that earlier levels write.
 
-use alloc::vec::Vec;
-
-use crate::ids::NodeId;
-use crate::member::NodeLoad;
-
 /// The newest level that this program knows.
 pub const LEVEL: u16 = if cfg!(feature = "next-level") { 3 } else { 2 };
 
@@ -55,14 +50,4 @@ pub struct ProgramTooOld {
 /// [`ProgramTooOld`].
 pub fn check(needed: u16, known: u16) -> Result<(), ProgramTooOld> {
     if needed <= known { Ok(()) } else { Err(ProgramTooOld { needed, known }) }
-}
-
-/// The members that keep the cluster at this level although another one knows a higher level: they are silent, or their
-/// program does not know it. Empty while no program knows more.
-pub fn outdated_nodes<'a>(roster: impl Iterator<Item = &'a NodeLoad> + Clone, level: u16) -> Vec<NodeId> {
-    if !roster.clone().any(|node| node.level > Some(level)) {
-        return Vec::new();
-    }
-    let is_outdated = |node: &&NodeLoad| !node.alive || node.level.is_some_and(|known| known <= level);
-    roster.filter(is_outdated).map(|node| node.id).collect()
 }

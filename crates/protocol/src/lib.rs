@@ -41,37 +41,37 @@ pub mod request;
 pub mod requires;
 pub mod schedule;
 pub mod start_time;
+mod states;
 pub mod submit;
 pub mod text_file;
 pub mod text_values;
 pub mod webhook;
 
 pub use attempt_details::{AttemptDetails, PlacementReason, ResultRejection};
-pub use batch::{BatchCounts, BatchRecord, BatchRound, FinalJob, RoundStart};
+pub use batch::{Batch, BatchRecord, BatchRound, FinalJob, RoundStart};
 pub use cache::{CacheKey, CacheRule, EarlierResult};
 pub use command::{ClusterChange, Command, CommandBatch, Fire, ForwardId, LossCause};
 pub use fact::{Fact, FactKind};
 pub use ids::{AttemptRef, Boot, ClusterId, JobId, NodeId, Revision};
-pub use job::{
-    Attempt, AttemptEnd, AttemptState, EndRecord, FailureReason, IfUnsatisfiable, Job, JobSpec, JobState,
-    Outcome,
-};
+pub use job::{Attempt, EndRecord, IfUnsatisfiable, Job, JobSpec};
 pub use job_extensions::{JobExtensions, KeyLimits, RetryRule};
 pub use level::LEVEL;
 pub use member::{
     CHAOS_HEADER, LAB_HEADER, LACKS_FOLDER_HEADER, LACKS_HEADER, LeaderTerm, Load, Member, NodeLoad, Offer,
-    Progress, RESERVES_HEADER,
+    Progress, RESERVES_HEADER, outdated_nodes,
 };
 pub use message::{
     Dispatch, Envelope, ExpectedAttempts, Forward, LedgerCheckpoint, ResultVerdict, ToMaster, ToNode,
     WorkerReport,
 };
+pub use outcome::Outcome;
 pub use parents::{Parent, ParentsVerdict, WantedEnd};
 pub use plain_text::plain_text;
-pub use request::{Answer, Batch, Refusal, Request};
+pub use request::{Answer, Refusal, Request};
 pub use schedule::{
     CatchUp, Overlap, RecentSlot, Schedule, ScheduleChange, ScheduleOrder, ScheduleSpec, SlotOutcome,
 };
 pub use start_time::{StartTime, parse_time, text_of_time};
+pub use states::{AttemptEnd, AttemptState, BatchCounts, FailureReason, JobState};
 pub use text_values::{parse_milli, parse_ms, parse_seconds_or_duration_ms, text_of_milli};
 pub use webhook::{BatchEnd, CallLoss, CallSubject, OwedCall, Webhook};

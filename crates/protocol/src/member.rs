@@ -252,3 +252,13 @@ impl NodeLoad {
         self.load.cpu_total_milli > 0 || self.offer != Offer::default()
     }
 }
+
+/// The members that keep the cluster at this level although another one knows a higher level: they are silent, or their
+/// program does not know it. Empty while no program knows more.
+pub fn outdated_nodes<'a>(roster: impl Iterator<Item = &'a NodeLoad> + Clone, level: u16) -> Vec<NodeId> {
+    if !roster.clone().any(|node| node.level > Some(level)) {
+        return Vec::new();
+    }
+    let is_outdated = |node: &&NodeLoad| !node.alive || node.level.is_some_and(|known| known <= level);
+    roster.filter(is_outdated).map(|node| node.id).collect()
+}

@@ -13,8 +13,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::command::LossCause;
 use crate::ids::{AttemptRef, Boot, NodeId};
-use crate::job::{JobSpec, Outcome};
+use crate::job::JobSpec;
 use crate::member::{Load, NodeLoad, Offer, Progress};
+use crate::outcome::Outcome;
 use crate::request::{Answer, Request};
 
 /// A message with its sender, session and term.

@@ -1,4 +1,4 @@
-//! Encoding of an [`Outcome`] in the log, in snapshots, in the job history and on the broker link.
+//! The result of an attempt, and its encoding in the log, in snapshots, in the job history and on the broker link.
 //!
 //! It can grow in the same way as a job ([`crate::job_extensions`]): the last field used to be an option, which
 //! begins with a byte 0 or 1, so 2 introduces a list of additions. An outcome without additions has the same bytes as
@@ -11,13 +11,76 @@ use bytes::Bytes;
 use serde::ser::SerializeStruct as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::job::{AttemptEnd, Outcome};
+use crate::states::{AttemptEnd, FailureReason};
 
 /// Key in `files` for the names of files that the program left in its folder and that the job had not named as
 /// outputs. The slash makes it an invalid file name, so it cannot collide. Earlier versions treat it as a file.
 const LEFT_BEHIND: &str = "/left-behind";
 
+/// The result of one attempt from its worker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Outcome {
+    /// Whether the attempt was successful.
+    pub end: AttemptEnd,
+    /// Standard output, at most [`crate::limits::OUTPUT_BYTES`]. Of a longer output, the beginning and the end are kept.
+    pub output: Bytes,
+    /// Size of the whole output.
+    pub output_bytes: u64,
+    /// Whether the middle of the output is missing.
+    pub truncated: bool,
+    /// The end of standard error.
+    pub stderr: Bytes,
+    /// Exit code, if the program ended by itself.
+    pub exit_code: Option<i32>,
+    /// Signal, if one ended the program.
+    pub signal: Option<i32>,
+    /// Description of the error.
+    pub error: Option<String>,
+    /// Used processor time, if known.
+    pub cpu_ms: Option<u64>,
+    /// Largest resident memory, if known.
+    pub memory_peak_bytes: Option<u64>,
+    /// The output files that the job had named. May also hold the list for [`Outcome::left_behind`].
+    pub files: BTreeMap<String, Bytes>,
+}
+
 impl Outcome {
+    /// Approximate size in memory and in the log.
+    #[must_use]
+    pub fn weight_bytes(&self) -> usize {
+        let files: usize = self.files.iter().map(|(name, bytes)| name.len() + bytes.len() + 64).sum();
+        self.output.len() + self.stderr.len() + self.error.as_ref().map_or(0, String::len) + files
+    }
+
+    /// A success with this output, for the built-in classes.
+    #[must_use]
+    pub fn success(output: Bytes) -> Self {
+        let output_bytes = output.len() as u64;
+        Self { output_bytes, ..Self::with_defaults(AttemptEnd::Success, output, None) }
+    }
+
+    /// A failure without output.
+    #[must_use]
+    pub fn failure(reason: FailureReason, error: String) -> Self {
+        Self::with_defaults(AttemptEnd::Failure(reason), Bytes::new(), Some(error))
+    }
+
+    fn with_defaults(end: AttemptEnd, output: Bytes, error: Option<String>) -> Self {
+        Self {
+            end,
+            output,
+            output_bytes: 0,
+            truncated: false,
+            stderr: Bytes::new(),
+            exit_code: None,
+            signal: None,
+            error,
+            cpu_ms: None,
+            memory_peak_bytes: None,
+            files: BTreeMap::new(),
+        }
+    }
+
     /// Adds the names of files that were removed with the attempt's folder.
     #[must_use]
     pub fn with_left_behind(mut self, names: &[String]) -> Self {
@@ -155,7 +218,6 @@ impl<'de> Deserialize<'de> for Outcome {
 mod tests {
     use super::*;
     use crate::codec;
-    use crate::job::FailureReason;
     use alloc::vec;
 
     /// An outcome of the first version.

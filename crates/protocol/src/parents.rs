@@ -1,12 +1,9 @@
 //! Dependencies between jobs: a job can start after others, its *parents*.
 
-use alloc::format;
-use alloc::string::String;
-
 use serde::{Deserialize, Serialize};
 
 use crate::ids::JobId;
-use crate::job::{FailureReason, Job, JobState};
+use crate::states::JobState;
 
 /// A job that another one waits for, and how it must end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,22 +86,6 @@ impl ParentsVerdict {
             }
         }
         verdict
-    }
-}
-
-impl Job {
-    /// Says which parent ended otherwise than this job needed, if the job failed for that reason.
-    #[must_use]
-    pub fn dependency_error(&self) -> Option<String> {
-        let fails = self.reason == Some(FailureReason::Dependency);
-        let mut parents = self.spec.extensions.after.iter().filter(|_| fails);
-        parents.find_map(|parent| {
-            let end = match parent.ended.filter(|end| !parent.on.accepts(*end))? {
-                JobState::Cancelled => "was cancelled",
-                end => end.name(),
-            };
-            Some(format!("job {} {end}, and had to {} before this one starts", parent.job, parent.on.verb()))
-        })
     }
 }
 

@@ -21,9 +21,11 @@ use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{AttemptRef, Boot, JobId, NodeId};
-use crate::job::{AttemptEnd, FailureReason, JobSpec, Outcome};
+use crate::job::JobSpec;
 use crate::job_extensions::{JobExtensions, RetryRule};
 use crate::limits::RECODEX_MESSAGE_BYTES;
+use crate::outcome::Outcome;
+use crate::states::{AttemptEnd, FailureReason};
 use crate::submit;
 
 /// The class of every evaluation.

@@ -2,10 +2,9 @@
 
 use alloc::string::String;
 use alloc::sync::Arc;
-use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-use crate::batch::BatchRound;
+use crate::batch::{Batch, BatchRound};
 use crate::ids::{JobId, NodeId};
 use crate::job::JobSpec;
 use crate::member::Member;
@@ -68,33 +67,6 @@ pub enum Request {
         /// The batch.
         batch: JobId,
     },
-}
-
-/// Jobs that are accepted together. Their ids are consecutive, so the first one identifies them all.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Batch {
-    /// The id of the first job.
-    pub first: JobId,
-    /// The checked specifications, with defaults; at least one.
-    pub specs: Vec<Arc<JobSpec>>,
-    /// The user's idempotency key for all jobs.
-    pub key: Option<String>,
-    /// SHA-256 of the parsed request, before defaults.
-    pub fingerprint: [u8; 32],
-}
-
-impl Batch {
-    /// Approximate size of the jobs in memory and in the log.
-    #[must_use]
-    pub fn weight_bytes(&self) -> u64 {
-        let key = self.key.as_ref().map_or(0, String::len) as u64;
-        key + self.specs.iter().map(|spec| spec.weight_bytes()).sum::<u64>()
-    }
-
-    /// All jobs with their ids, in order.
-    pub fn jobs(&self) -> impl Iterator<Item = (JobId, &Arc<JobSpec>)> {
-        self.first.following(self.specs.len()).zip(&self.specs)
-    }
 }
 
 /// The answer to a request.

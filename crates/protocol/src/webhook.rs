@@ -14,9 +14,8 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::batch::BatchCounts;
 use crate::ids::JobId;
-use crate::job::JobState;
+use crate::states::{BatchCounts, JobState};
 
 /// Who is told how a job ended.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -41,7 +41,7 @@ impl Master {
         let lowest = members.clone().map(known).min().unwrap_or(0);
         #[cfg(feature = "mutants")]
         let lowest = if self.breaks(crate::Mutant::LevelTooEarly) { self.settings.level } else { lowest };
-        let outdated = protocol::level::outdated_nodes(members, ledger.level());
+        let outdated = protocol::outdated_nodes(members, ledger.level());
         self.propose_level(ledger, lowest);
         if outdated != self.level.outdated {
             self.level.outdated.clone_from(&outdated);

@@ -3,7 +3,7 @@
 use super::*;
 use crate::cache::EarlierResult;
 use crate::codec;
-use crate::job::Outcome;
+use crate::outcome::Outcome;
 use crate::parents::WantedEnd;
 use alloc::string::ToString;
 use alloc::sync::Arc;

@@ -8,10 +8,11 @@ use serde_json::{Map, Value, json};
 
 use super::client_fields::NODE_HOME;
 use super::{defaults, shown_webhooks};
-use crate::job::{FailureReason, IfUnsatisfiable, JobSpec};
+use crate::job::{IfUnsatisfiable, JobSpec};
 use crate::job_extensions::{JobExtensions, KeyLimits, RetryRule};
 use crate::limits::RATE_PERIODS_MS;
 use crate::start_time::{StartTime, text_of_time};
+use crate::states::FailureReason;
 use crate::text_values::text_of_milli;
 
 /// The fields of a submission that [`super::parse`] reads as this job. Fields with default values are left out, and those that no

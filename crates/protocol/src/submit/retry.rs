@@ -6,9 +6,10 @@ use alloc::vec::Vec;
 use serde_json::Value;
 
 use super::FieldReader;
-use crate::job::{FailureReason, JobSpec};
+use crate::job::JobSpec;
 use crate::job_extensions::RetryRule;
 use crate::limits;
+use crate::states::FailureReason;
 
 /// The members of `retry`.
 const MEMBERS: [&str; 4] = ["base", "max", "on", "not_exit_codes"];

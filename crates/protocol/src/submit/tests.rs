@@ -1,8 +1,8 @@
 //! Valid and invalid submissions.
 
 use super::*;
-use crate::job::FailureReason;
 use crate::job_extensions::RetryRule;
+use crate::states::FailureReason;
 
 fn read(json: &str) -> Result<JobSpec, Vec<FieldError>> {
     let value: Value = serde_json::from_str(json).unwrap();

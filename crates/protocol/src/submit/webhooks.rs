@@ -9,8 +9,8 @@ use serde_json::{Map, Value, json};
 
 use super::reader::FieldReader;
 use super::{FieldError, nearest};
-use crate::job::JobState;
 use crate::limits::{WEBHOOK_BODY_BYTES, WEBHOOK_URL_BYTES, WEBHOOKS};
+use crate::states::JobState;
 use crate::webhook::{HIDDEN_PATH, Webhook, template};
 
 const MEMBERS: [&str; 3] = ["url", "on", "body"];

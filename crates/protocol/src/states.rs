@@ -1,0 +1,182 @@
+//! The states of jobs and attempts, and the reasons for failures. [`crate::job`] shows how a job passes through them.
+
+use serde::{Deserialize, Serialize};
+
+/// State of a job. The last three are final.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum JobState {
+    /// Waits for a point in time, `not_before`: the job's own, or the end of the pause after a failure.
+    Scheduled,
+    /// Waits for other jobs, its parents.
+    Blocked,
+    /// Waits for a worker. No attempt is active.
+    Queued,
+    /// An attempt is assigned to a worker.
+    Running,
+    /// Ended successfully, with exactly one result.
+    Succeeded,
+    /// Ended by a failure. `reason` says why.
+    Failed,
+    /// Ended by a user's request.
+    Cancelled,
+}
+
+impl JobState {
+    /// Every state, in the order for display.
+    pub const ALL: [Self; 7] = [
+        Self::Scheduled,
+        Self::Blocked,
+        Self::Queued,
+        Self::Running,
+        Self::Succeeded,
+        Self::Failed,
+        Self::Cancelled,
+    ];
+
+    /// Whether the state is final: no command changes the job any more.
+    #[must_use]
+    pub fn is_terminal(self) -> bool {
+        matches!(self, Self::Succeeded | Self::Failed | Self::Cancelled)
+    }
+
+    /// The name in the public interfaces.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Scheduled => "scheduled",
+            Self::Blocked => "blocked",
+            Self::Queued => "queued",
+            Self::Running => "running",
+            Self::Succeeded => "succeeded",
+            Self::Failed => "failed",
+            Self::Cancelled => "cancelled",
+        }
+    }
+}
+
+/// Why a job or an attempt failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum FailureReason {
+    /// The program ended with a code other than 0, or could not be started.
+    Exit,
+    /// The program was ended by a signal that Understudy did not send.
+    Signal,
+    /// The program ran longer than `timeout`.
+    Timeout,
+    /// The program printed nothing for longer than `quiet_limit`.
+    Quiet,
+    /// The program was killed because it used too much memory.
+    Memory,
+    /// Too many workers were lost while they ran the job.
+    Lost,
+    /// The latest time to start has passed.
+    Expired,
+    /// A job that it depends on did not end as required.
+    Dependency,
+    /// No node could ever run the job, and it was submitted to fail in that case.
+    Unsatisfiable,
+}
+
+impl FailureReason {
+    /// The name in the public interfaces.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Exit => "exit",
+            Self::Signal => "signal",
+            Self::Timeout => "timeout",
+            Self::Quiet => "quiet",
+            Self::Memory => "memory",
+            Self::Lost => "lost",
+            Self::Expired => "expired",
+            Self::Dependency => "dependency",
+            Self::Unsatisfiable => "unsatisfiable",
+        }
+    }
+}
+
+/// State of an attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum AttemptState {
+    /// Assigned to a worker, without a result so far.
+    Running,
+    /// Successful: ended the job.
+    Succeeded,
+    /// Failed.
+    Failed,
+    /// Its worker was silent for too long or restarted.
+    Lost,
+    /// Another attempt ended the job first.
+    Superseded,
+    /// The job was cancelled.
+    Cancelled,
+}
+
+impl AttemptState {
+    /// The name in the public interfaces.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Running => "running",
+            Self::Succeeded => "succeeded",
+            Self::Failed => "failed",
+            Self::Lost => "lost",
+            Self::Superseded => "superseded",
+            Self::Cancelled => "cancelled",
+        }
+    }
+}
+
+/// The end of an attempt, as reported by its worker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AttemptEnd {
+    /// Exit code 0.
+    Success,
+    /// Any other end.
+    Failure(FailureReason),
+}
+
+/// Numbers of the items of a batch by the state of their newest job.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BatchCounts {
+    /// Not ended.
+    pub open: u32,
+    /// Ended successfully.
+    pub succeeded: u32,
+    /// Failed.
+    pub failed: u32,
+    /// Cancelled.
+    pub cancelled: u32,
+}
+
+impl BatchCounts {
+    /// The number of items whose newest job is in this state. All open states have one number.
+    pub fn of(&mut self, state: JobState) -> &mut u32 {
+        match state {
+            JobState::Scheduled | JobState::Blocked | JobState::Queued | JobState::Running => &mut self.open,
+            JobState::Succeeded => &mut self.succeeded,
+            JobState::Failed => &mut self.failed,
+            JobState::Cancelled => &mut self.cancelled,
+        }
+    }
+
+    /// The number of all items.
+    #[must_use]
+    pub fn items(self) -> u32 {
+        self.open + self.succeeded + self.failed + self.cancelled
+    }
+
+    /// How the items ended together: as failed if one failed, else as cancelled if one was cancelled. `None`: some are open.
+    #[must_use]
+    pub fn end(self) -> Option<JobState> {
+        match self {
+            Self { open: 1.., .. } => None,
+            Self { failed: 1.., .. } => Some(JobState::Failed),
+            Self { cancelled: 1.., .. } => Some(JobState::Cancelled),
+            _ => Some(JobState::Succeeded),
+        }
+    }
+}
