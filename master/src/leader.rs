@@ -21,6 +21,8 @@ mod feasibility;
 mod key_limiter;
 mod level;
 mod membership;
+#[cfg(feature = "mutants")]
+mod mutants;
 pub mod placement;
 pub(crate) mod queue;
 mod requests;
@@ -55,29 +57,8 @@ use roster::{BusySlot, RosterNode};
 use settings::MasterSettings;
 use voters::VoterPlanner;
 
-/// A rule that is broken on purpose, to show that the invariant checks find the fault.
 #[cfg(feature = "mutants")]
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mutant {
-    /// Reassigns a worker's running attempts after one missed report.
-    RedispatchWhileHeld,
-    /// Frees a slot as soon as its job has ended.
-    SlotFreedByJobsEnd,
-    /// Does not count attempts that were sent since the worker's last report.
-    OverCapacity,
-    /// Does not notice a worker's restart, so its attempts stay assigned to it.
-    ForgetsRestarts,
-    /// Starts jobs regardless of the limits of their key.
-    IgnoresShares,
-    /// Follows its own clock instead of the median of the voters' clocks.
-    OwnClock,
-    /// As a new leader, does not look for jobs that wait for their time to start.
-    ForgetsDelayed,
-    /// Raises the level of the cluster as soon as the leader's own program knows a higher one.
-    LevelTooEarly,
-    /// Records a call to a webhook as delivered before it is made.
-    DeliveredUnsent,
-}
+pub use mutants::Mutant;
 
 /// An output of the leader, for its driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -452,30 +433,6 @@ impl Master {
 
     pub(crate) fn is_adopting(&self, attempt: AttemptRef) -> bool {
         self.adopting.values().any(|adopting| *adopting == attempt)
-    }
-
-    /// Returns true if this rule is broken on purpose.
-    #[cfg(feature = "mutants")]
-    pub(crate) fn breaks(&self, rule: Mutant) -> bool {
-        self.settings.mutant == Some(rule)
-    }
-
-    #[cfg(feature = "mutants")]
-    fn requeue_too_early(&mut self, ledger: &Ledger) {
-        if !self.breaks(Mutant::RedispatchWhileHeld) {
-            return;
-        }
-        let now_ms = self.now_ms;
-        let late = |peer: &&RosterNode| peer.silence_ms(now_ms) > 2 * protocol::limits::REPORT_MS;
-        let nodes: Vec<NodeId> = self.peers.values().filter(late).map(|peer| peer.status.id).collect();
-        for node in nodes {
-            for (attempt, _) in ledger.attempts_on(node) {
-                if self.requeueing.insert(attempt) {
-                    let cause = LossCause::Silent;
-                    self.push(Command::Requeue { job: attempt.job, attempt: attempt.attempt, cause });
-                }
-            }
-        }
     }
 }
 

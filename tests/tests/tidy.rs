@@ -185,7 +185,7 @@ fn the_ledger_imports_nothing_of_the_leader() {
         let code = source::code_without_tests(&read(&file));
         // The crate's root exports the leader's names too, so they must not be reached through it.
         let mut paths = code.split("crate::").skip(1);
-        let is_own = |path: &str| ["ledger", "limits", "Ledger"].iter().any(|own| path.starts_with(own));
+        let is_own = |path: &str| ["ledger", "limits"].iter().any(|own| path.starts_with(own));
         if code.contains("leader::") || !paths.all(is_own) {
             faults.push(format!("{}: imports from outside of ledger and limits", shown(&file)));
         }

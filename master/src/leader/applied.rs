@@ -131,7 +131,7 @@ impl Master {
         let pool = planned.or_else(|| peer.choose_pool(spec?));
         peer.occupy(attempt, BusySlot::new(spec, false, peer.last_answer, self.now_ms).with_pool(pool));
         #[cfg(feature = "mutants")]
-        if self.settings.mutant == Some(crate::Mutant::OverCapacity) {
+        if self.settings.mutant == Some(crate::leader::Mutant::OverCapacity) {
             peer.free(attempt);
         }
         self.dispatch(ledger, node, attempt);
@@ -211,7 +211,8 @@ impl Master {
         }
         let state = ledger.state(id);
         #[cfg(feature = "mutants")]
-        if self.breaks(crate::Mutant::SlotFreedByJobsEnd) && state.is_some_and(JobState::is_terminal) {
+        if self.breaks(crate::leader::Mutant::SlotFreedByJobsEnd) && state.is_some_and(JobState::is_terminal)
+        {
             let all = AttemptRef { job: id, attempt: 0 }..=AttemptRef { job: id, attempt: u32::MAX };
             for peer in self.peers.values_mut() {
                 let slots: Vec<AttemptRef> = peer.slots().range(all.clone()).map(|(held, _)| *held).collect();

@@ -77,7 +77,7 @@ impl Master {
     /// The median of the live voters' offsets from cluster time, once a majority of the voters has reported.
     fn median_offset_ms(&self) -> Option<i64> {
         #[cfg(feature = "mutants")]
-        if self.breaks(crate::Mutant::OwnClock) {
+        if self.breaks(crate::leader::Mutant::OwnClock) {
             return self.peers.get(&self.settings.me)?.clock_offset_ms;
         }
         let offsets = self.voters_offsets_ms();

@@ -41,7 +41,7 @@ impl Master {
         for call in ledger.owed_calls(self.calls.handed_over.max(self.calls.expired)).take(CALLS_IN_TICK) {
             self.calls.handed_over = call.number;
             #[cfg(feature = "mutants")]
-            if self.breaks(crate::Mutant::DeliveredUnsent) {
+            if self.breaks(crate::leader::Mutant::DeliveredUnsent) {
                 self.calls.delivered.push(call.number);
             }
             self.outputs.push(Action::Call(call.clone()));

@@ -68,7 +68,7 @@ impl Master {
     /// The limit that keeps jobs with these limits from starting now, or `None`.
     fn limit_reached(&self, ledger: &Ledger, limits: &KeyLimits) -> Option<LimitReached> {
         #[cfg(feature = "mutants")]
-        if self.breaks(crate::Mutant::IgnoresShares) {
+        if self.breaks(crate::leader::Mutant::IgnoresShares) {
             return None;
         }
         let committed =

@@ -40,7 +40,8 @@ impl Master {
         let known = |node: &NodeLoad| node.level.filter(|_| node.alive).unwrap_or(0);
         let lowest = members.clone().map(known).min().unwrap_or(0);
         #[cfg(feature = "mutants")]
-        let lowest = if self.breaks(crate::Mutant::LevelTooEarly) { self.settings.level } else { lowest };
+        let lowest =
+            if self.breaks(crate::leader::Mutant::LevelTooEarly) { self.settings.level } else { lowest };
         let outdated = protocol::outdated_nodes(members, ledger.level());
         self.propose_level(ledger, lowest);
         if outdated != self.level.outdated {

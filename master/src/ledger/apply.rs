@@ -133,7 +133,7 @@ impl EntryApplier<'_> {
         self.ledger.digest.add(&*fact);
         self.ledger.facts.push(Arc::clone(&fact), self.ledger.limits.facts);
         #[cfg(feature = "mutants")]
-        if self.ledger.breaks(crate::LedgerMutant::SkipsFacts)
+        if self.ledger.breaks(crate::ledger::LedgerMutant::SkipsFacts)
             && crate::ledger::facts::is_to_be_skipped(&fact)
         {
             return;
@@ -210,7 +210,7 @@ impl EntryApplier<'_> {
         }
         let known = self.ledger.keys.get(key?)?;
         #[cfg(feature = "mutants")]
-        if self.ledger.breaks(crate::LedgerMutant::KeyPerGateway)
+        if self.ledger.breaks(crate::ledger::LedgerMutant::KeyPerGateway)
             && !self.ledger.gateways.acknowledged(gateway, known.job)
         {
             return None;
@@ -321,7 +321,7 @@ impl EntryApplier<'_> {
         let index = (number as usize).checked_sub(1)?;
         let attempt = job.attempts.get(index).filter(|a| a.node == node)?;
         #[cfg(feature = "mutants")]
-        if self.ledger.breaks(crate::LedgerMutant::SecondResult)
+        if self.ledger.breaks(crate::ledger::LedgerMutant::SecondResult)
             && job.state.is_terminal()
             && outcome.end == AttemptEnd::Success
         {
@@ -333,7 +333,7 @@ impl EntryApplier<'_> {
         }
         let current = job.state == JobState::Running && index + 1 == job.attempts.len();
         #[cfg(feature = "mutants")]
-        let current = current || self.ledger.breaks(crate::LedgerMutant::LateFailureCounts);
+        let current = current || self.ledger.breaks(crate::ledger::LedgerMutant::LateFailureCounts);
         match outcome.end {
             _ if job.state.is_terminal() => self.record_late_result(id, index, node, outcome),
             AttemptEnd::Success => self.succeed(id, index, node, outcome),
@@ -421,7 +421,7 @@ impl EntryApplier<'_> {
             }
         });
         #[cfg(feature = "mutants")]
-        if self.ledger.breaks(crate::LedgerMutant::TellsTwice) {
+        if self.ledger.breaks(crate::ledger::LedgerMutant::TellsTwice) {
             self.add_end_callback(id);
         }
     }

@@ -35,7 +35,7 @@ impl Ledger {
     /// What the ends of these parents mean for the blocked job that waits for them.
     pub(crate) fn parents_verdict(&self, after: &[Parent]) -> ParentsVerdict {
         #[cfg(feature = "mutants")]
-        if self.breaks(crate::LedgerMutant::StartsBlocked) {
+        if self.breaks(crate::ledger::LedgerMutant::StartsBlocked) {
             return ParentsVerdict::Fulfilled;
         }
         ParentsVerdict::of(self.parents(after))
@@ -127,7 +127,7 @@ impl Ledger {
     /// Forgets how a job ended that leaves the ledger, if this rule is broken on purpose.
     #[cfg(feature = "mutants")]
     pub(super) fn forget_awaited(&mut self, id: JobId) {
-        if self.breaks(crate::LedgerMutant::ForgetsAwaited)
+        if self.breaks(crate::ledger::LedgerMutant::ForgetsAwaited)
             && let Some(awaited) = self.awaited.get_mut(&id)
         {
             awaited.end = None;

@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 use crate::ledger::apply::EntryApplier;
 use protocol::{AttemptRef, AttemptState, FactKind, Job, JobId, JobState, NodeId, Outcome};
 
-impl crate::Ledger {
+impl crate::ledger::Ledger {
     /// Returns true if the job waits for its own time to start.
     pub(crate) fn waits_for_start(&self, id: JobId) -> bool {
         self.jobs.get(&id).is_some_and(|stored| stored.times().start_wall_ms.is_some())
@@ -16,7 +16,7 @@ impl EntryApplier<'_> {
     /// Removes a lost attempt, so that the next one reuses its number.
     pub(crate) fn reuse_number(&mut self, id: JobId, number: u32) -> u32 {
         let queued = |job: &&Arc<Job>| job.state == JobState::Queued && !job.attempts.is_empty();
-        if !self.ledger.breaks(crate::LedgerMutant::SameAttemptNumber)
+        if !self.ledger.breaks(crate::ledger::LedgerMutant::SameAttemptNumber)
             || self.changed_job(id).filter(queued).is_none()
         {
             return number;

@@ -140,7 +140,7 @@ impl EntryApplier<'_> {
     /// Counts items as open whose jobs did not succeed and are replaced.
     fn replace_items(&mut self, batch: JobId, replaced: &[JobId]) {
         #[cfg(feature = "mutants")]
-        if self.ledger.breaks(crate::LedgerMutant::CountsRetries) {
+        if self.ledger.breaks(crate::ledger::LedgerMutant::CountsRetries) {
             self.ledger.batches.change(batch, |record| record.counts.open += replaced.len() as u32);
             return;
         }

@@ -7,7 +7,7 @@ use super::{EntryApplier, end_job};
 impl EntryApplier<'_> {
     pub(super) fn cancel(&mut self, id: JobId) -> Option<()> {
         #[cfg(feature = "mutants")]
-        if self.ledger.breaks(crate::LedgerMutant::CancelsEnded)
+        if self.ledger.breaks(crate::ledger::LedgerMutant::CancelsEnded)
             && self.ledger.state(id)? == JobState::Succeeded
         {
             self.change(id, FactKind::Cancelled { job: id }, |job| {

@@ -65,7 +65,7 @@ impl EntryApplier<'_> {
     /// Returns true if a job that has had an attempt must not get another one.
     pub(super) fn is_spent(&self, spec: &JobSpec) -> bool {
         #[cfg(feature = "mutants")]
-        if self.ledger.breaks(crate::LedgerMutant::OnceMore) {
+        if self.ledger.breaks(crate::ledger::LedgerMutant::OnceMore) {
             return false;
         }
         spec.extensions.at_most_once

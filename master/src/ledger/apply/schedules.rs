@@ -176,7 +176,7 @@ impl EntryApplier<'_> {
         let schedule = Arc::clone(self.ledger.schedules.get(name)?);
         let is_next = schedule.settled_ms == *after_ms;
         #[cfg(feature = "mutants")]
-        let is_next = is_next || self.ledger.breaks(crate::LedgerMutant::FiresAgain);
+        let is_next = is_next || self.ledger.breaks(crate::ledger::LedgerMutant::FiresAgain);
         (!schedule.paused && schedule.change == *change && is_next).then_some(())?;
         if upto_ms < after_ms {
             return self.correct_schedule(fire);
@@ -249,7 +249,7 @@ impl EntryApplier<'_> {
         let name = &schedule.spec.name;
         let id = schedule.job_id(slot_ms);
         #[cfg(feature = "mutants")]
-        let id = if self.ledger.breaks(crate::LedgerMutant::FiresAgain) {
+        let id = if self.ledger.breaks(crate::ledger::LedgerMutant::FiresAgain) {
             Schedule { change: self.rev().index << 32 | u64::from(self.rev().n), ..schedule.clone() }
                 .job_id(slot_ms)
         } else {
