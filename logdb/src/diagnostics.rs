@@ -1,16 +1,21 @@
-//! Writes warnings and errors that code reports through `tracing`, and panics, to the container's log.
+//! Writes what code reports through `tracing`, and panics, to the container's log.
+//!
+//! | the code says | event of the line | written |
+//! | --- | --- | --- |
+//! | `warn!(name: "lag", "…")`, also `info!` and `error!` | `lag` | always: operators search for it, and its code limits repeats |
+//! | `warn!("…")`, at any level | `diagnostic` | if `RUST_LOG` selects it, and within a rate limit |
 //!
 //! A process has only one `tracing` subscriber. [`capture`] installs it, and [`send_to`] sets the log.
 
 use std::collections::{HashMap, VecDeque};
 use std::fmt::Write as _;
 use std::panic;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use tracing::callsite::Identifier;
 use tracing::field::{Field, Visit};
-use tracing::{Event, Subscriber};
-use tracing_subscriber::filter::{EnvFilter, LevelFilter};
+use tracing::{Event, Metadata, Subscriber};
+use tracing_subscriber::filter::{EnvFilter, FilterExt as _, LevelFilter, filter_fn};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 
 use crate::limits;
@@ -18,8 +23,8 @@ use crate::log::Log;
 use crate::rate_limiter::RateLimiter;
 use crate::record::{Level, now_ms};
 
-/// The `event` of these log lines.
-pub(crate) const EVENT: &str = "diagnostic";
+/// The `event` of reports without a name.
+const EVENT: &str = "diagnostic";
 
 static SINK: Mutex<Option<Sink>> = Mutex::new(None);
 
@@ -30,21 +35,23 @@ enum Sink {
     Open(Arc<dyn Fn(Report) + Send + Sync>),
 }
 
-/// A report of a warning, an error or a panic.
+/// A report of the code, or of a panic.
 #[derive(Clone, Debug)]
 pub(crate) struct Report {
     pub(crate) time_ms: u64,
     pub(crate) level: Level,
+    pub(crate) event: &'static str,
     pub(crate) text: String,
 }
 
-/// Starts to capture reports: warnings and errors, or what `RUST_LOG` selects, and panics. Further calls do nothing.
+/// Starts to capture reports: named ones, warnings and errors or what `RUST_LOG` selects, and panics. Further calls do nothing.
 pub fn capture() {
     let mut sink = sink();
     if sink.is_some() {
         return;
     }
-    let filter = EnvFilter::builder().with_default_directive(LevelFilter::WARN.into()).from_env_lossy();
+    let selected = EnvFilter::builder().with_default_directive(LevelFilter::WARN.into()).from_env_lossy();
+    let filter = selected.or(filter_fn(is_named).with_max_level_hint(LevelFilter::INFO));
     let subscriber = tracing_subscriber::registry().with(Reporter::default().with_filter(filter));
     // This fails only if the program has installed its own subscriber, which then receives the reports.
     if tracing::subscriber::set_global_default(subscriber).is_ok() {
@@ -56,7 +63,17 @@ pub fn capture() {
 /// Sends all reports to this log, starting with those from before it was open.
 pub fn send_to(log: &Log) {
     let log = log.clone();
-    set_sink(move |report| log.record_at(report.time_ms, report.level, EVENT, None, report.text));
+    set_sink(move |report| log.record_at(report.time_ms, report.level, report.event, None, report.text));
+}
+
+/// Returns a log in memory that gets all reports from now on. For tests: those of one process share it.
+pub fn shared_log() -> &'static Log {
+    static LOG: OnceLock<Log> = OnceLock::new();
+    LOG.get_or_init(|| {
+        let log = Log::in_memory("tests");
+        send_to(&log);
+        log
+    })
 }
 
 /// Passes each report to `print` as one line. For programs without a log.
@@ -112,6 +129,11 @@ fn report_panics() {
     }));
 }
 
+/// Returns true if the code has named this event. `tracing` calls the others `event FILE:LINE`.
+fn is_named(metadata: &Metadata<'_>) -> bool {
+    metadata.is_event() && *metadata.level() <= tracing::Level::INFO && !metadata.name().contains(' ')
+}
+
 /// Converts `tracing` events into reports. Each place in the code has its own rate limit, so repeated reports neither fill the
 /// log nor suppress others.
 #[derive(Default)]
@@ -149,8 +171,10 @@ impl<S: Subscriber> Layer<S> for Reporter {
             tracing::Level::INFO => Level::Info,
             _ => Level::Debug,
         };
+        let name = if is_named(metadata) { metadata.name() } else { EVENT };
         // Lower levels appear only if the operator selects them, and are not limited.
-        let omitted = if level >= Level::Warn { self.pass(metadata.callsite()) } else { Some(0) };
+        let omitted =
+            if name == EVENT && level >= Level::Warn { self.pass(metadata.callsite()) } else { Some(0) };
         let Some(omitted) = omitted else { return };
         let mut text = Text::default();
         event.record(&mut text);
@@ -159,7 +183,7 @@ impl<S: Subscriber> Layer<S> for Reporter {
             // Writing to a `String` cannot fail.
             let _ = write!(text, " ({omitted} more of this kind were left out)");
         }
-        deliver(Report { time_ms: now_ms(), level, text });
+        deliver(Report { time_ms: now_ms(), level, event: name, text });
     }
 }
 

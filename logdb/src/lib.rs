@@ -1,7 +1,7 @@
 //! Log lines: recording, files, shipping, the log store and `GET /logging`.
 //!
 //! ```text
-//!   any code ──record──▶ Log (ring buffer, numbered) ──▶ GET /logging: text, JSON lines, a live page
+//!   tracing, facts ────▶ Log (ring buffer, numbered) ──▶ GET /logging: text, JSON lines, a live page
 //!                        │ bounded, never waits
 //!                        ├──▶ LogWriter thread ──▶ rotating files, console (`i,message`)
 //!                        ├──▶ LogFile ──▶ a rotating file that the operator has named

@@ -235,10 +235,9 @@ impl LogStore {
             let Ok(place) = lines.try_reserve() else { return };
             let mut last_seq = last_seq.lock().unwrap_or_else(PoisonError::into_inner);
             *last_seq += 1;
-            let (level, event) = (report.level, diagnostics::EVENT);
+            let diagnostics::Report { time_ms, level, event, text } = report;
             let source = Arc::clone(&source);
-            let record =
-                Record::new(source, *last_seq, report.time_ms, level, event, None, &name, &report.text);
+            let record = Record::new(source, *last_seq, time_ms, level, event, None, &name, &text);
             place.send(vec![IncomingRecord { record, number: None }.into()]);
         });
     }

@@ -39,4 +39,13 @@ fn warnings_errors_and_panics_are_lines_of_the_log_and_a_repeated_one_hides_no_o
     let (level, panic) = messages[messages.len() - 1];
     assert_eq!(level, Level::Error);
     assert!(panic.starts_with("thread \"link\" panicked at ") && panic.ends_with(": on purpose"), "{panic}");
+
+    // A named report is neither filtered nor limited.
+    let (before, count) = (log.last(), limits::REPORTS_AT_ONCE as usize + 5);
+    tracing::info!(name: "disk-well", "well after {count} s");
+    (0..count).for_each(|_| tracing::warn!(name: "lag", "late"));
+    let lines = log.after(before, limits::RING_LINES);
+    let named: Vec<_> = lines.iter().map(|line| (line.level, &*line.event, line.message.as_str())).collect();
+    assert_eq!(named[0], (Level::Info, "disk-well", "well after 25 s"));
+    assert_eq!(named[1..], vec![(Level::Warn, "lag", "late"); count]);
 }

@@ -42,7 +42,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("node-core", &["consensus", "master", "protocol", "worker"]),
     ("protocol", &[]),
     ("simulator", &["consensus", "master", "node-core", "protocol", "worker"]),
-    ("storage", &["consensus", "logdb", "master", "protocol", "system"]),
+    ("storage", &["consensus", "master", "protocol", "system"]),
     ("system", &[]),
     ("transport", &["broker", "consensus", "protocol"]),
     (

@@ -33,11 +33,11 @@ impl Lifecycle {
             self.disk_recovery.backoff = Backoff::new();
         }
         self.context.handle.disk.set(Some(DiskHealthState::Failed { why: why.to_owned() }));
-        let line = format!(
+        tracing::error!(
+            name: "disk-failed",
             "Disk failed: {why}. This node takes no part until its disk is well; what it had confirmed is safe, nothing more is \
              promised"
         );
-        self.context.log.record(logdb::Level::Error, "disk-failed", None, &line);
     }
 
     /// Retries until the data folder can be read. Returns `None` if the process must exit first, and an error if data is damaged.
@@ -80,12 +80,7 @@ impl Lifecycle {
                 Err(error) => error.to_string(),
             };
             if text != why {
-                self.context.log.record(
-                    logdb::Level::Warn,
-                    "disk-failed",
-                    None,
-                    format!("Disk is not well yet: {text}"),
-                );
+                tracing::warn!(name: "disk-failed", "Disk is not well yet: {text}");
                 self.context.handle.disk.set(Some(DiskHealthState::Failed { why: text.clone() }));
                 why = text;
             }
@@ -95,8 +90,10 @@ impl Lifecycle {
     fn on_disk_recovered(&mut self, since: Instant) {
         self.disk_recovery.recovered_at = Some(Instant::now());
         self.context.handle.disk.set(None);
-        let line =
-            format!("Disk is well again after {} s: this node takes part again", since.elapsed().as_secs());
-        self.context.log.record(logdb::Level::Info, "disk-well", None, &line);
+        tracing::info!(
+            name: "disk-well",
+            "Disk is well again after {} s: this node takes part again",
+            since.elapsed().as_secs()
+        );
     }
 }

@@ -104,8 +104,8 @@ impl Driver {
             snapshots: Some(snapshots::snapshot_source(files.clone(), Arc::clone(&reads))),
             history: Some(history_source(history.clone())),
         };
-        let (log, events) = (context.log.clone(), senders.snapshots.clone());
-        let snapshots = SnapshotManager::new(handle, files, log, events, settings.snapshot_bytes, reads);
+        let events = senders.snapshots.clone();
+        let snapshots = SnapshotManager::new(handle, files, events, settings.snapshot_bytes, reads);
         let broker = open_broker_link(&settings, &senders, context.handle.broker.clone())?;
         let services =
             LinkServices { bulk: Arc::new(sources), keys: broker.keys(), bulk_runtime: handle.clone() };

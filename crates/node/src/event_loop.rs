@@ -84,11 +84,11 @@ impl EventLoop {
         let settings = &context.settings;
         let (senders, receivers) = event_channels(settings.slots as usize);
         if let Some(cut) = &recovered.torn_tail {
-            let line = format!(
+            tracing::warn!(
+                name: "torn-tail",
                 "cut a torn tail of {} bytes at offset {} of log segment {}: it was never acknowledged",
                 cut.bytes, cut.offset, cut.segment
             );
-            context.log.record(logdb::Level::Warn, "torn-tail", None, &line);
         }
         let snapshot_index = snapshot.as_ref().map_or(0, |(base, _)| base.index);
         let quiet_index = recovered.hard.map_or(0, |hard| hard.commit).max(snapshot_index);
@@ -283,8 +283,7 @@ impl EventLoop {
                 self.core.handle(Input::LoopLate, wall_ms);
             }
             if late > LOGGED_LAG {
-                let line = format!("the event loop was {} ms late", late.as_millis());
-                self.context.log.record(logdb::Level::Warn, "lag", None, &line);
+                tracing::warn!(name: "lag", "the event loop was {} ms late", late.as_millis());
             }
             self.next_tick = now + self.tick.saturating_sub(late.min(self.tick / 2));
             self.watch_disk(wall_ms);
@@ -301,18 +300,15 @@ impl EventLoop {
     /// Reports to the core and the log when a write hangs and when it is done. A leader whose disk hangs transfers leadership.
     fn watch_disk(&mut self, wall_ms: u64) {
         let Some(hangs) = self.watchdog.check(self.driver.disk_waits_for()) else { return };
-        let (level, line) = if hangs {
+        if hangs {
             let limit_ms = self.context.settings.disk.hangs_ms;
-            (
-                logdb::Level::Error,
-                format!(
-                    "Disk hangs: a write takes over {limit_ms} ms. Nothing is acknowledged until it is done"
-                ),
-            )
+            tracing::error!(
+                name: "disk-hangs",
+                "Disk hangs: a write takes over {limit_ms} ms. Nothing is acknowledged until it is done"
+            );
         } else {
-            (logdb::Level::Info, "Disk goes on: what hung is written".to_string())
-        };
-        self.context.log.record(level, if hangs { "disk-hangs" } else { "disk-well" }, None, &line);
+            tracing::info!(name: "disk-well", "Disk goes on: what hung is written");
+        }
         self.context.handle.disk.set(hangs.then_some(DiskHealthState::Hangs));
         self.core.handle(Input::DiskHangs(hangs), wall_ms);
     }
@@ -346,8 +342,10 @@ impl EventLoop {
         self.core.handle(Input::Drain, wall_ms());
         let running = self.core.worker().held().count();
         let deadline_ms = self.context.settings.drain_deadline_ms;
-        let line = format!("is leaving: {running} attempts run here, they have {deadline_ms} ms");
-        self.context.log.record(logdb::Level::Info, "leaving", None, &line);
+        tracing::info!(
+            name: "leaving",
+            "is leaving: {running} attempts run here, they have {deadline_ms} ms"
+        );
         DrainState { give_up_at: Instant::now() + Duration::from_millis(deadline_ms), gave_up: false }
     }
 
@@ -355,8 +353,10 @@ impl EventLoop {
     fn give_up(&mut self) {
         self.core.handle(Input::GiveUp, wall_ms());
         let running = self.core.worker().held().count();
-        let line = format!("ends {running} attempts unfinished: their time is over, and they run elsewhere");
-        self.context.log.record(logdb::Level::Warn, "leaving", None, &line);
+        tracing::warn!(
+            name: "leaving",
+            "ends {running} attempts unfinished: their time is over, and they run elsewhere"
+        );
     }
 
     /// Closes all sockets and kills all child processes at once. What is not on disk is dropped.

@@ -51,8 +51,10 @@ pub(crate) async fn watch(context: NodeContext) {
             }
             let error = lookup_error(&host).await;
             if let Some(why) = &error {
-                let line = format!("the host name {host} does not resolve here ({why}): {origin}");
-                context.log.record(logdb::Level::Warn, "unresolved", None, line);
+                tracing::warn!(
+                    name: "unresolved",
+                    "the host name {host} does not resolve here ({why}): {origin}"
+                );
             }
             lookups.insert(host, Lookup { at: Instant::now(), resolved: error.is_none() });
         }

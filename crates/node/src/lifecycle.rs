@@ -144,8 +144,8 @@ impl Lifecycle {
                 (folder, identity, boot, state, Vec::new())
             }
         };
-        let opened = match self.open_history(identity).await {
-            Err(error) => Err(error),
+        let opened = match History::open(&self.context.settings.data, identity.cluster).await {
+            Err(error) => Err(error.into()),
             Ok(history) => {
                 let closing = history.clone();
                 let opened = EventLoop::open(&self.context, handle, identity, boot, state, members, history);
@@ -195,18 +195,13 @@ impl Lifecycle {
         }))
     }
 
-    async fn open_history(&self, identity: Identity) -> Result<History, NodeError> {
-        let (data, log) = (&self.context.settings.data, self.context.log.clone());
-        Ok(History::open(data, identity.cluster, log).await?)
-    }
-
     async fn find_cluster(
         &mut self,
     ) -> Result<Option<(storage::Identity, Vec<protocol::Member>)>, NodeError> {
-        let (settings, log) = (Arc::clone(&self.context.settings), self.context.log.clone());
+        let settings = Arc::clone(&self.context.settings);
         self.context.handle.stop_switch.confirm(false);
         tokio::select! {
-            found = membership::find(&settings, &log) => Ok(Some(found?)),
+            found = membership::find(&settings) => Ok(Some(found?)),
             _ = self.refuse_all() => Ok(None),
         }
     }

@@ -186,7 +186,7 @@ fn no_randomness(error: std::io::Error) -> JoinError {
 ///
 /// # Errors
 /// [`JoinError::Setup`].
-pub async fn find(settings: &Settings, log: &logdb::Log) -> Result<(Identity, Vec<Member>), JoinError> {
+pub async fn find(settings: &Settings) -> Result<(Identity, Vec<Member>), JoinError> {
     let client = client(settings)?;
     let node = NodeId(random_u64().map_err(no_randomness)?);
     let began = Instant::now();
@@ -199,7 +199,7 @@ pub async fn find(settings: &Settings, log: &logdb::Log) -> Result<(Identity, Ve
                     let is_known = why.is_refusal() || began.elapsed() >= SILENT_START;
                     let line = format!("waiting for a cluster to join: {address} {why}");
                     if is_known && reasons.should_log(&line, std::time::Instant::now()) {
-                        log.record(logdb::Level::Warn, "join-refused", None, &line);
+                        tracing::warn!(name: "join-refused", "{line}");
                     }
                     continue;
                 }
@@ -259,7 +259,6 @@ pub(crate) struct ReturningMember<'a> {
     /// Ids that its cluster had before it was recovered by hand.
     pub(crate) former: Vec<ClusterId>,
     pub(crate) settings: &'a Settings,
-    pub(crate) log: &'a logdb::Log,
 }
 
 impl ReturningMember<'_> {
@@ -325,7 +324,7 @@ pub(crate) async fn join(
     returning: ReturningMember<'_>,
     addresses: &[String],
 ) -> Result<Vec<Member>, JoinError> {
-    let ReturningMember { settings, log, .. } = returning;
+    let settings = returning.settings;
     let client = client(settings)?;
     if let Some(recovered) = recovered_anywhere(&returning, &client, addresses).await {
         return Err(recovered);
@@ -333,7 +332,7 @@ pub(crate) async fn join(
     let mut refusals = RefusalLog::default();
     let mut warn = |line: &str| {
         if refusals.should_log(line, std::time::Instant::now()) {
-            log.record(logdb::Level::Warn, "join-refused", None, line);
+            tracing::warn!(name: "join-refused", "{line}");
         }
     };
     let mut taken_since: Option<Instant> = None;

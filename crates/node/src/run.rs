@@ -113,6 +113,12 @@ async fn serve(
         .await
         .map_err(|cause| RunError::Listen { address: address.clone(), cause })?;
     logdb::diagnostics::capture();
+    for missing in settings.missing_beyond_loopback() {
+        tracing::warn!(name: "insecure", "--insecure: {missing}");
+    }
+    for warning in settings.recodex_warnings() {
+        tracing::warn!(name: "recodex", "{warning}");
+    }
     let start = load_data(&settings.data)?;
     let log = open_log(&settings)?;
     logdb::diagnostics::send_to(&log);
@@ -145,7 +151,7 @@ async fn serve(
         error => error,
     });
     if let Err(error) = &outcome {
-        log.record(logdb::Level::Error, "ended", None, error.to_string());
+        tracing::error!(name: "ended", "{error}");
     }
     if let Some(shipper) = shipper {
         shipper.end(EXIT_TIMEOUT);
@@ -218,18 +224,6 @@ fn unusable(data: &Path, cause: DiskError) -> RunError {
     }
 }
 
-/// Opens the node's own log. Its first lines are warnings about the settings.
-fn open_log(settings: &Settings) -> Result<logdb::Log, logdb::OpenError> {
-    let log = open_lines(settings)?;
-    for missing in settings.missing_beyond_loopback() {
-        log.record(logdb::Level::Warn, "insecure", None, format!("--insecure: {missing}"));
-    }
-    for warning in settings.recodex_warnings() {
-        log.record(logdb::Level::Warn, "recodex", None, warning);
-    }
-    Ok(log)
-}
-
 /// Copies the log into the file that a ReCodEx broker would write. Returns `None` if no line reaches the file's level.
 fn copy_lines(
     log: &logdb::Log,
@@ -245,13 +239,12 @@ fn copy_lines(
 }
 
 /// Opens the log. If its files cannot be used, lines stay in memory, because jobs must not depend on the log.
-fn open_lines(settings: &Settings) -> Result<logdb::Log, logdb::OpenError> {
+fn open_log(settings: &Settings) -> Result<logdb::Log, logdb::OpenError> {
     let folder = settings.data.join(logdb::LOG_FOLDER);
     match logdb::Log::open(&settings.name, Some(&folder), Some(logdb::stdout_console())) {
         Err(error @ logdb::OpenError::Folder { .. }) => {
-            let log = logdb::Log::open(&settings.name, None, Some(logdb::stdout_console()))?;
-            log.record(logdb::Level::Warn, "log", None, format!("{error}; lines stay in memory only"));
-            Ok(log)
+            tracing::warn!(name: "log", "{error}; lines stay in memory only");
+            logdb::Log::open(&settings.name, None, Some(logdb::stdout_console()))
         }
         opened => opened,
     }

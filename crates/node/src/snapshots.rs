@@ -65,7 +65,6 @@ pub(crate) enum SnapshotEvent {
 pub(crate) struct SnapshotManager {
     handle: Handle,
     files: SnapshotDir,
-    log: logdb::Log,
     events: mpsc::Sender<SnapshotEvent>,
     due_bytes: u64,
     /// Size of the newest snapshot made by this run. A large ledger is not written again after a few log entries.
@@ -99,7 +98,6 @@ impl SnapshotManager {
     pub(crate) fn new(
         handle: &Handle,
         files: SnapshotDir,
-        log: logdb::Log,
         events: mpsc::Sender<SnapshotEvent>,
         due_bytes: u64,
         recent_reads: Arc<RecentReads>,
@@ -107,7 +105,6 @@ impl SnapshotManager {
         Self {
             handle: handle.clone(),
             files,
-            log,
             events,
             due_bytes,
             last_bytes: 0,
@@ -215,9 +212,11 @@ impl SnapshotManager {
             SnapshotEvent::Published(Ok(base)) => {
                 self.busy = false;
                 let took_ms = self.began.elapsed().as_millis();
-                let line =
-                    format!("made a snapshot of everything up to index {} in {took_ms} ms", base.index);
-                self.log.record(logdb::Level::Info, "snapshot", None, &line);
+                tracing::info!(
+                    name: "snapshot",
+                    "made a snapshot of everything up to index {} in {took_ms} ms",
+                    base.index
+                );
                 if base.index > self.newest {
                     // The log is kept from the previous snapshot on, in case the newest one becomes unreadable.
                     disk.inspect(|disk| disk.forget(self.newest));
@@ -227,14 +226,15 @@ impl SnapshotManager {
             }
             SnapshotEvent::Fetched { index, ledger } => {
                 self.fetching = None;
-                let line = format!("fetched a snapshot of everything up to index {index}");
-                self.log.record(logdb::Level::Info, "snapshot", None, &line);
+                tracing::info!(name: "snapshot", "fetched a snapshot of everything up to index {index}");
                 inputs.push(Input::SnapshotFetched { index, ledger });
             }
             SnapshotEvent::Lost { index, text } => {
                 self.fetching = None;
-                let line = format!("the snapshot at index {index} could not be fetched: {text}");
-                self.log.record(logdb::Level::Warn, "snapshot", None, &line);
+                tracing::warn!(
+                    name: "snapshot",
+                    "the snapshot at index {index} could not be fetched: {text}"
+                );
                 inputs.push(Input::SnapshotLost { index });
             }
         }
@@ -243,16 +243,16 @@ impl SnapshotManager {
     fn failed(&mut self, why: &str) {
         self.busy = false;
         self.not_before = Some(Instant::now() + limits::FAILED_PAUSE);
-        self.log.record(logdb::Level::Warn, "snapshot", None, format!("no snapshot could be made: {why}"));
+        tracing::warn!(name: "snapshot", "no snapshot could be made: {why}");
     }
 
     /// Fetches a snapshot that consensus needs from a peer.
     pub(crate) fn fetch(&mut self, bulk: BulkClient, from: NodeId, base: SnapshotMeta) {
-        let line = format!(
+        tracing::info!(
+            name: "snapshot",
             "this node is far behind: it fetches the snapshot at index {} from node {from}",
             base.index
         );
-        self.log.record(logdb::Level::Info, "snapshot", None, &line);
         let (files, events, over) = (self.files.clone(), self.events.clone(), Arc::clone(&self.over));
         let task = self.handle.spawn(async move {
             let index = base.index;
@@ -270,8 +270,7 @@ impl SnapshotManager {
     /// Records that a fetched snapshot has replaced the log.
     pub(crate) fn restored(&mut self, index: u64) {
         self.newest = self.newest.max(index);
-        let line = format!("went on to index {index} by a snapshot");
-        self.log.record(logdb::Level::Info, "snapshot", None, &line);
+        tracing::info!(name: "snapshot", "went on to index {index} by a snapshot");
     }
 }
 
@@ -293,18 +292,19 @@ mod tests {
 
     #[tokio::test]
     async fn a_panic_while_a_snapshot_is_written_is_logged_and_another_one_can_begin() {
-        let (folder, log) = (tempfile::tempdir().unwrap(), logdb::Log::in_memory("n1"));
+        let (folder, log) = (tempfile::tempdir().unwrap(), logdb::diagnostics::shared_log());
         let files = SnapshotDir::of(
             folder.path(),
             Identity { cluster: ClusterId(1), node: NodeId(1), founder: NodeId(1) },
         );
         let (events, mut reports) = mpsc::channel(1);
-        let mut manager =
-            SnapshotManager::new(&Handle::current(), files, log.clone(), events, 1, Arc::default());
+        let mut manager = SnapshotManager::new(&Handle::current(), files, events, 1, Arc::default());
         manager.busy = true;
         std::thread::spawn(manager.reported(|| panic!("on purpose"))).join().unwrap();
         manager.on_event(reports.try_recv().unwrap(), None, &mut Vec::new());
         assert!(!manager.busy);
-        assert!(log.newest(1)[0].message.starts_with("no snapshot could be made"));
+        assert!(
+            log.after(0, usize::MAX).iter().any(|line| line.message.starts_with("no snapshot could be made"))
+        );
     }
 }

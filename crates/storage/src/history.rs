@@ -73,7 +73,6 @@ struct HistoryState {
     progress: watch::Sender<HistoryProgress>,
     last_error: Mutex<Option<String>>,
     closed: watch::Sender<bool>,
-    log: logdb::Log,
 }
 
 impl std::fmt::Debug for History {
@@ -87,7 +86,7 @@ impl History {
     ///
     /// # Errors
     /// [`HistoryError`], naming the file.
-    pub async fn open(data: &Path, cluster: ClusterId, log: logdb::Log) -> Result<Self, HistoryError> {
+    pub async fn open(data: &Path, cluster: ClusterId) -> Result<Self, HistoryError> {
         let (tables, pool) = tables::open(&data.join(DATABASE_FILE), cluster).await?;
         let table_state = tables.state();
         let progress = HistoryProgress {
@@ -106,7 +105,6 @@ impl History {
             progress: watch::Sender::new(progress),
             last_error: Mutex::default(),
             closed: watch::Sender::new(false),
-            log,
         });
         HistoryWriter::start(tables, Arc::clone(&state))?;
         Ok(Self(state))

@@ -32,7 +32,7 @@ pub use history::rows::ListedJob;
 pub use history::search::{FactsFrom, JobPage, list_jobs};
 pub use history::sync::{HistorySync, SyncPeer, SyncRequest};
 pub use history::{CurrentHistory, History, HistoryProgress};
-pub use recovery::{RecoveryError, RecoveryPlan, RecoverySource, recover, would_recover};
+pub use recovery::{RecoveryError, RecoveryPlan, RecoveryResult, RecoverySource, recover, would_recover};
 pub use replace::{set_aside, would_set_aside};
 pub use snapshot_files::{PendingSnapshot, SnapshotDir};
 pub use wal::closing::ClosingWal;

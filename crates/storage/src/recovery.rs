@@ -10,7 +10,6 @@
 //! **Driven by:** a person. No node ever does this by itself.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use consensus::{Kind, PeerId, Recovered, SnapshotMeta, TornTail};
 use master::{Effect, Ledger};
@@ -24,9 +23,6 @@ use crate::error::{DiskError, HistoryError};
 use crate::history::backlog::HistoryBatch;
 use crate::history::offline::OfflineHistory;
 use crate::replace::{self, ReplacementState};
-
-/// Time limit for writing the line about the recovery to the node's own log.
-const LOG_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why a cluster cannot be recovered from this folder.
 #[derive(Debug, thiserror::Error)]
@@ -111,6 +107,8 @@ pub enum RecoveryPlan {
 pub struct RecoveryResult {
     /// The new cluster, and the node that is its only voter.
     pub identity: Identity,
+    /// The node's name, or its id if it is no longer a member.
+    pub name: String,
     /// The epoch that the recovery started.
     pub epoch: u32,
     /// Index of the log entry that records the recovery.
@@ -175,9 +173,8 @@ pub fn recover(data: &Path) -> Result<RecoveryResult, RecoveryError> {
         return Err(RecoveryError::NoState { folder: data.to_path_buf() });
     };
     let ledger = data_dir.take_snapshot().map(|(_, ledger)| ledger).unwrap_or_default();
-    let result = RecoveryResult { identity, epoch: ledger.epoch(), index: ledger.applied(), aside };
-    log_recovery(data, &name_of(&ledger, identity), &result);
-    Ok(result)
+    let name = name_of(&ledger, identity);
+    Ok(RecoveryResult { identity, name, epoch: ledger.epoch(), index: ledger.applied(), aside })
 }
 
 /// Locks the data folder of a member. Never creates a folder.
@@ -298,21 +295,6 @@ fn carry_history(
 
 fn name_of(ledger: &Ledger, identity: Identity) -> String {
     ledger.member(identity.node).map_or_else(|| identity.node.to_string(), |member| member.name.clone())
-}
-
-/// Writes a line to the node's own log. The cluster's log records the recovery too.
-fn log_recovery(data: &Path, name: &str, result: &RecoveryResult) {
-    let RecoveryResult { identity, epoch, index, aside } = result;
-    let line = format!(
-        "Recovered by hand from this disk at index {index}: cluster {}, epoch {epoch}, the old data is in {}",
-        identity.cluster,
-        aside.display()
-    );
-    if let Ok(log) = logdb::Log::open(name, Some(&data.join(logdb::LOG_FOLDER)), None) {
-        log.record(logdb::Level::Warn, "recovered", None, &line);
-        log.flush(LOG_TIMEOUT);
-        log.close();
-    }
 }
 
 #[cfg(test)]

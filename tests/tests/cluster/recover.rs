@@ -161,6 +161,9 @@ async fn a_cluster_that_lost_its_majority_goes_on_from_one_disk() {
     let recovered = recover(&cluster, survivor, &["--yes"]);
     assert_eq!(recovered.status.code(), Some(0), "{recovered:?}");
     assert!(cluster.node(survivor).data.join("set-aside-1/identity").exists(), "nothing is removed");
+    let log_files = content(&cluster.node(survivor).data.join("logging"));
+    let is_told = log_files.values().any(|file| String::from_utf8_lossy(file).contains("Recovered by hand"));
+    assert!(is_told, "the node's own log tells of it");
 
     start_beside_an_old_node(&mut cluster, survivor, &lost[1]).await;
     let now = cluster.status(survivor).await.expect("it serves");

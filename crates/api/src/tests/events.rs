@@ -196,8 +196,7 @@ async fn a_quiet_stream_carries_comments_and_ends_when_the_node_is_stopped() {
 async fn a_reader_gets_a_reset_and_further_events_while_history_is_fetched() {
     let (folder, (app, node)) = (tempfile::tempdir().unwrap(), start_with_ended_jobs(1));
     (1..=9).for_each(|id| node.run(node.accept(id, "echo", b""), b""));
-    let log = logdb::Log::in_memory("n1");
-    let history = storage::History::open(folder.path(), protocol::ClusterId(0xabc), log).await.unwrap();
+    let history = storage::History::open(folder.path(), protocol::ClusterId(0xabc)).await.unwrap();
     history.restored(&node.view().ledger);
     history.progress().wait_for(|progress| !progress.missing.is_empty()).await.unwrap();
     node.handle.history.set(Some(history));

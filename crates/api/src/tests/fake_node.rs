@@ -360,7 +360,7 @@ pub(super) fn start_with_log_store(logdb: String) -> (GuardedService, FakeNode) 
 
 /// Like [`start`], with a ledger that holds at most `ended_jobs` ended jobs, and a history for the others.
 pub(super) async fn start_with_history(folder: &Path, ended_jobs: u64) -> (GuardedService, FakeNode) {
-    let history = History::open(folder, ClusterId(0xabc), logdb::Log::in_memory("n1")).await.unwrap();
+    let history = History::open(folder, ClusterId(0xabc)).await.unwrap();
     let bounds = LedgerLimits { ended_jobs, facts: 1, ..LedgerLimits::default() };
     start_with_ledger(settings(true, None), Ledger::with_limits(bounds), Some(history), protocol::LEVEL)
 }

@@ -17,11 +17,9 @@ impl Driver {
             return;
         }
         let (member, identity, settings) = (self.me.clone(), self.identity, Arc::clone(&self.settings));
-        let (results, log, former) =
-            (self.senders.joined.clone(), self.log.clone(), core.ledger().former_clusters().to_vec());
+        let (results, former) = (self.senders.joined.clone(), core.ledger().former_clusters().to_vec());
         self.joining = Some(self.handle.spawn(async move {
-            let returning_member =
-                ReturningMember { member, identity, former, settings: &settings, log: &log };
+            let returning_member = ReturningMember { member, identity, former, settings: &settings };
             let joined = membership::join(returning_member, &addresses).await;
             // An error means that the event loop has ended.
             let _ = results.send(joined).await;

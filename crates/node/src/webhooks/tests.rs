@@ -178,7 +178,7 @@ async fn a_machine_without_certificate_authorities_says_so_and_one_with_others_d
 async fn queue(folder: &std::path::Path) -> (CallQueue, RequestReceiver) {
     let log = logdb::Log::in_memory("n1");
     let history = CurrentHistory::default();
-    history.set(Some(History::open(folder, protocol::ClusterId(1), log.clone()).await.unwrap()));
+    history.set(Some(History::open(folder, protocol::ClusterId(1)).await.unwrap()));
     let (requests, reports) = request_queue(10);
     let context = CallContext { client: client(&["127.0.0.1"], &[]), history, log, requests };
     let pause = Duration::from_millis(20);

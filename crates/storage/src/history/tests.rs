@@ -129,7 +129,7 @@ impl Model {
 }
 
 async fn open(folder: &Path) -> History {
-    History::open(folder, CLUSTER, logdb::Log::in_memory("n1")).await.unwrap()
+    History::open(folder, CLUSTER).await.unwrap()
 }
 
 /// Waits until everything up to this log entry is in the tables.
@@ -349,7 +349,7 @@ async fn what_a_snapshot_jumped_over_is_known_to_be_missing() {
 async fn another_clusters_archive_is_refused_by_name() {
     let folder = TempDir::new().unwrap();
     open(folder.path()).await.close().await;
-    let other = History::open(folder.path(), ClusterId(8), logdb::Log::in_memory("n1")).await;
+    let other = History::open(folder.path(), ClusterId(8)).await;
     let text = other.unwrap_err().to_string();
     assert!(text.contains("history.sqlite") && text.contains("another cluster"), "{text}");
 }
@@ -359,8 +359,7 @@ async fn a_damaged_file_is_refused_with_advice() {
     let folder = TempDir::new().unwrap();
     std::fs::create_dir(folder.path().join("archive")).unwrap();
     std::fs::write(folder.path().join(DATABASE_FILE), vec![b'x'; 10_000]).unwrap();
-    let text =
-        History::open(folder.path(), CLUSTER, logdb::Log::in_memory("n1")).await.unwrap_err().to_string();
+    let text = History::open(folder.path(), CLUSTER).await.unwrap_err().to_string();
     assert!(text.contains("history.sqlite") && text.contains("move it away"), "{text}");
 }
 

@@ -67,8 +67,7 @@ impl HistoryWriter {
             self.unsynced_since.get_or_insert_with(Instant::now);
             self.set_error(None);
             if let Some(damage) = self.tables.damage() {
-                let line = format!("history is kept longer than it should be: {damage}");
-                self.state.log.record(logdb::Level::Warn, "archive", None, line);
+                tracing::warn!(name: "archive", "history is kept longer than it should be: {damage}");
             }
             self.publish_progress(None);
             if self.is_checkpoint_due() {
@@ -148,11 +147,10 @@ impl HistoryWriter {
         let mut last_error = locked(&self.state.last_error);
         match (error, last_error.is_some()) {
             (Some(error), false) => {
-                let line = format!("the archive cannot be written, its backlog grows: {error}");
-                self.state.log.record(logdb::Level::Error, "archive", None, &line);
+                tracing::error!(name: "archive", "the archive cannot be written, its backlog grows: {error}");
             }
             (None, true) => {
-                self.state.log.record(logdb::Level::Info, "archive", None, "the archive is written again");
+                tracing::info!(name: "archive", "the archive is written again");
             }
             _ => {}
         }

@@ -118,8 +118,7 @@ async fn check_folder(release: Release) {
     let (identity, ledger) = replayed(&mut lock(data.path()).unwrap(), &expected);
     assert_eq!(identity.cluster.to_string(), expected["cluster"], "{release:?}");
     check_ledger(&ledger, &expected);
-    let history =
-        History::open(data.path(), identity.cluster, logdb::Log::in_memory("master")).await.unwrap();
+    let history = History::open(data.path(), identity.cluster).await.unwrap();
     for expected in items(&expected["jobs"]) {
         let id = id_in(&expected["job"]["id"]);
         check_job(&ledger.job(id).expect("the ledger has it"), expected);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
+use std::time::Duration;
 
 use bytes::Bytes;
 use consensus::{HardState, LogWrite};
@@ -87,8 +88,7 @@ fn node() -> (TempDir, u64) {
     assert_eq!(events.recv_timeout(TIMEOUT).unwrap(), DiskEvent::Synced { number: 1 });
     drop(wal.close().join());
     block(async {
-        let log = logdb::Log::in_memory("anna");
-        History::open(dir.path(), FORMER, log).await.unwrap().close().await;
+        History::open(dir.path(), FORMER).await.unwrap().close().await;
     });
     (dir, last)
 }
@@ -126,8 +126,7 @@ fn assert_recovered(data: &Path, last: u64) -> Identity {
         Some(&FactKind::Recovered { epoch: 1, node: ANNA, name })
     );
     block(async {
-        let log = logdb::Log::in_memory("anna");
-        let history = History::open(data, identity.cluster, log).await.unwrap();
+        let history = History::open(data, identity.cluster).await.unwrap();
         let progress = history.progress().borrow().clone();
         assert_eq!((progress.applied, progress.last_end, progress.missing), (last + 1, 1, Vec::new()));
         assert_eq!(history.job(JobId(1)).await.unwrap().as_ref(), ledger.job(JobId(1)).as_ref());
@@ -171,10 +170,6 @@ fn the_new_memory_holds_all_of_the_log_also_what_nobody_knew_to_be_agreed_on() {
         let kept = fs::read(result.aside.join(name)).unwrap();
         assert!(before[Path::new(name)] == kept, "{name} is set aside as it was");
     }
-    let line = fs::read_dir(dir.path().join(logdb::LOG_FOLDER))
-        .unwrap()
-        .map(|file| fs::read_to_string(file.unwrap().path()).unwrap());
-    assert!(line.collect::<String>().contains("Recovered by hand"), "the node's own log tells of it");
 }
 
 #[test]
@@ -236,8 +231,7 @@ fn anothers_archive_is_noticed_before_anything_is_changed() {
     let (dir, last) = node();
     fs::remove_dir_all(dir.path().join("archive")).unwrap();
     block(async {
-        let log = logdb::Log::in_memory("anna");
-        History::open(dir.path(), ClusterId(99), log).await.unwrap().close().await;
+        History::open(dir.path(), ClusterId(99)).await.unwrap().close().await;
     });
     let refused = recover(dir.path()).unwrap_err();
     assert!(matches!(refused, RecoveryError::History(HistoryError::OtherCluster { .. })), "{refused}");

@@ -1,13 +1,17 @@
 //! `recover`: continues the cluster from one surviving node's disk after a majority of its voters is lost for good.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::Args;
-use storage::{RecoveryError, RecoveryPlan, RecoverySource, recover, would_recover};
+use storage::{RecoveryError, RecoveryPlan, RecoveryResult, RecoverySource, recover, would_recover};
 
 use super::folder_owner::FolderOwner;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output;
+
+/// Time limit for writing the line about the recovery to the node's own log.
+const LOG_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The data folder.
 #[derive(Clone, Debug, Args)]
@@ -39,7 +43,8 @@ pub(crate) fn run(flags: &RecoverFlags) -> Outcome {
     if let RecoveryPlan::Begin(survivor) = &plan {
         output::print_notice(&describe_source(data, survivor));
     }
-    let (recovery, restored) = (recover(data), owner.restore_after_writing());
+    let recovery = recover(data).inspect(|recovery| log_recovery(data, recovery));
+    let restored = owner.restore_after_writing();
     let recovery = recovery.map_err(failed)?;
     output::line(&format!(
         "recovered: node {} is the only voter of cluster {}, epoch {}; the old data is in {}",
@@ -53,6 +58,20 @@ pub(crate) fn run(flags: &RecoverFlags) -> Outcome {
          data folder is refused until `understudy repair` has set that aside. `understudy forget NODE` removes nodes that do not return",
     );
     restored.map(|()| Exit::Ok)
+}
+
+/// Writes a line to the node's own log. The cluster's log records the recovery too.
+fn log_recovery(data: &Path, recovery: &RecoveryResult) {
+    let RecoveryResult { identity, name, epoch, index, aside } = recovery;
+    let line = format!(
+        "Recovered by hand from this disk at index {index}: cluster {}, epoch {epoch}, the old data is in {}",
+        identity.cluster,
+        aside.display()
+    );
+    if let Ok(log) = logdb::Log::open(name, Some(&data.join(logdb::LOG_FOLDER)), None) {
+        log.record(logdb::Level::Warn, "recovered", None, &line);
+        log.flush(LOG_TIMEOUT);
+    }
 }
 
 /// Describes what `--yes` would do.

@@ -200,8 +200,8 @@ async fn a_write_of_an_earlier_start_that_comes_late_doubles_nothing() {
 #[tokio::test]
 async fn a_damaged_row_keeps_facts_longer_and_nothing_else_waits() {
     let folder = TempDir::new().unwrap();
-    let log = logdb::Log::in_memory("n1");
-    let history = History::open(folder.path(), CLUSTER, log.clone()).await.unwrap();
+    let log = logdb::diagnostics::shared_log();
+    let history = History::open(folder.path(), CLUSTER).await.unwrap();
     let mut model = Model::new();
     (1..=20).for_each(|id| model.run(id, labelled("echo", &[])));
     push_all(&mut model, &history);
@@ -212,7 +212,7 @@ async fn a_damaged_row_keeps_facts_longer_and_nothing_else_waits() {
     push_all(&mut model, &history);
     wait_written(&history, model.ledger.applied()).await;
     assert_eq!((history.job(JobId(5)).await.unwrap(), history.first_fact().await.unwrap()), (None, Some(1)));
-    let is_logged = log.newest(9).iter().any(|line| line.message.contains("is damaged"));
+    let is_logged = log.after(0, usize::MAX).iter().any(|line| line.message.contains("is damaged"));
     assert!(is_logged, "{:?}", log.newest(9));
     model.entry(vec![Command::Forget { after: 5, upto: 6 }]);
     push_all(&mut model, &history);
