@@ -8,14 +8,13 @@
 //! ```
 //! Waiting attempts are prefetched, so that the next one can start as soon as a slot is free. A slot is in use from
 //! `running` until the runner reports that the attempt is gone, whatever the state of the job.
-//! If lab workers are attached ([`crate::lab_workers`]), attempts of their classes go to a free one of them first. Such
+//! If workers are attached ([`crate::attached`]), attempts of their classes go to a free one of them first. Such
 //! an attempt stays with its worker until the worker answers. If the worker is late or gone, the leader is asked to
 //! assign the job to another one too.
 
+mod attached;
 mod draining;
-mod lab;
 mod lacks;
-mod recodex;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::ToString;
@@ -25,12 +24,11 @@ use alloc::vec::Vec;
 use protocol::limits::{PROGRESS_SHOWN, REPORT_MS, RESEND_MS};
 use protocol::recodex::CLASS;
 use protocol::{
-    AttemptEnd, AttemptRef, Dispatch, ExpectedAttempts, FailureReason, LAB_HEADER, LedgerCheckpoint, Load,
-    LossCause, Offer, Outcome, Progress, ToMaster, ToNode, WorkerReport,
+    AttemptEnd, AttemptRef, Dispatch, ExpectedAttempts, LAB_HEADER, LedgerCheckpoint, Load, LossCause, Offer,
+    Outcome, Progress, ToMaster, ToNode, WorkerReport,
 };
 
-use crate::lab_workers::{AnswerTimeouts, LabWorkerId, LabWorkers, stronger};
-use crate::recodex_workers::{RECODEX_TIMEOUT_MS, RecodexWorkerId, RecodexWorkers};
+use crate::attached::{AttachedWorkers, WorkerId};
 use crate::waiting::WaitingAttempts;
 pub use lacks::MissingResources;
 
@@ -43,34 +41,22 @@ pub enum Action {
     Run(Dispatch),
     /// Stop an attempt. The runner still has to report its end.
     Kill(AttemptRef),
-    /// Give an attempt to a lab worker.
-    AssignToLabWorker {
-        /// The worker.
-        worker: LabWorkerId,
-        /// The attempt.
-        dispatch: Dispatch,
-    },
-    /// A lab worker is late, so the job is offered to others as well.
-    Late {
-        /// The worker.
-        worker: LabWorkerId,
-        /// Its attempt.
-        attempt: AttemptRef,
-    },
-    /// Give an evaluation to a ReCodEx worker.
-    AssignToRecodexWorker {
-        /// The worker.
-        worker: RecodexWorkerId,
-        /// The evaluation.
-        dispatch: Dispatch,
-    },
-    /// A ReCodEx worker was removed: it was silent for too long, or it has reconnected and named its attempt.
-    RecodexWorkerLost {
-        /// The worker.
-        worker: RecodexWorkerId,
-        /// Its attempt, if any. A result that this connection still sends is late.
-        attempt: Option<AttemptRef>,
-    },
+    /// An action that concerns an attached worker.
+    Attached(WorkerId, AttachedAction),
+}
+
+/// What the driver must do or know about an attached worker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AttachedAction {
+    /// Send it this attempt.
+    Assign(Dispatch),
+    /// It is late with this attempt, so the job is offered to others as well.
+    Late(AttemptRef),
+    /// It was removed, with this attempt: it was silent for too long, or it has reconnected and named the attempt. A result
+    /// that this connection still sends is late.
+    Lost(Option<AttemptRef>),
+    /// Its registration is refused: there are too many workers, or too many different sets of headers.
+    Refused,
 }
 
 /// The state of an attempt that occupies a slot.
@@ -100,7 +86,7 @@ struct UnsettledResult {
 }
 
 /// State machine of a worker: holds the attempts of this node and reports to the leader.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Worker {
     offer: Offer,
     /// The node accepts no new attempts for now.
@@ -116,11 +102,7 @@ pub struct Worker {
     progress: Vec<Progress>,
     held: BTreeMap<AttemptRef, HeldAttempt>,
     waiting: WaitingAttempts,
-    lab_workers: LabWorkers,
-    answer_timeouts: AnswerTimeouts,
-    recodex_workers: RecodexWorkers,
-    recodex_timeout_ms: u64,
-    queue_per_worker: bool,
+    attached: AttachedWorkers,
     /// Attempts of ReCodEx workers that the ledger does not assign to this node yet. Their results are held back.
     adopting: BTreeSet<AttemptRef>,
     /// Attempts that the leader must assign again.
@@ -149,33 +131,7 @@ impl Worker {
     /// Creates a worker without attempts, as at the start of each run.
     #[must_use]
     pub fn new(offer: Offer) -> Self {
-        Self {
-            offer,
-            paused: false,
-            lacks: MissingResources::default(),
-            shutting_down: false,
-            drained: false,
-            load: Load::default(),
-            checkpoint: None,
-            progress: Vec::new(),
-            held: BTreeMap::new(),
-            waiting: WaitingAttempts::default(),
-            lab_workers: LabWorkers::default(),
-            answer_timeouts: AnswerTimeouts::default(),
-            recodex_workers: RecodexWorkers::default(),
-            recodex_timeout_ms: RECODEX_TIMEOUT_MS,
-            queue_per_worker: false,
-            adopting: BTreeSet::new(),
-            returned: BTreeMap::new(),
-            unsettled: BTreeMap::new(),
-            has_leader: false,
-            last_report: 0,
-            echo: 0,
-            since_report_ms: 0,
-            outputs: Vec::new(),
-            #[cfg(feature = "mutants")]
-            mutant: None,
-        }
+        Self { offer, ..Self::default() }
     }
 
     /// Sets a rule to break.
@@ -183,12 +139,6 @@ impl Worker {
     #[must_use]
     pub fn with_mutant(self, mutant: Option<Mutant>) -> Self {
         Self { mutant, ..self }
-    }
-
-    /// Sets the time that lab workers have for a job.
-    #[must_use]
-    pub fn with_answer_timeouts(self, answer_timeouts: AnswerTimeouts) -> Self {
-        Self { answer_timeouts, ..self }
     }
 
     /// Handles a new session with a leader (true) or its end (false). A new session restarts the numbering, and
@@ -271,8 +221,7 @@ impl Worker {
 
     /// Advances the time. Sends due reports and repeats unconfirmed results.
     pub fn tick(&mut self, elapsed_ms: u64) {
-        self.check_lab_timeouts(elapsed_ms);
-        self.check_recodex_timeouts(elapsed_ms);
+        self.check_deadlines(elapsed_ms);
         self.since_report_ms = self.since_report_ms.saturating_add(elapsed_ms);
         if self.since_report_ms >= REPORT_MS {
             self.report();
@@ -302,9 +251,7 @@ impl Worker {
 
     /// Attempts that occupy a slot or wait for one.
     pub fn held(&self) -> impl Iterator<Item = AttemptRef> + '_ {
-        let own = self.held.keys().copied();
-        let recodex_attempts = self.recodex_workers.held().map(|(attempt, _)| attempt);
-        own.chain(self.lab_workers.held()).chain(recodex_attempts).chain(self.waiting.attempts())
+        self.held.keys().copied().chain(self.attached.held()).chain(self.waiting.attempts())
     }
 
     /// Attempts that wait for a slot or an attached worker, the next one first.
@@ -322,8 +269,7 @@ impl Worker {
     fn on_dispatch(&mut self, dispatch: Dispatch) {
         let attempt = dispatch.attempt;
         let known = self.held.contains_key(&attempt)
-            || self.lab_workers.holds(attempt)
-            || self.recodex_workers.holds(attempt)
+            || self.attached.holds(attempt)
             || self.waiting.contains(attempt)
             || self.unsettled.contains_key(&attempt)
             || self.returned.contains_key(&attempt);
@@ -337,45 +283,38 @@ impl Worker {
     /// Starts an attempt on a free attached worker of its class, or in a free slot if this node runs the class itself.
     /// Returns false if neither is free.
     fn start(&mut self, dispatch: &Dispatch) -> bool {
-        let (class, attempt) = (&dispatch.spec.class, dispatch.attempt);
-        if dispatch.spec.extensions.recodex.is_some() {
-            return self.start_on_recodex_worker(dispatch);
+        if self.start_attached(dispatch) {
+            return true;
         }
-        let answer_timeout_ms = self.answer_timeouts.of(class);
-        if let Some(worker) =
-            self.lab_workers.assign(class, attempt, answer_timeout_ms, dispatch.spec.timeout_ms)
-        {
-            self.outputs.push(Action::AssignToLabWorker { worker, dispatch: dispatch.clone() });
-        } else if self.held.len() < self.offer.slots as usize && self.offer.runs_itself(class) {
-            self.held.insert(attempt, HeldAttempt::Running);
+        let spec = &dispatch.spec;
+        let runs =
+            self.has_free_slot() && spec.extensions.recodex.is_none() && self.offer.runs_itself(&spec.class);
+        if runs {
+            self.held.insert(dispatch.attempt, HeldAttempt::Running);
             self.outputs.push(Action::Run(dispatch.clone()));
-        } else {
-            return false;
         }
-        true
+        runs
+    }
+
+    fn has_free_slot(&self) -> bool {
+        self.held.len() < self.offer.slots as usize
     }
 
     /// Starts waiting attempts in the free slots of this node.
     fn fill_slots(&mut self) {
-        while self.held.len() < self.offer.slots as usize {
-            let next = self.waiting.first_where(|class| self.offer.runs_itself(class)).cloned();
-            let Some(next) = next else { break };
-            if !self.start(&next) {
-                break;
-            }
+        while self.has_free_slot()
+            && let Some(next) = self.waiting.first_where(|class| self.offer.runs_itself(class)).cloned()
+            && self.start(&next)
+        {
             self.waiting.remove(next.attempt);
         }
     }
 
     /// Returns waiting attempts that this node can no longer run, because the attached workers for them have left.
     fn return_unserved(&mut self) {
+        let mut returned = self.waiting.remove_of(CLASS, |dispatch| !self.offer.can_run(&dispatch.spec));
         let unserved = |class: &str| class != CLASS && !self.offer.serves(class);
-        let mut returned = Vec::new();
         while let Some(attempt) = self.waiting.first_where(unserved).map(|dispatch| dispatch.attempt) {
-            self.waiting.remove(attempt);
-            returned.push(attempt);
-        }
-        for attempt in self.unsuitable() {
             self.waiting.remove(attempt);
             returned.push(attempt);
         }
@@ -398,22 +337,11 @@ impl Worker {
 
     fn give_back(&mut self, attempt: AttemptRef, cause: LossCause) {
         if !self.unsettled.contains_key(&attempt) {
-            let cause = self.returned.get(&attempt).map_or(cause, |known| stronger(cause, known.cause));
+            // Of two causes, `WorkerGone` takes precedence.
+            let known = self.returned.get(&attempt).map(|known| known.cause);
+            let cause = known.filter(|known| *known == LossCause::WorkerGone).unwrap_or(cause);
             self.returned.insert(attempt, ReturnedAttempt { cause, report_before: self.last_report });
         }
-    }
-
-    /// Handles a change of the attached workers. Reports it at once, starts attempts on free workers, and returns those
-    /// that no worker here can run any more.
-    fn on_workers_changed(&mut self) {
-        self.offer.lab_workers = self.lab_workers.counts();
-        self.offer.pools = self.recodex_workers.pools();
-        for class in self.waiting.classes() {
-            self.fill_lab_workers(&class);
-        }
-        self.fill_recodex_workers();
-        self.return_unserved();
-        self.report();
     }
 
     /// Processes the leader's complete list. Stops and removes attempts that are not on it.
@@ -439,11 +367,6 @@ impl Worker {
                 self.outputs.push(Action::Kill(*attempt));
             }
         }
-    }
-
-    /// Records a failure of an attempt that the runner could not accept.
-    pub fn could_not_run(&mut self, attempt: AttemptRef, why: &str) {
-        self.on_end(attempt, Outcome::failure(FailureReason::Exit, why.to_string()));
     }
 
     fn keep_result(&mut self, attempt: AttemptRef, outcome: Outcome) {
@@ -477,7 +400,7 @@ impl Worker {
             load: self.load,
             checkpoint: self.checkpoint,
             progress: self.progress.clone(),
-            pools: self.recodex_workers.held().collect(),
+            pools: self.attached.held_in_pools().collect(),
             // The node core fills these in.
             level: 0,
             wall_ms: 0,

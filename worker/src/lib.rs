@@ -19,15 +19,13 @@
 
 extern crate alloc;
 
+mod attached;
 mod attempts;
 mod gateway;
-mod lab_workers;
-mod recodex_workers;
 mod waiting;
 
+pub use attached::{AnswerTimeouts, ClaimedJob, WorkerId};
 #[cfg(feature = "mutants")]
 pub use attempts::Mutant;
-pub use attempts::{Action, MissingResources, Worker};
+pub use attempts::{Action, AttachedAction, MissingResources, Worker};
 pub use gateway::{Gateway, GatewayAction, GatewayFull, RequestOutcome};
-pub use lab_workers::{AnswerTimeouts, LabWorkerId};
-pub use recodex_workers::{ClaimedJob, RecodexWorkerId};

@@ -54,6 +54,14 @@ impl WaitingAttempts {
         numbers.filter_map(|number| self.dispatches.get(number))
     }
 
+    /// Removes the attempts of a class for which `unwanted` returns true, and returns them.
+    pub(crate) fn remove_of(&mut self, class: &str, unwanted: impl Fn(&Dispatch) -> bool) -> Vec<AttemptRef> {
+        let removed: Vec<AttemptRef> =
+            self.of(class).filter(|one| unwanted(one)).map(|one| one.attempt).collect();
+        removed.iter().for_each(|attempt| drop(self.remove(*attempt)));
+        removed
+    }
+
     pub(crate) fn classes(&self) -> Vec<String> {
         self.by_class.keys().cloned().collect()
     }

@@ -7,10 +7,10 @@ use protocol::{
     AttemptEnd, AttemptRef, Dispatch, ExpectedAttempts, FailureReason, JobId, JobSpec, LossCause, Offer,
     Outcome, ToMaster, ToNode, WorkerReport, submit,
 };
-use worker::{Action, AnswerTimeouts, LabWorkerId, Worker};
+use worker::{Action, AnswerTimeouts, AttachedAction, Worker, WorkerId};
 
-const ANNA: LabWorkerId = LabWorkerId(1);
-const BERT: LabWorkerId = LabWorkerId(2);
+const ANNA: WorkerId = WorkerId::Lab(1);
+const BERT: WorkerId = WorkerId::Lab(2);
 
 fn attempt(job: u128, attempt: u32) -> AttemptRef {
     AttemptRef { job: JobId(job), attempt }
@@ -29,9 +29,9 @@ fn node() -> Worker {
     worker
 }
 
-fn handed(outputs: &[Action]) -> Vec<(LabWorkerId, AttemptRef)> {
+fn handed(outputs: &[Action]) -> Vec<(WorkerId, AttemptRef)> {
     let hand = |output: &Action| match output {
-        Action::AssignToLabWorker { worker, dispatch } => Some((*worker, dispatch.attempt)),
+        Action::Attached(worker, AttachedAction::Assign(dispatch)) => Some((*worker, dispatch.attempt)),
         _ => None,
     };
     outputs.iter().filter_map(hand).collect()
@@ -96,10 +96,12 @@ fn a_late_worker_keeps_its_job_which_is_given_back_and_its_answer_still_counts()
     give(&mut node, attempt(1, 1), submit::defaults("B"));
     node.drain();
     node.tick(ANSWER_WINDOW_MS - 1);
-    assert!(!node.drain().iter().any(|output| matches!(output, Action::Late { .. })));
+    assert!(
+        !node.drain().iter().any(|output| matches!(output, Action::Attached(_, AttachedAction::Late(_))))
+    );
     node.tick(1);
     let outputs = node.drain();
-    assert!(outputs.contains(&Action::Late { worker: ANNA, attempt: attempt(1, 1) }));
+    assert!(outputs.contains(&Action::Attached(ANNA, AttachedAction::Late(attempt(1, 1)))));
     let report = last_report(&outputs);
     assert_eq!(report.returned, [(attempt(1, 1), LossCause::Late)]);
     assert_eq!(report.held, [attempt(1, 1)], "a slow worker is not forgotten");
@@ -134,7 +136,7 @@ fn a_worker_that_leaves_gives_its_job_back_at_once_and_may_return_with_it_for_a_
     let mut node = node();
     node.attach_lab_worker(ANNA, "B");
     give(&mut node, attempt(1, 1), submit::defaults("B"));
-    node.on_lab_worker_left(ANNA);
+    node.on_worker_left(ANNA);
     let report = last_report(&node.drain());
     assert_eq!(
         (report.returned, report.held),
@@ -144,7 +146,7 @@ fn a_worker_that_leaves_gives_its_job_back_at_once_and_may_return_with_it_for_a_
     node.on_lab_result(ANNA, "B", done());
     assert_eq!(results(&node.drain()), [(attempt(1, 1), AttemptEnd::Success)]);
     give(&mut node, attempt(2, 1), submit::defaults("B"));
-    node.on_lab_worker_left(ANNA);
+    node.on_worker_left(ANNA);
     node.tick(LAB_RECONNECT_MS);
     assert_eq!(last_report(&node.drain()).held, [], "it will not come back");
 }
@@ -159,7 +161,7 @@ fn a_worker_that_registers_anew_holds_nothing_and_a_free_one_that_leaves_is_forg
     assert_eq!((report.returned, report.held), (vec![(attempt(1, 1), LossCause::WorkerGone)], vec![]));
     give(&mut node, attempt(1, 1), submit::defaults("B"));
     assert_eq!(handed(&node.drain()), [], "what was given back is not taken again");
-    node.on_lab_worker_left(ANNA);
+    node.on_worker_left(ANNA);
     assert_eq!(last_report(&node.drain()).offer.workers_for("B"), 0);
 }
 

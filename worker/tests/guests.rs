@@ -6,11 +6,11 @@ use protocol::{
     AttemptRef, Dispatch, ExpectedAttempts, JobId, LossCause, Offer, Outcome, ToMaster, ToNode, WorkerReport,
 };
 use std::sync::Arc;
-use worker::{Action, ClaimedJob, RecodexWorkerId, Worker};
+use worker::{Action, AttachedAction, ClaimedJob, Worker, WorkerId};
 
 const TIMEOUT_MS: u64 = 4_000;
-const ONE: RecodexWorkerId = RecodexWorkerId(1);
-const TWO: RecodexWorkerId = RecodexWorkerId(2);
+const ONE: WorkerId = WorkerId::Recodex(1);
+const TWO: WorkerId = WorkerId::Recodex(2);
 
 fn worker() -> Worker {
     let mut worker = Worker::new(Offer::default()).with_recodex_workers(TIMEOUT_MS, false);
@@ -33,28 +33,28 @@ fn dispatch(job: u128, wanted: &[(&str, &str)]) -> Dispatch {
     Dispatch { attempt: AttemptRef { job: JobId(job), attempt: 1 }, term: 1, spec: Arc::new(spec) }
 }
 
-fn give(worker: &mut Worker, dispatch: &Dispatch) -> Vec<RecodexWorkerId> {
+fn give(worker: &mut Worker, dispatch: &Dispatch) -> Vec<WorkerId> {
     worker.on_message(ToNode::Dispatch(dispatch.clone()));
     handed(worker)
 }
 
-fn handed(worker: &mut Worker) -> Vec<RecodexWorkerId> {
+fn handed(worker: &mut Worker) -> Vec<WorkerId> {
     let outputs = worker.drain().into_iter();
     let ids = outputs.filter_map(|output| match output {
-        Action::AssignToRecodexWorker { worker: id, .. } => Some(id),
+        Action::Attached(id, AttachedAction::Assign(_)) => Some(id),
         _ => None,
     });
     ids.collect()
 }
 
 /// Returns the next report and the workers that were lost until then.
-fn report(worker: &mut Worker) -> (WorkerReport, Vec<(RecodexWorkerId, Option<AttemptRef>)>) {
+fn report(worker: &mut Worker) -> (WorkerReport, Vec<(WorkerId, Option<AttemptRef>)>) {
     worker.tick(REPORT_MS);
     let (mut last, mut gone) = (None, Vec::new());
     for output in worker.drain() {
         match output {
             Action::Send(ToMaster::Report(report)) => last = Some(*report),
-            Action::RecodexWorkerLost { worker: id, attempt } => gone.push((id, attempt)),
+            Action::Attached(id, AttachedAction::Lost(attempt)) => gone.push((id, attempt)),
             _ => {}
         }
     }
@@ -86,7 +86,7 @@ fn workers_of_the_same_headers_are_one_pool_and_the_first_that_registered_gets_t
     assert!(worker.attach_recodex_worker(ONE, &able, ClaimedJob::Nothing, false));
     assert!(worker.attach_recodex_worker(TWO, &headers(&[("env", "c")]), ClaimedJob::Nothing, false));
     assert!(worker.attach_recodex_worker(
-        RecodexWorkerId(3),
+        WorkerId::Recodex(3),
         &headers(&[("env", "c")]),
         ClaimedJob::Nothing,
         false
@@ -96,7 +96,7 @@ fn workers_of_the_same_headers_are_one_pool_and_the_first_that_registered_gets_t
     worker.drain();
     assert_eq!(give(&mut worker, &dispatch(1, &[("env", "c")])), [ONE]);
     assert_eq!(give(&mut worker, &dispatch(2, &[("env", "c")])), [TWO]);
-    assert_eq!(give(&mut worker, &dispatch(3, &[("env", "c")])), [RecodexWorkerId(3)]);
+    assert_eq!(give(&mut worker, &dispatch(3, &[("env", "c")])), [WorkerId::Recodex(3)]);
     // The next evaluation waits for the first free worker. One that no worker here accepts goes back.
     assert_eq!(give(&mut worker, &dispatch(4, &[("env", "c")])), []);
     assert_eq!(give(&mut worker, &dispatch(5, &[("env", "rust")])), []);
@@ -116,7 +116,7 @@ fn a_silent_worker_is_lost_with_its_job_and_one_that_pings_is_not() {
     give(&mut worker, &given);
     let mut lost = Vec::new();
     for _ in 0..TIMEOUT_MS / REPORT_MS {
-        worker.on_recodex_message(TWO);
+        worker.on_worker_seen(TWO);
         let (reported, gone) = report(&mut worker);
         lost.extend(gone);
         assert_eq!(reported.returned.is_empty(), lost.is_empty());
@@ -141,7 +141,7 @@ fn a_worker_that_reconnects_keeps_its_attempt_and_the_one_it_was_is_no_more() {
     worker.attach_recodex_worker(ONE, &able, ClaimedJob::Nothing, false);
     let given = dispatch(1, &[("env", "c")]);
     assert_eq!(give(&mut worker, &given), [ONE]);
-    worker.on_recodex_worker_left(ONE);
+    worker.on_worker_left(ONE);
     assert_eq!(worker.held().collect::<Vec<_>>(), [given.attempt], "it may come back");
     worker.attach_recodex_worker(TWO, &able, ClaimedJob::Attempt(given.attempt), false);
     assert_eq!(worker.offer().pools.values().map(|pool| pool.workers).sum::<u32>(), 1);
@@ -149,7 +149,7 @@ fn a_worker_that_reconnects_keeps_its_attempt_and_the_one_it_was_is_no_more() {
     // The leader repeats the dispatch because it may have been lost. The attempt is already here.
     assert_eq!(give(&mut worker, &given), []);
     for _ in 0..2 * TIMEOUT_MS / REPORT_MS {
-        worker.on_recodex_message(TWO);
+        worker.on_worker_seen(TWO);
         let (reported, gone) = report(&mut worker);
         assert_eq!((gone, reported.returned, reported.held), (vec![], vec![], vec![given.attempt]));
     }
@@ -164,7 +164,7 @@ fn a_worker_that_reconnects_keeps_its_attempt_and_the_one_it_was_is_no_more() {
 fn a_free_worker_whose_connection_is_gone_gets_nothing() {
     let mut worker = worker();
     worker.attach_recodex_worker(ONE, &headers(&[("env", "c")]), ClaimedJob::Nothing, false);
-    worker.on_recodex_worker_left(ONE);
+    worker.on_worker_left(ONE);
     assert!(worker.offer().pools.is_empty());
     worker.drain();
     assert_eq!(give(&mut worker, &dispatch(1, &[("env", "c")])), []);
@@ -242,7 +242,7 @@ fn with_a_queue_for_each_they_get_jobs_in_turn_which_stay_with_them_until_they_a
     }
     worker.drain();
     let jobs: Vec<Dispatch> = (1..=5).map(|job| dispatch(job, &[("env", "c")])).collect();
-    let given: Vec<RecodexWorkerId> = jobs.iter().flat_map(|job| give(&mut worker, job)).collect();
+    let given: Vec<WorkerId> = jobs.iter().flat_map(|job| give(&mut worker, job)).collect();
     assert_eq!(given, [ONE, TWO]);
     // The fourth job is in the second worker's queue, so that worker gets it although the third is older.
     worker.on_recodex_result(TWO, good());
@@ -252,7 +252,7 @@ fn with_a_queue_for_each_they_get_jobs_in_turn_which_stay_with_them_until_they_a
     // Once the other worker is lost, any worker can get these jobs.
     let mut all = Vec::new();
     for _ in 0..TIMEOUT_MS / REPORT_MS {
-        worker.on_recodex_message(TWO);
+        worker.on_worker_seen(TWO);
         worker.tick(REPORT_MS);
         all.extend(handed(&mut worker));
     }

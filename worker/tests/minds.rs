@@ -7,7 +7,7 @@ use protocol::{
     Answer, AttemptRef, Dispatch, ExpectedAttempts, JobId, LossCause, NodeId, Offer, Outcome, Progress,
     Refusal, Request, ResultVerdict, ToMaster, ToNode, submit,
 };
-use worker::{Action, Gateway, GatewayAction, MissingResources, RequestOutcome, Worker};
+use worker::{Action, AttachedAction, Gateway, GatewayAction, MissingResources, RequestOutcome, Worker};
 
 const ANNA: NodeId = NodeId(1);
 const BERT: NodeId = NodeId(2);
@@ -306,7 +306,7 @@ fn what_goes_back_is_told_until_a_list_answers_a_report_of_it() {
 fn what_waits_keeps_its_order_within_the_classes_that_can_begin() {
     let offer = Offer { slots: 1, classes: ["echo", "hash"].map(String::from).into(), ..Offer::default() };
     let mut worker = Worker::new(offer);
-    worker.attach_lab_worker(worker::LabWorkerId(1), "lab");
+    worker.attach_lab_worker(worker::WorkerId::Lab(1), "lab");
     for (job, class) in [(1, "echo"), (2, "lab"), (3, "lab"), (4, "hash"), (5, "echo")] {
         let spec = Arc::new(submit::defaults(class));
         worker.on_message(ToNode::Dispatch(Dispatch { attempt: attempt(job, 1), term: 1, spec }));
@@ -315,9 +315,11 @@ fn what_waits_keeps_its_order_within_the_classes_that_can_begin() {
     worker.drain();
     worker.on_end(attempt(1, 1), done());
     assert_eq!(runs(&worker.drain()), [attempt(4, 1)], "what an attached worker is to do is passed by");
-    worker.on_lab_result(worker::LabWorkerId(1), "lab", done());
-    let handed =
-        worker.drain().into_iter().filter(|output| matches!(output, Action::AssignToLabWorker { .. }));
+    worker.on_lab_result(worker::WorkerId::Lab(1), "lab", done());
+    let handed = worker
+        .drain()
+        .into_iter()
+        .filter(|output| matches!(output, Action::Attached(_, AttachedAction::Assign(_))));
     assert_eq!((handed.count(), worker.waiting().count()), (1, 1));
 }
 
@@ -386,7 +388,7 @@ fn a_worker_that_lacks_something_gives_its_attempts_back_uncounted_and_takes_non
         for_all: Some("file handles".to_string()),
         ..MissingResources::default()
     });
-    worker.return_unstarted(first);
+    worker.return_attempt(first, LossCause::NotStarted);
     let outputs = worker.drain();
     assert_eq!(
         (runs(&outputs), results(&outputs)),

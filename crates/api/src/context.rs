@@ -10,8 +10,8 @@ use axum::response::Response;
 use http_service::{AccessRules, Problem, ProblemKind};
 use node::webhooks::WebhookClient;
 use node::{
-    JobIdGenerator, JobSnapshot, LedgerDigest, NodeContext, NodeEvent, NodeRequest, NodeView, RefusalLog,
-    RequestOutcome, RequestReply, json, membership,
+    JobSnapshot, LedgerDigest, NodeContext, NodeEvent, NodeRequest, NodeView, RefusalLog, RequestOutcome,
+    RequestReply, json, membership,
 };
 use protocol::{Answer, Job, JobId, NodeId, Refusal, Request, limits};
 use tokio::sync::{OnceCell, Semaphore, broadcast, oneshot};
@@ -49,7 +49,7 @@ pub(super) struct ApiState {
     known_nodes: Mutex<Option<(Instant, Arc<KnownNodes>)>>,
     /// The highest level of the cluster that this node has seen.
     pub(super) level: AtomicU16,
-    id_generator: Mutex<JobIdGenerator>,
+    id_generator: Mutex<system::IdGenerator>,
     pub(super) cache: CacheCounters,
     pub(super) webhook_client: OnceCell<WebhookClient>,
     /// Tests of webhooks that may run at once.
@@ -406,7 +406,7 @@ impl ApiContext {
     /// Generates `jobs` consecutive job ids and returns the first.
     pub(super) fn generate_ids(&self, jobs: usize) -> Result<JobId, Problem> {
         let id = self.id_generator.lock().unwrap_or_else(PoisonError::into_inner).jobs(jobs);
-        id.map_err(|error| Problem::new(ProblemKind::Internal, error.to_string()).not_accepted())
+        id.map(JobId).map_err(|error| Problem::new(ProblemKind::Internal, error.to_string()).not_accepted())
     }
 }
 

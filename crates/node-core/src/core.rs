@@ -9,12 +9,12 @@ use protocol::limits::{LIVENESS_MS, REJOIN_MS};
 use protocol::{CommandBatch, Envelope, NodeId, NodeLoad, ToMaster, ToNode};
 use worker::{Gateway, Worker};
 
+use crate::attached::PendingReassignments;
 use crate::batching::BatchTarget;
 use crate::digests::LedgerDigests;
 use crate::leadership::{LEADERSHIP_CHECK_ID, LeaveState};
 use crate::mutant::Mutant;
 use crate::payloads::SharedPayloads;
-use crate::recodex::PendingReassignments;
 use crate::requests::PendingReads;
 use crate::{CoreSettings, Input, Output, SessionOrder};
 
@@ -191,24 +191,9 @@ impl NodeCore {
             Input::Request { request_id, request } => self.request(request_id, request),
             Input::Read { request_id } => self.read(request_id),
             Input::Ended { attempt, outcome } => self.worker.on_end(attempt, outcome),
-            Input::NotStarted { attempt } => self.worker.return_unstarted(attempt),
-            Input::Killed { attempt, cause } => self.worker.return_killed(attempt, cause),
+            Input::Returned { attempt, cause } => self.worker.return_attempt(attempt, cause),
             Input::Lacks(lacks) => self.worker.set_missing_resources(lacks),
-            Input::LabWorkerFree { worker, class } => {
-                if !self.worker.attach_lab_worker(worker, &class) {
-                    self.outputs.push(Output::TooManyLabWorkers { worker });
-                }
-            }
-            Input::LabWorkerDisconnected { worker } => self.worker.on_lab_worker_left(worker),
-            Input::LabWorkerDone { worker, class, outcome } => {
-                self.worker.on_lab_result(worker, &class, outcome)
-            }
-            Input::RecodexWorkerRegistered { worker, headers, current_job } => {
-                self.register_recodex_worker(worker, &headers, current_job)
-            }
-            Input::RecodexWorkerSeen { worker } => self.worker.on_recodex_message(worker),
-            Input::RecodexWorkerDisconnected { worker } => self.worker.on_recodex_worker_left(worker),
-            Input::RecodexWorkerDone { worker, outcome } => self.recodex_worker_done(worker, outcome),
+            Input::Attached(worker, event) => self.on_attached(worker, event),
             Input::CallsSettled { delivered, lost } => {
                 // Another leader makes the calls again.
                 if let Some(master) = &mut self.master {

@@ -21,6 +21,7 @@
 //! **Leaves out:** all I/O, and texts for people.
 
 mod apply;
+mod attached;
 mod batching;
 mod core;
 mod digests;
@@ -28,12 +29,12 @@ mod leadership;
 mod messages;
 mod mutant;
 mod payloads;
-mod recodex;
 mod requests;
 mod snapshots;
 #[cfg(test)]
 mod tests;
 
+pub use attached::AttachedEvent;
 pub use batching::BatchTarget;
 pub use core::NodeCore;
 pub use mutant::Mutant;
@@ -41,12 +42,11 @@ pub use mutant::Mutant;
 use std::sync::Arc;
 
 use master::{Ledger, MasterSettings};
-use protocol::recodex::Headers;
 use protocol::{
     AttemptRef, Boot, Dispatch, Envelope, Fact, Job, JobId, Load, LossCause, Member, NodeId, Offer, Outcome,
     Refusal, Request, ToMaster, ToNode,
 };
-pub use worker::{AnswerTimeouts, LabWorkerId, MissingResources, RecodexWorkerId};
+pub use worker::{AnswerTimeouts, AttachedAction, MissingResources, WorkerId};
 
 /// Settings of a node core.
 #[derive(Clone, Debug)]
@@ -114,14 +114,8 @@ pub enum Input {
         /// The result.
         outcome: Outcome,
     },
-    /// The executor could not start an attempt because this node lacks something, which it has reported before
-    /// ([`Input::Lacks`]).
-    NotStarted {
-        /// The attempt.
-        attempt: AttemptRef,
-    },
-    /// The program of an attempt was killed for a reason that is not the job's fault.
-    Killed {
+    /// The program of an attempt could not start ([`Input::Lacks`] has said why) or was killed, which is not the job's fault.
+    Returned {
         /// The attempt.
         attempt: AttemptRef,
         /// The reason.
@@ -129,54 +123,8 @@ pub enum Input {
     },
     /// What this node lacks to start programs has changed.
     Lacks(worker::MissingResources),
-    /// A lab worker registered at this node, or reported again that it is connected and free.
-    LabWorkerFree {
-        /// The worker.
-        worker: LabWorkerId,
-        /// The job class that it serves.
-        class: String,
-    },
-    /// The connection of a lab worker closed.
-    LabWorkerDisconnected {
-        /// The worker.
-        worker: LabWorkerId,
-    },
-    /// A lab worker returned a result and is free.
-    LabWorkerDone {
-        /// The worker.
-        worker: LabWorkerId,
-        /// The job class that it serves.
-        class: String,
-        /// The result.
-        outcome: Outcome,
-    },
-    /// A ReCodEx worker registered. The headers of a known worker are added to its earlier ones.
-    RecodexWorkerRegistered {
-        /// The worker.
-        worker: RecodexWorkerId,
-        /// Its capabilities.
-        headers: Headers,
-        /// The front end's id of the job that the worker is running. The core finds the matching attempt. If the
-        /// ledger assigns that attempt to another node or counts it as lost, the core has it reassigned to this node.
-        current_job: Option<String>,
-    },
-    /// A ReCodEx worker sent a message.
-    RecodexWorkerSeen {
-        /// The worker.
-        worker: RecodexWorkerId,
-    },
-    /// The connection of a ReCodEx worker closed. A busy worker may reconnect until its liveness timeout ends.
-    RecodexWorkerDisconnected {
-        /// The worker.
-        worker: RecodexWorkerId,
-    },
-    /// A ReCodEx worker returned a result and is free.
-    RecodexWorkerDone {
-        /// The worker.
-        worker: RecodexWorkerId,
-        /// The result.
-        outcome: Outcome,
-    },
+    /// An event of a worker that is attached to this node.
+    Attached(WorkerId, AttachedEvent),
     /// A ReCodEx worker that counted as lost returned a result.
     LateResult {
         /// The attempt.
@@ -262,45 +210,8 @@ pub enum Output {
     Run(Dispatch),
     /// End an attempt. [`Input::Ended`] reports its end.
     Kill(AttemptRef),
-    /// Send an attempt to a lab worker. [`Input::LabWorkerDone`] reports its end.
-    SendToLabWorker {
-        /// The worker.
-        worker: LabWorkerId,
-        /// The attempt.
-        dispatch: Dispatch,
-    },
-    /// A lab worker did not answer in time; its job is offered to others too.
-    LabWorkerLate {
-        /// The worker.
-        worker: LabWorkerId,
-        /// The attempt that it was given.
-        attempt: AttemptRef,
-    },
-    /// This node has its maximum number of lab workers: [`protocol::limits::LAB_WORKERS`].
-    TooManyLabWorkers {
-        /// The rejected worker.
-        worker: LabWorkerId,
-    },
-    /// Send an evaluation to a ReCodEx worker. [`Input::RecodexWorkerDone`] reports its end.
-    SendToRecodexWorker {
-        /// The worker.
-        worker: RecodexWorkerId,
-        /// The attempt.
-        dispatch: Dispatch,
-    },
-    /// A ReCodEx worker was removed: it was silent for too long, or another worker reports that it is running the same attempt.
-    RecodexWorkerRemoved {
-        /// The worker.
-        worker: RecodexWorkerId,
-        /// The attempt that it was running. If it still returns a result, that is an [`Input::LateResult`].
-        attempt: Option<AttemptRef>,
-    },
-    /// This node accepts no further ReCodEx worker, or none with other headers
-    /// ([`protocol::limits::RECODEX_WORKERS`], [`protocol::limits::RECODEX_POOLS`]).
-    TooManyRecodexWorkers {
-        /// The rejected worker.
-        worker: RecodexWorkerId,
-    },
+    /// An action that concerns a worker that is attached to this node.
+    Attached(WorkerId, AttachedAction),
     /// The answer to a user's request.
     Reply {
         /// Identifies the request.

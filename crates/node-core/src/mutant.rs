@@ -4,107 +4,80 @@ use worker::{Gateway, Worker};
 
 use crate::core::LeaderSession;
 
-/// A broken rule. Without the feature `mutants` this type has no values.
+/// Without the feature `mutants` no rule can be broken.
+#[cfg(not(feature = "mutants"))]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Mutant {}
+
+/// A broken rule.
+#[cfg(feature = "mutants")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mutant {
     /// A leader answers `accepted` when it proposes a job, before a majority has it.
-    #[cfg(feature = "mutants")]
     AckBeforeMajority,
     /// Votes and confirmations are sent before they are on disk.
-    #[cfg(feature = "mutants")]
     MessagesBeforeSync,
     /// A voter votes for every candidate of a term.
-    #[cfg(feature = "mutants")]
     VotesTwice,
     /// A leader acts before the first entry of its own term is applied.
-    #[cfg(feature = "mutants")]
     LeadBeforeOwnEntry,
     /// The next run accepts a torn last write as valid.
-    #[cfg(feature = "mutants")]
     TornTailTaken,
     /// After a failed sync, the process goes on as if the data were on disk.
-    #[cfg(feature = "mutants")]
     FailedSyncTrusted,
     /// A read accesses the ledger before a majority has confirmed the leader.
-    #[cfg(feature = "mutants")]
     ReadWithoutIndex,
     /// A node applies entries with its own wall time.
-    #[cfg(feature = "mutants")]
     OwnWallTime,
     /// A node accepts a leader's messages for an earlier session.
-    #[cfg(feature = "mutants")]
     EarlierSessionHeard,
     /// A later success overwrites an ended job's result.
-    #[cfg(feature = "mutants")]
     SecondResult,
     /// An ended job can be cancelled.
-    #[cfg(feature = "mutants")]
     CancelsEnded,
     /// A failure of a lost attempt counts as a failure of the running one.
-    #[cfg(feature = "mutants")]
     LateFailureCounts,
     /// The attempt after a lost one gets the same number.
-    #[cfg(feature = "mutants")]
     SameAttemptNumber,
     /// Only the gateway that first received an idempotency key knows it.
-    #[cfg(feature = "mutants")]
     KeyPerGateway,
     /// Some facts are not reported.
-    #[cfg(feature = "mutants")]
     SkipsFacts,
     /// A job limited to one attempt gets another one after the first was lost.
-    #[cfg(feature = "mutants")]
     OnceMore,
     /// A late result makes the cluster report a job's end to the front end again.
-    #[cfg(feature = "mutants")]
     TellsTwice,
     /// A job starts before the jobs that it waits for have ended.
-    #[cfg(feature = "mutants")]
     StartsBlocked,
     /// How a job ended is forgotten when it leaves the ledger, although others wait for it.
-    #[cfg(feature = "mutants")]
     ForgetsAwaited,
     /// A leader gives a running attempt to another worker after one missed report.
-    #[cfg(feature = "mutants")]
     RedispatchWhileHeld,
     /// A leader counts a slot as free as soon as its job has ended.
-    #[cfg(feature = "mutants")]
     SlotFreedByJobsEnd,
     /// A leader forgets the attempts that it sent to a worker since the worker's last report.
-    #[cfg(feature = "mutants")]
     OverCapacity,
     /// A leader does not take attempts from a worker that restarted.
-    #[cfg(feature = "mutants")]
     ForgetsRestarts,
     /// A leader ignores the limits that jobs of one key share.
-    #[cfg(feature = "mutants")]
     IgnoresShares,
     /// A leader follows its own clock instead of the median of the voters' clocks.
-    #[cfg(feature = "mutants")]
     OwnClock,
     /// A new leader does not look for jobs that wait for their time to start.
-    #[cfg(feature = "mutants")]
     ForgetsDelayed,
     /// A span of a schedule's time is settled again.
-    #[cfg(feature = "mutants")]
     FiresAgain,
     /// The retry of a job counts for its batch as one more item.
-    #[cfg(feature = "mutants")]
     CountsRetries,
     /// A leader raises the level of the cluster before all nodes are updated.
-    #[cfg(feature = "mutants")]
     LevelTooEarly,
     /// A leader records a call to a webhook as delivered before it is made.
-    #[cfg(feature = "mutants")]
     DeliveredUnsent,
     /// A worker ends its attempts when the leader changes.
-    #[cfg(feature = "mutants")]
     EndsWithLead,
     /// A worker reports a result for the wrong attempt.
-    #[cfg(feature = "mutants")]
     SwapsResults,
     /// A gateway reports an open request number as closed.
-    #[cfg(feature = "mutants")]
     FloorTooHigh,
 }
 

@@ -79,19 +79,7 @@ impl NodeCore {
                 }
                 WorkerAction::Run(dispatch) => self.outputs.push(Output::Run(dispatch)),
                 WorkerAction::Kill(attempt) => self.outputs.push(Output::Kill(attempt)),
-                WorkerAction::AssignToLabWorker { worker, dispatch } => {
-                    self.outputs.push(Output::SendToLabWorker { worker, dispatch })
-                }
-                WorkerAction::AssignToRecodexWorker { worker, dispatch } => {
-                    self.outputs.push(Output::SendToRecodexWorker { worker, dispatch })
-                }
-                WorkerAction::RecodexWorkerLost { worker, attempt } => {
-                    self.recodex_worker_removed(worker);
-                    self.outputs.push(Output::RecodexWorkerRemoved { worker, attempt })
-                }
-                WorkerAction::Late { worker, attempt } => {
-                    self.outputs.push(Output::LabWorkerLate { worker, attempt })
-                }
+                WorkerAction::Attached(worker, action) => self.output_attached(worker, action),
             }
         }
         for action in self.gateway.drain() {

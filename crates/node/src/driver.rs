@@ -1,13 +1,18 @@
 //! Driver of one run: executes the outputs of the node core and converts I/O events into its inputs.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Instant;
 
 use broker::{BrokerLink, LeaderEndpoint};
 use consensus::{LogEncoder, PeerId};
 use executor::Executor;
+use lab::LabPorts;
 use node_core::{Input, NodeCore, Output};
 use protocol::{Boot, Member, NodeId, Outcome};
+use pubsub::PubSub;
+use recodex::RecodexPorts;
+use recodex::callbacks::CallbackFeed;
 use storage::{ClosingWal, DataDir, DiskEvent, History, Identity, SnapshotDir, WalWriter};
 use system::clock::wall_ms;
 use tokio::runtime::Handle;
@@ -17,31 +22,26 @@ use crate::bulk::BulkSources;
 use crate::error::NodeError;
 use crate::handle::NodeContext;
 use crate::inbox::{DiskSignals, EventSenders};
-use crate::lab::{self, LabPorts};
 use crate::log_lines::EventLogger;
 use crate::membership;
 use crate::observer::Observer;
-use crate::pubsub::PubSub;
-use crate::recodex::RecodexPorts;
 use crate::settings::Settings;
 use crate::snapshots::{self, RecentReads, SnapshotEvent, SnapshotManager};
+use crate::webhooks::WebhookFeed;
 use history_feed::{HistoryFeed, history_source};
 use outbox::Outbox;
+use ports::{LAB_REQUESTS, RECODEX_REQUESTS};
 use replies::PendingReplies;
-use retry_timer::RetryTimer;
-use start::{core_settings, open_broker_link, open_executor, open_link, own_member, watch_load};
+use start::{core_settings, open_broker_link, open_executor, open_link, open_pubsub, own_member, watch_load};
 
-mod callbacks;
 mod executor_events;
 mod history_feed;
 mod joining;
 mod outbox;
-mod recodex;
+mod ports;
 mod replies;
 mod requests;
-mod retry_timer;
 mod start;
-mod webhooks;
 
 /// Sockets, disk, child processes and pending requests of one run.
 pub(crate) struct Driver {
@@ -62,9 +62,7 @@ pub(crate) struct Driver {
     lab: LabPorts,
     /// `None` without settings for ReCodEx.
     recodex: Option<RecodexPorts>,
-    /// Classes that programs at the lab's ports may not name, according to the newest roster.
-    closed_classes: Arc<BTreeSet<String>>,
-    retry_timer: RetryTimer,
+    last_retry: Instant,
     replies: PendingReplies,
     last_request_id: u64,
     /// The disk is nearly full, and a log line has said so.
@@ -73,8 +71,9 @@ pub(crate) struct Driver {
     announced: BTreeMap<NodeId, (Boot, String)>,
     joining: Option<tokio::task::JoinHandle<()>>,
     history_feed: HistoryFeed,
-    callback_feed: callbacks::CallbackFeed,
-    call_feed: webhooks::CallFeed,
+    /// `None` without a front end to tell.
+    callbacks: Option<CallbackFeed>,
+    webhooks: WebhookFeed,
 }
 
 /// What is known before the driver opens.
@@ -113,27 +112,16 @@ impl Driver {
         let link = open_link(&Handle::current(), &settings, identity, &me, &senders, services)?;
         let executor = open_executor(context, handle, &settings, &senders)?;
         watch_load(&senders, &settings.data)?;
-        let load = senders.load.subscribe();
-        let pubsub =
-            PubSub::open(handle, &context.handle, &settings, identity, me.clone(), load, quiet_index)?;
+        let pubsub = open_pubsub(context, handle, identity, &me, &senders, quiet_index)?;
         let (known, client_ports) = (context.handle.members.clone(), context.handle.client_ports.clone());
         let logger = EventLogger::new(identity.node, context.log.clone(), known, client_ports);
         let observer = Observer::new(context.handle.events.clone(), logger);
         // One of them may be the node that this one replaces, which its ledger will never have.
         members.iter().for_each(|member| context.handle.members.add(member));
         let announced = members.into_iter().map(|member| (member.id, (member.boot, member.link))).collect();
-        let lab = LabPorts::open(
-            handle,
-            &settings,
-            &settings.data,
-            &context.log,
-            context.handle.lab.clone(),
-            senders.lab.clone(),
-        )?;
-        let recodex = recodex::open(context, handle, &senders)?;
+        let lab = ports::open_lab(context, handle, &senders)?;
+        let recodex = ports::open_recodex(context, handle, &senders)?;
         let history_feed = HistoryFeed::new(history, context.handle.history.clone(), handle, link.bulk());
-        let callback_feed =
-            callbacks::CallbackFeed::open(handle, &settings, &context.log, context.handle.requests.clone());
         let driver = Self {
             settings,
             handle: handle.clone(),
@@ -151,16 +139,15 @@ impl Driver {
             observer,
             lab,
             recodex,
-            closed_classes: Arc::new(BTreeSet::new()),
-            retry_timer: RetryTimer::new(),
+            last_retry: Instant::now(),
             replies: PendingReplies::default(),
             last_request_id: 0,
             disk_low: false,
             announced,
             joining: None,
             history_feed,
-            callback_feed,
-            call_feed: webhooks::CallFeed::new(handle, context),
+            callbacks: ports::open_callbacks(context, handle),
+            webhooks: WebhookFeed::new(handle, context),
         };
         if identity.founder == identity.node {
             // The founder always gets number 1. Its first log lines need the number before the ledger has it.
@@ -201,12 +188,6 @@ impl Driver {
     /// Returns the number of the oldest write that is not durable yet. `None` if there is none, or after a disk error.
     pub(crate) fn disk_waits_for(&self) -> Option<u64> {
         self.disk.as_ref().and_then(WalWriter::pending_write)
-    }
-
-    /// Returns a new request id.
-    pub(crate) fn next_request_id(&mut self) -> u64 {
-        self.last_request_id += 1;
-        self.last_request_id
     }
 
     pub(crate) fn on_link_event(&mut self, event: LinkEvent, inputs: &mut Vec<Input>) {
@@ -311,37 +292,27 @@ impl Driver {
                     self.executor.run(&dispatch);
                 }
                 Output::Kill(attempt) => self.executor.kill(attempt),
-                Output::SendToLabWorker { worker, dispatch } => {
-                    self.observer.started(dispatch.attempt.job);
-                    self.lab.assign(worker, &dispatch);
-                }
-                Output::LabWorkerLate { worker, attempt } => self.lab.on_late(worker, attempt),
-                Output::TooManyLabWorkers { worker } => self.lab.too_many(worker),
-                Output::SendToRecodexWorker { .. }
-                | Output::RecodexWorkerRemoved { .. }
-                | Output::TooManyRecodexWorkers { .. } => {
-                    self.execute_recodex(output);
-                }
-                Output::Reply { request_id, outcome } => {
-                    if !self.lab.on_outcome(request_id, &outcome)
-                        && !self.answer_recodex(request_id, &outcome)
-                    {
-                        self.replies.on_outcome(request_id, outcome, core.ledger(), self.observer.members());
+                Output::Attached(worker, action) => self.execute_attached(worker, action),
+                Output::Reply { request_id: id, outcome } => match id {
+                    ..LAB_REQUESTS => {
+                        self.replies.on_outcome(id, outcome, core.ledger(), self.observer.members())
                     }
-                }
+                    LAB_REQUESTS..RECODEX_REQUESTS => self.lab.on_outcome(id, &outcome),
+                    RECODEX_REQUESTS.. => {
+                        self.recodex.iter_mut().for_each(|recodex| recodex.on_outcome(id, &outcome))
+                    }
+                },
                 Output::Fetch { from, base } => self.snapshots.fetch(self.link.bulk(), from, base),
                 Output::Retired(ledger) => drop(self.handle.spawn_blocking(move || drop(ledger))),
-                Output::ReadReady { request_id } if self.retry_timer.on_read_confirmed(request_id) => {}
+                Output::ReadReady { request_id: LAB_REQUESTS.. } => self.lab.on_read(true),
+                Output::ReadLost { request_id: LAB_REQUESTS.. } => self.lab.on_read(false),
                 Output::ReadReady { request_id } => self.observer.want_view(request_id),
-                Output::ReadLost { request_id } => {
-                    self.retry_timer.on_read_lost(request_id);
-                    drop(self.replies.take_view(request_id));
-                }
+                Output::ReadLost { request_id } => drop(self.replies.take_view(request_id)),
                 Output::NotAdmitted(refusal) => {
                     return Err(NodeError::NotAdmitted(membership::describe_refusal(&refusal)));
                 }
                 Output::Fatal(text) => return Err(NodeError::Fatal(text)),
-                Output::Call(call) => self.call_feed.add(call),
+                Output::Call(call) => self.webhooks.add(call),
                 other => self.observe(core, other),
             }
         }
@@ -360,15 +331,17 @@ impl Driver {
         match &output {
             Output::Fact { fact, job } => {
                 self.history_feed.add_fact(fact, job.as_ref());
-                self.notify_monitor(fact, core);
-                self.call_feed.on_fact(&fact.kind);
+                if let Some(recodex) = self.recodex.as_mut().filter(|_| core.is_master()) {
+                    recodex.on_fact(&fact.kind, core.ledger());
+                }
+                self.webhooks.on_fact(&fact.kind);
                 if let Some(job) = job {
                     self.lab.on_job_changed(job);
                     self.replies.on_job_changed(job, self.observer.members());
                 }
             }
-            Output::Promoted { .. } | Output::Demoted => self.call_feed.clear(),
-            Output::Roster => self.closed_classes = lab::closed_classes(core),
+            Output::Promoted { .. } | Output::Demoted => self.webhooks.clear(),
+            Output::Roster => self.lab.on_roster(core.roster()),
             Output::Restored { index, .. } => {
                 self.snapshots.restored(*index);
                 self.lab.recheck_jobs(core.ledger());
@@ -402,11 +375,11 @@ impl Driver {
         if let Some(overloaded) = self.history_feed.queue_results(core.ledger()) {
             core.handle(Input::Overloaded(overloaded), wall_ms());
         }
-        self.resend_undecided(core);
+        self.lab.take_retries().into_iter().for_each(|input| core.handle(input, wall_ms()));
         let core = &*core;
         self.observer.on_iteration_end(core);
-        self.callback_feed.on_iteration_end(core.ledger(), core.is_master());
-        self.call_feed.on_iteration_end(self.observer.members());
+        self.callbacks.iter_mut().for_each(|feed| feed.on_iteration_end(core.ledger(), core.is_master()));
+        self.webhooks.on_iteration_end(self.observer.members());
         self.pubsub.on_iteration_end(core, self.observer.leader(), self.observer.members());
         let wanted = self.observer.views_wanted();
         self.replies.send_views(wanted, || self.observer.view(core, self.identity));
@@ -459,8 +432,7 @@ impl Driver {
         }
         self.link.close().await;
         self.broker.close();
-        self.lab.close();
-        drop(self.recodex.take());
+        drop((self.lab, self.recodex));
         self.pubsub.close();
         self.replies.clear();
         self.executor.kill_all();

@@ -33,7 +33,7 @@ pub enum NodeError {
     Port(#[from] PortError),
     /// Pub/sub could not be started.
     #[error(transparent)]
-    PubSub(#[from] crate::pubsub::PubSubError),
+    PubSub(#[from] pubsub::PubSubError),
     /// The executor could not be started.
     #[error("preparing to run jobs in {folder}: {cause}")]
     Executor {

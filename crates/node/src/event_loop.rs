@@ -200,7 +200,7 @@ impl EventLoop {
                 Some(batch) = receivers.broker.recv(), if !has_enough => on_broker_messages(batch, inputs),
                 Some(event) = receivers.executor.recv() => self.driver.on_executor_event(event, inputs),
                 () = signals.requests.wait_for_enough(), if !has_enough => {}
-                Some(batch) = receivers.lab.recv() => self.driver.on_lab_events(batch, &self.core, inputs),
+                Some(batch) = receivers.lab.recv() => self.driver.on_lab_events(batch, inputs),
                 Some(batch) = receivers.recodex.recv() => self.driver.on_recodex_events(batch, &self.core, inputs),
                 Some(event) = receivers.snapshots.recv() => self.driver.on_snapshot_event(event, inputs),
                 Ok(()) = receivers.load.changed() => {
@@ -255,7 +255,7 @@ impl EventLoop {
         }
         while began.elapsed() <= ITERATION_TIME {
             let Ok(batch) = receivers.lab.try_recv() else { break };
-            self.driver.on_lab_events(batch, &self.core, inputs);
+            self.driver.on_lab_events(batch, inputs);
         }
         while began.elapsed() <= ITERATION_TIME {
             let Ok(batch) = receivers.recodex.try_recv() else { break };

@@ -29,7 +29,7 @@ pub struct NodeHandle {
     /// Health of the node's disk.
     pub disk: storage::DiskHealth,
     /// Counts the messages that the lab's ports dropped.
-    pub lab: crate::lab::LabStats,
+    pub lab: lab::LabStats,
     /// Counts the messages that the broker link dropped.
     pub broker: broker::BrokerLinkStats,
     /// Output of the running attempts.
@@ -41,7 +41,7 @@ pub struct NodeHandle {
     /// Jobs for which a client-web waits here, for their log lines.
     pub client_ports: crate::log_lines::ClientPorts,
     /// What all nodes publish about themselves, and the publisher for messages of local programs.
-    pub pubsub: crate::pubsub::PubSubState,
+    pub pubsub: pubsub::PubSubState,
 }
 
 impl NodeHandle {
@@ -53,13 +53,13 @@ impl NodeHandle {
             events: broadcast::Sender::new(EVENTS),
             stop_switch: Arc::new(StopSwitch::unopened()),
             disk: storage::DiskHealth::default(),
-            lab: crate::lab::LabStats::default(),
+            lab: lab::LabStats::default(),
             broker: broker::BrokerLinkStats::default(),
             outputs: executor::AttemptOutputs::default(),
             history: storage::CurrentHistory::default(),
             members: crate::log_lines::KnownMembers::default(),
             client_ports: crate::log_lines::ClientPorts::default(),
-            pubsub: crate::pubsub::PubSubState::default(),
+            pubsub: pubsub::PubSubState::default(),
         }
     }
 }

@@ -2,12 +2,12 @@
 
 use broker::{LinkMessage, PORT_BATCHES};
 use executor::ExecutorEvent;
+use lab::LabBatch;
 use protocol::{Load, Member};
+use recodex::RecodexBatch;
 use tokio::sync::{mpsc, watch};
 use transport::LinkEvent;
 
-use crate::lab::LabBatch;
-use crate::recodex::RecodexBatch;
 use crate::snapshots::SnapshotEvent;
 
 /// Limit of messages from peers.

@@ -12,24 +12,18 @@
 //! **Driven by:** [`run`], which serves until the process is told to exit.
 
 pub mod bulk;
-pub mod callbacks;
 mod disk_recovery;
 mod driver;
 mod error;
 mod event_loop;
 pub mod handle;
 mod host_names;
-mod https;
 mod inbox;
-mod job_id;
 pub mod json;
-pub mod lab;
 pub mod lifecycle;
 pub mod log_lines;
 pub mod membership;
 mod observer;
-pub mod pubsub;
-mod recodex;
 mod request_queue;
 mod requests;
 mod run;
@@ -43,8 +37,8 @@ pub use broker::DropReason;
 pub use error::NodeError;
 pub use executor::{DISK_SPACE, OutputFollower};
 pub use handle::{NodeContext, NodeHandle};
-pub use job_id::JobIdGenerator;
-pub use lab::LabStats;
+pub use pubsub;
+pub use recodex::callbacks;
 pub use request_queue::request_queue;
 pub use requests::{
     JobSnapshot, LedgerDigest, NodeEvent, NodeRequest, NodeView, RequestOutcome, RequestReply,

@@ -1,18 +1,17 @@
 //! Settings of a node. The program reads and checks them from flags, environment and file.
 
-mod recodex;
 mod webhooks;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
+pub use calls::Secret;
 use executor::ProgramClass;
 pub use master::{Policy, Retention, RunsJobs};
 pub use node_core::AnswerTimeouts;
 use protocol::limits;
-pub use recodex::{
-    BrokerLogFile, BrokerLogLevel, CLIENTS_PORT, FrontEndApi, MONITOR_PORT, RecodexSettings, Secret,
-    WORKERS_PORT,
+pub use recodex::settings::{
+    BrokerLogFile, BrokerLogLevel, CLIENTS_PORT, FrontEndApi, MONITOR_PORT, RecodexSettings, WORKERS_PORT,
 };
 pub use webhooks::WebhookSettings;
 
@@ -56,7 +55,7 @@ pub struct Settings {
     /// Port on which the node publishes information.
     pub pub_port: u16,
     /// Kinds of information that the node publishes.
-    pub share: crate::pubsub::SharedKinds,
+    pub share: pubsub::SharedKinds,
     /// Time between two heartbeats of the leader.
     pub heartbeat_ms: u64,
     /// Shortest election timeout. The longest is twice as long.

@@ -13,7 +13,6 @@ mod allow_list;
 mod chat;
 mod client;
 mod message;
-mod pacer;
 mod queue;
 mod refusal;
 mod signature;
@@ -22,5 +21,5 @@ mod tests;
 
 pub use allow_list::AllowList;
 pub use client::{CallError, WebhookClient};
-pub(crate) use queue::CallQueue;
+pub(crate) use queue::WebhookFeed;
 pub use refusal::AfterRefusal;

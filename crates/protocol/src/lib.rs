@@ -26,7 +26,6 @@ pub mod fact;
 pub mod ids;
 pub mod job;
 pub mod job_extensions;
-pub mod lab_wire;
 pub mod lasting_failure;
 pub mod level;
 pub mod limits;

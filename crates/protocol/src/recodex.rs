@@ -11,8 +11,6 @@
 //! pending call to the front end) are a [`RecodexCommand`]. They go through the log and are answered like a
 //! submission.
 
-pub mod wire;
-
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
 use alloc::vec;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use node_core::{Input, LabWorkerId};
+use node_core::{AttachedEvent, Input, WorkerId};
 use protocol::{AttemptRef, Boot, Dispatch};
 
 use crate::executor::SimProgram;
@@ -27,7 +27,7 @@ pub(crate) enum LabWorkerStep {
 #[derive(Default)]
 pub(crate) struct SimLabWorkers {
     /// All workers that are connected or may return, with their attempts.
-    workers: BTreeMap<LabWorkerId, SimLabWorker>,
+    workers: BTreeMap<WorkerId, SimLabWorker>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -53,17 +53,11 @@ impl World<'_> {
     pub(crate) fn connect_lab_workers(&mut self, host: usize, boot: Boot) {
         for number in 1..=self.nodes[host].lab_workers {
             let after_us = self.rng.between(20 * MS, 1_500 * MS);
-            self.after(after_us, Event::LabWorker(host, boot, LabWorkerId(number), LabWorkerStep::Attach));
+            self.after(after_us, Event::LabWorker(host, boot, WorkerId::Lab(number), LabWorkerStep::Attach));
         }
     }
 
-    pub(crate) fn lab_worker_step(
-        &mut self,
-        host: usize,
-        boot: Boot,
-        worker: LabWorkerId,
-        step: LabWorkerStep,
-    ) {
+    pub(crate) fn lab_worker_step(&mut self, host: usize, boot: Boot, worker: WorkerId, step: LabWorkerStep) {
         let node = &mut self.nodes[host];
         let Some(running) = node.running.as_mut().filter(|_| node.boot == boot) else { return };
         let class = LAB_CLASS.to_string();
@@ -73,7 +67,7 @@ impl World<'_> {
                 if let Some((attempt, _)) = before.and_then(|state| state.works_on) {
                     self.checker.lost_attempts.insert(attempt);
                 }
-                self.push_input(host, Input::LabWorkerFree { worker, class });
+                self.push_input(host, Input::Attached(worker, AttachedEvent::Free(class)));
             }
             LabWorkerStep::Leave => {
                 let Some(state) = running.lab_workers.workers.get_mut(&worker) else { return };
@@ -82,7 +76,7 @@ impl World<'_> {
                     self.checker.lost_attempts.insert(attempt);
                 }
                 self.checker.disturbed(self.now_us, 0);
-                self.push_input(host, Input::LabWorkerDisconnected { worker });
+                self.push_input(host, Input::Attached(worker, AttachedEvent::Disconnected));
             }
             LabWorkerStep::Answer(attempt) => {
                 let Some(state) = running.lab_workers.workers.get_mut(&worker) else { return };
@@ -94,7 +88,7 @@ impl World<'_> {
                 let payload = self.checker.jobs.get(&attempt.job).map(|job| job.payload.clone());
                 if let Some(program) = payload.and_then(|payload| SimProgram::read(&payload)) {
                     let outcome = program.outcome(attempt.attempt);
-                    self.push_input(host, Input::LabWorkerDone { worker, class, outcome });
+                    self.push_input(host, Input::Attached(worker, AttachedEvent::Done(outcome, Some(class))));
                 }
             }
         }
@@ -104,7 +98,7 @@ impl World<'_> {
     pub(crate) fn run_on_lab_worker(
         &mut self,
         host: usize,
-        worker: LabWorkerId,
+        worker: WorkerId,
         dispatch: &Dispatch,
     ) -> CheckResult {
         let attempt = dispatch.attempt;
@@ -126,7 +120,7 @@ impl World<'_> {
     }
 
     /// Schedules the worker's answer. During faults, some workers answer late or never, and some disconnect.
-    fn step_lab_worker(&mut self, host: usize, worker: LabWorkerId, attempt: AttemptRef, run_us: u64) {
+    fn step_lab_worker(&mut self, host: usize, worker: WorkerId, attempt: AttemptRef, run_us: u64) {
         let boot = self.nodes[host].boot;
         let answer = Event::LabWorker(host, boot, worker, LabWorkerStep::Answer(attempt));
         let how = if self.now_us < self.faults_until_us { self.rng.below(100) } else { 99 };
@@ -135,21 +129,21 @@ impl World<'_> {
             0..8 => {
                 self.log(|| format!("a foreign worker of n{} will be late with {attempt:?}", host + 1));
                 let late_us = timeout_us + self.rng.below(3 * SECOND);
-                self.begin_lab_fault(crate::Fault::LateWorker, late_us);
+                self.begin_worker_fault(crate::Fault::LateWorker, late_us);
                 self.after(late_us, answer);
             }
             8..12 => {
                 self.log(|| format!("a foreign worker of n{} loses its connection", host + 1));
                 let gone_us = self.rng.below(run_us.max(1));
                 let back_us = gone_us + self.rng.between(10 * MS, 4 * SECOND);
-                self.begin_lab_fault(crate::Fault::LostWorker, back_us);
+                self.begin_worker_fault(crate::Fault::LostWorker, back_us);
                 self.after(gone_us, Event::LabWorker(host, boot, worker, LabWorkerStep::Leave));
                 self.after(back_us, answer);
             }
             12..16 => {
                 self.log(|| format!("a foreign worker of n{} forgets {attempt:?}", host + 1));
                 let again_us = self.rng.between(10 * MS, 3 * SECOND);
-                self.begin_lab_fault(crate::Fault::LostWorker, again_us);
+                self.begin_worker_fault(crate::Fault::LostWorker, again_us);
                 if self.rng.percent(50) {
                     let gone_us = self.rng.below(again_us);
                     self.after(gone_us, Event::LabWorker(host, boot, worker, LabWorkerStep::Leave));
@@ -160,7 +154,7 @@ impl World<'_> {
         }
     }
 
-    fn begin_lab_fault(&mut self, fault: crate::Fault, until_us: u64) {
+    pub(crate) fn begin_worker_fault(&mut self, fault: crate::Fault, until_us: u64) {
         self.counts.fault(fault);
         self.begin_fault(until_us, crate::process_faults::FaultEnd::Nothing);
     }
@@ -169,7 +163,7 @@ impl World<'_> {
     pub(crate) fn on_lab_worker_late(
         &mut self,
         host: usize,
-        worker: LabWorkerId,
+        worker: WorkerId,
         attempt: AttemptRef,
     ) -> CheckResult {
         let Some(running) = &self.nodes[host].running else { return Ok(()) };

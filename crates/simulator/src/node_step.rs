@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use node_core::{Input, Output};
+use node_core::{AttachedAction, Input, Output, WorkerId};
 use protocol::limits::DISK_HANGS_MS;
 use protocol::{Boot, Command, CommandBatch, Dispatch, Envelope, Fact, Job, NodeId, ToMaster, ToNode, codec};
 
@@ -109,27 +109,10 @@ impl World<'_> {
             Output::Fatal(text) => {
                 return must(false, "same_ledger", || format!("n{} must stop: {text}", host + 1));
             }
-            Output::SendToLabWorker { worker, dispatch } => {
-                return self.run_on_lab_worker(host, worker, &dispatch);
-            }
-            Output::LabWorkerLate { worker, attempt } => {
-                return self.on_lab_worker_late(host, worker, attempt);
-            }
-            Output::TooManyLabWorkers { worker } => {
-                return must(false, "queue_moves", || format!("n{} has no room for {worker:?}", host + 1));
-            }
+            Output::Attached(worker, action) => return self.on_attached(host, worker, action),
             Output::Fetch { from, base } => self.fetch(host, from, base),
             Output::Restored { index, last_fact } => self.restored(host, index, last_fact),
             Output::LeaderChanged { term, leader } => return self.checker.followed(host + 1, term, leader),
-            Output::SendToRecodexWorker { worker, dispatch } => {
-                return self.run_on_recodex_worker(host, worker, &dispatch);
-            }
-            Output::RecodexWorkerRemoved { worker, attempt } => {
-                self.on_recodex_worker_lost(host, worker, attempt)
-            }
-            Output::TooManyRecodexWorkers { worker } => {
-                return must(false, "queue_moves", || format!("n{} has no room for {worker:?}", host + 1));
-            }
             Output::Call(call) => self.call_webhook(host, &call),
             Output::LoadsCompared(_)
             | Output::Members
@@ -138,6 +121,23 @@ impl World<'_> {
             | Output::Retired(_) => {}
         }
         Ok(())
+    }
+
+    fn on_attached(&mut self, host: usize, worker: WorkerId, action: AttachedAction) -> CheckResult {
+        match (action, worker) {
+            (AttachedAction::Assign(dispatch), WorkerId::Lab(_)) => {
+                self.run_on_lab_worker(host, worker, &dispatch)
+            }
+            (AttachedAction::Assign(dispatch), _) => self.run_on_recodex_worker(host, worker, &dispatch),
+            (AttachedAction::Late(attempt), _) => self.on_lab_worker_late(host, worker, attempt),
+            (AttachedAction::Lost(attempt), _) => {
+                self.on_recodex_worker_lost(host, worker, attempt);
+                Ok(())
+            }
+            (AttachedAction::Refused, _) => {
+                must(false, "queue_moves", || format!("n{} has no room for {worker:?}", host + 1))
+            }
+        }
     }
 
     fn on_fact(&mut self, host: usize, fact: &Arc<Fact>, job: Option<&Arc<Job>>) -> CheckResult {

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use node_core::{Input, RecodexWorkerId};
+use node_core::{AttachedEvent, Input, WorkerId};
 use protocol::recodex::{self, CallContent, Evaluation, Headers, RecodexCommand};
 use protocol::{AttemptRef, Boot, Dispatch, JobId, JobState, Request};
 
@@ -12,7 +12,6 @@ use crate::Fault;
 use crate::executor::SimProgram;
 use crate::invariants::{CheckResult, must};
 use crate::limits::{MS, PING_US, RECODEX_WORKERS, SECOND};
-use crate::process_faults::FaultEnd;
 use crate::world::{Event, World};
 
 /// Request ids from this number on belong to requests whose answers are ignored.
@@ -43,7 +42,7 @@ pub(crate) enum RecodexStep {
 struct SimRecodexWorker {
     headers: Headers,
     /// The node, its run, and the worker's id there.
-    at: Option<(usize, Boot, RecodexWorkerId)>,
+    at: Option<(usize, Boot, WorkerId)>,
     works_on: Option<AttemptRef>,
     /// The attempt for which the node has declared this connection's worker lost.
     late: Option<AttemptRef>,
@@ -128,7 +127,7 @@ impl World<'_> {
         }
         let boot = self.nodes[host].boot;
         self.recodex.last_id += 1;
-        let worker = RecodexWorkerId(self.recodex.last_id);
+        let worker = WorkerId::Recodex(self.recodex.last_id);
         let state = &mut self.recodex.workers[number];
         (state.at, state.late) = (Some((host, boot, worker)), None);
         let (headers, works_on) = (state.headers.clone(), state.works_on);
@@ -138,7 +137,7 @@ impl World<'_> {
         self.log(|| {
             format!("worker {number} comes to n{} as {worker:?}, at work at {current_job:?}", host + 1)
         });
-        self.push_input(host, Input::RecodexWorkerRegistered { worker, headers, current_job });
+        self.push_input(host, Input::Attached(worker, AttachedEvent::Registered { headers, current_job }));
     }
 
     fn ping(&mut self, number: usize) {
@@ -152,7 +151,7 @@ impl World<'_> {
             self.after(after_us, Event::RecodexWorker(number, RecodexStep::Connect));
         } else if self.now_us >= state.silent_until_us {
             let is_unknown = state.late.is_some();
-            self.push_input(host, Input::RecodexWorkerSeen { worker });
+            self.push_input(host, Input::Attached(worker, AttachedEvent::Seen));
             // A worker that the node has given up is told that it is unknown, and registers again.
             if is_unknown && self.rng.percent(50) {
                 self.connect_worker(number);
@@ -165,7 +164,7 @@ impl World<'_> {
         if state.life != life || state.works_on.is_none_or(|works_on| works_on.job != attempt.job) {
             return;
         }
-        let is_there = |(host, boot, _): &(usize, Boot, RecodexWorkerId)| {
+        let is_there = |(host, boot, _): &(usize, Boot, WorkerId)| {
             self.nodes[*host].boot == *boot && self.nodes[*host].running.is_some()
         };
         let at = state.at.filter(is_there).filter(|_| self.now_us >= state.silent_until_us);
@@ -186,7 +185,7 @@ impl World<'_> {
             // A worker that the node has given up is unknown there, and registers again.
             self.after(0, Event::RecodexWorker(number, RecodexStep::Connect));
         } else {
-            self.push_input(host, Input::RecodexWorkerDone { worker, outcome });
+            self.push_input(host, Input::Attached(worker, AttachedEvent::Done(outcome, None)));
         }
     }
 
@@ -194,7 +193,7 @@ impl World<'_> {
         let Some((host, boot, worker)) = self.recodex.workers[number].at.take() else { return };
         self.log(|| format!("worker {number} loses n{}", host + 1));
         if self.nodes[host].boot == boot {
-            self.push_input(host, Input::RecodexWorkerDisconnected { worker });
+            self.push_input(host, Input::Attached(worker, AttachedEvent::Disconnected));
         }
         let after_us = self.rng.between(50 * MS, 3 * SECOND);
         self.after(after_us, Event::RecodexWorker(number, RecodexStep::Connect));
@@ -204,7 +203,7 @@ impl World<'_> {
     pub(crate) fn run_on_recodex_worker(
         &mut self,
         host: usize,
-        worker: RecodexWorkerId,
+        worker: WorkerId,
         dispatch: &Dispatch,
     ) -> CheckResult {
         let attempt = dispatch.attempt;
@@ -218,7 +217,7 @@ impl World<'_> {
             // The worker has disconnected, so the message is lost.
             self.checker.lost_attempts.insert(attempt);
             self.checker.started((id, boot), dispatch)?;
-            self.push_input(host, Input::RecodexWorkerDisconnected { worker });
+            self.push_input(host, Input::Attached(worker, AttachedEvent::Disconnected));
             return Ok(());
         };
         let state = &mut self.recodex.workers[number];
@@ -244,16 +243,16 @@ impl World<'_> {
         match how {
             0..10 => {
                 let gone_us = self.rng.below(run_us.max(1));
-                self.begin_recodex_fault(Fault::LostWorker, gone_us + 4 * SECOND);
+                self.begin_worker_fault(Fault::LostWorker, gone_us + 4 * SECOND);
                 self.after(gone_us, Event::RecodexWorker(number, RecodexStep::Lose));
             }
             10..16 => {
                 let silent_us = self.rng.between(timeout_us / 2, 2 * timeout_us + 2 * SECOND);
-                self.begin_recodex_fault(Fault::LateWorker, silent_us + SECOND);
+                self.begin_worker_fault(Fault::LateWorker, silent_us + SECOND);
                 self.recodex.workers[number].silent_until_us = self.now_us + silent_us;
             }
             16..20 => {
-                self.begin_recodex_fault(Fault::LostWorker, timeout_us + 4 * SECOND);
+                self.begin_worker_fault(Fault::LostWorker, timeout_us + 4 * SECOND);
                 let state = &mut self.recodex.workers[number];
                 state.life += 1;
                 state.works_on = None;
@@ -263,16 +262,11 @@ impl World<'_> {
         }
     }
 
-    fn begin_recodex_fault(&mut self, fault: Fault, until_us: u64) {
-        self.counts.fault(fault);
-        self.begin_fault(until_us, FaultEnd::Nothing);
-    }
-
     /// Handles a node's decision that a worker is lost.
     pub(crate) fn on_recodex_worker_lost(
         &mut self,
         host: usize,
-        guest: RecodexWorkerId,
+        guest: WorkerId,
         attempt: Option<AttemptRef>,
     ) {
         self.log(|| format!("n{} gives up {guest:?} with {attempt:?}", host + 1));

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use node_core::{Input, LabWorkerId, NodeCore};
+use node_core::{Input, NodeCore, WorkerId};
 use protocol::{AttemptRef, Boot, Load, NodeId, Request};
 
 use crate::Plan;
@@ -36,7 +36,7 @@ pub(crate) enum Event {
     DiskFailed(usize, Boot),
     /// The disk write with this number has taken too long.
     DiskHangs(usize, Boot, u64),
-    LabWorker(usize, Boot, LabWorkerId, LabWorkerStep),
+    LabWorker(usize, Boot, WorkerId, LabWorkerStep),
     /// The end of a leader's wait for a fuller entry.
     BatchTimeout(usize, Boot, u64),
     RecodexWorker(usize, recodex_workers::RecodexStep),

@@ -1,10 +1,11 @@
 //! Small helpers around the operating system that several packages need: threads whose end is noticed, clocks, folders, free
-//! space, the limit of open files and pauses between retries.
+//! space, ids, the limit of open files and pauses between retries.
 
 mod backoff;
 pub mod clock;
 pub mod folders;
 mod free_space;
+mod ids;
 pub mod open_files;
 mod random;
 pub mod threads;
@@ -12,5 +13,6 @@ mod waker;
 
 pub use backoff::{Backoff, RESET_AFTER};
 pub use free_space::{FreeSpace, free_space};
+pub use ids::{IdError, IdGenerator};
 pub use random::{random_u64, random_u128};
 pub use waker::Waker;

@@ -37,8 +37,7 @@ impl Worker {
             }
             *held = HeldAttempt::GivenUp;
         }
-        let recodex_attempts = self.recodex_workers.held().map(|(attempt, _)| attempt);
-        let attempts: Vec<AttemptRef> = self.lab_workers.held().chain(recodex_attempts).collect();
+        let attempts: Vec<AttemptRef> = self.attached.held().collect();
         attempts.into_iter().for_each(|attempt| self.give_back(attempt, LossCause::Abandoned));
         self.report();
     }

@@ -38,18 +38,9 @@ impl Worker {
         }
     }
 
-    /// Returns an attempt that could not start because of a resource reported to [`Worker::set_missing_resources`] before. This
-    /// does not count as a failure, and another node gets the job.
-    pub fn return_unstarted(&mut self, attempt: AttemptRef) {
-        if self.held.remove(&attempt).is_some() {
-            self.give_back(attempt, LossCause::NotStarted);
-            self.report();
-            self.fill_slots();
-        }
-    }
-
-    /// Returns an attempt whose program was killed for a reason outside the job, given by `cause`.
-    pub fn return_killed(&mut self, attempt: AttemptRef, cause: LossCause) {
+    /// Returns an attempt whose program could not start ([`Worker::set_missing_resources`]) or was killed, for a cause outside
+    /// the job. This does not count as a failure.
+    pub fn return_attempt(&mut self, attempt: AttemptRef, cause: LossCause) {
         if self.held.remove(&attempt).is_some() {
             self.give_back(attempt, cause);
             self.report();

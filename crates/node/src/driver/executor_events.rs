@@ -3,7 +3,7 @@
 use executor::{ExecutorEvent, MIN_FREE_BYTES};
 use logdb::Level;
 use node_core::{Input, MissingResources};
-use protocol::Load;
+use protocol::{Load, LossCause};
 
 use super::Driver;
 
@@ -15,8 +15,10 @@ impl Driver {
                 self.observer.finished(attempt.job);
                 inputs.push(Input::Ended { attempt, outcome });
             }
-            ExecutorEvent::NotStarted(attempt) => inputs.push(Input::NotStarted { attempt }),
-            ExecutorEvent::Killed(attempt, cause) => inputs.push(Input::Killed { attempt, cause }),
+            ExecutorEvent::NotStarted(attempt) => {
+                inputs.push(Input::Returned { attempt, cause: LossCause::NotStarted })
+            }
+            ExecutorEvent::Killed(attempt, cause) => inputs.push(Input::Returned { attempt, cause }),
             ExecutorEvent::Lacks(lacks) => {
                 self.log_lacks(&lacks);
                 inputs.push(Input::Lacks(lacks));

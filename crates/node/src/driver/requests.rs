@@ -1,19 +1,21 @@
-//! Forwards requests from HTTP and the lab's ports to the node core.
+//! Forwards requests from HTTP to the node core, and repeats undecided ones of the ports.
 
-use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use node_core::{Input, NodeCore};
 use protocol::Request;
-use system::clock::wall_ms;
 
 use super::Driver;
-use crate::lab::{self, LabBatch};
 use crate::requests::NodeRequest;
+
+/// Time between two repetitions.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Driver {
     /// Handles a request from HTTP.
     pub(crate) fn on_request(&mut self, request: NodeRequest, core: &NodeCore, inputs: &mut Vec<Input>) {
-        let request_id = self.next_request_id();
+        self.last_request_id += 1;
+        let request_id = self.last_request_id;
         match request {
             NodeRequest::Request { request, with_job, reply } => {
                 match &request {
@@ -48,54 +50,19 @@ impl Driver {
         self.replies.take_answered()
     }
 
-    /// Handles messages from programs at the lab's ports.
-    pub(crate) fn on_lab_events(&mut self, batch: LabBatch, core: &NodeCore, inputs: &mut Vec<Input>) {
-        if self.closed_classes.is_empty() {
-            self.closed_classes = lab::closed_classes(core);
-        }
-        let closed = Arc::clone(&self.closed_classes);
-        for event in batch {
-            let last_request_id = &mut self.last_request_id;
-            let next_request_id = || {
-                *last_request_id += 1;
-                *last_request_id
-            };
-            if let Some(job) = self.lab.on_event(event, &closed, next_request_id, inputs) {
-                self.observer.created(job);
-            }
-        }
-    }
-
     /// Once a second: cleans up waiting requests, asks to join again if this node may have been removed, and repeats undecided
     /// requests from the lab's and ReCodEx's ports.
     pub(crate) fn retry_requests(&mut self, core: &mut NodeCore, wall_ms: u64) {
-        if !self.retry_timer.is_time() {
+        if self.last_retry.elapsed() < RETRY_INTERVAL {
             return;
         }
+        self.last_retry = Instant::now();
         self.replies.sweep();
         let is_joining = self.joining.as_ref().is_some_and(|joining| !joining.is_finished());
         if core.may_be_removed() && !is_joining {
             self.join_cluster(core);
         }
-        self.resend_commands(core);
-        if self.lab.has_undecided() && self.retry_timer.wants_read() {
-            let request_id = self.next_request_id();
-            self.retry_timer.set_read(request_id);
-            core.handle(Input::Read { request_id }, wall_ms);
-        }
-    }
-
-    pub(super) fn resend_undecided(&mut self, core: &mut NodeCore) {
-        if !self.retry_timer.take_due() {
-            return;
-        }
-        let last_request_id = &mut self.last_request_id;
-        let retries = self.lab.retry_requests(|| {
-            *last_request_id += 1;
-            *last_request_id
-        });
-        for (request_id, request) in retries {
-            core.handle(Input::Request { request_id, request }, wall_ms());
-        }
+        let commands = self.recodex.iter_mut().flat_map(recodex::RecodexPorts::resend_commands);
+        commands.chain(self.lab.begin_retry()).for_each(|input| core.handle(input, wall_ms));
     }
 }

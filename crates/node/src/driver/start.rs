@@ -9,6 +9,7 @@ use broker::{BrokerLink, BrokerLinkStats};
 use executor::{Executor, ExecutorSettings, LoadMeter};
 use master::MasterSettings;
 use protocol::{Boot, CHAOS_HEADER, LAB_HEADER, Member, NodeId, Offer};
+use pubsub::{JsonFormats, PubSub, PubSubOptions};
 use storage::Identity;
 use system::threads::{self, ThreadEnd};
 use tokio::runtime::Handle;
@@ -18,6 +19,7 @@ use transport::{ConsensusLink, LinkServices, LocalIdentity};
 use crate::error::NodeError;
 use crate::handle::NodeContext;
 use crate::inbox::EventSenders;
+use crate::json::{self, JobDetail};
 use crate::settings::{RecodexSettings, Settings};
 
 /// Time between two load measurements: one for each report to the leader.
@@ -66,7 +68,7 @@ pub(crate) fn open_link(
         http: me.http.clone(),
         link: me.link.clone(),
         broker: me.broker.clone(),
-        pubsub: crate::pubsub::address(settings),
+        pubsub: pubsub_address(settings),
     };
     ConsensusLink::start(
         handle,
@@ -77,6 +79,38 @@ pub(crate) fn open_link(
         settings.cluster_key.clone(),
     )
     .map_err(|cause| NodeError::Link { address, cause })
+}
+
+fn pubsub_address(settings: &Settings) -> String {
+    format!("{}:{}", settings.advertise, settings.pub_port)
+}
+
+pub(crate) fn open_pubsub(
+    context: &NodeContext,
+    handle: &Handle,
+    identity: Identity,
+    me: &Member,
+    senders: &EventSenders,
+    quiet_index: u64,
+) -> Result<PubSub, NodeError> {
+    let settings = &context.settings;
+    let options = PubSubOptions {
+        state: context.handle.pubsub.clone(),
+        listen: format!("{}:{}", settings.listen_host, settings.pub_port),
+        address: pubsub_address(settings),
+        data: &settings.data,
+        share: settings.share.clone(),
+        cluster: identity.cluster,
+        member: me.clone(),
+        load: senders.load.subscribe(),
+        events: context.handle.events.subscribe(),
+        quiet_index,
+        formats: JsonFormats {
+            job: |job, names| serde_json::to_string(&json::job_named(job, names, JobDetail::Event)).ok(),
+            amounts: |thousandths| serde_json::json!(json::amounts(thousandths)),
+        },
+    };
+    Ok(PubSub::open(handle, options)?)
 }
 
 /// The classes and resources that this node offers, and the classes that lab programs may use.

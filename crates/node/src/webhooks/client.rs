@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use axum::http::{Request, StatusCode, header};
 use bytes::Bytes;
+use calls::https;
 use http_body_util::Full;
 use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::Client;
@@ -24,7 +25,6 @@ use system::clock::wall_ms;
 use super::allow_list::{AllowList, not_allowed};
 use super::refusal::{self, AfterRefusal};
 use super::{message, signature};
-use crate::https;
 use crate::settings::{Secret, WebhookSettings};
 
 /// Time limit for a whole call.

@@ -1,28 +1,25 @@
-//! The calls of one term: a task makes each until the receiver takes it, and reports what became of them.
+//! The calls of a leader: each is made until the receiver takes it, and what became of them is reported to the event loop.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
+use calls::{CallLimits, CallOutcome, CallQueue, Caller, SharedPacer};
 use logdb::Level;
-use protocol::{CallLoss, CallSubject, Member, OwedCall};
+use protocol::{CallLoss, CallSubject, FactKind, Member, OwedCall};
 use storage::CurrentHistory;
 use system::random_u64;
 use tokio::runtime::Handle;
-use tokio::sync::Notify;
-use tokio::task::{AbortHandle, JoinSet};
+use tokio::sync::watch;
 
 use super::client::{CallError, WebhookClient};
 use super::message::{CallMessage, Ended};
-use super::pacer::{CallBackoff, CallOutcome, CallPacer};
 use super::refusal::AfterRefusal;
 use crate::handle::NodeContext;
 use crate::request_queue::RequestSender;
 use crate::requests::{JobSnapshot, NodeRequest};
 
-/// Pause before settled calls are reported again if the event loop took no report.
-const REPORT_PAUSE: Duration = Duration::from_millis(100);
 /// Least time between two log lines about failed calls to the same host.
 const LOG_PAUSE: Duration = Duration::from_secs(10);
 /// Most hosts for which the time of the last such line is remembered.
@@ -36,103 +33,84 @@ pub(super) struct CallContext {
     pub(super) log: logdb::Log,
     /// Takes the reports.
     pub(super) requests: RequestSender,
+    /// Give nodes their names in messages.
+    pub(super) members: watch::Receiver<Arc<Vec<Member>>>,
 }
 
-/// Makes calls until it is dropped.
-#[derive(Debug)]
-pub(crate) struct CallQueue {
-    state: Arc<SharedState>,
-    task: AbortHandle,
+/// Passes calls from the node core to a queue. Each term has its own, because a new leader begins with all calls that are owed.
+pub(crate) struct WebhookFeed {
+    handle: Handle,
+    node: NodeContext,
+    members: watch::Sender<Arc<Vec<Member>>>,
+    /// `None` until the first call of a term.
+    queue: Option<CallQueue<OwedCall>>,
+    /// Calls of this iteration.
+    new: Vec<Arc<OwedCall>>,
 }
 
-#[derive(Debug)]
-struct SharedState {
-    pacer: Mutex<CallPacer>,
-    members: Mutex<Arc<Vec<Member>>>,
-    changed: Notify,
-}
-
-impl SharedState {
-    fn pacer(&self) -> MutexGuard<'_, CallPacer> {
-        self.pacer.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl CallQueue {
-    /// Starts without calls.
-    pub(crate) fn start(handle: &Handle, node: &NodeContext) -> Self {
-        let settings = Arc::clone(&node.settings);
-        // Reads the machine's certificates, so it may take a while.
-        let client = handle.spawn_blocking(move || WebhookClient::new(&settings.webhooks));
-        let (history, requests) = (node.handle.history.clone(), node.handle.requests.clone());
-        let log = node.log.clone();
-        let context = async move {
-            match client.await.ok()? {
-                Ok(client) => Some(CallContext { client, history, log, requests }),
-                Err(why) => {
-                    log.record(Level::Error, "webhook", None, format!("No webhook can be called: {why}"));
-                    None
-                }
-            }
-        };
-        Self::start_with(handle, context, CallBackoff::default())
+impl WebhookFeed {
+    pub(crate) fn new(handle: &Handle, node: &NodeContext) -> Self {
+        let members = watch::Sender::default();
+        Self { handle: handle.clone(), node: node.clone(), members, queue: None, new: Vec::new() }
     }
 
-    pub(super) fn start_with(
-        handle: &Handle,
-        context: impl Future<Output = Option<CallContext>> + Send + 'static,
-        backoff: CallBackoff,
-    ) -> Self {
-        let (pacer, members) = (Mutex::new(CallPacer::new(backoff)), Mutex::default());
-        let state = Arc::new(SharedState { pacer, members, changed: Notify::new() });
-        let of_task = Arc::clone(&state);
-        let task = async move {
-            let Some(context) = context.await else { return };
-            let (reports, logged) = Default::default();
-            CallTask { context, state: of_task, reports, logged }.serve().await;
-        };
-        Self { state, task: handle.spawn(task).abort_handle() }
+    pub(crate) fn add(&mut self, call: Arc<OwedCall>) {
+        self.new.push(call);
     }
 
-    /// Adds calls. `members` gives nodes their names in messages.
-    pub(crate) fn add(&self, calls: Vec<Arc<OwedCall>>, members: &Arc<Vec<Member>>) {
-        *self.state.members.lock().unwrap_or_else(PoisonError::into_inner) = Arc::clone(members);
-        let (mut pacer, now) = (self.state.pacer(), Instant::now());
-        calls.into_iter().for_each(|call| pacer.add(call, now));
-        drop(pacer);
-        self.state.changed.notify_one();
+    /// Ends all calls, because this node's term as the leader begins or is over.
+    pub(crate) fn clear(&mut self) {
+        (self.queue, self.new) = (None, Vec::new());
     }
 
     /// Drops a call that the ledger has given up.
-    pub(crate) fn remove(&self, number: u64) {
-        self.state.pacer().remove(number);
+    pub(crate) fn on_fact(&mut self, fact: &FactKind) {
+        if let FactKind::CallLost { call, .. } = fact {
+            self.new.retain(|new| new.number != *call);
+            self.queue.iter().for_each(|queue| queue.remove(*call));
+        }
+    }
+
+    pub(crate) fn on_iteration_end(&mut self, members: &Arc<Vec<Member>>) {
+        if !self.new.is_empty() {
+            self.members.send_replace(Arc::clone(members));
+            let queue = self.queue.take().unwrap_or_else(|| self.start());
+            self.queue.insert(queue).add(std::mem::take(&mut self.new));
+        }
+    }
+
+    fn start(&self) -> CallQueue<OwedCall> {
+        let (NodeContext { handle: node, settings, log }, members) =
+            (self.node.clone(), self.members.subscribe());
+        // Reads the machine's certificates, so it may take a while.
+        let client = self.handle.spawn_blocking(move || WebhookClient::new(&settings.webhooks));
+        CallQueue::start(&self.handle, CallLimits::WEBHOOKS, async move {
+            let failed =
+                |why| log.record(Level::Error, "webhook", None, format!("No webhook can be called: {why}"));
+            let client = client.await.ok()?.map_err(failed).ok()?;
+            Some(WebhookCaller::new(CallContext {
+                client,
+                history: node.history,
+                log,
+                requests: node.requests,
+                members,
+            }))
+        })
     }
 }
 
-impl Drop for CallQueue {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
-}
-
-/// Settled calls that are not reported yet.
-#[derive(Debug, Default)]
-struct Reports {
-    /// Calls that the receiver has settled: it took them, or their address is gone. The ledger treats both alike.
-    delivered: Vec<u64>,
-    lost: Vec<(u64, CallLoss)>,
-}
-
-struct CallTask {
+pub(super) struct WebhookCaller {
     context: CallContext,
-    state: Arc<SharedState>,
-    reports: Reports,
+    /// Calls to report that the receiver has settled: it took them, or their address is gone. The ledger treats both alike.
+    delivered: Vec<u64>,
+    /// Calls to report that cannot be made.
+    lost: Vec<(u64, CallLoss)>,
     /// When a failed call to a host was logged last.
     logged: BTreeMap<String, Instant>,
 }
 
 /// What became of one try.
-enum Attempt {
+pub(super) enum Attempt {
     Delivered(StatusCode),
     Failed(CallError),
     /// The job is past its retention.
@@ -141,62 +119,28 @@ enum Attempt {
     Unreadable,
 }
 
-impl CallTask {
-    async fn serve(mut self) {
-        let mut under_way = JoinSet::new();
-        loop {
-            let now = Instant::now();
-            let next_due = {
-                let mut pacer = self.state.pacer();
-                while let Some(call) = pacer.next(now) {
-                    let (context, members) = (self.context.clone(), self.members());
-                    under_way.spawn(async move {
-                        let attempt = attempt(&context, &call, members).await;
-                        (call, attempt)
-                    });
-                }
-                pacer.next_due()
-            };
-            let wakes_at = if self.report() { next_due } else { Some(now + REPORT_PAUSE) };
-            let wait = async {
-                match wakes_at {
-                    Some(at) => tokio::time::sleep_until(at.into()).await,
-                    None => std::future::pending().await,
-                }
-            };
-            tokio::select! {
-                Some(Ok((call, attempt))) = under_way.join_next() => {
-                    self.finished(&call, attempt);
-                    // One report for all that have ended by now.
-                    while let Some(Ok((call, attempt))) = under_way.try_join_next() {
-                        self.finished(&call, attempt);
-                    }
-                }
-                () = self.state.changed.notified() => {}
-                () = wait => {}
-            }
-        }
-    }
+impl Caller for WebhookCaller {
+    type Call = OwedCall;
+    type Answer = Attempt;
 
-    fn members(&self) -> Arc<Vec<Member>> {
-        Arc::clone(&self.state.members.lock().unwrap_or_else(PoisonError::into_inner))
+    fn make(&self, call: Arc<OwedCall>) -> impl Future<Output = Attempt> + use<> {
+        attempt(self.context.clone(), call)
     }
 
     /// Reports settled calls. Returns false if the event loop has no room for the report.
     fn report(&mut self) -> bool {
-        let Reports { delivered, lost } = &self.reports;
-        if delivered.is_empty() && lost.is_empty() {
+        if self.delivered.is_empty() && self.lost.is_empty() {
             return true;
         }
-        let report = NodeRequest::CallsSettled { delivered: delivered.clone(), lost: lost.clone() };
+        let report = NodeRequest::CallsSettled { delivered: self.delivered.clone(), lost: self.lost.clone() };
         let is_sent = self.context.requests.try_send(report).is_ok();
         if is_sent {
-            self.reports = Reports::default();
+            (self.delivered, self.lost) = Default::default();
         }
         is_sent
     }
 
-    fn finished(&mut self, call: &OwedCall, attempt: Attempt) {
+    fn finished(&mut self, call: &OwedCall, attempt: Attempt, pacer: &SharedPacer<OwedCall>) {
         let outcome = match &attempt {
             Attempt::Delivered(_) => CallOutcome::Taken,
             Attempt::Failed(CallError::Refused(_, AfterRefusal::Pause(pause))) => CallOutcome::Paused(*pause),
@@ -207,28 +151,36 @@ impl CallTask {
         };
         // Without random numbers, calls that failed together are repeated together.
         let spread = random_u64().unwrap_or_default();
-        let pause = self.state.pacer().finished(call, outcome, Instant::now(), spread);
+        let pause = pacer.lock().finished(call, outcome, Instant::now(), spread);
         let host = call.webhook.host();
         match attempt {
             Attempt::Delivered(status) => {
-                self.reports.delivered.push(call.number);
+                self.delivered.push(call.number);
                 let line =
                     format!("Told {host} how {} ended: it answered {}", call.about.id(), status.as_u16());
                 self.context.log.record(Level::Info, "webhook", call.about.job(), line);
             }
-            Attempt::Failed(CallError::Refused(status, AfterRefusal::Gone)) => self.give_up(call, status),
+            Attempt::Failed(CallError::Refused(status, AfterRefusal::Gone)) => {
+                let waiting = pacer.lock().remove_waiting(call);
+                self.give_up(call, &waiting, status);
+            }
             Attempt::Failed(error) => self.log_failure(call, &error, pause),
-            Attempt::Forgotten => self.reports.lost.push((call.number, CallLoss::Forgotten)),
+            Attempt::Forgotten => self.lost.push((call.number, CallLoss::Forgotten)),
             Attempt::Unreadable => {}
         }
     }
+}
+
+impl WebhookCaller {
+    pub(super) fn new(context: CallContext) -> Self {
+        Self { context, delivered: Vec::new(), lost: Vec::new(), logged: BTreeMap::new() }
+    }
 
     /// Ends this call and all that wait for its address. Those that are being made get an answer of their own.
-    fn give_up(&mut self, call: &OwedCall, status: StatusCode) {
-        let waiting = self.state.pacer().remove_waiting(&call.webhook);
+    fn give_up(&mut self, call: &OwedCall, waiting: &[Arc<OwedCall>], status: StatusCode) {
         let host = call.webhook.host();
         for call in std::iter::once(call).chain(waiting.iter().map(Arc::as_ref)) {
-            self.reports.delivered.push(call.number);
+            self.delivered.push(call.number);
             let id = call.about.id();
             let line =
                 format!("Gave up telling {host} how {id} ended: the address is gone, it answered {status}");
@@ -255,7 +207,8 @@ impl CallTask {
 }
 
 /// Makes a call once.
-async fn attempt(context: &CallContext, call: &OwedCall, members: Arc<Vec<Member>>) -> Attempt {
+async fn attempt(context: CallContext, call: Arc<OwedCall>) -> Attempt {
+    let members = Arc::clone(&context.members.borrow());
     let job;
     let about = match &call.about {
         CallSubject::Batch(ended) => Ended::Batch(ended),

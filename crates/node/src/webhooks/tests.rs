@@ -9,6 +9,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
+use calls::{CallLimits, CallQueue};
 use protocol::{CallLoss, CallSubject, JobId, OwedCall, Webhook};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{RootCertStore, ServerConfig};
@@ -17,8 +18,7 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use super::client::{CallError, NameLookup, WebhookClient};
-use super::pacer::CallBackoff;
-use super::queue::{CallContext, CallQueue};
+use super::queue::{CallContext, WebhookCaller};
 use super::{AfterRefusal, AllowList, signature};
 use crate::request_queue::{RequestReceiver, request_queue};
 use crate::requests::NodeRequest;
@@ -144,7 +144,7 @@ async fn a_machine_without_certificate_authorities_says_so_and_one_with_others_d
     let certificate = || rcgen::generate_simple_self_signed(["127.0.0.1".to_string()]).unwrap();
     let own = certificate();
     let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
-    let config = ServerConfig::builder_with_provider(crate::https::cryptography())
+    let config = ServerConfig::builder_with_provider(calls::https::cryptography())
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_no_client_auth()
@@ -175,15 +175,16 @@ async fn a_machine_without_certificate_authorities_says_so_and_one_with_others_d
 }
 
 /// A queue for calls to this receiver, and the reports that it makes. No job is known.
-async fn queue(folder: &std::path::Path) -> (CallQueue, RequestReceiver) {
+async fn queue(folder: &std::path::Path) -> (CallQueue<OwedCall>, RequestReceiver) {
     let log = logdb::Log::in_memory("n1");
     let history = CurrentHistory::default();
     history.set(Some(History::open(folder, protocol::ClusterId(1)).await.unwrap()));
     let (requests, reports) = request_queue(10);
-    let context = CallContext { client: client(&["127.0.0.1"], &[]), history, log, requests };
+    let (_, members) = tokio::sync::watch::channel(Arc::default());
+    let context = CallContext { client: client(&["127.0.0.1"], &[]), history, log, requests, members };
     let pause = Duration::from_millis(20);
-    let backoff = CallBackoff { first: pause, longest: pause };
-    (CallQueue::start_with(&Handle::current(), async { Some(context) }, backoff), reports)
+    let limits = CallLimits { first: pause, longest: pause, ..CallLimits::WEBHOOKS };
+    (CallQueue::start(&Handle::current(), limits, async { Some(WebhookCaller::new(context)) }), reports)
 }
 
 #[tokio::test]
@@ -194,7 +195,7 @@ async fn a_call_about_a_forgotten_job_is_given_up() {
     let webhook = Webhook { url: format!("http://127.0.0.1:{}/", receiver.port), on: Vec::new(), body: None };
     let about = CallSubject::Job(JobId(7));
     let call = OwedCall { number: 3, about, position: 1, epoch: 0, owed_ms: 0, webhook: Arc::new(webhook) };
-    queue.add(vec![Arc::new(call)], &Arc::default());
+    queue.add([Arc::new(call)]);
     let report = tokio::time::timeout(TIMEOUT, reports.recv()).await.expect("a report").unwrap();
     let NodeRequest::CallsSettled { delivered, lost } = report else { panic!("{report:?}") };
     assert_eq!((delivered, lost), (vec![], vec![(3, CallLoss::Forgotten)]));
