@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use node_core::Input;
 use protocol::{
     Batch, BatchCounts, BatchRecord, BatchRound, FactKind, Job, JobExtensions, JobId, JobSpec, JobState,
     Parent, Request, RoundStart, WantedEnd,
@@ -122,9 +121,7 @@ impl World<'_> {
 
     /// Cancels an open batch, or retries an ended one or one of its jobs, through a running node. Nobody repeats the request.
     pub(crate) fn change_batch(&mut self) {
-        let hosts = 0..self.nodes.len();
-        let running: Vec<usize> = hosts.filter(|host| self.nodes[*host].running.is_some()).collect();
-        let Some(host) = self.rng.pick(&running) else { return };
+        let Some(host) = self.pick_running() else { return };
         let Some(ledger) = self.nodes[host].running.as_ref().map(|running| running.core.ledger()) else {
             return;
         };
@@ -134,10 +131,7 @@ impl World<'_> {
         }
         let record = Arc::clone(&newest[self.rng.index(newest.len())]);
         if record.end().is_none() && self.rng.percent(50) {
-            let boot = self.nodes[host].boot;
-            let request_id = self.clients.new_request_id(ClientOperation::CancelBatch, host, boot);
-            let request = Request::CancelBatch { batch: record.id };
-            self.push_input(host, Input::Request { request_id, request });
+            self.ask(host, ClientOperation::CancelBatch, Request::CancelBatch { batch: record.id });
         } else if record.end().is_none() || self.rng.percent(30) {
             self.retry_one(host, &record);
         } else {
@@ -162,7 +156,7 @@ impl World<'_> {
         let spec = Arc::new(retried(&old, Vec::new()));
         self.expect(job, &spec);
         let request = Request::Submit { job, spec, key: None, fingerprint: [0; 32] };
-        self.send_jobs(host, (job, 1), request);
+        self.ask(host, ClientOperation::Graph(job, 1), request);
     }
 
     fn retry_batch(&mut self, host: usize, record: &BatchRecord) {
@@ -194,7 +188,7 @@ impl World<'_> {
         let jobs = Batch { first, specs, key: None, fingerprint: [0; 32] };
         let start = RoundStart::Retry { ended: record.round };
         let round = BatchRound { batch: record.id, start, has_final: last.is_some(), jobs };
-        self.send_jobs(host, (first, old.len()), Request::SubmitBatch(round));
+        self.ask(host, ClientOperation::Graph(first, old.len()), Request::SubmitBatch(round));
     }
 
     pub(crate) fn new_job_id(&mut self) -> JobId {
@@ -204,15 +198,7 @@ impl World<'_> {
     /// Notes that a client requests a job.
     pub(crate) fn expect(&mut self, job: JobId, spec: &JobSpec) {
         let payload = spec.payload.clone();
-        let request = ClientRequest { key: None, payload, misuse: false, evaluation: None };
-        self.checker.requests.insert(job, request);
-    }
-
-    /// Sends a request that makes these jobs: the first one, and their number.
-    pub(crate) fn send_jobs(&mut self, host: usize, (first, jobs): (JobId, usize), request: Request) {
-        let boot = self.nodes[host].boot;
-        let request_id = self.clients.new_request_id(ClientOperation::Graph(first, jobs), host, boot);
-        self.push_input(host, Input::Request { request_id, request });
+        self.checker.requests.insert(job, ClientRequest { payload, ..ClientRequest::default() });
     }
 }
 

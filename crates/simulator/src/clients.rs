@@ -33,6 +33,12 @@ pub(crate) struct WantedJob {
     pub(crate) misuse: bool,
 }
 
+impl WantedJob {
+    fn plain(program: SimProgram) -> Self {
+        Self { key: None, program, is_lab: false, is_evaluation: false, misuse: false }
+    }
+}
+
 /// A request to a node.
 #[derive(Clone, Debug)]
 pub(crate) enum ClientOperation {
@@ -158,27 +164,19 @@ impl World<'_> {
         let number = self.clients.last_job;
         let run_ms = self.rng.between(5, 1_500);
         let fails = if self.rng.percent(15) { self.rng.between(1, 3) } else { 0 };
-        let program = SimProgram { number, run_ms, fails };
-        WantedJob { key: None, program, is_lab: false, is_evaluation: true, misuse: false }
+        WantedJob { is_evaluation: true, ..WantedJob::plain(SimProgram { number, run_ms, fails }) }
     }
 
     /// Submits many short jobs and a few long ones at once, so that workers get prefetched attempts.
     fn burst(&mut self) {
         for _ in 0..BURST_JOBS {
-            self.clients.last_job += 1;
             let quick_ms = self.rng.percent(96).then(|| self.rng.between(1, 4));
             let is_lab = self.rng.percent(20);
             // A working lab worker answers within its time limit.
             let slow_ms = if is_lab { 600.min(self.config.answer_timeout_ms / 2) } else { 600 };
             let run_ms = quick_ms.unwrap_or(slow_ms);
-            let program = SimProgram { number: self.clients.last_job, run_ms, fails: 0 };
-            self.send_request(ClientOperation::Submit(WantedJob {
-                key: None,
-                program,
-                is_lab,
-                is_evaluation: false,
-                misuse: false,
-            }));
+            let program = SimProgram { number: self.clients.new_job_number(), run_ms, fails: 0 };
+            self.send_request(ClientOperation::Submit(WantedJob { is_lab, ..WantedJob::plain(program) }));
         }
     }
 
@@ -202,8 +200,7 @@ impl World<'_> {
             _ => self.rng.between(1_500, 4_000),
         };
         let fails = if self.rng.percent(8) { self.rng.between(1, 4) } else { 0 };
-        clients.last_job += 1;
-        let program = SimProgram { number: clients.last_job, run_ms, fails };
+        let program = SimProgram { number: clients.new_job_number(), run_ms, fails };
         let key = self.rng.percent(60).then(|| {
             clients.last_key += 1;
             format!("key-{}", clients.last_key)
@@ -213,9 +210,7 @@ impl World<'_> {
 
     /// Sends a request to a running node. Without one, submissions with a key are retried later.
     pub(crate) fn send_request(&mut self, op: ClientOperation) {
-        let running: Vec<usize> =
-            (0..self.nodes.len()).filter(|p| self.nodes[*p].running.is_some()).collect();
-        match self.rng.pick(&running) {
+        match self.pick_running() {
             Some(host) => self.send_request_to(host, op),
             None => self.retry(op),
         }
@@ -225,7 +220,7 @@ impl World<'_> {
         let boot = self.nodes[host].boot;
         match op {
             ClientOperation::Submit(wanted) => {
-                let job = JobId(u128::from(self.now_us) << 80 | u128::from(self.rng.next()));
+                let job = self.new_job_id();
                 let (spec, fingerprint) = job_spec(&wanted);
                 let evaluation = spec.extensions.recodex.as_ref().map(|recodex| recodex.id.clone());
                 let (key, payload, misuse) = (wanted.key.clone(), spec.payload.clone(), wanted.misuse);
@@ -243,26 +238,16 @@ impl World<'_> {
             }
             ClientOperation::Cancel(job) => {
                 self.checker.cancelling.insert(job);
-                let request_id = self.clients.new_request_id(op, host, boot);
-                self.push_input(host, Input::Request { request_id, request: Request::Cancel { job } });
+                self.ask(host, op, Request::Cancel { job });
             }
             ClientOperation::Transfer => {
-                let request_id = self.clients.new_request_id(op, host, boot);
                 let target = self.rng.index(self.nodes.len());
                 let to = self.rng.percent(60).then(|| self.nodes[target].id);
-                self.push_input(host, Input::Request { request_id, request: Request::Transfer { to } });
+                self.ask(host, op, Request::Transfer { to });
             }
-            ClientOperation::Drain(node, draining) => {
-                let request_id = self.clients.new_request_id(op, host, boot);
-                self.push_input(
-                    host,
-                    Input::Request { request_id, request: Request::Drain { node, draining } },
-                );
-            }
+            ClientOperation::Drain(node, draining) => self.ask(host, op, Request::Drain { node, draining }),
             ClientOperation::Schedule(ref order) => {
-                let request = Request::Schedule(order.clone());
-                let request_id = self.clients.new_request_id(op, host, boot);
-                self.push_input(host, Input::Request { request_id, request });
+                self.ask(host, op.clone(), Request::Schedule(order.clone()))
             }
             ClientOperation::Read(_) => {
                 let request_id = self.clients.new_request_id(op, host, boot);
@@ -274,6 +259,12 @@ impl World<'_> {
             | ClientOperation::Withdrawn(_)
             | ClientOperation::Join { .. } => {}
         }
+    }
+
+    /// Sends a request to a node, and remembers what its answer belongs to.
+    pub(crate) fn ask(&mut self, host: usize, op: ClientOperation, request: Request) {
+        let request_id = self.clients.new_request_id(op, host, self.nodes[host].boot);
+        self.push_input(host, Input::Request { request_id, request });
     }
 
     /// Processes the answer to a request.
@@ -297,9 +288,7 @@ impl World<'_> {
             }
             (ClientOperation::Drain(node, draining), outcome) => self.on_drained(node, draining, &outcome),
             (ClientOperation::Join { of, boot }, RequestOutcome::Answer(Answer::Done)) => {
-                if self.nodes[of].boot == boot
-                    && let Some(running) = &mut self.nodes[of].running
-                {
+                if let Some(running) = self.nodes[of].run(boot) {
                     running.joined = true;
                 }
             }
@@ -461,19 +450,9 @@ impl World<'_> {
 
     /// Submits a last job with a key through this node.
     pub(crate) fn submit_last_job(&mut self, host: usize) {
-        self.clients.last_job += 1;
-        let program = SimProgram { number: self.clients.last_job, run_ms: 50, fails: 0 };
+        let program = SimProgram { number: self.clients.new_job_number(), run_ms: 50, fails: 0 };
         let key = Some(format!("last-{}", host + 1));
         self.clients.uncertain += 1;
-        self.send_request_to(
-            host,
-            ClientOperation::Submit(WantedJob {
-                key,
-                program,
-                is_lab: false,
-                is_evaluation: false,
-                misuse: false,
-            }),
-        );
+        self.send_request_to(host, ClientOperation::Submit(WantedJob { key, ..WantedJob::plain(program) }));
     }
 }

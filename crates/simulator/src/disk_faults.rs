@@ -21,22 +21,12 @@ impl World<'_> {
         self.begin_fault(length_us, FaultEnd::FastDisk(host, before_us));
     }
 
-    pub(crate) fn hung_disk(&mut self) {
-        let length_us = self.rng.between(300 * MS, 8 * SECOND);
-        self.fail_disk(Fault::HungDisk, DiskFault::Hangs, length_us);
-    }
-
-    pub(crate) fn full_disk(&mut self) {
-        let length_us = self.rng.between(100 * MS, 6 * SECOND);
-        self.fail_disk(Fault::FullDisk, DiskFault::Full, length_us);
-    }
-
-    pub(crate) fn failed_sync(&mut self) {
-        let length_us = self.rng.between(100 * MS, 2 * SECOND);
-        self.fail_disk(Fault::FailedSync, DiskFault::FailsOnce, length_us);
-    }
-
-    fn fail_disk(&mut self, fault: Fault, disk_fault: DiskFault, length_us: u64) {
+    pub(crate) fn fail_disk(&mut self, disk_fault: DiskFault) {
+        let (fault, length_us) = match disk_fault {
+            DiskFault::Hangs => (Fault::HungDisk, self.rng.between(300 * MS, 8 * SECOND)),
+            DiskFault::Full => (Fault::FullDisk, self.rng.between(100 * MS, 6 * SECOND)),
+            DiskFault::FailsOnce => (Fault::FailedSync, self.rng.between(100 * MS, 2 * SECOND)),
+        };
         let Some(host) = self.pick_node().filter(|host| self.nodes[*host].disk.fault.is_none()) else {
             return;
         };
@@ -67,7 +57,7 @@ impl World<'_> {
 
     /// Handles a failed write or sync: the run ends, and the node tries to restart from its disk.
     pub(crate) fn disk_failed(&mut self, host: usize, boot: Boot) {
-        if self.nodes[host].boot != boot || self.nodes[host].running.is_none() {
+        if !self.is_running(host, boot) {
             return;
         }
         self.log(|| format!("n{}'s disk has failed", host + 1));

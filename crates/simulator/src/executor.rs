@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use master::limits::PREFETCH_MS;
 use protocol::limits::REPORT_MS;
-use protocol::{AttemptRef, FailureReason, Outcome};
+use protocol::{AttemptRef, FailureReason, JobSpec, Outcome, submit};
 
 use crate::limits::{MS, PREFETCH_WAIT_US, SPEED_WINDOWS_US};
+use crate::node::{CLASS, RESOURCE, RESOURCE_EVERY, RESOURCE_MILLI};
 
 /// The behaviour of a simulated job, which its payload describes completely.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,6 +24,15 @@ pub(crate) struct SimProgram {
 impl SimProgram {
     pub(crate) fn payload(self) -> Bytes {
         format!("job {} runs {} fails {}", self.number, self.run_ms, self.fails).into()
+    }
+
+    /// The job that runs this program in a slot of a node. Its number decides whether it needs the resource.
+    pub(crate) fn spec(self) -> JobSpec {
+        let mut spec = JobSpec { payload: self.payload(), retry_base_ms: 200, ..submit::defaults(CLASS) };
+        if self.number.is_multiple_of(RESOURCE_EVERY) {
+            spec.extensions.resources.insert(RESOURCE.to_string(), RESOURCE_MILLI);
+        }
+        spec
     }
 
     pub(crate) fn read(payload: &[u8]) -> Option<Self> {

@@ -3,23 +3,20 @@
 use std::sync::Arc;
 
 use protocol::{
-    Answer, Batch, JobExtensions, JobId, JobSpec, JobState, Parent, ParentsVerdict, Request, StartTime,
-    WantedEnd, submit,
+    Answer, Batch, JobId, JobSpec, JobState, Parent, ParentsVerdict, Request, StartTime, WantedEnd,
 };
 use worker::RequestOutcome;
 
+use crate::clients::ClientOperation;
 use crate::executor::SimProgram;
 use crate::invariants::{CheckResult, InvariantChecker, must, right_wall_ms};
 use crate::limits::{GRAPH_JOBS, STARVE_US};
-use crate::node::{CLASS, RESOURCE, RESOURCE_EVERY, RESOURCE_MILLI};
 use crate::world::World;
 
 impl World<'_> {
     /// Submits a graph through a running node, if there is one. Nobody repeats the request.
     pub(crate) fn submit_graph(&mut self) {
-        let hosts = 0..self.nodes.len();
-        let running: Vec<usize> = hosts.filter(|host| self.nodes[*host].running.is_some()).collect();
-        let Some(host) = self.rng.pick(&running) else { return };
+        let Some(host) = self.pick_running() else { return };
         let first = self.new_job_id();
         let jobs = self.rng.between(GRAPH_JOBS[0], GRAPH_JOBS[1]) as usize;
         let mut specs = Vec::new();
@@ -33,7 +30,7 @@ impl World<'_> {
         } else {
             Request::SubmitAll(Batch { first, specs, key: None, fingerprint: [0; 32] })
         };
-        self.send_jobs(host, (first, jobs), request);
+        self.ask(host, ClientOperation::Graph(first, jobs), request);
     }
 
     /// Creates the next job of a graph. It starts after up to three of the earlier ones.
@@ -56,11 +53,9 @@ impl World<'_> {
             }
         }
         let start = self.rng.percent(15).then(|| StartTime::After(self.rng.between(100, 3_000)));
-        let mut extensions = JobExtensions { after, start, ..JobExtensions::default() };
-        if program.number.is_multiple_of(RESOURCE_EVERY) {
-            extensions.resources.insert(RESOURCE.to_string(), RESOURCE_MILLI);
-        }
-        JobSpec { payload: program.payload(), extensions, retry_base_ms: 200, ..submit::defaults(CLASS) }
+        let mut spec = program.spec();
+        (spec.extensions.after, spec.extensions.start) = (after, start);
+        spec
     }
 
     /// Processes the answer to several jobs: it accepts all or none.

@@ -172,7 +172,10 @@ impl InvariantChecker {
             let first = *self.keys.entry(key.clone()).or_insert(id);
             must(first == id, "key_is_one_job", || format!("key {key} made {first} and {id}"))?;
         }
-        let evaluation = job.and_then(|job| job.spec.extensions.recodex.as_deref().cloned());
+        // Without a job the payload is empty, which no client asks for.
+        let Some(job) = job else { return Ok(()) };
+        let extensions = &job.spec.extensions;
+        let evaluation = extensions.recodex.as_deref().cloned();
         if let Some(Evaluation { id, .. }) = &evaluation {
             let is_open = |known: &&JobHistory| {
                 !known.state.is_terminal() && known.evaluation.as_ref().is_some_and(|other| other.id == *id)
@@ -181,27 +184,26 @@ impl InvariantChecker {
             must(open.is_none(), "key_is_one_job", || format!("{id} makes {id} beside {open:?}"))?;
         }
         // The job is that after the whole entry, which may have assigned it already.
-        let start_ms = job.and_then(|job| job.spec.extensions.start_wall_ms(job.submitted_wall_ms));
         let known = JobHistory {
             payload,
-            state: job.map_or(JobState::Queued, |job| job.spec.extensions.first_state(job.submitted_wall_ms)),
+            state: extensions.first_state(job.submitted_wall_ms),
             attempts: Vec::new(),
             acknowledged_us: None,
-            is_lab: job.is_some_and(|job| job.spec.class == LAB_CLASS || evaluation.is_some()),
+            is_lab: job.spec.class == LAB_CLASS || evaluation.is_some(),
             evaluation,
-            is_once: job.is_some_and(|job| job.spec.extensions.at_most_once),
-            share: job.and_then(|job| job.spec.extensions.limits.clone()),
-            start_ms,
-            expires_ms: job.and_then(|job| job.expires_wall_ms()),
-            after: job.map_or_else(Vec::new, |job| job.spec.extensions.after.clone()),
-            webhooks: job.map_or_else(Vec::new, |job| job.spec.extensions.webhooks.clone()),
+            is_once: extensions.at_most_once,
+            share: extensions.limits.clone(),
+            start_ms: extensions.start_wall_ms(job.submitted_wall_ms),
+            expires_ms: job.expires_wall_ms(),
+            after: extensions.after.clone(),
+            webhooks: extensions.webhooks.clone(),
             end: None,
             number: None,
         };
         self.open += 1;
         let before = self.jobs.insert(id, known);
         must(before.is_none(), "key_is_one_job", || format!("{id} is accepted twice"))?;
-        job.map_or(Ok(()), |job| self.accepted_in_batch(job))
+        self.accepted_in_batch(job)
     }
 
     /// `no_run_while_held`: a job is assigned only while no worker holds it. `at_most_once`: a job with this option is assigned

@@ -38,7 +38,7 @@ pub(crate) fn right_wall_ms(now_us: u64) -> u64 {
 }
 
 /// A client's request, stored under the job id that its gateway has chosen.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct ClientRequest {
     pub(crate) key: Option<String>,
     pub(crate) payload: Bytes,
@@ -309,9 +309,13 @@ impl InvariantChecker {
         }
         Ok(())
     }
-}
 
-impl InvariantChecker {
+    /// The wall time before which everything that was due must have happened. `None` unless it has been calm since.
+    pub(crate) fn overdue_ms(&self, now_us: u64) -> Option<u64> {
+        let overdue_us = now_us.checked_sub(STARVE_US)?;
+        self.calm_since(overdue_us).map(|_| right_wall_ms(overdue_us))
+    }
+
     /// `not_too_early`: nothing starts or expires before its time by the median of the voters' clocks. That one is right, because
     /// at most one clock is wrong.
     pub(crate) fn time_has_come(now_us: u64, job: JobId, time_ms: Option<u64>) -> CheckResult {
@@ -323,11 +327,7 @@ impl InvariantChecker {
 
     /// `nobody_forgotten`: in calm, a job is queued, or expires, soon after its time has come.
     pub(crate) fn nobody_is_forgotten(&self, now_us: u64, ledger: &Ledger) -> CheckResult {
-        let Some(overdue_us) = now_us.checked_sub(STARVE_US) else { return Ok(()) };
-        if self.calm_since(overdue_us).is_none() || self.calm_since(now_us).is_none() {
-            return Ok(());
-        }
-        let overdue_ms = right_wall_ms(overdue_us);
+        let Some(overdue_ms) = self.overdue_ms(now_us) else { return Ok(()) };
         let waiting = ledger.scheduled().chain(ledger.queued()).filter_map(|id| ledger.job(id));
         let mut unstarted = waiting.filter(|job| job.attempts.is_empty());
         let forgotten = unstarted.find(|job| {

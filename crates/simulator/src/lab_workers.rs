@@ -58,8 +58,7 @@ impl World<'_> {
     }
 
     pub(crate) fn lab_worker_step(&mut self, host: usize, boot: Boot, worker: WorkerId, step: LabWorkerStep) {
-        let node = &mut self.nodes[host];
-        let Some(running) = node.running.as_mut().filter(|_| node.boot == boot) else { return };
+        let Some(running) = self.nodes[host].run(boot) else { return };
         let class = LAB_CLASS.to_string();
         match step {
             LabWorkerStep::Attach => {

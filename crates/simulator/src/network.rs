@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use protocol::{Envelope, ToMaster, ToNode};
+use node_core::Input;
 
 use crate::limits::MS;
 use crate::rng::Rng;
@@ -34,8 +34,8 @@ pub(crate) struct Network {
     /// Current session of the consensus link between two nodes, stored for both directions.
     links: Vec<u64>,
     pub(crate) conditions: NetworkConditions,
-    /// Broker messages in transit, in the order of each session.
-    in_flight: BTreeMap<SessionDirection, VecDeque<InFlightMessage>>,
+    /// Broker messages in transit, in the order of each session, each with the time at which it is due.
+    in_flight: BTreeMap<SessionDirection, VecDeque<(u64, Input)>>,
 }
 
 /// One direction of a broker session.
@@ -45,26 +45,6 @@ pub(crate) struct SessionDirection {
     pub(crate) to: usize,
     pub(crate) session: u64,
     pub(crate) to_leader: bool,
-}
-
-/// A broker message in transit.
-pub(crate) struct InFlightMessage {
-    at_us: u64,
-    pub(crate) body: MessageBody,
-}
-
-/// The content of a broker message.
-pub(crate) enum MessageBody {
-    ToMaster(Envelope<ToMaster>),
-    ToNode(Envelope<ToNode>),
-}
-
-/// Result of delivering the first message of a session.
-pub(crate) enum DeliveryState {
-    /// The message arrived. Contains the time at which the next one is due.
-    Arrived(Box<MessageBody>, Option<u64>),
-    /// No message arrived. Contains the time of the next attempt.
-    Later(Option<u64>),
 }
 
 impl Network {
@@ -118,37 +98,34 @@ impl Network {
     pub(crate) fn send(
         &mut self,
         direction: SessionDirection,
-        body: MessageBody,
+        message: Input,
         now_us: u64,
         rng: &mut Rng,
     ) -> Option<u64> {
         let at_us = now_us + self.delay(rng);
         let queue = self.in_flight.entry(direction).or_default();
-        queue.push_back(InFlightMessage { at_us, body });
+        queue.push_back((at_us, message));
         (queue.len() == 1).then_some(at_us)
     }
 
     /// Delivers the first message of a session. If the connection is cut, the message is lost, or it is delayed together with all
-    /// later ones, as ZeroMQ does.
+    /// later ones, as ZeroMQ does. Returns the message if it arrives, and the time of the next delivery.
     pub(crate) fn deliver(
         &mut self,
         direction: SessionDirection,
         now_us: u64,
         rng: &mut Rng,
-    ) -> DeliveryState {
+    ) -> (Option<Input>, Option<u64>) {
         let cut = self.is_cut(direction.from, direction.to);
-        let Some(queue) = self.in_flight.get_mut(&direction) else { return DeliveryState::Later(None) };
+        let Some(queue) = self.in_flight.get_mut(&direction) else { return (None, None) };
         if cut && rng.percent(60) {
-            return DeliveryState::Later(Some(now_us + rng.between(100 * MS, 600 * MS)));
+            return (None, Some(now_us + rng.between(100 * MS, 600 * MS)));
         }
         let first = queue.pop_front();
-        let next = queue.front().map(|message| message.at_us.max(now_us + 1));
+        let next = queue.front().map(|(at_us, _)| (*at_us).max(now_us + 1));
         if next.is_none() {
             self.in_flight.remove(&direction);
         }
-        match first {
-            Some(message) if !cut => DeliveryState::Arrived(Box::new(message.body), next),
-            _ => DeliveryState::Later(next),
-        }
+        (first.filter(|_| !cut).map(|(_, message)| message), next)
     }
 }

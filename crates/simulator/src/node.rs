@@ -95,6 +95,11 @@ impl Node {
         self.history = SimHistory::default();
     }
 
+    /// The state of this run, if it still lasts.
+    pub(crate) fn run(&mut self, boot: Boot) -> Option<&mut RunningNode> {
+        self.running.as_mut().filter(|_| self.boot == boot)
+    }
+
     /// Returns the disk of a node on this host. For an earlier node, it has the content at the time of its loss.
     pub(crate) fn disk_of(&self, id: NodeId) -> Option<&Disk> {
         if self.id == id { Some(&self.disk) } else { self.lost.get(&id) }
@@ -212,7 +217,6 @@ pub(crate) fn host_of(id: NodeId) -> usize {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ClusterConfig {
     pub(crate) seed: u64,
-    pub(crate) expect: usize,
     pub(crate) voters: usize,
     pub(crate) runs_jobs: master::RunsJobs,
     pub(crate) policy: master::Policy,
@@ -250,7 +254,7 @@ pub(crate) fn settings(config: ClusterConfig, node: &Node) -> CoreSettings {
         },
         recodex_timeout_ms: config.answer_timeout_ms,
         master: MasterSettings {
-            expected_voters: config.expect,
+            expected_voters: FIRST_NODES,
             voters: config.voters,
             replace_after_ms: REPLACE_AFTER_MS,
             runs_jobs: config.runs_jobs,

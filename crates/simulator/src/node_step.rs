@@ -10,17 +10,14 @@ use crate::disk::DiskFault;
 use crate::executor::SimProgram;
 use crate::invariants::{CheckResult, must};
 use crate::limits::{BATCH_WAIT_US, LEDGER_CHECK_ENTRIES, MS, SPEED_WINDOWS_US};
-use crate::network::{DeliveryState, MessageBody, SessionDirection};
+use crate::network::SessionDirection;
 use crate::node::{self, RESOURCE_EVERY, RESOURCE_MILLI};
 use crate::world::{Event, World};
 
 impl World<'_> {
     pub(crate) fn step_node(&mut self, host: usize, boot: Boot) -> CheckResult {
-        if self.nodes[host].boot != boot {
-            return Ok(());
-        }
         let wall_ms = self.wall_ms(host);
-        let Some(running) = self.nodes[host].running.as_mut().filter(|running| !running.paused) else {
+        let Some(running) = self.nodes[host].run(boot).filter(|running| !running.paused) else {
             return Ok(());
         };
         running.woken = false;
@@ -62,10 +59,7 @@ impl World<'_> {
 
     /// Ends a leader's wait for a fuller entry.
     pub(crate) fn end_batching(&mut self, host: usize, boot: Boot, wait: u64) {
-        let node = &self.nodes[host];
-        let is_on =
-            |running: &node::RunningNode| node.boot == boot && running.core.is_batching() == Some(wait);
-        if node.running.as_ref().is_some_and(is_on) {
+        if self.nodes[host].run(boot).is_some_and(|running| running.core.is_batching() == Some(wait)) {
             self.push_input(host, Input::BatchReady);
         }
     }
@@ -320,7 +314,7 @@ impl World<'_> {
         {
             let to = node::host_of(id);
             let direction = SessionDirection { from, to, session: envelope.session, to_leader: true };
-            self.send_broker_message(direction, MessageBody::ToMaster(envelope));
+            self.send_broker_message(direction, Input::ToMaster(envelope));
         }
     }
 
@@ -331,29 +325,19 @@ impl World<'_> {
             return;
         }
         let direction = SessionDirection { from, to, session: envelope.session, to_leader: false };
-        self.send_broker_message(direction, MessageBody::ToNode(envelope));
+        self.send_broker_message(direction, Input::ToNode(envelope));
     }
 
-    fn send_broker_message(&mut self, direction: SessionDirection, body: MessageBody) {
-        if let Some(at_us) = self.network.send(direction, body, self.now_us, &mut self.rng) {
+    fn send_broker_message(&mut self, direction: SessionDirection, message: Input) {
+        if let Some(at_us) = self.network.send(direction, message, self.now_us, &mut self.rng) {
             self.at(at_us, Event::BrokerMessage(direction));
         }
     }
 
     pub(crate) fn deliver_broker_message(&mut self, direction: SessionDirection) {
-        let next = match self.network.deliver(direction, self.now_us, &mut self.rng) {
-            DeliveryState::Later(next) => next,
-            DeliveryState::Arrived(body, next) => {
-                // If the node has restarted, the new run receives the message and must ignore it.
-                match *body {
-                    MessageBody::ToMaster(envelope) => {
-                        self.push_input(direction.to, Input::ToMaster(envelope))
-                    }
-                    MessageBody::ToNode(envelope) => self.push_input(direction.to, Input::ToNode(envelope)),
-                }
-                next
-            }
-        };
+        let (message, next) = self.network.deliver(direction, self.now_us, &mut self.rng);
+        // If the node has restarted, the new run receives the message and must ignore it.
+        message.into_iter().for_each(|message| self.push_input(direction.to, message));
         if let Some(at_us) = next {
             self.at(at_us, Event::BrokerMessage(direction));
         }

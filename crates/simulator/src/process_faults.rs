@@ -4,6 +4,7 @@
 use node_core::Input;
 use protocol::Boot;
 
+use crate::disk::DiskFault;
 use crate::limits::{CLOCK_PAUSE_US, LINK_SILENCE_US, MS, SECOND};
 use crate::world::{Event, World};
 
@@ -125,9 +126,9 @@ impl World<'_> {
             68..76 => self.cut_one_way(),
             76..84 => self.worsen_network(),
             84..88 => self.slow_disk(),
-            88..91 => self.hung_disk(),
-            91..94 => self.full_disk(),
-            94..97 => self.failed_sync(),
+            88..91 => self.fail_disk(DiskFault::Hangs),
+            91..94 => self.fail_disk(DiskFault::Full),
+            94..97 => self.fail_disk(DiskFault::FailsOnce),
             97..98 => self.damage_disk(),
             _ => self.new_disk(),
         }
@@ -135,11 +136,9 @@ impl World<'_> {
 
     /// Picks a running node, in half of the cases the leader.
     pub(crate) fn pick_node(&mut self) -> Option<usize> {
-        let running: Vec<usize> =
-            (0..self.nodes.len()).filter(|p| self.nodes[*p].running.is_some()).collect();
         match self.leader() {
             Some(leader) if self.rng.percent(50) => Some(leader),
-            _ => self.rng.pick(&running),
+            _ => self.pick_running(),
         }
     }
 
@@ -168,11 +167,8 @@ impl World<'_> {
     fn stop_one(&mut self) {
         let Some(host) = self.pick_node() else { return };
         self.counts.fault(Fault::SoftStop);
-        let down_us = self.down_us();
         self.log(|| format!("n{} is stopped", host + 1));
-        self.nodes[host].disk.close(&mut self.rng);
-        self.end(host);
-        self.begin_fault(down_us, FaultEnd::Restart(host));
+        self.exit(host, self.nodes[host].boot);
     }
 
     /// Tells a process to exit, like SIGTERM.
@@ -187,7 +183,7 @@ impl World<'_> {
     }
 
     fn give_up(&mut self, host: usize, boot: Boot) {
-        if self.nodes[host].boot == boot && self.nodes[host].running.is_some() {
+        if self.is_running(host, boot) {
             self.checker.exiting.insert((self.nodes[host].id, boot));
             self.push_input(host, Input::GiveUp);
             let exit_us = self.rng.between(50 * MS, SECOND);
@@ -196,7 +192,7 @@ impl World<'_> {
     }
 
     fn exit(&mut self, host: usize, boot: Boot) {
-        if self.nodes[host].boot == boot && self.nodes[host].running.is_some() {
+        if self.is_running(host, boot) {
             let down_us = self.down_us();
             self.nodes[host].disk.close(&mut self.rng);
             self.end(host);
@@ -299,9 +295,7 @@ impl World<'_> {
             FaultEnd::Restart(host) => self.after(0, Event::Start(host)),
             FaultEnd::Repair(host) => self.repair(host),
             FaultEnd::Resume(host, boot) => {
-                if self.nodes[host].boot == boot
-                    && let Some(running) = &mut self.nodes[host].running
-                {
+                if let Some(running) = self.nodes[host].run(boot) {
                     running.paused = false;
                     self.push_input(host, Input::LoopLate);
                 }

@@ -14,8 +14,8 @@ use crate::invariants::{CheckResult, must};
 use crate::limits::{MS, PING_US, RECODEX_WORKERS, SECOND};
 use crate::world::{Event, World};
 
-/// Request ids from this number on belong to requests whose answers are ignored.
-const IGNORED_REQUESTS: u64 = 1 << 60;
+/// The id of all requests whose answers are ignored.
+const IGNORED_REQUEST: u64 = 1 << 60;
 
 /// Returns true if the simulation with this seed has ReCodEx programs.
 pub(crate) fn is_enabled(seed: u64) -> bool {
@@ -57,7 +57,6 @@ struct SimRecodexWorker {
 pub(crate) struct SimRecodexWorkers {
     workers: Vec<SimRecodexWorker>,
     last_id: u64,
-    ignored_requests: u64,
     /// Calls in transit, by the node that makes them.
     calls_in_transit: BTreeSet<(usize, Boot, u64)>,
     /// All calls that were ever pending.
@@ -66,11 +65,6 @@ pub(crate) struct SimRecodexWorkers {
 }
 
 impl SimRecodexWorkers {
-    fn ignored_request_id(&mut self) -> u64 {
-        self.ignored_requests += 1;
-        IGNORED_REQUESTS + self.ignored_requests
-    }
-
     /// Returns the free workers that are connected, as node and capabilities.
     pub(crate) fn free(&self) -> impl Iterator<Item = (usize, &Headers)> {
         let free = self.workers.iter().filter(|state| state.works_on.is_none());
@@ -111,9 +105,7 @@ impl World<'_> {
 
     /// Connects a worker. The node recognises it by the evaluation that it is working on.
     fn connect_worker(&mut self, number: usize) {
-        let running: Vec<usize> =
-            (0..self.nodes.len()).filter(|p| self.nodes[*p].running.is_some()).collect();
-        let Some(host) = self.rng.pick(&running) else {
+        let Some(host) = self.pick_running() else {
             self.after(SECOND, Event::RecodexWorker(number, RecodexStep::Connect));
             return;
         };
@@ -144,7 +136,7 @@ impl World<'_> {
         self.after(PING_US, Event::RecodexWorker(number, RecodexStep::Ping));
         let state = &self.recodex.workers[number];
         let Some((host, boot, worker)) = state.at else { return };
-        if self.nodes[host].boot != boot || self.nodes[host].running.is_none() {
+        if !self.is_running(host, boot) {
             // The worker notices that its node does not answer.
             self.recodex.workers[number].at = None;
             let after_us = self.rng.between(100 * MS, 2 * SECOND);
@@ -164,10 +156,9 @@ impl World<'_> {
         if state.life != life || state.works_on.is_none_or(|works_on| works_on.job != attempt.job) {
             return;
         }
-        let is_there = |(host, boot, _): &(usize, Boot, WorkerId)| {
-            self.nodes[*host].boot == *boot && self.nodes[*host].running.is_some()
-        };
-        let at = state.at.filter(is_there).filter(|_| self.now_us >= state.silent_until_us);
+        let at = state
+            .at
+            .filter(|(host, boot, _)| self.is_running(*host, *boot) && self.now_us >= state.silent_until_us);
         let Some((host, boot, worker)) = at else {
             // The worker reports the result when it can.
             self.after(200 * MS, Event::RecodexWorker(number, RecodexStep::Done(attempt, life)));
@@ -324,14 +315,13 @@ impl World<'_> {
     }
 
     fn deliver_call(&mut self, host: usize, boot: Boot, number: u64) {
-        if self.nodes[host].boot != boot || self.nodes[host].running.is_none() {
+        if !self.is_running(host, boot) {
             return;
         }
         self.recodex.calls_in_transit.remove(&(host, boot, number));
         self.recodex.delivered.insert(number);
         let request = Request::Recodex(RecodexCommand::Delivered { number });
-        let request_id = self.recodex.ignored_request_id();
-        self.push_input(host, Input::Request { request_id, request });
+        self.push_input(host, Input::Request { request_id: IGNORED_REQUEST, request });
     }
 
     /// `told_once`, at the end: every call was received, and each ended job caused exactly one.

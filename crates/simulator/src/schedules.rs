@@ -6,15 +6,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use master::{Ledger, SlotFunctions};
-use protocol::{
-    CatchUp, JobId, JobSpec, Overlap, RecentSlot, ScheduleOrder, ScheduleSpec, SlotOutcome, submit,
-};
+use protocol::{CatchUp, JobId, Overlap, RecentSlot, ScheduleOrder, ScheduleSpec, SlotOutcome};
 
 use crate::clients::ClientOperation;
 use crate::executor::SimProgram;
-use crate::invariants::{CheckResult, ClientRequest, InvariantChecker, must, right_wall_ms};
-use crate::limits::STARVE_US;
-use crate::node::{CLASS, RESOURCE, RESOURCE_EVERY, RESOURCE_MILLI};
+use crate::invariants::{CheckResult, ClientRequest, InvariantChecker, must};
 use crate::world::World;
 
 /// Number of names that clients give to schedules.
@@ -49,7 +45,7 @@ impl InvariantChecker {
         must(self.schedules.payloads.contains(&payload), "result_is_of_its_payload", || {
             format!("a schedule makes {id} with {payload:?}")
         })?;
-        self.requests.insert(id, ClientRequest { key: None, payload, misuse: false, evaluation: None });
+        self.requests.insert(id, ClientRequest { payload, ..ClientRequest::default() });
         Ok(())
     }
 
@@ -68,11 +64,7 @@ impl InvariantChecker {
 
     /// `fires_once`: in calm, every slot is decided soon after its time.
     pub(crate) fn slots_are_decided(&self, now_us: u64, ledger: &Ledger) -> CheckResult {
-        let Some(overdue_us) = now_us.checked_sub(STARVE_US) else { return Ok(()) };
-        if self.calm_since(overdue_us).is_none() || self.calm_since(now_us).is_none() {
-            return Ok(());
-        }
-        let overdue_ms = right_wall_ms(overdue_us);
+        let Some(overdue_ms) = self.overdue_ms(now_us) else { return Ok(()) };
         let schedules = ledger.schedules();
         let forgotten = schedules.into_iter().find(|schedule| {
             let next_ms = next(&schedule.spec.cron, "", schedule.settled_ms);
@@ -103,13 +95,7 @@ impl World<'_> {
     fn new_schedule(&mut self, name: String) -> ScheduleSpec {
         let program =
             SimProgram { number: self.clients.new_job_number(), run_ms: self.rng.between(5, 900), fails: 0 };
-        let payload = program.payload();
-        self.checker.schedules.payloads.insert(payload.clone());
-        let mut job = JobSpec { payload, retry_base_ms: 200, ..submit::defaults(CLASS) };
-        // As for any job, the number decides this.
-        if program.number.is_multiple_of(RESOURCE_EVERY) {
-            job.extensions.resources.insert(RESOURCE.to_string(), RESOURCE_MILLI);
-        }
+        self.checker.schedules.payloads.insert(program.payload());
         let overlaps = Overlap::NAMES.map(|(_, overlap)| overlap);
         let catch_ups = CatchUp::NAMES.map(|(_, catch_up)| catch_up);
         ScheduleSpec {
@@ -118,7 +104,7 @@ impl World<'_> {
             timezone: String::new(),
             overlap: overlaps[self.rng.index(overlaps.len())],
             catch_up: catch_ups[self.rng.index(catch_ups.len())],
-            job: Arc::new(job),
+            job: Arc::new(program.spec()),
         }
     }
 

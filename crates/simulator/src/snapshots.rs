@@ -84,7 +84,7 @@ impl World<'_> {
     }
 
     pub(crate) fn snapshot(&mut self, host: usize, boot: Boot, step: SnapshotStep) -> CheckResult {
-        if self.nodes[host].boot != boot || self.nodes[host].running.is_none() {
+        if !self.is_running(host, boot) {
             return Ok(());
         }
         match step {
@@ -104,7 +104,6 @@ impl World<'_> {
         }
         let base = snapshot.base.clone();
         if node.disk.keep(snapshot) {
-            self.counts.snapshots += 1;
             self.push_input(host, Input::SnapshotSafe { base, margin_bytes: SNAPSHOT_MARGIN_BYTES });
         }
     }
@@ -138,7 +137,6 @@ impl World<'_> {
 
     /// Handles a node whose log was replaced by a fetched snapshot. The node never reports the facts in between.
     pub(crate) fn restored(&mut self, host: usize, index: u64, last_fact: u64) {
-        self.counts.restored += 1;
         self.log(|| format!("n{} goes on to index {index} by a snapshot", host + 1));
         if let Some(running) = &mut self.nodes[host].running {
             running.last_fact = last_fact;

@@ -39,9 +39,10 @@ impl World<'_> {
 
     /// The receiver answers a call. A node that no longer leads has given the call up.
     pub(crate) fn answer_webhook(&mut self, host: usize, boot: Boot, term: u64, call: u64) {
-        let leads =
-            |running: &crate::node::RunningNode| running.core.is_master() && running.core.term() == term;
-        if self.nodes[host].boot != boot || !self.nodes[host].running.as_ref().is_some_and(leads) {
+        if !self.nodes[host]
+            .run(boot)
+            .is_some_and(|running| running.core.is_master() && running.core.term() == term)
+        {
             return;
         }
         if self.now_us < self.faults_until_us && self.rng.percent(40) {

@@ -90,9 +90,6 @@ pub(crate) struct Counts {
     pub(crate) crashes: u64,
     pub(crate) faults: [u64; Fault::ALL.len()],
     pub(crate) reads: u64,
-    pub(crate) starts: u64,
-    pub(crate) snapshots: u64,
-    pub(crate) restored: u64,
 }
 
 impl Counts {
@@ -115,18 +112,15 @@ impl<'a> World<'a> {
         let runs_jobs = if rng.percent(25) { master::RunsJobs::Always } else { master::RunsJobs::Auto };
         let keep_jobs = if rng.percent(25) { KEEP_JOBS } else { u64::MAX };
         let answer_timeout_ms = rng.between(500, 2_000);
-        let seed = plan.seed;
         let policy = if rng.percent(20) { master::Policy::Multi } else { master::Policy::Single };
-        let mutant = plan.mutant;
         let config = ClusterConfig {
-            seed,
-            expect: 3,
+            seed: plan.seed,
             voters,
             runs_jobs,
             policy,
             keep_jobs,
             answer_timeout_ms,
-            mutant,
+            mutant: plan.mutant,
         };
         let length_us = plan.minutes * 60 * SECOND;
         let mut this = Self {
@@ -256,7 +250,6 @@ impl<'a> World<'a> {
         let core = NodeCore::open_from(settings, snapshot, hard, entries)
             .map_err(|error| cannot_start(name, &error))?;
         node.running = Some(RunningNode::new(core));
-        self.counts.starts += 1;
         self.checker.disturbed(self.now_us, 0);
         self.log(|| format!("n{name} starts, boot {}", boot.0));
         let first_us = self.rng.below(TICK_MS * MS);
@@ -287,10 +280,8 @@ impl<'a> World<'a> {
             cpu_total_milli: 4_000,
             memory_used_bytes: self.rng.below(1 << 30),
             memory_total_bytes: 4 << 30,
-            disk_free_bytes: 0,
-            disk_total_bytes: 0,
             cpu_pressure_permille: self.rng.below(1_000) as u32,
-            memory_pressure_permille: 0,
+            ..Load::default()
         };
         self.push_input(host, Input::Load(load));
         self.after(PROBE_US, Event::Probe(host, boot));
@@ -310,14 +301,9 @@ impl<'a> World<'a> {
             |to: &usize| *to != host && !self.network.is_cut(host, *to) && !self.network.is_cut(*to, host);
         let others: Vec<usize> = (0..self.nodes.len()).filter(is_reachable).collect();
         if let Some(via) = self.rng.pick(&others) {
-            let request_id = self.clients.new_request_id(
-                ClientOperation::Join { of: host, boot },
-                via,
-                self.nodes[via].boot,
-            );
             let node = &self.nodes[host];
             let request = Request::Join { member: node.member(), level: node::level(self.config, node) };
-            self.push_input(via, Input::Request { request_id, request });
+            self.ask(via, ClientOperation::Join { of: host, boot }, request);
         }
     }
 
@@ -337,8 +323,7 @@ impl<'a> World<'a> {
     }
 
     fn end_attempt(&mut self, host: usize, boot: Boot, attempt: AttemptRef, by_itself: bool) {
-        let node = &mut self.nodes[host];
-        let Some(running) = node.running.as_mut().filter(|_| node.boot == boot) else { return };
+        let Some(running) = self.nodes[host].run(boot) else { return };
         if let Some(outcome) = running.executor.end(attempt, by_itself) {
             running.executor.ended(self.now_us);
             self.push_input(host, Input::Ended { attempt, outcome });
@@ -439,6 +424,17 @@ impl<'a> World<'a> {
         self.nodes.iter().enumerate().filter_map(leading).max().map(|(_, host)| host)
     }
 
+    /// Whether this run of a node still lasts.
+    pub(crate) fn is_running(&self, host: usize, boot: Boot) -> bool {
+        self.nodes[host].boot == boot && self.nodes[host].running.is_some()
+    }
+
+    pub(crate) fn pick_running(&mut self) -> Option<usize> {
+        let running: Vec<usize> =
+            (0..self.nodes.len()).filter(|host| self.nodes[*host].running.is_some()).collect();
+        self.rng.pick(&running)
+    }
+
     pub(crate) fn wall_ms(&self, host: usize) -> u64 {
         let node = &self.nodes[host];
         crate::invariants::right_wall_ms(self.now_us).saturating_add_signed(node.skew_ms + node.jump_ms)
@@ -474,12 +470,13 @@ impl<'a> World<'a> {
 
     /// Removes and returns all scheduled ends of faults.
     pub(crate) fn take_fault_ends(&mut self) -> Vec<FaultEnd> {
-        let keys: Vec<_> =
-            self.events.iter().filter(|(_, e)| matches!(e, Event::EndFault(_))).map(|(at, _)| *at).collect();
-        let taken = keys.into_iter().filter_map(|at| self.events.remove(&at));
-        taken
-            .filter_map(|event| if let Event::EndFault(fault_end) = event { Some(fault_end) } else { None })
-            .collect()
+        let mut ends = Vec::new();
+        self.events.retain(|_, event| {
+            let Event::EndFault(fault_end) = event else { return true };
+            ends.push(fault_end.clone());
+            false
+        });
+        ends
     }
 
     /// Reports an event if the simulation is verbose.
