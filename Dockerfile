@@ -6,12 +6,14 @@
 #   build            compiles the program
 #   release          the compiled program alone, with the licences: built-in classes and no shell
 #   release-debian   the compiled program on BASE with python3: what docker-compose.yml takes by default
+#
+# The load generator understudy-bench lies beside the program; the prebuilt targets take it if dist/ has it.
 ARG BUILDER=rust:1-slim-bookworm
 ARG BASE=debian:bookworm-slim
 
 FROM scratch AS prebuilt
 COPY --chown=65532:65532 docker/data/ /var/lib/
-COPY dist/understudy /usr/local/bin/understudy
+COPY dist/understudy dist/understudy-bench* /usr/local/bin/
 COPY LICENSE dist/third-party-licences.* /usr/share/doc/understudy/
 ENV PATH=/usr/local/bin:/usr/bin:/bin
 USER 65532:65532
@@ -21,7 +23,7 @@ CMD ["--help"]
 
 FROM ${BASE} AS prebuilt-debian
 COPY --chown=65532:65532 docker/data/ /var/lib/
-COPY dist/understudy /usr/local/bin/understudy
+COPY dist/understudy dist/understudy-bench* /usr/local/bin/
 COPY LICENSE dist/third-party-licences.* /usr/share/doc/understudy/
 USER 65532:65532
 VOLUME /var/lib/understudy
@@ -36,15 +38,15 @@ WORKDIR /source
 COPY . .
 # The explicit target keeps the flag away from build scripts and macros, which cannot be static.
 RUN target="$(uname -m)-unknown-linux-gnu" \
- && RUSTFLAGS="-C target-feature=+crt-static" cargo build --profile dist --locked --target "$target" -p understudy \
- && install -D -m 755 "target/$target/dist/understudy" /out/understudy \
+ && RUSTFLAGS="-C target-feature=+crt-static" cargo build --profile dist --locked --target "$target" -p understudy -p bench \
+ && install -D -m 755 -t /out/bin "target/$target/dist/understudy" "target/$target/dist/understudy-bench" \
  && scripts/licences /out/documents/third-party-licences.txt \
  && cp LICENSE /out/documents/ \
  && rm -rf target
 
 FROM scratch AS release
 COPY --chown=65532:65532 docker/data/ /var/lib/
-COPY --from=build /out/understudy /usr/local/bin/understudy
+COPY --from=build /out/bin/ /usr/local/bin/
 COPY --from=build /out/documents/ /usr/share/doc/understudy/
 ENV PATH=/usr/local/bin:/usr/bin:/bin
 USER 65532:65532
@@ -57,7 +59,7 @@ RUN apt-get update -qq \
  && apt-get install -y -qq --no-install-recommends ca-certificates python3 \
  && rm -rf /var/lib/apt/lists/*
 COPY --chown=65532:65532 docker/data/ /var/lib/
-COPY --from=build /out/understudy /usr/local/bin/understudy
+COPY --from=build /out/bin/ /usr/local/bin/
 COPY --from=build /out/documents/ /usr/share/doc/understudy/
 USER 65532:65532
 VOLUME /var/lib/understudy

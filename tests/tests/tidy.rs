@@ -11,7 +11,8 @@ use tests::source::{self, root};
 /// Allowed dependencies between packages. `tests` may use any.
 const ARROWS: &[(&str, &[&str])] = &[
     ("api", &["calendar", "http-service", "logdb", "master", "node", "protocol", "storage", "system"]),
-    ("bench", &[]),
+    ("bench", &["bench-flags", "system"]),
+    ("bench-flags", &["protocol"]),
     ("bridge", &["http-service", "protocol", "system"]),
     ("broker", &["protocol", "system"]),
     ("calendar", &["protocol"]),
@@ -57,7 +58,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "understudy",
         &[
             "api",
-            "bench",
+            "bench-flags",
             "bridge",
             "calendar",
             "client-web",

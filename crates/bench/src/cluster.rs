@@ -11,12 +11,12 @@ use serde::Deserialize;
 use tokio::time::sleep;
 
 use crate::http1::HttpConnection;
-use crate::lab::BenchError;
 use crate::limits::{NODES, POLL_INTERVAL, SLOTS, TIMEOUT};
+use crate::{BenchError, Result};
 
 /// The nodes. Dropping this value kills them and removes their folder.
 #[derive(Debug)]
-pub struct Cluster {
+pub(crate) struct Cluster {
     program: PathBuf,
     folder: PathBuf,
     nodes: Vec<Node>,
@@ -24,7 +24,7 @@ pub struct Cluster {
 
 #[derive(Debug)]
 struct Node {
-    name: String,
+    /// The arguments for a restart.
     args: Vec<String>,
     http: String,
     process: Child,
@@ -48,10 +48,7 @@ struct NodeStatus {
 
 impl Cluster {
     /// Starts a cluster with this program and waits until it has three voters.
-    ///
-    /// # Errors
-    /// [`BenchError`] when a node does not start, or the cluster does not form in time.
-    pub async fn start(program: &Path, folder: &Path) -> Result<Self, BenchError> {
+    pub(crate) async fn start(program: &Path, folder: &Path) -> Result<Self> {
         let failed = |error: std::io::Error| BenchError::new("starting nodes", error);
         let _ = fs::remove_dir_all(folder);
         fs::create_dir_all(folder).map_err(failed)?;
@@ -61,42 +58,41 @@ impl Cluster {
             ports.chunks(PORTS_PER_NODE).map(|node_ports| format!("127.0.0.1:{}", node_ports[0])).collect();
         for (index, node_ports) in ports.chunks(PORTS_PER_NODE).enumerate() {
             let role = if index == 0 { "master" } else { "worker" };
-            let join: Vec<&str> = http_addresses
-                .iter()
-                .enumerate()
-                .filter(|(n, _)| *n != index)
-                .map(|(_, http)| http.as_str())
-                .collect();
+            let mut others = http_addresses.clone();
+            let http = others.remove(index);
             let mut args = node_args(role, index, node_ports, folder);
-            args.extend(["--expect=3".to_owned(), format!("--slots={SLOTS}")]);
+            args.extend([
+                "--expect=3".to_owned(),
+                format!("--slots={SLOTS}"),
+                format!("--join={}", others.join(",")),
+            ]);
             // The first node starts without `--join`, because no other node runs yet.
-            let restart_args = [args.clone(), vec![format!("--join={}", join.join(","))]].concat();
-            cluster.launch(
-                index,
-                if index == 0 { args } else { restart_args.clone() },
-                &http_addresses[index],
-            )?;
-            cluster.nodes[index].args = restart_args;
+            let process = spawn(program, folder, index, &args[..args.len() - usize::from(index == 0)])?;
+            cluster.nodes.push(Node { args, http, process });
         }
         cluster.wait_until_complete().await?;
         Ok(cluster)
     }
 
-    fn launch(&mut self, index: usize, args: Vec<String>, http: &str) -> Result<(), BenchError> {
-        let name = format!("n{index}");
-        let process = spawn(&self.program, &self.folder.join(&name), &args)?;
-        self.nodes.push(Node { name, args, http: http.to_owned(), process });
-        Ok(())
+    /// Returns the number of the node with this HTTP address.
+    fn index(&self, address: &str) -> Result<usize> {
+        let index = self.nodes.iter().position(|node| node.http == address);
+        index.ok_or_else(|| BenchError::new("looking for a node", format!("{address} is none of ours")))
+    }
+
+    /// Returns the path of a file in the folder of a node.
+    fn file(&self, index: usize, name: &str) -> PathBuf {
+        self.folder.join(format!("n{index}/{name}"))
     }
 
     /// Waits until three nodes each report a leader and three live voters.
-    async fn wait_until_complete(&mut self) -> Result<(), BenchError> {
+    async fn wait_until_complete(&mut self) -> Result<()> {
         let began = Instant::now();
         while began.elapsed() < TIMEOUT {
-            for node in &mut self.nodes {
-                if let Ok(Some(status)) = node.process.try_wait() {
-                    let text = fs::read_to_string(self.folder.join(&node.name).join("console.log"));
-                    let why = format!("{} ended ({status}): {}", node.name, text.unwrap_or_default());
+            for index in 0..self.nodes.len() {
+                if let Ok(Some(status)) = self.nodes[index].process.try_wait() {
+                    let why =
+                        format!("n{index} ended ({status}): {}", self.console(&self.nodes[index].http)?);
                     return Err(BenchError::new("starting nodes", why));
                 }
             }
@@ -117,71 +113,52 @@ impl Cluster {
     }
 
     /// Returns the HTTP addresses, starting with the leader's.
-    ///
-    /// # Errors
-    /// [`BenchError`] when there is no leader.
-    pub async fn addresses(&self) -> Result<Vec<String>, BenchError> {
+    pub(crate) async fn addresses(&self) -> Result<Vec<String>> {
         leader_first(&self.nodes.iter().map(|node| node.http.clone()).collect::<Vec<_>>()).await
     }
 
-    /// Returns the HTTP address and process id of each node.
-    #[must_use]
-    pub fn processes(&self) -> Vec<(String, u32)> {
-        self.nodes.iter().map(|node| (node.http.clone(), node.process.id())).collect()
+    /// Returns the process id of each node.
+    pub(crate) fn processes(&self) -> Vec<u32> {
+        self.nodes.iter().map(|node| node.process.id()).collect()
+    }
+
+    /// Returns the process id of the node with this HTTP address.
+    pub(crate) fn process(&self, address: &str) -> Result<u32> {
+        Ok(self.nodes[self.index(address)?].process.id())
     }
 
     /// Kills the node with this HTTP address without warning.
-    ///
-    /// # Errors
-    /// [`BenchError`] when there is no such node.
-    pub fn kill(&mut self, address: &str) -> Result<(), BenchError> {
-        let node = self.nodes.iter_mut().find(|node| node.http == address);
-        let node =
-            node.ok_or_else(|| BenchError::new("killing a node", format!("{address} is none of ours")))?;
+    pub(crate) fn kill(&mut self, address: &str) -> Result<()> {
+        let index = self.index(address)?;
+        let process = &mut self.nodes[index].process;
         // `kill` sends SIGKILL, and `wait` reaps the process.
-        node.process
-            .kill()
-            .and_then(|()| node.process.wait())
-            .map_err(|e| BenchError::new("killing a node", e))?;
+        process.kill().and_then(|()| process.wait()).map_err(|e| BenchError::new("killing a node", e))?;
         Ok(())
     }
 
     /// Restarts a killed node and waits until the cluster is complete.
-    ///
-    /// # Errors
-    /// [`BenchError`] when the node does not start or does not join in time.
-    pub async fn restart(&mut self, address: &str) -> Result<(), BenchError> {
-        let node = self.nodes.iter_mut().find(|node| node.http == address);
-        let node =
-            node.ok_or_else(|| BenchError::new("starting a node", format!("{address} is none of ours")))?;
-        node.process = spawn(&self.program, &self.folder.join(&node.name), &node.args)?;
+    pub(crate) async fn restart(&mut self, address: &str) -> Result<()> {
+        let index = self.index(address)?;
+        self.nodes[index].process = spawn(&self.program, &self.folder, index, &self.nodes[index].args)?;
         self.wait_until_complete().await
     }
 
     /// Returns true if one of these nodes is writing a snapshot. Until the snapshot is complete, the node deletes nothing of its
     /// log.
     pub(crate) fn makes_snapshot(&self, addresses: &[String]) -> bool {
-        let of_these = |node: &&Node| addresses.contains(&node.http);
-        self.nodes.iter().filter(of_these).any(|node| {
-            let files = fs::read_dir(self.folder.join(&node.name).join("data/snap"));
-            files.is_ok_and(|files| {
-                files.filter_map(Result::ok).any(|file| file.path().extension().is_some_and(|e| e == "part"))
-            })
-        })
+        let indexes = addresses.iter().flat_map(|address| self.index(address));
+        let mut files =
+            indexes.flat_map(|index| fs::read_dir(self.file(index, "data/snap"))).flatten().flatten();
+        files.any(|file| file.path().extension().is_some_and(|extension| extension == "part"))
     }
 
     /// Returns the node's console output so far.
-    pub(crate) fn console(&self, address: &str) -> String {
-        let node = self.nodes.iter().find(|node| node.http == address);
-        let path = node.map(|node| self.folder.join(&node.name).join("console.log"));
-        path.and_then(|path| fs::read_to_string(path).ok()).unwrap_or_default()
+    pub(crate) fn console(&self, address: &str) -> Result<String> {
+        Ok(fs::read_to_string(self.file(self.index(address)?, "console.log")).unwrap_or_default())
     }
 
     /// Adds a worker, the only node with the header `bench=1` and the class `sh`.
-    ///
-    /// # Errors
-    /// [`BenchError`] when the node cannot be started.
-    pub async fn add_worker(&mut self, slots: usize) -> Result<(), BenchError> {
+    pub(crate) fn add_worker(&mut self, slots: usize) -> Result<()> {
         let index = self.nodes.len();
         let node_ports = free_ports(PORTS_PER_NODE)?;
         let join: Vec<&str> = self.nodes.iter().map(|node| node.http.as_str()).collect();
@@ -192,7 +169,9 @@ impl Cluster {
             "--allow=sh".to_owned(),
             format!("--join={}", join.join(",")),
         ]);
-        self.launch(index, args, &format!("127.0.0.1:{}", node_ports[0]))
+        let process = spawn(&self.program, &self.folder, index, &args)?;
+        self.nodes.push(Node { args, http: format!("127.0.0.1:{}", node_ports[0]), process });
+        Ok(())
     }
 }
 
@@ -223,9 +202,10 @@ fn node_args(role: &str, index: usize, ports: &[u16], folder: &Path) -> Vec<Stri
     args
 }
 
-fn spawn(program: &Path, folder: &Path, args: &[String]) -> Result<Child, BenchError> {
+fn spawn(program: &Path, folder: &Path, index: usize, args: &[String]) -> Result<Child> {
     let failed = |error: std::io::Error| BenchError::new("starting a node", error);
-    fs::create_dir_all(folder).map_err(failed)?;
+    let folder = folder.join(format!("n{index}"));
+    fs::create_dir_all(&folder).map_err(failed)?;
     let console =
         File::options().create(true).append(true).open(folder.join("console.log")).map_err(failed)?;
     let mut command = Command::new(program);
@@ -240,24 +220,16 @@ fn spawn(program: &Path, folder: &Path, args: &[String]) -> Result<Child, BenchE
 }
 
 /// Returns ports that are free now.
-fn free_ports(count: usize) -> Result<Vec<u16>, BenchError> {
+fn free_ports(count: usize) -> Result<Vec<u16>> {
     let failed = |error: std::io::Error| BenchError::new("looking for free ports", error);
     // Holds all ports until the last one is found, so that none is returned twice.
-    let listeners: Result<Vec<TcpListener>, _> =
-        (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect();
-    let ports = listeners
-        .map_err(failed)?
-        .iter()
-        .map(|listener| listener.local_addr().map(|address| address.port()))
-        .collect();
-    std::io::Result::<Vec<u16>>::map_err(ports, failed)
+    let listeners = (0..count).map(|_| TcpListener::bind("127.0.0.1:0").map_err(failed));
+    let listeners = listeners.collect::<Result<Vec<_>>>()?;
+    listeners.iter().map(|listener| Ok(listener.local_addr().map_err(failed)?.port())).collect()
 }
 
 /// Returns these addresses, starting with the leader's.
-///
-/// # Errors
-/// [`BenchError`] when no node reports a leader among these addresses in time.
-pub async fn leader_first(addresses: &[String]) -> Result<Vec<String>, BenchError> {
+pub(crate) async fn leader_first(addresses: &[String]) -> Result<Vec<String>> {
     let began = Instant::now();
     while began.elapsed() < TIMEOUT {
         for address in addresses {
@@ -279,7 +251,7 @@ pub async fn leader_first(addresses: &[String]) -> Result<Vec<String>, BenchErro
     Err(BenchError::new("looking for the leader", "nobody leads"))
 }
 
-pub(crate) async fn status(address: &str) -> Result<Status, BenchError> {
+pub(crate) async fn status(address: &str) -> Result<Status> {
     let request = async {
         let mut connection = HttpConnection::connect(address).await?;
         connection.send(Method::GET, "/api/v1/status", None).await

@@ -11,8 +11,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::lab::BenchError;
 use crate::limits::TIMEOUT;
+use crate::{BenchError, Result};
 
 /// Maximum number of response headers.
 const HEADERS: usize = 64;
@@ -21,7 +21,7 @@ const BUFFER_BYTES: usize = 4 << 10;
 
 /// The connection. Dropping it closes it.
 #[derive(Debug)]
-pub struct HttpConnection {
+pub(crate) struct HttpConnection {
     address: String,
     stream: TcpStream,
     preference: Option<&'static str>,
@@ -42,10 +42,7 @@ fn failed(why: impl std::fmt::Display) -> BenchError {
 
 impl HttpConnection {
     /// Connects to `HOST:PORT`.
-    ///
-    /// # Errors
-    /// [`BenchError`], naming the address.
-    pub async fn connect(address: &str) -> Result<Self, BenchError> {
+    pub(crate) async fn connect(address: &str) -> Result<Self> {
         let failed = |why: String| BenchError::new("connecting", format!("{address}: {why}"));
         let stream = timeout(TIMEOUT, TcpStream::connect(address)).await;
         let stream =
@@ -56,21 +53,17 @@ impl HttpConnection {
     }
 
     /// Sets a preference (`Prefer`, RFC 7240) for all requests.
-    #[must_use]
-    pub fn with_preference(self, preference: Option<&'static str>) -> Self {
+    pub(crate) fn with_preference(self, preference: Option<&'static str>) -> Self {
         Self { preference, ..self }
     }
 
-    /// Sends a request and reads the complete response.
-    ///
-    /// # Errors
-    /// [`BenchError`]; the connection can then no longer be used.
-    pub async fn send(
+    /// Sends a request and reads the complete response. After an error the connection can no longer be used.
+    pub(crate) async fn send(
         &mut self,
         method: Method,
         path: &str,
         body: Option<(&'static str, Bytes)>,
-    ) -> Result<(StatusCode, Bytes), BenchError> {
+    ) -> Result<(StatusCode, Bytes)> {
         let (content_type, body) = body.unwrap_or_default();
         let (address, length) = (&self.address, body.len());
         self.request.clear();
@@ -89,7 +82,7 @@ impl HttpConnection {
         }
     }
 
-    async fn exchange(&mut self) -> Result<(StatusCode, Bytes), BenchError> {
+    async fn exchange(&mut self) -> Result<(StatusCode, Bytes)> {
         self.stream.write_all(&self.request).await.map_err(failed)?;
         self.response.clear();
         let mut head = None;
@@ -110,7 +103,7 @@ impl HttpConnection {
 }
 
 /// Parses the head of a response. Returns `None` if the head is incomplete.
-fn read_head(response: &[u8]) -> Result<Option<ResponseHead>, BenchError> {
+fn read_head(response: &[u8]) -> Result<Option<ResponseHead>> {
     let mut headers = [httparse::EMPTY_HEADER; HEADERS];
     let mut read = httparse::Response::new(&mut headers);
     let httparse::Status::Complete(body_start) = read.parse(response).map_err(failed)? else {

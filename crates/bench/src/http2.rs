@@ -7,32 +7,18 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use h2::client::{Builder, SendRequest};
-use hyper::http::HeaderMap;
-use hyper::{Request, StatusCode};
+use hyper::{Request, Response};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::lab::BenchError;
 use crate::limits::{TIMEOUT, WINDOW_BYTES};
+use crate::{BenchError, Result};
 
 /// A handle to the connection. Dropping the last handle closes it.
 #[derive(Clone, Debug)]
-pub struct Http2Connection {
+pub(crate) struct Http2Connection {
     requests: SendRequest<Bytes>,
     address: Arc<str>,
-}
-
-/// A complete response.
-#[derive(Debug)]
-pub struct HttpResponse {
-    /// Status code.
-    pub status: StatusCode,
-    /// Headers.
-    pub headers: HeaderMap,
-    /// Body.
-    pub body: Bytes,
-    /// Headers that follow the body.
-    pub trailers: HeaderMap,
 }
 
 fn failed(why: impl std::fmt::Display) -> BenchError {
@@ -41,10 +27,7 @@ fn failed(why: impl std::fmt::Display) -> BenchError {
 
 impl Http2Connection {
     /// Connects to `HOST:PORT` with HTTP/2 from the first byte and without TLS.
-    ///
-    /// # Errors
-    /// [`BenchError`], naming the address.
-    pub async fn connect(address: &str) -> Result<Self, BenchError> {
+    pub(crate) async fn connect(address: &str) -> Result<Self> {
         let failed = |why: String| BenchError::new("connecting", format!("{address}: {why}"));
         let connecting = async {
             let stream = TcpStream::connect(address).await.map_err(|error| failed(error.to_string()))?;
@@ -62,36 +45,28 @@ impl Http2Connection {
         Ok(Self { requests, address: Arc::from(address) })
     }
 
-    /// Returns the server's address, `HOST:PORT`.
-    #[must_use]
-    pub fn address(&self) -> &str {
-        &self.address
-    }
-
-    /// Sends a request and reads the complete response. The request's target must contain the host.
-    ///
-    /// # Errors
-    /// [`BenchError`]; the connection can then no longer be used.
-    pub async fn send(&mut self, request: Request<()>, body: Bytes) -> Result<HttpResponse, BenchError> {
+    /// Sends a request and reads the complete response. Its trailers are added to its headers. The request's target must contain
+    /// the host. After an error the connection can no longer be used.
+    pub(crate) async fn send(&mut self, request: Request<()>, body: Bytes) -> Result<Response<Bytes>> {
         match timeout(TIMEOUT, self.exchange(request, body)).await {
             Ok(response) => response.map_err(|error| failed(format!("{}: {error}", self.address))),
             Err(_) => Err(failed(format!("{}: silence for {} s", self.address, TIMEOUT.as_secs()))),
         }
     }
 
-    async fn exchange(&mut self, request: Request<()>, body: Bytes) -> Result<HttpResponse, h2::Error> {
+    async fn exchange(&mut self, request: Request<()>, body: Bytes) -> Result<Response<Bytes>, h2::Error> {
         std::future::poll_fn(|context| self.requests.poll_ready(context)).await?;
         let (response, mut body_stream) = self.requests.send_request(request, body.is_empty())?;
         if !body.is_empty() {
             body_stream.send_data(body, true)?;
         }
-        let (head, mut response_body) = response.await?.into_parts();
+        let (mut head, mut response_body) = response.await?.into_parts();
         let mut body = Bytes::new();
         while let Some(chunk) = response_body.data().await.transpose()? {
             response_body.flow_control().release_capacity(chunk.len())?;
             body = if body.is_empty() { chunk } else { Bytes::from([body, chunk].concat()) };
         }
-        let trailers = response_body.trailers().await?.unwrap_or_default();
-        Ok(HttpResponse { status: head.status, headers: head.headers, body, trailers })
+        head.headers.extend(response_body.trailers().await?.unwrap_or_default());
+        Ok(Response::from_parts(head, body))
     }
 }

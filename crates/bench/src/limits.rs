@@ -2,14 +2,6 @@
 
 use std::time::Duration;
 
-/// Maximum number of requests of a measurement.
-pub const REQUESTS: usize = 10_000_000;
-/// Maximum number of open requests.
-pub const OUTSTANDING: usize = 65_536;
-/// Maximum number of lab workers.
-pub const WORKERS: usize = 256;
-/// Maximum number of ReCodEx workers.
-pub const RECODEX_WORKERS: usize = 4_000;
 /// Minimum number of threads that ReCodEx workers share.
 pub(crate) const WORKER_THREADS: usize = 4;
 /// Maximum number of workers per thread. Each thread has a libzmq context, which allows 1,023 sockets.
@@ -18,9 +10,9 @@ pub(crate) const CONTEXT_WORKERS: usize = 1_000;
 /// not be realistic.
 pub(crate) const UNDECIDED: usize = 256;
 /// Capacity of the queue of finished evaluations. Larger than the maximum number of open ones.
-pub(crate) const DONE_UNREAD: usize = 2 * OUTSTANDING;
+pub(crate) const DONE_UNREAD: usize = 2 * bench_flags::OUTSTANDING;
 /// Time without progress after which a measurement fails.
-pub const TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of messages in a libzmq queue. Larger than the maximum number of open requests.
 pub(crate) const HIGH_WATER: i32 = 100_000;
 /// How often a thread checks whether it must end.
@@ -28,7 +20,7 @@ pub(crate) const POLL_MS: i64 = 50;
 /// Maximum number of messages per iteration.
 pub(crate) const ITERATION_MESSAGES: usize = 256;
 /// Number of nodes in a temporary cluster.
-pub const NODES: usize = 3;
+pub(crate) const NODES: usize = 3;
 /// Slots of each of these nodes. The leader runs no jobs, so the cluster has four slots in all.
 pub(crate) const SLOTS: usize = 2;
 /// Slots of the worker that drains a queue.
@@ -51,10 +43,6 @@ pub(crate) const SETTLED_SAMPLES: u32 = 6;
 pub(crate) const SETTLE_SAMPLES: u32 = 60;
 /// Time limit for each attempt of a client that searches for an available node.
 pub(crate) const TRY_TIMEOUT: Duration = Duration::from_millis(1_000);
-/// Maximum number of open HTTP requests. A node accepts 1,024 connections per address, or as many requests on shared connections.
-pub const HTTP_OUTSTANDING: usize = 3_000;
-/// Maximum number of queued jobs, which is also the limit of a cluster.
-pub const QUEUED: usize = 2_000_000;
 /// Maximum number of open requests per HTTP/2 connection, which is also the limit of a node. Further requests get another
 /// connection.
 pub(crate) const SHARED_REQUESTS: usize = 512;

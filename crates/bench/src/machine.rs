@@ -5,7 +5,7 @@ use std::io::Write as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use crate::lab::BenchError;
+use crate::{BenchError, Result};
 
 /// Duration of the disk measurement.
 const DISK_TEST: Duration = Duration::from_millis(500);
@@ -14,8 +14,7 @@ const SYNC_BYTES: usize = 4 << 10;
 const JIFFY_MS: u64 = 10;
 
 /// Returns cores, memory and kernel version.
-#[must_use]
-pub fn describe() -> String {
+pub(crate) fn describe() -> String {
     let cores = std::thread::available_parallelism().map_or(0, usize::from);
     let text = fs::read_to_string("/proc/meminfo").unwrap_or_default();
     let kib = number_after(&text, "MemTotal:").unwrap_or(0);
@@ -24,10 +23,7 @@ pub fn describe() -> String {
 }
 
 /// Measures how often per second 4 KiB can be appended and synced in this folder.
-///
-/// # Errors
-/// [`BenchError`] when the folder cannot be written.
-pub fn syncs_per_second(folder: &Path) -> Result<u64, BenchError> {
+pub(crate) fn syncs_per_second(folder: &Path) -> Result<u64> {
     let failed = |error: std::io::Error| BenchError::new("trying the disk", error);
     let path = folder.join("disk-trial");
     let mut file = File::create(&path).map_err(failed)?;
@@ -43,8 +39,7 @@ pub fn syncs_per_second(folder: &Path) -> Result<u64, BenchError> {
 }
 
 /// Returns the proportional set size of these processes and their descendants, in KiB.
-#[must_use]
-pub fn memory_kib(processes: &[u32]) -> u64 {
+pub(crate) fn memory_kib(processes: &[u32]) -> u64 {
     let own = |process: u32| {
         let text = fs::read_to_string(format!("/proc/{process}/smaps_rollup")).unwrap_or_default();
         number_after(&text, "Pss:").unwrap_or(0)
@@ -53,8 +48,7 @@ pub fn memory_kib(processes: &[u32]) -> u64 {
 }
 
 /// Returns the processor time used by these processes and their descendants, in milliseconds.
-#[must_use]
-pub fn cpu_ms(processes: &[u32]) -> u64 {
+pub(crate) fn cpu_ms(processes: &[u32]) -> u64 {
     let own = |process: u32| {
         let text = fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
         // The process name may contain spaces and brackets. Only numbers follow its closing bracket.
@@ -68,15 +62,14 @@ pub fn cpu_ms(processes: &[u32]) -> u64 {
 
 /// Processor times since the machine was started.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Processors {
+pub(crate) struct Processors {
     total: u64,
     lost: u64,
 }
 
 impl Processors {
     /// Reads the current times. They are zero if the kernel does not report them.
-    #[must_use]
-    pub fn now() -> Self {
+    pub(crate) fn now() -> Self {
         Self::read(&fs::read_to_string("/proc/stat").unwrap_or_default())
     }
 
@@ -90,8 +83,7 @@ impl Processors {
     }
 
     /// Returns the thousandths of time between the two values in which the host gave the processor to other virtual machines.
-    #[must_use]
-    pub fn lost_permille(self, later: Self) -> u64 {
+    pub(crate) fn lost_permille(self, later: Self) -> u64 {
         let (total, lost) = (later.total.saturating_sub(self.total), later.lost.saturating_sub(self.lost));
         lost * 1_000 / total.max(1)
     }

@@ -1,96 +1,95 @@
 //! Measures evaluations over ReCodEx's ZeroMQ protocol: many workers that ping every second and finish at once, and front ends
 //! with many open evaluations. Also measures the longest answer to a ping.
 
-pub mod broker;
+pub(crate) mod broker;
 mod front_ends;
 mod workers;
 
 use std::time::{Duration, Instant};
 
-use serde::Serialize;
-use zmq::{Context, Socket, SocketType};
+use bench_flags::RecodexFlags;
+use serde_json::json;
+use zmq::{Context, Socket};
 
-use crate::lab::BenchError;
-use crate::limits::{HIGH_WATER, SETTLE_INTERVAL, TIMEOUT, UNDECIDED};
+use crate::limits::{SETTLE_INTERVAL, TIMEOUT, UNDECIDED};
+use crate::load::per_second;
+use crate::zeromq::{self, Addresses, Round};
+use crate::{BenchError, Result, machine, report};
 use front_ends::{EvaluationReply, FrontEnds};
 use workers::Workers;
 
-/// Addresses of a cluster's nodes or of a minimal broker.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RecodexTargets {
-    /// Address of each node for front ends: `tcp://HOST:PORT`.
-    pub clients: Vec<String>,
-    /// Address of each node for workers: `tcp://HOST:PORT`.
-    pub workers: Vec<String>,
-}
-
-/// The load to generate.
-#[derive(Clone, Copy, Debug)]
-pub struct RecodexLoad {
-    /// Total number of evaluations.
-    pub evaluations: usize,
-    /// Maximum number of open evaluations.
-    pub outstanding: usize,
-    /// Number of workers, distributed evenly to the nodes.
-    pub workers: usize,
-}
-
 /// Result of a measurement.
-#[derive(Clone, Copy, Debug, Serialize)]
-pub struct RecodexResult {
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RecodexResult {
     /// Number of completed evaluations, as counted by the broker.
-    pub evaluations: usize,
+    pub(crate) evaluations: usize,
     /// Number of evaluations that workers received more than once.
-    pub repeated: usize,
+    pub(crate) repeated: usize,
     /// Milliseconds from the first request until the broker has counted all evaluations.
-    pub elapsed_ms: u64,
+    pub(crate) elapsed_ms: u64,
     /// Evaluations per second.
-    pub per_second: u64,
+    pub(crate) per_second: u64,
     /// Number of answered pings.
-    pub pongs: u64,
+    pub(crate) pongs: u64,
     /// Longest time until a worker's thread read the answer to a ping, in microseconds.
-    pub longest_pong_us: u64,
+    pub(crate) longest_pong_us: u64,
 }
 
 /// The workers' hardware group, which no other worker has.
 const GROUP: &str = "bench";
 
-/// Starts workers, requests evaluations and measures them.
-///
-/// # Errors
-/// [`BenchError`] when a socket fails, an evaluation is rejected, or no message arrives for [`TIMEOUT`].
-pub fn measure(targets: &RecodexTargets, load: RecodexLoad) -> Result<RecodexResult, BenchError> {
+/// Runs `bench recodex`.
+pub(crate) fn run(flags: &RecodexFlags) -> Result<()> {
+    let cluster = Addresses { clients: flags.clients.clone(), workers: flags.workers_at.clone() };
+    let machine = machine::describe();
+    let one_round = |Round { number, broker, durability, addresses }: Round<'_>| {
+        let measured = measure(addresses, flags)?;
+        let line = json!({
+            "bench": "recodex", "broker": broker, "durability": durability, "machine": machine, "round": number,
+            "nodes": addresses.workers.len(), "outstanding": flags.outstanding, "workers": flags.workers,
+            "evaluations": measured.evaluations, "repeated": measured.repeated, "elapsed_ms": measured.elapsed_ms,
+            "per_second": measured.per_second, "pongs": measured.pongs, "longest_pong_us": measured.longest_pong_us,
+        });
+        Ok((line, measured.per_second, measured.longest_pong_us / 1_000))
+    };
+    let columns = ["evaluations/s (median)", "longest answer to a ping, ms"];
+    let ratio = zeromq::compare::<broker::Broker>(flags.rounds, &cluster, columns, u64::max, one_round)?;
+    report::print(&format!("machine: {machine}; all of it, the peers too, on this one\n{ratio}"))
+}
+
+/// Starts workers, distributed evenly to the nodes, requests evaluations and measures them. Fails when one is rejected, or no
+/// message arrives for [`TIMEOUT`].
+pub(crate) fn measure(targets: &Addresses, load: &RecodexFlags) -> Result<RecodexResult> {
     let workers = Workers::start(&targets.workers, load.workers)?;
-    let context = Context::new();
-    let mut front_ends = FrontEnds::new(&context, &targets.clients)?;
+    let front_ends = FrontEnds::new(&targets.clients)?;
     wait(|| Ok(workers.known() >= load.workers), "waiting for the broker to know all workers")?;
     wait(
         || Ok(front_ends.counts("worker-count")? >= load.workers as u64),
         "waiting for all workers to be counted",
     )?;
     let before = front_ends.counts("evaluated-jobs")?;
-    workers.reset_pongs();
+    workers.take_pongs();
     let began = Instant::now();
-    let repeated = run_all(&mut front_ends, &workers, load)?;
+    let repeated = run_all(&front_ends, &workers, load)?;
     let goal = before + load.evaluations as u64;
     wait(
         || Ok(front_ends.counts("evaluated-jobs")? >= goal),
         "waiting for the broker to count the last evaluation",
     )?;
     let elapsed = began.elapsed();
-    let (pongs, longest_pong_us) = workers.pongs();
+    let (pongs, longest_pong_us) = workers.take_pongs();
     Ok(RecodexResult {
         evaluations: load.evaluations,
         repeated,
         elapsed_ms: elapsed.as_millis() as u64,
-        per_second: (load.evaluations as u128 * 1_000_000 / elapsed.as_micros().max(1)) as u64,
+        per_second: per_second(load.evaluations as u64, elapsed),
         pongs,
         longest_pong_us,
     })
 }
 
 /// Requests all evaluations, with a limited number open at once. Returns how many of them workers received again.
-fn run_all(front_ends: &mut FrontEnds, workers: &Workers, load: RecodexLoad) -> Result<usize, BenchError> {
+fn run_all(front_ends: &FrontEnds, workers: &Workers, load: &RecodexFlags) -> Result<usize> {
     let mut is_done = vec![false; load.evaluations];
     let (mut requested, mut accepted, mut done, mut repeated) = (0, 0, 0, 0);
     let mut last = Instant::now();
@@ -138,10 +137,7 @@ fn unique() -> usize {
     NEXT.fetch_add(1, std::sync::atomic::Ordering::Relaxed)
 }
 
-fn wait(
-    mut condition: impl FnMut() -> Result<bool, BenchError>,
-    action: &'static str,
-) -> Result<(), BenchError> {
+fn wait(mut condition: impl FnMut() -> Result<bool>, action: &'static str) -> Result<()> {
     let deadline = Instant::now() + TIMEOUT;
     let mut pause = Duration::from_millis(5);
     while !condition()? {
@@ -158,20 +154,9 @@ fn failed(error: zmq::Error) -> BenchError {
     BenchError::new("speaking ReCodEx's wire", error)
 }
 
-fn socket(context: &Context, kind: SocketType) -> Result<Socket, BenchError> {
-    let socket = context.socket(kind).map_err(failed)?;
-    let set = || {
-        socket.set_linger(0)?;
-        socket.set_rcvhwm(HIGH_WATER)?;
-        socket.set_sndhwm(HIGH_WATER)
-    };
-    set().map_err(failed)?;
-    Ok(socket)
-}
-
 /// Creates a socket like those of front ends and workers, which set no identity.
-fn dealer(context: &Context, url: &str) -> Result<Socket, BenchError> {
-    let dealer = socket(context, zmq::DEALER)?;
+fn dealer(context: &Context, url: &str) -> Result<Socket> {
+    let dealer = zeromq::socket(context, zmq::DEALER).map_err(failed)?;
     dealer.connect(url).map_err(failed)?;
     Ok(dealer)
 }

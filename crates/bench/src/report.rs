@@ -1,59 +1,65 @@
 //! Results: one JSON line per measurement, and a table of all.
 
-use std::io::Write as _;
+use std::io::{ErrorKind, Write as _};
+use std::path::Path;
 
 use serde::Serialize;
 
+use crate::{BenchError, Result, machine};
+
+/// What Understudy guarantees when it confirms a job.
+pub(crate) const DURABILITY: &str = "fdatasync on a majority";
+
 /// The measured system, its durability and the machine. Figures are meaningless without them.
-#[derive(Clone, Debug, Default, Serialize)]
-pub struct Setting {
+#[derive(Debug, Serialize)]
+struct Setting {
     /// Name of the system.
-    pub system: String,
+    system: String,
     /// What is guaranteed when a job is confirmed.
-    pub durability: String,
+    durability: &'static str,
     /// Number of nodes, all on this machine.
-    pub nodes: usize,
+    nodes: usize,
     /// Cores, memory and kernel version.
-    pub machine: String,
+    machine: String,
     /// Syncs of 4 KiB per second on the disk of the scratch folder, measured before the load.
-    pub syncs_per_second: u64,
+    syncs_per_second: u64,
 }
 
 /// Result of a measurement.
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct Row {
+pub(crate) struct Row {
     /// Name of the workload.
-    pub work: &'static str,
+    pub(crate) work: &'static str,
     /// Size of a payload in bytes.
     #[serde(skip_serializing_if = "is_zero")]
-    pub bytes: usize,
+    pub(crate) bytes: usize,
     /// Number of open requests.
     #[serde(skip_serializing_if = "is_zero")]
-    pub outstanding: usize,
+    pub(crate) outstanding: usize,
     /// Version of HTTP, if several are measured.
     #[serde(skip_serializing_if = "str::is_empty")]
-    pub http: &'static str,
+    pub(crate) http: &'static str,
     /// Unit of the figures.
-    pub unit: &'static str,
+    pub(crate) unit: &'static str,
     /// Median of the runs.
-    pub median: u64,
+    pub(crate) median: u64,
     /// Result of each run.
-    pub runs: Vec<u64>,
+    pub(crate) runs: Vec<u64>,
     /// Median duration of a request in the median run, in microseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub p50_us: Option<u64>,
+    pub(crate) p50_us: Option<u64>,
     /// 99th percentile of the duration in the median run, in microseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub p99_us: Option<u64>,
+    pub(crate) p99_us: Option<u64>,
     /// Largest loss of processor time to other virtual machines in these runs, in thousandths.
     #[serde(skip_serializing_if = "is_zero")]
-    pub lost_permille: u64,
+    pub(crate) lost_permille: u64,
     /// Number of all completed jobs, including the warm-up.
     #[serde(skip)]
-    pub jobs: u64,
+    pub(crate) jobs: u64,
     /// Additional information.
     #[serde(skip_serializing_if = "String::is_empty")]
-    pub note: String,
+    pub(crate) note: String,
 }
 
 fn is_zero<N: Default + PartialEq>(number: &N) -> bool {
@@ -62,16 +68,14 @@ fn is_zero<N: Default + PartialEq>(number: &N) -> bool {
 
 impl Row {
     /// Creates a row from the results of the runs.
-    #[must_use]
-    pub fn of(work: &'static str, unit: &'static str, runs: Vec<u64>) -> Self {
+    pub(crate) fn of(work: &'static str, unit: &'static str, runs: Vec<u64>) -> Self {
         let median = median(&runs);
         Self { work, unit, median, runs, ..Self::default() }
     }
 }
 
 /// Returns the median, or the upper of the two middle values.
-#[must_use]
-pub fn median(figures: &[u64]) -> u64 {
+pub(crate) fn median(figures: &[u64]) -> u64 {
     let mut sorted = figures.to_vec();
     sorted.sort_unstable();
     sorted.get(sorted.len() / 2).copied().unwrap_or(0)
@@ -88,20 +92,23 @@ struct Printed<'a> {
 
 /// Collects and prints the results.
 #[derive(Debug)]
-pub struct Report {
+pub(crate) struct Report {
     setting: Setting,
     rows: Vec<Row>,
 }
 
 impl Report {
-    /// Creates an empty report.
-    #[must_use]
-    pub fn new(setting: Setting) -> Self {
-        Self { setting, rows: Vec::new() }
+    /// Creates an empty report. Measures the disk of `scratch`.
+    pub(crate) fn new(system: &str, durability: &'static str, nodes: usize, scratch: &Path) -> Result<Self> {
+        let (machine, syncs_per_second) = (machine::describe(), machine::syncs_per_second(scratch)?);
+        Ok(Self {
+            setting: Setting { system: system.to_owned(), durability, nodes, machine, syncs_per_second },
+            rows: Vec::new(),
+        })
     }
 
     /// Prints a result as JSON and keeps it for the table.
-    pub fn add(&mut self, row: Row) {
+    pub(crate) fn add(&mut self, row: Row) {
         let printed = Printed { bench: "http", setting: &self.setting, row: &row };
         if let Ok(line) = serde_json::to_string(&printed) {
             // A closed standard output is ignored, because the results also go into the table.
@@ -110,15 +117,14 @@ impl Report {
         self.rows.push(row);
     }
 
-    /// Returns all results as a table with a header row.
-    #[must_use]
-    pub fn table(&self) -> Vec<Vec<String>> {
+    /// Prints all results as a table.
+    pub(crate) fn print_table(&self) -> Result<()> {
         let header = ["work", "bytes", "outstanding", "http", "median", "unit", "p50 us", "p99 us", "note"];
-        let mut table = vec![header.map(String::from).to_vec()];
+        let mut table = vec![header.map(String::from)];
         let number = |number: usize| if number == 0 { String::new() } else { number.to_string() };
         let time = |time: Option<u64>| time.map_or_else(String::new, |us| us.to_string());
         table.extend(self.rows.iter().map(|row| {
-            vec![
+            [
                 row.work.to_owned(),
                 number(row.bytes),
                 number(row.outstanding),
@@ -130,6 +136,23 @@ impl Report {
                 row.note.clone(),
             ]
         }));
-        table
+        print_table(&table)
+    }
+}
+
+/// Prints rows in aligned columns. The first row is the header.
+pub(crate) fn print_table<const N: usize>(rows: &[[String; N]]) -> Result<()> {
+    let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or(0);
+    rows.iter().try_for_each(|row| {
+        let cells = row.iter().enumerate().map(|(column, cell)| format!("{cell:0$}  ", width(column)));
+        print(cells.collect::<String>().trim_end())
+    })
+}
+
+/// Prints a line. If the reader of standard output has closed it (`| head`), the process ends without an error.
+pub(crate) fn print(line: &str) -> Result<()> {
+    match writeln!(std::io::stdout().lock(), "{line}") {
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => std::process::exit(0),
+        written => written.map_err(|error| BenchError::new("writing to standard output", error)),
     }
 }

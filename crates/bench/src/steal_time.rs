@@ -6,7 +6,7 @@ use crate::machine::Processors;
 
 /// Collects runs until enough of them are undisturbed, and selects those that count.
 #[derive(Debug)]
-pub struct QuietRuns<T> {
+pub(crate) struct QuietRuns<T> {
     wanted: usize,
     /// The runs, each with the thousandths of processor time that it lost.
     runs: Vec<(u64, T)>,
@@ -14,26 +14,23 @@ pub struct QuietRuns<T> {
 
 impl<T> QuietRuns<T> {
     /// Creates a collection for this number of runs.
-    #[must_use]
-    pub fn new(wanted: usize) -> Self {
+    pub(crate) fn new(wanted: usize) -> Self {
         Self { wanted, runs: Vec::new() }
     }
 
     /// Returns true if another run is needed.
-    #[must_use]
-    pub fn needs_more(&self) -> bool {
+    pub(crate) fn needs_more(&self) -> bool {
         let quiet = self.runs.iter().filter(|(lost, _)| *lost <= QUIET_PERMILLE).count();
         quiet < self.wanted && self.runs.len() < self.wanted * QUIET_RUNS_FACTOR
     }
 
     /// Adds a run that has just ended. `before` holds the processor times at its start.
-    pub fn add(&mut self, before: Processors, run: T) {
+    pub(crate) fn add(&mut self, before: Processors, run: T) {
         self.runs.push((before.lost_permille(Processors::now()), run));
     }
 
     /// Returns the `wanted` runs that lost the least, in their original order, and the largest loss among them in thousandths.
-    #[must_use]
-    pub fn selected(self) -> (Vec<T>, u64) {
+    pub(crate) fn selected(self) -> (Vec<T>, u64) {
         let mut runs: Vec<_> = self.runs.into_iter().enumerate().collect();
         runs.sort_by_key(|(_, (lost, _))| *lost);
         runs.truncate(self.wanted);

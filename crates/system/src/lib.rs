@@ -1,11 +1,12 @@
 //! Small helpers around the operating system that several packages need: threads whose end is noticed, clocks, folders, free
-//! space, ids, the limit of open files and pauses between retries.
+//! space, ids, the limit of open files, name look-up and pauses between retries.
 
 mod backoff;
 pub mod clock;
 pub mod folders;
 mod free_space;
 mod ids;
+pub mod name_lookup;
 pub mod open_files;
 mod random;
 pub mod threads;

@@ -10,7 +10,7 @@ use clap::parser::ValueSource;
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use protocol::submit::distance;
 
-use crate::commands::{bench, bridge, cache, completions, config, keygen, listen, recover, repair, simulate};
+use crate::commands::{bridge, cache, completions, config, keygen, listen, recover, repair, simulate};
 use crate::demo::DemoFlags;
 use crate::settings::{ClientWebFlags, LogdbFlags, NodeFlags};
 use crate::up::UpFlags;
@@ -114,7 +114,7 @@ pub(crate) enum Command {
     Client(ClientCommand),
     /// Measure the speed of a cluster
     #[command(subcommand)]
-    Bench(bench::BenchCommand),
+    Bench(bench_flags::BenchCommand),
     /// Run clusters in virtual time with injected faults
     Simulate(simulate::SimulateFlags),
     /// Print or check the settings of a node

@@ -9,14 +9,13 @@
 //!                ├─▶ up ──▶ child processes of this program         serves until Ctrl-C
 //!                ├─▶ demo ──▶ the same, and the HTTP API of its nodes      stops the leader, then ends
 //!                ├─▶ run, submit, status … ──▶ http_service::client (HTTP) ──▶ any node
-//!                ├─▶ bench ──▶ bench::lab, bench::workloads             measures, then ends
+//!                ├─▶ bench ──▶ the program understudy-bench             measures, then ends
 //!                └─▶ simulate ──▶ simulator;  keeper ──▶ executor::supervisor
 //! ```
 //!
 //! **Decides:** arguments, settings, which server to ask, exit codes ([`exit`]).
 //! **May not touch:** state machines, links, ledgers. This package starts nodes and uses their HTTP API.
 //! **Driven by:** its command line. Data goes to standard output, messages to standard error.
-//! **Leaves out:** a judgement of what `bench` measures.
 
 mod cli;
 mod client;
@@ -24,7 +23,6 @@ mod commands;
 mod demo;
 mod exit;
 mod local_disk;
-mod name_lookup;
 mod output;
 mod settings;
 mod up;
@@ -44,7 +42,7 @@ fn main() -> ExitCode {
     if std::env::args_os().nth(1).is_some_and(|word| word == "keeper") {
         return executor::supervisor::main(std::env::args_os().skip(2));
     }
-    name_lookup::use_built_in_sources();
+    system::name_lookup::use_built_in_sources();
     let cli = Cli::read();
     match run_command(cli) {
         Ok(exit) => exit.into(),
@@ -86,7 +84,7 @@ fn run_command(cli: Cli) -> Outcome {
             block_on(interruptible(demo::run(&flags, servers, token_file, json)))
         }
         Command::Bridge(command) => commands::bridge::run(&command, cli.common),
-        Command::Bench(command) => commands::bench::run(&command),
+        Command::Bench(_) => commands::bench::run(),
         Command::Simulate(flags) => commands::simulate::run(&flags, cli.common.json),
         Command::Config(mut command) => {
             command.name_token_file(cli.common.token_file);

@@ -39,10 +39,7 @@ fn names_are_looked_up_without_modules_of_the_system() {
     for (path, text) in [
         (
             "probe.rs",
-            PROBE.replace(
-                "NAME_LOOKUP",
-                &root().join("crates/understudy/src/name_lookup.rs").to_string_lossy(),
-            ),
+            PROBE.replace("NAME_LOOKUP", &root().join("crates/system/src/name_lookup.rs").to_string_lossy()),
         ),
         ("module.c", MODULE.to_string()),
         ("root/etc/nsswitch.conf", "hosts: trap files\n".to_string()),

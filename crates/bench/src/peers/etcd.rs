@@ -3,19 +3,20 @@
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use hyper::{Method, Request};
-use serde::Deserialize;
+use serde_json::Value;
 
 use super::Peer;
 use crate::http1::HttpConnection;
 use crate::http2::Http2Connection;
-use crate::lab::BenchError;
 use crate::load::LoadSlot;
-use crate::workloads::payload;
+use crate::workloads::slots::payload;
+use crate::{BenchError, Result};
 
 /// A slot that puts new keys one after the other.
 #[derive(Debug)]
-pub struct PutSlot {
+pub(crate) struct PutSlot {
     node: Http2Connection,
+    target: String,
     keys: String,
     value: Bytes,
     put: u64,
@@ -27,20 +28,18 @@ fn failed(why: impl std::fmt::Display) -> BenchError {
 
 impl PutSlot {
     /// Creates slots that use the nodes in turn. Slots of the same node share a connection.
-    ///
-    /// # Errors
-    /// [`BenchError`] when a node does not answer.
-    pub async fn connect(addresses: &[String], count: usize, bytes: usize) -> Result<Vec<Self>, BenchError> {
+    pub(crate) async fn connect(addresses: &[String], count: usize, bytes: usize) -> Result<Vec<Self>> {
         let mut nodes = Vec::new();
         for address in addresses {
-            nodes.push(Http2Connection::connect(address).await?);
+            nodes.push((address, Http2Connection::connect(address).await?));
         }
         // A unique prefix, so that no key of an earlier run is overwritten.
         let run = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).map_err(failed)?;
         let value = payload(bytes);
-        let slot = |(slot, node): (usize, &Http2Connection)| Self {
+        let slot = |(slot, (address, node)): (usize, &(&String, Http2Connection))| Self {
             node: node.clone(),
-            keys: format!("/jobs/{}/{}/{slot:05}", node.address(), run.as_micros()),
+            target: format!("http://{address}/etcdserverpb.KV/Put"),
+            keys: format!("/jobs/{address}/{}/{slot:05}", run.as_micros()),
             value: value.clone(),
             put: 0,
         };
@@ -49,21 +48,19 @@ impl PutSlot {
 }
 
 impl LoadSlot for PutSlot {
-    async fn once(&mut self) -> Result<u64, BenchError> {
+    async fn once(&mut self) -> Result<()> {
         self.put += 1;
         let key = format!("{}/{:09}", self.keys, self.put);
         let request = Request::builder()
             .method(Method::POST)
-            .uri(format!("http://{}/etcdserverpb.KV/Put", self.node.address()))
+            .uri(&self.target)
             .header("content-type", "application/grpc")
             .header("te", "trailers")
             .body(())
             .map_err(failed)?;
         let response = self.node.send(request, grpc_message(key.as_bytes(), &self.value)).await?;
-        // A response that is an error may have its status in the headers.
-        let status = response.trailers.get("grpc-status").or_else(|| response.headers.get("grpc-status"));
-        match status {
-            Some(status) if status == "0" => Ok(1),
+        match response.headers().get("grpc-status") {
+            Some(status) if status == "0" => Ok(()),
             other => Err(failed(format!("a put ended with status {other:?}"))),
         }
     }
@@ -90,60 +87,30 @@ fn grpc_message(key: &[u8], value: &[u8]) -> Bytes {
 }
 
 /// Deletes all keys of earlier runs and their history.
-///
-/// # Errors
-/// [`BenchError`] when the first node does not answer.
-pub async fn clear(peer: &Peer) -> Result<(), BenchError> {
-    let mut connection = HttpConnection::connect(peer.addresses.first().map_or("", String::as_str)).await?;
+pub(crate) async fn clear(peer: &Peer) -> Result<()> {
+    let address = peer.addresses.first().map_or("", String::as_str);
     // The key range from `/jobs/` to `/jobs0`, in base64.
-    let all = Bytes::from_static(br#"{"key":"L2pvYnMv","range_end":"L2pvYnMw"}"#);
-    let (_, response) =
-        connection.send(Method::POST, "/v3/kv/deleterange", Some(("application/json", all))).await?;
-    let DeleteResponse { header } = serde_json::from_slice(&response).map_err(failed)?;
-    let compaction = Bytes::from(format!(r#"{{"revision":"{}","physical":true}}"#, header.revision));
-    post(&mut connection, "/v3/kv/compaction", compaction).await?;
-    Ok(())
-}
-
-async fn post(connection: &mut HttpConnection, path: &str, body: Bytes) -> Result<Bytes, BenchError> {
-    let (status, response) = connection.send(Method::POST, path, Some(("application/json", body))).await?;
-    if status.is_success() { Ok(response) } else { Err(failed(format!("{path} was answered with {status}"))) }
-}
-
-#[derive(Deserialize)]
-struct DeleteResponse {
-    header: Revision,
-}
-
-#[derive(Deserialize)]
-struct Revision {
-    revision: String,
-}
-
-#[derive(Deserialize)]
-struct Status {
-    header: Header,
-    leader: String,
-}
-
-#[derive(Deserialize)]
-struct Header {
-    member_id: String,
+    let deleted = post(address, "/v3/kv/deleterange", r#"{"key":"L2pvYnMv","range_end":"L2pvYnMw"}"#).await?;
+    let compaction = format!(r#"{{"revision":{},"physical":true}}"#, deleted["header"]["revision"]);
+    post(address, "/v3/kv/compaction", &compaction).await.map(drop)
 }
 
 /// Returns the index of the leader.
-///
-/// # Errors
-/// [`BenchError`] when no node reports that it is the leader.
-pub async fn leader(peer: &Peer) -> Result<usize, BenchError> {
+pub(crate) async fn leader(peer: &Peer) -> Result<usize> {
     for (index, address) in peer.addresses.iter().enumerate() {
-        let mut connection = HttpConnection::connect(address).await?;
-        let body = Some(("application/json", Bytes::from_static(b"{}")));
-        let (_, response) = connection.send(Method::POST, "/v3/maintenance/status", body).await?;
-        let status: Status = serde_json::from_slice(&response).map_err(failed)?;
-        if status.leader == status.header.member_id {
+        let status = post(address, "/v3/maintenance/status", "{}").await?;
+        if status["leader"].is_string() && status["leader"] == status["header"]["member_id"] {
             return Ok(index);
         }
     }
     Err(failed("none of its nodes leads"))
+}
+
+async fn post(address: &str, path: &str, json: &str) -> Result<Value> {
+    let body = Some(("application/json", Bytes::from(json.to_owned())));
+    let (status, response) = HttpConnection::connect(address).await?.send(Method::POST, path, body).await?;
+    if !status.is_success() {
+        return Err(failed(format!("{path} was answered with {status}")));
+    }
+    serde_json::from_slice(&response).map_err(failed)
 }

@@ -14,11 +14,10 @@ use lapin::types::{AMQPValue, FieldTable, ShortString};
 use lapin::{BasicProperties, Channel, Confirmation, Connection, ConnectionProperties, Consumer};
 use tokio::task::JoinHandle;
 
-use super::Peer;
-use crate::lab::BenchError;
 use crate::limits::{DRAIN_TIMEOUT, POLL_INTERVAL};
-use crate::load::LoadSlot;
-use crate::workloads::payload;
+use crate::load::{LoadSlot, per_second};
+use crate::workloads::slots::payload;
+use crate::{BenchError, Result};
 
 /// Number of connections. All slots share them, and each slot has its own channel.
 const CONNECTIONS: usize = 4;
@@ -40,45 +39,36 @@ fn failed(why: impl std::fmt::Display) -> BenchError {
 
 /// Connections to a RabbitMQ cluster.
 #[derive(Debug)]
-pub struct RabbitMq {
-    connections: Vec<Connection>,
+pub(crate) struct RabbitMq {
+    connections: Arc<[Connection]>,
 }
 
 impl RabbitMq {
     /// Connects to the nodes in turn. Queues are declared on the first node, which becomes their leader.
-    ///
-    /// # Errors
-    /// [`BenchError`] when a node does not answer.
-    pub async fn connect(peer: &Peer) -> Result<Self, BenchError> {
+    pub(crate) async fn connect(addresses: &[String]) -> Result<Self> {
         let mut connections = Vec::new();
-        for address in peer.addresses.iter().cycle().take(CONNECTIONS) {
+        for address in addresses.iter().cycle().take(CONNECTIONS) {
             let url = format!("amqp://guest:guest@{address}/%2f");
             connections
                 .push(Connection::connect(&url, ConnectionProperties::default()).await.map_err(failed)?);
         }
-        Ok(Self { connections })
+        Ok(Self { connections: connections.into() })
     }
 
     /// Connects and creates an empty queue.
-    ///
-    /// # Errors
-    /// [`BenchError`] when RabbitMQ fails or does not answer.
-    pub async fn connect_empty(peer: &Peer) -> Result<Self, BenchError> {
-        let rabbit = Self::connect(peer).await?;
+    pub(crate) async fn connect_empty(addresses: &[String]) -> Result<Self> {
+        let rabbit = Self::connect(addresses).await?;
         rabbit.clear().await?;
         Ok(rabbit)
     }
 
-    async fn channel(&self, slot: usize) -> Result<Channel, BenchError> {
+    async fn channel(&self, slot: usize) -> Result<Channel> {
         let connection = self.connections.get(slot % CONNECTIONS).ok_or_else(|| failed("no connection"))?;
         connection.create_channel().await.map_err(failed)
     }
 
     /// Replaces the queue by an empty one.
-    ///
-    /// # Errors
-    /// [`BenchError`] when RabbitMQ fails or does not answer.
-    pub async fn clear(&self) -> Result<(), BenchError> {
+    pub(crate) async fn clear(&self) -> Result<()> {
         let channel = self.channel(0).await?;
         channel.queue_delete(queue(), QueueDeleteOptions::default()).await.map_err(failed)?;
         QUEUES.fetch_add(1, Ordering::Relaxed);
@@ -90,24 +80,23 @@ impl RabbitMq {
     }
 
     /// Creates slots that publish a job and wait for its confirmation.
-    ///
-    /// # Errors
-    /// [`BenchError`] when RabbitMQ fails or does not answer.
-    pub async fn publishers(&self, count: usize, bytes: usize) -> Result<Vec<PublishSlot>, BenchError> {
+    pub(crate) async fn publishers(&self, count: usize, bytes: usize) -> Result<Vec<PublishSlot>> {
         let (mut slots, payload) = (Vec::new(), payload(bytes));
         for slot in 0..count {
             let channel = self.channel(slot).await?;
             channel.confirm_select(ConfirmSelectOptions::default()).await.map_err(failed)?;
-            slots.push(PublishSlot { channel, queue: queue(), payload: payload.clone() });
+            slots.push(PublishSlot {
+                channel,
+                queue: queue(),
+                payload: payload.clone(),
+                _connections: Arc::clone(&self.connections),
+            });
         }
         Ok(slots)
     }
 
     /// Creates slots that publish a job and wait for a worker's reply.
-    ///
-    /// # Errors
-    /// [`BenchError`] when RabbitMQ fails or does not answer.
-    pub async fn requesters(&self, count: usize) -> Result<Vec<RequestSlot>, BenchError> {
+    pub(crate) async fn requesters(&self, count: usize) -> Result<Vec<RequestSlot>> {
         let mut slots = Vec::new();
         for publish in self.publishers(count, 100).await? {
             let options = BasicConsumeOptions { no_ack: true, ..BasicConsumeOptions::default() };
@@ -120,14 +109,7 @@ impl RabbitMq {
     }
 
     /// Starts workers. `done` counts the completed jobs.
-    ///
-    /// # Errors
-    /// [`BenchError`] when RabbitMQ fails or does not answer.
-    pub async fn workers(
-        &self,
-        count: usize,
-        done: &Arc<AtomicU64>,
-    ) -> Result<Vec<JoinHandle<()>>, BenchError> {
+    pub(crate) async fn workers(&self, count: usize, done: &Arc<AtomicU64>) -> Result<Vec<JoinHandle<()>>> {
         let mut workers = Vec::new();
         for slot in 0..count {
             let channel = self.channel(slot).await?;
@@ -140,10 +122,7 @@ impl RabbitMq {
     }
 
     /// Returns how many jobs per second the workers take from a queue with `jobs` jobs.
-    ///
-    /// # Errors
-    /// [`BenchError`] when RabbitMQ fails or the queue is not empty in time.
-    pub async fn drain_rate(&self, jobs: u64, workers: usize) -> Result<u64, BenchError> {
+    pub(crate) async fn drain_rate(&self, jobs: u64, workers: usize) -> Result<u64> {
         let (done, began) = (Arc::new(AtomicU64::new(0)), Instant::now());
         let workers = self.workers(workers, &done).await?;
         while done.load(Ordering::Relaxed) < jobs {
@@ -152,9 +131,9 @@ impl RabbitMq {
             }
             tokio::time::sleep(POLL_INTERVAL / 50).await;
         }
-        let elapsed_us = began.elapsed().as_micros().max(1);
+        let rate = per_second(jobs, began.elapsed());
         workers.iter().for_each(JoinHandle::abort);
-        Ok((u128::from(jobs) * 1_000_000 / elapsed_us) as u64)
+        Ok(rate)
     }
 }
 
@@ -182,14 +161,16 @@ async fn work(channel: Channel, mut jobs: Consumer, done: Arc<AtomicU64>) {
 
 /// A slot that publishes jobs.
 #[derive(Debug)]
-pub struct PublishSlot {
+pub(crate) struct PublishSlot {
     channel: Channel,
     queue: ShortString,
     payload: Bytes,
+    /// A channel closes with its connection.
+    _connections: Arc<[Connection]>,
 }
 
 impl PublishSlot {
-    async fn publish(&self, properties: BasicProperties) -> Result<(), BenchError> {
+    async fn publish(&self, properties: BasicProperties) -> Result<()> {
         let options = BasicPublishOptions::default();
         let to = self.queue.clone();
         let sent = self.channel.basic_publish("".into(), to, options, &self.payload, properties);
@@ -201,25 +182,24 @@ impl PublishSlot {
 }
 
 impl LoadSlot for PublishSlot {
-    async fn once(&mut self) -> Result<u64, BenchError> {
-        self.publish(BasicProperties::default().with_delivery_mode(2)).await?;
-        Ok(1)
+    async fn once(&mut self) -> Result<()> {
+        self.publish(BasicProperties::default().with_delivery_mode(2)).await
     }
 }
 
 /// A slot that publishes jobs and waits for replies.
 #[derive(Debug)]
-pub struct RequestSlot {
+pub(crate) struct RequestSlot {
     publish: PublishSlot,
     replies: Consumer,
 }
 
 impl LoadSlot for RequestSlot {
-    async fn once(&mut self) -> Result<u64, BenchError> {
+    async fn once(&mut self) -> Result<()> {
         let properties = BasicProperties::default().with_delivery_mode(2).with_reply_to(REPLY_QUEUE.into());
         self.publish.publish(properties).await?;
         match tokio::time::timeout(Duration::from_secs(30), self.replies.next()).await {
-            Ok(Some(Ok(_))) => Ok(1),
+            Ok(Some(Ok(_))) => Ok(()),
             _ => Err(failed("no reply came")),
         }
     }

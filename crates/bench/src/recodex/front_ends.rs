@@ -1,12 +1,14 @@
 //! Front ends that request evaluations, with one DEALER socket per node.
 
+use std::collections::BTreeMap;
 use std::time::Instant;
 
-use zmq::{Context, DONTWAIT, Socket};
+use zmq::{Context, Socket};
 
 use super::{GROUP, dealer, failed};
-use crate::lab::BenchError;
-use crate::limits::{ITERATION_MESSAGES, TIMEOUT};
+use crate::limits::TIMEOUT;
+use crate::zeromq::waiting;
+use crate::{BenchError, Result};
 
 /// How long to wait for an answer before the other tasks continue.
 const POLL_MS: i64 = 1;
@@ -16,7 +18,7 @@ pub(super) enum EvaluationReply {
     Accepted,
     Rejected(String),
     /// Names and values of the broker's statistics.
-    Counts(Vec<(String, u64)>),
+    Counts(BTreeMap<String, u64>),
     /// `ack` or another message without further meaning.
     Nothing,
 }
@@ -26,16 +28,13 @@ pub(super) struct FrontEnds {
 }
 
 impl FrontEnds {
-    pub(super) fn new(context: &Context, urls: &[String]) -> Result<Self, BenchError> {
-        let sockets = urls.iter().map(|url| dealer(context, url)).collect::<Result<Vec<_>, _>>()?;
-        if sockets.is_empty() {
-            return Err(BenchError::new("asking for evaluations", "there is no address for front ends"));
-        }
-        Ok(Self { sockets })
+    pub(super) fn new(urls: &[String]) -> Result<Self> {
+        let context = Context::new();
+        Ok(Self { sockets: urls.iter().map(|url| dealer(&context, url)).collect::<Result<_>>()? })
     }
 
     /// Requests an evaluation. The nodes take turns.
-    pub(super) fn request(&self, number: usize, id: &str) -> Result<(), BenchError> {
+    pub(super) fn request(&self, number: usize, id: &str) -> Result<()> {
         let group = format!("hwgroup={GROUP}");
         let (from, to) = (format!("http://f/{id}.zip"), format!("http://f/{id}/result"));
         let frames = ["eval", id, &group, "", &from, &to];
@@ -43,32 +42,20 @@ impl FrontEnds {
         socket.send_multipart(frames, 0).map_err(failed)
     }
 
-    pub(super) fn receive(&self) -> Result<Vec<EvaluationReply>, BenchError> {
+    pub(super) fn receive(&self) -> Result<Vec<EvaluationReply>> {
         let mut items: Vec<_> = self.sockets.iter().map(|socket| socket.as_poll_item(zmq::POLLIN)).collect();
         zmq::poll(&mut items, POLL_MS).map_err(failed)?;
-        let mut replies = Vec::new();
-        for socket in &self.sockets {
-            for _ in 0..ITERATION_MESSAGES {
-                let Ok(frames) = socket.recv_multipart(DONTWAIT) else { break };
-                replies.push(parse(&frames));
-            }
-        }
-        Ok(replies)
+        Ok(self.sockets.iter().flat_map(waiting).map(|frames| parse(&frames)).collect())
     }
 
     /// Returns one value of `get-runtime-stats` from the first node.
-    pub(super) fn counts(&mut self, name: &str) -> Result<u64, BenchError> {
+    pub(super) fn counts(&self, name: &str) -> Result<u64> {
         let sent_at = Instant::now();
         self.sockets[0].send("get-runtime-stats", 0).map_err(failed)?;
         while sent_at.elapsed() < TIMEOUT {
             for reply in self.receive()? {
                 match reply {
-                    EvaluationReply::Counts(pairs) => {
-                        return Ok(pairs
-                            .iter()
-                            .find(|(known, _)| known == name)
-                            .map_or(0, |(_, count)| *count));
-                    }
+                    EvaluationReply::Counts(counts) => return Ok(counts.get(name).copied().unwrap_or(0)),
                     EvaluationReply::Rejected(why) => return Err(BenchError::new("asking for counts", why)),
                     EvaluationReply::Accepted | EvaluationReply::Nothing => {}
                 }

@@ -1,16 +1,16 @@
 //! Many ReCodEx workers on a few threads, each with one poll loop. They ping every second and finish evaluations at once.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use zmq::{Context, DONTWAIT, Socket};
+use zmq::{Context, Socket};
 
 use super::{GROUP, dealer, failed};
-use crate::lab::BenchError;
-use crate::limits::{CONTEXT_WORKERS, DONE_UNREAD, ITERATION_MESSAGES, WORKER_THREADS};
+use crate::limits::{CONTEXT_WORKERS, DONE_UNREAD, WORKER_THREADS};
+use crate::zeromq::{Threads, waiting};
+use crate::{BenchError, Result};
 
 /// Interval of a ReCodEx worker's pings.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
@@ -19,7 +19,6 @@ const POLL_MS: i64 = 10;
 
 #[derive(Debug, Default)]
 struct Counts {
-    stop: AtomicBool,
     known: AtomicUsize,
     pongs: AtomicU64,
     longest_pong_us: AtomicU64,
@@ -29,28 +28,24 @@ struct Counts {
 pub(super) struct Workers {
     counts: Arc<Counts>,
     done: Receiver<String>,
-    threads: Vec<JoinHandle<()>>,
+    threads: Threads,
 }
 
 impl Workers {
-    pub(super) fn start(urls: &[String], count: usize) -> Result<Self, BenchError> {
+    pub(super) fn start(urls: &[String], count: usize) -> Result<Self> {
         let threads = WORKER_THREADS.max(count.div_ceil(CONTEXT_WORKERS)).min(count.max(1));
         let (done_sender, done) = sync_channel(DONE_UNREAD);
-        let mut workers = Self { counts: Arc::default(), done, threads: Vec::new() };
+        let mut workers = Self { counts: Arc::default(), done, threads: Threads::default() };
         for thread in 0..threads {
             // One context per thread, because libzmq limits the sockets of a context.
             let context = Context::new();
             let numbers = (thread..count).step_by(threads);
             let sockets = numbers.filter_map(|number| urls.get(number % urls.len().max(1)));
             let sockets = sockets.map(|url| dealer(&context, url)).collect::<Result<Vec<_>, _>>()?;
-            let worker_thread = WorkerThread::new(sockets, Arc::clone(&workers.counts), done_sender.clone());
-            let run = move || {
-                // An error means that the measurement is over.
-                let _ = worker_thread.run();
-                drop(context);
-            };
-            let thread = std::thread::Builder::new().name("workers".to_owned()).spawn(run);
-            workers.threads.push(thread.map_err(|error| BenchError::new("starting workers", error))?);
+            sockets.iter().try_for_each(init).map_err(failed)?;
+            let mut thread = WorkerThread::new(sockets, Arc::clone(&workers.counts), done_sender.clone());
+            let started = workers.threads.repeat("workers", move || thread.step());
+            started.map_err(|error| BenchError::new("starting workers", error))?;
         }
         Ok(workers)
     }
@@ -65,24 +60,10 @@ impl Workers {
         self.done.try_iter()
     }
 
-    /// Returns the number of answered pings and the longest answer time in microseconds.
-    pub(super) fn pongs(&self) -> (u64, u64) {
-        (self.counts.pongs.load(Ordering::Relaxed), self.counts.longest_pong_us.load(Ordering::Relaxed))
-    }
-
-    pub(super) fn reset_pongs(&self) {
-        self.counts.pongs.store(0, Ordering::Relaxed);
-        self.counts.longest_pong_us.store(0, Ordering::Relaxed);
-    }
-}
-
-impl Drop for Workers {
-    fn drop(&mut self) {
-        self.counts.stop.store(true, Ordering::Relaxed);
-        for thread in self.threads.drain(..) {
-            // If the thread has panicked, the panic is already reported.
-            let _ = thread.join();
-        }
+    /// Returns the number of pings answered since the last call, and the longest answer time in microseconds.
+    pub(super) fn take_pongs(&self) -> (u64, u64) {
+        let Counts { pongs, longest_pong_us, .. } = &*self.counts;
+        (pongs.swap(0, Ordering::Relaxed), longest_pong_us.swap(0, Ordering::Relaxed))
     }
 }
 
@@ -112,39 +93,30 @@ impl WorkerThread {
         Self { workers: sockets.into_iter().zip(0_u32..).map(worker).collect(), counts, done }
     }
 
-    fn run(mut self) -> Result<(), BenchError> {
-        for worker in &self.workers {
-            init(&worker.socket)?;
+    fn step(&mut self) -> zmq::Result<()> {
+        for index in self.ready()? {
+            self.receive(index)?;
         }
-        while !self.counts.stop.load(Ordering::Relaxed) {
-            let ready = self.ready()?;
-            for index in ready {
-                self.receive(index)?;
-            }
-            let now = Instant::now();
-            for worker in &mut self.workers {
-                if worker.ping_at <= now {
-                    worker.socket.send("ping", 0).map_err(failed)?;
-                    worker.pinged_at.get_or_insert(now);
-                    worker.ping_at = now + PING_INTERVAL;
-                }
-            }
+        let now = Instant::now();
+        for worker in self.workers.iter_mut().filter(|worker| worker.ping_at <= now) {
+            worker.socket.send("ping", 0)?;
+            worker.pinged_at.get_or_insert(now);
+            worker.ping_at = now + PING_INTERVAL;
         }
         Ok(())
     }
 
     /// Returns the indexes of the workers with waiting messages.
-    fn ready(&self) -> Result<Vec<usize>, BenchError> {
+    fn ready(&self) -> zmq::Result<Vec<usize>> {
         let mut items: Vec<_> =
             self.workers.iter().map(|worker| worker.socket.as_poll_item(zmq::POLLIN)).collect();
-        zmq::poll(&mut items, POLL_MS).map_err(failed)?;
+        zmq::poll(&mut items, POLL_MS)?;
         Ok((0..items.len()).filter(|index| items[*index].is_readable()).collect())
     }
 
-    fn receive(&mut self, index: usize) -> Result<(), BenchError> {
+    fn receive(&mut self, index: usize) -> zmq::Result<()> {
         let worker = &mut self.workers[index];
-        for _ in 0..ITERATION_MESSAGES {
-            let Ok(frames) = worker.socket.recv_multipart(DONTWAIT) else { break };
+        for frames in waiting(&worker.socket) {
             match &frames[..] {
                 [kind] if kind == b"pong" => {
                     if let Some(pinged_at) = worker.pinged_at.take() {
@@ -162,7 +134,7 @@ impl WorkerThread {
                 }
                 [kind, id, _, _] if kind == b"eval" => {
                     let id = String::from_utf8_lossy(id).into_owned();
-                    worker.socket.send_multipart(["done", &id, "OK", ""], 0).map_err(failed)?;
+                    worker.socket.send_multipart(["done", &id, "OK", ""], 0)?;
                     // Fails only when the measurement is over.
                     let _ = self.done.try_send(id);
                 }
@@ -173,7 +145,7 @@ impl WorkerThread {
     }
 }
 
-fn init(socket: &Socket) -> Result<(), BenchError> {
+fn init(socket: &Socket) -> zmq::Result<()> {
     let frames = ["init", GROUP, "env=c", "threads=8", "", "description="];
-    socket.send_multipart(frames, 0).map_err(failed)
+    socket.send_multipart(frames, 0)
 }

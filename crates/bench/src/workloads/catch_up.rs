@@ -3,34 +3,29 @@
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
+use bench_flags::{Http, HttpFlags};
 use tokio::time::sleep;
 
-use super::MeasurementPlan;
 use super::queue::fill;
-use super::slots::{IDLE_CLASS, ResponseContent, Submits};
+use super::slots::{IDLE_CLASS, Submission};
 use crate::cluster::{Cluster, status};
-use crate::lab::BenchError;
 use crate::limits::{DRAIN_TIMEOUT, POLL_INTERVAL};
 use crate::load::{StopRule, run};
 use crate::report::{Report, Row, median};
-use crate::workloads::clients::Http;
+use crate::{BenchError, Result};
 
 /// Text in a node's log when a snapshot has replaced its log.
 const BY_SNAPSHOT: &str = "by a snapshot";
 
 /// Submits to the remaining nodes without a pause, before the follower is killed and again from its restart on. Each figure
 /// covers half the length of a run.
-pub(super) async fn comeback(
-    plan: &MeasurementPlan,
-    cluster: &mut Cluster,
-    report: &mut Report,
-) -> Result<(), BenchError> {
+pub(super) async fn comeback(plan: &HttpFlags, cluster: &mut Cluster, report: &mut Report) -> Result<()> {
     let mut addresses = cluster.addresses().await?;
     let follower = addresses.pop().ok_or_else(|| BenchError::new("choosing a follower", "there is none"))?;
     let outstanding = plan.outstanding.iter().copied().max().unwrap_or(1).min(256);
-    let mut slots = Submits::connect(Http::One, &addresses, outstanding, 100, ResponseContent::Job).await?;
+    let mut slots = Submission::one(100).slots(Http::One, &addresses, outstanding).await?;
     let mut rate = async || {
-        let (result, returned) = run(std::mem::take(&mut slots), 1, StopRule::after(plan.run / 2)).await?;
+        let (result, returned) = run(std::mem::take(&mut slots), StopRule::after(plan.run / 2)).await?;
         slots = returned;
         Ok::<u64, BenchError>(result.per_second())
     };
@@ -41,7 +36,7 @@ pub(super) async fn comeback(
         before.push(rate().await?);
     }
     cluster.kill(&follower)?;
-    fill(&addresses, plan.missed, &format!("\"class\":\"{IDLE_CLASS}\"")).await?;
+    fill(&addresses, plan.missed as u64, &format!("\"class\":\"{IDLE_CLASS}\"")).await?;
     // A snapshot in progress ends with the deletion of log entries that the follower would need, so wait for that.
     let began = Instant::now();
     while cluster.makes_snapshot(&addresses) && began.elapsed() < DRAIN_TIMEOUT {
@@ -63,7 +58,7 @@ pub(super) async fn comeback(
         Ok::<Vec<u64>, BenchError>(rates)
     };
     let (catch_up_time, rates_meanwhile) = tokio::try_join!(restart_follower, submit)?;
-    let method = if cluster.console(&follower).contains(BY_SNAPSHOT) { BY_SNAPSHOT } else { "by the log" };
+    let method = if cluster.console(&follower)?.contains(BY_SNAPSHOT) { BY_SNAPSHOT } else { "by the log" };
     let note = format!(
         "lowest {}; {} with three nodes, {two_nodes} with two; caught up after {} ms {method}, {} jobs behind",
         rates_meanwhile.iter().min().copied().unwrap_or(0),
@@ -76,7 +71,7 @@ pub(super) async fn comeback(
 }
 
 /// Waits until the follower has as many jobs as the leader had just before.
-async fn wait_for_follower(leader: &str, follower: &str) -> Result<(), BenchError> {
+async fn wait_for_follower(leader: &str, follower: &str) -> Result<()> {
     // A busy node may answer too late, which counts as no answer.
     let count = async |address: &str| Some(status(address).await.ok()?.jobs.values().sum::<u64>());
     let began = Instant::now();

@@ -1,53 +1,50 @@
 //! Measures how fast a worker empties a full queue or runs programs, and how much memory queued jobs need.
 
-use std::path::Path;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
+use bench_flags::{Http, HttpFlags};
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 use tokio::time::sleep;
 
-use super::MeasurementPlan;
-use super::slots::{Batches, IDLE_CLASS, ResponseContent, Submits, payload_field};
+use super::slots::{Submission, idle_fields, payload_field};
 use crate::cluster::{Cluster, status};
-use crate::lab::BenchError;
 use crate::limits::{
-    BATCH_JOBS, DRAIN_SLOTS, DRAIN_TIMEOUT, FILLERS, POLL_INTERVAL, PROGRAMS, SETTLE_INTERVAL,
-    SETTLE_SAMPLES, SETTLED_SAMPLES,
+    DRAIN_SLOTS, DRAIN_TIMEOUT, FILLERS, POLL_INTERVAL, PROGRAMS, SETTLE_INTERVAL, SETTLE_SAMPLES,
+    SETTLED_SAMPLES,
 };
-use crate::load::{RunResult, StopRule, run};
+use crate::load::{RunResult, StopRule, per_second, run};
 use crate::machine::{self, Processors};
 use crate::report::{Report, Row};
 use crate::steal_time::QuietRuns;
-use crate::workloads::clients::Http;
+use crate::{BenchError, Result};
 
 const MIB_KIB: u64 = 1 << 10;
 /// JSON field of jobs that only the worker of [`Cluster::add_worker`] may run.
 const WORKER_FIELD: &str = "\"requires\":{\"bench\":\"1\"}";
 
 /// Submits `jobs` jobs in batches.
-pub(super) async fn fill(addresses: &[String], jobs: u64, fields: &str) -> Result<RunResult, BenchError> {
-    let slots = Batches::of(addresses, FILLERS, fields).await?;
-    let (filled, _) = run(slots, BATCH_JOBS, StopRule { time: Duration::MAX, jobs }).await?;
+pub(super) async fn fill(addresses: &[String], jobs: u64, fields: &str) -> Result<RunResult> {
+    let slots = Submission::batch(fields).slots(Http::One, addresses, FILLERS).await?;
+    let (filled, _) = run(slots, StopRule { time: Duration::MAX, jobs }).await?;
     Ok(filled)
 }
 
 /// Queues jobs that require a header, then adds the only worker with that header. The time is measured from the last check
 /// without an ended job to the first one with all jobs ended, so it excludes the time that the worker needs to join.
 pub(super) async fn drain(
-    plan: &MeasurementPlan,
-    program: &Path,
-    folder: &Path,
+    plan: &HttpFlags,
+    start: impl AsyncFn() -> Result<Cluster>,
     report: &mut Report,
-) -> Result<(), BenchError> {
+) -> Result<()> {
     let mut quiet_runs = QuietRuns::new(plan.runs);
     while quiet_runs.needs_more() {
-        let mut cluster = Cluster::start(program, folder).await?;
+        let mut cluster = start().await?;
         let addresses = cluster.addresses().await?;
         let fields = format!("\"class\":\"echo\",{WORKER_FIELD},{}", payload_field());
-        let filled = fill(&addresses, plan.drained, &fields).await?;
-        cluster.add_worker(DRAIN_SLOTS).await?;
+        let filled = fill(&addresses, plan.drained as u64, &fields).await?;
+        cluster.add_worker(DRAIN_SLOTS)?;
         let processors = Processors::now();
         quiet_runs.add(processors, drain_rate(&addresses[0], filled.jobs).await?);
     }
@@ -60,19 +57,18 @@ pub(super) async fn drain(
 /// Queues small shell scripts, then adds the only worker that may run them. Each run also measures `xargs`, which starts the same
 /// programs without a record of them.
 pub(super) async fn programs(
-    plan: &MeasurementPlan,
-    program: &Path,
-    folder: &Path,
+    plan: &HttpFlags,
+    start: impl AsyncFn() -> Result<Cluster>,
     report: &mut Report,
-) -> Result<(), BenchError> {
+) -> Result<()> {
     let (count, slots) = PROGRAMS;
     let mut quiet_runs = QuietRuns::new(plan.runs);
     while quiet_runs.needs_more() {
-        let mut cluster = Cluster::start(program, folder).await?;
+        let mut cluster = start().await?;
         let addresses = cluster.addresses().await?;
         let fields = format!("\"class\":\"sh\",{WORKER_FIELD},\"payload\":\"true\"");
         let filled = fill(&addresses, count, &fields).await?;
-        cluster.add_worker(slots).await?;
+        cluster.add_worker(slots)?;
         let processors = Processors::now();
         let rate = drain_rate(&addresses[0], filled.jobs).await?;
         drop(cluster);
@@ -88,7 +84,7 @@ pub(super) async fn programs(
 }
 
 /// Returns how many programs `xargs` starts a second.
-async fn xargs_rate(count: u64, at_once: usize) -> Result<u64, BenchError> {
+async fn xargs_rate(count: u64, at_once: usize) -> Result<u64> {
     let failed = |error: std::io::Error| BenchError::new("running xargs", error);
     let began = Instant::now();
     let mut xargs = Command::new("xargs")
@@ -103,11 +99,11 @@ async fn xargs_rate(count: u64, at_once: usize) -> Result<u64, BenchError> {
     if !status.success() {
         return Err(BenchError::new("running xargs", status));
     }
-    Ok((u128::from(count) * 1_000_000 / began.elapsed().as_micros().max(1)) as u64)
+    Ok(per_second(count, began.elapsed()))
 }
 
 /// Returns the jobs per second. `queued` is passed in, because a node may already have deleted the first ended jobs.
-async fn drain_rate(address: &str, queued: u64) -> Result<u64, BenchError> {
+async fn drain_rate(address: &str, queued: u64) -> Result<u64> {
     let (began, mut last_without_end) = (Instant::now(), Instant::now());
     while began.elapsed() < DRAIN_TIMEOUT {
         let checked_at = Instant::now();
@@ -117,8 +113,7 @@ async fn drain_rate(address: &str, queued: u64) -> Result<u64, BenchError> {
         if ended == 0 {
             last_without_end = checked_at;
         } else if count("queued") + count("running") == 0 {
-            let elapsed_us = last_without_end.elapsed().as_micros().max(1);
-            return Ok((u128::from(queued) * 1_000_000 / elapsed_us) as u64);
+            return Ok(per_second(queued, last_without_end.elapsed()));
         }
         sleep(POLL_INTERVAL / 2).await;
     }
@@ -126,22 +121,13 @@ async fn drain_rate(address: &str, queued: u64) -> Result<u64, BenchError> {
 }
 
 /// Measures the leader's memory with queued jobs compared to idle, and submissions before and after.
-pub(super) async fn memory(
-    plan: &MeasurementPlan,
-    cluster: &Cluster,
-    report: &mut Report,
-) -> Result<(), BenchError> {
+pub(super) async fn memory(plan: &HttpFlags, cluster: &Cluster, report: &mut Report) -> Result<()> {
     let addresses = cluster.addresses().await?;
-    let leader: Vec<u32> = cluster
-        .processes()
-        .into_iter()
-        .filter(|(address, _)| *address == addresses[0])
-        .map(|(_, id)| id)
-        .collect();
+    let leader = [cluster.process(&addresses[0])?];
     let outstanding = plan.outstanding.iter().copied().max().unwrap_or(1).min(256);
     let rate = async |report: &mut Report, queued: u64| {
-        let slots = Submits::connect(Http::One, &addresses, outstanding, 100, ResponseContent::Job).await?;
-        let (result, _) = run(slots, 1, StopRule::after(plan.run)).await?;
+        let slots = Submission::one(100).slots(Http::One, &addresses, outstanding).await?;
+        let (result, _) = run(slots, StopRule::after(plan.run)).await?;
         let note = format!("with {queued} queued; longest {} ms", result.longest_us / 1_000);
         let row = Row::of("submit-queued", "jobs/s", vec![result.per_second()]);
         let (p50_us, p99_us) = (Some(result.p50_us), Some(result.p99_us));
@@ -151,8 +137,7 @@ pub(super) async fn memory(
     let idle_kib = machine::memory_kib(&leader);
     let mut queued = rate(report, 0).await?;
     for target in &plan.queued {
-        let fields = format!("\"class\":\"{IDLE_CLASS}\",{}", payload_field());
-        let filled = fill(&addresses, target.saturating_sub(queued), &fields).await?;
+        let filled = fill(&addresses, (*target as u64).saturating_sub(queued), &idle_fields()).await?;
         queued += filled.jobs;
         let (max_kib, kib) = wait_for_stable_memory(&leader).await;
         let over_kib = kib.saturating_sub(idle_kib);

@@ -4,7 +4,7 @@
 //! contains its own glibc, and loading a module made for another one crashes it.
 
 /// Restricts look-ups to what glibc has built in: `/etc/hosts` and DNS. No effect in a program that uses the system's glibc.
-pub(crate) fn use_built_in_sources() {
+pub fn use_built_in_sources() {
     #[cfg(all(target_feature = "crt-static", target_env = "gnu"))]
     configure();
 }
