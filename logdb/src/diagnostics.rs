@@ -10,8 +10,9 @@
 use std::collections::{HashMap, VecDeque};
 use std::fmt::Write as _;
 use std::panic;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use tracing::callsite::Identifier;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Metadata, Subscriber};
@@ -46,7 +47,7 @@ pub(crate) struct Report {
 
 /// Starts to capture reports: named ones, warnings and errors or what `RUST_LOG` selects, and panics. Further calls do nothing.
 pub fn capture() {
-    let mut sink = sink();
+    let mut sink = SINK.lock();
     if sink.is_some() {
         return;
     }
@@ -84,7 +85,7 @@ pub fn print_with(print: fn(&str)) {
 pub(crate) fn set_sink(receive: impl Fn(Report) + Send + Sync + 'static) {
     capture();
     let receive = Arc::new(receive);
-    let mut sink = sink();
+    let mut sink = SINK.lock();
     let Some(old) = sink.as_mut() else { return };
     let old = std::mem::replace(old, Sink::Open(receive.clone()));
     drop(sink);
@@ -94,7 +95,7 @@ pub(crate) fn set_sink(receive: impl Fn(Report) + Send + Sync + 'static) {
 }
 
 fn deliver(report: Report) {
-    let mut sink = sink();
+    let mut sink = SINK.lock();
     match sink.as_mut() {
         Some(Sink::Waiting(reports)) if reports.len() < limits::EARLY_REPORTS => reports.push_back(report),
         Some(Sink::Waiting(_)) | None => {}
@@ -105,11 +106,6 @@ fn deliver(report: Report) {
             receive(report);
         }
     }
-}
-
-fn sink() -> MutexGuard<'static, Option<Sink>> {
-    // Every single statement leaves the value consistent, so a panic of another thread does no harm.
-    SINK.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Reports panics in addition to the usual output on standard error.
@@ -149,7 +145,7 @@ struct CallsiteLimit {
 impl Reporter {
     /// Returns how many reports of this place were omitted before this one, or `None` if this one must be omitted too.
     fn pass(&self, callsite: Identifier) -> Option<u64> {
-        let mut callsites = self.callsites.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut callsites = self.callsites.lock();
         let callsite_limit = callsites.entry(callsite).or_insert_with(|| CallsiteLimit {
             limiter: RateLimiter::new(limits::REPORTS_A_SECOND, limits::REPORTS_AT_ONCE),
             omitted: 0,

@@ -4,9 +4,10 @@ use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use protocol::JobId;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, watch};
@@ -105,7 +106,7 @@ impl Log {
             files::check(folder).map_err(failed)?;
         }
         let shared = Arc::new(LogShared::new(name, folder.map(Path::to_path_buf)));
-        shared.ring().taken = Some(0);
+        shared.ring.lock().taken = Some(0);
         let writer = LogWriter::start(&shared, console).map_err(OpenError::Thread)?;
         Ok(Self { shared, writer: Some(writer) })
     }
@@ -200,13 +201,13 @@ impl Log {
     /// Number of the oldest line in memory, or 0 if there is none.
     #[must_use]
     pub fn first(&self) -> u64 {
-        self.shared.ring().lines.front().map_or(0, |line| line.seq)
+        self.shared.ring.lock().lines.front().map_or(0, |line| line.seq)
     }
 
     /// Number of the newest line, or 0 if there is none.
     #[must_use]
     pub fn last(&self) -> u64 {
-        self.shared.ring().last
+        self.shared.ring.lock().last
     }
 
     /// Returns the oldest `limit` lines with numbers above `seq`, in order.
@@ -229,7 +230,7 @@ impl Log {
     #[must_use]
     pub fn of_job(&self, job: JobId) -> Vec<Arc<Record>> {
         let lines: Vec<Line> =
-            self.shared.ring().lines.iter().filter(|line| line.job == Some(job)).cloned().collect();
+            self.shared.ring.lock().lines.iter().filter(|line| line.job == Some(job)).cloned().collect();
         lines.iter().map(|line| Arc::new(line.record(self.source()))).collect()
     }
 
@@ -347,15 +348,10 @@ impl LogShared {
         self.add(now_ms(), level, Cow::Borrowed(event), None, message.into());
     }
 
-    fn ring(&self) -> MutexGuard<'_, RingBuffer> {
-        // Every single statement leaves the ring buffer consistent, so a panic of another thread does no harm.
-        self.ring.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Subscribes to new lines and sets the current last number.
     fn subscribe(&self) -> watch::Receiver<NewLineSignal> {
         // Holds the lock, so that no line is added between the subscription and the update of the last number.
-        let ring = self.ring();
+        let ring = self.ring.lock();
         let new_lines = self.new_lines.subscribe();
         self.new_lines.send_if_modified(|signal| std::mem::replace(&mut signal.last, ring.last) != ring.last);
         new_lines
@@ -376,7 +372,7 @@ impl LogShared {
 
     /// Numbers a line and adds it.
     fn push(&self, time_ms: u64, job: Option<JobId>, kind: Arc<LineKind>) {
-        let mut ring = self.ring();
+        let mut ring = self.ring.lock();
         ring.last += 1;
         let seq = ring.last;
         ring.push(Line { seq, time_ms, job, kind });
@@ -394,7 +390,7 @@ impl LogShared {
 
     /// Takes the next lines to be written, after number `seq`. Of those that have left memory, only the important ones are there.
     pub(crate) fn take_unwritten(&self, seq: u64, limit: usize) -> Vec<Line> {
-        let mut ring = self.ring();
+        let mut ring = self.ring.lock();
         let waiting = ring.unwritten.len().min(limit);
         let mut lines: Vec<Line> = ring.unwritten.drain(..waiting).collect();
         let start = ring.lines.partition_point(|line| line.seq <= seq);
@@ -404,7 +400,7 @@ impl LogShared {
     }
 
     fn lines(&self, limit: usize, start: impl FnOnce(&VecDeque<Line>) -> usize) -> Vec<Line> {
-        let ring = self.ring();
+        let ring = self.ring.lock();
         ring.lines.iter().skip(start(&ring.lines)).take(limit).cloned().collect()
     }
 
@@ -497,7 +493,7 @@ mod tests {
         for _ in 0..2_000 {
             log.record(Level::Info, "test", None, &long);
         }
-        let ring = log.shared.ring();
+        let ring = log.shared.ring.lock();
         assert!(ring.bytes <= limits::RING_BYTES && ring.lines.len() < 1_100);
         assert_eq!(ring.bytes, ring.lines.iter().map(|r| r.weight_bytes()).sum::<usize>());
     }

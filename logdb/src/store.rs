@@ -19,11 +19,12 @@ pub(crate) mod tables;
 mod writer;
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker::GuardError;
 use http_service::{AccessRules, StopSwitch};
+use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
@@ -233,7 +234,7 @@ impl LogStore {
             let Some(lines) = lines.upgrade() else { return };
             // Reports never wait. If the queue is full, the report is dropped, without a number.
             let Ok(place) = lines.try_reserve() else { return };
-            let mut last_seq = last_seq.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut last_seq = last_seq.lock();
             *last_seq += 1;
             let diagnostics::Report { time_ms, level, event, text } = report;
             let source = Arc::clone(&source);

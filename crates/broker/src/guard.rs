@@ -37,10 +37,11 @@ pub(crate) mod zmtp;
 
 use std::io;
 use std::net::{SocketAddr, TcpListener as StdListener};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::Poll;
 
 use nix::sys::socket::{Backlog, listen};
+use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 use tokio::task::{AbortHandle, JoinSet};
@@ -222,7 +223,7 @@ impl SharedListener {
     /// Accepts the next connection. `None` if the socket was closed.
     async fn accept(&self) -> Option<io::Result<(TcpStream, SocketAddr)>> {
         std::future::poll_fn(|context| {
-            let listener = self.listener.lock().unwrap_or_else(PoisonError::into_inner);
+            let listener = self.listener.lock();
             match &*listener {
                 Some(listener) => listener.poll_accept(context).map(Some),
                 None => Poll::Ready(None),
@@ -232,7 +233,7 @@ impl SharedListener {
     }
 
     fn close(&self) {
-        *self.listener.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.listener.lock() = None;
     }
 }
 

@@ -12,9 +12,10 @@
 mod connection;
 mod send_queue;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
 use zmq::{Context, DONTWAIT, Socket};
@@ -233,7 +234,7 @@ impl RouterPorts {
     /// is lost if the program is not connected.
     pub fn send_outward(&self, frames: Vec<Bytes>) {
         let Some(socket) = &self.outward else { return };
-        let socket = socket.lock().unwrap_or_else(PoisonError::into_inner);
+        let socket = socket.lock();
         if let Err(error) = socket.send_multipart(frames.iter().map(|frame| &frame[..]), DONTWAIT) {
             tracing::debug!(%error, "{}: a message outward was lost", self.name);
         }

@@ -2,11 +2,10 @@
 
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
-
-use crate::output::locked;
 
 /// How the node wants an attempt to stop. The level only rises.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,7 +57,7 @@ impl RunningAttempt {
 
     /// Stores the node's end of the supervisor's socket, so that a stop reaches the supervisor without the async runtime.
     pub(super) fn set_socket(&self, socket: Arc<UnixStream>) {
-        *locked(&self.supervisor_socket) = Some(socket);
+        *self.supervisor_socket.lock() = Some(socket);
         if self.is_stop_requested(StopLevel::Stop) {
             self.close_control_pipe();
         }
@@ -66,12 +65,12 @@ impl RunningAttempt {
 
     /// Forgets the supervisor's socket, because the supervisor runs the next attempt.
     pub(super) fn clear_socket(&self) {
-        *locked(&self.supervisor_socket) = None;
+        *self.supervisor_socket.lock() = None;
     }
 
     /// Closes the socket for writing. The supervisor reads end of file and kills all processes of the attempt.
     fn close_control_pipe(&self) {
-        if let Some(socket) = locked(&self.supervisor_socket).as_ref() {
+        if let Some(socket) = self.supervisor_socket.lock().as_ref() {
             // An error means that the supervisor has already exited.
             let _ = socket.shutdown(Shutdown::Write);
         }

@@ -14,11 +14,12 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 use std::{fs, io};
 
+use parking_lot::{Condvar, Mutex};
 use protocol::{AttemptEnd, AttemptRef, Dispatch, FailureReason, JobSpec, LossCause, Outcome};
 use system::folders;
 use tokio::runtime::Handle;
@@ -28,7 +29,7 @@ use crate::attempt::{RunningAttempt, StopLevel};
 use crate::command::search_path;
 use crate::lacks::{LackState, NoOutcome, NotStarted};
 use crate::orphans::OrphanSessions;
-use crate::output::{AttemptOutputs, locked};
+use crate::output::AttemptOutputs;
 use crate::pool::SupervisorPool;
 use crate::resource_units::ResourceUnits;
 use crate::whole_stream::StreamFolder;
@@ -210,7 +211,7 @@ impl Executor {
         let (shared, dispatch) = (Arc::clone(&self.shared), dispatch.clone());
         let running = Arc::new(RunningAttempt::new());
         {
-            let mut state = locked(&shared.state);
+            let mut state = shared.state.lock();
             // One lock for check and insertion: a later stop finds this attempt, an earlier stop keeps it from starting.
             if state.stopped || state.running.contains_key(&attempt) {
                 return;
@@ -240,7 +241,7 @@ impl Executor {
     /// Stops an attempt with TERM, and with KILL after a grace period of 2 s. The attempt still reports its end. If the program
     /// ends before it receives the signal, its own outcome counts.
     pub fn kill(&self, attempt: AttemptRef) {
-        if let Some(running) = locked(&self.shared.state).running.get(&attempt) {
+        if let Some(running) = self.shared.state.lock().running.get(&attempt) {
             running.request_stop(StopLevel::Cancel);
         }
     }
@@ -249,14 +250,9 @@ impl Executor {
     /// called on the only thread of the runtime.
     pub fn kill_all(self) {
         self.shared.stop();
-        let state = locked(&self.shared.state);
-        let (state, _) = self
-            .shared
-            .attempt_ended
-            .wait_timeout_while(state, STOP_TIMEOUT, |state| {
-                !state.running.is_empty() || state.running_callbacks > 0
-            })
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.shared.state.lock();
+        let is_busy = |state: &mut ExecutorState| !state.running.is_empty() || state.running_callbacks > 0;
+        self.shared.attempt_ended.wait_while_for(&mut state, is_busy, STOP_TIMEOUT);
         if !state.running.is_empty() {
             tracing::warn!(attempts = state.running.len(), "attempts were still there when the node stopped");
         }
@@ -271,7 +267,7 @@ impl Drop for Executor {
 
 impl ExecutorShared {
     fn stop(&self) {
-        let mut state = locked(&self.state);
+        let mut state = self.state.lock();
         state.stopped = true;
         for attempt in state.running.values() {
             attempt.request_stop(StopLevel::Stop);
@@ -281,12 +277,12 @@ impl ExecutorShared {
     }
 
     pub(crate) fn has_stopped(&self) -> bool {
-        locked(&self.state).stopped
+        self.state.lock().stopped
     }
 
     fn finish(&self, attempt: AttemptRef, event: ExecutorEvent) {
         let is_reported = {
-            let mut state = locked(&self.state);
+            let mut state = self.state.lock();
             // Removed before the event is sent, because the receiver may start the same attempt again.
             state.running.remove(&attempt);
             let is_reported = !state.stopped;
@@ -295,7 +291,7 @@ impl ExecutorShared {
         };
         if is_reported {
             (self.on_event)(event);
-            locked(&self.state).running_callbacks -= 1;
+            self.state.lock().running_callbacks -= 1;
         }
         self.attempt_ended.notify_all();
     }

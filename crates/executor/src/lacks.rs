@@ -14,7 +14,6 @@ use system::{Backoff, RESET_AFTER, free_space};
 use worker::MissingResources;
 
 use crate::executor::{ExecutorEvent, ExecutorShared};
-use crate::output::locked;
 
 /// Free disk space below which a node starts no programs. It starts programs again when twice as much is free.
 pub const MIN_FREE_BYTES: u64 = 4 << 20;
@@ -116,7 +115,7 @@ impl ExecutorShared {
     /// Records that a program could not be started and reports the lack to the node. Starts
     /// the repeated checks if none are running.
     pub(super) fn report_lack(self: &Arc<Self>, missing: NotStarted) {
-        let mut state = locked(&self.lacks);
+        let mut state = self.lacks.lock();
         let before = state.lacks.clone();
         match missing {
             NotStarted::Lacks(what) => state.lacks.for_all = Some(what),
@@ -140,13 +139,13 @@ impl ExecutorShared {
 
     /// Checks once what is still missing. Returns true if something is.
     async fn check_lacks(self: &Arc<Self>) -> bool {
-        let known = locked(&self.lacks).lacks.clone();
+        let known = self.lacks.lock().lacks.clone();
         let for_all = match &known.for_all {
             Some(_) => self.try_to_start().await.err().map(|missing| missing.into_lack()),
             None => None,
         };
         let folders = known.folders.iter().filter(|folder| !is_folder(folder)).cloned().collect();
-        let mut state = locked(&self.lacks);
+        let mut state = self.lacks.lock();
         // Anything reported during this check stays until the next one.
         let folders =
             state.lacks.folders.difference(&known.folders).cloned().chain::<Vec<String>>(folders).collect();
@@ -179,7 +178,7 @@ impl ExecutorShared {
 /// Repeats the check with growing pauses, until nothing is missing or the node has stopped.
 async fn check_repeatedly(shared: Weak<ExecutorShared>) {
     loop {
-        let Some(pause) = shared.upgrade().map(|shared| locked(&shared.lacks).backoff.next_pause()) else {
+        let Some(pause) = shared.upgrade().map(|shared| shared.lacks.lock().backoff.next_pause()) else {
             return;
         };
         tokio::time::sleep(pause.max(Duration::from_secs(1))).await;

@@ -3,10 +3,11 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use protocol::limits::{OUTPUT_HEAD_BYTES, OUTPUT_TAIL_BYTES, PROGRESS_SHOWN, STDERR_TAIL_BYTES};
 use protocol::{AttemptRef, Progress};
 use tokio::sync::watch;
@@ -35,7 +36,7 @@ impl AttemptOutputs {
     /// the attempt is not a program running here.
     #[must_use]
     pub fn read(&self, attempt: AttemptRef) -> Option<(Bytes, Bytes)> {
-        let capture = locked(&self.open).get(&attempt).cloned()?;
+        let capture = self.open.lock().get(&attempt).cloned()?;
         let output = capture.output().output;
         Some((output, capture.stderr()))
     }
@@ -44,8 +45,8 @@ impl AttemptOutputs {
     /// whole output is not kept either.
     #[must_use]
     pub fn follow(&self, attempt: AttemptRef, is_stderr: bool, from: u64) -> Option<OutputFollower> {
-        let running = locked(&self.open).get(&attempt).cloned();
-        let capture = running.or_else(|| locked(&self.ended).get(&attempt).cloned())?;
+        let running = self.open.lock().get(&attempt).cloned();
+        let capture = running.or_else(|| self.ended.lock().get(&attempt).cloned())?;
         let updates = capture.updates.subscribe();
         Some(OutputFollower { capture, is_stderr, at: from, updates, has_gap: false })
     }
@@ -59,9 +60,9 @@ impl AttemptOutputs {
     /// Returns the progress of the running attempts that report some, at most [`PROGRESS_SHOWN`] of them.
     #[must_use]
     pub fn progress(&self) -> Vec<Progress> {
-        let open = locked(&self.open);
+        let open = self.open.lock();
         let reports = open.iter().filter_map(|(attempt, capture)| {
-            let (permille, text) = locked(&capture.progress).clone()?;
+            let (permille, text) = capture.progress.lock().clone()?;
             Some(Progress { attempt: *attempt, permille, text })
         });
         reports.take(PROGRESS_SHOWN).collect()
@@ -70,16 +71,16 @@ impl AttemptOutputs {
     /// Starts to capture the output of an attempt. With a folder, all of it is kept.
     pub(super) fn open(&self, attempt: AttemptRef, whole: Option<StreamFolder>) -> Arc<OutputCapture> {
         let capture = Arc::new(OutputCapture::new(whole));
-        locked(&self.open).insert(attempt, Arc::clone(&capture));
+        self.open.lock().insert(attempt, Arc::clone(&capture));
         self.started.send_modify(|begun| *begun += 1);
         capture
     }
 
     /// Removes the output of an attempt that has ended. A longer one that is kept as a whole stays for [`WHOLE_OUTPUT_KEPT`].
     pub(super) fn close(&self, attempt: AttemptRef) {
-        let Some(capture) = locked(&self.open).remove(&attempt) else { return };
+        let Some(capture) = self.open.lock().remove(&attempt) else { return };
         if capture.is_kept() {
-            locked(&self.ended).insert(attempt, Arc::clone(&capture));
+            self.ended.lock().insert(attempt, Arc::clone(&capture));
             tokio::spawn(remove_when_unused(Arc::clone(&self.ended), attempt));
         }
         capture.updates.send_replace(true);
@@ -93,7 +94,7 @@ async fn remove_when_unused(
 ) {
     loop {
         tokio::time::sleep(WHOLE_OUTPUT_KEPT).await;
-        let mut ended = locked(&ended);
+        let mut ended = ended.lock();
         // A reader holds the capture, too.
         if ended.get(&attempt).is_none_or(|capture| Arc::strong_count(capture) == 1) {
             ended.remove(&attempt);
@@ -128,7 +129,7 @@ impl OutputFollower {
                 Some(Ok(piece)) => (self.at + piece.len() as u64, piece),
                 filed => {
                     self.has_gap |= filed.is_some();
-                    let memory = locked(&stream.memory);
+                    let memory = stream.memory.lock();
                     self.has_gap |= memory.lacks(self.at);
                     memory.after(self.at, PIECE_BYTES)
                 }
@@ -153,13 +154,8 @@ impl OutputFollower {
     #[must_use]
     pub fn total_bytes(&self) -> u64 {
         let stream = if self.is_stderr { &self.capture.stderr } else { &self.capture.stdout };
-        locked(&stream.memory).total_bytes()
+        stream.memory.lock().total_bytes()
     }
-}
-
-/// Locks a mutex even if it is poisoned. Only for values that a panic cannot leave half changed.
-pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Captured standard output and standard error of one attempt.
@@ -196,7 +192,7 @@ impl Stream {
 
     /// Reads from the file what memory does not hold any more. `None` if memory holds it, or there is no file.
     async fn read_file(&self, at: u64) -> Option<io::Result<Bytes>> {
-        let file = self.file.clone().filter(|_| locked(&self.memory).lacks(at))?;
+        let file = self.file.clone().filter(|_| self.memory.lock().lacks(at))?;
         Some(
             spawn_blocking(move || file.read(at, PIECE_BYTES))
                 .await
@@ -219,10 +215,10 @@ impl OutputCapture {
     /// Adds a piece of standard output, or of standard error.
     pub(super) async fn append(&self, piece: &[u8], is_stderr: bool) {
         let stream = if is_stderr { &self.stderr } else { &self.stdout };
-        let (overflow, reported) = locked(&stream.memory).push(piece);
-        *locked(&self.last_output) = Instant::now();
+        let (overflow, reported) = stream.memory.lock().push(piece);
+        *self.last_output.lock() = Instant::now();
         if reported.is_some() {
-            *locked(&self.progress) = reported;
+            *self.progress.lock() = reported;
         }
         // Who reads slowly finds the rest in the file.
         stream.write(overflow).await;
@@ -239,24 +235,24 @@ impl OutputCapture {
 
     /// Returns the time of the last output, or the time when the capture started if there was none.
     pub(super) fn last_output(&self) -> Instant {
-        *locked(&self.last_output)
+        *self.last_output.lock()
     }
 
     /// Ends the capture and adds text that was held back as a possible progress line.
     pub(super) async fn end(&self) {
         for stream in [&self.stdout, &self.stderr] {
-            let overflow = locked(&stream.memory).end();
+            let overflow = stream.memory.lock().end();
             stream.write(overflow).await;
         }
         self.updates.send_replace(true);
     }
 
     pub(super) fn output(&self) -> Output {
-        locked(&self.stdout.memory).read()
+        self.stdout.memory.lock().read()
     }
 
     pub(super) fn stderr(&self) -> Bytes {
-        locked(&self.stderr.memory).read().output
+        self.stderr.memory.lock().read().output
     }
 }
 

@@ -16,9 +16,10 @@ use std::os::unix::net::UnixStream as StdStream;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use system::folders;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::UnixStream;
@@ -30,7 +31,6 @@ use tokio::time::{Instant, sleep_until, timeout};
 use crate::control::{self, AttemptReport, POOLED, WORK};
 use crate::descriptors;
 use crate::orphans::{self, OrphanSessions};
-use crate::output::locked;
 use crate::supervisor::SWEEP_TIMEOUT;
 
 /// Longest time for a supervisor to accept a start request.
@@ -97,7 +97,7 @@ impl SupervisorPool {
     }
 
     fn take_idle(&self) -> Option<Supervisor> {
-        locked(&self.state).idle.pop_back().map(|(_, supervisor)| supervisor)
+        self.state.lock().idle.pop_back().map(|(_, supervisor)| supervisor)
     }
 
     /// Starts a supervisor, which then waits for a start request.
@@ -112,7 +112,7 @@ impl SupervisorPool {
     /// Keeps a supervisor for later attempts. Its last attempt must have ended and left nothing behind.
     pub(crate) async fn give_back(self: &Arc<Self>, supervisor: Supervisor) {
         let refused = {
-            let mut state = locked(&self.state);
+            let mut state = self.state.lock();
             if state.closed {
                 Some(supervisor)
             } else {
@@ -131,7 +131,7 @@ impl SupervisorPool {
     /// Ends the idle supervisors without waiting. Later ones are not kept.
     pub(crate) fn close(&self) {
         let idle = {
-            let mut state = locked(&self.state);
+            let mut state = self.state.lock();
             state.closed = true;
             std::mem::take(&mut state.idle)
         };
@@ -143,7 +143,7 @@ impl SupervisorPool {
 
     /// Takes the supervisors that are unused for too long. Returns the time of the next check, if there are idle ones.
     pub(crate) fn expire(&self, now: Instant) -> (Vec<Supervisor>, Option<Instant>) {
-        let mut state = locked(&self.state);
+        let mut state = self.state.lock();
         let mut expired = Vec::new();
         while state.idle.front().is_some_and(|(since, _)| *since + IDLE_TIMEOUT <= now) {
             expired.extend(state.idle.pop_front().map(|(_, supervisor)| supervisor));

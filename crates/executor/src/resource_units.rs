@@ -2,11 +2,10 @@
 //! that need the same resource wait in their order of arrival. A part of a unit always comes from one unit.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
-
-use crate::output::locked;
 
 /// One unit, in thousandths.
 const UNIT_MILLI: u64 = 1_000;
@@ -66,7 +65,7 @@ impl ResourceUnits {
         let mut changed = self.changed.subscribe();
         let waiting_place = self.join_queue(wanted);
         loop {
-            if let Some(shares) = locked(&self.state).take(waiting_place.waiter_id, wanted) {
+            if let Some(shares) = self.state.lock().take(waiting_place.waiter_id, wanted) {
                 return HeldUnits { units: Arc::clone(self), shares };
             }
             // Cannot fail, because `self` owns the sender.
@@ -75,7 +74,7 @@ impl ResourceUnits {
     }
 
     fn join_queue(self: &Arc<Self>, wanted: &BTreeMap<String, u64>) -> WaitingPlace {
-        let mut state = locked(&self.state);
+        let mut state = self.state.lock();
         state.last_waiter_id += 1;
         let waiter_id = state.last_waiter_id;
         state.waiting.push_back((waiter_id, wanted.keys().cloned().collect()));
@@ -157,7 +156,7 @@ fn variable_of(name: &str) -> String {
 
 impl Drop for HeldUnits {
     fn drop(&mut self) {
-        let mut state = locked(&self.units.state);
+        let mut state = self.units.state.lock();
         for (name, shares) in &self.shares {
             if let Some(left) = state.left.get_mut(name) {
                 shares.iter().for_each(|(unit, milli)| left[*unit] += milli);
@@ -170,7 +169,7 @@ impl Drop for HeldUnits {
 
 impl Drop for WaitingPlace {
     fn drop(&mut self) {
-        locked(&self.units.state).waiting.retain(|(waiter_id, _)| *waiter_id != self.waiter_id);
+        self.units.state.lock().waiting.retain(|(waiter_id, _)| *waiter_id != self.waiter_id);
         self.units.changed.send_replace(());
     }
 }

@@ -4,12 +4,11 @@ use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-
-use crate::output::locked;
+use parking_lot::Mutex;
 
 /// Least free space that a stream leaves on the disk: with less, the node would take no more jobs.
 const LEAST_FREE_BYTES: u64 = 2 * protocol::limits::DISK_LOW_BYTES;
@@ -51,7 +50,7 @@ impl StreamFile {
 
     /// Appends bytes that stand at offset `at` of the stream. Blocks. Without room, gives up the whole file.
     pub(crate) fn append(&self, at: u64, bytes: &[u8]) {
-        let opened = match &*locked(&self.state) {
+        let opened = match &*self.state.lock() {
             State::Lost => return,
             State::Open { file, first, .. } => Ok((Arc::clone(file), *first)),
             State::Empty => self.folder.create().map(|file| (Arc::new(file), at)),
@@ -64,7 +63,7 @@ impl StreamFile {
             file.write_all_at(bytes, position)?;
             Ok(State::Open { file, first, end: at + bytes.len() as u64 })
         });
-        *locked(&self.state) = written.unwrap_or_else(|error| {
+        *self.state.lock() = written.unwrap_or_else(|error| {
             tracing::warn!(%error, "the whole output of an attempt cannot be kept");
             State::Lost
         });
@@ -75,7 +74,7 @@ impl StreamFile {
     /// # Errors
     /// When the file was given up or cannot be read.
     pub(crate) fn read(&self, at: u64, max_bytes: usize) -> io::Result<Bytes> {
-        let (file, first, end) = match &*locked(&self.state) {
+        let (file, first, end) = match &*self.state.lock() {
             State::Empty => return Ok(Bytes::new()),
             State::Open { file, first, end } => (Arc::clone(file), *first, *end),
             State::Lost => return Err(io::Error::from(io::ErrorKind::StorageFull)),
@@ -88,7 +87,7 @@ impl StreamFile {
 
     /// Returns true if the file has a part of the stream.
     pub(crate) fn is_used(&self) -> bool {
-        matches!(*locked(&self.state), State::Open { .. })
+        matches!(*self.state.lock(), State::Open { .. })
     }
 }
 

@@ -13,10 +13,11 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use parking_lot::Mutex;
 use protocol::NodeId;
 use protocol::limits::{BULK_REPLY_BYTES, BULK_REQUEST_BYTES};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -187,15 +188,14 @@ impl Default for BulkConnections {
 
 impl BulkConnections {
     fn slot(&self, peer: NodeId) -> IdleConnection {
-        // No code panics while it holds this lock.
-        let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slots = self.slots.lock();
         Arc::clone(slots.entry(peer).or_default())
     }
 
     /// Cancels all requests and closes the kept connections.
     pub(super) fn close(&self) {
         self.closed.send_replace(true);
-        self.slots.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.slots.lock().clear();
     }
 }
 

@@ -169,7 +169,7 @@ impl Drop for SessionCloser<'_> {
 async fn run_session(table: &PeerTable, peer: NodeId, connection: PeerConnection) {
     let connection_id = table.next_connection_id();
     let queue = Arc::new(SendQueue::new(connection_id));
-    match table.peers().get_mut(&peer) {
+    match table.peers.lock().get_mut(&peer) {
         Some(entry) => entry.outgoing = Some(Arc::clone(&queue)),
         None => return,
     }
@@ -185,7 +185,7 @@ async fn run_session(table: &PeerTable, peer: NodeId, connection: PeerConnection
         end = read_replies(table, peer, &mut reader) => end,
     };
     drop(session_closer);
-    if let Some(entry) = table.peers().get_mut(&peer) {
+    if let Some(entry) = table.peers.lock().get_mut(&peer) {
         entry.outgoing = None;
     }
     // The socket is closed before the end is reported.

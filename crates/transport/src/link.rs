@@ -196,7 +196,7 @@ impl ConsensusLink {
         let own_id = self.table.identity.node;
         let wanted: BTreeMap<NodeId, String> =
             peers.into_iter().filter(|(peer, _)| *peer != own_id).collect();
-        let mut states = self.table.peers();
+        let mut states = self.table.peers.lock();
         states.retain(|node, peer| {
             if !wanted.contains_key(node) {
                 peer.stop_dialing();
@@ -235,7 +235,7 @@ impl ConsensusLink {
     /// full, which also closes the connection. The caller must then report the peer to the engine as `unreachable`.
     #[must_use]
     pub fn send(&self, to: NodeId, messages: Vec<Message>) -> bool {
-        let queue = self.table.peers().get(&to).and_then(|peer| peer.outgoing.clone());
+        let queue = self.table.peers.lock().get(&to).and_then(|peer| peer.outgoing.clone());
         queue.is_some_and(|queue| queue.put(messages).is_ok())
     }
 
@@ -277,7 +277,7 @@ impl ConsensusLink {
     fn end(&self) {
         self.listener.abort();
         self.table.bulk_connections.close();
-        for (_, peer) in std::mem::take(&mut *self.table.peers()) {
+        for (_, peer) in std::mem::take(&mut *self.table.peers.lock()) {
             if let Some(dialer) = peer.dialer {
                 dialer.task.abort();
             }

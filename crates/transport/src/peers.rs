@@ -2,12 +2,13 @@
 //! for it. The queue ends with its connection, and its messages are dropped then.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use broker::SessionKeySink;
 use consensus::Message;
+use parking_lot::Mutex;
 use protocol::NodeId;
 use protocol::limits::MEMBERS;
 use tokio::runtime::Handle;
@@ -30,14 +31,16 @@ pub(super) struct PeerTable {
     pub(super) bulk: Arc<dyn BulkHandler>,
     /// The bulk connections that this node opened.
     pub(super) bulk_connections: BulkConnections,
-    peers: Mutex<BTreeMap<NodeId, PeerState>>,
+    /// No code awaits while it holds this lock.
+    pub(super) peers: Mutex<BTreeMap<NodeId, PeerState>>,
     /// The cluster key. `None` if links are not encrypted.
     pub(super) key: Option<ClusterKey>,
     /// Receives the keys for the broker link.
     pub(super) keys: Arc<dyn SessionKeySink>,
     /// Runtime that answers bulk requests.
     pub(super) bulk_runtime: Handle,
-    wanted: Mutex<Option<WantedSession>>,
+    /// Do not await or lock `peers` while holding this lock.
+    pub(super) wanted: Mutex<Option<WantedSession>>,
     next_connection_id: AtomicU64,
     refusals: Mutex<RefusalLog>,
 }
@@ -116,16 +119,6 @@ impl PeerTable {
         self.next_connection_id.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Locks the wanted session. Do not await or lock `peers` while holding it.
-    pub(super) fn wanted(&self) -> MutexGuard<'_, Option<WantedSession>> {
-        self.wanted.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Locks the peers. No code panics or awaits while it holds this lock.
-    pub(super) fn peers(&self) -> MutexGuard<'_, BTreeMap<NodeId, PeerState>> {
-        self.peers.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Reports an event. If the receiver is gone, the event is not needed.
     pub(super) async fn notify(&self, event: LinkEvent) {
         let _ = self.events.send(event).await;
@@ -133,7 +126,7 @@ impl PeerTable {
 
     /// Stores what a hello says about its sender. Returns an event if something is new.
     pub(super) fn record_hello(&self, hello: &Hello) -> Option<LinkEvent> {
-        let mut peers = self.peers();
+        let mut peers = self.peers.lock();
         let peer = peers.entry(hello.node).or_default();
         peer.exit_reported = false;
         peer.reported_refusal = None;
@@ -149,7 +142,7 @@ impl PeerTable {
     /// Admits an incoming connection for messages. The receiver ends when another connection replaces this one. Returns the
     /// reason of a refusal as the error.
     pub(super) fn admit(&self, hello: &Hello) -> Result<oneshot::Receiver<()>, String> {
-        let mut peers = self.peers();
+        let mut peers = self.peers.lock();
         let peer = peer_entry(&mut peers, hello.node)?;
         let claim = hello.claim();
         if let Some(current) = peer.incoming.as_ref().filter(|current| !current.claim.is_replaced_by(claim)) {
@@ -168,7 +161,7 @@ impl PeerTable {
 
     /// Admits an incoming bulk connection. Each node can have one, and a new one replaces the old one.
     pub(super) fn admit_bulk(&self, hello: &Hello) -> Result<oneshot::Receiver<()>, String> {
-        let mut peers = self.peers();
+        let mut peers = self.peers.lock();
         let (guard, replaced) = oneshot::channel();
         peer_entry(&mut peers, hello.node)?.bulk = Some((hello.session, guard));
         Ok(replaced)
@@ -176,7 +169,7 @@ impl PeerTable {
 
     /// Removes an incoming bulk connection that ended.
     pub(super) fn remove_incoming_bulk(&self, node: NodeId, session: u64) {
-        let mut peers = self.peers();
+        let mut peers = self.peers.lock();
         let Some(peer) = peers.get_mut(&node) else { return };
         if peer.bulk.as_ref().is_some_and(|(current, _)| *current == session) {
             peer.bulk = None;
@@ -188,7 +181,7 @@ impl PeerTable {
 
     /// The `HOST:PORT` where a peer can be dialled. `None` if it is not known.
     pub(super) fn target(&self, node: NodeId) -> Option<String> {
-        let peers = self.peers();
+        let peers = self.peers.lock();
         let peer = peers.get(&node)?;
         let dialled = peer.dialer.as_ref().map(|dialer| dialer.address.borrow().clone());
         dialled.or_else(|| peer.last_hello.as_ref().map(|(_, addresses)| addresses.link.clone()))
@@ -196,7 +189,7 @@ impl PeerTable {
 
     /// Removes an incoming connection that ended. Returns false if another one has replaced it already.
     pub(super) fn remove_incoming(&self, node: NodeId, session: u64) -> bool {
-        let mut peers = self.peers();
+        let mut peers = self.peers.lock();
         let Some(peer) = peers.get_mut(&node) else { return false };
         if peer.incoming.as_ref().is_none_or(|current| current.session != session) {
             return false;
@@ -210,7 +203,7 @@ impl PeerTable {
 
     /// Reports that a connection ended.
     pub(super) async fn notify_closed(&self, peer: NodeId, refused: bool) {
-        if refused && let Some(peer) = self.peers().get_mut(&peer) {
+        if refused && let Some(peer) = self.peers.lock().get_mut(&peer) {
             peer.exit_reported = true;
         }
         self.notify(LinkEvent::Closed { peer, refused }).await;
@@ -220,7 +213,7 @@ impl PeerTable {
     /// was known and the end has not been reported yet.
     pub(super) async fn log_not_listening(&self, peer: NodeId) {
         let is_new =
-            self.peers().get(&peer).is_some_and(|peer| peer.last_hello.is_some() && !peer.exit_reported);
+            self.peers.lock().get(&peer).is_some_and(|peer| peer.last_hello.is_some() && !peer.exit_reported);
         if is_new {
             self.notify_closed(peer, true).await;
         }
@@ -230,7 +223,7 @@ impl PeerTable {
     pub(super) async fn notify_refused(&self, peer: NodeId, target: &str, text: String) {
         let text = format!("at {target}: {text}");
         {
-            let mut peers = self.peers();
+            let mut peers = self.peers.lock();
             let Some(entry) = peers.get_mut(&peer) else { return };
             if entry.reported_refusal.as_ref() == Some(&text) {
                 return;
@@ -243,8 +236,7 @@ impl PeerTable {
 
     /// Reports why an incoming connection was refused. Repetitions are reported only from time to time.
     pub(super) async fn log_refusal(&self, text: String) {
-        let is_new =
-            self.refusals.lock().unwrap_or_else(PoisonError::into_inner).should_log(&text, Instant::now());
+        let is_new = self.refusals.lock().should_log(&text, Instant::now());
         if is_new {
             self.notify(LinkEvent::ConnectionRefused { text }).await;
         } else {
@@ -300,14 +292,9 @@ impl SendQueue {
         Self { connection_id, state: Mutex::default(), changed: Notify::new(), overflow: Notify::new() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, SendQueueState> {
-        // No code panics while it holds this lock.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Queues messages. After an overflow, this and every later call fails.
     pub(super) fn put(&self, messages: Vec<Message>) -> Result<(), SendQueueFull> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let bytes: u64 = messages.iter().map(Message::bytes).sum();
         if state.has_overflowed || (state.bytes > 0 && state.bytes + bytes > QUEUE_BYTES) {
             *state = SendQueueState { has_overflowed: true, ..SendQueueState::default() };
@@ -324,7 +311,7 @@ impl SendQueue {
 
     /// Queues a session key. It is sent before the waiting messages.
     pub(super) fn put_key(&self, key: SessionKeyMessage) {
-        self.lock().key = Some(key);
+        self.state.lock().key = Some(key);
         self.changed.notify_one();
     }
 
@@ -337,7 +324,7 @@ impl SendQueue {
     pub(super) async fn take(&self) -> (Option<SessionKeyMessage>, Vec<Message>) {
         loop {
             {
-                let mut state = self.lock();
+                let mut state = self.state.lock();
                 let mut bytes = 0;
                 let mut messages = Vec::new();
                 while bytes < WRITE_BYTES

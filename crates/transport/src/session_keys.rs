@@ -34,7 +34,7 @@ impl PeerTable {
     /// Sets the wanted session, or none. Ends the previous one and its key.
     pub(super) fn want_session(&self, with: Option<(NodeId, u64)>) {
         {
-            let mut wanted = self.wanted();
+            let mut wanted = self.wanted.lock();
             if wanted.as_ref().map(|wanted| (wanted.peer, wanted.session)) == with {
                 return;
             }
@@ -45,7 +45,7 @@ impl PeerTable {
             }
         }
         let Some((peer, _)) = with else { return };
-        let queue = self.peers().get(&peer).and_then(|peer| peer.outgoing.clone());
+        let queue = self.peers.lock().get(&peer).and_then(|peer| peer.outgoing.clone());
         if let Some(queue) = queue
             && let Some(key) = self.offer_key(peer, queue.connection_id)
         {
@@ -56,7 +56,7 @@ impl PeerTable {
     /// Creates a new key for the wanted session with this peer, to be sent over this connection. Returns `None` if no session
     /// with the peer is wanted, or if no random numbers are available.
     pub(super) fn offer_key(&self, peer: NodeId, connection_id: u64) -> Option<SessionKeyMessage> {
-        let mut wanted = self.wanted();
+        let mut wanted = self.wanted.lock();
         let wanted = wanted.as_mut().filter(|wanted| wanted.peer == peer)?;
         let tag = match getrandom::u64() {
             Ok(tag) => tag,
@@ -81,7 +81,7 @@ impl PeerTable {
 
     /// Called when the peer has confirmed the key with this tag.
     pub(super) fn confirm_key(&self, peer: NodeId, tag: u64) {
-        let wanted = self.wanted();
+        let wanted = self.wanted.lock();
         let offered =
             wanted.as_ref().filter(|wanted| wanted.peer == peer).and_then(|wanted| wanted.offered.as_ref());
         if let Some(offered) = offered.filter(|offered| offered.key.tag == tag) {
@@ -91,7 +91,7 @@ impl PeerTable {
 
     /// Called when this connection, which this node dialled, has ended. Its session key ends too.
     pub(super) fn end_session_key(&self, peer: NodeId, connection_id: u64) {
-        let mut wanted = self.wanted();
+        let mut wanted = self.wanted.lock();
         let Some(wanted) = wanted.as_mut().filter(|wanted| wanted.peer == peer) else { return };
         if let Some(old) = wanted.offered.take_if(|offered| offered.connection_id == connection_id) {
             self.keys.key_ended(old.key.tag);

@@ -4,11 +4,12 @@
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufWriter, Write as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use broker::{GuardStats, StatsReader};
+use parking_lot::Mutex;
 use tokio::sync::mpsc::error::TryRecvError;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -37,21 +38,21 @@ pub(crate) struct StoreHealth {
 impl StoreHealth {
     /// Returns the current problem, or `None` if lines can be stored.
     pub(crate) fn trouble(&self) -> Option<String> {
-        self.trouble.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.trouble.lock().clone()
     }
 
     /// Sets the port that is open now.
     pub(crate) fn set_port(&self, port: Option<StatsReader>) {
-        *self.port.lock().unwrap_or_else(PoisonError::into_inner) = port;
+        *self.port.lock() = port;
     }
 
     /// Returns the connection counts of the port since it was last opened.
     pub(crate) fn port(&self) -> Option<GuardStats> {
-        self.port.lock().unwrap_or_else(PoisonError::into_inner).as_ref().map(StatsReader::stats)
+        self.port.lock().as_ref().map(StatsReader::stats)
     }
 
     pub(crate) fn set_trouble(&self, trouble: Option<String>) {
-        *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = trouble;
+        *self.trouble.lock() = trouble;
     }
 }
 

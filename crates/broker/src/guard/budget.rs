@@ -9,9 +9,9 @@
 //!   bytes. So these bytes become free again.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 use tokio::time::Instant;
@@ -68,16 +68,12 @@ impl ByteBudget {
         Self { max_bytes: unread_bytes, state: Mutex::default(), changed: Notify::new() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BudgetState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Reserves up to `wanted` bytes, at least one, for the next read. [`ByteBudget::settle`] must follow at once.
     ///
     /// # Errors
     /// A limit is reached. Returns what the connection has to wait for.
     pub(crate) fn reserve(&self, conn: ConnectionId, wanted: usize) -> Result<usize, WaitCause> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let own = state.connections.get(&conn).map_or(0, |connection| connection.held);
         let available = self.max_bytes.saturating_sub(state.held);
         let available = available.min((self.max_bytes / limits::CONNECTION_SHARE).saturating_sub(own));
@@ -100,7 +96,7 @@ impl ByteBudget {
     /// Settles `reserved` bytes after a read: `bodies` of them were bytes of frame bodies. `unfinished` is the number
     /// of all bytes of the connection that belong to an incomplete message.
     pub(crate) fn settle(&self, conn: ConnectionId, reserved: usize, bodies: usize, unfinished: usize) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.reserved = state.reserved.saturating_sub(reserved);
         let before = state.change(conn, reserved, bodies, unfinished);
         drop(state);
@@ -112,7 +108,7 @@ impl ByteBudget {
 
     /// The program has received this many bytes of complete messages.
     pub(crate) fn acknowledge(&self, conn: ConnectionId, bytes: usize) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let Some(connection) = state.connections.get_mut(&conn) else { return };
         let bytes = bytes.min(connection.held.saturating_sub(connection.unfinished));
         connection.held -= bytes;
@@ -123,7 +119,7 @@ impl ByteBudget {
 
     /// The connection's incomplete message will never be completed: libzmq has dropped it.
     pub(crate) fn discard_unfinished(&self, conn: ConnectionId) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let unfinished = state.connections.get(&conn).map_or(0, |connection| connection.unfinished);
         state.change(conn, unfinished, 0, 0);
         drop(state);
@@ -153,7 +149,7 @@ impl ByteBudget {
 
     /// Removes a connection and releases all its bytes.
     fn close(&self, conn: ConnectionId) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let Some(connection) = state.connections.remove(&conn) else { return };
         state.held = state.held.saturating_sub(connection.held);
         state.unfinished = state.unfinished.saturating_sub(connection.unfinished);
@@ -168,11 +164,11 @@ impl ByteBudget {
 
     /// Bytes held by all connections.
     pub(crate) fn held_bytes(&self) -> usize {
-        self.lock().held
+        self.state.lock().held
     }
 
     fn held_by(&self, conn: ConnectionId) -> usize {
-        self.lock().connections.get(&conn).map_or(0, |connection| connection.held)
+        self.state.lock().connections.get(&conn).map_or(0, |connection| connection.held)
     }
 }
 
@@ -231,7 +227,7 @@ mod tests {
         assert_eq!(budget.reserve(ConnectionId(4), 80), Err(WaitCause::Others));
         budget.settle(ConnectionId(2), first, first, first);
         budget.settle(ConnectionId(3), second, second, second);
-        assert_eq!(budget.lock().unfinished, 200);
+        assert_eq!(budget.state.lock().unfinished, 200);
     }
 
     #[tokio::test(start_paused = true)]
@@ -289,7 +285,7 @@ mod tests {
             budget.acknowledge(ConnectionId(1), 10);
         }
         assert_eq!(drained.await.unwrap(), 0);
-        assert!(budget.lock().connections.is_empty());
+        assert!(budget.state.lock().connections.is_empty());
     }
 
     #[tokio::test(start_paused = true)]

@@ -6,10 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::{IpAddr, Ipv6Addr};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use nix::sys::resource::{Resource, getrlimit};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::guard::limits;
@@ -120,13 +121,9 @@ impl ConnectionSlots {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Capacity> {
-        self.capacity.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Number of taken slots.
     pub(crate) fn taken(&self) -> usize {
-        self.lock().taken
+        self.capacity.lock().taken
     }
 
     /// Takes a slot for a new connection. It can be evicted until [`ConnectionSlot::mark_identified`].
@@ -139,7 +136,7 @@ impl ConnectionSlots {
         address: IpAddr,
     ) -> Result<ConnectionSlot, Refusal> {
         let owner = owner(address);
-        let mut capacity = self.lock();
+        let mut capacity = self.capacity.lock();
         let group = capacity.groups.get(&owner);
         if group.is_some_and(|group| group.taken >= self.max_per_address) {
             let victim = group.and_then(|group| group.unidentified.first().copied());
@@ -195,7 +192,7 @@ impl ConnectionSlot {
         if self.state != SlotState::Silent {
             return;
         }
-        let mut capacity = self.slots.lock();
+        let mut capacity = self.slots.capacity.lock();
         let Some(peer) = capacity.remove_unidentified(self.rank()) else { return };
         self.state = SlotState::Speaking;
         if let Some(group) = capacity.groups.get_mut(&self.owner) {
@@ -206,7 +203,7 @@ impl ConnectionSlot {
 
     /// The peer has identified itself and can no longer be evicted. Returns false if it was evicted just before.
     pub(crate) fn mark_identified(&mut self) -> bool {
-        if self.slots.lock().remove_unidentified(self.rank()).is_some() {
+        if self.slots.capacity.lock().remove_unidentified(self.rank()).is_some() {
             self.state = SlotState::Identified;
         }
         self.state == SlotState::Identified
@@ -220,7 +217,7 @@ impl ConnectionSlot {
 
 impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        let mut capacity = self.slots.lock();
+        let mut capacity = self.slots.capacity.lock();
         // Otherwise the peer was evicted, which has freed its slot already.
         if capacity.remove_unidentified(self.rank()).is_some() || self.state == SlotState::Identified {
             capacity.free(self.owner);
@@ -276,7 +273,8 @@ mod tests {
     }
 
     fn is_evicted(slot: &ConnectionSlot) -> bool {
-        !slot.slots.lock().unidentified.contains_key(&slot.rank()) && slot.state != SlotState::Identified
+        !slot.slots.capacity.lock().unidentified.contains_key(&slot.rank())
+            && slot.state != SlotState::Identified
     }
 
     #[test]

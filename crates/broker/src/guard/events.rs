@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use crate::guard::connections::ConnectionId;
 use crate::guard::limits;
@@ -49,7 +49,7 @@ pub(crate) struct RefusalLog {
 impl RefusalLog {
     /// Whether a refusal has to be reported. Records the report.
     pub(crate) fn should_report(&self, address: IpAddr, why: Refusal, now: Instant) -> bool {
-        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reported = self.reported.lock();
         let is_recent =
             |reported_at: &Instant| now.saturating_duration_since(*reported_at) < limits::REPEAT_AFTER;
         if reported.get(&(address, why)).is_some_and(is_recent) {
@@ -175,6 +175,6 @@ mod tests {
             Refusal::Http,
             start + limits::REPEAT_AFTER
         ));
-        assert_eq!(log.reported.lock().unwrap().len(), 1, "the old ones went");
+        assert_eq!(log.reported.lock().len(), 1, "the old ones went");
     }
 }

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use protocol::NodeId;
 use system::Waker;
 
@@ -67,24 +67,19 @@ impl LinkMailbox {
         Ok(Self { state: Mutex::default(), waker })
     }
 
-    fn lock(&self) -> MutexGuard<'_, LinkMailboxState> {
-        // No code can panic while it holds this lock.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Wakes the thread when it has work to do.
     pub(super) fn waker(&self) -> &Waker {
         &self.waker
     }
 
     pub(super) fn close(&self) {
-        self.lock().closing = true;
+        self.state.lock().closing = true;
         self.waker.wake();
     }
 
     pub(super) fn follow(&self, leader: Option<LeaderEndpoint>) {
         {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             state.follow = Some(leader);
             state.queues.remove(&Recipient::Master);
         }
@@ -92,7 +87,7 @@ impl LinkMailbox {
     }
 
     pub(super) fn put(&self, to: Recipient, message: Vec<u8>) -> Result<(), RecipientFull> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let queue = state.queues.entry(to).or_default();
         let bytes = message.len() + MESSAGE_OVERHEAD_BYTES;
         if queue.bytes > 0 && queue.bytes + bytes > QUEUE_BYTES {
@@ -111,7 +106,7 @@ impl LinkMailbox {
     }
 
     pub(super) fn next_command(&self) -> Option<ThreadCommand> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.closing {
             return Some(ThreadCommand::Close);
         }
@@ -123,14 +118,14 @@ impl LinkMailbox {
 
     /// Returns the peers with waiting messages.
     pub(super) fn waiting(&self) -> Vec<Recipient> {
-        self.lock().queues.keys().copied().collect()
+        self.state.lock().queues.keys().copied().collect()
     }
 
     /// Takes the oldest message for a peer. [`LinkMailbox::put_back`] returns one that could not be sent. Messages wait until the
     /// thread has taken the newest [`ThreadCommand::Keys`], so that none is encrypted with a key that has ended, and those for the
     /// leader also wait for [`ThreadCommand::Follow`], so that none goes to the previous leader.
     pub(super) fn next(&self, to: Recipient) -> Option<Vec<u8>> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.keys_changed || (to == Recipient::Master && state.follow.is_some()) {
             return None;
         }
@@ -148,7 +143,7 @@ impl LinkMailbox {
     }
 
     pub(super) fn put_back(&self, to: Recipient, message: Vec<u8>) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if to == Recipient::Master && state.follow.is_some() {
             return;
         }
@@ -159,14 +154,14 @@ impl LinkMailbox {
 
     /// Drops all messages that wait for a peer.
     pub(super) fn drop_queue(&self, to: Recipient) {
-        self.lock().queues.remove(&to);
+        self.state.lock().queues.remove(&to);
     }
 }
 
 impl LinkMailbox {
     fn change_keys(&self, change: impl FnOnce(&mut ValidKeys)) {
         {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             change(&mut state.keys);
             state.keys_changed = true;
         }

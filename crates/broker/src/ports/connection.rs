@@ -2,10 +2,11 @@
 
 use std::convert::Infallible;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{Instant, timeout};
@@ -114,7 +115,7 @@ impl<W: PortCodec> PortService<W> {
         }
         let (count, bytes) = (messages.len(), messages.iter().flatten().map(Bytes::len).sum());
         let decode = || {
-            let mut codec = self.codec.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut codec = self.codec.lock();
             let events = messages.into_iter().filter_map(|frames| {
                 let decoded = codec.decode(self.side, id, &frames);
                 if let Some(reply) = decoded.reply {

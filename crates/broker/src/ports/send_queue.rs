@@ -1,9 +1,10 @@
 //! Messages that wait to be written, in a queue for each connection.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::guard::connections::ConnectionId;
@@ -57,14 +58,9 @@ struct AllQueues {
 pub(super) struct SendQueues(Mutex<AllQueues>);
 
 impl SendQueues {
-    fn lock(&self) -> MutexGuard<'_, AllQueues> {
-        // No code can panic while it holds this lock.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Adds the queue of a connection. It exists until the result is dropped.
     pub(super) fn open(&self, conn: ConnectionId) -> OpenQueue<'_> {
-        let has_more = Arc::clone(&self.lock().queues.entry(conn).or_default().has_more);
+        let has_more = Arc::clone(&self.0.lock().queues.entry(conn).or_default().has_more);
         OpenQueue { all: self, conn, has_more }
     }
 
@@ -79,7 +75,7 @@ impl SendQueues {
     }
 
     fn add(&self, conn: ConnectionId, waiting: Waiting) -> bool {
-        let mut guard = self.lock();
+        let mut guard = self.0.lock();
         let all = &mut *guard;
         let Some(queue) = all.queues.get_mut(&conn) else { return false };
         if queue.bytes >= CONNECTION_BYTES || (all.bytes >= ALL_BYTES && queue.bytes >= FEW_BYTES) {
@@ -100,7 +96,7 @@ impl SendQueues {
 
     /// Returns how many messages were dropped because too much waited.
     pub(super) fn dropped(&self) -> u64 {
-        self.lock().dropped
+        self.0.lock().dropped
     }
 }
 
@@ -132,7 +128,7 @@ impl OpenQueue<'_> {
     }
 
     fn take(&self) -> (Vec<Waiting>, usize) {
-        let all = &mut *self.all.lock();
+        let all = &mut *self.all.0.lock();
         let (mut taken, mut bytes) = (Vec::new(), 0);
         if let Some(queue) = all.queues.get_mut(&self.conn) {
             while bytes < WRITE_BYTES
@@ -149,7 +145,7 @@ impl OpenQueue<'_> {
 
 impl Drop for OpenQueue<'_> {
     fn drop(&mut self) {
-        let mut all = self.all.lock();
+        let mut all = self.all.0.lock();
         all.bytes -= all.queues.remove(&self.conn).map_or(0, |queue| queue.bytes);
     }
 }
@@ -168,6 +164,6 @@ mod tests {
         assert_eq!(open[2].take().0.len(), 1);
         assert_eq!((fill(2), fill(3)), (1, 0), "one that reads gets more, one that is gone nothing");
         drop(open);
-        assert_eq!(queues.lock().bytes, 0);
+        assert_eq!(queues.0.lock().bytes, 0);
     }
 }

@@ -2,8 +2,9 @@
 //! port.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use protocol::JobId;
 
 /// Most jobs that are remembered. The oldest are dropped first.
@@ -14,13 +15,9 @@ const JOBS: usize = 20_000;
 pub struct ClientPorts(Arc<Mutex<BTreeMap<JobId, u16>>>);
 
 impl ClientPorts {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<JobId, u16>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Notes the port until the job ends.
     pub fn add(&self, job: JobId, port: u16) {
-        let mut ports = self.lock();
+        let mut ports = self.0.lock();
         ports.insert(job, port);
         if ports.len() > JOBS {
             ports.pop_first();
@@ -28,10 +25,10 @@ impl ClientPorts {
     }
 
     pub(super) fn has(&self, job: JobId) -> bool {
-        self.lock().contains_key(&job)
+        self.0.lock().contains_key(&job)
     }
 
     pub(super) fn take(&self, job: JobId) -> Option<u16> {
-        self.lock().remove(&job)
+        self.0.lock().remove(&job)
     }
 }

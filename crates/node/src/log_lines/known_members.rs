@@ -1,8 +1,9 @@
 //! The members that this process has seen. The ledger forgets a member that leaves, but log lines still have to name it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use protocol::limits::MEMBERS;
 use protocol::{Boot, Member, NodeId};
 
@@ -17,7 +18,7 @@ impl KnownMembers {
     /// All that are known now.
     #[must_use]
     pub fn all(&self) -> Arc<BTreeMap<NodeId, Member>> {
-        Arc::clone(&self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.0.lock())
     }
 
     /// All that are known after these are added.
@@ -28,7 +29,7 @@ impl KnownMembers {
     }
 
     pub(crate) fn add(&self, member: &Member) {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         if known.get(&member.id) == Some(member) {
             return;
         }

@@ -4,10 +4,11 @@
 //!   request: BulkRequest::Snapshot { index, offset }      answer: 8 bytes: size of the whole file │ bytes from the offset on
 //! ```
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use parking_lot::Mutex;
 use protocol::limits::BULK_REPLY_BYTES;
 use storage::SnapshotDir;
 
@@ -23,12 +24,12 @@ pub(crate) struct RecentReads(Mutex<Option<Instant>>);
 
 impl RecentReads {
     fn record(&self) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *self.0.lock() = Some(Instant::now());
     }
 
     /// Returns true if a peer is probably still fetching.
     pub(crate) fn is_recent(&self) -> bool {
-        let last = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = *self.0.lock();
         last.is_some_and(|last| last.elapsed() < SERVING_TIMEOUT)
     }
 }

@@ -1,9 +1,10 @@
 //! What the writer and the two fetchers know together: where sources are, and what has arrived of them.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::limits;
@@ -43,16 +44,12 @@ fn insert<V>(map: &mut HashMap<Arc<str>, V>, source: &Arc<str>, value: V) {
 }
 
 impl Directory {
-    fn state(&self) -> MutexGuard<'_, DirectoryState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn missing(&self) -> BTreeMap<String, u64> {
-        self.state().missing.clone()
+        self.state.lock().missing.clone()
     }
 
     pub(super) fn set_missing(&self, source: &str, missing: u64) {
-        let all = &mut self.state().missing;
+        let all = &mut self.state.lock().missing;
         if missing == 0 {
             all.remove(source);
         } else {
@@ -61,16 +58,16 @@ impl Directory {
     }
 
     pub(super) fn set_bases(&self, bases: BTreeSet<String>) {
-        self.state().bases = bases;
+        self.state.lock().bases = bases;
     }
 
     pub(super) fn bases(&self) -> BTreeSet<String> {
-        self.state().bases.clone()
+        self.state.lock().bases.clone()
     }
 
     /// Notes that a source answers at this address.
     pub(super) fn add_found(&self, source: &Arc<str>, base: &str) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         insert(&mut state.found, source, base.to_string());
         if state.sought.remove(source).is_some() {
             self.has_new_facts.notify_one();
@@ -79,12 +76,12 @@ impl Directory {
 
     /// Returns true if this source has answered, so that the store can fetch its facts.
     pub(crate) fn is_found(&self, source: &str) -> bool {
-        self.state().found.contains_key(source)
+        self.state.lock().found.contains_key(source)
     }
 
     /// Notes that this source has sent lines that repeat facts.
     pub(crate) fn add_with_facts(&self, source: &Arc<str>) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.with_facts.len() < limits::FETCH_SOURCES {
             state.with_facts.insert(Arc::clone(source));
         }
@@ -99,7 +96,7 @@ impl Directory {
     /// Returns true if a source that has sent such lines may still be found in time.
     pub(crate) fn is_seeking(&self) -> bool {
         let patience = Duration::from_millis(limits::FIND_SOURCE_MS);
-        self.state().sought.values().any(|since| since.elapsed() < patience)
+        self.state.lock().sought.values().any(|since| since.elapsed() < patience)
     }
 
     /// Waits until there is a new source to seek.
@@ -110,7 +107,7 @@ impl Directory {
     /// Waits until nodes have new facts, and returns their addresses.
     pub(super) async fn bases_with_facts(&self) -> BTreeSet<String> {
         self.has_new_facts.notified().await;
-        let state = &mut *self.state();
+        let state = &mut *self.state.lock();
         let bases = state.with_facts.iter().filter_map(|source| state.found.get(source).cloned()).collect();
         state.with_facts.retain(|source| state.sought.contains_key(source));
         bases
@@ -118,18 +115,18 @@ impl Directory {
 
     /// Notes that a line has reached the writer.
     pub(crate) fn add_arrived(&self, source: &Arc<str>, seq: u64) {
-        let arrived = &mut self.state().arrived;
+        let arrived = &mut self.state.lock().arrived;
         let highest = arrived.get(source).map_or(seq, |known| seq.max(*known));
         insert(arrived, source, highest);
     }
 
     /// The highest number of this source that has reached the writer.
     pub(super) fn arrived(&self, source: &str) -> Option<u64> {
-        self.state().arrived.get(source).copied()
+        self.state.lock().arrived.get(source).copied()
     }
 
     /// Notes that the writer has dropped what it held.
     pub(crate) fn forget_arrived(&self) {
-        self.state().arrived.clear();
+        self.state.lock().arrived.clear();
     }
 }
