@@ -66,13 +66,7 @@ impl LogStoreClient {
         let (Some(host), Some(port), true) = (url.host_str(), url.port_or_known_default(), is_plain) else {
             return Err(bad());
         };
-        let headers = token.map(|token| (header::AUTHORIZATION, token.bearer())).into_iter().collect();
-        let client = http_service::cluster_client()
-            .default_headers(headers)
-            .connect_timeout(Duration::from_millis(limits::REMOTE_CONNECT_MS))
-            .read_timeout(Duration::from_millis(limits::REMOTE_SILENCE_MS))
-            .build()
-            .map_err(|error| LogStoreClientError::Client(error.to_string()))?;
+        let client = http_client(token).map_err(LogStoreClientError::Client)?;
         Ok(Self { base: format!("http://{host}:{port}"), client, stopped })
     }
 
@@ -110,17 +104,8 @@ impl LogStoreClient {
     }
 
     async fn page(&self, job: JobId, limit: usize) -> Option<Vec<Record>> {
-        let mut answer = self.send(&format!("job={job}&limit={limit}")).await.ok()?;
-        if !answer.status().is_success() {
-            return None;
-        }
-        let mut bytes = Vec::new();
-        while let Some(part) = answer.chunk().await.ok()? {
-            if bytes.len() + part.len() > limits::REMOTE_BYTES {
-                return None;
-            }
-            bytes.extend_from_slice(&part);
-        }
+        let answer = self.send(&format!("job={job}&limit={limit}")).await.ok()?;
+        let bytes = read_body(answer.error_for_status().ok()?, limits::REMOTE_BYTES).await?;
         serde_json::from_slice::<RemotePage>(&bytes).ok().map(|page| page.items)
     }
 
@@ -136,6 +121,29 @@ impl LogStoreClient {
             status => Err(unavailable(format!("it answers {status}"))),
         }
     }
+}
+
+/// Creates the client with which log stores and containers ask each other.
+pub(crate) fn http_client(token: Option<&Token>) -> Result<reqwest::Client, String> {
+    let headers = token.map(|token| (header::AUTHORIZATION, token.bearer())).into_iter().collect();
+    http_service::cluster_client()
+        .default_headers(headers)
+        .connect_timeout(Duration::from_millis(limits::REMOTE_CONNECT_MS))
+        .read_timeout(Duration::from_millis(limits::REMOTE_SILENCE_MS))
+        .build()
+        .map_err(|error| error.to_string())
+}
+
+/// Returns the body of an answer, unless it breaks off or is longer than `most_bytes`.
+pub(crate) async fn read_body(mut answer: reqwest::Response, most_bytes: usize) -> Option<Vec<u8>> {
+    let mut body = Vec::new();
+    while let Some(part) = answer.chunk().await.ok()? {
+        if body.len() + part.len() > most_bytes {
+            return None;
+        }
+        body.extend_from_slice(&part);
+    }
+    Some(body)
 }
 
 /// Returns the innermost cause, which is the most specific one, such as `connection refused`.

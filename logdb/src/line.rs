@@ -8,7 +8,7 @@ use protocol::JobId;
 use serde::{Deserialize, Serialize};
 
 use crate::limits;
-use crate::record::{Level, Record, escape, safe_name};
+use crate::record::{Level, Record, escaped, safe_name};
 
 /// The event of lines with the texts of the lab's original broker.
 pub const LAB_EVENT: &str = "lab";
@@ -104,13 +104,6 @@ impl LineKind {
     pub(crate) fn text_bytes(&self) -> usize {
         let after_job = self.after_job.as_ref().map_or(0, String::len);
         self.event.len() + self.node.len() + self.before_job.len() + after_job
-    }
-}
-
-fn escaped(text: Cow<'_, str>, most_bytes: usize) -> Cow<'_, str> {
-    match escape(&text, most_bytes) {
-        Cow::Borrowed(_) => text,
-        Cow::Owned(escaped) => Cow::Owned(escaped),
     }
 }
 

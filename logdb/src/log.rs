@@ -44,11 +44,11 @@ pub struct Log {
 }
 
 pub(crate) struct LogShared {
-    name: Arc<str>,
+    pub(crate) name: Arc<str>,
     incarnation: String,
-    source: Arc<str>,
+    pub(crate) source: Arc<str>,
     number: AtomicU32,
-    folder: Option<PathBuf>,
+    pub(crate) folder: Option<PathBuf>,
     ring: Mutex<RingBuffer>,
     new_lines: watch::Sender<NewLineSignal>,
     followers: Arc<Semaphore>,
@@ -115,7 +115,7 @@ impl Log {
     pub fn record<'m>(
         &self,
         level: Level,
-        event: impl Into<Cow<'static, str>>,
+        event: &'static str,
         job: Option<JobId>,
         message: impl Into<Cow<'m, str>>,
     ) {
@@ -124,29 +124,19 @@ impl Log {
 
     /// Adds a routine line about a job. There are very many of them, so they share their `kind`.
     pub fn record_step(&self, time_ms: u64, kind: &Arc<LineKind>, job: JobId) {
-        self.shared.push(time_ms, Some(job), Arc::clone(kind));
-        self.wake_writer();
+        self.push(time_ms, Some(job), Arc::clone(kind));
     }
 
     /// Adds a line that says nothing but what a fact of the ledger says.
     pub fn record_fact(&self, level: Level, event: &'static str, job: Option<JobId>, message: &str) {
         let kind = LineKind::of_text(level, event.into(), Arc::clone(&self.shared.name), job, message.into());
-        self.shared.push(now_ms(), job, Arc::new(kind.redundant()));
-        self.wake_writer();
+        self.push(now_ms(), job, Arc::new(kind.redundant()));
     }
 
     /// Adds a line about another node, which logs the same itself.
-    pub fn record_of<'m>(
-        &self,
-        node: &str,
-        level: Level,
-        event: impl Into<Cow<'static, str>>,
-        job: Option<JobId>,
-        message: impl Into<Cow<'m, str>>,
-    ) {
-        let kind = LineKind::of_text(level, event.into(), safe_name(node), job, message.into());
-        self.shared.push(now_ms(), job, Arc::new(kind.redundant()));
-        self.wake_writer();
+    pub fn record_of(&self, node: &str, level: Level, event: &'static str, message: &str) {
+        let kind = LineKind::of_text(level, event.into(), safe_name(node), None, message.into());
+        self.push(now_ms(), None, Arc::new(kind.redundant()));
     }
 
     /// Adds a line about this container with an earlier time, in milliseconds since 1970.
@@ -154,15 +144,16 @@ impl Log {
         &self,
         time_ms: u64,
         level: Level,
-        event: impl Into<Cow<'static, str>>,
+        event: &'static str,
         job: Option<JobId>,
         message: impl Into<Cow<'m, str>>,
     ) {
-        self.shared.add(time_ms, level, event.into(), job, message.into());
-        self.wake_writer();
+        let kind = LineKind::of_text(level, event.into(), Arc::clone(&self.shared.name), job, message.into());
+        self.push(time_ms, job, Arc::new(kind));
     }
 
-    fn wake_writer(&self) {
+    fn push(&self, time_ms: u64, job: Option<JobId>, kind: Arc<LineKind>) {
+        self.shared.push(time_ms, job, kind);
         if let Some(writer) = &self.writer {
             writer.wake();
         }
@@ -213,7 +204,7 @@ impl Log {
     /// Returns the oldest `limit` lines with numbers above `seq`, in order.
     #[must_use]
     pub fn after(&self, seq: u64, limit: usize) -> Vec<Arc<Record>> {
-        self.shared.after(seq, limit)
+        self.records(&self.lines_after(seq, limit))
     }
 
     /// Like [`Log::after`], without formatting the lines.
@@ -231,13 +222,18 @@ impl Log {
     pub fn of_job(&self, job: JobId) -> Vec<Arc<Record>> {
         let lines: Vec<Line> =
             self.shared.ring.lock().lines.iter().filter(|line| line.job == Some(job)).cloned().collect();
+        self.records(&lines)
+    }
+
+    /// Formats lines. Called after the lock is released, so that recording does not wait.
+    fn records(&self, lines: &[Line]) -> Vec<Arc<Record>> {
         lines.iter().map(|line| Arc::new(line.record(self.source()))).collect()
     }
 
     /// Returns the newest `limit` lines, in order.
     #[must_use]
     pub fn newest(&self, limit: usize) -> Vec<Arc<Record>> {
-        self.shared.read(limit, |lines| lines.len().saturating_sub(limit))
+        self.records(&self.shared.lines(limit, |lines| lines.len().saturating_sub(limit)))
     }
 
     /// Reads the remaining lines of an earlier run from the files. Blocks on the disk.
@@ -319,18 +315,6 @@ impl LogShared {
         }
     }
 
-    pub(crate) fn name(&self) -> &Arc<str> {
-        &self.name
-    }
-
-    pub(crate) fn source(&self) -> &Arc<str> {
-        &self.source
-    }
-
-    pub(crate) fn folder(&self) -> Option<&Path> {
-        self.folder.as_deref()
-    }
-
     /// Finds out which earlier runs the files have. Blocks on the disk.
     pub(crate) fn find_earlier_runs(&self) {
         self.earlier_runs.get_or_init(|| {
@@ -343,11 +327,6 @@ impl LogShared {
         self.number.load(Ordering::Relaxed)
     }
 
-    /// Adds a line about the container in memory only. Used for problems of files and console.
-    pub(crate) fn note(&self, level: Level, event: &'static str, message: &str) {
-        self.add(now_ms(), level, Cow::Borrowed(event), None, message.into());
-    }
-
     /// Subscribes to new lines and sets the current last number.
     fn subscribe(&self) -> watch::Receiver<NewLineSignal> {
         // Holds the lock, so that no line is added between the subscription and the update of the last number.
@@ -357,17 +336,10 @@ impl LogShared {
         new_lines
     }
 
-    /// Adds a line about this container.
-    fn add(
-        &self,
-        time_ms: u64,
-        level: Level,
-        event: Cow<'static, str>,
-        job: Option<JobId>,
-        message: Cow<'_, str>,
-    ) {
-        let node = Arc::clone(&self.name);
-        self.push(time_ms, job, Arc::new(LineKind::of_text(level, event, node, job, message)));
+    /// Adds a warning about files or console, without waking their thread.
+    pub(crate) fn warn(&self, message: String) {
+        let kind = LineKind::of_text(Level::Warn, "log".into(), Arc::clone(&self.name), None, message.into());
+        self.push(now_ms(), None, Arc::new(kind));
     }
 
     /// Numbers a line and adds it.
@@ -381,11 +353,6 @@ impl LogShared {
         if self.new_lines.receiver_count() > 0 {
             self.new_lines.send_modify(|signal| signal.last = ring.last);
         }
-    }
-
-    /// Returns the oldest `limit` lines with numbers above `seq`, in order.
-    fn after(&self, seq: u64, limit: usize) -> Vec<Arc<Record>> {
-        self.read(limit, |lines| lines.partition_point(|line| line.seq <= seq))
     }
 
     /// Takes the next lines to be written, after number `seq`. Of those that have left memory, only the important ones are there.
@@ -402,13 +369,6 @@ impl LogShared {
     fn lines(&self, limit: usize, start: impl FnOnce(&VecDeque<Line>) -> usize) -> Vec<Line> {
         let ring = self.ring.lock();
         ring.lines.iter().skip(start(&ring.lines)).take(limit).cloned().collect()
-    }
-
-    /// Formats at most `limit` lines, starting at the index that `start` returns.
-    fn read(&self, limit: usize, start: impl FnOnce(&VecDeque<Line>) -> usize) -> Vec<Arc<Record>> {
-        let lines = self.lines(limit, start);
-        // Formats after the lock is released, so that recording does not wait.
-        lines.iter().map(|line| Arc::new(line.record(&self.source))).collect()
     }
 }
 

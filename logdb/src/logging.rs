@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::line::Line;
 use crate::log::{EarlierRun, Log};
-use crate::record::{CLUSTER, Record};
+use crate::record::{CLUSTER, Record, json_line};
 use crate::{block, limits};
 use page::PageLine;
 use query::{Format, LogQuery, LogSource};
@@ -74,16 +74,6 @@ pub struct LogHead {
     pub ledger: Option<String>,
 }
 
-impl LogHead {
-    /// Formats the head as a line.
-    pub(crate) fn line(&self) -> String {
-        match serde_json::to_string(self) {
-            Ok(line) => line + "\n",
-            Err(error) => unreachable!("a head of texts and numbers is always JSON: {error}"),
-        }
-    }
-}
-
 /// Creates the routes `/logging`, `/logging/live.js` and `/logging/live.css`. `cluster` answers `?source=cluster`; if it is
 /// `None`, the answer is 404.
 pub fn logging_router(log: Log, cluster: Option<ClusterFacts>) -> Router {
@@ -103,7 +93,7 @@ async fn logging(
 ) -> Response {
     let query = match LogQuery::read(&pairs) {
         Ok(query) => query,
-        Err(error) => return error_response(StatusCode::BAD_REQUEST, &error.to_string()),
+        Err(error) => return error_response(StatusCode::BAD_REQUEST, &error),
     };
     let has_left = |after: u64| after.saturating_add(1) < view.log.first();
     // Who names the run wants all of it, also what has left memory.
@@ -156,12 +146,11 @@ impl LineView {
 
     /// Describes this run.
     fn head(&self) -> LogHead {
-        let incarnation = self.log.incarnation();
         LogHead {
             first: self.log.first(),
             last: self.log.last(),
-            incarnation: Some(incarnation.to_string()),
-            source: Some(format!("{}/{incarnation}", self.log.name())),
+            incarnation: Some(self.log.incarnation().to_string()),
+            source: Some(self.log.source().to_string()),
             number: self.log.number(),
             earlier: self.log.earlier_runs().map(<[_]>::to_vec),
             ledger: None,
@@ -264,12 +253,12 @@ fn page_response(query: &LogQuery, head: &LogHead, records: &[Arc<Record>]) -> R
 
 fn block_response(query: &LogQuery, head: &LogHead, source: &Arc<str>, lines: &[Line]) -> Response {
     let (block, _) = block::encode(source, head.number, lines, usize::MAX);
-    lines_response(query, Body::from([head.line().into_bytes(), block].concat()))
+    lines_response(query, Body::from([json_line(head).as_bytes(), b"\n", &block].concat()))
 }
 
 /// Formats the lines. JSON lines start with a head.
 fn render(query: &LogQuery, head: &LogHead, lines: &[Arc<Record>]) -> String {
-    let head = if query.format == Some(Format::Jsonl) { head.line() } else { String::new() };
+    let head = if query.format == Some(Format::Jsonl) { json_line(head) + "\n" } else { String::new() };
     head + &formatted(query.format, lines)
 }
 
@@ -282,7 +271,8 @@ pub(crate) fn join_lines<L>(lines: &[L], formatted: impl Fn(&L) -> String) -> St
     lines.iter().map(|line| formatted(line) + "\n").collect()
 }
 
-fn as_stream(
+/// Answers with `first`, and then with new lines as they come.
+pub(crate) fn as_stream(
     query: &LogQuery,
     first: String,
     new_lines: impl Stream<Item = String> + Send + 'static,

@@ -28,6 +28,9 @@ pub enum Level {
 }
 
 impl Level {
+    /// All levels. The log store keeps a level as its index here.
+    pub(crate) const ALL: [Self; 4] = [Self::Debug, Self::Info, Self::Warn, Self::Error];
+
     /// Returns the level's name in the public API.
     #[must_use]
     pub fn word(self) -> &'static str {
@@ -42,7 +45,7 @@ impl Level {
     /// Returns the level with this name in the public API.
     #[must_use]
     pub fn of_word(word: &str) -> Option<Self> {
-        [Self::Debug, Self::Info, Self::Warn, Self::Error].into_iter().find(|level| level.word() == word)
+        Self::ALL.into_iter().find(|level| level.word() == word)
     }
 }
 
@@ -89,11 +92,7 @@ impl Record {
         node: &str,
         message: &str,
     ) -> Self {
-        let event = event.into();
-        let event = match escape(&event, limits::NAME_BYTES) {
-            Cow::Borrowed(_) => event,
-            Cow::Owned(escaped) => Cow::Owned(escaped),
-        };
+        let event = escaped(event.into(), limits::NAME_BYTES);
         let (node, message) = (safe_name(node), escape(message, limits::MESSAGE_BYTES).into_owned());
         Self { source: source.into(), seq, time_ms, level, event, job, node, message, is_redundant: false }
     }
@@ -108,18 +107,21 @@ impl Record {
     /// Formats the record as one JSON object.
     #[must_use]
     pub fn json(&self) -> String {
-        match serde_json::to_string(self) {
-            Ok(line) => line,
-            Err(error) => unreachable!("a record of texts and numbers is always JSON: {error}"),
-        }
+        json_line(self)
     }
+}
 
-    /// Appends the record as JSON to `to`.
-    pub(crate) fn append_json(&self, to: &mut Vec<u8>) {
-        match serde_json::to_writer(to, self) {
-            Ok(()) => {}
-            Err(error) => unreachable!("a record of texts and numbers is always JSON: {error}"),
-        }
+/// Formats a value of texts and numbers as one line of JSON, without a line end.
+pub(crate) fn json_line(value: &impl Serialize) -> String {
+    serde_json::to_string(value)
+        .unwrap_or_else(|error| unreachable!("texts and numbers are always JSON: {error}"))
+}
+
+/// Like [`escape`], but takes the text.
+pub(crate) fn escaped(text: Cow<'_, str>, most_bytes: usize) -> Cow<'_, str> {
+    match escape(&text, most_bytes) {
+        Cow::Borrowed(_) => text,
+        Cow::Owned(escaped) => Cow::Owned(escaped),
     }
 }
 

@@ -2,7 +2,8 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufWriter, Write};
-use std::path::PathBuf;
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
 
 /// Size of the write buffer.
 const BUFFER_BYTES: usize = 64 << 10;
@@ -53,13 +54,8 @@ pub(crate) struct RotatingFile {
 
 impl RotatingFile {
     pub(crate) fn open(rotation: &RotationLimits) -> io::Result<Self> {
-        let mut file = rotation.open()?;
-        let mut bytes = file.metadata()?.len();
-        // A crash can leave an incomplete last line, so new lines start on a line of their own.
-        if bytes > 0 && !ends_with_a_line(&rotation.path(0)) {
-            file.write_all(b"\n")?;
-            bytes += 1;
-        }
+        let file = open_for_lines(&rotation.path(0))?;
+        let bytes = file.metadata()?.len();
         Ok(Self { rotation: rotation.clone(), file: BufWriter::with_capacity(BUFFER_BYTES, file), bytes })
     }
 
@@ -97,16 +93,17 @@ impl RotatingFile {
     }
 }
 
-/// Returns false if the last line is incomplete or the file cannot be read.
-fn ends_with_a_line(path: &std::path::Path) -> bool {
-    use std::io::{Read, Seek, SeekFrom};
-    let last = || {
-        let (mut file, mut byte) = (File::open(path)?, [0]);
-        file.seek(SeekFrom::End(-1))?;
-        file.read_exact(&mut byte)?;
-        io::Result::Ok(byte[0])
-    };
-    last().is_ok_and(|byte| byte == b'\n')
+/// Opens a file for appending lines. A crash can leave an incomplete last line, so new lines start on a line of their own.
+pub(crate) fn open_for_lines(path: &Path) -> io::Result<File> {
+    let mut file = OpenOptions::new().create(true).append(true).open(path)?;
+    let (bytes, mut last) = (file.metadata()?.len(), [0]);
+    if bytes > 0
+        && (File::open(path).and_then(|read| read.read_exact_at(&mut last, bytes - 1)).is_err()
+            || last != *b"\n")
+    {
+        file.write_all(b"\n")?;
+    }
+    Ok(file)
 }
 
 #[cfg(test)]

@@ -159,7 +159,7 @@ impl LogStore {
         let (last, last_receiver) = watch::channel(appender.last());
         let private = PrivateEndpoint::beside(&settings.database)?;
         let pull = PullPort::bind(&settings.pull, &private, lines.clone(), Arc::clone(&health.dropped))?;
-        health.set_port(pull.meter());
+        *health.port.lock() = pull.meter();
         let pull_address = pull.address().to_string();
         let directory = (!settings.sources.is_empty()).then(Arc::<Directory>::default);
         let writer = StoreWriter {
@@ -332,12 +332,12 @@ impl PortController {
             let dropped = Arc::clone(&self.health.dropped);
             match PullPort::bind(&self.endpoint, &self.private, lines, dropped) {
                 Ok(pull) => {
-                    self.health.set_port(pull.meter());
-                    self.health.set_trouble(None);
+                    *self.health.port.lock() = pull.meter();
+                    *self.health.trouble.lock() = None;
                     self.pull = Some(pull);
                 }
                 Err(error) => {
-                    self.health.set_trouble(Some(error.to_string()));
+                    *self.health.trouble.lock() = Some(error.to_string());
                     tokio::time::sleep(BIND_PAUSE).await;
                 }
             }

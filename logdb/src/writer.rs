@@ -14,7 +14,6 @@ use crate::limits;
 use crate::line::Line;
 use crate::log::LogShared;
 use crate::rate_limiter::RateLimiter;
-use crate::record::Level;
 use files::TextFiles;
 
 /// Receives one or more console lines, separated by line ends and without a final one. Called on the log's writer thread.
@@ -167,7 +166,7 @@ impl WriterThread {
                 }
                 let Some(files) = &mut self.files else { continue };
                 let is_packed = is_busy && files.pack(line);
-                if !is_packed && let Err(error) = files.write(&line.record(shared.source())) {
+                if !is_packed && let Err(error) = files.write(&line.record(&shared.source)) {
                     self.give_up(&error);
                 }
             }
@@ -212,9 +211,9 @@ impl WriterThread {
 
     /// Opens the files, unless that has failed a short time ago.
     fn open_files(&mut self, shared: &LogShared) {
-        let Some(folder) = shared.folder() else { return };
+        let Some(folder) = &shared.folder else { return };
         if self.files.is_none() && Instant::now() >= self.retry_at {
-            match TextFiles::open(folder, shared.source(), shared.name()) {
+            match TextFiles::open(folder, &shared.source, &shared.name) {
                 Ok(files) => self.files = Some(files),
                 Err(error) => self.give_up(&error),
             }
@@ -229,7 +228,7 @@ impl WriterThread {
         self.warned_at = Some(Instant::now());
         let message = format!("{}{DROPPED}", std::mem::take(&mut self.dropped));
         if let Some(shared) = self.shared.upgrade() {
-            shared.note(Level::Warn, "log", &message);
+            shared.warn(message);
         }
         true
     }
@@ -238,9 +237,9 @@ impl WriterThread {
         self.files = None;
         self.retry_at = Instant::now() + Duration::from_millis(limits::FILE_RETRY_MS);
         if let Some(shared) = self.shared.upgrade() {
-            let folder = shared.folder().map(|f| f.display().to_string()).unwrap_or_default();
+            let folder = shared.folder.as_ref().map(|f| f.display().to_string()).unwrap_or_default();
             let message = format!("writing the log files in {folder}: {error}; lines stay in memory only");
-            shared.note(Level::Warn, "log", &message);
+            shared.warn(message);
         }
     }
 }

@@ -34,7 +34,7 @@ pub use client::{
     new_key,
 };
 pub use metrics::MetricsText;
-pub use page::read_in_debug_build;
+pub use page::{escape as escape_html, read_in_debug_build};
 pub use problem::{Problem, ProblemKind};
 pub use server::{serve, shutdown_signal};
 pub use service::{GuardedService, unknown, wrong_method};

@@ -65,7 +65,8 @@ pub(crate) fn page(title: &str, body: &str) -> Html<String> {
 }
 
 /// Escapes a text for HTML, for content and quoted attributes.
-pub(crate) fn escape(text: &str) -> String {
+#[must_use]
+pub fn escape(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
     for letter in text.chars() {
         match letter {

@@ -189,7 +189,7 @@ impl EventLogger {
                 for line in load_lines(load) {
                     match name.as_ref() {
                         name if name == self.log.name() => self.info("load", None, line),
-                        name => self.log.record_of(name, Level::Info, "load", None, line),
+                        name => self.log.record_of(name, Level::Info, "load", &line),
                     }
                 }
             }

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use axum::Router;
 use axum::http::header;
 use axum::routing::get;
+use http_service::escape_html;
 
 use super::with_safe_headers;
 use crate::record::{Level, time_text};
@@ -36,7 +37,7 @@ pub(crate) struct PageLine {
 
 /// Renders the page and escapes all texts. `has_ledger` adds a link to the facts of the ledger.
 pub(crate) fn page(name: &str, incarnation: &str, lines: &[PageLine], has_ledger: bool) -> String {
-    let name = html(name);
+    let name = escape_html(name);
     let last = lines.iter().map(|line| line.seq).max().unwrap_or(0);
     let cluster =
         if has_ledger { " · <a href=\"/logging?source=cluster&amp;format=text\">cluster</a>" } else { "" };
@@ -50,28 +51,14 @@ pub(crate) fn page(name: &str, incarnation: &str, lines: &[PageLine], has_ledger
          <a href=\"/logging?format=text\">plain text</a> · \
          <a href=\"/logging?format=jsonl\">JSON lines</a>{cluster}</p></header>\n<main>\
          <ol id=\"log\" data-last=\"{last}\" data-incarnation=\"{}\">\n",
-        html(incarnation)
+        escape_html(incarnation)
     );
     for PageLine { seq, level, time_ms, text } in lines {
         let level = level.word();
         let time = time_ms.map(|time_ms| format!("<time>{}</time> ", time_text(time_ms))).unwrap_or_default();
-        let _ = writeln!(page, "<li data-seq=\"{seq}\" data-level=\"{level}\">{time}{}</li>", html(text));
+        let _ =
+            writeln!(page, "<li data-seq=\"{seq}\" data-level=\"{level}\">{time}{}</li>", escape_html(text));
     }
     page.push_str("</ol></main></body></html>\n");
     page
-}
-
-fn html(text: &str) -> String {
-    let mut safe = String::with_capacity(text.len());
-    for c in text.chars() {
-        match c {
-            '&' => safe.push_str("&amp;"),
-            '<' => safe.push_str("&lt;"),
-            '>' => safe.push_str("&gt;"),
-            '"' => safe.push_str("&quot;"),
-            '\'' => safe.push_str("&#39;"),
-            c => safe.push(c),
-        }
-    }
-    safe
 }

@@ -33,17 +33,9 @@ pub(crate) struct LogQuery {
     pub(crate) is_by_time: bool,
 }
 
-/// An unknown parameter or invalid value.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("parameter {name}: {detail}, this is {value:?}")]
-pub(crate) struct BadParameter {
-    name: String,
-    detail: String,
-    value: String,
-}
-
 impl LogQuery {
-    pub(crate) fn read(pairs: &[(String, String)]) -> Result<Self, BadParameter> {
+    /// Reads the parameters. The error names an unknown one, or one with an invalid value.
+    pub(crate) fn read(pairs: &[(String, String)]) -> Result<Self, String> {
         let mut query = Self {
             after: None,
             limit: limits::PAGE_LINES,
@@ -53,20 +45,15 @@ impl LogQuery {
             source: LogSource::Own,
             is_by_time: false,
         };
+        let excerpt = |text: &str| text.chars().take(64).collect::<String>();
+        let bad = |name, detail: &str, value| {
+            format!("parameter {}: {detail}, this is {:?}", excerpt(name), excerpt(value))
+        };
         for (name, value) in pairs {
-            query.set(name, value).map_err(|detail| BadParameter {
-                name: name.chars().take(64).collect(),
-                detail,
-                value: value.chars().take(64).collect(),
-            })?;
+            query.set(name, value).map_err(|detail| bad(name, &detail, value))?;
         }
         if query.follow && query.format == Some(Format::Block) {
-            let (name, value) = ("format".to_string(), "block".to_string());
-            return Err(BadParameter {
-                name,
-                detail: "must be text or jsonl with follow".to_string(),
-                value,
-            });
+            return Err(bad("format", "must be text or jsonl with follow", "block"));
         }
         Ok(query)
     }
@@ -114,7 +101,7 @@ impl LogQuery {
 mod tests {
     use super::*;
 
-    fn read(pairs: &[(&str, &str)]) -> Result<LogQuery, BadParameter> {
+    fn read(pairs: &[(&str, &str)]) -> Result<LogQuery, String> {
         let pairs: Vec<_> = pairs.iter().map(|(n, v)| (n.to_string(), v.to_string())).collect();
         LogQuery::read(&pairs)
     }
@@ -131,7 +118,7 @@ mod tests {
             ("source", "n1"),
             ("afer", "1"),
         ] {
-            let error = read(&[(name, value)]).unwrap_err().to_string();
+            let error = read(&[(name, value)]).unwrap_err();
             assert!(error.starts_with(&format!("parameter {name}: ")) && error.contains(value), "{error}");
         }
     }

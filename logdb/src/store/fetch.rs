@@ -19,6 +19,7 @@ use http_service::Token;
 use serde::Deserialize;
 use tokio::sync::{mpsc, watch};
 
+use crate::client::http_client;
 use crate::limits;
 use crate::log::EarlierRun;
 use crate::logging::LogHead;
@@ -93,7 +94,7 @@ impl Fetcher {
         lines: mpsc::WeakSender<Vec<StoreInput>>,
         directory: Arc<Directory>,
     ) -> Result<Self, String> {
-        let context = FetchContext { client: SourceClient::new(token)?, tables, lines, directory };
+        let context = FetchContext { client: SourceClient(http_client(token)?), tables, lines, directory };
         let sources: Vec<String> = sources.iter().filter_map(|source| base(source)).collect();
         context.directory.set_bases(sources.iter().cloned().collect());
         Ok(Self { context, sources, members: Vec::new(), members_at: None, newest: HashMap::new() })
@@ -254,11 +255,8 @@ impl Fetcher {
                 LostRange { source: Arc::clone(source), first: after + 1, last: through.min(*last), time_ms };
             let begin = is_new.then_some(first.saturating_sub(1));
             let (key, number, lost) = (Arc::clone(source), container.head.number, vec![lost]);
-            if !self
-                .context
-                .send(StoreInput { key, number, begin, lines, lost, ..StoreInput::default() })
-                .await
-            {
+            let input = StoreInput { key, number, begin, lines, lost, ..StoreInput::default() };
+            if !self.context.send(input).await {
                 return;
             }
             after = through;

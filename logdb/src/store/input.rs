@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::block::{self, Block};
 use crate::limits;
 use crate::line::Line;
-use crate::record::{Level, Record, escape, now_ms};
+use crate::record::{Level, Record, escape, json_line, now_ms};
 use crate::store::tables::LostRange;
 
 /// Source of plain text lines. It cannot collide with a container's source, because those contain a `/`.
@@ -134,10 +134,7 @@ impl IncomingRecord {
 
     /// Encodes the record as a frame.
     pub(crate) fn frame(&self) -> String {
-        match serde_json::to_string(self) {
-            Ok(line) => line,
-            Err(error) => unreachable!("a record of texts and numbers is always JSON: {error}"),
-        }
+        json_line(self)
     }
 
     fn is_plausible(&self) -> bool {
@@ -160,14 +157,6 @@ impl StoredLine {
     /// Formats the line as `<Log N, Container I: …>`.
     pub(crate) fn text(&self) -> String {
         numbered_text(self.n, self.container, &self.record.message)
-    }
-
-    /// Formats the line as one JSON object.
-    pub(crate) fn json(&self) -> String {
-        match serde_json::to_string(self) {
-            Ok(line) => line,
-            Err(error) => unreachable!("a record of texts and numbers is always JSON: {error}"),
-        }
     }
 }
 

@@ -177,27 +177,18 @@ impl PullThread {
     fn batch(&self) -> Vec<StoreInput> {
         let (mut batch, mut bytes) = (Vec::new(), 0);
         while batch.len() < limits::PULL_BATCH && bytes < limits::PULL_BATCH_BYTES {
-            let Some(message) = self.message() else { break };
-            bytes += message.as_ref().map_or(0, StoreInput::weight_bytes);
-            batch.extend(message);
+            let Ok(frames) = self.socket.recv_multipart(DONTWAIT) else { break };
+            // Lines have exactly one frame.
+            if let [frame] = &frames[..]
+                && let Some(input) = StoreInput::read(frame)
+            {
+                bytes += input.weight_bytes();
+                batch.push(input);
+            } else {
+                self.dropped.fetch_add(1, Ordering::Relaxed);
+            }
         }
         batch
-    }
-
-    /// Receives the next message. Returns `None` if none is waiting, and `Some(None)` if the message has no lines. Lines have
-    /// exactly one frame.
-    fn message(&self) -> Option<Option<StoreInput>> {
-        let frame = self.socket.recv_bytes(DONTWAIT).ok()?;
-        let mut is_line = true;
-        while self.socket.get_rcvmore().unwrap_or(false) {
-            is_line = false;
-            self.socket.recv_bytes(DONTWAIT).ok()?;
-        }
-        let line = if is_line { StoreInput::read(&frame) } else { None };
-        if line.is_none() {
-            self.dropped.fetch_add(1, Ordering::Relaxed);
-        }
-        Some(line)
     }
 }
 

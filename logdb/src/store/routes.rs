@@ -1,17 +1,17 @@
 //! HTTP routes of the log store: `/logging` with lines as `<Log N, Container I: …>`, `/api/v1/logs`, `/readyz` and `/metrics`.
 
-use std::convert::Infallible;
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use axum::Router;
-use axum::body::{Body, Bytes};
+use axum::body::Body;
 use axum::extract::{Query as Pairs, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
-use futures_util::stream::{self, StreamExt as _};
+use broker::StatsReader;
+use futures_util::stream;
 use http_service::MetricsText;
 use serde_json::Value;
 use tokio::sync::{Semaphore, watch};
@@ -19,8 +19,8 @@ use tokio::sync::{Semaphore, watch};
 use crate::limits;
 use crate::logging::page::{self, PageLine};
 use crate::logging::query::{Format, LogQuery, LogSource};
-use crate::logging::{error_response, join_lines, lines_response, wants_html, with_safe_headers};
-use crate::record::time_text;
+use crate::logging::{as_stream, error_response, join_lines, lines_response, wants_html, with_safe_headers};
+use crate::record::{json_line, time_text};
 use crate::store::fetch::Directory;
 use crate::store::input::StoredLine;
 use crate::store::search_routes;
@@ -78,7 +78,7 @@ async fn logging(
 ) -> Response {
     let query = match LogQuery::read(&pairs) {
         Ok(query) => query,
-        Err(error) => return error_response(StatusCode::BAD_REQUEST, &error.to_string()),
+        Err(error) => return error_response(StatusCode::BAD_REQUEST, &error),
     };
     if query.source == LogSource::Cluster {
         return error_response(StatusCode::NOT_FOUND, "parameter source: only nodes have a ledger");
@@ -132,8 +132,7 @@ async fn lines_page(
         let lines = follower.next().await?;
         Some((formatted(&query, &lines), (follower, query)))
     });
-    let all = stream::iter([first]).chain(new_lines).map(|part| Ok::<_, Infallible>(Bytes::from(part)));
-    Ok(lines_response(query, Body::from_stream(all)))
+    Ok(as_stream(query, first, new_lines))
 }
 
 /// Puts lines that have arrived late where they happened. The others are numbered in that order.
@@ -176,7 +175,7 @@ fn line(stored: &StoredLine) -> PageLine {
 
 fn formatted(query: &LogQuery, lines: &[StoredLine]) -> String {
     join_lines(lines, |line| match query.format {
-        Some(Format::Jsonl) => line.json(),
+        Some(Format::Jsonl) => json_line(line),
         _ if query.is_by_time => format!("{} {}", time_text(line.record.time_ms), line.text()),
         _ => line.text(),
     })
@@ -184,7 +183,7 @@ fn formatted(query: &LogQuery, lines: &[StoredLine]) -> String {
 
 /// Answers 200 if the store can write lines, otherwise 503 with the reason.
 async fn readyz(State(reader): State<StoreReader>) -> Response {
-    match reader.health.trouble() {
+    match &*reader.health.trouble.lock() {
         None => "ok\n".into_response(),
         Some(trouble) => (StatusCode::SERVICE_UNAVAILABLE, format!("{trouble}\n")).into_response(),
     }
@@ -194,7 +193,7 @@ async fn readyz(State(reader): State<StoreReader>) -> Response {
 async fn metrics(State(reader): State<StoreReader>) -> MetricsText {
     let count = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed);
     let health = &reader.health;
-    let port = health.port();
+    let port = health.port.lock().as_ref().map(StatsReader::stats);
     let refused = port.iter().flat_map(|counts| &counts.refused);
     let refused: Vec<(String, u64)> =
         refused.map(|(why, count)| (format!("{{reason=\"{}\"}}", why.as_str()), *count)).collect();
@@ -206,13 +205,9 @@ async fn metrics(State(reader): State<StoreReader>) -> MetricsText {
         .counter("log_store_repeated_total", "Records that were kept before.", count(&health.repeated))
         .counter("log_store_dropped_total", "Messages that were no line.", count(&health.dropped))
         .counters("log_store_refused_total", "Connections that the port refused, by reason.", &refused)
-        .gauge(
-            "log_store_connections",
-            "Connections to the port.",
-            u64::try_from(connections).unwrap_or(u64::MAX),
-        )
+        .gauge("log_store_connections", "Connections to the port.", connections as u64)
         .gauge("log_store_behind", "Missing lines that can still come.", behind)
         .gauge("log_store_lost", "Missing lines that their source has no more.", lost)
         .gauge("log_store_last", "Number of the newest line.", *reader.last.borrow())
-        .gauge("log_store_ready", "Whether lines are stored now.", u64::from(health.trouble().is_none()))
+        .gauge("log_store_ready", "Whether lines are stored now.", u64::from(health.trouble.lock().is_none()))
 }

@@ -21,9 +21,9 @@ use std::time::Duration;
 
 use sqlx::migrate::{MigrateError, Migration, MigrationType, Migrator};
 use sqlx::sqlite::{
-    SqliteConnectOptions, SqliteJournalMode, SqlitePool, SqlitePoolOptions, SqliteRow, SqliteSynchronous,
+    SqliteConnectOptions, SqliteJournalMode, SqlitePool, SqlitePoolOptions, SqliteSynchronous,
 };
-use sqlx::{ConnectOptions as _, Row as _, SqlSafeStr as _, SqliteConnection};
+use sqlx::{AssertSqlSafe, ConnectOptions as _, SqlSafeStr as _, SqliteConnection};
 
 use crate::limits;
 use crate::record::now_ms;
@@ -161,51 +161,42 @@ impl LogTables {
     /// Returns the highest number of each source whose name begins with `prefix`.
     pub(crate) async fn sources(&self, prefix: &str) -> Result<Vec<(String, u64)>, StoreError> {
         let sql = "SELECT name, upto FROM sources WHERE substr(name, 1, length(?1)) = ?1";
-        let rows = sqlx::query(sql).bind(prefix).fetch_all(&self.pool).await?;
-        let read = |row: &SqliteRow| Ok((row.try_get("name")?, unsigned(row, "upto")?));
-        Ok(rows.iter().map(read).collect::<Result<_, sqlx::Error>>()?)
+        Ok(sqlx::query_as(sql).bind(prefix).fetch_all(&self.pool).await?)
     }
 
     /// Returns highest number and newest time of the source that has sent last, among those whose names begin with `prefix`.
     pub(crate) async fn newest_of(&self, prefix: &str) -> Result<Option<(u64, u64)>, StoreError> {
         let sql = "SELECT upto, last_n FROM sources WHERE substr(name, 1, length(?1)) = ?1 ORDER BY last_n DESC LIMIT 1";
-        let Some(row) = sqlx::query(sql).bind(prefix).fetch_optional(&self.pool).await? else {
-            return Ok(None);
-        };
-        let last = unsigned(&row, "last_n")?;
-        let line = self.by_number(Some(last.saturating_sub(1)), 1).await?;
-        Ok(Some((unsigned(&row, "upto")?, line.first().map_or(0, |line| line.record.time_ms))))
+        let newest: Option<(u64, u64)> = sqlx::query_as(sql).bind(prefix).fetch_optional(&self.pool).await?;
+        let Some((upto, last_n)) = newest else { return Ok(None) };
+        let line = self.by_number(Some(last_n.saturating_sub(1)), 1).await?;
+        Ok(Some((upto, line.first().map_or(0, |line| line.record.time_ms))))
     }
 
     /// Returns the gaps that may still be filled, of each source whose name begins with `prefix`.
     pub(crate) async fn open_gaps(&self, prefix: &str) -> Result<Vec<LostRange>, StoreError> {
         let sql = "SELECT name, first, last, time_ms FROM gaps JOIN sources ON id = source \
                    WHERE is_lost = 0 AND substr(name, 1, length(?1)) = ?1 ORDER BY name, first";
-        let rows = sqlx::query(sql).bind(prefix).fetch_all(&self.pool).await?;
-        let read = |row: &SqliteRow| {
-            let source = Arc::from(row.try_get::<String, _>("name")?);
-            let (first, last) = (unsigned(row, "first")?, unsigned(row, "last")?);
-            Ok(LostRange { source, first, last, time_ms: unsigned(row, "time_ms")? })
-        };
-        Ok(rows.iter().map(read).collect::<Result<_, sqlx::Error>>()?)
+        let rows = sqlx::query_as(sql).bind(prefix).fetch_all(&self.pool).await?;
+        Ok(rows
+            .into_iter()
+            .map(|(source, first, last, time_ms)| LostRange { source, first, last, time_ms })
+            .collect())
     }
 
     /// Returns the gaps from `from_ms` to before `to_ms`, oldest first, at most `limits::GAPS`.
     pub(crate) async fn missing(&self, from_ms: u64, to_ms: u64) -> Result<Vec<MissingLines>, StoreError> {
         let sql = "SELECT name, first, last, time_ms, is_lost FROM gaps JOIN sources ON id = source \
                    WHERE time_ms >= ? AND time_ms < ? ORDER BY time_ms, source, first LIMIT ?";
-        let rows =
-            sqlx::query(sql).bind(number(from_ms)).bind(number(to_ms)).bind(number(limits::GAPS as u64));
-        let read = |row: &SqliteRow| {
-            Ok(MissingLines {
-                source: rows::shown_source(row.try_get::<&str, _>("name")?).to_string(),
-                first: unsigned(row, "first")?,
-                last: unsigned(row, "last")?,
-                time_ms: unsigned(row, "time_ms")?,
-                is_lost: row.try_get("is_lost")?,
-            })
+        let rows = sqlx::query_as(sql).bind(number(from_ms)).bind(number(to_ms)).bind(limits::GAPS as i64);
+        let read = |(name, first, last, time_ms, is_lost): (String, _, _, _, _)| MissingLines {
+            source: rows::shown_source(&name).to_string(),
+            first,
+            last,
+            time_ms,
+            is_lost,
         };
-        Ok(rows.fetch_all(&self.pool).await?.iter().map(read).collect::<Result<_, sqlx::Error>>()?)
+        Ok(rows.fetch_all(&self.pool).await?.into_iter().map(read).collect())
     }
 
     /// Closes the connections.
@@ -219,18 +210,20 @@ fn number(n: u64) -> i64 {
     i64::try_from(n).unwrap_or(i64::MAX)
 }
 
-fn unsigned(row: &SqliteRow, column: &str) -> Result<u64, sqlx::Error> {
-    row.try_get::<i64, _>(column).map(i64::unsigned_abs)
+/// Returns the one number that a query about a part yields. Parts come and go, so the statement is not kept.
+async fn scalar(connection: &mut SqliteConnection, sql: String) -> sqlx::Result<Option<u64>> {
+    sqlx::query_scalar(AssertSqlSafe(sql)).persistent(false).fetch_one(connection).await
 }
 
 /// Returns the numbers of the oldest and the newest line, or 0 if there is none.
-async fn bounds(connection: &mut SqliteConnection) -> Result<(u64, u64), sqlx::Error> {
+async fn bounds(connection: &mut SqliteConnection) -> sqlx::Result<(u64, u64)> {
     let (mut first, mut last) = earlier::bounds(connection).await?;
     let parts = part::Part::all(connection).await?;
     if let (Some(oldest), Some(newest)) = (parts.first(), parts.last()) {
         first = first.or(oldest.first_number(connection).await?);
-        last = last.max(newest.last_number(connection).await?);
-        last = last.max(groups::last_number(connection, newest.number).await?);
+        for highest in ["max(n) FROM lines", "max(last_n) FROM groups"] {
+            last = last.max(scalar(connection, format!("SELECT {highest}_{}", newest.number)).await?);
+        }
     }
     Ok((first.unwrap_or(0), last.unwrap_or(0)))
 }

@@ -1,14 +1,14 @@
 //! The only task that writes to the log store. It holds received lines for a moment, stores them in one transaction, then passes them to file, console and
 //! readers.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{self, BufWriter, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use broker::{GuardStats, StatsReader};
+use broker::StatsReader;
 use parking_lot::Mutex;
 use tokio::sync::mpsc::error::TryRecvError;
 use tokio::sync::{mpsc, watch};
@@ -16,6 +16,7 @@ use tokio::time::Instant;
 
 use crate::limits;
 use crate::rate_limiter::RateLimiter;
+use crate::rotating_file::open_for_lines;
 use crate::store::fetch::Directory;
 use crate::store::held_lines::HeldLines;
 use crate::store::input::{NewLine, StoreInput};
@@ -31,29 +32,10 @@ pub(crate) struct StoreHealth {
     pub(crate) repeated: AtomicU64,
     /// Messages that were not valid lines.
     pub(crate) dropped: Arc<AtomicU64>,
-    trouble: Mutex<Option<String>>,
-    port: Mutex<Option<StatsReader>>,
-}
-
-impl StoreHealth {
-    /// Returns the current problem, or `None` if lines can be stored.
-    pub(crate) fn trouble(&self) -> Option<String> {
-        self.trouble.lock().clone()
-    }
-
-    /// Sets the port that is open now.
-    pub(crate) fn set_port(&self, port: Option<StatsReader>) {
-        *self.port.lock() = port;
-    }
-
-    /// Returns the connection counts of the port since it was last opened.
-    pub(crate) fn port(&self) -> Option<GuardStats> {
-        self.port.lock().as_ref().map(StatsReader::stats)
-    }
-
-    pub(crate) fn set_trouble(&self, trouble: Option<String>) {
-        *self.trouble.lock() = trouble;
-    }
+    /// The current problem, or `None` if lines can be stored.
+    pub(crate) trouble: Mutex<Option<String>>,
+    /// Reads the connection counts of the port since it was last opened.
+    pub(crate) port: Mutex<Option<StatsReader>>,
 }
 
 /// The file that receives every line as text. At its limit it replaces the older one, whose name ends with `.1`.
@@ -77,7 +59,7 @@ impl TextFile {
     fn append(&mut self, lines: &[NewLine]) -> io::Result<()> {
         let mut file = match self.file.take() {
             Some(file) => file,
-            None => self.begin()?,
+            None => BufWriter::new(open_for_lines(&self.path)?),
         };
         for line in lines {
             writeln!(file, "{}", line.text())?;
@@ -90,25 +72,10 @@ impl TextFile {
             let mut older = self.path.clone().into_os_string();
             older.push(".1");
             std::fs::rename(&self.path, older)?;
-            file = self.begin()?;
+            file = BufWriter::new(open_for_lines(&self.path)?);
         }
         self.file = Some(file);
         Ok(())
-    }
-
-    fn begin(&self) -> io::Result<BufWriter<File>> {
-        let mut file = OpenOptions::new().create(true).read(true).append(true).open(&self.path)?;
-        // A crash can leave an incomplete last line, so new lines start on a line of their own.
-        use std::io::{Read as _, Seek as _, SeekFrom};
-        let mut last = [b'\n'];
-        if file.metadata()?.len() > 0 {
-            file.seek(SeekFrom::End(-1))?;
-            file.read_exact(&mut last)?;
-        }
-        if last != *b"\n" {
-            file.write_all(b"\n")?;
-        }
-        Ok(BufWriter::new(file))
     }
 }
 
@@ -224,7 +191,7 @@ impl StoreWriter {
                     Err(TryRecvError::Empty) => {}
                 },
                 Err(error) => {
-                    self.health.set_trouble(Some(error.to_string()));
+                    *self.health.trouble.lock() = Some(error.to_string());
                     let pause = Duration::from_millis(limits::STORE_RETRY_MS);
                     if let Ok(input) = tokio::time::timeout(pause, inbox.recv()).await {
                         return input;
@@ -243,10 +210,10 @@ impl StoreWriter {
         loop {
             match self.appender.append(inputs).await {
                 Ok(stored) => {
-                    self.health.set_trouble(None);
+                    *self.health.trouble.lock() = None;
                     return Some(stored);
                 }
-                Err(error) => self.health.set_trouble(Some(error.to_string())),
+                Err(error) => *self.health.trouble.lock() = Some(error.to_string()),
             }
             let patience = tokio::time::sleep(Duration::from_millis(limits::STORE_RETRY_MS));
             let stopped = self.stopped.wait_for(|stopped| *stopped);
@@ -264,9 +231,11 @@ impl StoreWriter {
         if let Some(console) = &mut self.console {
             console.print(stored);
         }
-        if let Some(Err(error)) = self.file.as_mut().map(|file| file.append(stored)) {
-            let path = self.file.as_ref().map(|file| file.path.display().to_string()).unwrap_or_default();
-            self.health.set_trouble(Some(format!("writing the lines to {path}: {error}")));
+        if let Some(file) = &mut self.file
+            && let Err(error) = file.append(stored)
+        {
+            *self.health.trouble.lock() =
+                Some(format!("writing the lines to {}: {error}", file.path.display()));
         }
         if let Some(line) = stored.last() {
             self.last.send_replace(line.n);

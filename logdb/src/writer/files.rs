@@ -31,7 +31,6 @@ pub(crate) fn check(folder: &Path) -> io::Result<()> {
 /// Appends lines and starts a new file when the current one is full.
 pub(crate) struct TextFiles {
     file: RotatingFile,
-    line: Vec<u8>,
     steps: StepPack,
 }
 
@@ -39,7 +38,7 @@ impl TextFiles {
     /// Opens the files for lines of this source and container.
     pub(crate) fn open(folder: &Path, source: &Arc<str>, name: &Arc<str>) -> io::Result<Self> {
         let steps = StepPack::new(Arc::clone(source), Arc::clone(name));
-        Ok(Self { file: RotatingFile::open(&rotation(folder))?, line: Vec::new(), steps })
+        Ok(Self { file: RotatingFile::open(&rotation(folder))?, steps })
     }
 
     /// Writes a routine line together with those before and after it. Returns false if it is none.
@@ -53,9 +52,7 @@ impl TextFiles {
 
     pub(crate) fn write(&mut self, record: &Record) -> io::Result<()> {
         self.write_packed()?;
-        self.line.clear();
-        record.append_json(&mut self.line);
-        self.file.write(&self.line)
+        self.file.write(record.json())
     }
 
     pub(crate) fn flush(&mut self) -> io::Result<()> {

@@ -1,12 +1,11 @@
 //! Reads `/logging` of containers.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use http_service::Token;
-use reqwest::{StatusCode, Url, header};
+use reqwest::{StatusCode, Url};
 use serde::de::DeserializeOwned;
 
+use crate::client::read_body;
 use crate::line::Line;
 use crate::logging::LogHead;
 use crate::record::Record;
@@ -21,19 +20,9 @@ pub(super) struct Page {
 }
 
 #[derive(Clone)]
-pub(super) struct SourceClient(reqwest::Client);
+pub(super) struct SourceClient(pub(super) reqwest::Client);
 
 impl SourceClient {
-    pub(super) fn new(token: Option<&Token>) -> Result<Self, String> {
-        let headers = token.map(|token| (header::AUTHORIZATION, token.bearer())).into_iter().collect();
-        let client = http_service::cluster_client()
-            .default_headers(headers)
-            .connect_timeout(Duration::from_millis(limits::REMOTE_CONNECT_MS))
-            .read_timeout(Duration::from_millis(limits::REMOTE_SILENCE_MS))
-            .build();
-        client.map(Self).map_err(|error| error.to_string())
-    }
-
     /// Reads a page of `/logging`, which is empty if the container has no such lines. `None`: it gives none now.
     pub(super) async fn page(&self, base: &str, query: &str) -> Option<Page> {
         let get = async |format: &str| self.get(&format!("{base}/logging?format={format}&{query}")).await;
@@ -50,19 +39,12 @@ impl SourceClient {
 
     /// Returns status and body of an answer, unless the container says that it cannot answer now.
     pub(super) async fn get(&self, url: &str) -> Option<(StatusCode, Vec<u8>)> {
-        let mut answer = self.0.get(url).send().await.ok()?;
+        let answer = self.0.get(url).send().await.ok()?;
         let status = answer.status();
         if !status.is_success() && !matches!(status, StatusCode::NOT_FOUND | StatusCode::BAD_REQUEST) {
             return None;
         }
-        let mut body = Vec::new();
-        while let Some(part) = answer.chunk().await.ok()? {
-            if body.len() + part.len() > limits::FETCH_BYTES {
-                return None;
-            }
-            body.extend_from_slice(&part);
-        }
-        Some((status, body))
+        Some((status, read_body(answer, limits::FETCH_BYTES).await?))
     }
 }
 

@@ -59,14 +59,14 @@ impl LogAppender {
         self.last
     }
 
-    async fn read_state(&mut self) -> Result<(), sqlx::Error> {
+    async fn read_state(&mut self) -> sqlx::Result<()> {
         let connection = &mut self.connection;
         self.book = SourceBook::read(connection).await?;
         self.last = bounds(connection).await?.1;
         self.read_earlier().await
     }
 
-    async fn read_earlier(&mut self) -> Result<(), sqlx::Error> {
+    async fn read_earlier(&mut self) -> sqlx::Result<()> {
         let (first, last) = earlier::bounds(&mut self.connection).await?;
         let left = first.zip(last).map_or(0, |(first, last)| last - first + 1);
         self.earlier.store(left, Ordering::Relaxed);
@@ -94,7 +94,7 @@ impl LogAppender {
 
     /// After an error the connection is replaced: when the disk is full, SQLite ends the transaction without the connection
     /// noticing, and it could begin no other one. What is known of the database is read again.
-    async fn recover_from<T>(&mut self, outcome: Result<T, sqlx::Error>) -> Result<T, StoreError> {
+    async fn recover_from<T>(&mut self, outcome: sqlx::Result<T>) -> Result<T, StoreError> {
         if outcome.is_err()
             && let Ok(connection) = self.options.connect().await
         {
@@ -104,7 +104,7 @@ impl LogAppender {
         Ok(outcome?)
     }
 
-    async fn write(&mut self, inputs: &[StoreInput]) -> Result<Appended, sqlx::Error> {
+    async fn write(&mut self, inputs: &[StoreInput]) -> sqlx::Result<Appended> {
         let mut write = self.connection.begin_with("BEGIN IMMEDIATE").await?;
         let mut changes = self.book.changes();
         let mut stored = Appended::default();
@@ -137,7 +137,7 @@ impl LogAppender {
 
     /// Lets the database grow no more until the connection is replaced.
     #[cfg(test)]
-    pub(super) async fn fill_disk(&mut self) -> Result<(), sqlx::Error> {
+    pub(super) async fn fill_disk(&mut self) -> sqlx::Result<()> {
         let pages: i64 = sqlx::query_scalar("PRAGMA page_count").fetch_one(&mut self.connection).await?;
         let full = sqlx::AssertSqlSafe(format!("PRAGMA max_page_count = {pages}"));
         sqlx::query(full).execute(&mut self.connection).await.map(drop)
@@ -198,7 +198,7 @@ pub(super) async fn insert(
     write: &mut SqliteConnection,
     sizes: PartSizes,
     lines: &[NewLine],
-) -> Result<(), sqlx::Error> {
+) -> sqlx::Result<()> {
     for lines in lines.chunk_by(|a, b| sizes.part_of(a.n) == sizes.part_of(b.n)) {
         let key = |new: &NewLine| part::key(new.line.time_ms, new.n);
         let (Some(oldest), Some(newest)) = (lines.iter().map(key).min(), lines.iter().map(key).max()) else {

@@ -15,23 +15,19 @@ use crate::store::input::{NewLine, StoredLine};
 const COLUMNS: &str =
     "SELECT n, source, seq, time_ms, level, event, job, node, container, message FROM earlier_lines";
 
-pub(super) async fn exists(connection: &mut SqliteConnection) -> Result<bool, sqlx::Error> {
+pub(super) async fn exists(connection: &mut SqliteConnection) -> sqlx::Result<bool> {
     let sql = "SELECT count(*) FROM sqlite_master WHERE name = 'earlier_lines'";
     Ok(sqlx::query_scalar::<_, i64>(sql).fetch_one(connection).await? > 0)
 }
 
 /// Returns the numbers of the oldest and the newest of these lines.
-pub(super) async fn bounds(
-    connection: &mut SqliteConnection,
-) -> Result<(Option<u64>, Option<u64>), sqlx::Error> {
+pub(super) async fn bounds(connection: &mut SqliteConnection) -> sqlx::Result<(Option<u64>, Option<u64>)> {
     if !exists(connection).await? {
         return Ok((None, None));
     }
     let sql =
         "SELECT (SELECT min(n) FROM earlier_lines) AS first, (SELECT max(n) FROM earlier_lines) AS last";
-    let row = sqlx::query(sql).fetch_one(connection).await?;
-    let bound = |name: &str| row.try_get::<Option<i64>, _>(name).map(|n| n.map(i64::unsigned_abs));
-    Ok((bound("first")?, bound("last")?))
+    sqlx::query_as(sql).fetch_one(connection).await
 }
 
 /// Returns the lines above number `after`, oldest first.
@@ -39,11 +35,11 @@ pub(super) async fn after(
     connection: &mut SqliteConnection,
     after: u64,
     limit: usize,
-) -> Result<Vec<StoredLine>, sqlx::Error> {
+) -> sqlx::Result<Vec<StoredLine>> {
     if !exists(connection).await? {
         return Ok(Vec::new());
     }
-    let sql = select(" WHERE n > ? ORDER BY n LIMIT ?");
+    let sql = format!("{COLUMNS} WHERE n > ? ORDER BY n LIMIT ?");
     let rows = sqlx::query(sqlx::AssertSqlSafe(sql)).bind(number(after)).bind(number(limit as u64));
     rows.fetch_all(connection).await?.iter().map(read).collect()
 }
@@ -53,9 +49,9 @@ pub(super) async fn move_some(
     connection: &mut SqliteConnection,
     sizes: PartSizes,
     oldest_part: u64,
-) -> Result<(), sqlx::Error> {
+) -> sqlx::Result<()> {
     let mut write = connection.begin_with("BEGIN IMMEDIATE").await?;
-    let sql = select(" ORDER BY n DESC LIMIT ?");
+    let sql = format!("{COLUMNS} ORDER BY n DESC LIMIT ?");
     let rows = sqlx::query(sqlx::AssertSqlSafe(sql)).bind(number(limits::EARLIER_LINES));
     let mut lines: Vec<StoredLine> =
         rows.fetch_all(&mut *write).await?.iter().map(read).collect::<Result<_, _>>()?;
@@ -85,11 +81,7 @@ pub(super) async fn move_some(
     write.commit().await
 }
 
-fn select(rest: &str) -> String {
-    format!("{COLUMNS}{rest}")
-}
-
-fn read(row: &SqliteRow) -> Result<StoredLine, sqlx::Error> {
+fn read(row: &SqliteRow) -> sqlx::Result<StoredLine> {
     let job: Option<String> = row.try_get("job")?;
     rows::read_with(row, job.and_then(|job| job.parse::<JobId>().ok()))
 }

@@ -126,16 +126,14 @@ impl LogTables {
 
     /// Searches lines.
     pub(crate) async fn find(&self, filter: &LineFilter) -> Result<FoundLines, StoreError> {
-        let mut reader = self.reader().await?;
-        let found = self.find_with(&mut reader, filter).await;
-        in_time(found)
+        in_time(self.find_with(&mut *self.reader().await?, filter).await)
     }
 
     async fn find_with(
         &self,
         reader: &mut SqliteConnection,
         filter: &LineFilter,
-    ) -> Result<FoundLines, sqlx::Error> {
+    ) -> sqlx::Result<FoundLines> {
         let mut read = reader.begin().await?;
         let last = bounds(&mut read).await?.1;
         let (range, limit) = (KeyRange::of(filter), filter.limit);
@@ -178,7 +176,7 @@ impl LogTables {
     }
 
     /// Returns the key of a line.
-    async fn key_of(&self, read: &mut SqliteConnection, n: u64) -> Result<Option<i64>, sqlx::Error> {
+    async fn key_of(&self, read: &mut SqliteConnection, n: u64) -> sqlx::Result<Option<i64>> {
         let next = self.arrived_after(read, &LineFilter::default(), n.saturating_sub(1), 1).await?;
         Ok(next.first().filter(|line| line.n == n).map(|line| key(line.record.time_ms, n)))
     }
@@ -190,7 +188,7 @@ impl LogTables {
         filter: &LineFilter,
         after: u64,
         limit: usize,
-    ) -> Result<Vec<StoredLine>, sqlx::Error> {
+    ) -> sqlx::Result<Vec<StoredLine>> {
         let mut lines = Vec::new();
         let first_part = self.sizes.part_of(after + 1);
         for part in Part::all(read).await?.iter().filter(|part| part.number >= first_part) {
@@ -209,9 +207,7 @@ impl LogTables {
 
     /// Counts matching lines in `bars` equal parts of the time from the filter's beginning to its end.
     pub(crate) async fn bars(&self, filter: &LineFilter, bars: u64) -> Result<Vec<Bar>, StoreError> {
-        let mut reader = self.reader().await?;
-        let counted = count(&mut reader, filter, bars).await;
-        in_time(counted)
+        in_time(count(&mut *self.reader().await?, filter, bars).await)
     }
 
     /// Returns a connection whose statements end after `limits::SEARCH_MS`.
@@ -231,7 +227,7 @@ impl LogTables {
 }
 
 /// Names the reason when a statement was ended because it took too long.
-fn in_time<T>(found: Result<T, sqlx::Error>) -> Result<T, StoreError> {
+fn in_time<T>(found: sqlx::Result<T>) -> Result<T, StoreError> {
     let is_interrupted = |error: &sqlx::Error| {
         // SQLITE_INTERRUPT
         error.as_database_error().and_then(|error| error.code()).is_some_and(|code| code == "9")
@@ -246,7 +242,7 @@ async fn by_time(
     range: KeyRange,
     order: Order,
     limit: usize,
-) -> Result<Vec<StoredLine>, sqlx::Error> {
+) -> sqlx::Result<Vec<StoredLine>> {
     let mut parts = Part::all(read).await?;
     parts.retain(|part| range.has_any_of(part));
     let is_newest_first = order == Order::NewestFirst;
@@ -276,7 +272,7 @@ async fn of_part(
     order: Order,
     limit: usize,
     after: u64,
-) -> Result<Vec<StoredLine>, sqlx::Error> {
+) -> sqlx::Result<Vec<StoredLine>> {
     let mut lines = of_rows(read, part, matches, range, order, limit, after).await?;
     lines.extend(GroupSearch { part: part.number, matches, range, order, after }.find(read, limit).await?);
     lines.sort_by_key(|line| order.rank(line.record.time_ms, line.n));
@@ -293,7 +289,7 @@ async fn of_rows(
     order: Order,
     limit: usize,
     after: u64,
-) -> Result<Vec<StoredLine>, sqlx::Error> {
+) -> sqlx::Result<Vec<StoredLine>> {
     if order == Order::Arrival && matches.with.is_some() && part.first_number(read).await? <= Some(after) {
         // The index knows no numbers, so it is read from the oldest new line on.
         let sql = format!("SELECT min(at) FROM lines_{0} INDEXED BY lines_{0}_n WHERE n > ?", part.number);
@@ -363,7 +359,7 @@ fn push_source(
         push_exists(query, "NOT ", &words, without);
     }
     if let Some(level) = matches.level {
-        query.push("line.level >= ").push_bind(rows::level_number(level)).push(" AND ");
+        query.push("line.level >= ").push_bind(level as i64).push(" AND ");
     }
     query.push(format!("{at} BETWEEN ")).push_bind(range.first).push(" AND ").push_bind(range.last);
     at
@@ -376,11 +372,7 @@ fn push_exists(query: &mut QueryBuilder<Sqlite>, not: &str, words: &str, express
     query.push(format!(" AND {words}.rowid = line.at) AND "));
 }
 
-async fn count(
-    reader: &mut SqliteConnection,
-    filter: &LineFilter,
-    bars: u64,
-) -> Result<Vec<Bar>, sqlx::Error> {
+async fn count(reader: &mut SqliteConnection, filter: &LineFilter, bars: u64) -> sqlx::Result<Vec<Bar>> {
     let mut read = reader.begin().await?;
     let parts = Part::all(&mut read).await?;
     let oldest = parts.iter().map(|part| part::time_ms(part.oldest)).min();

@@ -26,7 +26,7 @@ use crate::store::search_text::{GROUP_TAG, LineMatch};
 type PackedLine = (u64, i64, i64, Option<[u8; 16]>);
 
 /// Creates the table for the groups of a part, unless it exists. `at` and `n` are those of a group's first line.
-pub(super) async fn create_table(connection: &mut SqliteConnection, part: u64) -> Result<(), sqlx::Error> {
+pub(super) async fn create_table(connection: &mut SqliteConnection, part: u64) -> sqlx::Result<()> {
     let table = format!("groups_{part}");
     for sql in [
         format!(
@@ -62,11 +62,7 @@ pub(super) fn rows_of(lines: &[NewLine]) -> Vec<NewRow<'_>> {
 }
 
 /// Inserts the further lines of these rows.
-pub(super) async fn insert(
-    write: &mut SqliteConnection,
-    part: u64,
-    rows: &[NewRow<'_>],
-) -> Result<(), sqlx::Error> {
+pub(super) async fn insert(write: &mut SqliteConnection, part: u64, rows: &[NewRow<'_>]) -> sqlx::Result<()> {
     let sql = format!(
         "INSERT INTO groups_{part} (at, n, last_n, lowest_job, highest_job, further) VALUES (?, ?, ?, ?, ?, ?)"
     );
@@ -90,13 +86,6 @@ pub(super) async fn insert(
             .await?;
     }
     Ok(())
-}
-
-/// Returns the highest number of a further line in this part.
-pub(super) async fn last_number(read: &mut SqliteConnection, part: u64) -> Result<Option<u64>, sqlx::Error> {
-    let sql = AssertSqlSafe(format!("SELECT max(last_n) FROM groups_{part}"));
-    let found: Option<i64> = sqlx::query_scalar(sql).persistent(false).fetch_one(read).await?;
-    Ok(found.map(i64::unsigned_abs))
 }
 
 /// Which further lines of a part are wanted, and in which order their groups are read.
@@ -130,7 +119,7 @@ impl GroupSearch<'_> {
         self,
         read: &mut SqliteConnection,
         limit: usize,
-    ) -> Result<Vec<StoredLine>, sqlx::Error> {
+    ) -> sqlx::Result<Vec<StoredLine>> {
         let rank = |line: &FurtherLine| self.order.rank(line.time_ms, line.n);
         let mut found: Vec<(FurtherLine, Arc<FirstLine>)> = Vec::new();
         // The rank of the last of `limit` lines.
@@ -175,7 +164,7 @@ impl GroupSearch<'_> {
         self,
         read: &mut SqliteConnection,
         mut visit: impl FnMut(StoredLine, Vec<FurtherLine>) -> ControlFlow<()>,
-    ) -> Result<(), sqlx::Error> {
+    ) -> sqlx::Result<()> {
         let mut query = self.query();
         let mut groups = query.build().persistent(false).fetch(read);
         while let Some(row) = groups.try_next().await? {
@@ -230,7 +219,7 @@ impl GroupSearch<'_> {
             query.push_bind(format!("({words}) AND tags : \"{GROUP_TAG}\"")).push(")");
         }
         if let Some(level) = matches.level {
-            query.push(" AND line.level >= ").push_bind(rows::level_number(level));
+            query.push(" AND line.level >= ").push_bind(level as i64);
         }
         query.push(match order {
             Order::NewestFirst => " ORDER BY packed.at DESC",

@@ -3,9 +3,9 @@
 //!
 //! The key of a line is its time, then its number, so that an index is read in the order in which lines are shown.
 
-use sqlx::{AssertSqlSafe, Row as _, SqliteConnection};
+use sqlx::{AssertSqlSafe, SqliteConnection};
 
-use super::{groups, number, unsigned};
+use super::{groups, number, scalar};
 use crate::limits;
 
 /// Bits of a key that hold the end of a line's number. A part has fewer lines, so no two of them have the same key.
@@ -69,47 +69,22 @@ pub(super) struct Part {
 
 impl Part {
     /// Reads the list of parts, oldest number first.
-    pub(super) async fn all(connection: &mut SqliteConnection) -> Result<Vec<Self>, sqlx::Error> {
-        let rows = sqlx::query("SELECT number, oldest, newest FROM parts ORDER BY number");
+    pub(super) async fn all(connection: &mut SqliteConnection) -> sqlx::Result<Vec<Self>> {
+        let rows = sqlx::query_as("SELECT number, oldest, newest FROM parts ORDER BY number");
         let rows = rows.fetch_all(connection).await?;
-        let read = |row: &sqlx::sqlite::SqliteRow| {
-            let (oldest, newest) = (row.try_get("oldest")?, row.try_get("newest")?);
-            Ok(Self { number: unsigned(row, "number")?, oldest, newest })
-        };
-        rows.iter().map(read).collect()
+        Ok(rows.into_iter().map(|(number, oldest, newest)| Self { number, oldest, newest }).collect())
     }
 
     /// Number of the oldest line in the order of arrival.
-    pub(super) async fn first_number(
-        &self,
-        connection: &mut SqliteConnection,
-    ) -> Result<Option<u64>, sqlx::Error> {
-        self.end_number("min", connection).await
-    }
-
-    /// Number of the newest line in the order of arrival.
-    pub(super) async fn last_number(
-        &self,
-        connection: &mut SqliteConnection,
-    ) -> Result<Option<u64>, sqlx::Error> {
-        self.end_number("max", connection).await
-    }
-
-    async fn end_number(
-        &self,
-        end: &str,
-        connection: &mut SqliteConnection,
-    ) -> Result<Option<u64>, sqlx::Error> {
-        let sql = AssertSqlSafe(format!("SELECT {end}(n) FROM lines_{}", self.number));
-        let found: Option<i64> = sqlx::query_scalar(sql).persistent(false).fetch_one(connection).await?;
-        Ok(found.map(i64::unsigned_abs))
+    pub(super) async fn first_number(&self, connection: &mut SqliteConnection) -> sqlx::Result<Option<u64>> {
+        scalar(connection, format!("SELECT min(n) FROM lines_{}", self.number)).await
     }
 
     /// Creates the tables of a part if they do not exist, and extends its range by these keys.
     pub(super) async fn extend(
         connection: &mut SqliteConnection,
         Self { number: part, oldest, newest }: Self,
-    ) -> Result<(), sqlx::Error> {
+    ) -> sqlx::Result<()> {
         let range = "UPDATE parts SET oldest = min(oldest, ?), newest = max(newest, ?) WHERE number = ?";
         let range = sqlx::query(range).bind(oldest).bind(newest).bind(number(part));
         if range.execute(&mut *connection).await?.rows_affected() > 0 {
@@ -124,10 +99,7 @@ impl Part {
     }
 
     /// Drops the parts before `first`.
-    pub(super) async fn drop_before(
-        connection: &mut SqliteConnection,
-        first: u64,
-    ) -> Result<bool, sqlx::Error> {
+    pub(super) async fn drop_before(connection: &mut SqliteConnection, first: u64) -> sqlx::Result<bool> {
         let old: Vec<i64> = sqlx::query_scalar("SELECT number FROM parts WHERE number < ?")
             .bind(number(first))
             .fetch_all(&mut *connection)

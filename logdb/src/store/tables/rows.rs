@@ -7,8 +7,8 @@ use protocol::JobId;
 use sqlx::sqlite::SqliteRow;
 use sqlx::{AssertSqlSafe, Row as _, SqliteConnection};
 
+use super::number;
 use super::part::{key, time_of};
-use super::{number, unsigned};
 use crate::limits;
 use crate::record::{CLUSTER, Level, Record};
 use crate::store::input::{NewLine, StoredLine};
@@ -35,7 +35,7 @@ pub(super) async fn insert(
     write: &mut SqliteConnection,
     part: u64,
     lines: &[NewRow<'_>],
-) -> Result<(), sqlx::Error> {
+) -> sqlx::Result<()> {
     let insert_lines = |rows| {
         let columns = "at, n, source, seq, level, container, job, event, node, message";
         insert_of(&format!("lines_{part} ({columns})"), "(?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", rows)
@@ -53,7 +53,7 @@ pub(super) async fn insert(
                 .bind(number(*n))
                 .bind(*source)
                 .bind(number(line.seq))
-                .bind(level_number(line.kind.level))
+                .bind(line.kind.level as i64)
                 .bind(container.map(i64::from))
                 .bind(line.job.map(job_bytes))
                 .bind(&*line.kind.event)
@@ -89,7 +89,7 @@ pub(super) fn job_bytes(job: JobId) -> Vec<u8> {
 }
 
 /// Reads a line of a part.
-pub(super) fn read(row: &SqliteRow) -> Result<StoredLine, sqlx::Error> {
+pub(super) fn read(row: &SqliteRow) -> sqlx::Result<StoredLine> {
     let job: Option<Vec<u8>> = row.try_get("job")?;
     // An invalid id can only come from damage and is read as `None`.
     let job = job.and_then(|bytes| Some(JobId(u128::from_be_bytes(bytes.try_into().ok()?))));
@@ -97,22 +97,20 @@ pub(super) fn read(row: &SqliteRow) -> Result<StoredLine, sqlx::Error> {
 }
 
 /// Reads a line whose job is known.
-pub(super) fn read_with(row: &SqliteRow, job: Option<JobId>) -> Result<StoredLine, sqlx::Error> {
+pub(super) fn read_with(row: &SqliteRow, job: Option<JobId>) -> sqlx::Result<StoredLine> {
     let text = |name: &str| row.try_get::<String, _>(name);
-    let container: Option<i64> = row.try_get("container")?;
     let record = Record {
         source: Arc::from(shown_source(&text("source")?)),
-        seq: unsigned(row, "seq")?,
-        time_ms: unsigned(row, "time_ms")?,
-        level: level_of(unsigned(row, "level")?),
+        seq: row.try_get("seq")?,
+        time_ms: row.try_get("time_ms")?,
+        level: Level::ALL[usize::from(row.try_get::<u8, _>("level")?.min(3))],
         event: Cow::Owned(text("event")?),
         job,
         node: Arc::from(text("node")?),
         message: text("message")?,
         is_redundant: false,
     };
-    let container = container.and_then(|n| u32::try_from(n).ok());
-    Ok(StoredLine { n: unsigned(row, "n")?, container, record })
+    Ok(StoredLine { n: row.try_get("n")?, container: row.try_get("container")?, record })
 }
 
 /// The source of a line for readers. Facts of different ledgers are numbered apart, as `cluster#LEDGER`.
@@ -120,23 +118,5 @@ pub(super) fn shown_source(name: &str) -> &str {
     match name.split_once('#') {
         Some((CLUSTER, ledger)) if !ledger.contains('/') => CLUSTER,
         _ => name,
-    }
-}
-
-pub(super) fn level_number(level: Level) -> i64 {
-    match level {
-        Level::Debug => 0,
-        Level::Info => 1,
-        Level::Warn => 2,
-        Level::Error => 3,
-    }
-}
-
-fn level_of(number: u64) -> Level {
-    match number {
-        0 => Level::Debug,
-        1 => Level::Info,
-        2 => Level::Warn,
-        _ => Level::Error,
     }
 }

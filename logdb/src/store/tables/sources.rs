@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use sqlx::{QueryBuilder, Row as _, Sqlite, SqliteConnection};
+use sqlx::{QueryBuilder, Sqlite, SqliteConnection};
 
-use super::{number, unsigned};
+use super::number;
 use crate::limits;
 use crate::store::input::TEXT;
 
@@ -56,41 +56,22 @@ pub(super) struct SourceChanges<'a> {
     last_id: i64,
 }
 
-/// The changes after they are written.
-pub(super) struct WrittenChanges {
-    changed: HashMap<Arc<str>, Source>,
-    last_id: i64,
-}
-
 impl SourceBook {
-    pub(super) async fn read(connection: &mut SqliteConnection) -> Result<Self, sqlx::Error> {
+    pub(super) async fn read(connection: &mut SqliteConnection) -> sqlx::Result<Self> {
         let mut book = Self::default();
         let mut names = HashMap::new();
-        for row in
-            sqlx::query("SELECT id, name, upto, last_n FROM sources").fetch_all(&mut *connection).await?
-        {
-            let (id, name): (i64, Arc<str>) =
-                (row.try_get("id")?, Arc::from(row.try_get::<String, _>("name")?));
-            let source = Source {
-                id,
-                upto: unsigned(&row, "upto")?,
-                last_n: unsigned(&row, "last_n")?,
-                ..Source::default()
-            };
+        let sources =
+            sqlx::query_as::<_, (i64, Arc<str>, _, _)>("SELECT id, name, upto, last_n FROM sources");
+        for (id, name, upto, last_n) in sources.fetch_all(&mut *connection).await? {
             book.last_id = book.last_id.max(id);
             names.insert(id, Arc::clone(&name));
-            book.sources.insert(name, source);
+            book.sources.insert(name, Source { id, upto, last_n, ..Source::default() });
         }
-        let gaps = sqlx::query("SELECT source, first, last, time_ms, is_lost FROM gaps");
-        for row in gaps.fetch_all(connection).await? {
-            let source = names.get(&row.try_get("source")?).and_then(|name| book.sources.get_mut(name));
-            let Some(source) = source else { continue };
-            let gap = Gap {
-                last: unsigned(&row, "last")?,
-                time_ms: unsigned(&row, "time_ms")?,
-                is_lost: row.try_get("is_lost")?,
-            };
-            source.gaps.insert(unsigned(&row, "first")?, gap);
+        let gaps = sqlx::query_as("SELECT source, first, last, time_ms, is_lost FROM gaps");
+        for (id, first, last, time_ms, is_lost) in gaps.fetch_all(connection).await? {
+            if let Some(source) = names.get::<i64>(&id).and_then(|name| book.sources.get_mut(name)) {
+                source.gaps.insert(first, Gap { last, time_ms, is_lost });
+            }
         }
         Ok(book)
     }
@@ -99,9 +80,10 @@ impl SourceBook {
         SourceChanges { book: self, changed: HashMap::new(), last_id: self.last_id }
     }
 
-    pub(super) fn accept(&mut self, WrittenChanges { changed, last_id }: WrittenChanges) {
-        self.last_id = last_id;
-        self.sources.extend(changed);
+    /// Takes the changed sources over, after they are committed.
+    pub(super) fn accept(&mut self, changed: Self) {
+        self.last_id = changed.last_id;
+        self.sources.extend(changed.sources);
     }
 }
 
@@ -145,8 +127,8 @@ impl SourceChanges<'_> {
         }
     }
 
-    /// Writes all changes.
-    pub(super) async fn write(self, write: &mut SqliteConnection) -> Result<WrittenChanges, sqlx::Error> {
+    /// Writes all changes, and returns the changed sources.
+    pub(super) async fn write(self, write: &mut SqliteConnection) -> sqlx::Result<SourceBook> {
         for (name, source) in &self.changed {
             let sql = "INSERT INTO sources (id, name, upto, last_n) VALUES (?, ?, ?, ?) \
                        ON CONFLICT (id) DO UPDATE SET upto = excluded.upto, last_n = excluded.last_n";
@@ -156,7 +138,7 @@ impl SourceChanges<'_> {
                 source.write_gaps(write).await?;
             }
         }
-        Ok(WrittenChanges { changed: self.changed, last_id: self.last_id })
+        Ok(SourceBook { sources: self.changed, last_id: self.last_id })
     }
 }
 
@@ -230,7 +212,7 @@ impl Source {
         }
     }
 
-    async fn write_gaps(&self, write: &mut SqliteConnection) -> Result<(), sqlx::Error> {
+    async fn write_gaps(&self, write: &mut SqliteConnection) -> sqlx::Result<()> {
         sqlx::query("DELETE FROM gaps WHERE source = ?").bind(self.id).execute(&mut *write).await?;
         let gaps: Vec<(&u64, &Gap)> = self.gaps.iter().collect();
         for gaps in gaps.chunks(limits::STORE_ROWS) {
@@ -247,11 +229,7 @@ impl Source {
 }
 
 /// Deletes gaps before `oldest_ms`, and sources without lines since `first_n` if there are many.
-pub(super) async fn forget(
-    write: &mut SqliteConnection,
-    oldest_ms: u64,
-    first_n: u64,
-) -> Result<(), sqlx::Error> {
+pub(super) async fn forget(write: &mut SqliteConnection, oldest_ms: u64, first_n: u64) -> sqlx::Result<()> {
     sqlx::query("DELETE FROM gaps WHERE time_ms < ?").bind(number(oldest_ms)).execute(&mut *write).await?;
     let sql = "DELETE FROM sources WHERE last_n < ? AND (SELECT count(*) FROM sources) > ?";
     let most = number(limits::SOURCES as u64 / 2);
