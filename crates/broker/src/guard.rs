@@ -19,7 +19,7 @@
 //!
 //! **Decides:** who may connect, how large and how slow a message may be, how many bytes may be unread.
 //! **May not touch:** the content of messages. They are passed on unchanged, and never held as a whole.
-//! **Driven by:** connections to its port; [`Guard::acknowledge`].
+//! **Driven by:** connections to its port; [`ReadAck::acknowledge`].
 //! **Leaves out:** encryption and passwords (mechanism NULL only), protocols before ZMTP 3.0, and checks of what
 //! libzmq sends to peers.
 
@@ -38,6 +38,7 @@ pub(crate) mod zmtp;
 use std::io;
 use std::net::{SocketAddr, TcpListener as StdListener};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 
 use nix::sys::socket::{Backlog, listen};
@@ -52,14 +53,15 @@ use events::{GuardCounters, GuardEvent, GuardStats, RefusalLog};
 use port::{GuardedPort, Upstream};
 use private_socket::PrivateSocket;
 use relay::relay;
-use rules::{GuardError, PortRules};
+use rules::{GuardError, PortRules, Refusal};
 
-/// An open guard. Dropping it closes the port.
+/// An open guard. Dropping it closes the port and all connections at once, without waiting, and then the address is free. Each
+/// connection that was reported as opened is reported as closed.
 #[derive(Debug)]
 pub struct Guard {
     address: SocketAddr,
     port: Arc<GuardedPort>,
-    listener: Arc<SharedListener>,
+    listener: SharedListener,
     task: AbortHandle,
 }
 
@@ -88,7 +90,16 @@ impl StatsReader {
     /// Current metrics.
     #[must_use]
     pub fn stats(&self) -> GuardStats {
-        self.port.stats()
+        let GuardedPort { slots, budget, counters, .. } = &*self.port;
+        let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        GuardStats {
+            connections: slots.taken(),
+            opened: read(&counters.opened),
+            bytes: read(&counters.bytes),
+            unread_bytes: budget.as_ref().map_or(0, |budget| budget.held_bytes()),
+            given_up_bytes: read(&counters.given_up_bytes),
+            refused: Refusal::ALL.iter().copied().zip(counters.refused.iter().map(read)).collect(),
+        }
     }
 }
 
@@ -158,12 +169,12 @@ impl Guard {
                 &PROCESS_SLOTS,
             )),
             budget: rules.counts_unread().then(|| Arc::new(ByteBudget::new(rules.unread_bytes))),
-            counters: GuardCounters::new(),
+            counters: GuardCounters::default(),
             refusal_log: RefusalLog::default(),
             on_event: Box::new(on_event),
             rules: Arc::new(rules),
         });
-        let shared_listener = Arc::new(SharedListener { listener: Mutex::new(Some(listener)) });
+        let shared_listener = Arc::new(Mutex::new(Some(listener)));
         let task = handle.spawn(serve(Arc::clone(&port), Arc::clone(&shared_listener))).abort_handle();
         Ok(Self { address: bound_address, port, listener: shared_listener, task })
     }
@@ -174,67 +185,36 @@ impl Guard {
         self.address
     }
 
-    /// The program has received this many bytes of message bodies from that connection, so they are no longer unread.
-    pub fn acknowledge(&self, conn: ConnectionId, bytes: usize) {
-        if let Some(budget) = &self.port.budget {
-            budget.acknowledge(conn, bytes);
-        }
-    }
-
     /// For a thread that receives messages while another thread owns the guard.
     #[must_use]
     pub fn read_ack(&self) -> ReadAck {
         ReadAck { budget: self.port.budget.clone() }
     }
 
-    /// Current metrics.
-    #[must_use]
-    pub fn stats(&self) -> GuardStats {
-        self.port.stats()
-    }
-
-    /// For reading the metrics while another thread owns the guard.
+    /// For reading the metrics, also while another thread owns the guard.
     #[must_use]
     pub fn stats_reader(&self) -> StatsReader {
         StatsReader { port: Arc::clone(&self.port) }
-    }
-
-    /// Closes the port and all connections at once, without waiting. Each connection that was reported as opened is
-    /// reported as closed. The address is free when this returns.
-    pub fn close(self) {
-        drop(self);
     }
 }
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        self.listener.close();
+        *self.listener.lock() = None;
         self.task.abort();
     }
 }
 
 /// The listening socket. It can be closed while a task waits for connections.
-#[derive(Debug)]
-struct SharedListener {
-    listener: Mutex<Option<TcpListener>>,
-}
+type SharedListener = Arc<Mutex<Option<TcpListener>>>;
 
-impl SharedListener {
-    /// Accepts the next connection. `None` if the socket was closed.
-    async fn accept(&self) -> Option<io::Result<(TcpStream, SocketAddr)>> {
-        std::future::poll_fn(|context| {
-            let listener = self.listener.lock();
-            match &*listener {
-                Some(listener) => listener.poll_accept(context).map(Some),
-                None => Poll::Ready(None),
-            }
-        })
-        .await
-    }
-
-    fn close(&self) {
-        *self.listener.lock() = None;
-    }
+/// Accepts the next connection. `None` if the socket was closed.
+async fn accept(listener: &SharedListener) -> Option<io::Result<(TcpStream, SocketAddr)>> {
+    std::future::poll_fn(|context| match &*listener.lock() {
+        Some(listener) => listener.poll_accept(context).map(Some),
+        None => Poll::Ready(None),
+    })
+    .await
 }
 
 fn bind(address: &str) -> io::Result<StdListener> {
@@ -250,11 +230,11 @@ fn bind(address: &str) -> io::Result<StdListener> {
 }
 
 /// Accepts connections until the socket is closed. Dropping this future ends all relays.
-async fn serve(port: Arc<GuardedPort>, listener: Arc<SharedListener>) {
+async fn serve(port: Arc<GuardedPort>, listener: SharedListener) {
     let mut relays = JoinSet::new();
     loop {
         tokio::select! {
-            accepted = listener.accept() => match accepted {
+            accepted = accept(&listener) => match accepted {
                 None => return,
                 Some(Ok((peer, address))) => {
                     admit(&port, &mut relays, peer, address);

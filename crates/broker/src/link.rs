@@ -165,21 +165,17 @@ impl BrokerLink {
     }
 
     /// Closes the sockets and ends the thread. When this returns, the port is free.
-    pub fn close(mut self) {
-        self.end();
-    }
-
-    fn end(&mut self) {
-        self.mailbox.close();
-        if self.thread.take().is_some_and(|thread| thread.join().is_err()) {
-            tracing::error!("broker link: its thread ended by a panic");
-        }
+    pub fn close(self) {
+        drop(self);
     }
 }
 
 impl Drop for BrokerLink {
     fn drop(&mut self) {
-        self.end();
+        self.mailbox.close();
+        if self.thread.take().is_some_and(|thread| thread.join().is_err()) {
+            tracing::error!("broker link: its thread ended by a panic");
+        }
     }
 }
 

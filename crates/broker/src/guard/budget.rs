@@ -132,10 +132,8 @@ impl ByteBudget {
         let mut left = usize::MAX;
         let mut deadline = Instant::now() + timeout;
         loop {
-            let changed = self.changed();
-            tokio::pin!(changed);
             // Notifications from here on are not missed.
-            changed.as_mut().enable();
+            let changed = self.changed();
             let held = self.held_by(conn);
             if held < left {
                 (left, deadline) = (held, Instant::now() + timeout);

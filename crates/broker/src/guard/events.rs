@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -83,61 +83,13 @@ pub struct GuardStats {
     pub refused: Vec<(Refusal, u64)>,
 }
 
-#[derive(Debug)]
+/// The counters of [`GuardStats`].
+#[derive(Debug, Default)]
 pub(crate) struct GuardCounters {
-    opened: AtomicU64,
-    bytes: AtomicU64,
-    given_up_bytes: AtomicU64,
-    refused: [AtomicU64; Refusal::ALL.len()],
-}
-
-impl GuardCounters {
-    pub(crate) fn new() -> Self {
-        Self {
-            opened: AtomicU64::new(0),
-            bytes: AtomicU64::new(0),
-            given_up_bytes: AtomicU64::new(0),
-            refused: [const { AtomicU64::new(0) }; Refusal::ALL.len()],
-        }
-    }
-
-    /// A peer has identified itself.
-    pub(crate) fn opened(&self) {
-        self.opened.fetch_add(1, Ordering::Relaxed);
-    }
-
-    /// Counts bytes of frame bodies that are passed to libzmq.
-    pub(crate) fn passed(&self, bytes: usize) {
-        add(&self.bytes, bytes);
-    }
-
-    /// Counts bytes that were given up.
-    pub(crate) fn given_up(&self, bytes: usize) {
-        add(&self.given_up_bytes, bytes);
-    }
-
-    /// Counts a connection that was closed for this reason.
-    pub(crate) fn refused(&self, why: Refusal) {
-        if let Some(counter) = self.refused.get(why as usize) {
-            counter.fetch_add(1, Ordering::Relaxed);
-        }
-    }
-
-    pub(crate) fn read(&self, connections: usize, unread_bytes: usize) -> GuardStats {
-        let refused = Refusal::ALL.iter().zip(&self.refused);
-        GuardStats {
-            connections,
-            opened: self.opened.load(Ordering::Relaxed),
-            bytes: self.bytes.load(Ordering::Relaxed),
-            unread_bytes,
-            given_up_bytes: self.given_up_bytes.load(Ordering::Relaxed),
-            refused: refused.map(|(why, counter)| (*why, counter.load(Ordering::Relaxed))).collect(),
-        }
-    }
-}
-
-fn add(counter: &AtomicU64, bytes: usize) {
-    counter.fetch_add(u64::try_from(bytes).unwrap_or(u64::MAX), Ordering::Relaxed);
+    pub(crate) opened: AtomicU64,
+    pub(crate) bytes: AtomicU64,
+    pub(crate) given_up_bytes: AtomicU64,
+    pub(crate) refused: [AtomicU64; Refusal::ALL.len()],
 }
 
 #[cfg(test)]

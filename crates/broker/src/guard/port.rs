@@ -1,19 +1,21 @@
-//! State shared by all connections of one guard, and functions for both sockets of a connection.
+//! State shared by all connections of one guard, and functions for the sockets of a connection.
 
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 use std::{fmt, io};
 
 use bytes::Bytes;
 use nix::sys::socket::{setsockopt, sockopt};
+use tokio::net::tcp::WriteHalf;
 use tokio::net::{TcpStream, UnixStream};
 
 use crate::guard::ReadAck;
 use crate::guard::budget::ByteBudget;
 use crate::guard::connections::{ConnectionId, ConnectionSlots};
-use crate::guard::events::{GuardCounters, GuardEvent, GuardStats, RefusalLog};
+use crate::guard::events::{GuardCounters, GuardEvent, RefusalLog};
 use crate::guard::limits;
 use crate::guard::private_socket::PrivateSocket;
 use crate::guard::reader::{CloseReason, PeerReader};
@@ -33,6 +35,7 @@ pub(crate) trait PeerService: Send + Sync {
     fn serve<'a>(
         &'a self,
         peer: IdentifiedPeer<'a>,
+        writer: WriteHalf<'a>,
     ) -> Pin<Box<dyn Future<Output = CloseReason> + Send + 'a>>;
 }
 
@@ -40,7 +43,6 @@ pub(crate) trait PeerService: Send + Sync {
 pub(crate) struct IdentifiedPeer<'a> {
     pub(crate) conn: ConnectionId,
     pub(crate) identity: Bytes,
-    pub(crate) stream: &'a TcpStream,
     pub(crate) reader: PeerReader<'a>,
     /// Checked input that has arrived together with the READY command.
     pub(crate) input: Vec<u8>,
@@ -65,15 +67,10 @@ impl GuardedPort {
 
     /// Counts a refusal, and reports it unless the same was reported recently.
     pub(crate) fn refuse(&self, address: SocketAddr, why: Refusal) {
-        self.counters.refused(why);
+        self.counters.refused[why as usize].fetch_add(1, Ordering::Relaxed);
         if self.refusal_log.should_report(address.ip(), why, Instant::now()) {
             self.notify(GuardEvent::Refused { address, why });
         }
-    }
-
-    pub(crate) fn stats(&self) -> GuardStats {
-        let unread = self.budget.as_ref().map_or(0, |budget| budget.held_bytes());
-        self.counters.read(self.slots.taken(), unread)
     }
 }
 
@@ -83,54 +80,8 @@ impl fmt::Debug for GuardedPort {
     }
 }
 
-/// A stream that can be written through a shared reference, so that both directions can be served at the same time.
-pub(crate) trait SharedStream {
-    /// Completes when the stream may be writable.
-    fn writable(&self) -> impl Future<Output = io::Result<()>> + Send;
-    /// Completes when the stream may be readable.
-    fn readable(&self) -> impl Future<Output = io::Result<()>> + Send;
-    /// Writes as much as possible without waiting.
-    fn try_write(&self, bytes: &[u8]) -> io::Result<usize>;
-    /// Reads what is available without waiting.
-    fn try_read(&self, buffer: &mut [u8]) -> io::Result<usize>;
-}
-
-macro_rules! stream {
-    ($($type:ident)+) => {
-        $(impl SharedStream for $type {
-            fn writable(&self) -> impl Future<Output = io::Result<()>> + Send {
-                $type::writable(self)
-            }
-            fn readable(&self) -> impl Future<Output = io::Result<()>> + Send {
-                $type::readable(self)
-            }
-            fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
-                $type::try_write(self, bytes)
-            }
-            fn try_read(&self, buffer: &mut [u8]) -> io::Result<usize> {
-                $type::try_read(self, buffer)
-            }
-        })+
-    };
-}
-
-stream! { TcpStream UnixStream }
-
-/// Writes all bytes, however long the other side takes.
-pub(crate) async fn write_all(stream: &impl SharedStream, mut bytes: &[u8]) -> io::Result<()> {
-    while !bytes.is_empty() {
-        match stream.try_write(bytes) {
-            Ok(written) => bytes = bytes.get(written..).unwrap_or_default(),
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => stream.writable().await?,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(())
-}
-
 /// Reads available bytes. Empty if the other side has closed. Holds no buffer while it waits.
-pub(crate) async fn read_some(stream: &impl SharedStream) -> io::Result<Vec<u8>> {
+pub(crate) async fn read_some(stream: &UnixStream) -> io::Result<Vec<u8>> {
     loop {
         stream.readable().await?;
         let mut buffer = vec![0; limits::READ_BYTES];

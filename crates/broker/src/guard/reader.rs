@@ -1,6 +1,7 @@
 //! Reads from a peer, within the limits, and parses the input.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
@@ -10,7 +11,7 @@ use crate::guard::connections::ConnectionId;
 use crate::guard::limits;
 use crate::guard::port::{GuardedPort, is_temporary};
 use crate::guard::rules::Refusal;
-use crate::guard::zmtp::{Parser, PeerMetadata};
+use crate::guard::zmtp::Parser;
 
 /// Why a connection ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,10 +25,10 @@ pub(crate) enum CloseReason {
 /// The reading half of a peer's connection.
 #[derive(Debug)]
 pub(crate) struct PeerReader<'a> {
-    peer: &'a TcpStream,
+    pub(crate) peer: &'a TcpStream,
     conn: ConnectionId,
     port: Arc<GuardedPort>,
-    parser: Parser,
+    pub(super) parser: Parser,
     /// Deadline for the handshake.
     handshake_deadline: Instant,
     /// Start time of the current incomplete message or command, and the number of complete ones before it.
@@ -57,21 +58,6 @@ impl<'a> PeerReader<'a> {
             unfinished: 0,
             subscription_period,
         }
-    }
-
-    /// Whether the peer has begun to speak ZeroMQ.
-    pub(crate) fn speaks_zeromq(&self) -> bool {
-        self.parser.speaks_zeromq()
-    }
-
-    /// Whether the greeting is complete.
-    pub(crate) fn greeting_done(&self) -> bool {
-        self.parser.greeting_done()
-    }
-
-    /// The peer's metadata, returned once, and its end in the last `out`.
-    pub(crate) fn take_metadata(&mut self) -> Option<(PeerMetadata, usize)> {
-        self.parser.take_metadata()
     }
 
     /// Reads from the peer. Appends to `out` what may be passed to libzmq.
@@ -125,10 +111,8 @@ impl<'a> PeerReader<'a> {
         let port = Arc::clone(&self.port);
         let Some(budget) = &port.budget else { return Ok((limits::READ_BYTES, 0)) };
         loop {
-            let changed = budget.changed();
-            tokio::pin!(changed);
             // Notifications from here on are not missed.
-            changed.as_mut().enable();
+            let changed = budget.changed();
             let cause = match budget.reserve(self.conn, limits::READ_BYTES) {
                 Ok(granted) => return Ok((granted, granted)),
                 Err(cause) => cause,
@@ -168,7 +152,7 @@ impl<'a> PeerReader<'a> {
         if is_passed_on {
             self.unfinished = self.parser.unfinished();
         }
-        self.port.counters.passed(bodies);
+        self.port.counters.bytes.fetch_add(bodies as u64, Ordering::Relaxed);
         if let Some(budget) = &self.port.budget {
             budget.settle(self.conn, reserved, bodies, self.unfinished);
         }

@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::io::AsyncWriteExt;
+use tokio::net::tcp::WriteHalf;
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
@@ -22,7 +23,7 @@ use crate::guard::ReadAck;
 use crate::guard::connections::{ConnectionId, ConnectionSlot};
 use crate::guard::events::GuardEvent;
 use crate::guard::limits;
-use crate::guard::port::{GuardedPort, IdentifiedPeer, PeerService, Upstream, prepare, read_some, write_all};
+use crate::guard::port::{GuardedPort, IdentifiedPeer, PeerService, Upstream, prepare, read_some};
 use crate::guard::reader::{CloseReason, PeerReader};
 use crate::guard::rules::Refusal;
 use crate::guard::zmtp::{GREETING_BYTES, OWN_GREETING, PeerMetadata, ready_with};
@@ -41,7 +42,7 @@ impl CloseNotice {
             return false;
         }
         self.opened.store(true, Ordering::Relaxed);
-        self.port.counters.opened();
+        self.port.counters.opened.fetch_add(1, Ordering::Relaxed);
         let PeerMetadata { identity, kind } = metadata;
         self.port.notify(GuardEvent::Opened { conn: self.conn, identity, address, kind });
         true
@@ -60,7 +61,7 @@ impl Drop for CloseNotice {
 pub(crate) async fn relay(
     port: Arc<GuardedPort>,
     mut slot: ConnectionSlot,
-    peer: TcpStream,
+    mut peer: TcpStream,
     address: SocketAddr,
     conn: ConnectionId,
 ) {
@@ -68,7 +69,7 @@ pub(crate) async fn relay(
     let mut libzmq = None;
     let evicted = slot.evicted();
     let reason = tokio::select! {
-        reason = serve(&port, &close_notice, &mut slot, &peer, address, &mut libzmq) => reason,
+        reason = serve(&port, &close_notice, &mut slot, &mut peer, address, &mut libzmq) => reason,
         () = evicted.notified() => CloseReason::Refused(Refusal::Evicted),
     };
     if let CloseReason::Refused(why) = reason {
@@ -85,7 +86,7 @@ pub(crate) async fn relay(
         // If the peer was not reported as opened, libzmq has received nothing from it.
         let linger = if opened { limits::LINGER } else { Duration::ZERO };
         let given_up = budget.drained(conn, linger).await;
-        port.counters.given_up(given_up);
+        port.counters.given_up_bytes.fetch_add(given_up as u64, Ordering::Relaxed);
     }
     drop(slot);
 }
@@ -94,39 +95,41 @@ async fn serve(
     port: &Arc<GuardedPort>,
     close_notice: &CloseNotice,
     slot: &mut ConnectionSlot,
-    peer: &TcpStream,
+    peer: &mut TcpStream,
     address: SocketAddr,
     libzmq: &mut Option<UnixStream>,
 ) -> CloseReason {
     let handshake_deadline = Instant::now() + port.rules.handshake_timeout;
-    let mut reader = PeerReader::new(peer, close_notice.conn, Arc::clone(port), handshake_deadline);
+    let (from_peer, mut to_peer) = peer.split();
+    let mut reader =
+        PeerReader::new(from_peer.as_ref(), close_notice.conn, Arc::clone(port), handshake_deadline);
     let mut out = Vec::new();
-    if let Err(reason) = exchange_greetings(&mut reader, slot, peer, &mut out).await {
+    if let Err(reason) = exchange_greetings(&mut reader, slot, &mut to_peer, &mut out).await {
         return reason;
     }
     let (socket, property) = match &port.upstream {
         Upstream::Socket { socket, property } => (socket, *property),
         Upstream::Service(service) => {
-            return hand_over(&**service, close_notice, slot, (peer, address), reader, out).await;
+            return hand_over(&**service, close_notice, slot, (to_peer, address), reader, out).await;
         }
     };
-    let libzmq = match socket.connect(handshake_deadline).await {
-        Ok(stream) => &*libzmq.insert(stream),
+    let (from_libzmq, mut to_libzmq) = match socket.connect(handshake_deadline).await {
+        Ok(stream) => libzmq.insert(stream).split(),
         Err(error) => {
             tracing::warn!(%address, %error, "no connection to the socket behind the gate");
             return CloseReason::Refused(Refusal::Upstream);
         }
     };
     let ready = Notify::new();
-    let to_libzmq = async {
+    let forward_to_libzmq = async {
         loop {
             let mut begin = 0;
-            if let Some((metadata, end)) = reader.take_metadata() {
+            if let Some((metadata, end)) = reader.parser.take_metadata() {
                 if !close_notice.open(slot, metadata, address) {
                     return CloseReason::Refused(Refusal::Evicted);
                 }
                 let (handshake, _) = out.split_at_checked(end).unwrap_or_default();
-                if write_all(libzmq, handshake).await.is_err() {
+                if to_libzmq.write_all(handshake).await.is_err() {
                     return CloseReason::Gone;
                 }
                 // libzmq rejects messages that arrive before it has sent its own READY command.
@@ -134,7 +137,7 @@ async fn serve(
                 begin = end;
             }
             let start = Instant::now();
-            if write_all(libzmq, out.get(begin..).unwrap_or_default()).await.is_err() {
+            if to_libzmq.write_all(out.get(begin..).unwrap_or_default()).await.is_err() {
                 return CloseReason::Gone;
             }
             reader.exclude_wait_since(start);
@@ -145,8 +148,8 @@ async fn serve(
         }
     };
     tokio::select! {
-        reason = to_libzmq => reason,
-        reason = forward_to_peer(libzmq, peer, property, &ready) => reason,
+        reason = forward_to_libzmq => reason,
+        reason = forward_to_peer(from_libzmq.as_ref(), to_peer, property, &ready) => reason,
     }
 }
 
@@ -155,12 +158,12 @@ async fn hand_over<'a>(
     service: &'a dyn PeerService,
     close_notice: &CloseNotice,
     slot: &mut ConnectionSlot,
-    (stream, address): (&'a TcpStream, SocketAddr),
+    (writer, address): (WriteHalf<'a>, SocketAddr),
     mut reader: PeerReader<'a>,
     mut input: Vec<u8>,
 ) -> CloseReason {
     let (metadata, end) = loop {
-        if let Some(identified) = reader.take_metadata() {
+        if let Some(identified) = reader.parser.take_metadata() {
             break identified;
         }
         if let Err(reason) = reader.next(&mut input).await {
@@ -173,22 +176,22 @@ async fn hand_over<'a>(
     }
     let input = input.split_off(end.min(input.len()));
     let (conn, read_ack) = (close_notice.conn, ReadAck { budget: close_notice.port.budget.clone() });
-    service.serve(IdentifiedPeer { conn, identity, stream, reader, input, read_ack }).await
+    service.serve(IdentifiedPeer { conn, identity, reader, input, read_ack }, writer).await
 }
 
 /// Exchanges greetings. Both sides send theirs at once; the guard sends the same as libzmq.
 async fn exchange_greetings(
     reader: &mut PeerReader<'_>,
     slot: &mut ConnectionSlot,
-    peer: &TcpStream,
+    peer: &mut WriteHalf<'_>,
     out: &mut Vec<u8>,
 ) -> Result<(), CloseReason> {
-    prepare(peer).map_err(|_| CloseReason::Gone)?;
+    prepare(reader.peer).map_err(|_| CloseReason::Gone)?;
     // 64 bytes always fit into the send buffer of a new connection.
-    write_all(peer, &OWN_GREETING).await.map_err(|_| CloseReason::Gone)?;
-    while !reader.greeting_done() {
+    peer.write_all(&OWN_GREETING).await.map_err(|_| CloseReason::Gone)?;
+    while !reader.parser.greeting_done() {
         reader.next(out).await?;
-        if reader.speaks_zeromq() {
+        if reader.parser.speaks_zeromq() {
             slot.mark_speaking();
         }
     }
@@ -199,7 +202,7 @@ async fn exchange_greetings(
 /// messages of the peer are still read. Notifies `ready` when libzmq has sent its READY command.
 async fn forward_to_peer(
     libzmq: &UnixStream,
-    peer: &TcpStream,
+    mut peer: WriteHalf<'_>,
     property: Option<&str>,
     ready: &Notify,
 ) -> CloseReason {
@@ -217,7 +220,7 @@ async fn forward_to_peer(
             (bytes, handshake) = (complete, None);
             ready.notify_one();
         }
-        if write_all(peer, &bytes).await.is_err() {
+        if peer.write_all(&bytes).await.is_err() {
             return std::future::pending().await;
         }
     }

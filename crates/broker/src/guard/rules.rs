@@ -70,7 +70,7 @@ pub struct PortRules {
     /// Maximum number of connections per address (IPv6: per /64 network).
     pub connections_per_address: usize,
     /// Bytes of frame bodies of all connections that may have been passed to libzmq and not yet
-    /// [acknowledged](super::Guard::acknowledge) by the program. `usize::MAX`: they are not counted, and the program need not
+    /// [acknowledged](super::ReadAck::acknowledge) by the program. `usize::MAX`: they are not counted, and the program need not
     /// report what it receives.
     pub unread_bytes: usize,
     /// Time from the start of a connection until the peer has identified itself.
@@ -160,11 +160,13 @@ macro_rules! refusals {
                     $(Self::$name => $word,)+
                 }
             }
+        }
 
-            fn description(self) -> &'static str {
-                match self {
+        impl fmt::Display for Refusal {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str(match self {
                     $(Self::$name => $sentence,)+
-                }
+                })
             }
         }
     };
@@ -192,12 +194,6 @@ refusals! {
     Subscription "subscription" "sent something other than subscriptions"
     Subscriptions "subscriptions" "has too many subscriptions"
     Upstream "upstream" "could not be served, because the program behind the port does not listen"
-}
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.description())
-    }
 }
 
 #[cfg(test)]

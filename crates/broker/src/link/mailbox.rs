@@ -78,11 +78,10 @@ impl LinkMailbox {
     }
 
     pub(super) fn follow(&self, leader: Option<LeaderEndpoint>) {
-        {
-            let mut state = self.state.lock();
-            state.follow = Some(leader);
-            state.queues.remove(&Recipient::Master);
-        }
+        let mut state = self.state.lock();
+        state.follow = Some(leader);
+        state.queues.remove(&Recipient::Master);
+        drop(state);
         self.waker.wake();
     }
 
@@ -156,15 +155,12 @@ impl LinkMailbox {
     pub(super) fn drop_queue(&self, to: Recipient) {
         self.state.lock().queues.remove(&to);
     }
-}
 
-impl LinkMailbox {
     fn change_keys(&self, change: impl FnOnce(&mut ValidKeys)) {
-        {
-            let mut state = self.state.lock();
-            change(&mut state.keys);
-            state.keys_changed = true;
-        }
+        let mut state = self.state.lock();
+        change(&mut state.keys);
+        state.keys_changed = true;
+        drop(state);
         self.waker.wake();
     }
 }

@@ -253,7 +253,7 @@ impl<Inbox: Fn(Vec<LinkMessage>) -> Result<(), Vec<LinkMessage>>> LinkThread<Inb
         }
     }
 
-    fn send_to_master(&mut self, mut message: Vec<u8>) -> SendResult {
+    fn send_to_master(&mut self, message: Vec<u8>) -> SendResult {
         let Some((DealerSocket { socket, .. }, cipher)) = self.leader_socket() else {
             return SendResult::Undeliverable;
         };
@@ -262,29 +262,21 @@ impl<Inbox: Fn(Vec<LinkMessage>) -> Result<(), Vec<LinkMessage>>> LinkThread<Inb
             Err(zmq::Error::EAGAIN | zmq::Error::EINTR) => return SendResult::Later(message),
             Err(_) => return SendResult::Undeliverable,
         }
-        // After the first frame is accepted, the second must follow at once. The body is encrypted in place and not copied.
-        let encrypted = cipher.encrypt(&mut message);
-        let body = if encrypted { message } else { Vec::new() };
-        if socket.send(body, DONTWAIT).is_ok() && encrypted {
-            SendResult::Sent
-        } else {
-            SendResult::Undeliverable
-        }
+        if send_body(socket, cipher, message) { SendResult::Sent } else { SendResult::Undeliverable }
     }
 
-    fn send_to_node(&mut self, node: NodeId, session: u64, mut message: Vec<u8>) -> SendResult {
+    fn send_to_node(&mut self, node: NodeId, session: u64, message: Vec<u8>) -> SendResult {
         let Some(session) = self.sessions.active(node, session) else { return SendResult::Undeliverable };
         let sent = self.router.send(session.route.as_slice(), DONTWAIT | SNDMORE);
         if matches!(sent, Err(zmq::Error::EAGAIN | zmq::Error::EINTR)) {
             return SendResult::Later(message);
         }
         // After the routing id is accepted, the other frames must follow at once.
-        if sent.is_ok() && self.router.send(session.cipher.header().as_slice(), DONTWAIT | SNDMORE).is_ok() {
-            let encrypted = session.cipher.encrypt(&mut message);
-            let body = if encrypted { message } else { Vec::new() };
-            if self.router.send(body, DONTWAIT).is_ok() && encrypted {
-                return SendResult::Sent;
-            }
+        if sent.is_ok()
+            && self.router.send(session.cipher.header().as_slice(), DONTWAIT | SNDMORE).is_ok()
+            && send_body(&self.router, &mut session.cipher, message)
+        {
+            return SendResult::Sent;
         }
         // The node's next message sets the route again, perhaps to another connection.
         session.route.clear();
@@ -317,12 +309,8 @@ impl<Inbox: Fn(Vec<LinkMessage>) -> Result<(), Vec<LinkMessage>>> LinkThread<Inb
             let Some(dealer) = &self.dealer else { break };
             let Some(frames) = receive::<2>(&dealer.socket) else { break };
             let message = frames.ok_or(DropReason::Unreadable);
-            match message.and_then(|frames| self.on_leader_message(frames, &mut bytes)) {
-                Ok(envelopes) => {
-                    let messages = envelopes.into_iter().map(|envelope| LinkMessage::ToNode { envelope });
-                    self.backlog.extend(messages);
-                }
-                Err(why) => self.count_dropped(why),
+            if let Err(why) = message.and_then(|frames| self.on_leader_message(frames, &mut bytes)) {
+                self.count_dropped(why);
             }
             if bytes > ITERATION_BYTES {
                 break;
@@ -351,20 +339,27 @@ impl<Inbox: Fn(Vec<LinkMessage>) -> Result<(), Vec<LinkMessage>>> LinkThread<Inb
         &mut self,
         [header, mut body]: [Message; 2],
         bytes: &mut usize,
-    ) -> Result<Vec<Envelope<ToNode>>, DropReason> {
+    ) -> Result<(), DropReason> {
         *bytes += body.len();
         let (dealer, cipher) = self.leader_socket().ok_or(DropReason::Ended)?;
         let envelopes = decode::<ToNode>(cipher.decrypt(&header, &mut body)?)?;
         if envelopes.iter().any(|envelope| envelope.session != dealer.leader.session) {
             return Err(DropReason::Unreadable);
         }
-        Ok(envelopes)
+        self.backlog.extend(envelopes.into_iter().map(|envelope| LinkMessage::ToNode { envelope }));
+        Ok(())
     }
 
     fn count_dropped(&self, why: DropReason) {
         self.stats.count(why);
         tracing::debug!(?why, "broker link: a message is let go");
     }
+}
+
+/// Sends the last frame of a message, which must follow its header at once. It is encrypted in place and not copied.
+fn send_body(socket: &Socket, cipher: &mut SessionCipher, mut body: Vec<u8>) -> bool {
+    let is_encrypted = cipher.encrypt(&mut body);
+    socket.send(if is_encrypted { body } else { Vec::new() }, DONTWAIT).is_ok() && is_encrypted
 }
 
 /// Reads the next message. Returns `None` if there is none, and `Some(None)` if it does not have `FRAMES` frames.

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::net::TcpStream;
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::tcp::WriteHalf;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{Instant, timeout};
 
@@ -15,7 +16,7 @@ use super::send_queue::{OpenQueue, SendQueues};
 use super::{PortBatch, PortCodec, PortEvent, PortSide, RoutingId};
 use crate::guard::ReadAck;
 use crate::guard::connections::ConnectionId;
-use crate::guard::port::{IdentifiedPeer, PeerService, write_all};
+use crate::guard::port::{IdentifiedPeer, PeerService};
 use crate::guard::reader::CloseReason;
 use crate::guard::zmtp::{MessageReader, PeerInput, ready};
 
@@ -51,9 +52,10 @@ impl<W: PortCodec> PeerService for PortService<W> {
     fn serve<'a>(
         &'a self,
         mut peer: IdentifiedPeer<'a>,
+        writer: WriteHalf<'a>,
     ) -> Pin<Box<dyn Future<Output = CloseReason> + Send + 'a>> {
         Box::pin(async move {
-            let (side, stream) = (self.side, peer.stream);
+            let side = self.side;
             let id = RoutingId(Bytes::copy_from_slice(&peer.conn.routing_id()));
             let queue = self.queues.open(peer.conn);
             self.queues.push_command(peer.conn, ready("ROUTER", b""));
@@ -64,7 +66,7 @@ impl<W: PortCodec> PeerService for PortService<W> {
             };
             let reason = tokio::select! {
                 biased;
-                never = write(queue, stream) => match never {},
+                never = write(queue, writer) => match never {},
                 reason = read => reason,
             };
             self.deliver(&peer, 1, 0, || vec![PortEvent::Closed { side, peer: id }]).await;
@@ -97,7 +99,7 @@ impl<W: PortCodec> PortService<W> {
             self.deliver_messages(peer, id, batch).await;
             peer.reader.exclude_wait_since(began);
             if let Some(patience) = patience
-                && timeout(patience, peer.stream.peek(&mut [0])).await.is_err()
+                && timeout(patience, peer.reader.peer.peek(&mut [0])).await.is_err()
             {
                 return CloseReason::Gone;
             }
@@ -146,8 +148,8 @@ impl<W: PortCodec> PortService<W> {
 }
 
 /// Writes what waits for the peer. If that fails, what the peer has sent before is still read.
-async fn write(queue: OpenQueue<'_>, stream: &TcpStream) -> Infallible {
-    while write_all(stream, &queue.next().await).await.is_ok() {}
+async fn write(queue: OpenQueue<'_>, mut writer: WriteHalf<'_>) -> Infallible {
+    while writer.write_all(&queue.next().await).await.is_ok() {}
     drop(queue);
     std::future::pending().await
 }

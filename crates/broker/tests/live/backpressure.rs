@@ -34,16 +34,16 @@ fn a_sender_waits_while_nothing_is_taken_and_then_all_arrives_in_order() {
     });
     fixture.wait_for_stats("a quarter is held", |stats| stats.unread_bytes == UNREAD / 4);
     // Longer than the time for a message. The program causes the wait, so it does not count for the sender.
-    let held = fixture.guard().stats().unread_bytes;
+    let held = fixture.guard().stats_reader().stats().unread_bytes;
     std::thread::sleep(rules.message_timeout * 2);
-    assert_eq!(fixture.guard().stats().unread_bytes, held, "it grows no more");
+    assert_eq!(fixture.guard().stats_reader().stats().unread_bytes, held, "it grows no more");
     assert!(held <= UNREAD / 4 && !sender.is_finished());
     let read_ack = fixture.guard().read_ack();
     for number in 0..MESSAGES {
         let message = router.recv_multipart(0).expect("the next message");
         acknowledge(&read_ack, &message);
         assert!(message[1] == numbered(number), "message {number}");
-        assert!(fixture.guard().stats().unread_bytes <= UNREAD / 4);
+        assert!(fixture.guard().stats_reader().stats().unread_bytes <= UNREAD / 4);
     }
     sender.join().unwrap();
     assert_eq!(fixture.refused(Refusal::SlowMessage), 0);
@@ -75,7 +75,7 @@ fn all_senders_together_hold_what_is_allowed_and_each_gets_its_turn() {
         let number = next.entry(conn).or_insert(0);
         assert!(message[1] == numbered(*number), "message {number} of {conn:?}");
         *number += 1;
-        assert!(fixture.guard().stats().unread_bytes <= UNREAD);
+        assert!(fixture.guard().stats_reader().stats().unread_bytes <= UNREAD);
     }
     assert!(next.len() == 8 && next.values().all(|count| *count == MESSAGES), "{next:?}");
     for sender in senders {
@@ -117,13 +117,17 @@ fn what_an_ended_peer_has_sent_counts_until_it_is_taken() {
     drop(raw);
     fixture.record.closed(conn);
     fixture.wait_for_stats("the part is given back", |stats| stats.unread_bytes == 180_000);
-    assert_eq!(fixture.guard().stats().connections, 1, "its seat is taken as long as it holds something");
+    assert_eq!(
+        fixture.guard().stats_reader().stats().connections,
+        1,
+        "its seat is taken as long as it holds something"
+    );
     let read_ack = fixture.guard().read_ack();
     for left in [2, 1, 0] {
         let message = router.recv_multipart(0).expect("a whole message of the ended peer");
         assert!(message[1] == [1; 60_000]);
         acknowledge(&read_ack, &message);
-        assert_eq!(fixture.guard().stats().unread_bytes, left * 60_000);
+        assert_eq!(fixture.guard().stats_reader().stats().unread_bytes, left * 60_000);
     }
     fixture.wait_for_stats("its seat is free", |stats| stats.connections == 0);
 }
@@ -190,7 +194,7 @@ fn what_a_peer_has_sent_before_it_was_killed_arrives_although_it_cannot_be_answe
     for (byte, bytes) in [(1, 60_000), (1, 60_000), (1, 60_000), (1, 60_000), (2, 12_000), (2, 12_000)] {
         acknowledge(&read_ack, &first);
         assert!(first[1] == vec![byte; bytes]);
-        if fixture.guard().stats().unread_bytes == 0 {
+        if fixture.guard().stats_reader().stats().unread_bytes == 0 {
             break;
         }
         first = router.recv_multipart(0).expect("the next of the killed peer's messages");

@@ -49,7 +49,7 @@ fn every_end_of_an_opened_connection_is_told_once() {
     let open = RawPeer::with_handshake(fixture.address(), "DEALER");
     let silent = RawPeer::connect(fixture.address());
     let (conn, _) = fixture.record.opened(4);
-    fixture.guard.take().unwrap().close();
+    drop(fixture.guard.take().unwrap());
     fixture.record.closed(conn);
     open.read_until_closed();
     silent.read_until_closed();
@@ -86,7 +86,7 @@ fn peers_come_back_by_themselves_when_a_gate_opens_again_on_its_port() {
     for round in 1..=5 {
         let (conn, name) = fixture.record.opened(round);
         assert_eq!(name, b"stays");
-        fixture.guard.take().unwrap().close();
+        drop(fixture.guard.take().unwrap());
         assert!(TcpListener::bind(address).is_ok(), "the address is free at once");
         fixture.record.closed(conn);
         fixture.open(&address.to_string());

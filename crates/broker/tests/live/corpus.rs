@@ -43,7 +43,7 @@ fn attack(fixture: &Fixture, corpus: BTreeMap<String, Vec<u8>>) {
         attacker.join().unwrap();
     }
     fixture.wait_for_stats("all gone", |stats| stats.connections == 0);
-    let refused = fixture.guard().stats().refused.into_iter();
+    let refused = fixture.guard().stats_reader().stats().refused.into_iter();
     let refused: BTreeMap<&str, u64> =
         refused.filter(|(_, count)| *count > 0).map(|(why, count)| (why.as_str(), count)).collect();
     assert_eq!(refused, expected);

@@ -154,7 +154,7 @@ impl Fixture {
 
     /// Number of connections refused for this reason.
     pub(crate) fn refused(&self, why: Refusal) -> u64 {
-        let stats = self.guard().stats();
+        let stats = self.guard().stats_reader().stats();
         stats.refused.iter().find(|(other, _)| *other == why).unwrap().1
     }
 
@@ -162,7 +162,7 @@ impl Fixture {
     pub(crate) fn wait_for_stats(&self, what: &str, want: impl Fn(&broker::GuardStats) -> bool) {
         let deadline = Instant::now() + TIMEOUT;
         loop {
-            let stats = self.guard().stats();
+            let stats = self.guard().stats_reader().stats();
             if want(&stats) {
                 return;
             }

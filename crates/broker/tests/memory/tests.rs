@@ -96,7 +96,7 @@ fn a_program_that_takes_nothing_keeps_its_memory_whatever_is_sent() {
             }
         }
     }
-    assert!(fixture.guard().stats().unread_bytes <= 8 << 20);
+    assert!(fixture.guard().stats_reader().stats().unread_bytes <= 8 << 20);
     measure.check();
     // The guard is full but works: everything from the remaining peers arrives.
     let read_ack = fixture.guard().read_ack();
