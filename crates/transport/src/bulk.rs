@@ -11,7 +11,6 @@
 //! The answering end closes a connection when no request comes for some time.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -97,20 +96,10 @@ pub enum BulkError {
 /// Client for bulk requests to peers. Cheap to clone.
 #[derive(Clone)]
 pub struct BulkClient {
-    table: Arc<PeerTable>,
-}
-
-impl fmt::Debug for BulkClient {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("BulkClient").finish_non_exhaustive()
-    }
+    pub(super) table: Arc<PeerTable>,
 }
 
 impl BulkClient {
-    pub(super) fn new(table: Arc<PeerTable>) -> Self {
-        Self { table }
-    }
-
     /// Sends a request to a peer, after earlier requests to the same peer. The request may have at most
     /// [`BULK_REQUEST_BYTES`], the answer at most [`BULK_REPLY_BYTES`]. Dropping the future cancels the request.
     ///
@@ -149,7 +138,10 @@ impl BulkClient {
                 *slot = Some(connection);
                 response.map_err(|text| BulkError::Refused { peer, text })
             }
-            Ok(Err(end)) => Err(BulkError::Broken { peer, text: end_text(end) }),
+            Ok(Err(ConnectionEnd::Gone)) => {
+                Err(BulkError::Broken { peer, text: "the peer closed it".to_owned() })
+            }
+            Ok(Err(ConnectionEnd::Ours(text))) => Err(BulkError::Broken { peer, text }),
             Err(_) => Err(BulkError::Late(peer)),
         }
     }
@@ -164,13 +156,14 @@ impl BulkClient {
                 };
                 BulkError::Dial { peer, address, text }
             })?;
-        connection.reader.set_max_bytes(1 + BULK_REPLY_BYTES);
-        connection.reader.set_read_timeout(BULK_TIMEOUT);
+        connection.reader.max_bytes = 1 + BULK_REPLY_BYTES;
+        connection.reader.read_timeout = BULK_TIMEOUT;
         Ok(connection)
     }
 }
 
 /// The bulk connections that this node opened.
+#[derive(Default)]
 pub(super) struct BulkConnections {
     /// One slot for each peer. The task that holds its lock may send a request.
     slots: Mutex<BTreeMap<NodeId, IdleConnection>>,
@@ -180,16 +173,9 @@ pub(super) struct BulkConnections {
 /// The connection kept for a peer, if there is one.
 type IdleConnection = Arc<tokio::sync::Mutex<Option<PeerConnection>>>;
 
-impl Default for BulkConnections {
-    fn default() -> Self {
-        Self { slots: Mutex::default(), closed: watch::Sender::new(false) }
-    }
-}
-
 impl BulkConnections {
     fn slot(&self, peer: NodeId) -> IdleConnection {
-        let mut slots = self.slots.lock();
-        Arc::clone(slots.entry(peer).or_default())
+        Arc::clone(self.slots.lock().entry(peer).or_default())
     }
 
     /// Cancels all requests and closes the kept connections.
@@ -218,13 +204,6 @@ async fn exchange(
     }
 }
 
-fn end_text(end: ConnectionEnd) -> String {
-    match end {
-        ConnectionEnd::Gone => "the peer closed it".to_owned(),
-        ConnectionEnd::Ours(text) => text,
-    }
-}
-
 /// An idle connection is closed after this time.
 const BULK_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -235,8 +214,8 @@ pub(super) async fn serve(
     reader: &mut FrameReader<impl AsyncRead + Unpin>,
     writer: &mut ConnectionWriter<impl AsyncWrite + Unpin>,
 ) -> ConnectionEnd {
-    reader.set_max_bytes(1 + BULK_REQUEST_BYTES);
-    reader.set_read_timeout(BULK_IDLE_TIMEOUT);
+    reader.max_bytes = 1 + BULK_REQUEST_BYTES;
+    reader.read_timeout = BULK_IDLE_TIMEOUT;
     loop {
         let mut request = match reader.next_bytes().await {
             Ok(request) if request.first() == Some(&REQUEST) => request.freeze(),

@@ -143,13 +143,14 @@ impl ClusterKey {
         getrandom::fill(&mut nonce).ok()?;
         let cipher = ChaCha20Poly1305::new(&self.first.into());
         let tag = cipher.encrypt_in_place_detached(&nonce.into(), message, &mut []).ok()?;
-        Some(nonce.iter().chain(tag.iter()).map(|byte| format!("{byte:02x}")).collect())
+        Some(hex::encode([&nonce[..], &tag].concat()))
     }
 
     /// Checks that `proof` was made by [`ClusterKey::sign`] with an accepted key for `message`.
     #[must_use]
     pub fn verify(&self, message: &[u8], proof: &str) -> bool {
-        let Some(bytes) = decode_hex(proof).filter(|bytes| bytes.len() == NONCE_BYTES + TAG_BYTES) else {
+        let Some(bytes) = hex::decode(proof).ok().filter(|bytes| bytes.len() == NONCE_BYTES + TAG_BYTES)
+        else {
             return false;
         };
         let (nonce, tag) = bytes.split_at(NONCE_BYTES);
@@ -167,15 +168,8 @@ fn write_secret(file: &Path, text: &str) -> std::io::Result<()> {
 
 fn decode_key(line: &str) -> Result<[u8; KEY_BYTES], ClusterKeyError> {
     let base64 = || STANDARD.decode(line).or_else(|_| STANDARD_NO_PAD.decode(line)).ok();
-    let bytes = decode_hex(line).or_else(base64);
+    let bytes = hex::decode(line).ok().or_else(base64);
     bytes.and_then(|bytes| bytes.try_into().ok()).ok_or(ClusterKeyError::Format)
-}
-
-fn decode_hex(text: &str) -> Option<Vec<u8>> {
-    if !text.len().is_multiple_of(2) || !text.bytes().all(|c| c.is_ascii_hexdigit()) {
-        return None;
-    }
-    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).ok()).collect()
 }
 
 #[cfg(test)]

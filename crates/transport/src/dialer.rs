@@ -86,16 +86,13 @@ pub(super) async fn connect(
     purpose: ConnectionPurpose,
 ) -> Result<PeerConnection, DialError> {
     let stream = open(target).await?;
-    match timeout(HANDSHAKE_TIMEOUT, send_handshake(table, peer, purpose, stream)).await {
-        Err(_) => Err(DialError::Other("the handshake took too long".to_owned())),
-        Ok(Err(error)) => Err(error),
-        Ok(Ok((connection, hello))) => {
-            if let Some(event) = table.record_hello(&hello) {
-                table.notify(event).await;
-            }
-            Ok(connection)
-        }
+    let handshake = timeout(HANDSHAKE_TIMEOUT, send_handshake(table, peer, purpose, stream)).await;
+    let (connection, hello) =
+        handshake.map_err(|_| DialError::Other("the handshake took too long".to_owned()))??;
+    if let Some(event) = table.record_hello(&hello) {
+        table.notify(event).await;
     }
+    Ok(connection)
 }
 
 /// Resolves the host name and tries its addresses in turn.
@@ -129,13 +126,13 @@ async fn send_handshake(
     let mut connection =
         handshake::dial(stream, table.local_end(), HELLO_BYTES).await.map_err(|error| match error {
             HandshakeError::Refused(text) => DialError::Refused(text),
-            HandshakeError::Ended(end) => DialError::from_end(end),
+            HandshakeError::Ended(end) => end.into(),
         })?;
     let session = getrandom::u64().map_err(|error| DialError::Other(error.to_string()))?;
     let mut out = Vec::new();
     append_frame(&mut out, &Hello::new(&table.identity, purpose, peer, table.instance, session));
-    connection.writer.send(&out).await.map_err(DialError::from_end)?;
-    match connection.reader.next::<HelloReply>().await.map_err(DialError::from_end)? {
+    connection.writer.send(&out).await?;
+    match connection.reader.next::<HelloReply>().await? {
         HelloReply::Welcome(hello) => match hello.rejection_reason(&table.identity, Some(peer)) {
             None => Ok((connection, hello)),
             Some(text) => Err(DialError::Refused(text)),
@@ -144,8 +141,8 @@ async fn send_handshake(
     }
 }
 
-impl DialError {
-    fn from_end(end: ConnectionEnd) -> DialError {
+impl From<ConnectionEnd> for DialError {
+    fn from(end: ConnectionEnd) -> Self {
         match end {
             ConnectionEnd::Gone => DialError::Other("it was closed during the handshake".to_owned()),
             ConnectionEnd::Ours(text) => DialError::Other(text),

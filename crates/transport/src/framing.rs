@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::time::timeout;
 
-use crate::encryption::{Decryptor, Encryptor};
+use crate::encryption::{DecryptError, Decryptor, Encryptor};
 
 /// Maximum time between two frames. Without messages, a heartbeat is sent.
 pub(super) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
@@ -37,8 +37,8 @@ pub(super) enum ConnectionEnd {
     Ours(String),
 }
 
-impl ConnectionEnd {
-    pub(super) fn from_error(error: &io::Error) -> ConnectionEnd {
+impl From<io::Error> for ConnectionEnd {
+    fn from(error: io::Error) -> Self {
         use io::ErrorKind::{
             BrokenPipe, ConnectionAborted, ConnectionRefused, ConnectionReset, UnexpectedEof,
         };
@@ -48,6 +48,12 @@ impl ConnectionEnd {
             }
             _ => ConnectionEnd::Ours(error.to_string()),
         }
+    }
+}
+
+impl From<DecryptError> for ConnectionEnd {
+    fn from(error: DecryptError) -> Self {
+        Self::Ours(error.to_string())
     }
 }
 
@@ -84,8 +90,9 @@ pub(super) struct FrameReader<R> {
     allocated_bytes: usize,
     /// Size of the largest recent frame.
     largest_recent: usize,
-    max_bytes: usize,
-    read_timeout: Duration,
+    pub(super) max_bytes: usize,
+    /// Time without data after which the connection ends.
+    pub(super) read_timeout: Duration,
     /// Decrypts the bytes. `None` if the connection is not encrypted.
     decryptor: Option<Decryptor>,
 }
@@ -107,15 +114,6 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             read_timeout: IDLE_TIMEOUT,
             decryptor,
         }
-    }
-
-    pub(super) fn set_max_bytes(&mut self, max_bytes: usize) {
-        self.max_bytes = max_bytes;
-    }
-
-    /// Sets the time without data after which the connection ends.
-    pub(super) fn set_read_timeout(&mut self, read_timeout: Duration) {
-        self.read_timeout = read_timeout;
     }
 
     /// The next message. Skips heartbeats.
@@ -182,23 +180,15 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             }
             None => &mut self.buffer,
         };
-        match timeout(self.read_timeout, self.from.read_buf(buffer)).await {
-            Err(_) => {
-                return Err(ConnectionEnd::Ours(format!(
-                    "nothing came for {} ms",
-                    self.read_timeout.as_millis()
-                )));
-            }
-            Ok(Err(error)) => return Err(ConnectionEnd::from_error(&error)),
-            Ok(Ok(0)) => return Err(ConnectionEnd::Gone),
-            Ok(Ok(_)) => {}
+        let silent =
+            |_| ConnectionEnd::Ours(format!("nothing came for {} ms", self.read_timeout.as_millis()));
+        if timeout(self.read_timeout, self.from.read_buf(buffer)).await.map_err(silent)?? == 0 {
+            return Err(ConnectionEnd::Gone);
         }
-        match &mut self.decryptor {
-            Some(decryptor) => {
-                decryptor.decrypt(&mut self.buffer).map_err(|error| ConnectionEnd::Ours(error.to_string()))
-            }
-            None => Ok(()),
+        if let Some(decryptor) = &mut self.decryptor {
+            decryptor.decrypt(&mut self.buffer)?;
         }
+        Ok(())
     }
 }
 
@@ -236,16 +226,14 @@ impl<W: AsyncWrite + Unpin> ConnectionWriter<W> {
     /// Sends two byte strings one after the other, without copying them into one.
     pub(super) async fn send_both(&mut self, one: &[u8], other: &[u8]) -> Result<(), ConnectionEnd> {
         let Some(encryptor) = &mut self.encryptor else {
-            self.to.write_all(one).await.map_err(|error| ConnectionEnd::from_error(&error))?;
-            return self.to.write_all(other).await.map_err(|error| ConnectionEnd::from_error(&error));
+            self.to.write_all(one).await?;
+            return Ok(self.to.write_all(other).await?);
         };
         self.encrypted.clear();
         for part in [one, other] {
-            encryptor
-                .encrypt(part, &mut self.encrypted)
-                .map_err(|error| ConnectionEnd::Ours(error.to_string()))?;
+            encryptor.encrypt(part, &mut self.encrypted)?;
         }
-        self.to.write_all(&self.encrypted).await.map_err(|error| ConnectionEnd::from_error(&error))?;
+        self.to.write_all(&self.encrypted).await?;
         if self.encrypted.capacity() > KEPT_BYTES {
             self.encrypted = Vec::new();
         }

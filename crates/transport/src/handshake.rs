@@ -17,6 +17,8 @@
 //!   dialler ◀─HelloReply─── listener       Welcome(its own Hello), or Refused(reason)
 //! ```
 
+use std::io;
+
 use protocol::{Boot, ClusterId, NodeId};
 use serde::{Deserialize, Serialize};
 use snow::{Builder, HandshakeState, StatelessTransportState};
@@ -60,12 +62,12 @@ enum HeaderKind {
 impl HeaderKind {
     fn of(byte: u8) -> Option<HeaderKind> {
         let all = [
-            HeaderKind::Plain,
-            HeaderKind::Encrypted,
-            HeaderKind::KeyRequired,
-            HeaderKind::NoKey,
-            HeaderKind::OtherKey,
-            HeaderKind::OtherVersion,
+            Self::Plain,
+            Self::Encrypted,
+            Self::KeyRequired,
+            Self::NoKey,
+            Self::OtherKey,
+            Self::OtherVersion,
         ];
         all.into_iter().find(|kind| *kind as u8 == byte)
     }
@@ -112,38 +114,34 @@ fn header(kind: HeaderKind, name: &str) -> Vec<u8> {
 
 async fn read_header(stream: &mut TcpStream) -> Result<HandshakeHeader, HandshakeError> {
     let mut bytes = vec![0; HEADER_BYTES];
-    read(stream, &mut bytes).await?;
+    stream.read_exact(&mut bytes).await?;
     let (magic, rest) = bytes.split_at(MAGIC.len());
     let &[high, low, kind, name_bytes] = rest else { return Err(not_a_link()) };
     if magic != MAGIC {
         return Err(not_a_link());
     }
     let mut name = vec![0; usize::from(name_bytes)];
-    read(stream, &mut name).await?;
+    stream.read_exact(&mut name).await?;
     bytes.extend_from_slice(&name);
     // The name is unauthenticated text that is shown to people, so special characters are escaped.
     let name = String::from_utf8_lossy(&name).escape_debug().collect();
     Ok(HandshakeHeader { version: u16::from_be_bytes([high, low]), kind, name, bytes })
 }
 
-async fn read(stream: &mut TcpStream, into: &mut [u8]) -> Result<(), HandshakeError> {
-    stream
-        .read_exact(into)
-        .await
-        .map(drop)
-        .map_err(|error| HandshakeError::Ended(ConnectionEnd::from_error(&error)))
-}
-
-async fn write(stream: &mut TcpStream, bytes: &[u8]) -> Result<(), HandshakeError> {
-    stream.write_all(bytes).await.map_err(|error| HandshakeError::Ended(ConnectionEnd::from_error(&error)))
+impl From<io::Error> for HandshakeError {
+    fn from(error: io::Error) -> Self {
+        Self::Ended(error.into())
+    }
 }
 
 fn not_a_link() -> HandshakeError {
     HandshakeError::Ended(ConnectionEnd::Ours("this is no consensus link".to_owned()))
 }
 
-fn noise_error(error: snow::Error) -> HandshakeError {
-    HandshakeError::Ended(ConnectionEnd::Ours(format!("the handshake failed: {error}")))
+impl From<snow::Error> for HandshakeError {
+    fn from(error: snow::Error) -> Self {
+        Self::Ended(ConnectionEnd::Ours(format!("the handshake failed: {error}")))
+    }
 }
 
 /// Starts the Noise handshake. It also authenticates the dialler's plain header, so that changes in transit are detected.
@@ -160,18 +158,14 @@ pub(super) async fn dial(
     let mut out =
         header(if local.key.is_some() { HeaderKind::Encrypted } else { HeaderKind::Plain }, local.name);
     let prologue = out.clone();
-    let mut handshake: Option<HandshakeState> = match local.key {
-        Some(key) => Some(
-            noise_builder(key.bytes(), &prologue).and_then(Builder::build_initiator).map_err(noise_error)?,
-        ),
-        None => None,
-    };
+    let initiator = |key: &ClusterKey| noise_builder(key.bytes(), &prologue)?.build_initiator();
+    let mut handshake = local.key.map(initiator).transpose()?;
     if let Some(handshake) = &mut handshake {
         let mut first = [0; NOISE_BYTES];
-        let bytes = handshake.write_message(&[], &mut first).map_err(noise_error)?;
+        let bytes = handshake.write_message(&[], &mut first)?;
         out.extend_from_slice(&first[..bytes]);
     }
-    write(&mut stream, &out).await?;
+    stream.write_all(&out).await?;
     let reply = read_header(&mut stream).await?;
     let refused = |why: &str| HandshakeError::Refused(format!("node {:?} answered: {why}", reply.name));
     match (HeaderKind::of(reply.kind), handshake) {
@@ -186,15 +180,11 @@ pub(super) async fn dial(
         (Some(HeaderKind::OtherKey), Some(_)) => Err(refused("its cluster key is another one")),
         (Some(HeaderKind::Encrypted), Some(mut handshake)) => {
             let mut second = [0; NOISE_BYTES];
-            read(&mut stream, &mut second).await?;
+            stream.read_exact(&mut second).await?;
             handshake
                 .read_message(&second, &mut [])
                 .map_err(|_| refused("its cluster key is another one"))?;
-            Ok(connection(
-                stream,
-                Some(handshake.into_stateless_transport_mode().map_err(noise_error)?),
-                max_bytes,
-            ))
+            Ok(connection(stream, Some(handshake.into_stateless_transport_mode()?), max_bytes))
         }
         _ => Err(refused("it does not say whether its links are sealed")),
     }
@@ -222,21 +212,21 @@ pub(super) async fn accept(
         return Err(refuse(&mut stream, local, kind, &offer.name, &why).await);
     }
     let Some(key) = local.key else {
-        write(&mut stream, &header(HeaderKind::Plain, local.name)).await?;
+        stream.write_all(&header(HeaderKind::Plain, local.name)).await?;
         return Ok(connection(stream, None, max_bytes));
     };
     let mut first = [0; NOISE_BYTES];
-    read(&mut stream, &mut first).await?;
-    let Some(mut handshake) = responder(key, &offer.bytes, &first).map_err(noise_error)? else {
+    stream.read_exact(&mut first).await?;
+    let Some(mut handshake) = responder(key, &offer.bytes, &first)? else {
         let why = "its cluster key is another one";
         return Err(refuse(&mut stream, local, HeaderKind::OtherKey, &offer.name, why).await);
     };
     let mut out = header(HeaderKind::Encrypted, local.name);
     let mut second = [0; NOISE_BYTES];
-    let bytes = handshake.write_message(&[], &mut second).map_err(noise_error)?;
+    let bytes = handshake.write_message(&[], &mut second)?;
     out.extend_from_slice(&second[..bytes]);
-    write(&mut stream, &out).await?;
-    Ok(connection(stream, Some(handshake.into_stateless_transport_mode().map_err(noise_error)?), max_bytes))
+    stream.write_all(&out).await?;
+    Ok(connection(stream, Some(handshake.into_stateless_transport_mode()?), max_bytes))
 }
 
 /// Reads the dialler's first message with each accepted key. Returns `None` if it was made with none of them.
@@ -262,7 +252,7 @@ async fn refuse(
     name: &str,
     why: &str,
 ) -> HandshakeError {
-    let _ = write(stream, &header(kind, local.name)).await;
+    let _ = stream.write_all(&header(kind, local.name)).await;
     HandshakeError::Refused(format!("a node that calls itself {name:?} was refused: {why}"))
 }
 
@@ -425,7 +415,7 @@ mod version_tests {
     /// What a listener answers a dialler with this version.
     async fn answer_to(version: u16) -> (bool, HandshakeHeader) {
         let (mut dialler, listener) = connection().await;
-        write(&mut dialler, &header_of(version, HeaderKind::Plain)).await.ok().unwrap();
+        dialler.write_all(&header_of(version, HeaderKind::Plain)).await.ok().unwrap();
         let accepted = accept(listener, LOCAL, 100).await.is_ok();
         (accepted, read_header(&mut dialler).await.ok().unwrap())
     }
@@ -443,7 +433,7 @@ mod version_tests {
     async fn a_dialler_accepts_the_answer_of_its_neighbour_and_tells_both_versions_after_a_refusal() {
         for (version, kind) in [(VERSION + 1, HeaderKind::Plain), (10, HeaderKind::OtherVersion)] {
             let (dialler, mut listener) = connection().await;
-            write(&mut listener, &header_of(version, kind)).await.ok().unwrap();
+            listener.write_all(&header_of(version, kind)).await.ok().unwrap();
             match dial(dialler, LOCAL, 100).await {
                 Ok(_) => assert_eq!(kind, HeaderKind::Plain),
                 Err(HandshakeError::Refused(why)) => {

@@ -4,7 +4,7 @@
 //! ```text
 //!   dial(peers) ─▶ one dialler per peer ══ messages ══▶ the peer's listener ─▶ LinkEvent::Message
 //!   send ─▶ queue ──┘         ◀── heartbeats ──
-//!   request_bulk ───────────────── request ─────▶ BulkHandler
+//!   BulkClient ─────────────────── request ─────▶ BulkHandler
 //!                ◀──────────────── response ────
 //! ```
 //!
@@ -20,20 +20,19 @@
 //! **Does not contain:** the meaning of bulk requests, and the checks of messages (`consensus`).
 
 use std::collections::BTreeMap;
+use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fmt, io};
 
 use broker::SessionKeySink;
-use bytes::Bytes;
 use consensus::Message;
 use protocol::{Boot, ClusterId, NodeId};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinHandle;
 
-use crate::bulk::{BulkClient, BulkError, BulkHandler};
+use crate::bulk::{BulkClient, BulkHandler};
 use crate::cluster_key::ClusterKey;
 use crate::peers::{DialerState, PeerState, PeerTable};
 
@@ -131,12 +130,6 @@ pub struct LinkServices {
     pub bulk_runtime: Handle,
 }
 
-impl fmt::Debug for LinkServices {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LinkServices").finish_non_exhaustive()
-    }
-}
-
 /// The running link. Dropping it closes all connections soon. [`ConsensusLink::close`] waits for that.
 pub struct ConsensusLink {
     handle: Handle,
@@ -145,12 +138,6 @@ pub struct ConsensusLink {
     listener: JoinHandle<()>,
     task_guard: TaskGuard,
     ended: mpsc::Receiver<()>,
-}
-
-impl fmt::Debug for ConsensusLink {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ConsensusLink").field("address", &self.address).finish_non_exhaustive()
-    }
 }
 
 impl ConsensusLink {
@@ -206,14 +193,8 @@ impl ConsensusLink {
         for (node, address) in wanted {
             let peer = states.entry(node).or_default();
             match &peer.dialer {
-                Some(dialer) => {
-                    dialer.address.send_if_modified(|old| {
-                        *old != address && {
-                            *old = address;
-                            true
-                        }
-                    });
-                }
+                Some(dialer) if *dialer.address.borrow() == address => {}
+                Some(dialer) => drop(dialer.address.send_replace(address)),
                 None => peer.dialer = Some(self.start_dialer(node, address)),
             }
         }
@@ -236,7 +217,7 @@ impl ConsensusLink {
     #[must_use]
     pub fn send(&self, to: NodeId, messages: Vec<Message>) -> bool {
         let queue = self.table.peers.lock().get(&to).and_then(|peer| peer.outgoing.clone());
-        queue.is_some_and(|queue| queue.put(messages).is_ok())
+        queue.is_some_and(|queue| queue.put(messages))
     }
 
     /// Sets the wanted session of the broker link. Its key is sent to that peer now, and a new one over each new connection.
@@ -247,20 +228,7 @@ impl ConsensusLink {
     /// Returns a client for bulk requests to peers. It fails once the link is closed.
     #[must_use]
     pub fn bulk(&self) -> BulkClient {
-        BulkClient::new(Arc::clone(&self.table))
-    }
-
-    /// Sends a bulk request to a peer. See [`BulkClient::request`].
-    ///
-    /// # Errors
-    /// [`BulkError`].
-    pub fn request_bulk(
-        &self,
-        peer: NodeId,
-        request: Bytes,
-    ) -> impl Future<Output = Result<Bytes, BulkError>> + Send + 'static {
-        let bulk = self.bulk();
-        async move { bulk.request(peer, request).await }
+        BulkClient { table: Arc::clone(&self.table) }
     }
 
     /// Closes all sockets. The port is free on return. Reports no events for that.
@@ -277,11 +245,7 @@ impl ConsensusLink {
     fn end(&self) {
         self.listener.abort();
         self.table.bulk_connections.close();
-        for (_, peer) in std::mem::take(&mut *self.table.peers.lock()) {
-            if let Some(dialer) = peer.dialer {
-                dialer.task.abort();
-            }
-        }
+        std::mem::take(&mut *self.table.peers.lock()).values_mut().for_each(PeerState::stop_dialing);
     }
 }
 

@@ -130,7 +130,7 @@ async fn serve(
         table.remove_incoming_bulk(hello.node, hello.session);
         return Ok(());
     }
-    reader.set_max_bytes(MESSAGE_BYTES);
+    reader.max_bytes = MESSAGE_BYTES;
     let end = match written {
         Err(_) => ConnectionEnd::Ours("the handshake took too long".to_owned()),
         Ok(Err(end)) => end,

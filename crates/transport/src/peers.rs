@@ -264,7 +264,6 @@ pub(super) const QUEUE_BYTES: u64 = 64 << 20;
 /// Approximate maximum size of the messages that are combined into one write.
 const WRITE_BYTES: u64 = 1 << 20;
 
-#[derive(Debug)]
 pub(super) struct SendQueue {
     /// Unique number of the connection.
     pub(super) connection_id: u64,
@@ -274,7 +273,7 @@ pub(super) struct SendQueue {
     overflow: Notify,
 }
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct SendQueueState {
     /// Sent before all messages. A newer key replaces it.
     key: Option<SessionKeyMessage>,
@@ -283,30 +282,26 @@ struct SendQueueState {
     has_overflowed: bool,
 }
 
-/// The queue has overflowed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct SendQueueFull;
-
 impl SendQueue {
     pub(super) fn new(connection_id: u64) -> Self {
         Self { connection_id, state: Mutex::default(), changed: Notify::new(), overflow: Notify::new() }
     }
 
-    /// Queues messages. After an overflow, this and every later call fails.
-    pub(super) fn put(&self, messages: Vec<Message>) -> Result<(), SendQueueFull> {
+    /// Queues messages. After an overflow, this and every later call returns false.
+    pub(super) fn put(&self, messages: Vec<Message>) -> bool {
         let mut state = self.state.lock();
         let bytes: u64 = messages.iter().map(Message::bytes).sum();
         if state.has_overflowed || (state.bytes > 0 && state.bytes + bytes > QUEUE_BYTES) {
             *state = SendQueueState { has_overflowed: true, ..SendQueueState::default() };
             drop(state);
             self.overflow.notify_one();
-            return Err(SendQueueFull);
+            return false;
         }
         state.bytes += bytes;
         state.messages.extend(messages);
         drop(state);
         self.changed.notify_one();
-        Ok(())
+        true
     }
 
     /// Queues a session key. It is sent before the waiting messages.

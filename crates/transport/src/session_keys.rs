@@ -8,8 +8,6 @@
 //! A key is valid as long as the connection over which it was sent. When that ends, both ends forget the key, and the next
 //! connection brings a new key with a new tag. So late messages on the broker link have an unknown tag and are refused.
 
-use std::fmt;
-
 use broker::{KEY_BYTES, SessionKey};
 use consensus::{Message, MessageRead};
 use protocol::NodeId;
@@ -58,13 +56,8 @@ impl PeerTable {
     pub(super) fn offer_key(&self, peer: NodeId, connection_id: u64) -> Option<SessionKeyMessage> {
         let mut wanted = self.wanted.lock();
         let wanted = wanted.as_mut().filter(|wanted| wanted.peer == peer)?;
-        let tag = match getrandom::u64() {
-            Ok(tag) => tag,
-            Err(error) => {
-                tracing::error!(%error, "consensus link: drawing a key for the broker link");
-                return None;
-            }
-        };
+        let log = |error: &_| tracing::error!(%error, "consensus link: drawing a key for the broker link");
+        let tag = getrandom::u64().inspect_err(log).ok()?;
         let mut key = [0; KEY_BYTES];
         let key = match self.key.is_some() {
             true if getrandom::fill(&mut key).is_err() => return None,
@@ -121,21 +114,11 @@ pub(super) enum ListenerMessage {
     KeyConfirmed { tag: u64 },
 }
 
-/// Announces a session on the broker link, and the key that encrypts its messages.
+/// Announces a session on the broker link, and the key that encrypts its messages. Not `Debug`, so that the key cannot appear in logs.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct SessionKeyMessage {
     pub(super) session: u64,
     pub(super) tag: u64,
     /// `None` if this link is not encrypted either.
     pub(super) key: Option<[u8; KEY_BYTES]>,
-}
-
-/// Hides the key, so that it cannot appear in logs.
-impl fmt::Debug for SessionKeyMessage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SessionKeyMessage")
-            .field("session", &self.session)
-            .field("tag", &self.tag)
-            .finish_non_exhaustive()
-    }
 }

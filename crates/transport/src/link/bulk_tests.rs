@@ -1,13 +1,14 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use protocol::limits::{BULK_REPLY_BYTES, BULK_REQUEST_BYTES};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::tests::{identity, message, no_services};
 use super::*;
-use crate::bulk::BulkResponse;
+use crate::bulk::{BulkError, BulkResponse};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -75,7 +76,11 @@ fn pair(handler: TestHandler) -> Pair {
 }
 
 async fn ask(link: &ConsensusLink, request: impl Into<Bytes>) -> Result<Bytes, BulkError> {
-    timeout(TIMEOUT, link.request_bulk(NodeId(2), request.into())).await.expect("it ends")
+    timeout(TIMEOUT, link.bulk().request(NodeId(2), request.into())).await.expect("it ends")
+}
+
+async fn owned_request(bulk: BulkClient, request: Bytes) -> Result<Bytes, BulkError> {
+    bulk.request(NodeId(2), request).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -133,7 +138,7 @@ async fn a_stranger_a_dead_peer_and_another_node_are_told_apart() {
 async fn a_question_given_up_does_not_give_its_answer_to_the_next() {
     let permits = Arc::new(Semaphore::new(0));
     let pair = pair(TestHandler { permits: Some(Arc::clone(&permits)), ..TestHandler::default() });
-    let cancelled = pair.client.request_bulk(NodeId(2), Bytes::from_static(b"first"));
+    let cancelled = owned_request(pair.client.bulk(), Bytes::from_static(b"first"));
     let cancelled = tokio::spawn(cancelled);
     while pair.handler.requests.load(Ordering::SeqCst) == 0 {
         tokio::task::yield_now().await;
@@ -159,7 +164,7 @@ async fn messages_pass_while_bulk_waits_and_a_closed_link_asks_no_more() {
     let permits = Arc::new(Semaphore::new(0));
     let mut pair = pair(TestHandler { permits: Some(permits), ..TestHandler::default() });
     let bulk = pair.client.bulk();
-    let waiting = tokio::spawn(pair.client.request_bulk(NodeId(2), Bytes::from_static(b"why")));
+    let waiting = tokio::spawn(owned_request(pair.client.bulk(), Bytes::from_static(b"why")));
     while pair.handler.requests.load(Ordering::SeqCst) == 0 {
         tokio::task::yield_now().await;
     }

@@ -1,6 +1,7 @@
 use std::time::Duration;
 
 use broker::SessionKey;
+use bytes::Bytes;
 use consensus::{Entry, Kind};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener as Listener, TcpStream};
@@ -350,7 +351,8 @@ async fn a_taken_port_is_named_and_a_closed_link_leaves_its_port() {
         no_services(),
         None,
     )
-    .unwrap_err();
+    .err()
+    .unwrap();
     assert!(error.to_string().contains(&target), "{error}");
     one.link.close().await;
     ConsensusLink::start(&Handle::current(), &target, identity(1, 2), sender, no_services(), None)
