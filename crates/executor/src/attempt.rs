@@ -5,12 +5,17 @@ use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use protocol::{FailureReason, Outcome};
 use tokio::sync::watch;
 
+/// Error text of a cancelled attempt.
+pub(super) const CANCELLED: &str = "cancelled";
+
 /// How the node wants an attempt to stop. The level only rises.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum StopLevel {
     /// Keep running.
+    #[default]
     Run,
     /// Stop with a grace period and report the outcome.
     Cancel,
@@ -19,26 +24,16 @@ pub(super) enum StopLevel {
 }
 
 /// One running attempt.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct RunningAttempt {
     stop_level: watch::Sender<StopLevel>,
     supervisor_socket: Mutex<Option<Arc<UnixStream>>>,
 }
 
 impl RunningAttempt {
-    pub(super) fn new() -> Self {
-        Self { stop_level: watch::Sender::new(StopLevel::Run), supervisor_socket: Mutex::new(None) }
-    }
-
     /// Raises the stop level to `level`. Does nothing if it is already as high.
     pub(super) fn request_stop(&self, level: StopLevel) {
-        self.stop_level.send_if_modified(|current| {
-            let is_higher = level > *current;
-            if is_higher {
-                *current = level;
-            }
-            is_higher
-        });
+        self.stop_level.send_modify(|current| *current = level.max(*current));
         if level == StopLevel::Stop {
             self.close_control_pipe();
         }
@@ -50,15 +45,16 @@ impl RunningAttempt {
         let _ = self.stop_level.subscribe().wait_for(|current| *current >= level).await;
     }
 
-    /// Returns true if the stop level is at least `level`.
-    pub(super) fn is_stop_requested(&self, level: StopLevel) -> bool {
-        *self.stop_level.borrow() >= level
+    /// Waits until the attempt is cancelled, and returns the outcome of one that runs no program at that time.
+    pub(super) async fn cancelled(&self) -> Outcome {
+        self.wait_for_stop(StopLevel::Cancel).await;
+        Outcome::failure(FailureReason::Signal, CANCELLED.into())
     }
 
     /// Stores the node's end of the supervisor's socket, so that a stop reaches the supervisor without the async runtime.
     pub(super) fn set_socket(&self, socket: Arc<UnixStream>) {
         *self.supervisor_socket.lock() = Some(socket);
-        if self.is_stop_requested(StopLevel::Stop) {
+        if *self.stop_level.borrow() == StopLevel::Stop {
             self.close_control_pipe();
         }
     }

@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use nix::sys::resource::{UsageWho, getrusage};
 use protocol::{FailureReason, Outcome, parse_seconds_or_duration_ms};
 use sha2::{Digest, Sha256};
+use system::clock::thread_cpu_time;
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
-use crate::attempt::{RunningAttempt, StopLevel};
+use crate::attempt::RunningAttempt;
 use crate::supervisor::lower_priority;
 
 /// Names of the built-in classes.
@@ -56,10 +56,7 @@ fn duration_ms(class: &str, payload: &[u8]) -> Result<u64, String> {
 }
 
 async fn hash(payload: Bytes) -> Outcome {
-    let digest = |payload: &[u8]| {
-        let hex: String = Sha256::digest(payload).iter().map(|byte| format!("{byte:02x}")).collect();
-        Bytes::from(hex)
-    };
+    let digest = |payload: &[u8]| Bytes::from(format!("{:x}", Sha256::digest(payload)));
     if payload.len() < HASH_BLOCKING_BYTES {
         return Outcome::success(digest(&payload));
     }
@@ -105,7 +102,7 @@ async fn spin_cpu(ms: u64, payload: &Bytes, timeout_ms: Option<u64>, running: &R
 fn burn_cpu(ms: u64, stop: &AtomicBool) -> u64 {
     let mut number = 1_u64;
     loop {
-        let spent_ms = thread_cpu_ms();
+        let spent_ms = thread_cpu_time().as_millis() as u64;
         if spent_ms >= ms || stop.load(Ordering::Relaxed) {
             return spent_ms;
         }
@@ -115,30 +112,12 @@ fn burn_cpu(ms: u64, stop: &AtomicBool) -> u64 {
     }
 }
 
-fn thread_cpu_ms() -> u64 {
-    // This call cannot fail for the calling thread. If it did, the job would end at once instead of never.
-    getrusage(UsageWho::RUSAGE_THREAD).map_or(u64::MAX, |usage| {
-        crate::program::milliseconds(usage.user_time()) + crate::program::milliseconds(usage.system_time())
-    })
-}
-
 /// Waits until the attempt times out or is cancelled, and returns its outcome.
 async fn interrupted(timeout_ms: Option<u64>, running: &RunningAttempt) -> Outcome {
-    let limit_ms = timeout_ms.unwrap_or(u64::MAX);
-    let limit = async {
-        match timeout_ms {
-            Some(ms) => tokio::time::sleep(Duration::from_millis(ms)).await,
-            None => std::future::pending().await,
-        }
-    };
-    tokio::select! {
-        () = limit => Outcome::failure(FailureReason::Timeout, timeout_text(limit_ms)),
-        () = running.wait_for_stop(StopLevel::Cancel) => Outcome::failure(FailureReason::Signal, CANCELLED.into()),
-    }
+    let Some(ms) = timeout_ms else { return running.cancelled().await };
+    let cancelled = tokio::time::timeout(Duration::from_millis(ms), running.cancelled()).await;
+    cancelled.unwrap_or_else(|_| Outcome::failure(FailureReason::Timeout, timeout_text(ms)))
 }
-
-/// Error text of a cancelled attempt.
-pub(super) const CANCELLED: &str = "cancelled";
 
 /// Error text of an attempt that exceeded its timeout.
 pub(super) fn timeout_text(timeout_ms: u64) -> String {

@@ -35,7 +35,15 @@ impl ExecutorSettings {
         let (base, interpreter_arg) = match command {
             Some((program, args)) => {
                 let stdin = Some(spec.payload.clone());
-                (start_request(program.clone(), args.to_vec(), stdin), None)
+                (
+                    StartRequest {
+                        program: program.clone(),
+                        args: args.to_vec(),
+                        stdin,
+                        ..StartRequest::default()
+                    },
+                    None,
+                )
             }
             None => self.script(spec, &folders)?,
         };
@@ -84,8 +92,10 @@ impl ExecutorSettings {
         let mut of_user = folders.iter().map(|folder| format!("{folder}/{}", SCRIPTS[index].1));
         let interpreter = of_user.find(|path| is_program(path)).or_else(|| interpreter(index))?;
         let script = plan_script(interpreter, &payload, is_program);
-        let request = start_request(script.program, spec.args.clone(), spec.stdin.clone());
-        Some((StartRequest { script: Some(script.text), ..request }, script.first_arg))
+        let (program, args, stdin) = (script.program, spec.args.clone(), spec.stdin.clone());
+        let request =
+            StartRequest { program, args, stdin, script: Some(script.text), ..StartRequest::default() };
+        Some((request, script.first_arg))
     }
 }
 
@@ -98,19 +108,6 @@ fn interpreter(index: usize) -> Option<String> {
     let path = find_program(SCRIPTS[index].1)?;
     let _ = FOUND[index].set(path.clone());
     Some(path)
-}
-
-fn start_request(program: String, args: Vec<String>, stdin: Option<bytes::Bytes>) -> StartRequest {
-    StartRequest {
-        program,
-        script: None,
-        args,
-        env: BTreeMap::new(),
-        stdin,
-        files: BTreeMap::new(),
-        memory_bytes: 0,
-        cgroup: None,
-    }
 }
 
 /// Returns the variables that every program gets: `PATH`, language, time zone, proxies, those named by the operator in

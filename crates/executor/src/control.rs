@@ -11,7 +11,7 @@
 //! `TERM_REQUEST` alone, and reads an [`ExitReport`].
 
 use std::collections::BTreeMap;
-use std::io::{Error, ErrorKind, Read, Result, Write};
+use std::io::{Error, ErrorKind, Read, Result};
 use std::path::PathBuf;
 
 use bytes::Bytes;
@@ -23,7 +23,7 @@ pub(crate) const FRAME_BYTES: usize = 8 << 20;
 
 /// Program for the supervisor to start. The supervisor runs in the attempt's folder,
 /// which contains the program's folder [`WORK`].
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct StartRequest {
     /// Program: a path, or a name to look up in `PATH`.
     pub(crate) program: String,
@@ -146,16 +146,9 @@ pub(crate) enum MemoryKill {
 /// Encodes a message with its length in front.
 pub(crate) fn frame<T: Serialize>(value: &T) -> Result<Vec<u8>> {
     let body = postcard::to_allocvec(value).map_err(Error::other)?;
-    let length = u32::try_from(body.len()).map_err(Error::other)?;
-    if body.len() > FRAME_BYTES {
-        return Err(Error::new(
-            ErrorKind::InvalidData,
-            format!("a message of {length} bytes, more than {FRAME_BYTES}"),
-        ));
-    }
-    let mut bytes = length.to_le_bytes().to_vec();
-    bytes.extend(body);
-    Ok(bytes)
+    let length = u32::try_from(body.len()).map_err(Error::other)?.to_le_bytes();
+    body_bytes(length)?;
+    Ok([&length[..], &body].concat())
 }
 
 /// Encodes a start request for a pooled supervisor.
@@ -195,11 +188,6 @@ pub(crate) fn body_bytes(length: [u8; 4]) -> Result<usize> {
 /// Decodes the body of a message.
 pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
     postcard::from_bytes(body).map_err(Error::other)
-}
-
-/// Writes one message.
-pub(crate) fn send<T: Serialize>(to: &mut impl Write, value: &T) -> Result<()> {
-    to.write_all(&frame(value)?)
 }
 
 /// Waits for the start request of a node that starts one supervisor for each attempt.

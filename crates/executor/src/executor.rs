@@ -27,12 +27,11 @@ use worker::MissingResources;
 
 use crate::attempt::{RunningAttempt, StopLevel};
 use crate::command::search_path;
-use crate::lacks::{LackState, NoOutcome, NotStarted};
+use crate::lacks::{DISK_SPACE, LackState, NoOutcome, NotStarted};
 use crate::orphans::OrphanSessions;
 use crate::output::AttemptOutputs;
 use crate::pool::SupervisorPool;
 use crate::resource_units::ResourceUnits;
-use crate::whole_stream::StreamFolder;
 
 /// Class of shell scripts.
 pub(crate) const SHELL: &str = "sh";
@@ -78,9 +77,7 @@ pub struct ExecutorSettings {
 }
 
 /// Runs each attempt until it has ended and all its processes are gone. Dropping the executor kills all attempts without waiting.
-#[derive(Debug)]
 pub struct Executor {
-    handle: Handle,
     shared: Arc<ExecutorShared>,
 }
 
@@ -121,15 +118,6 @@ struct ExecutorState {
     stopped: bool,
 }
 
-impl std::fmt::Debug for ExecutorShared {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ExecutorShared")
-            .field("settings", &self.settings)
-            .field("state", &self.state)
-            .finish_non_exhaustive()
-    }
-}
-
 impl Executor {
     /// Kills processes left by an earlier run of this node and empties the scratch folder. Blocks until that is done.
     /// The runtime of `handle` must have timers and I/O enabled. `on_event` is called on its threads and must not block.
@@ -149,7 +137,7 @@ impl Executor {
             )
         })?;
         let shared = ExecutorShared {
-            handle: handle.clone(),
+            handle,
             units: Arc::new(ResourceUnits::new(&settings.resources)),
             supervisors: Arc::new(SupervisorPool::new(
                 settings.supervisor.clone(),
@@ -165,7 +153,7 @@ impl Executor {
             attempt_ended: Condvar::new(),
             next_serial: AtomicU64::new(0),
         };
-        Ok(Self { handle, shared: Arc::new(shared) })
+        Ok(Self { shared: Arc::new(shared) })
     }
 
     /// Returns the classes that an executor with these settings serves on this machine: the built-in classes, the configured
@@ -197,7 +185,7 @@ impl Executor {
 
     /// Reports that the disk is too full to start programs.
     pub fn disk_is_full(&self) {
-        self.shared.report_lack(NotStarted::disk_full());
+        self.shared.report_lack(NotStarted::Lacks(DISK_SPACE.to_owned()));
     }
 
     /// Starts an attempt and never blocks. Its end is reported once, after all its processes are gone. For an attempt that takes
@@ -209,7 +197,7 @@ impl Executor {
             return;
         }
         let (shared, dispatch) = (Arc::clone(&self.shared), dispatch.clone());
-        let running = Arc::new(RunningAttempt::new());
+        let running = Arc::new(RunningAttempt::default());
         {
             let mut state = shared.state.lock();
             // One lock for check and insertion: a later stop finds this attempt, an earlier stop keeps it from starting.
@@ -218,7 +206,7 @@ impl Executor {
             }
             state.running.insert(attempt, Arc::clone(&running));
         }
-        self.handle.spawn(async move {
+        self.shared.handle.spawn(async move {
             let task = tokio::spawn({
                 let shared = Arc::clone(&shared);
                 async move { shared.attempt(&dispatch, &running).await }
@@ -312,20 +300,16 @@ impl ExecutorShared {
                 Err(NoOutcome::NotStarted(missing)) => missing,
                 ended => return ended,
             };
-            let text = missing.text();
-            let is_folder = matches!(missing, NotStarted::Folder(_));
             self.report_lack(missing.clone());
             if !spec.extensions.at_most_once {
-                return Err(missing.into());
+                return Err(NoOutcome::NotStarted(missing));
             }
             // An at-most-once attempt must not move to another node. It fails, or waits until this node can start it.
-            if is_folder {
-                return Ok(Outcome::failure(FailureReason::Exit, text));
+            if let NotStarted::Folder(folder) = missing {
+                return Ok(Outcome::failure(FailureReason::Exit, format!("its node has no folder {folder}")));
             }
             tokio::select! {
-                () = running.wait_for_stop(StopLevel::Cancel) => {
-                    return Ok(Outcome::failure(FailureReason::Signal, crate::builtin::CANCELLED.into()));
-                }
+                outcome = running.cancelled() => return Ok(outcome),
                 () = tokio::time::sleep(RETRY_PAUSE) => {}
             }
         }
@@ -335,9 +319,7 @@ impl ExecutorShared {
         let (attempt, spec) = (dispatch.attempt, &dispatch.spec);
         let units = tokio::select! {
             units = self.units.take(&spec.extensions.resources) => units,
-            () = running.wait_for_stop(StopLevel::Cancel) => {
-                return Ok(Outcome::failure(FailureReason::Signal, crate::builtin::CANCELLED.into()));
-            }
+            outcome = running.cancelled() => return Ok(outcome),
         };
         let Some(mut program) = self.settings.program_spec(attempt, spec, units.variables()) else {
             let text = format!("this node does not serve the class {:?}", spec.class);
@@ -346,7 +328,7 @@ impl ExecutorShared {
         if let Some(folder) =
             spec.extensions.workdir.clone().filter(|folder| !crate::lacks::is_folder(folder))
         {
-            return Err(NotStarted::Folder(folder).into());
+            return Err(NoOutcome::NotStarted(NotStarted::Folder(folder)));
         }
         if let Some(jobs) = &self.scratch.cgroups {
             // The serial number makes each name unique, even if an attempt is started again and its old cgroup could not be removed.
@@ -354,7 +336,7 @@ impl ExecutorShared {
             program.request.cgroup =
                 Some((jobs.clone(), format!("{}.{}.{serial}", attempt.job, attempt.attempt)));
         }
-        let whole = spec.extensions.whole_output.then(|| StreamFolder(self.settings.scratch.clone()));
+        let whole = spec.extensions.whole_output.then(|| self.settings.scratch.clone());
         crate::program::run(&self.supervisors, program, running, self.outputs.open(attempt, whole)).await
     }
 }

@@ -5,12 +5,12 @@
 use std::fs;
 use std::io::Error;
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use nix::libc;
 use nix::unistd::{AccessFlags, access};
 use protocol::LossCause;
-use system::{Backoff, RESET_AFTER, free_space};
+use system::{Backoff, free_space};
 use worker::MissingResources;
 
 use crate::executor::{ExecutorEvent, ExecutorShared};
@@ -41,37 +41,9 @@ pub(super) enum NoOutcome {
     Killed(LossCause),
 }
 
-impl From<NotStarted> for NoOutcome {
-    fn from(missing: NotStarted) -> Self {
-        Self::NotStarted(missing)
-    }
-}
-
-impl NotStarted {
-    /// Returns the lack for a supervisor that could not be started. This is always the node's fault.
-    pub(super) fn without_supervisor(error: &Error) -> Self {
-        let what = lacking(error).map_or_else(|| format!("a supervisor ({error})"), str::to_owned);
-        Self::Lacks(what)
-    }
-
-    /// Returns the lack for a full disk.
-    pub(super) fn disk_full() -> Self {
-        Self::Lacks(DISK_SPACE.to_owned())
-    }
-
-    fn into_lack(self) -> String {
-        match self {
-            Self::Lacks(what) | Self::Folder(what) => what,
-        }
-    }
-
-    /// Returns the text for an attempt that must not move to another node.
-    pub(super) fn text(&self) -> String {
-        match self {
-            Self::Lacks(what) => format!("its node lacks {what}"),
-            Self::Folder(folder) => format!("its node has no folder {folder}"),
-        }
-    }
+/// Returns what a node lacks that could not start a supervisor. This is always the node's fault.
+pub(super) fn without_supervisor(error: &Error) -> String {
+    lacking(error).map_or_else(|| format!("a supervisor ({error})"), str::to_owned)
 }
 
 /// Returns what the node lacks when a system call fails with this error. Returns `None` if the error has another cause.
@@ -92,23 +64,11 @@ pub(super) fn is_folder(path: &str) -> bool {
 }
 
 /// What the node lacks now, and the state of the repeated checks.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct LackState {
     lacks: MissingResources,
     is_checking: bool,
     backoff: Backoff,
-    complete_since: Option<Instant>,
-}
-
-impl Default for LackState {
-    fn default() -> Self {
-        Self {
-            lacks: MissingResources::default(),
-            is_checking: false,
-            backoff: Backoff::new(),
-            complete_since: None,
-        }
-    }
 }
 
 impl ExecutorShared {
@@ -130,9 +90,7 @@ impl ExecutorShared {
             (self.on_event)(ExecutorEvent::Lacks(state.lacks.clone()));
         }
         if !std::mem::replace(&mut state.is_checking, true) {
-            if state.complete_since.take().is_none_or(|since| since.elapsed() > RESET_AFTER) {
-                state.backoff = Backoff::new();
-            }
+            state.backoff.failed();
             self.handle.spawn(check_repeatedly(Arc::downgrade(self)));
         }
     }
@@ -141,7 +99,7 @@ impl ExecutorShared {
     async fn check_lacks(self: &Arc<Self>) -> bool {
         let known = self.lacks.lock().lacks.clone();
         let for_all = match &known.for_all {
-            Some(_) => self.try_to_start().await.err().map(|missing| missing.into_lack()),
+            Some(_) => self.try_to_start().await.err(),
             None => None,
         };
         let folders = known.folders.iter().filter(|folder| !is_folder(folder)).cloned().collect();
@@ -159,18 +117,18 @@ impl ExecutorShared {
         }
         if is_complete {
             state.is_checking = false;
-            state.complete_since = Some(Instant::now());
+            state.backoff.recovered();
         }
         !is_complete
     }
 
-    /// Checks the free disk space and starts a further supervisor.
-    async fn try_to_start(&self) -> Result<(), NotStarted> {
+    /// Checks the free disk space and starts a further supervisor. The error is what the node lacks.
+    async fn try_to_start(&self) -> Result<(), String> {
         if free_space(&self.scratch.attempts).is_some_and(|space| space.free_bytes < 2 * MIN_FREE_BYTES) {
-            return Err(NotStarted::disk_full());
+            return Err(DISK_SPACE.to_owned());
         }
         let supervisor = self.supervisors.start_supervisor().await;
-        self.supervisors.give_back(supervisor.map_err(|error| NotStarted::without_supervisor(&error))?).await;
+        self.supervisors.give_back(supervisor.map_err(|error| without_supervisor(&error))?).await;
         Ok(())
     }
 }

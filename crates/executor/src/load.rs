@@ -19,12 +19,12 @@ use std::time::{Duration, Instant};
 use nix::errno::Errno;
 use nix::sched::{CpuSet, sched_getaffinity};
 use nix::sys::wait::{Id, WaitPidFlag, waitid};
-use nix::unistd::Pid;
+use nix::unistd::{Pid, getpid};
 use protocol::{Load, parse_milli};
 use sysinfo::{MemoryRefreshKind, System};
 
 use crate::node_cgroup::NodeCgroup;
-use crate::processes::{stat, tree};
+use crate::processes::{PROC, stat, tree};
 
 /// Shortest time between two measurements of processor time. An earlier call returns the last value.
 const LEAST_INTERVAL: Duration = Duration::from_millis(20);
@@ -36,8 +36,9 @@ const MAX_DIPS: u32 = 8;
 #[derive(Debug)]
 pub struct LoadMeter {
     cgroup: NodeCgroup,
-    host: HostLoad,
-    pressure: PressureReader,
+    proc: PathBuf,
+    cores_milli: u32,
+    system: Option<System>,
     data: PathBuf,
     last_sample: Option<CpuSample>,
     dips: u32,
@@ -58,12 +59,12 @@ impl LoadMeter {
     /// those of the real machine. Disk space is measured for the folder `data`.
     #[must_use]
     pub fn new(root: &Path, data: &Path) -> Self {
-        let data = data.to_path_buf();
         Self {
             cgroup: NodeCgroup::new(root),
-            host: HostLoad::new(root),
-            pressure: PressureReader::new(root),
-            data,
+            proc: root.join("proc"),
+            cores_milli: cores().saturating_mul(1_000),
+            system: System::new().ok(),
+            data: data.to_path_buf(),
             last_sample: None,
             dips: 0,
             smoothed_milli: 0,
@@ -73,11 +74,12 @@ impl LoadMeter {
     /// Returns the current load. Processor use is the average since the last call, slightly smoothed, and 0 at the
     /// first call. Takes less than a millisecond.
     pub fn load(&mut self) -> Load {
-        let (memory_used_bytes, memory_total_bytes) = self.memory();
-        let cores_milli = self.host.cores_milli();
+        let host = self.memory_bytes();
+        let (memory_used_bytes, memory_total_bytes) = self.cgroup.memory_bytes(host.1).unwrap_or(host);
+        let cores_milli = self.cores_milli;
         let (used, cpu_total_milli) = match self.cgroup.cpu(cores_milli) {
             Some(cpu) => ((cpu.used_us, Some(cpu.file)), cpu.quota_milli),
-            None => ((self.host.used_us(), None), cores_milli),
+            None => ((self.used_us(), None), cores_milli),
         };
         // A quota holds only on average, so the use may exceed it for a moment. It cannot exceed the number of cores.
         self.measure(Instant::now(), used.0, used.1, cores_milli);
@@ -89,14 +91,9 @@ impl LoadMeter {
             memory_total_bytes,
             disk_free_bytes: disk.map_or(0, |space| space.free_bytes),
             disk_total_bytes: disk.map_or(0, |space| space.total_bytes),
-            cpu_pressure_permille: self.pressure.permille(&self.cgroup, "cpu"),
-            memory_pressure_permille: self.pressure.permille(&self.cgroup, "memory"),
+            cpu_pressure_permille: self.pressure_permille("cpu"),
+            memory_pressure_permille: self.pressure_permille("memory"),
         }
-    }
-
-    fn memory(&mut self) -> (u64, u64) {
-        let (host_used, host_total) = self.host.memory_bytes();
-        self.cgroup.memory_bytes(host_total).unwrap_or((host_used, host_total))
     }
 
     fn measure(&mut self, at: Instant, used_us: u64, source: Option<PathBuf>, max_milli: u32) {
@@ -143,32 +140,8 @@ fn cores() -> u32 {
     u32::try_from(count).unwrap_or(u32::MAX).max(1)
 }
 
-#[derive(Debug)]
-struct HostLoad {
-    proc: PathBuf,
-    /// True if `proc` is the kernel's own folder, false for a folder made by a test.
-    is_real: bool,
-    own_pid: i32,
-    cores_milli: u32,
-    system: Option<System>,
-}
-
-impl HostLoad {
-    fn new(root: &Path) -> Self {
-        Self {
-            proc: root.join("proc"),
-            is_real: root == Path::new("/"),
-            own_pid: nix::unistd::getpid().as_raw(),
-            cores_milli: cores().saturating_mul(1_000),
-            system: System::new().ok(),
-        }
-    }
-
-    /// Returns the number of cores that this process may run on, in thousandths.
-    fn cores_milli(&self) -> u32 {
-        self.cores_milli
-    }
-
+/// What the kernel says about the machine and about the processes of this node.
+impl LoadMeter {
     /// Returns used and total memory of the machine. Memory that is not available counts as used. Returns zeros if unknown.
     fn memory_bytes(&mut self) -> (u64, u64) {
         let Some(system) = &mut self.system else { return (0, 0) };
@@ -180,33 +153,21 @@ impl HostLoad {
     /// Returns the processor time of this process and all its descendants, including ended ones. The time of a reaped process
     /// moves to its parent's sum. Parents are read first, so a move during the reads may be missed once but never counts twice.
     fn used_us(&self) -> u64 {
-        let alone = self.is_real && has_no_children();
-        let processes = if alone { vec![self.own_pid] } else { tree(&self.proc, self.own_pid, PROCESSES) };
+        let (own_pid, alone) = (getpid().as_raw(), self.proc == Path::new(PROC) && has_no_children());
+        let processes = if alone { vec![own_pid] } else { tree(&self.proc, own_pid, PROCESSES) };
         let ticks = processes.iter().filter_map(|pid| {
             let stat = stat(&self.proc, *pid)?;
             Some(stat.own_ticks + stat.ended_children_ticks)
         });
         ticks.sum::<u64>().saturating_mul(TICK_US)
     }
-}
-
-/// Reads the pressure of this node's cgroup (version 2), or of the machine if the cgroup has no such files.
-#[derive(Debug)]
-struct PressureReader {
-    machine_folder: PathBuf,
-}
-
-impl PressureReader {
-    fn new(root: &Path) -> Self {
-        Self { machine_folder: root.join("proc/pressure") }
-    }
 
     /// Returns the share of the last ten seconds in which a task waited for `what` (`cpu`,
-    /// `memory`), in permille. Returns 0 if unknown.
-    fn permille(&self, cgroup: &NodeCgroup, what: &str) -> u32 {
-        let own = cgroup.folder().map(|folder| folder.join(format!("{what}.pressure")));
-        let files = own.into_iter().chain([self.machine_folder.join(what)]);
-        files.into_iter().find_map(|file| some_avg10_permille(&fs::read_to_string(file).ok()?)).unwrap_or(0)
+    /// `memory`), in permille: in this node's cgroup (version 2), or else on the machine. Returns 0 if unknown.
+    fn pressure_permille(&self, what: &str) -> u32 {
+        let own = self.cgroup.folder().map(|folder| folder.join(format!("{what}.pressure")));
+        let mut files = own.into_iter().chain([self.proc.join("pressure").join(what)]);
+        files.find_map(|file| some_avg10_permille(&fs::read_to_string(file).ok()?)).unwrap_or(0)
     }
 }
 

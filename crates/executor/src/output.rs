@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -15,7 +16,7 @@ use tokio::task::spawn_blocking;
 
 use super::head_and_tail::{HeadAndTail, Output, Overflow};
 use super::progress::ReportedProgress;
-use super::whole_stream::{StreamFile, StreamFolder};
+use super::whole_stream::StreamFile;
 
 /// Time after its end, or after it was last read, for which the whole output of an attempt is kept.
 const WHOLE_OUTPUT_KEPT: Duration = Duration::from_secs(600);
@@ -69,7 +70,7 @@ impl AttemptOutputs {
     }
 
     /// Starts to capture the output of an attempt. With a folder, all of it is kept.
-    pub(super) fn open(&self, attempt: AttemptRef, whole: Option<StreamFolder>) -> Arc<OutputCapture> {
+    pub(super) fn open(&self, attempt: AttemptRef, whole: Option<PathBuf>) -> Arc<OutputCapture> {
         let capture = Arc::new(OutputCapture::new(whole));
         self.open.lock().insert(attempt, Arc::clone(&capture));
         self.started.send_modify(|begun| *begun += 1);
@@ -177,7 +178,7 @@ struct Stream {
 }
 
 impl Stream {
-    fn new(head_bytes: usize, tail_bytes: usize, whole: Option<StreamFolder>) -> Self {
+    fn new(head_bytes: usize, tail_bytes: usize, whole: Option<PathBuf>) -> Self {
         Self {
             memory: Mutex::new(HeadAndTail::new(head_bytes, tail_bytes, whole.is_some())),
             file: whole.map(|folder| Arc::new(StreamFile::new(folder))),
@@ -202,7 +203,7 @@ impl Stream {
 }
 
 impl OutputCapture {
-    fn new(whole: Option<StreamFolder>) -> Self {
+    fn new(whole: Option<PathBuf>) -> Self {
         Self {
             stdout: Stream::new(OUTPUT_HEAD_BYTES, OUTPUT_TAIL_BYTES, whole.clone()),
             stderr: Stream::new(0, STDERR_TAIL_BYTES, whole),
@@ -297,7 +298,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let outputs = AttemptOutputs::default();
         let attempt = AttemptRef { job: protocol::JobId(1), attempt: 1 };
-        let capture = outputs.open(attempt, Some(StreamFolder(folder.path().to_path_buf())));
+        let capture = outputs.open(attempt, Some(folder.path().to_path_buf()));
         let printed: Vec<u8> = (0..3_000_000_u32).map(|at| (at % 251) as u8).collect();
         for piece in printed.chunks(60_000) {
             capture.append(piece, false).await;

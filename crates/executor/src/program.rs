@@ -4,16 +4,15 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use nix::sys::time::{TimeVal, TimeValLike};
 use protocol::{AttemptEnd, FailureReason, LossCause, Outcome};
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::builtin::{CANCELLED, silence_error, timeout_text};
-use super::lacks::{NoOutcome, NotStarted};
-use crate::attempt::{RunningAttempt, StopLevel};
+use super::builtin::{silence_error, timeout_text};
+use super::lacks::{NoOutcome, NotStarted, without_supervisor};
+use crate::attempt::{CANCELLED, RunningAttempt, StopLevel};
 use crate::control::{self, AttemptReport, ExitReport, MemoryKill, StartOptions, StartRequest};
 use crate::output::OutputCapture;
 use crate::output_files;
@@ -48,11 +47,6 @@ pub(super) struct ProgramLimits {
     pub(super) quiet_ms: Option<u64>,
 }
 
-/// Converts a kernel time to whole milliseconds.
-pub(crate) fn milliseconds(time: TimeVal) -> u64 {
-    u64::try_from(time.num_milliseconds()).unwrap_or(0)
-}
-
 /// Runs a program to its end. When this returns, all its processes and files are gone.
 pub(super) async fn run(
     pool: &Arc<SupervisorPool>,
@@ -72,15 +66,13 @@ pub(super) async fn run(
     };
     let started = pool.start(&message).await;
     drop(message);
-    let (mut supervisor, pipes) = started.map_err(|error| NotStarted::without_supervisor(&error))?;
+    let lacks = |what| NoOutcome::NotStarted(NotStarted::Lacks(what));
+    let (mut supervisor, pipes) = started.map_err(|error| lacks(without_supervisor(&error)))?;
     running.set_socket(supervisor.stop_socket());
     let watched = async {
         let usage = watch(&mut supervisor, limits, &capture, running).await;
-        if usage
-            .report
-            .as_ref()
-            .is_none_or(|report| matches!(report.exit, ExitReport::Ended { left: true, .. }))
-        {
+        let exit = usage.report.as_ref().map(|report| &report.exit);
+        if matches!(exit, None | Some(ExitReport::Ended { left: true, .. })) {
             supervisor.kill_left_processes().await;
         }
         usage
@@ -91,7 +83,7 @@ pub(super) async fn run(
     let is_folder_clean = report.as_ref().is_some_and(|report| report.is_folder_clean);
     let is_reusable = report.as_ref().is_some_and(|report| report.is_reusable);
     let result = match report.map(|report| report.exit) {
-        Some(ExitReport::Lacks { what }) => Err(NotStarted::Lacks(what).into()),
+        Some(ExitReport::Lacks { what }) => Err(lacks(what)),
         Some(ExitReport::Ended { memory: Some(MemoryKill::Kernel), .. }) if kill_reason.is_none() => {
             Err(NoOutcome::Killed(LossCause::OutOfMemory))
         }

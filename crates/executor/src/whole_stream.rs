@@ -18,14 +18,10 @@ const CHECK_BYTES: u64 = 16 << 20;
 /// Numbers the files, whose names exist for a moment.
 static FILES: AtomicU64 = AtomicU64::new(0);
 
-/// Where streams are kept as a whole.
-#[derive(Clone, Debug)]
-pub(crate) struct StreamFolder(pub(crate) PathBuf);
-
 /// The end of a stream, from its first byte in the file on.
 #[derive(Debug)]
 pub(crate) struct StreamFile {
-    folder: StreamFolder,
+    folder: PathBuf,
     state: Mutex<State>,
 }
 
@@ -44,7 +40,7 @@ enum State {
 }
 
 impl StreamFile {
-    pub(crate) fn new(folder: StreamFolder) -> Self {
+    pub(crate) fn new(folder: PathBuf) -> Self {
         Self { folder, state: Mutex::default() }
     }
 
@@ -53,12 +49,12 @@ impl StreamFile {
         let opened = match &*self.state.lock() {
             State::Lost => return,
             State::Open { file, first, .. } => Ok((Arc::clone(file), *first)),
-            State::Empty => self.folder.create().map(|file| (Arc::new(file), at)),
+            State::Empty => create(&self.folder).map(|file| (Arc::new(file), at)),
         };
         let written = opened.and_then(|(file, first)| {
             let position = at - first;
             if position / CHECK_BYTES != (position + bytes.len() as u64) / CHECK_BYTES {
-                self.folder.check_room()?;
+                check_room(&self.folder)?;
             }
             file.write_all_at(bytes, position)?;
             Ok(State::Open { file, first, end: at + bytes.len() as u64 })
@@ -91,25 +87,19 @@ impl StreamFile {
     }
 }
 
-impl StreamFolder {
-    fn create(&self) -> io::Result<File> {
-        self.check_room()?;
-        let path = self.0.join(format!("stream-{}", FILES.fetch_add(1, Ordering::Relaxed)));
-        let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
-        fs::remove_file(&path)?;
-        Ok(file)
-    }
-
-    fn check_room(&self) -> io::Result<()> {
-        match free_bytes(&self.0) {
-            Some(free) if free < LEAST_FREE_BYTES => Err(io::Error::from(io::ErrorKind::StorageFull)),
-            _ => Ok(()),
-        }
-    }
+fn create(folder: &Path) -> io::Result<File> {
+    check_room(folder)?;
+    let path = folder.join(format!("stream-{}", FILES.fetch_add(1, Ordering::Relaxed)));
+    let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
+    fs::remove_file(&path)?;
+    Ok(file)
 }
 
-fn free_bytes(folder: &Path) -> Option<u64> {
-    system::free_space(folder).map(|space| space.free_bytes)
+fn check_room(folder: &Path) -> io::Result<()> {
+    match system::free_space(folder) {
+        Some(space) if space.free_bytes < LEAST_FREE_BYTES => Err(io::ErrorKind::StorageFull.into()),
+        _ => Ok(()),
+    }
 }
 
 #[cfg(test)]
@@ -119,7 +109,7 @@ mod tests {
     #[test]
     fn a_stream_is_read_from_any_offset_and_leaves_no_file() {
         let folder = tempfile::tempdir().unwrap();
-        let stream = StreamFile::new(StreamFolder(folder.path().to_path_buf()));
+        let stream = StreamFile::new(folder.path().to_path_buf());
         assert_eq!((stream.read(100, 5).unwrap(), stream.is_used()), (Bytes::new(), false));
         stream.append(100, b"0123456");
         stream.append(107, b"789");
@@ -133,7 +123,7 @@ mod tests {
 
     #[test]
     fn without_a_folder_the_stream_is_said_to_be_lost() {
-        let stream = StreamFile::new(StreamFolder(PathBuf::from("/nonexistent")));
+        let stream = StreamFile::new(PathBuf::from("/nonexistent"));
         stream.append(0, b"x");
         stream.append(1, b"y");
         assert!(stream.read(0, 1).is_err());

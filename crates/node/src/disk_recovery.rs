@@ -4,34 +4,15 @@
 use std::time::Instant;
 
 use storage::{DataDir, DiskError, DiskHealthState, Identity, LoadedState};
-use system::{Backoff, RESET_AFTER};
 use tokio::runtime::Handle;
 
 use crate::error::NodeError;
 use crate::lifecycle::Lifecycle;
 
-/// Pauses between probes of the disk, and its last recovery.
-#[derive(Debug)]
-pub(crate) struct DiskRecovery {
-    backoff: Backoff,
-    /// When the disk last recovered.
-    recovered_at: Option<Instant>,
-}
-
-impl DiskRecovery {
-    pub(crate) fn new() -> Self {
-        Self { backoff: Backoff::new(), recovered_at: None }
-    }
-}
-
 impl Lifecycle {
     /// Handles a disk error. From here on nothing is acknowledged, and requests are answered with the reason.
     pub(crate) fn disk_failed(&mut self, why: &str) {
-        let was_stable =
-            self.disk_recovery.recovered_at.take().is_none_or(|since| since.elapsed() > RESET_AFTER);
-        if was_stable {
-            self.disk_recovery.backoff = Backoff::new();
-        }
+        self.disk_backoff.failed();
         self.context.handle.disk.set(Some(DiskHealthState::Failed { why: why.to_owned() }));
         tracing::error!(
             name: "disk-failed",
@@ -50,7 +31,7 @@ impl Lifecycle {
     ) -> Result<Option<LoadedState>, NodeError> {
         let since = Instant::now();
         loop {
-            let pause = self.disk_recovery.backoff.next_pause();
+            let pause = self.disk_backoff.next_pause();
             if self.run_while_offline(tokio::time::sleep(pause)).await.is_none() {
                 return Ok(None);
             }
@@ -88,7 +69,7 @@ impl Lifecycle {
     }
 
     fn on_disk_recovered(&mut self, since: Instant) {
-        self.disk_recovery.recovered_at = Some(Instant::now());
+        self.disk_backoff.recovered();
         self.context.handle.disk.set(None);
         tracing::info!(
             name: "disk-well",

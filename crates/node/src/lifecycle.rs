@@ -12,10 +12,10 @@ use std::sync::Arc;
 
 use protocol::Answer;
 use storage::{ClosingWal, DataDir, History, Identity, LoadedState};
+use system::Backoff;
 use tokio::runtime::Handle;
 use worker::RequestOutcome;
 
-use crate::disk_recovery::DiskRecovery;
 use crate::error::NodeError;
 use crate::event_loop::{EventLoop, StopReason};
 use crate::handle::NodeContext;
@@ -32,7 +32,8 @@ pub(crate) struct Lifecycle {
     pub(crate) signals: NodeSignals,
     /// The next run follows a `/stop`.
     was_stopped: bool,
-    pub(crate) disk_recovery: DiskRecovery,
+    /// Pauses between probes of a failed disk.
+    pub(crate) disk_backoff: Backoff,
 }
 
 /// State of the data folder before a run.
@@ -70,7 +71,7 @@ enum Interrupt {
 
 impl Lifecycle {
     pub(crate) fn new(context: NodeContext, signals: NodeSignals) -> Self {
-        Self { context, signals, was_stopped: false, disk_recovery: DiskRecovery::new() }
+        Self { context, signals, was_stopped: false, disk_backoff: Backoff::default() }
     }
 
     /// Serves until the process must exit. Sockets and child processes use the runtime of `handle`.

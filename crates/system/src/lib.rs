@@ -12,7 +12,7 @@ mod random;
 pub mod threads;
 mod waker;
 
-pub use backoff::{Backoff, RESET_AFTER};
+pub use backoff::Backoff;
 pub use free_space::{FreeSpace, free_space};
 pub use ids::{IdError, IdGenerator};
 pub use random::{random_u64, random_u128};

@@ -1,6 +1,6 @@
 //! Messages from the node to its supervisor, and signals to the supervisor process.
 
-use std::io::{Error, ErrorKind, Read, Result};
+use std::io::{Error, ErrorKind, Read, Result, Write};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 
@@ -147,6 +147,6 @@ impl NodeConnection {
 
     /// Sends a report. Fails if the node is gone or has closed its socket.
     pub(super) fn send(&mut self, report: &impl Serialize) -> Result<()> {
-        control::send(&mut self.socket, report)
+        self.socket.write_all(&control::frame(report)?)
     }
 }
