@@ -2,14 +2,15 @@
 //!
 //! The consensus link carries the requests. Each source defines the format of its answers.
 
-use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use protocol::{NodeId, codec};
 use serde::{Deserialize, Serialize};
-use storage::SyncRequest;
+use storage::{History, SnapshotDir, SyncRequest};
 use transport::{BulkHandler, BulkResponse};
+
+use crate::snapshots::{self, RecentReads};
 
 /// A request for bulk data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,60 +34,50 @@ impl BulkRequest {
     }
 }
 
-/// Answers one kind of request. It must not block: blocking work belongs on another task or thread.
-pub type BulkSource = Arc<dyn Fn(NodeId, BulkRequest) -> BulkResponse + Send + Sync>;
-
-/// Sources of bulk data. Requests without a source are refused.
-#[derive(Clone, Default)]
-pub struct BulkSources {
-    /// Answers [`BulkRequest::Snapshot`].
-    pub snapshots: Option<BulkSource>,
-    /// Answers [`BulkRequest::History`].
-    pub history: Option<BulkSource>,
-}
-
-impl fmt::Debug for BulkSources {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("BulkSources")
-            .field("snapshots", &self.snapshots.is_some())
-            .field("archive", &self.history.is_some())
-            .finish()
-    }
+/// Answers the requests of peers.
+pub(crate) struct BulkSources {
+    pub(crate) snapshots: SnapshotDir,
+    pub(crate) recent_reads: Arc<RecentReads>,
+    pub(crate) history: History,
 }
 
 impl BulkHandler for BulkSources {
-    fn respond(&self, from: NodeId, bytes: Bytes) -> BulkResponse {
-        let Ok(request) = codec::decode::<BulkRequest>(&bytes) else {
-            return refuse("the question is none that is known here");
-        };
-        let source = match request {
-            BulkRequest::Snapshot { .. } => &self.snapshots,
-            BulkRequest::History(_) => &self.history,
-        };
-        source.as_ref().map_or_else(|| refuse("not kept here"), |source| source(from, request))
+    fn respond(&self, _: NodeId, bytes: Bytes) -> BulkResponse {
+        match codec::decode(&bytes) {
+            Ok(BulkRequest::Snapshot { index, offset }) => {
+                self.recent_reads.record();
+                Box::pin(snapshots::read_part(self.snapshots.clone(), index, offset))
+            }
+            Ok(BulkRequest::History(request)) => {
+                let history = self.history.clone();
+                Box::pin(async move { history.answer(request).await.map_err(|error| error.to_string()) })
+            }
+            Err(_) => Box::pin(async { Err("the question is none that is known here".to_owned()) }),
+        }
     }
-}
-
-fn refuse(text: &'static str) -> BulkResponse {
-    Box::pin(async move { Err(text.to_owned()) })
 }
 
 #[cfg(test)]
 mod tests {
+    use protocol::ClusterId;
+
     use super::*;
 
     #[tokio::test]
-    async fn a_question_goes_to_its_shelf_and_what_has_none_is_not_kept_here() {
-        let history: BulkSource = Arc::new(|from, request| {
-            Box::pin(async move { Ok(Bytes::from(format!("{} asks {request:?}", from.0))) })
-        });
-        let sources = BulkSources { history: Some(history), ..BulkSources::default() };
-        let request = BulkRequest::History(SyncRequest::Ends { after: 7, upto: 100 });
-        let answer = sources.respond(NodeId(3), request.encode()).await.unwrap();
-        assert_eq!(answer, format!("3 asks {request:?}"));
-        let request = BulkRequest::Snapshot { index: 1, offset: 0 };
-        assert_eq!(sources.respond(NodeId(3), request.encode()).await, Err("not kept here".to_owned()));
+    async fn a_question_goes_to_its_source_and_an_unknown_one_is_refused() {
+        let folder = tempfile::tempdir().unwrap();
+        let identity = storage::Identity { cluster: ClusterId(1), node: NodeId(1), founder: NodeId(1) };
+        let history = History::open(folder.path(), identity.cluster).await.unwrap();
+        let snapshots = SnapshotDir::of(folder.path(), identity);
+        let sources = BulkSources { snapshots, recent_reads: Arc::default(), history: history.clone() };
+        let ends = SyncRequest::Ends { after: 7, upto: 100 };
+        let answer = sources.respond(NodeId(3), BulkRequest::History(ends).encode()).await;
+        assert_eq!(answer, history.answer(ends).await.map_err(|error| error.to_string()));
+        let answer = sources.respond(NodeId(3), BulkRequest::Snapshot { index: 1, offset: 0 }.encode()).await;
+        assert_eq!(answer, Err("there is no snapshot at index 1 any more".to_owned()));
+        assert!(sources.recent_reads.is_recent());
         let answer = sources.respond(NodeId(3), Bytes::from_static(&[0xff; 9])).await;
         assert!(answer.unwrap_err().contains("none that is known"));
+        history.close().await;
     }
 }

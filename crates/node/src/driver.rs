@@ -26,9 +26,9 @@ use crate::log_lines::EventLogger;
 use crate::membership;
 use crate::observer::Observer;
 use crate::settings::Settings;
-use crate::snapshots::{self, RecentReads, SnapshotEvent, SnapshotManager};
+use crate::snapshots::{RecentReads, SnapshotEvent, SnapshotManager};
 use crate::webhooks::WebhookFeed;
-use history_feed::{HistoryFeed, history_source};
+use history_feed::HistoryFeed;
 use outbox::Outbox;
 use ports::{LAB_REQUESTS, RECODEX_REQUESTS};
 use replies::PendingReplies;
@@ -100,8 +100,9 @@ impl Driver {
         let me = own_member(&settings, identity.node, boot);
         let (files, reads) = (SnapshotDir::of(&settings.data, identity), Arc::<RecentReads>::default());
         let sources = BulkSources {
-            snapshots: Some(snapshots::snapshot_source(files.clone(), Arc::clone(&reads))),
-            history: Some(history_source(history.clone())),
+            snapshots: files.clone(),
+            recent_reads: Arc::clone(&reads),
+            history: history.clone(),
         };
         let events = senders.snapshots.clone();
         let snapshots = SnapshotManager::new(handle, files, events, settings.snapshot_bytes, reads);
@@ -163,7 +164,7 @@ impl Driver {
 
     /// Starts the job history and the names of members with the ledger that was read from disk.
     pub(crate) fn begin_history(&mut self, ledger: &master::Ledger) {
-        self.observer.remember_members(ledger);
+        self.observer.logger.remember(ledger);
         self.history_feed.begin(ledger);
     }
 
@@ -248,18 +249,23 @@ impl Driver {
     /// Announces that `/stop` ends this run.
     pub(crate) fn stopped(&self) {
         self.pubsub.publish_stopping();
-        self.observer.stopped();
+        self.observer.logger.stopped();
     }
 
     /// Gives the last answers, and logs that the process exits while `running` attempts are unfinished.
     pub(crate) fn left(&mut self, running: usize) {
         self.replies.answer_accepted();
-        self.observer.left(running);
+        match running {
+            0 => tracing::info!(name: "left", "has left"),
+            _ => {
+                tracing::warn!(name: "left", "has left; {running} attempts end unfinished and will run again")
+            }
+        }
     }
 
     /// Logs that this run follows a `/stop`.
     pub(crate) fn resumed(&self) {
-        self.observer.resumed();
+        self.observer.logger.resumed();
     }
 
     /// Starts an iteration. Returns true if the events of all jobs have a reader.
@@ -288,7 +294,7 @@ impl Driver {
                 }
                 Output::ToNode { to, envelope } => outbox.add_for_node(&self.broker, to, &envelope),
                 Output::Run(dispatch) => {
-                    self.observer.started(dispatch.attempt.job);
+                    self.observer.logger.started(dispatch.attempt.job);
                     self.executor.run(&dispatch);
                 }
                 Output::Kill(attempt) => self.executor.kill(attempt),

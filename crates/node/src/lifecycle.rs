@@ -11,7 +11,7 @@
 use std::sync::Arc;
 
 use protocol::Answer;
-use storage::{ClosingWal, DataDir, History, Identity, LoadedState};
+use storage::{ClosingWal, DataDir, DiskError, History, Identity, LoadedState};
 use system::Backoff;
 use tokio::runtime::Handle;
 use worker::RequestOutcome;
@@ -53,6 +53,22 @@ pub(crate) enum StartState {
     },
 }
 
+impl StartState {
+    /// Reads the folder. A full or broken disk is no error: the node waits for it. A damaged folder is one.
+    pub(crate) fn read(mut folder: DataDir, identity: Option<Identity>) -> Result<Self, DiskError> {
+        match folder.read() {
+            Ok(None) => Ok(Self::Loaded(LoadedState::Empty(folder))),
+            Ok(Some((identity, boot, recovered))) => {
+                Ok(Self::Loaded(LoadedState::Member(folder, identity, boot, recovered)))
+            }
+            Err(error) if error.is_temporary() => {
+                Ok(Self::DiskFailed { folder, identity, why: error.to_string() })
+            }
+            Err(error) => Err(error),
+        }
+    }
+}
+
 /// How a run ended.
 enum RunResult {
     /// The run started, and ended for this reason.
@@ -63,12 +79,6 @@ enum RunResult {
     NoCluster(DataDir),
 }
 
-/// What interrupted the wait for a cluster.
-enum Interrupt {
-    Exit,
-    Stop,
-}
-
 impl Lifecycle {
     pub(crate) fn new(context: NodeContext, signals: NodeSignals) -> Self {
         Self { context, signals, was_stopped: false, disk_backoff: Backoff::default() }
@@ -77,8 +87,7 @@ impl Lifecycle {
     /// Serves until the process must exit. Sockets and child processes use the runtime of `handle`.
     pub(crate) async fn serve(mut self, handle: Handle, mut start: StartState) -> Result<(), NodeError> {
         if let StartState::DiskFailed { why, .. } = &start {
-            let why = why.clone();
-            self.disk_failed(&why);
+            self.disk_failed(why);
         }
         loop {
             let found = match start {
@@ -172,28 +181,17 @@ impl Lifecycle {
     async fn reopen(
         &mut self,
         handle: &Handle,
-        mut folder: DataDir,
+        folder: DataDir,
         identity: Option<Identity>,
     ) -> Result<Option<StartState>, NodeError> {
         self.was_stopped = true;
-        let reading = handle.spawn_blocking(move || {
-            let read = folder.read();
-            (folder, read)
-        });
+        let reading = handle.spawn_blocking(move || StartState::read(folder, identity));
         let Some(read) = self.run_while_offline(reading).await else { return Ok(None) };
-        let (folder, read) = read.map_err(|_| NodeError::Thread)?;
-        Ok(Some(match read {
-            Ok(None) => StartState::Loaded(LoadedState::Empty(folder)),
-            Ok(Some((identity, boot, recovered))) => {
-                StartState::Loaded(LoadedState::Member(folder, identity, boot, recovered))
-            }
-            Err(error) if error.is_temporary() => {
-                let why = error.to_string();
-                self.disk_failed(&why);
-                StartState::DiskFailed { folder, identity, why }
-            }
-            Err(error) => return Err(error.into()),
-        }))
+        let start = read.map_err(|_| NodeError::Thread)??;
+        if let StartState::DiskFailed { why, .. } = &start {
+            self.disk_failed(why);
+        }
+        Ok(Some(start))
     }
 
     async fn find_cluster(
@@ -203,7 +201,7 @@ impl Lifecycle {
         self.context.handle.stop_switch.confirm(false);
         tokio::select! {
             found = membership::find(&settings) => Ok(Some(found?)),
-            _ = self.refuse_all() => Ok(None),
+            () = self.refuse_all() => Ok(None),
         }
     }
 
@@ -264,18 +262,15 @@ impl Lifecycle {
     }
 
     /// Refuses all requests with `Starting`, until the node is stopped or told to exit.
-    async fn refuse_all(&mut self) -> Interrupt {
+    async fn refuse_all(&mut self) {
         loop {
-            if self.signals.is_exiting() {
-                return Interrupt::Exit;
-            }
-            if self.signals.is_stopping() {
-                return Interrupt::Stop;
+            if self.signals.is_exiting() || self.signals.is_stopping() {
+                return;
             }
             tokio::select! {
                 biased;
-                ended = self.signals.shutdown.changed() => if ended.is_err() { return Interrupt::Exit },
-                changed = self.signals.stopping.changed() => if changed.is_err() { return Interrupt::Exit },
+                ended = self.signals.shutdown.changed() => if ended.is_err() { return },
+                changed = self.signals.stopping.changed() => if changed.is_err() { return },
                 Some(request) = self.signals.requests.recv() => {
                     if let NodeRequest::Request { reply, .. } = request {
                         // An error means that the client is gone. Nothing was done for the request.

@@ -223,42 +223,6 @@ impl EventLogger {
         self.info("demoted", None, "Is master container no longer");
     }
 
-    /// Logs that this node has found (`true`) or lost a leader that has a majority.
-    pub fn quorum(&self, has_quorum: bool) {
-        let (level, line) = if has_quorum {
-            (Level::Info, "In contact with a leader that has a majority")
-        } else {
-            (Level::Warn, "No contact with a leader that has a majority: writes wait")
-        };
-        self.log.record(level, "quorum", None, line);
-    }
-
-    /// Logs the new set of voters. Only the leader does this.
-    pub fn voters(&self, names: &[String]) {
-        self.info("voters", None, format!("Voters are: {}", names.join(", ")));
-    }
-
-    /// Logs that the ledger of node `name` has diverged from the leader's. Only the leader does this.
-    pub fn differs(&self, name: &str, index: u64) {
-        let line = format!("The ledger of {name} differs from this leader's at index {index}");
-        self.log.record(Level::Error, "differs", None, &line);
-    }
-
-    /// Logs which nodes keep the cluster from using what newer programs add. Only the leader does this.
-    pub fn outdated(&self, names: &[String]) {
-        let line = format!("Not all nodes are updated, or some are silent: {}", names.join(", "));
-        self.info("outdated", None, line);
-    }
-
-    /// Logs that the process exits while `running` attempts are unfinished.
-    pub fn left(&self, running: usize) {
-        let (level, line) = match running {
-            0 => (Level::Info, "has left".to_string()),
-            _ => (Level::Warn, format!("has left; {running} attempts end unfinished and will run again")),
-        };
-        self.log.record(level, "left", None, &line);
-    }
-
     /// Logs that `/stop` stopped this node.
     pub fn stopped(&self) {
         self.log.record(Level::Warn, "stopped", None, "CRASH :(");

@@ -19,7 +19,7 @@ const LOSS_MS: u64 = 1_000;
 
 /// Log lines, events and views of one run.
 pub(crate) struct Observer {
-    logger: EventLogger,
+    pub(crate) logger: EventLogger,
     events: broadcast::Sender<NodeEvent>,
     /// Events of jobs have a reader. Otherwise they are not created.
     jobs_watched: bool,
@@ -88,15 +88,14 @@ impl Observer {
         }
         self.reported_quorum = Some(quorum);
         if before.is_some() {
-            self.logger.quorum(quorum);
+            if quorum {
+                tracing::info!(name: "quorum", "In contact with a leader that has a majority");
+            } else {
+                tracing::warn!(name: "quorum", "No contact with a leader that has a majority: writes wait");
+            }
             // An error means that events have no reader.
             let _ = self.events.send(NodeEvent::Quorum { quorum });
         }
-    }
-
-    /// Remembers the members, so that log lines can name them after they have left.
-    pub(crate) fn remember_members(&mut self, ledger: &master::Ledger) {
-        self.logger.remember(ledger);
     }
 
     pub(crate) fn want_view(&mut self, request_id: u64) {
@@ -132,11 +131,6 @@ impl Observer {
         self.logger.created_all(batch.first, last, jobs);
     }
 
-    /// Reports that an attempt starts on this node.
-    pub(crate) fn started(&mut self, job: JobId) {
-        self.logger.started(job);
-    }
-
     /// Reports that an attempt ended on this node, and its result is on its way.
     pub(crate) fn finished(&mut self, job: JobId) {
         self.logger.finished(job, self.leader);
@@ -153,21 +147,6 @@ impl Observer {
             self.logger.started(job);
             self.logger.finished(job, self.leader);
         }
-    }
-
-    /// Reports that the process exits while `running` attempts are unfinished.
-    pub(crate) fn left(&self, running: usize) {
-        self.logger.left(running);
-    }
-
-    /// Reports that `/stop` stopped this node.
-    pub(crate) fn stopped(&self) {
-        self.logger.stopped();
-    }
-
-    /// Reports that this node was resumed after `/stop`.
-    pub(crate) fn resumed(&self) {
-        self.logger.resumed();
     }
 
     /// Writes the log lines and sends the events of one output.
@@ -187,22 +166,30 @@ impl Observer {
             }
             Output::Members => {
                 self.members = Arc::new(core.ledger().members().cloned().collect());
-                self.remember_members(core.ledger());
+                self.logger.remember(core.ledger());
                 self.redial = true;
                 self.voters(core);
                 self.nodes(core);
             }
             Output::Restored { .. } => {
-                self.remember_members(core.ledger());
+                self.logger.remember(core.ledger());
                 // An error means that events have no reader.
                 let _ = self.events.send(NodeEvent::Restored);
             }
             Output::Diverged { node, index } => {
-                self.logger.differs(&name_of(core, node), index);
+                let name = name_of(core, node);
+                tracing::error!(
+                    name: "differs",
+                    "The ledger of {name} differs from this leader's at index {index}"
+                );
             }
             Output::Outdated(nodes) => {
                 let names: Vec<String> = nodes.into_iter().map(|node| name_of(core, node)).collect();
-                self.logger.outdated(&names);
+                tracing::info!(
+                    name: "outdated",
+                    "Not all nodes are updated, or some are silent: {}",
+                    names.join(", ")
+                );
             }
             Output::Roster => self.nodes(core),
             _ => {}
@@ -264,7 +251,9 @@ impl Observer {
         };
         self.leader = leader;
         let Some(leader) = leader else { return };
-        self.remember_port(core);
+        if self.members.is_empty() {
+            self.members = Arc::new(core.ledger().members().cloned().collect());
+        }
         let _ = self.events.send(NodeEvent::Leader { term, leader, previous: before, gap_ms });
         let unsent = std::mem::take(&mut self.unsent);
         match self.known_leader() {
@@ -282,13 +271,7 @@ impl Observer {
         self.voters = status.voters;
         if core.is_master() {
             let names: Vec<String> = self.voters.iter().map(|peer| name_of(core, NodeId(peer.0))).collect();
-            self.logger.voters(&names);
-        }
-    }
-
-    fn remember_port(&mut self, core: &NodeCore) {
-        if self.members.is_empty() {
-            self.members = Arc::new(core.ledger().members().cloned().collect());
+            tracing::info!(name: "voters", "Voters are: {}", names.join(", "));
         }
     }
 

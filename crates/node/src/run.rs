@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http_service::GuardedService;
-use storage::{DataDir, DiskError, LoadedState};
+use storage::{DataDir, DiskError};
 use system::{open_files, threads};
 use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
@@ -119,7 +119,8 @@ async fn serve(
     for warning in settings.recodex_warnings() {
         tracing::warn!(name: "recodex", "{warning}");
     }
-    let start = load_data(&settings.data)?;
+    let folder = DataDir::lock(&settings.data).map_err(RunError::Disk)?;
+    let start = StartState::read(folder, None).map_err(|error| unusable(&settings.data, error))?;
     let log = open_log(&settings)?;
     logdb::diagnostics::send_to(&log);
     let (requests, receiver) = crate::request_queue::request_queue(REQUESTS);
@@ -199,21 +200,6 @@ async fn until_ended(
     };
     outcome.map_err(|_| RunError::Broken)??;
     failed_thread.map_or(Ok(()), |name| Err(RunError::Thread(name)))
-}
-
-/// Reads the data folder. A full or broken disk is no error: the node waits for it. A damaged or locked folder is one.
-fn load_data(data: &Path) -> Result<StartState, RunError> {
-    let mut folder = DataDir::lock(data).map_err(RunError::Disk)?;
-    match folder.read() {
-        Ok(None) => Ok(StartState::Loaded(LoadedState::Empty(folder))),
-        Ok(Some((identity, boot, recovered))) => {
-            Ok(StartState::Loaded(LoadedState::Member(folder, identity, boot, recovered)))
-        }
-        Err(error) if error.is_temporary() => {
-            Ok(StartState::DiskFailed { folder, identity: None, why: error.to_string() })
-        }
-        Err(error) => Err(unusable(data, error)),
-    }
 }
 
 /// Converts the error. For a damaged folder, the new error says what to do.

@@ -34,7 +34,7 @@ use tokio::task::AbortHandle;
 use transport::BulkClient;
 
 use pace::SnapshotPace;
-pub(crate) use serve::{RecentReads, snapshot_source};
+pub(crate) use serve::{RecentReads, read_part};
 
 /// Reports of the snapshot threads and tasks.
 #[derive(Debug)]

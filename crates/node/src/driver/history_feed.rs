@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use transport::BulkClient;
 
-use crate::bulk::{BulkRequest, BulkSource};
+use crate::bulk::BulkRequest;
 
 /// The results of the current iteration, and the history that takes them.
 pub(crate) struct HistoryFeed {
@@ -23,21 +23,6 @@ pub(crate) struct HistoryFeed {
     is_full: bool,
     peers: watch::Sender<Vec<NodeId>>,
     sync_task: JoinHandle<()>,
-}
-
-/// Answers history requests of other nodes.
-pub(crate) fn history_source(history: History) -> BulkSource {
-    Arc::new(move |_, request| {
-        let history = history.clone();
-        Box::pin(async move {
-            match request {
-                BulkRequest::History(sync_request) => {
-                    history.answer(sync_request).await.map_err(|error| error.to_string())
-                }
-                BulkRequest::Snapshot { .. } => Err("this is the archive".to_owned()),
-            }
-        })
-    })
 }
 
 impl HistoryFeed {

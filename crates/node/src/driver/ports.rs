@@ -142,7 +142,7 @@ impl Driver {
     /// Passes a decision of the core to the port of its worker.
     pub(super) fn execute_attached(&mut self, worker: WorkerId, action: AttachedAction) {
         if let AttachedAction::Assign(dispatch) = &action {
-            self.observer.started(dispatch.attempt.job);
+            self.observer.logger.started(dispatch.attempt.job);
         }
         match (worker, &mut self.recodex) {
             (WorkerId::Lab(_), _) => self.lab.execute(worker, action),

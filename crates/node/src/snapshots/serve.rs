@@ -4,16 +4,14 @@
 //!   request: BulkRequest::Snapshot { index, offset }      answer: 8 bytes: size of the whole file │ bytes from the offset on
 //! ```
 
-use std::sync::Arc;
 use std::time::Instant;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use parking_lot::Mutex;
 use protocol::limits::BULK_REPLY_BYTES;
 use storage::SnapshotDir;
 
 use super::limits::SERVING_TIMEOUT;
-use crate::bulk::{BulkRequest, BulkSource};
 
 /// Length of the size field before each part.
 pub(super) const LENGTH_BYTES: usize = 8;
@@ -23,7 +21,7 @@ pub(super) const LENGTH_BYTES: usize = 8;
 pub(crate) struct RecentReads(Mutex<Option<Instant>>);
 
 impl RecentReads {
-    fn record(&self) {
+    pub(crate) fn record(&self) {
         *self.0.lock() = Some(Instant::now());
     }
 
@@ -34,27 +32,13 @@ impl RecentReads {
     }
 }
 
-/// Creates the source that answers with parts of this node's snapshots.
-pub(crate) fn snapshot_source(files: SnapshotDir, recent_reads: Arc<RecentReads>) -> BulkSource {
-    Arc::new(move |_, request| {
-        let (files, recent_reads) = (files.clone(), Arc::clone(&recent_reads));
-        Box::pin(async move {
-            let BulkRequest::Snapshot { index, offset } = request else {
-                return Err("this is the shelf of snapshots".to_string());
-            };
-            recent_reads.record();
-            let part = move || files.part(index, offset, BULK_REPLY_BYTES - LENGTH_BYTES);
-            match tokio::task::spawn_blocking(part).await {
-                Ok(Ok(Some((whole, part)))) => {
-                    let mut answer = BytesMut::with_capacity(LENGTH_BYTES + part.len());
-                    answer.put_u64_le(whole);
-                    answer.extend_from_slice(&part);
-                    Ok(Bytes::from(answer))
-                }
-                Ok(Ok(None)) => Err(format!("there is no snapshot at index {index} any more")),
-                Ok(Err(error)) => Err(error.to_string()),
-                Err(_) => Err("reading it was given up".to_string()),
-            }
-        })
-    })
+/// Answers with a part of one of this node's snapshots.
+pub(crate) async fn read_part(files: SnapshotDir, index: u64, offset: u64) -> Result<Bytes, String> {
+    let part = move || files.part(index, offset, BULK_REPLY_BYTES - LENGTH_BYTES);
+    match tokio::task::spawn_blocking(part).await {
+        Ok(Ok(Some((whole, part)))) => Ok([&whole.to_le_bytes()[..], &part].concat().into()),
+        Ok(Ok(None)) => Err(format!("there is no snapshot at index {index} any more")),
+        Ok(Err(error)) => Err(error.to_string()),
+        Err(_) => Err("reading it was given up".to_string()),
+    }
 }
