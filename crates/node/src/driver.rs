@@ -207,16 +207,12 @@ impl Driver {
                 }
             }
             LinkEvent::Refused { peer, text } => {
-                let line = format!("no consensus link with node {peer} {text}");
-                self.log.record(logdb::Level::Warn, "link-refused", None, &line);
+                tracing::warn!(name: "link-refused", "no consensus link with node {peer} {text}");
                 self.check_recovered(peer);
             }
-            LinkEvent::ConnectionRefused { text } => self.log.record(
-                logdb::Level::Warn,
-                "link-refused",
-                None,
-                format!("refused on the consensus link: {text}"),
-            ),
+            LinkEvent::ConnectionRefused { text } => {
+                tracing::warn!(name: "link-refused", "refused on the consensus link: {text}");
+            }
         }
     }
 

@@ -56,7 +56,7 @@ impl PeerTable {
     pub(super) fn offer_key(&self, peer: NodeId, connection_id: u64) -> Option<SessionKeyMessage> {
         let mut wanted = self.wanted.lock();
         let wanted = wanted.as_mut().filter(|wanted| wanted.peer == peer)?;
-        let log = |error: &_| tracing::error!(%error, "consensus link: drawing a key for the broker link");
+        let log = |error: &getrandom::Error| tracing::error!(%error, "consensus link: drawing a key for the broker link");
         let tag = getrandom::u64().inspect_err(log).ok()?;
         let mut key = [0; KEY_BYTES];
         let key = match self.key.is_some() {

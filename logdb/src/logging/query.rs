@@ -46,7 +46,7 @@ impl LogQuery {
             is_by_time: false,
         };
         let excerpt = |text: &str| text.chars().take(64).collect::<String>();
-        let bad = |name, detail: &str, value| {
+        let bad = |name: &str, detail: &str, value: &str| {
             format!("parameter {}: {detail}, this is {:?}", excerpt(name), excerpt(value))
         };
         for (name, value) in pairs {

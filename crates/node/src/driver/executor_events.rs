@@ -1,7 +1,6 @@
 //! What this node can do at the moment: its load, its free disk space, and what it lacks to start programs.
 
 use executor::{ExecutorEvent, MIN_FREE_BYTES};
-use logdb::Level;
 use node_core::{Input, MissingResources};
 use protocol::{Load, LossCause};
 
@@ -20,29 +19,10 @@ impl Driver {
             }
             ExecutorEvent::Killed(attempt, cause) => inputs.push(Input::Returned { attempt, cause }),
             ExecutorEvent::Lacks(lacks) => {
-                self.log_lacks(&lacks);
+                log_lacks(&lacks);
                 inputs.push(Input::Lacks(lacks));
             }
         }
-    }
-
-    fn log_lacks(&self, lacks: &MissingResources) {
-        let (level, line) = match &lacks.for_all {
-            Some(what) => (
-                Level::Warn,
-                format!(
-                    "Cannot start programs: this node lacks {what}. Its jobs go to other nodes, and none come here"
-                ),
-            ),
-            None if lacks.folders.is_empty() => {
-                (Level::Info, "Can start every program that it was given".to_string())
-            }
-            None => {
-                let folders: Vec<&str> = lacks.folders.iter().map(String::as_str).collect();
-                (Level::Info, format!("Takes no jobs for folders that are not here: {}", folders.join(", ")))
-            }
-        };
-        self.log.record(level, "lacks", None, &line);
     }
 
     /// Handles a load measurement. Logs once when the disk becomes nearly full, and once when it has space again.
@@ -51,19 +31,32 @@ impl Driver {
         if std::mem::replace(&mut self.disk_low, low) != low {
             let (free, total) = (load.disk_free_bytes >> 20, load.disk_total_bytes >> 20);
             let space = format!("{free} MiB of {total} MiB are free in {}", self.settings.data.display());
-            let (level, line) = if low {
-                let line = format!(
+            if low {
+                tracing::warn!(
+                    name: "disk-low",
                     "Disk is nearly full: {space}. The lead goes to another node; when a majority is short, new jobs are refused"
                 );
-                (Level::Warn, line)
             } else {
-                (Level::Info, format!("Disk has room again: {space}"))
-            };
-            self.log.record(level, "disk-low", None, &line);
+                tracing::info!(name: "disk-low", "Disk has room again: {space}");
+            }
         }
         if load.disk_total_bytes > 0 && load.disk_free_bytes < MIN_FREE_BYTES {
             self.executor.disk_is_full();
         }
         inputs.push(Input::Load(load));
+    }
+}
+
+fn log_lacks(lacks: &MissingResources) {
+    let folders = lacks.folders.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
+    match &lacks.for_all {
+        Some(what) => tracing::warn!(
+            name: "lacks",
+            "Cannot start programs: this node lacks {what}. Its jobs go to other nodes, and none come here"
+        ),
+        None if folders.is_empty() => {
+            tracing::info!(name: "lacks", "Can start every program that it was given")
+        }
+        None => tracing::info!(name: "lacks", "Takes no jobs for folders that are not here: {folders}"),
     }
 }
