@@ -100,7 +100,7 @@ fn check_key(context: &ApiContext, headers: &HeaderMap, bytes: &[u8]) -> Result<
     let message = format!("refused to let node {name:?} join: {why}");
     let mut refusals = context.refusals.lock().unwrap_or_else(PoisonError::into_inner);
     if refusals.should_log(&message, Instant::now()) {
-        context.node.log.record(logdb::Level::Warn, "join-refused", None, &message);
+        tracing::warn!(name: "join-refused", "{message}");
     }
     Err(Problem::new(ProblemKind::Forbidden, format!("node {name:?} cannot join: {why}")))
 }

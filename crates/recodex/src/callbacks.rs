@@ -16,7 +16,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use calls::{Call, CallLimits, CallOutcome, CallQueue, Caller, NO_SPREAD, SharedPacer};
-use logdb::Level;
 use protocol::recodex::{CallContent, FrontEndCall};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -49,29 +48,28 @@ impl CallbackSender {
     pub(crate) fn start(
         handle: &Handle,
         front_end: &FrontEndApi,
-        log: logdb::Log,
         delivered: DeliveryHook,
     ) -> Result<Self, String> {
         let target = CallbackTarget::new(front_end)?;
         if target.has_no_authorities() {
-            let line = "this machine has no CA certificates, so no certificate of the front end is good: install them, \
-                        or name their file in SSL_CERT_FILE";
-            log.record(Level::Warn, "notifier", None, line);
+            tracing::warn!(
+                name: "notifier",
+                "this machine has no CA certificates, so no certificate of the front end is good: install them, or name their file \
+                 in SSL_CERT_FILE"
+            );
         }
-        Ok(Self::start_with(handle, target, log, delivered, CallLimits::CALLBACKS, REPORT_PAUSE))
+        Ok(Self::start_with(handle, target, delivered, CallLimits::CALLBACKS, REPORT_PAUSE))
     }
 
     fn start_with(
         handle: &Handle,
         target: CallbackTarget,
-        log: logdb::Log,
         delivered: DeliveryHook,
         limits: CallLimits,
         report_pause: Duration,
     ) -> Self {
         let (pending, numbers) = watch::channel(Vec::new());
-        let caller =
-            FrontEndCaller { target, log, delivered, report_pause, pending: numbers, quiet_until: None };
+        let caller = FrontEndCaller { target, delivered, report_pause, pending: numbers, quiet_until: None };
         Self { queue: CallQueue::start(handle, limits, async { Some(caller) }), pending }
     }
 
@@ -100,7 +98,6 @@ impl Call for Callback {
 
 struct FrontEndCaller {
     target: CallbackTarget,
-    log: logdb::Log,
     delivered: DeliveryHook,
     report_pause: Duration,
     pending: watch::Receiver<Vec<u64>>,
@@ -135,35 +132,30 @@ impl Caller for FrontEndCaller {
             Instant::now(),
         );
         let is_pending = pacer.lock().finished(callback, outcome, now, NO_SPREAD).is_some();
-        let log = |level, what: String| {
-            self.log.record(
-                level,
-                "notifier",
-                None,
-                format!("The front end at {} {what}", self.target.host_port()),
-            );
-        };
+        let front_end = || format!("The front end at {}", self.target.host_port());
         match answer {
             Some(Ok(())) if self.quiet_until.take().is_some() => {
-                log(Level::Info, "is told again how jobs end".to_owned())
+                tracing::info!(name: "notifier", "{} is told again how jobs end", front_end());
             }
             Some(Err(CallError::Unknown(why))) => {
                 let about = match &callback.call.content {
                     CallContent::Status { id, .. } => format!("how {id:?} ended"),
                     CallContent::Error { .. } => "of an error".to_string(),
                 };
-                let what = format!(
-                    "answered {why} when it was told {about}: it does not know that, and is not told again"
+                tracing::warn!(
+                    name: "notifier",
+                    "{} answered {why} when it was told {about}: it does not know that, and is not told again",
+                    front_end()
                 );
-                log(Level::Warn, what);
             }
             Some(Err(CallError::Failed(why))) if self.quiet_until.is_none_or(|until| now >= until) => {
                 self.quiet_until = Some(now + LOG_INTERVAL);
                 let count = self.pending.borrow().len();
-                let what = format!(
-                    "could not be told how a job ended: {why}. {count} calls are owed; each is tried again"
+                tracing::warn!(
+                    name: "notifier",
+                    "{} could not be told how a job ended: {why}. {count} calls are owed; each is tried again",
+                    front_end()
                 );
-                log(Level::Warn, what);
             }
             _ => {}
         }

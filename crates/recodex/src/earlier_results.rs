@@ -100,8 +100,7 @@ impl Reporter {
             // If the channel is full, the callback is repeated and reported again.
             let _ = reports.try_send(number);
         });
-        let log = self.log.0.clone();
-        let sender = CallbackSender::start(&Handle::current(), &self.front_end, log, delivered);
+        let sender = CallbackSender::start(&Handle::current(), &self.front_end, delivered);
         sender
             .map_err(|why| self.log.warn(None, &format!("no front end is told how evaluations end: {why}")))
             .ok()

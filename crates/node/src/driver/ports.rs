@@ -52,7 +52,7 @@ pub(super) fn open_recodex(
     let (node, inbox) = (context.handle.clone(), senders.recodex.clone());
     let lookup: EvaluationLookup = Box::new(move |id| Box::pin(has_evaluation(node.clone(), id)));
     let ports = RecodexPorts::open(handle, settings, &context.log, lookup, RECODEX_REQUESTS, inbox);
-    usable(ports.map_err(NodeError::from), settings.is_required, &context.log)
+    usable(ports.map_err(NodeError::from), settings.is_required)
 }
 
 async fn has_evaluation(node: NodeHandle, id: String) -> Option<bool> {
@@ -85,19 +85,17 @@ pub(super) fn open_callbacks(context: &NodeContext, handle: &Handle) -> Option<C
             (Request::Recodex(RecodexCommand::Delivered { number }), oneshot::channel());
         let _ = requests.try_send(NodeRequest::Request { request, with_job: false, reply });
     };
-    CallbackFeed::open(handle, front_end, &context.log, Box::new(delivered))
+    CallbackFeed::open(handle, front_end, Box::new(delivered))
 }
 
 /// Returns the opened ports. If they failed to open and are not required, logs the error and returns `None`.
-fn usable<T>(
-    opened: Result<T, NodeError>,
-    is_required: bool,
-    log: &logdb::Log,
-) -> Result<Option<T>, NodeError> {
+fn usable<T>(opened: Result<T, NodeError>, is_required: bool) -> Result<Option<T>, NodeError> {
     match opened {
         Err(error) if !is_required => {
-            let line = format!("{error}. Nobody asked for ReCodEx here, so the node goes on without it");
-            log.record(logdb::Level::Warn, "recodex", None, line);
+            tracing::warn!(
+                name: "recodex",
+                "{error}. Nobody asked for ReCodEx here, so the node goes on without it"
+            );
             Ok(None)
         }
         opened => opened.map(Some),
@@ -158,11 +156,13 @@ mod tests {
 
     #[test]
     fn ports_that_nobody_asked_for_may_stay_closed() {
-        let log = logdb::Log::in_memory("n1");
+        let log = logdb::diagnostics::shared_log();
+        let is_told =
+            || log.after(0, usize::MAX).iter().any(|line| line.message.contains("the port is taken"));
         let taken = || Err::<(), _>(NodeError::Fatal("the port is taken".to_string()));
-        assert!(usable(taken(), true, &log).is_err() && log.after(0, 10).is_empty());
-        assert!(matches!(usable(taken(), false, &log), Ok(None)));
-        assert!(log.after(0, 10)[0].message.contains("the port is taken"));
-        assert!(matches!(usable(Ok(()), false, &log), Ok(Some(()))));
+        assert!(usable(taken(), true).is_err() && !is_told());
+        assert!(matches!(usable(taken(), false), Ok(None)));
+        assert!(is_told());
+        assert!(matches!(usable(Ok(()), false), Ok(Some(()))));
     }
 }

@@ -85,8 +85,7 @@ impl WebhookFeed {
         // Reads the machine's certificates, so it may take a while.
         let client = self.handle.spawn_blocking(move || WebhookClient::new(&settings.webhooks));
         CallQueue::start(&self.handle, CallLimits::WEBHOOKS, async move {
-            let failed =
-                |why| log.record(Level::Error, "webhook", None, format!("No webhook can be called: {why}"));
+            let failed = |why| tracing::error!(name: "webhook", "No webhook can be called: {why}");
             let client = client.await.ok()?.map_err(failed).ok()?;
             Some(WebhookCaller::new(CallContext {
                 client,

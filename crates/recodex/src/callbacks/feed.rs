@@ -29,21 +29,9 @@ pub struct CallbackFeed {
 impl CallbackFeed {
     /// Starts the notifier. Returns `None` and logs the reason if the front end cannot be called.
     #[must_use]
-    pub fn open(
-        handle: &Handle,
-        front_end: &FrontEndApi,
-        log: &logdb::Log,
-        delivered: DeliveryHook,
-    ) -> Option<Self> {
-        let failed = |why| {
-            log.record(
-                logdb::Level::Error,
-                "notifier",
-                None,
-                format!("no front end is told how jobs end: {why}"),
-            )
-        };
-        let sender = CallbackSender::start(handle, front_end, log.clone(), delivered).map_err(failed).ok()?;
+    pub fn open(handle: &Handle, front_end: &FrontEndApi, delivered: DeliveryHook) -> Option<Self> {
+        let failed = |why| tracing::error!(name: "notifier", "no front end is told how jobs end: {why}");
+        let sender = CallbackSender::start(handle, front_end, delivered).map_err(failed).ok()?;
         Some(Self { sender, sent: (0, None, 0), sent_at: Instant::now() })
     }
 

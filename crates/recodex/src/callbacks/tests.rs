@@ -99,20 +99,14 @@ fn front_end(address: &str, port: u16, login: (&str, &str)) -> FrontEndApi {
 }
 
 fn callback_sender(address: &str, port: u16, login: (&str, &str)) -> (CallbackSender, mpsc::Receiver<u64>) {
-    let (sender, delivered, _) = start_sender(CallbackTarget::new(&front_end(address, port, login)).unwrap());
-    (sender, delivered)
+    start_sender(CallbackTarget::new(&front_end(address, port, login)).unwrap())
 }
 
-fn start_sender(target: CallbackTarget) -> (CallbackSender, mpsc::Receiver<u64>, logdb::Log) {
+fn start_sender(target: CallbackTarget) -> (CallbackSender, mpsc::Receiver<u64>) {
     let (reports, delivered) = mpsc::channel(CAPACITY);
     let hook: DeliveryHook = Box::new(move |number| report(&reports, number));
     let limits = CallLimits { first: SHORT_PAUSE, longest: 4 * SHORT_PAUSE, ..CallLimits::CALLBACKS };
-    let log = logdb::Log::in_memory("n1");
-    (
-        CallbackSender::start_with(&Handle::current(), target, log.clone(), hook, limits, TIMEOUT),
-        delivered,
-        log,
-    )
+    (CallbackSender::start_with(&Handle::current(), target, hook, limits, TIMEOUT), delivered)
 }
 
 /// The test may end before the last report, so errors are ignored.
@@ -204,7 +198,8 @@ async fn a_front_end_that_fails_or_refuses_is_called_again() {
 async fn an_evaluation_that_the_front_end_does_not_know_is_told_once() {
     let mut server = Server::start(vec![code(StatusCode::NOT_FOUND)], false).await;
     let target = CallbackTarget::new(&front_end("127.0.0.1", server.port, ("", ""))).unwrap();
-    let (sender, mut delivered, log) = start_sender(target);
+    let log = logdb::diagnostics::shared_log();
+    let (sender, mut delivered) = start_sender(target);
     sender.set_pending(vec![status(1, None)]);
     assert_eq!(
         (server.next().await.line.as_str(), next_delivery(&mut delivered).await),
@@ -216,7 +211,7 @@ async fn an_evaluation_that_the_front_end_does_not_know_is_told_once() {
         (server.next().await.line.as_str(), next_delivery(&mut delivered).await),
         ("POST /job-status/job2", 2)
     );
-    let lines = log.after(0, 100);
+    let lines = log.after(0, usize::MAX);
     assert!(
         lines.iter().any(|line| line.message.contains("404") && line.message.contains("job1")),
         "{lines:?}"
@@ -316,8 +311,7 @@ async fn a_delivery_that_stays_owed_is_reported_again_and_not_made_again() {
     let hook: DeliveryHook = Box::new(move |number| report(&reports, number));
     let target = CallbackTarget::new(&front_end("127.0.0.1", server.port, ("", ""))).unwrap();
     let limits = CallLimits { first: SHORT_PAUSE, longest: SHORT_PAUSE, ..CallLimits::CALLBACKS };
-    let log = logdb::Log::in_memory("n1");
-    let sender = CallbackSender::start_with(&Handle::current(), target, log, hook, limits, SHORT_PAUSE);
+    let sender = CallbackSender::start_with(&Handle::current(), target, hook, limits, SHORT_PAUSE);
     sender.set_pending(vec![status(1, None)]);
     for _ in 0..3 {
         assert_eq!(next_delivery(&mut delivered).await, 1);

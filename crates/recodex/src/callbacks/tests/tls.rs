@@ -60,7 +60,7 @@ async fn a_front_end_is_called_over_https_where_its_address_says_so() {
     let front_end = front_end("https://localhost/api/v1/broker-reports", server.port, ("user", "pass"));
     let target = CallbackTarget::trusting(&front_end, roots).unwrap();
     assert!(!target.has_no_authorities());
-    let (sender, mut delivered, _) = start_sender(target);
+    let (sender, mut delivered) = start_sender(target);
     sender.set_pending(vec![status(1, None)]);
     let request = server.next().await;
     assert_eq!(request.line, "POST /api/v1/broker-reports/job-status/job1");
