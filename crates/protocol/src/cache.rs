@@ -4,6 +4,7 @@
 //! become too old. Otherwise the job runs.
 
 use alloc::sync::Arc;
+use core::mem::take;
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -74,55 +75,18 @@ impl JobSpec {
     /// SHA-256 of all that the result depends on, and of the submitter: nobody gets the results of others.
     #[must_use]
     pub fn cache_key(&self) -> CacheKey {
-        // Destructured, so that a new field cannot be forgotten here.
-        let Self {
-            class,
-            payload,
-            args,
-            env,
-            stdin,
-            requires,
-            cpu_milli: _,
-            memory_bytes: _,
-            priority: _,
-            submitter,
-            timeout_ms: _,
-            max_attempts: _,
-            max_lost: _,
-            retry_base_ms: _,
-            retry_max_ms: _,
-            labels: _,
-            if_unsatisfiable: _,
-            extensions,
-        } = self;
-        let JobExtensions {
-            retry_of: _,
-            batch: _,
-            webhooks: _,
-            quiet_limit_ms: _,
-            resources: _,
-            limits: _,
-            retry: _,
-            at_most_once: _,
-            files,
-            outputs,
-            recodex: _,
-            workdir,
-            executables,
-            start: _,
-            expires: _,
-            after: _,
-            cache: _,
-            user: _,
-            client_env: _,
-            node_home: _,
-            whole_output: _,
-            clock_lead_ms: _,
-            #[cfg(feature = "next-level")]
-                note: _,
-        } = extensions;
+        let Self { class, payload, args, env, stdin, requires, submitter, .. } = self;
+        let mut later = self.extensions.cached();
+        let (files, executables) = (take(&mut later.files), take(&mut later.executables));
+        let (workdir, outputs) = (take(&mut later.workdir), take(&mut later.outputs));
         let program = (class, payload, args, env, stdin, files, executables);
-        Sha256::digest(codec::encode(&(program, requires, workdir, outputs, submitter))).into()
+        let mut hash =
+            Sha256::new_with_prefix(codec::encode(&(program, requires, workdir, outputs, submitter)));
+        // Fields that came after the cache count only if they are set, so that stored keys stay valid.
+        if later != JobExtensions::default() {
+            hash.update(codec::encode(&later));
+        }
+        hash.finalize().into()
     }
 }
 

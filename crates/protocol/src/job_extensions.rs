@@ -11,11 +11,11 @@
 //!   1 id              only `retry_of`
 //!   2 n extension…    anything else; an older program refuses it, because it would not run the job as requested
 //! ```
-//! A new extension also needs a line in [`JobExtensions::newer_fields`] and a fixture. It is refused until the cluster's level
+//! A new extension is a row below, and needs a fixture. It is refused until the cluster's level
 //! allows it ([`crate::level`]), because until then a node may run an older program.
 
-#[cfg(test)]
-mod tests;
+#[macro_use]
+mod encoding;
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -35,109 +35,67 @@ use crate::start_time::StartTime;
 use crate::states::{FailureReason, JobState};
 use crate::submit::CLIENT_FIELDS_LEVEL;
 use crate::webhook::Webhook;
+use encoding::{Stored, Wire};
 
-/// Fields of a job that were added after the first version.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(from = "JobExtensionsWire")]
-pub struct JobExtensions {
+// A row: the variant in the encoding, the field, its type, the level of the cluster that it needs ([`crate::level`]), whether jobs that
+// differ in it have different results ([`crate::cache`]), and its name in a submission if that is another one. New rows go last.
+extensions! {
     /// The job that a user repeated by submitting this one.
-    pub retry_of: Option<JobId>,
+    RetryOf retry_of: Option<JobId>, level 0, cached false;
     /// Longest time without output of the program. `None`: no limit.
-    pub quiet_limit_ms: Option<u64>,
+    QuietLimit quiet_limit_ms: Option<u64>, level 0, cached false;
     /// Countable resources of a node that the job holds while it runs, in thousandths.
-    pub resources: BTreeMap<String, u64>,
+    Resources resources: BTreeMap<String, u64>, level 0, cached false;
     /// Limits that the job shares with others.
-    pub limits: Option<KeyLimits>,
+    Limits limits: Option<KeyLimits>, level 0, cached false;
     /// After which failures the job is tried again. `None`: the default ([`RetryRule::default_rule`]).
-    pub retry: Option<RetryRule>,
+    Retry retry: Option<RetryRule>, level 0, cached false;
     /// Whether the job never gets a second attempt, whatever happened to the first.
-    pub at_most_once: bool,
+    AtMostOnce at_most_once: bool, level 0, cached false;
     /// Files that are written to the job's folder before it starts.
-    pub files: BTreeMap<String, Bytes>,
+    Files files: BTreeMap<String, Bytes>, level 0, cached true;
     /// Files in the job's folder that belong to its result.
-    pub outputs: Vec<String>,
+    Outputs outputs: Vec<String>, level 0, cached true;
     /// The evaluation, if a ReCodEx front end submitted the job.
-    pub recodex: Option<Box<Evaluation>>,
+    Recodex recodex: Option<Box<Evaluation>>, level 0, cached false;
     /// Existing folder on the node that the job runs in. `None`: a new one, which is removed afterwards.
-    pub workdir: Option<String>,
+    Workdir workdir: Option<String>, level 0, cached true;
     /// Executable files among `files`, sorted. Files that begin with `#!` are executable in any case.
-    pub executables: Vec<String>,
+    Executables executables: Vec<String>, level 0, cached true;
     /// The earliest time to start the job. `None`: at once.
-    pub start: Option<StartTime>,
+    Start start: Option<StartTime>, level 1, cached false, as "delay";
     /// The latest time to start the first attempt. After it, the job fails as `expired`. `None`: no limit.
-    pub expires: Option<StartTime>,
+    Expires expires: Option<StartTime>, level 1, cached false;
     /// The jobs that must end before this one starts.
-    pub after: Vec<Parent>,
+    After after: Vec<Parent>, level 1, cached false;
     /// The batch that the job belongs to.
-    pub batch: Option<JobId>,
+    Batch batch: Option<JobId>, level 1, cached false;
     /// Which earlier results may answer the job. `None`: it runs.
-    pub cache: Option<Box<CacheRule>>,
+    Cache cache: Option<Box<CacheRule>>, level 1, cached false;
     /// Who is told how the job ended.
-    pub webhooks: Vec<Arc<Webhook>>,
+    Webhooks webhooks: Vec<Arc<Webhook>>, level 1, cached false, as "webhook";
     /// Who submitted the job. Empty if nobody said.
-    pub user: String,
+    User user: String, level CLIENT_FIELDS_LEVEL, cached false;
     /// Variables that a program added from the environment of its user. [`crate::JobSpec::env`] wins.
-    pub client_env: BTreeMap<String, String>,
+    ClientEnv client_env: BTreeMap<String, String>, level CLIENT_FIELDS_LEVEL, cached false;
     /// Whether the program gets the home folder of the node's user.
-    pub node_home: bool,
+    NodeHome node_home: bool, level CLIENT_FIELDS_LEVEL, cached false, as "home";
     /// Whether the node keeps all that the program prints for a while, not only the beginning and the end.
-    pub whole_output: bool,
+    WholeOutput whole_output: bool, level CLIENT_FIELDS_LEVEL, cached false;
     /// How far the latest calendar time so far was ahead of the time when the job was accepted: a wrong clock had been corrected. Set
     /// by the ledger.
-    pub clock_lead_ms: u64,
+    ClockLead clock_lead_ms: u64, level CORRECTION_LEVEL, cached false, as "clock_lead";
     /// Any text.
-    #[cfg(feature = "next-level")]
-    pub note: Option<String>,
+    [feature "next-level"]
+    Note note: Option<String>, level 3, cached false;
 }
 
 impl JobExtensions {
-    /// The fields in use that need a level of the cluster above 0 ([`crate::level`]): the name in a submission, and the
-    /// level.
+    /// The fields in use that need a level of the cluster above 0: the name in a submission, and the level.
     pub fn newer_fields(&self) -> impl Iterator<Item = (&'static str, u16)> + use<> {
-        // Destructured, so that a new field cannot be forgotten here.
-        let Self {
-            retry_of: _,
-            quiet_limit_ms: _,
-            resources: _,
-            limits: _,
-            retry: _,
-            at_most_once: _,
-            files: _,
-            outputs: _,
-            recodex: _,
-            workdir: _,
-            executables: _,
-            start,
-            expires,
-            after,
-            batch,
-            cache,
-            webhooks,
-            user,
-            client_env,
-            node_home,
-            whole_output,
-            clock_lead_ms,
-            #[cfg(feature = "next-level")]
-            note,
-        } = self;
-        let start_name = if let Some(StartTime::At(_)) = start { "run_at" } else { "delay" };
-        let fields = [
-            (start.is_some(), start_name, 1),
-            (expires.is_some(), "expires", 1),
-            (!after.is_empty(), "after", 1),
-            (batch.is_some(), "batch", 1),
-            (cache.is_some(), "cache", 1),
-            (!webhooks.is_empty(), "webhook", 1),
-            (!user.is_empty(), "user", CLIENT_FIELDS_LEVEL),
-            (!client_env.is_empty(), "client_env", CLIENT_FIELDS_LEVEL),
-            (*node_home, "home", CLIENT_FIELDS_LEVEL),
-            (*whole_output, "whole_output", CLIENT_FIELDS_LEVEL),
-            (*clock_lead_ms > 0, "clock_lead", CORRECTION_LEVEL),
-            #[cfg(feature = "next-level")]
-            (note.is_some(), "note", 3),
-        ];
-        fields.into_iter().filter(|(is_used, _, _)| *is_used).map(|(_, name, level)| (name, level))
+        let is_at = matches!(self.start, Some(StartTime::At(_)));
+        let newer = self.levels().into_iter();
+        newer.map(move |(name, level)| (if is_at && name == "delay" { "run_at" } else { name }, level))
     }
 
     /// The lowest level of a cluster that may have such a job.
@@ -240,141 +198,5 @@ impl RetryRule {
     }
 }
 
-/// The encoding. The order of the variants must not change.
-#[derive(Serialize, Deserialize)]
-enum JobExtensionsWire {
-    Nothing,
-    RetryOf(JobId),
-    Extensions(Vec<JobExtension>),
-}
-
-/// One extension; at most one of each kind. New variants must be added at the end.
-#[derive(Serialize, Deserialize)]
-enum JobExtension {
-    RetryOf(JobId),
-    QuietLimit(u64),
-    Resources(BTreeMap<String, u64>),
-    Limits(KeyLimits),
-    Retry(RetryRule),
-    AtMostOnce,
-    Files(BTreeMap<String, Bytes>),
-    Outputs(Vec<String>),
-    Recodex(Box<Evaluation>),
-    Workdir(String),
-    Executables(Vec<String>),
-    Start(StartTime),
-    Expires(StartTime),
-    After(Vec<Parent>),
-    Batch(JobId),
-    Cache(Box<CacheRule>),
-    Webhooks(Vec<Arc<Webhook>>),
-    User(String),
-    ClientEnv(BTreeMap<String, String>),
-    NodeHome,
-    WholeOutput,
-    ClockLead(u64),
-    #[cfg(feature = "next-level")]
-    Note(String),
-}
-
-impl Serialize for JobExtensions {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        // Destructured, so that a new field cannot be forgotten here.
-        let JobExtensions {
-            retry_of,
-            quiet_limit_ms,
-            resources,
-            limits,
-            retry,
-            at_most_once,
-            files,
-            outputs,
-            recodex,
-            workdir,
-            executables,
-            start,
-            expires,
-            after,
-            batch,
-            cache,
-            webhooks,
-            user,
-            client_env,
-            node_home,
-            whole_output,
-            clock_lead_ms,
-            #[cfg(feature = "next-level")]
-            note,
-        } = self;
-        let added = [
-            quiet_limit_ms.map(JobExtension::QuietLimit),
-            (!resources.is_empty()).then(|| JobExtension::Resources(resources.clone())),
-            limits.clone().map(JobExtension::Limits),
-            retry.clone().map(JobExtension::Retry),
-            at_most_once.then_some(JobExtension::AtMostOnce),
-            (!files.is_empty()).then(|| JobExtension::Files(files.clone())),
-            (!outputs.is_empty()).then(|| JobExtension::Outputs(outputs.clone())),
-            recodex.clone().map(JobExtension::Recodex),
-            workdir.clone().map(JobExtension::Workdir),
-            (!executables.is_empty()).then(|| JobExtension::Executables(executables.clone())),
-            start.map(JobExtension::Start),
-            expires.map(JobExtension::Expires),
-            (!after.is_empty()).then(|| JobExtension::After(after.clone())),
-            batch.map(JobExtension::Batch),
-            cache.clone().map(JobExtension::Cache),
-            (!webhooks.is_empty()).then(|| JobExtension::Webhooks(webhooks.clone())),
-            (!user.is_empty()).then(|| JobExtension::User(user.clone())),
-            (!client_env.is_empty()).then(|| JobExtension::ClientEnv(client_env.clone())),
-            node_home.then_some(JobExtension::NodeHome),
-            whole_output.then_some(JobExtension::WholeOutput),
-            (*clock_lead_ms > 0).then_some(JobExtension::ClockLead(*clock_lead_ms)),
-            #[cfg(feature = "next-level")]
-            note.clone().map(JobExtension::Note),
-        ];
-        if added.iter().all(Option::is_none) {
-            // Encoded as an option, not as the variant with the same bytes: the ledger's digest distinguishes them,
-            // and must stay the same for entries in existing logs.
-            return retry_of.serialize(serializer);
-        }
-        let extensions =
-            retry_of.map(JobExtension::RetryOf).into_iter().chain(added.into_iter().flatten()).collect();
-        JobExtensionsWire::Extensions(extensions).serialize(serializer)
-    }
-}
-
-impl From<JobExtensionsWire> for JobExtensions {
-    fn from(wire: JobExtensionsWire) -> Self {
-        match wire {
-            JobExtensionsWire::Nothing => Self::default(),
-            JobExtensionsWire::RetryOf(id) => Self { retry_of: Some(id), ..Self::default() },
-            JobExtensionsWire::Extensions(extensions) => {
-                extensions.into_iter().fold(Self::default(), |result, extension| match extension {
-                    JobExtension::RetryOf(id) => Self { retry_of: Some(id), ..result },
-                    JobExtension::QuietLimit(ms) => Self { quiet_limit_ms: Some(ms), ..result },
-                    JobExtension::Resources(resources) => Self { resources, ..result },
-                    JobExtension::Limits(limits) => Self { limits: Some(limits), ..result },
-                    JobExtension::Retry(rule) => Self { retry: Some(rule), ..result },
-                    JobExtension::AtMostOnce => Self { at_most_once: true, ..result },
-                    JobExtension::Files(files) => Self { files, ..result },
-                    JobExtension::Outputs(outputs) => Self { outputs, ..result },
-                    JobExtension::Recodex(evaluation) => Self { recodex: Some(evaluation), ..result },
-                    JobExtension::Workdir(folder) => Self { workdir: Some(folder), ..result },
-                    JobExtension::Executables(executables) => Self { executables, ..result },
-                    JobExtension::Start(start) => Self { start: Some(start), ..result },
-                    JobExtension::Expires(expires) => Self { expires: Some(expires), ..result },
-                    JobExtension::After(after) => Self { after, ..result },
-                    JobExtension::Batch(batch) => Self { batch: Some(batch), ..result },
-                    JobExtension::Cache(rule) => Self { cache: Some(rule), ..result },
-                    JobExtension::Webhooks(webhooks) => Self { webhooks, ..result },
-                    JobExtension::User(user) => Self { user, ..result },
-                    JobExtension::ClientEnv(client_env) => Self { client_env, ..result },
-                    JobExtension::NodeHome => Self { node_home: true, ..result },
-                    JobExtension::WholeOutput => Self { whole_output: true, ..result },
-                    JobExtension::ClockLead(ms) => Self { clock_lead_ms: ms, ..result },
-                    #[cfg(feature = "next-level")]
-                    JobExtension::Note(note) => Self { note: Some(note), ..result },
-                })
-            }
-        }
-    }
-}
+#[cfg(test)]
+mod tests;

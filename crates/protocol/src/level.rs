@@ -22,8 +22,8 @@
 //!
 //! The cargo feature `next-level` builds a program that knows one level more, for tests of upgrades.
 //!
-//! What a new command or field needs: a line in the table above, one in [`crate::Command::level`] or in
-//! [`crate::JobExtensions::newer_fields`], and no change of anything that earlier levels write.
+//! What a new command or field needs: a line in the table above, one in [`crate::Command::level`] or a row in
+//! [`crate::job_extensions`], and no change of anything that earlier levels write.
 
 /// The newest level that this program knows.
 pub const LEVEL: u16 = if cfg!(feature = "next-level") { 3 } else { 2 };

@@ -5,7 +5,6 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use bytes::Bytes;
-use serde::Serialize;
 use serde_json::{Map, Value};
 use sha2::{Digest, Sha256};
 
@@ -33,7 +32,7 @@ mod webhooks;
 
 pub use batch::parse_batch;
 pub use client_fields::{CLIENT_FIELDS, CLIENT_FIELDS_LEVEL, ClientFields, remove_client_fields};
-pub use fields::fields_of;
+pub use fields::{field_names, fields_of};
 pub use files::is_file_name;
 pub use final_job::{check_batch_name, parse_final};
 pub use placement::{check_resource, resource_range};
@@ -41,15 +40,28 @@ pub use reader::parse_bytes;
 pub use webhooks::{parse_webhooks, shown_webhooks};
 
 /// One error in a submission.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FieldError {
     /// Path of the field.
     pub field: String,
     /// Description of the error.
     pub detail: String,
     /// The limit that was exceeded, if any.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub limit: Option<u64>,
+}
+
+impl FieldError {
+    /// An error that is not about a limit.
+    #[must_use]
+    pub fn new(field: impl Into<String>, detail: impl Into<String>) -> Self {
+        Self { field: field.into(), detail: detail.into(), limit: None }
+    }
+
+    /// Adds the limit that was exceeded.
+    #[must_use]
+    pub fn over(self, limit: usize) -> Self {
+        Self { limit: Some(limit as u64), ..self }
+    }
 }
 
 /// Names that are no fields of a job, and what to use instead.
@@ -110,7 +122,10 @@ fn read_job(
 pub fn raw(class: &str, payload: Bytes) -> Result<JobSpec, Vec<FieldError>> {
     let mut errors = Vec::new();
     check_class(class, &mut errors);
-    check_payload_size(payload.len(), &mut errors);
+    let (bytes, most) = (payload.len(), limits::PAYLOAD_BYTES);
+    if bytes > most {
+        errors.push(FieldError::new("payload", format!("has {bytes} bytes, the limit is {most}")).over(most));
+    }
     if errors.is_empty() { Ok(JobSpec { payload, ..defaults(class) }) } else { Err(errors) }
 }
 
@@ -136,127 +151,37 @@ pub fn check_key(key: &[u8]) -> Result<(), FieldError> {
     } else {
         "must be printable ASCII".to_string()
     };
-    Err(FieldError { field: "Idempotency-Key".to_string(), detail, limit: Some(limits::KEY_BYTES as u64) })
+    Err(FieldError::new("Idempotency-Key", detail).over(limits::KEY_BYTES))
 }
 
 fn check_class(class: &str, errors: &mut Vec<FieldError>) {
+    let most = limits::CLASS_BYTES;
     if class.trim().is_empty() {
-        errors.push(FieldError {
-            field: "class".to_string(),
-            detail: "is required, and this one is blank".to_string(),
-            limit: None,
-        });
-    } else if class.len() > limits::CLASS_BYTES {
-        errors.push(FieldError {
-            field: "class".to_string(),
-            detail: format!("must have at most {} bytes, has {}", limits::CLASS_BYTES, class.len()),
-            limit: Some(limits::CLASS_BYTES as u64),
-        });
+        errors.push(FieldError::new("class", "is required, and this one is blank"));
+    } else if class.len() > most {
+        errors.push(
+            FieldError::new("class", format!("must have at most {most} bytes, has {}", class.len()))
+                .over(most),
+        );
     } else if class.chars().any(char::is_control) {
-        errors.push(FieldError {
-            field: "class".to_string(),
-            detail: "must not hold control characters".to_string(),
-            limit: None,
-        });
+        errors.push(FieldError::new("class", "must not hold control characters"));
     }
 }
-
-fn check_payload_size(bytes: usize, errors: &mut Vec<FieldError>) {
-    if bytes > limits::PAYLOAD_BYTES {
-        errors.push(FieldError {
-            field: "payload".to_string(),
-            detail: format!("has {bytes} bytes, the limit is {}", limits::PAYLOAD_BYTES),
-            limit: Some(limits::PAYLOAD_BYTES as u64),
-        });
-    }
-}
-
-const KNOWN_FIELDS: [&str; 36] = [
-    "class",
-    "payload",
-    "payload_base64",
-    "requires",
-    "cpu",
-    "memory",
-    "resources",
-    "priority",
-    "submitter",
-    "timeout",
-    "quiet_limit",
-    "max_attempts",
-    "max_lost",
-    "retry",
-    "at_most_once",
-    "labels",
-    "env",
-    "args",
-    "stdin",
-    "stdin_base64",
-    "if_unsatisfiable",
-    "limits",
-    "files",
-    "outputs",
-    "workdir",
-    "delay",
-    "run_at",
-    "expires",
-    "after",
-    "ref",
-    "cache",
-    "webhook",
-    "user",
-    "client_env",
-    "home",
-    "whole_output",
-];
 
 impl FieldReader<'_> {
     fn spec(&mut self) -> JobSpec {
-        self.refuse_unknown();
-        let class = match self.text("class") {
-            Some(class) => class,
-            None => {
-                if self.errors.iter().all(|error| error.field != "class") {
-                    self.add_error("class", "is required".to_string(), None);
-                }
-                return defaults("");
+        for name in self.fields.keys().filter(|name| field_names().all(|known| known != *name)) {
+            self.add_error(name, unknown(name), None);
+        }
+        let Some(class) = self.text("class") else {
+            if self.errors.iter().all(|error| error.field != "class") {
+                self.add_error("class", "is required".to_string(), None);
             }
+            return defaults("");
         };
         check_class(&class, &mut self.errors);
         let mut spec = defaults(&class);
-        spec.payload = self.bytes("payload", "payload_base64").unwrap_or_default();
-        spec.stdin = self.bytes("stdin", "stdin_base64");
-        (spec.extensions.files, spec.extensions.executables) = self.files();
-        spec.extensions.workdir = self.workdir();
-        spec.extensions.outputs = self.outputs();
-        self.check_payload(&spec);
-        spec.args = self.list("args");
-        spec.env = self.map("env", limits::JOB_LIST);
-        spec.requires = self.requires();
-        spec.labels = self.map("labels", limits::LABELS);
-        self.check_headers(&spec);
-        spec.cpu_milli = self.cores();
-        spec.memory_bytes = self.memory();
-        spec.extensions.resources = self.resources();
-        spec.priority = self.number("priority", 0, 9).map_or(spec.priority, |n| n as u8);
-        spec.submitter = self.name("submitter");
-        spec.extensions.user = self.name("user");
-        spec.extensions.client_env = self.client_env();
-        spec.extensions.node_home = self.node_home();
-        spec.extensions.whole_output = self.flag("whole_output");
-        spec.timeout_ms = self.duration("timeout", self.fields.get("timeout"));
-        spec.extensions.quiet_limit_ms = self.duration("quiet_limit", self.fields.get("quiet_limit"));
-        self.start_times(&mut spec.extensions);
-        spec.extensions.after = self.parents();
-        spec.extensions.webhooks = self.webhooks();
-        self.retries(&mut spec);
-        spec.if_unsatisfiable = self.if_unsatisfiable();
-        spec.extensions.limits = self.key_limits();
-        spec.extensions.cache = self.cache(&spec);
-        #[cfg(feature = "next-level")]
-        {
-            spec.extensions.note = self.text("note");
-        }
+        self.read_fields(&mut spec);
         spec
     }
 
@@ -268,14 +193,6 @@ impl FieldReader<'_> {
             self.add_error(field, format!("has {} bytes, the limit is {limit}", name.len()), Some(limit));
         }
         name
-    }
-
-    fn refuse_unknown(&mut self) {
-        for name in self.fields.keys() {
-            if !KNOWN_FIELDS.contains(&name.as_str()) && !is_of_next_level(name) {
-                self.add_error(name, unknown(name), None);
-            }
-        }
     }
 
     /// Checks the common limit of payload, standard input and files. An error names the longest of them.
@@ -317,19 +234,11 @@ impl FieldReader<'_> {
     }
 }
 
-/// Returns true for the field that only tests of upgrades use.
-fn is_of_next_level(name: &str) -> bool {
-    cfg!(feature = "next-level") && name == "note"
-}
-
 fn unknown(name: &str) -> String {
     if let Some((_, detail)) = ELSEWHERE.iter().find(|(other, _)| *other == name) {
         return (*detail).to_string();
     }
-    match nearest(name, KNOWN_FIELDS) {
-        Some(known) => format!("is no field of a job; did you mean {known}?"),
-        None => "is no field of a job".to_string(),
-    }
+    format!("is no field of a job{}", suggestion(name, field_names()))
 }
 
 /// Finds the known name that is most similar to a wrong one: at most two edits away, or with a common word. `None` if
@@ -343,6 +252,12 @@ pub fn nearest<'a>(name: &str, known: impl IntoIterator<Item = &'a str> + Clone)
     }
     let has_word = |known: &&str| name.len() > 2 && known.split('_').any(|word| word == name);
     known.into_iter().find(has_word)
+}
+
+/// `; did you mean X?`, or nothing if no known name is similar.
+#[must_use]
+pub fn suggestion<'a>(name: &str, known: impl IntoIterator<Item = &'a str> + Clone) -> String {
+    nearest(name, known).map_or_else(String::new, |known| format!("; did you mean {known}?"))
 }
 
 /// Number of edits between two short names (Levenshtein distance).

@@ -1,127 +1,138 @@
-//! Writes a job as the JSON of its submission, so that users can read a definition, change it and send it again.
+//! The fields of a submission: how each is read, and how it is written, so that users can change a job and send it again.
 
 use alloc::format;
 use alloc::string::{String, ToString};
 
 use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 
 use super::client_fields::NODE_HOME;
+use super::reader::FieldReader;
 use super::{defaults, shown_webhooks};
 use crate::job::{IfUnsatisfiable, JobSpec};
-use crate::job_extensions::{JobExtensions, KeyLimits, RetryRule};
-use crate::limits::RATE_PERIODS_MS;
+use crate::job_extensions::{KeyLimits, RetryRule};
+use crate::limits::{JOB_LIST, LABELS, RATE_PERIODS_MS};
+use crate::parents::Parent;
 use crate::start_time::{StartTime, text_of_time};
 use crate::states::FailureReason;
 use crate::text_values::text_of_milli;
+
+/// A name, what reads it into a job, and what gives its value for a job.
+struct Field(&'static str, fn(&mut FieldReader<'_>, &mut JobSpec), fn(&JobSpec) -> Value);
+
+/// For a field that is read together with an earlier one.
+const WITH_EARLIER: fn(&mut FieldReader<'_>, &mut JobSpec) = |_, _| {};
+
+/// All fields, in the order in which they are read and their errors are reported.
+#[rustfmt::skip]
+const FIELDS: &[Field] = &[
+    Field("class", WITH_EARLIER, |job| json!(job.class)),
+    Field("payload", |r, job| job.payload = r.bytes("payload", "payload_base64").unwrap_or_default(), |job| text(&job.payload)),
+    Field("payload_base64", WITH_EARLIER, |job| base64(&job.payload)),
+    Field("stdin", |r, job| job.stdin = r.bytes("stdin", "stdin_base64"), |job| json!(job.stdin.as_deref().map(text))),
+    Field("stdin_base64", WITH_EARLIER, |job| json!(job.stdin.as_deref().map(base64))),
+    Field("files", |r, job| (job.extensions.files, job.extensions.executables) = r.files(), files),
+    Field("workdir", |r, job| job.extensions.workdir = r.workdir(), |job| json!(job.extensions.workdir)),
+    Field("outputs", |r, job| { job.extensions.outputs = r.outputs(); r.check_payload(job) }, |job| json!(job.extensions.outputs)),
+    Field("args", |r, job| job.args = r.list("args"), |job| json!(job.args)),
+    Field("env", |r, job| job.env = r.map("env", JOB_LIST), |job| json!(job.env)),
+    Field("requires", |r, job| job.requires = r.requires(), |job| json!(job.requires)),
+    Field("labels", |r, job| { job.labels = r.map("labels", LABELS); r.check_headers(job) }, |job| json!(job.labels)),
+    Field("cpu", |r, job| job.cpu_milli = r.cores(), |job| json!(text_of_milli(job.cpu_milli.into()))),
+    Field("memory", |r, job| job.memory_bytes = r.memory(), |job| json!(job.memory_bytes)),
+    Field("resources", |r, job| job.extensions.resources = r.resources(), resources),
+    Field("priority", |r, job| job.priority = r.number("priority", 0, 9).map_or(job.priority, |n| n as u8), |job| json!(job.priority)),
+    Field("submitter", |r, job| job.submitter = r.name("submitter"), |job| json!(job.submitter)),
+    Field("user", |r, job| job.extensions.user = r.name("user"), |job| json!(job.extensions.user)),
+    Field("client_env", |r, job| job.extensions.client_env = r.client_env(), |job| json!(job.extensions.client_env)),
+    Field("home", |r, job| job.extensions.node_home = r.node_home(), |job| json!(job.extensions.node_home.then_some(NODE_HOME))),
+    Field("whole_output", |r, job| job.extensions.whole_output = r.flag("whole_output"), |job| json!(job.extensions.whole_output)),
+    Field("timeout", |r, job| job.timeout_ms = r.duration("timeout", r.get("timeout")), |job| duration(job.timeout_ms)),
+    Field("quiet_limit", |r, job| job.extensions.quiet_limit_ms = r.duration("quiet_limit", r.get("quiet_limit")),
+        |job| duration(job.extensions.quiet_limit_ms)),
+    Field("delay", |r, job| r.start_times(&mut job.extensions), |job| time(job.extensions.start.filter(|start| !is_at(start)))),
+    Field("run_at", WITH_EARLIER, |job| time(job.extensions.start.filter(is_at))),
+    Field("expires", WITH_EARLIER, |job| time(job.extensions.expires)),
+    Field("after", |r, job| job.extensions.after = r.parents(), |job| job.extensions.after.iter().map(parent).collect()),
+    Field("ref", WITH_EARLIER, |_| Value::Null),
+    Field("webhook", |r, job| job.extensions.webhooks = r.webhooks(), |job| shown_webhooks(&job.extensions.webhooks)),
+    Field("max_attempts", |r, job| r.retries(job), |job| json!((!job.extensions.at_most_once).then_some(job.max_attempts))),
+    Field("max_lost", WITH_EARLIER, |job| json!((!job.extensions.at_most_once).then_some(job.max_lost))),
+    Field("retry", WITH_EARLIER, retry),
+    Field("at_most_once", WITH_EARLIER, |job| json!(job.extensions.at_most_once)),
+    Field("if_unsatisfiable", |r, job| job.if_unsatisfiable = r.if_unsatisfiable(),
+        |job| json!((job.if_unsatisfiable == IfUnsatisfiable::Fail).then_some("fail"))),
+    Field("limits", |r, job| job.extensions.limits = r.key_limits(), |job| json!(job.extensions.limits.as_ref().map(key_limits))),
+    #[cfg(feature = "next-level")]
+    Field("note", |r, job| job.extensions.note = r.text("note"), |job| json!(job.extensions.note)),
+    // Last, because its key is made of the others.
+    Field("cache", |r, job| job.extensions.cache = r.cache(job), |job| duration(job.extensions.cache.as_ref().map(|rule| rule.max_age_ms))),
+];
+
+/// The names of all fields of a submission.
+pub fn field_names() -> impl Iterator<Item = &'static str> + Clone {
+    FIELDS.iter().map(|field| field.0)
+}
+
+impl FieldReader<'_> {
+    /// Reads all fields but the class.
+    pub(super) fn read_fields(&mut self, job: &mut JobSpec) {
+        FIELDS.iter().for_each(|Field(_, read, _)| read(self, job));
+    }
+}
 
 /// The fields of a submission that [`super::parse`] reads as this job. Fields with default values are left out, and those that no
 /// submission has. Addresses of webhooks lack their path, which may contain a secret.
 #[must_use]
 pub fn fields_of(job: &JobSpec) -> Map<String, Value> {
-    let usual = defaults(&job.class);
-    let mut fields = Map::new();
-    let mut put = |name: &str, is_usual: bool, value: Value| {
-        if !is_usual {
-            fields.insert(name.to_string(), value);
-        }
+    let usual = defaults("");
+    let given = |Field(name, _, write): &Field| {
+        Some(write(job))
+            .filter(|value| !value.is_null() && *value != write(&usual))
+            .map(|value| (name.to_string(), value))
     };
-    put("class", false, json!(job.class));
-    let (name, value) = bytes("payload", &job.payload);
-    put(&name, job.payload.is_empty(), value);
-    if let Some(stdin) = &job.stdin {
-        let (name, value) = bytes("stdin", stdin);
-        put(&name, false, value);
-    }
-    put("args", job.args.is_empty(), json!(job.args));
-    put("env", job.env.is_empty(), json!(job.env));
-    put("requires", job.requires.is_empty(), json!(job.requires));
-    put("labels", job.labels.is_empty(), json!(job.labels));
-    put("cpu", job.cpu_milli == 0, json!(text_of_milli(job.cpu_milli.into())));
-    put("memory", job.memory_bytes == 0, json!(job.memory_bytes));
-    put("priority", job.priority == usual.priority, json!(job.priority));
-    put("submitter", job.submitter.is_empty(), json!(job.submitter));
-    put("timeout", job.timeout_ms.is_none(), duration(job.timeout_ms));
-    let is_once = job.extensions.at_most_once;
-    put("max_attempts", is_once || job.max_attempts == usual.max_attempts, json!(job.max_attempts));
-    put("max_lost", is_once || job.max_lost == usual.max_lost, json!(job.max_lost));
-    let retry = retry(job, &usual);
-    put("retry", retry.is_empty(), Value::Object(retry));
-    put("if_unsatisfiable", job.if_unsatisfiable == IfUnsatisfiable::Wait, json!("fail"));
-    put_extensions(&job.extensions, &mut put);
-    fields
+    FIELDS.iter().filter_map(given).collect()
 }
 
-fn put_extensions(extensions: &JobExtensions, put: &mut impl FnMut(&str, bool, Value)) {
-    // Destructured, so that a new field cannot be forgotten here.
-    let JobExtensions {
-        retry_of: _,
-        batch: _,
-        quiet_limit_ms,
-        resources,
-        limits,
-        retry: _,
-        at_most_once,
-        files,
-        outputs,
-        recodex: _,
-        workdir,
-        executables,
-        start,
-        expires,
-        after,
-        cache,
-        webhooks,
-        user,
-        client_env,
-        node_home,
-        whole_output,
-        clock_lead_ms: _,
-        #[cfg(feature = "next-level")]
-        note,
-    } = extensions;
-    #[cfg(feature = "next-level")]
-    put("note", note.is_none(), json!(note));
-    put("user", user.is_empty(), json!(user));
-    put("client_env", client_env.is_empty(), json!(client_env));
-    put("home", !node_home, json!(NODE_HOME));
-    put("whole_output", !whole_output, json!(true));
-    put("quiet_limit", quiet_limit_ms.is_none(), duration(*quiet_limit_ms));
-    let amounts = resources.iter().map(|(name, milli)| (name.clone(), json!(text_of_milli(*milli))));
-    put("resources", resources.is_empty(), Value::Object(amounts.collect()));
-    put("limits", limits.is_none(), limits.as_ref().map_or(Value::Null, key_limits));
-    put("at_most_once", !at_most_once, json!(true));
-    let contents = files.iter().map(|(name, bytes)| {
-        let content = base64::engine::general_purpose::STANDARD.encode(bytes);
-        let is_executable = executables.contains(name);
-        let file =
-            if is_executable { json!({"base64": content, "executable": true}) } else { json!(content) };
-        (name.clone(), file)
-    });
-    put("files", files.is_empty(), Value::Object(contents.collect()));
-    put("outputs", outputs.is_empty(), json!(outputs));
-    let parents = after.iter().map(|parent| json!({"job": parent.job.to_string(), "on": parent.on.name()}));
-    put("after", after.is_empty(), Value::Array(parents.collect()));
-    put("webhook", webhooks.is_empty(), shown_webhooks(webhooks));
-    put("workdir", workdir.is_none(), json!(workdir));
-    put("cache", cache.is_none(), duration(cache.as_ref().map(|rule| rule.max_age_ms)));
-    match start {
-        Some(StartTime::At(at_ms)) => put("run_at", false, json!(text_of_time(*at_ms))),
-        Some(StartTime::After(after_ms)) => put("delay", false, duration(Some(*after_ms))),
-        None => {}
-    }
-    match expires {
-        Some(StartTime::At(at_ms)) => put("expires", false, json!(text_of_time(*at_ms))),
-        Some(StartTime::After(after_ms)) => put("expires", false, duration(Some(*after_ms))),
-        None => {}
-    }
+/// Null for bytes that are not UTF-8.
+fn text(bytes: &[u8]) -> Value {
+    json!(core::str::from_utf8(bytes).ok())
 }
 
-/// The field for these bytes: text, or base64 under another name.
-fn bytes(name: &str, bytes: &[u8]) -> (String, Value) {
-    match core::str::from_utf8(bytes) {
-        Ok(text) => (name.to_string(), json!(text)),
-        Err(_) => (format!("{name}_base64"), json!(base64::engine::general_purpose::STANDARD.encode(bytes))),
+/// Null for UTF-8.
+fn base64(bytes: &[u8]) -> Value {
+    json!(core::str::from_utf8(bytes).err().map(|_| STANDARD.encode(bytes)))
+}
+
+fn files(job: &JobSpec) -> Value {
+    let file = |(name, bytes): (&String, _)| match (
+        STANDARD.encode(bytes),
+        job.extensions.executables.contains(name),
+    ) {
+        (content, true) => (name.clone(), json!({"base64": content, "executable": true})),
+        (content, false) => (name.clone(), json!(content)),
+    };
+    job.extensions.files.iter().map(file).collect()
+}
+
+fn resources(job: &JobSpec) -> Value {
+    job.extensions.resources.iter().map(|(name, milli)| (name.clone(), text_of_milli(*milli))).collect()
+}
+
+fn parent(parent: &Parent) -> Value {
+    json!({"job": parent.job.to_string(), "on": parent.on.name()})
+}
+
+fn is_at(time: &StartTime) -> bool {
+    matches!(time, StartTime::At(_))
+}
+
+fn time(time: Option<StartTime>) -> Value {
+    match time {
+        Some(StartTime::At(at_ms)) => json!(text_of_time(at_ms)),
+        Some(StartTime::After(after_ms)) => duration(Some(after_ms)),
+        None => Value::Null,
     }
 }
 
@@ -142,8 +153,8 @@ fn key_limits(limits: &KeyLimits) -> Value {
     json!({"key": limits.key, "concurrency": limits.concurrency, "rate": rate})
 }
 
-fn retry(job: &JobSpec, usual: &JobSpec) -> Map<String, Value> {
-    let mut members = Map::new();
+fn retry(job: &JobSpec) -> Value {
+    let (usual, mut members) = (defaults(""), Map::new());
     if job.retry_base_ms != usual.retry_base_ms {
         members.insert("base".to_string(), duration(Some(job.retry_base_ms)));
     }
@@ -155,7 +166,7 @@ fn retry(job: &JobSpec, usual: &JobSpec) -> Map<String, Value> {
         members.insert("on".to_string(), reasons);
         members.insert("not_exit_codes".to_string(), json!(not_exit_codes));
     }
-    members
+    Value::Object(members)
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use serde_json::{Map, Value, json};
 
 use super::reader::FieldReader;
-use super::{FieldError, nearest};
+use super::{FieldError, suggestion};
 use crate::limits::{WEBHOOK_BODY_BYTES, WEBHOOK_URL_BYTES, WEBHOOKS};
 use crate::states::JobState;
 use crate::webhook::{HIDDEN_PATH, Webhook, template};
@@ -72,7 +72,7 @@ fn one(field: &str, value: &Value, names: &[&str], errors: &mut Vec<FieldError>)
     };
     for name in members.keys().filter(|name| !MEMBERS.contains(&name.as_str())) {
         let name: String = name.chars().take(100).collect();
-        let hint = nearest(&name, MEMBERS).map_or_else(String::new, |near| format!("; did you mean {near}?"));
+        let hint = suggestion(&name, MEMBERS);
         add_error(format!("{field}.{name}"), format!("is no member of a webhook{hint}"), None);
     }
     let Some(url) = url else {
