@@ -202,7 +202,7 @@
     put(by("error"), error);
   };
   const form = by("submit");
-  const fields = () => [...form.elements].filter((field) => field.name && !["token", "act"].includes(field.name));
+  const fields = () => [...form.elements].filter((field) => field.name && field.name !== "act");
   const keep = () => sessionStorage.setItem("form", JSON.stringify(fields().map((field) => [field.name, field.value])));
   // The same example as the server's: Python that sleeps 10 to 60 s and prints a sum.
   const upTo = (most) => crypto.getRandomValues(new Uint16Array(1))[0] % (most + 1);
@@ -261,8 +261,7 @@
   const act = async ({ action, button }) => {
     Object.assign(button, { disabled: true }).dataset.busy = "true";
     say((button.getAttribute("aria-label") || "") + " …");
-    const body = new URLSearchParams({ token: by("token").value });
-    const answer = await fetch(action, { method: "POST", headers: { accept: "text/html" }, body }).catch(() => null);
+    const answer = await fetch(action, { method: "POST", headers: { accept: "text/html" }, body: new URLSearchParams() }).catch(() => null);
     const error = answer && !answer.ok && parse(await answer.text()).querySelector(".error");
     say("", answer && answer.ok ? "" : "That did not work: " + (error ? error.textContent : "no answer came."));
     Object.assign(button, { disabled: false }).removeAttribute("data-busy");

@@ -6,12 +6,13 @@ use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::Request;
 use axum::http::{Method, StatusCode, header};
 use axum::response::Response;
-use serde::de::DeserializeOwned;
+use serde::Serialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use tower::util::BoxCloneSyncService;
 use tower::{Service, ServiceExt};
 
+use crate::frame::PageError;
 use crate::limits::ANSWER_BYTES;
-use crate::model::Problem;
 
 /// The API that the pages use.
 #[derive(Clone, Debug)]
@@ -35,17 +36,31 @@ impl Api {
         Self(BoxCloneSyncService::new(api))
     }
 
-    pub(crate) async fn get(&self, path: &str) -> Answer {
-        self.call(Request::builder().method(Method::GET).uri(path), Body::empty()).await
+    pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, PageError> {
+        self.send(Method::GET, path).await.read()
     }
 
-    pub(crate) async fn post(&self, path: &str, key: Option<&str>, json: &serde_json::Value) -> Answer {
-        let mut request = Request::builder().method(Method::POST).uri(path);
-        request = request.header(header::CONTENT_TYPE, "application/json");
+    /// Reads what a page can do without.
+    pub(crate) async fn get_or_default<T: DeserializeOwned + Default>(&self, path: &str) -> T {
+        self.get(path).await.unwrap_or_default()
+    }
+
+    pub(crate) async fn post<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        key: Option<&str>,
+        body: &impl Serialize,
+    ) -> Result<T, PageError> {
+        let mut request = Request::post(path).header(header::CONTENT_TYPE, "application/json");
         if let Some(key) = key {
             request = request.header("idempotency-key", key);
         }
-        self.call(request, Body::from(json.to_string())).await
+        self.call(request, Body::from(api_types::to_json(body).to_string())).await.read()
+    }
+
+    /// Sends a request without a body, of whose answer only success matters.
+    pub(crate) async fn change(&self, method: Method, path: &str) -> Result<IgnoredAny, PageError> {
+        self.send(method, path).await.read()
     }
 
     /// Sends a request without a body.
@@ -57,10 +72,7 @@ impl Api {
         let Ok(request) = request.body(body) else {
             return Answer { status: StatusCode::BAD_REQUEST, node: String::new(), body: Bytes::new() };
         };
-        let response = match self.0.clone().oneshot(request).await {
-            Ok(response) => response,
-            Err(never) => match never {},
-        };
+        let Ok(response) = self.0.clone().oneshot(request).await;
         let status = response.status();
         let node = response.headers().get("x-understudy-node");
         let node = node.map(|name| String::from_utf8_lossy(name.as_bytes()).into_owned()).unwrap_or_default();
@@ -76,20 +88,17 @@ impl Api {
 
 impl Answer {
     /// Parses a successful response. Returns the problem otherwise.
-    pub(crate) fn read<T: DeserializeOwned>(&self) -> Result<T, Problem> {
+    pub(crate) fn read<T: DeserializeOwned>(&self) -> Result<T, PageError> {
         if !self.status.is_success() {
             let problem = serde_json::from_slice(&self.body).unwrap_or_default();
-            return Err(Problem { status: self.status.as_u16(), ..problem });
+            return Err(PageError(Box::new(api_types::Problem { status: self.status.as_u16(), ..problem })));
         }
-        serde_json::from_slice(&self.body).map_err(|error| Problem {
-            status: StatusCode::BAD_GATEWAY.as_u16(),
-            detail: format!("reading an answer of the API: {error}"),
-            ..Problem::default()
-        })
+        serde_json::from_slice(&self.body)
+            .map_err(|error| PageError::new(502, "", &format!("reading an answer of the API: {error}")))
     }
 
-    /// Returns the body of a successful response.
-    pub(crate) fn bytes(&self) -> Option<&[u8]> {
-        self.status.is_success().then_some(&*self.body)
+    /// Returns the body of a successful response, or nothing.
+    pub(crate) fn bytes(&self) -> &[u8] {
+        if self.status.is_success() { &self.body } else { &[] }
     }
 }

@@ -1,18 +1,15 @@
 //! Pages of batches: how far all of it is, what failed, and the buttons that act on all jobs at once.
 
+use api_types::{Batch, Page};
 use askama::Template;
-use axum::extract::{Path, Query, Request, State};
-use axum::http::{HeaderMap, StatusCode};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::extract::{Path, Query, State};
+use axum::http::Method;
 use logdb::record::now_ms;
 use serde::Deserialize;
-use serde_json::{Value, json};
 
 use crate::address::ListAddress;
 use crate::api::Api;
-use crate::csrf;
-use crate::frame::{Frame, error_page, rendered};
-use crate::model::{Batch, Batches, Problem};
+use crate::frame::{Frame, PageError, Shown, redirect, rendered};
 use crate::screen;
 use crate::text::{self, When};
 
@@ -37,31 +34,31 @@ struct BatchPage {
 struct BatchRow {
     batch: Batch,
     name: String,
-    percent: u64,
-    done: u64,
+    percent: u32,
+    done: u32,
     took: String,
     began: Option<When>,
 }
 
 /// Jobs of a batch in one state, with the address that lists them.
 struct Count {
-    state: String,
+    state: &'static str,
     shape: &'static str,
-    count: u64,
+    count: u32,
     link: String,
 }
 
 impl BatchRow {
     fn new(batch: Batch, now_ms: u64) -> Self {
         let open = ["scheduled", "blocked", "queued", "running"];
-        let open: u64 = open.iter().filter_map(|state| batch.counts.get(*state)).sum();
+        let open: u32 = open.iter().map(|state| batch.count(state)).sum();
         let done = batch.total.saturating_sub(open);
         let name = Some(screen::line(&batch.name)).filter(|name| !name.trim().is_empty());
         Self {
             name: name.unwrap_or_else(|| format!("batch …{}", batch.id.get(21..).unwrap_or_default())),
             percent: done * 100 / batch.total.max(1),
             done,
-            took: text::duration(batch.elapsed_ms.unwrap_or_default()),
+            took: text::duration(batch.elapsed_ms),
             began: When::new(&batch.submitted_at, now_ms),
             batch,
         }
@@ -69,10 +66,6 @@ impl BatchRow {
 
     fn shape(&self) -> &'static str {
         text::shape(&self.batch.state)
-    }
-
-    fn failed(&self) -> u64 {
-        self.batch.counts.get("failed").copied().unwrap_or_default()
     }
 }
 
@@ -82,84 +75,62 @@ pub(crate) struct Older {
     after: String,
 }
 
-pub(crate) async fn list(State(api): State<Api>, Query(older): Query<Older>, headers: HeaderMap) -> Response {
+pub(crate) async fn list(State(api): State<Api>, Query(older): Query<Older>) -> Shown {
     let is_cursor =
         !older.after.is_empty() && older.after.bytes().all(|letter| letter.is_ascii_alphanumeric());
     let after = if is_cursor { format!("?after={}", older.after) } else { String::new() };
-    let batches: Batches = match api.get(&format!("/api/v1/batches{after}")).await.read() {
+    let batches: Page<Batch> = match api.get(&format!("/api/v1/batches{after}")).await {
         Ok(batches) => batches,
-        Err(problem) if problem.status == 503 => Batches::default(),
-        Err(problem) => return error_page(&api, &headers, &problem).await,
+        Err(problem) if problem.0.status == 503 => Page::default(),
+        Err(problem) => return Err(problem),
     };
     let now_ms = now_ms();
     let page = BatchesPage {
-        frame: Frame::load(&api, &headers, "batches").await,
+        frame: Frame::load(&api, "batches").await,
         rows: batches.items.into_iter().map(|batch| BatchRow::new(batch, now_ms)).collect(),
         older: batches.next.map(|next| format!("/batches?after={next}")),
     };
-    let cookie = page.frame.token.cookie();
-    rendered(StatusCode::OK, &page, cookie)
+    Ok(rendered(&page))
 }
 
-pub(crate) async fn one(State(api): State<Api>, Path(id): Path<String>, headers: HeaderMap) -> Response {
-    let batch: Batch = match path_of(&id) {
-        Some(path) => match api.get(&path).await.read() {
-            Ok(batch) => batch,
-            Err(problem) => return error_page(&api, &headers, &problem).await,
-        },
-        None => return error_page(&api, &headers, &unknown()).await,
-    };
+pub(crate) async fn one(State(api): State<Api>, Path(id): Path<String>) -> Shown {
+    let batch: Batch = api.get(&path_of(&id)?).await?;
     let now_ms = now_ms();
     let list = ListAddress { batch: batch.id.clone(), ..ListAddress::default() };
-    let states = ["scheduled", "blocked", "queued", "running", "succeeded", "failed", "cancelled"];
-    let counts = states.into_iter().filter_map(|state| {
-        let count = batch.counts.get(state).copied().filter(|count| *count > 0)?;
-        Some(Count {
-            state: state.to_string(),
-            shape: text::shape(state),
-            count,
-            link: list.with("state", state),
-        })
+    let counts = batch.states().map(|(state, count)| Count {
+        state,
+        shape: text::shape(state),
+        count,
+        link: list.with("state", state),
     });
     let times = [
         ("Submitted", Some(&batch.submitted_at)),
-        ("Began", batch.started_at.as_ref()),
+        ("Began", Some(&batch.started_at)),
         ("Ended", batch.finished_at.as_ref()),
     ];
     let page = BatchPage {
-        frame: Frame::load(&api, &headers, "batches").await,
+        frame: Frame::load(&api, "batches").await,
         counts: counts.collect(),
         times: times.into_iter().filter_map(|(word, time)| Some((word, When::new(time?, now_ms)?))).collect(),
         row: BatchRow::new(batch, now_ms),
     };
-    let cookie = page.frame.token.cookie();
-    rendered(StatusCode::OK, &page, cookie)
+    Ok(rendered(&page))
 }
 
 /// `POST /batches/{id}/cancel` and `/retry`.
-pub(crate) async fn act(
-    State(api): State<Api>,
-    Path((id, action)): Path<(String, String)>,
-    request: Request,
-) -> Response {
-    let headers = request.headers().clone();
-    let path = path_of(&id).filter(|_| matches!(action.as_str(), "cancel" | "retry"));
-    let Some(path) = path else { return error_page(&api, &headers, &unknown()).await };
-    if let Err(problem) = csrf::check_button(request).await {
-        return error_page(&api, &headers, &problem).await;
+pub(crate) async fn act(State(api): State<Api>, Path((id, action)): Path<(String, String)>) -> Shown {
+    if !matches!(action.as_str(), "cancel" | "retry") {
+        return Err(unknown());
     }
-    match api.post(&format!("{path}/{action}"), None, &json!({})).await.read::<Value>() {
-        Ok(_) => Redirect::to(&format!("/batches/{id}")).into_response(),
-        Err(problem) => error_page(&api, &headers, &problem).await,
-    }
+    api.change(Method::POST, &format!("{}/{action}", path_of(&id)?)).await?;
+    redirect(&format!("/batches/{id}"))
 }
 
-/// Returns the API path of a batch, or `None` if `id` cannot be one.
-fn path_of(id: &str) -> Option<String> {
-    let id: protocol::JobId = id.parse().ok()?;
-    Some(format!("/api/v1/batches/{id}"))
+/// Returns the API path of a batch.
+fn path_of(id: &str) -> Result<String, PageError> {
+    id.parse::<protocol::JobId>().map(|id| format!("/api/v1/batches/{id}")).map_err(|_| unknown())
 }
 
-fn unknown() -> Problem {
-    Problem::new(404, "There is no such batch", "The id of a batch is 26 characters of base 32.")
+fn unknown() -> PageError {
+    PageError::new(404, "There is no such batch", "The id of a batch is 26 characters of base 32.")
 }

@@ -2,18 +2,16 @@
 
 use std::time::Instant;
 
+use api_types::{ChangedJobs, Job, Page};
 use askama::Template;
 use axum::extract::{Query, Request, State};
-use axum::http::{HeaderMap, StatusCode};
-use axum::response::Response;
 use serde_json::json;
 
 use crate::address::ListAddress;
 use crate::api::Api;
-use crate::csrf;
-use crate::frame::{Frame, error_page, rendered};
+use crate::form::{self, Button};
+use crate::frame::{Frame, PageError, Shown, rendered};
 use crate::limits::{BULK_TIME, COUNTED_JOBS};
-use crate::model::{Bulk, Jobs, Problem};
 
 #[derive(Template)]
 #[template(path = "bulk.html")]
@@ -32,66 +30,36 @@ struct BulkPage {
     error: Option<String>,
 }
 
-pub(crate) async fn confirm_retry(
-    api: State<Api>,
-    address: Query<ListAddress>,
-    headers: HeaderMap,
-) -> Response {
-    confirm(api, address, headers, true).await
-}
-
-pub(crate) async fn confirm_cancel(
-    api: State<Api>,
-    address: Query<ListAddress>,
-    headers: HeaderMap,
-) -> Response {
-    confirm(api, address, headers, false).await
-}
-
-pub(crate) async fn retry(api: State<Api>, address: Query<ListAddress>, request: Request) -> Response {
-    act(api, address, request, true).await
-}
-
-pub(crate) async fn cancel(api: State<Api>, address: Query<ListAddress>, request: Request) -> Response {
-    act(api, address, request, false).await
-}
-
-async fn confirm(
+pub(crate) async fn confirm<const IS_RETRY: bool>(
     State(api): State<Api>,
     Query(mut address): Query<ListAddress>,
-    headers: HeaderMap,
-    is_retry: bool,
-) -> Response {
+) -> Shown {
     if address.filters().is_empty() {
         let detail = "Choose at least one filter in the list of jobs first.";
-        return error_page(&api, &headers, &Problem::new(422, "Which jobs?", detail)).await;
+        return Err(PageError::new(422, "Which jobs?", detail));
     }
     let list = address.with("", "");
     if address.state.is_empty() {
         address.state =
-            if is_retry { "failed,cancelled" } else { "scheduled,blocked,queued,running" }.to_string();
+            if IS_RETRY { "failed,cancelled" } else { "scheduled,blocked,queued,running" }.to_string();
     }
     address.rows = COUNTED_JOBS.to_string();
-    let jobs: Jobs = match api.get(&address.list()).await.read() {
-        Ok(jobs) => jobs,
-        Err(problem) => return error_page(&api, &headers, &problem).await,
-    };
-    let frame = Frame::load(&api, &headers, "jobs").await;
+    let jobs: Page<Job> = api.get(&address.list()).await?;
+    let frame = Frame::load(&api, "jobs").await;
     let count = jobs.items.len();
     let more = if jobs.next.is_some() { " or more" } else { "" };
     let page = BulkPage {
-        is_retry,
+        is_retry: IS_RETRY,
         count: format!("{count}{more}"),
         is_none: count == 0 && jobs.next.is_none(),
         filters: words(&address),
         list,
-        key: csrf::random(),
+        key: form::new_key(),
         is_done: false,
         error: None,
         frame,
     };
-    let cookie = page.frame.token.cookie();
-    rendered(StatusCode::OK, &page, cookie)
+    Ok(rendered(&page))
 }
 
 fn words(address: &ListAddress) -> Vec<String> {
@@ -102,31 +70,25 @@ fn words(address: &ListAddress) -> Vec<String> {
         .collect()
 }
 
-async fn act(
+pub(crate) async fn act<const IS_RETRY: bool>(
     State(api): State<Api>,
     Query(address): Query<ListAddress>,
     request: Request,
-    is_retry: bool,
-) -> Response {
-    let headers = request.headers().clone();
-    let key = match csrf::check_button(request).await {
-        Ok(button) => button.key,
-        Err(problem) => return error_page(&api, &headers, &problem).await,
-    };
+) -> Shown {
+    let Button { key, .. } = form::read(request).await?;
     let began = Instant::now();
     let (mut count, mut error) = (0, None);
     let mut after: Option<String> = None;
     loop {
         let query = address.query(&[("after", after.as_deref().unwrap_or_default())]);
-        let path = format!("/api/v1/jobs/{}?{query}", if is_retry { "retry" } else { "cancel" });
-        let key = Some(key.as_str()).filter(|key| csrf::is_key(key));
-        match api.post(&path, key, &json!({})).await.read::<Bulk>() {
+        let path = format!("/api/v1/jobs/{}?{query}", if IS_RETRY { "retry" } else { "cancel" });
+        match api.post::<ChangedJobs>(&path, form::key(&key), &json!({})).await {
             Ok(part) => {
                 count += part.ids.len();
                 after = part.next;
             }
             Err(problem) => {
-                error = Some(problem.detail);
+                error = Some(problem.0.detail);
                 break;
             }
         }
@@ -139,7 +101,7 @@ async fn act(
         }
     }
     let page = BulkPage {
-        is_retry,
+        is_retry: IS_RETRY,
         count: count.to_string(),
         is_none: count == 0,
         filters: words(&address),
@@ -148,8 +110,7 @@ async fn act(
         key,
         is_done: true,
         error,
-        frame: Frame::load(&api, &headers, "jobs").await,
+        frame: Frame::load(&api, "jobs").await,
     };
-    let cookie = page.frame.token.cookie();
-    rendered(StatusCode::OK, &page, cookie)
+    Ok(rendered(&page))
 }

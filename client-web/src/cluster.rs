@@ -2,18 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use api_types::{Job, Nodes, Page, Status, Why};
 use askama::Template;
 use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode};
-use axum::response::Response;
 use futures_util::future::join_all;
 use logdb::record::now_ms;
 
 use crate::api::Api;
-use crate::frame::{Frame, rendered};
+use crate::frame::{Frame, Shown, rendered};
 use crate::home::NodeCard;
 use crate::limits::EXPLAINED_JOBS;
-use crate::model::{Job, Jobs, Nodes, Status, Why};
 use crate::nodes::NodeAction;
 use crate::text::{self, When};
 
@@ -23,8 +21,6 @@ struct ClusterPage {
     frame: Frame,
     verdict: String,
     is_well: bool,
-    /// There are enough nodes for five voters, but three are set.
-    could_have_five_voters: bool,
     nodes: Vec<NodeRow>,
     waiting: Vec<Waiting>,
     /// Number of queued jobs, and how many of them are explained at most.
@@ -58,12 +54,15 @@ struct Reign {
     silent_ms: Option<u64>,
 }
 
-pub(crate) async fn page(State(api): State<Api>, headers: HeaderMap) -> Response {
-    let frame = Frame::load(&api, &headers, "cluster").await;
-    let known: Nodes = api.get("/api/v1/nodes").await.read().unwrap_or_default();
+pub(crate) async fn page(State(api): State<Api>) -> Shown {
+    let frame = Frame::load(&api, "cluster").await;
+    let known: Nodes = api.get_or_default("/api/v1/nodes").await;
     let now_ms = now_ms();
-    let loads: BTreeMap<&str, &[u64]> =
-        known.items.iter().map(|node| (node.name.as_str(), node.recent_cpu_percent.as_slice())).collect();
+    let loads: BTreeMap<&str, &[u32]> = known
+        .items
+        .iter()
+        .map(|node| (node.name.as_str(), node.recent_cpu_percent.as_deref().unwrap_or_default()))
+        .collect();
     let nodes = frame.status.nodes.iter().map(|node| {
         let recent = loads.get(node.name.as_str()).copied().unwrap_or_default();
         NodeRow {
@@ -82,7 +81,6 @@ pub(crate) async fn page(State(api): State<Api>, headers: HeaderMap) -> Response
     let page = ClusterPage {
         verdict,
         is_well,
-        could_have_five_voters: could_have_five_voters(&frame.status),
         nodes: nodes.collect(),
         waiting: waiting(&api).await,
         queued: frame.status.jobs.get("queued").copied().unwrap_or_default(),
@@ -90,14 +88,12 @@ pub(crate) async fn page(State(api): State<Api>, headers: HeaderMap) -> Response
         leaders: reigns.collect(),
         frame,
     };
-    let cookie = page.frame.token.cookie();
-    rendered(StatusCode::OK, &page, cookie)
+    Ok(rendered(&page))
 }
 
 /// Says how many voters answer, and how many may still fail.
 fn verdict(status: &Status) -> (String, bool) {
-    let voters = || status.nodes.iter().filter(|node| node.voter);
-    let (all, here) = (voters().count(), voters().filter(|node| node.alive).count());
+    let (here, all) = status.voters_alive();
     let needed = all / 2 + 1;
     if !status.quorum || here < needed {
         return (
@@ -113,11 +109,7 @@ fn verdict(status: &Status) -> (String, bool) {
     (format!("{here} of {all} voters answer; {spare}."), here == all)
 }
 
-fn could_have_five_voters(status: &Status) -> bool {
-    status.nodes.len() >= 5 && status.voters == 3 && status.intended_voters == 3
-}
-
-fn actions(node: &crate::model::Node, status: &Status) -> Vec<NodeAction> {
+fn actions(node: &api_types::Node, status: &Status) -> Vec<NodeAction> {
     let is_leader = node.role == "leader";
     let all = [
         (NodeAction::Undrain, node.draining && node.lacks.is_none()),
@@ -130,16 +122,16 @@ fn actions(node: &crate::model::Node, status: &Status) -> Vec<NodeAction> {
 }
 
 /// Draws percents, the newest at the right edge.
-fn wave(percents: &[u64]) -> String {
+fn wave(percents: &[u32]) -> String {
     let first = 60_usize.saturating_sub(percents.len());
-    let point = |(at, percent): (usize, &u64)| {
+    let point = |(at, percent): (usize, &u32)| {
         let word = if at == 0 { 'M' } else { 'L' };
         format!("{word}{} {}", first + at, 19 - percent.min(&100) * 18 / 100)
     };
     percents.iter().enumerate().map(point).collect()
 }
 
-fn load_words(percents: &[u64]) -> String {
+fn load_words(percents: &[u32]) -> String {
     match (percents.iter().min(), percents.iter().max()) {
         (Some(least), Some(most)) => {
             format!("Processor: {least} to {most} % in the last {} s", percents.len() * 10)
@@ -151,10 +143,9 @@ fn load_words(percents: &[u64]) -> String {
 /// Looks up why the newest waiting jobs wait, and counts equal reasons.
 async fn waiting(api: &Api) -> Vec<Waiting> {
     let path = format!("/api/v1/jobs?state=queued&limit={EXPLAINED_JOBS}");
-    let jobs: Jobs = api.get(&path).await.read().unwrap_or_default();
+    let jobs: Page<Job> = api.get_or_default(&path).await;
     let why = async |job: &Job| {
-        let why: Why =
-            api.get(&format!("/api/v1/jobs/{}/why?stale=1", job.id)).await.read().unwrap_or_default();
+        let why: Why = api.get_or_default(&format!("/api/v1/jobs/{}/why?stale=1", job.id)).await;
         (why.text, job.id.clone())
     };
     let mut reasons: BTreeMap<String, (usize, String)> = BTreeMap::new();
@@ -172,7 +163,7 @@ async fn waiting(api: &Api) -> Vec<Waiting> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::Node;
+    use api_types::Node;
 
     #[test]
     fn a_wave_ends_at_the_right_edge() {

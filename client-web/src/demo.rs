@@ -1,25 +1,18 @@
 //! The loss of a leader, for people to watch: 40 jobs run, the leader is stopped, and a receipt comes from the replicated record.
 
-use std::collections::BTreeSet;
-
+use api_types::{
+    AcceptedBatch, Batch, DEMO_DONE_BEFORE_STOP, DEMO_JOBS, Job, Logs, Nodes, Page, Receipt, Status,
+};
 use askama::Template;
-use axum::extract::{Query, Request, State};
-use axum::http::{HeaderMap, StatusCode};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::extract::{Query, State};
 use form_urlencoded::Serializer;
 use futures_util::future::join_all;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::api::Api;
-use crate::csrf;
-use crate::frame::{Frame, error_page, rendered};
-use crate::model::{Batch, Job, Jobs, Logs, Nodes, Problem, Status};
-use crate::text;
+use crate::frame::{Frame, PageError, Shown, redirect, rendered};
 
-/// Jobs of the demo, and how many have ended when the leader is stopped.
-const JOBS: usize = 40;
-const DONE_BEFORE_STOP: usize = 12;
 /// What each job does.
 const JOB_SECONDS: &str = "1.5";
 /// Log lines of a job that are looked through for its facts.
@@ -56,32 +49,22 @@ struct DemoRun {
     receipt: Option<Receipt>,
 }
 
-/// What the ledger's facts say about the jobs.
-#[derive(Debug, Default, PartialEq, Eq)]
-struct Receipt {
-    accepted: usize,
-    done: usize,
-    lost: usize,
-    twice: usize,
-    run_again: usize,
-}
-
 impl DemoRun {
     async fn load(api: &Api, status: &Status, address: DemoAddress) -> Option<Self> {
         let id: protocol::JobId = address.batch.parse().ok()?;
-        let batch: Batch = api.get(&format!("/api/v1/batches/{id}")).await.read().ok()?;
-        let jobs: Jobs = api.get(&format!("/api/v1/jobs?batch={id}&limit={JOBS}")).await.read().ok()?;
-        let nodes: Nodes = api.get("/api/v1/nodes").await.read().unwrap_or_default();
-        let first = status.nodes.iter().find(|node| node.name == address.leader)?;
-        let done = jobs.items.iter().filter(|job| job.state == "succeeded").count();
+        let batch: Batch = api.get(&format!("/api/v1/batches/{id}")).await.ok()?;
+        let jobs: Page<Job> = api.get(&format!("/api/v1/jobs?batch={id}&limit={DEMO_JOBS}")).await.ok()?;
+        let nodes: Nodes = api.get_or_default("/api/v1/nodes").await;
+        let first = status.node_named(&address.leader)?;
+        let done = jobs.items.iter().filter(|job| job.has_succeeded()).count();
         let has_ended = batch.finished_at.is_some();
         let successor = nodes.leaders.first().filter(|leader| leader.name != address.leader);
         let next = match (successor.is_some(), first.stopped || !first.alive) {
-            (false, false) if done >= DONE_BEFORE_STOP && !has_ended => Some("stop"),
+            (false, false) if done >= DEMO_DONE_BEFORE_STOP && !has_ended => Some("stop"),
             (true, true) if has_ended => Some("resume"),
             _ => None,
         };
-        let receipt = if has_ended { Some(Receipt::read(api, &jobs.items).await) } else { None };
+        let receipt = if has_ended { Some(receipt(api, &jobs.items).await) } else { None };
         let successor = successor.map(|leader| (leader.name.clone(), leader.silent_ms));
         Some(Self { address, jobs: jobs.items, done, successor, next, receipt })
     }
@@ -92,39 +75,13 @@ impl DemoRun {
     }
 }
 
-impl Receipt {
-    /// Looks up the facts of each job.
-    async fn read(api: &Api, jobs: &[Job]) -> Self {
-        let facts = jobs.iter().map(|job| async move {
-            let path = format!("/api/v1/jobs/{}/logs?limit={JOB_LINES}", job.id);
-            api.get(&path).await.read::<Logs>().unwrap_or_default()
-        });
-        let mut receipt = Self { accepted: jobs.len(), ..Self::default() };
-        for (job, facts) in jobs.iter().zip(join_all(facts).await) {
-            receipt.add(job, &facts);
-        }
-        receipt
-    }
-
-    fn add(&mut self, job: &Job, facts: &Logs) {
-        let numbers = |event: &str| {
-            let lines = facts.items.iter().filter(|line| line.source == "cluster" && line.event == event);
-            // The same fact can come from the log store and from the node.
-            lines.map(|line| line.seq).collect::<BTreeSet<u64>>().len()
-        };
-        match (numbers("accepted"), numbers("finished")) {
-            (0, _) | (_, 0) => self.lost += 1,
-            (1, 1) => self.done += 1,
-            _ => self.twice += 1,
-        }
-        self.run_again += job.attempts.len().saturating_sub(1);
-    }
-}
-
-impl DemoPage {
-    fn shape(state: &str) -> &'static str {
-        text::shape(state)
-    }
+/// Looks up the facts of each job.
+async fn receipt(api: &Api, jobs: &[Job]) -> Receipt {
+    let ids: Vec<String> = jobs.iter().map(|job| job.id.clone()).collect();
+    let lines = async |id| {
+        api.get_or_default::<Logs>(&format!("/api/v1/jobs/{id}/logs?limit={JOB_LINES}")).await.items
+    };
+    Receipt::of(&ids, &join_all(ids.iter().map(lines)).await.concat(), None)
 }
 
 fn address(batch: &str, leader: &str) -> String {
@@ -148,63 +105,22 @@ fn refusal(status: &Status) -> Option<&'static str> {
     }
 }
 
-pub(crate) async fn page(
-    State(api): State<Api>,
-    Query(address): Query<DemoAddress>,
-    headers: HeaderMap,
-) -> Response {
-    let frame = Frame::load(&api, &headers, "cluster").await;
+pub(crate) async fn page(State(api): State<Api>, Query(address): Query<DemoAddress>) -> Shown {
+    let frame = Frame::load(&api, "cluster").await;
     let run = DemoRun::load(&api, &frame.status, address).await;
     let page = DemoPage { refusal: refusal(&frame.status), run, frame };
-    let cookie = page.frame.token.cookie();
-    rendered(StatusCode::OK, &page, cookie)
+    Ok(rendered(&page))
 }
 
 /// `POST /demo`: submits the jobs.
-pub(crate) async fn begin(State(api): State<Api>, request: Request) -> Response {
-    let headers = request.headers().clone();
-    if let Err(problem) = csrf::check_button(request).await {
-        return error_page(&api, &headers, &problem).await;
-    }
-    let status: Status = api.get("/api/v1/status").await.read().unwrap_or_default();
+pub(crate) async fn begin(State(api): State<Api>) -> Shown {
+    let status: Status = api.get_or_default("/api/v1/status").await;
     if let Some(why) = refusal(&status) {
-        return error_page(&api, &headers, &Problem::new(409, "This cannot be shown here", why)).await;
+        return Err(PageError::new(409, "This cannot be shown here", why));
     }
     let job = |number| json!({"class": "sleep", "payload": JOB_SECONDS, "labels": {"name": format!("demo {number}")}});
-    let jobs: Vec<Value> = (1..=JOBS).map(job).collect();
-    let accepted = api.post("/api/v1/jobs/batch", None, &json!({"name": "demo", "jobs": jobs})).await;
-    match accepted.read::<Value>() {
-        Ok(accepted) => {
-            let batch = accepted["batch"].as_str().unwrap_or_default();
-            Redirect::to(&address(batch, status.leader.as_deref().unwrap_or_default())).into_response()
-        }
-        Err(problem) => error_page(&api, &headers, &problem).await,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::model::{Attempt, LogLine};
-
-    #[test]
-    fn a_receipt_counts_facts_once_and_says_what_is_missing_or_there_twice() {
-        let fact = |event: &str, seq| LogLine {
-            source: "cluster".to_string(),
-            event: event.to_string(),
-            seq,
-            ..LogLine::default()
-        };
-        let own = LogLine { source: "n1/1".to_string(), ..fact("finished", 9) };
-        let job = Job { attempts: vec![Attempt::default(), Attempt::default()], ..Job::default() };
-        let mut receipt = Receipt::default();
-        for items in [
-            vec![fact("accepted", 1), fact("accepted", 1), fact("finished", 2), own.clone()],
-            vec![fact("accepted", 3), own],
-            vec![fact("accepted", 4), fact("finished", 5), fact("finished", 6)],
-        ] {
-            receipt.add(&job, &Logs { items, ..Logs::default() });
-        }
-        assert_eq!(receipt, Receipt { accepted: 0, done: 1, lost: 1, twice: 1, run_again: 3 });
-    }
+    let jobs: Vec<Value> = (1..=DEMO_JOBS).map(job).collect();
+    let accepted: AcceptedBatch =
+        api.post("/api/v1/jobs/batch", None, &json!({"name": "demo", "jobs": jobs})).await?;
+    redirect(&address(&accepted.batch.unwrap_or_default(), &status.leader.unwrap_or_default()))
 }

@@ -1,13 +1,14 @@
 //! What every page has around its content: navigation, state of the cluster, alerts, and the nodes where one can go on.
 
+use api_types::{Problem, Status};
 use askama::Template;
-use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
-use axum::response::{Html, IntoResponse, Response};
+use axum::extract::State;
+use axum::http::{Method, StatusCode};
+use axum::response::{Html, IntoResponse, Redirect, Response};
+use http_service::sentence;
 
 use crate::api::Api;
-use crate::csrf::FormToken;
 use crate::hidden_characters;
-use crate::model::{Problem, Status};
 
 /// The frame of a page.
 pub(crate) struct Frame {
@@ -16,25 +17,24 @@ pub(crate) struct Frame {
     pub(crate) status: Status,
     /// Why the cluster takes no jobs, if it does not.
     pub(crate) alert: Option<String>,
-    pub(crate) token: FormToken,
 }
 
 impl Frame {
-    pub(crate) async fn load(api: &Api, headers: &HeaderMap, section: &'static str) -> Self {
-        let answer = api.get("/api/v1/status").await;
+    pub(crate) async fn load(api: &Api, section: &'static str) -> Self {
+        let answer = api.send(Method::GET, "/api/v1/status").await;
         let (mut status, alert) = match answer.read::<Status>() {
             Ok(status) => {
                 let alert = alert(&status);
                 (status, alert)
             }
             Err(problem) => {
-                (Status::default(), Some(format!("The cluster cannot be shown: {}.", problem.detail)))
+                (Status::default(), Some(format!("The cluster cannot be shown: {}.", problem.0.detail)))
             }
         };
         if status.node.is_empty() {
             status.node = answer.node;
         }
-        Self { section, status, alert, token: FormToken::of(headers) }
+        Self { section, status, alert }
     }
 
     /// Name of the leader, or `none`.
@@ -67,40 +67,68 @@ struct ErrorPage {
     detail: String,
 }
 
-/// Shows an error with a way back.
-pub(crate) async fn error_page(api: &Api, headers: &HeaderMap, problem: &Problem) -> Response {
-    let code = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::BAD_GATEWAY);
-    let title =
-        if problem.title.is_empty() { "That did not work".to_string() } else { problem.title.clone() };
-    let frame = Frame::load(api, headers, "").await;
-    let cookie = frame.token.cookie();
-    rendered(code, &ErrorPage { frame, title, detail: sentence(&problem.detail) }, cookie)
+/// Why a page cannot be shown. [`show_errors`] makes a page of it.
+#[derive(Clone, Debug)]
+pub(crate) struct PageError(pub(crate) Box<Problem>);
+
+/// What the handler of a page returns.
+pub(crate) type Shown = Result<Response, PageError>;
+
+impl PageError {
+    /// An error of the pages themselves.
+    pub(crate) fn new(status: u16, title: &str, detail: &str) -> Self {
+        Self(Box::new(Problem {
+            status,
+            title: title.to_string(),
+            detail: detail.to_string(),
+            ..Problem::default()
+        }))
+    }
+
+    pub(crate) fn status(&self) -> StatusCode {
+        StatusCode::from_u16(self.0.status).unwrap_or(StatusCode::BAD_GATEWAY)
+    }
+
+    pub(crate) fn sentence(&self) -> String {
+        sentence(&self.0.detail)
+    }
 }
 
-/// Details of the API begin with a small letter and have no full stop.
-pub(crate) fn sentence(detail: &str) -> String {
-    let mut letters = detail.chars();
-    let first = letters.next().map(|first| first.to_uppercase().to_string()).unwrap_or_default();
-    let end = if detail.is_empty() || detail.ends_with('.') { "" } else { "." };
-    format!("{first}{}{end}", letters.as_str())
+impl IntoResponse for PageError {
+    fn into_response(self) -> Response {
+        (self.status(), axum::Extension(self)).into_response()
+    }
 }
 
-/// Renders a page and sets its security headers and cookie.
-pub(crate) fn rendered(code: StatusCode, page: &impl Template, cookie: Option<HeaderValue>) -> Response {
-    let mut response = match page.render() {
-        Ok(text) => (code, Html(hidden_characters::shown(text))).into_response(),
+/// Turns the answer of a handler that has failed into a page with a way back.
+pub(crate) async fn show_errors(State(api): State<Api>, mut response: Response) -> Response {
+    let Some(error) = response.extensions_mut().remove::<PageError>() else { return response };
+    let title = if error.0.title.is_empty() { "That did not work" } else { &error.0.title }.to_string();
+    let page = ErrorPage { frame: Frame::load(&api, "").await, title, detail: error.sentence() };
+    (error.status(), rendered(&page)).into_response()
+}
+
+/// A page that asks once more, for browsers without a script.
+#[derive(Template)]
+#[template(path = "confirm.html")]
+pub(crate) struct ConfirmPage {
+    pub(crate) frame: Frame,
+    pub(crate) title: String,
+    pub(crate) text: &'static str,
+    pub(crate) back: &'static str,
+}
+
+pub(crate) fn rendered(page: &impl Template) -> Response {
+    match page.render() {
+        Ok(text) => Html(hidden_characters::shown(text)).into_response(),
         Err(error) => {
             tracing::error!(%error, "rendering a page");
             (StatusCode::INTERNAL_SERVER_ERROR, "the page could not be made\n").into_response()
         }
-    };
-    let headers = response.headers_mut();
-    let policy = "default-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'";
-    headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(policy));
-    headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    if let Some(cookie) = cookie {
-        headers.insert(header::SET_COOKIE, cookie);
     }
-    response
+}
+
+/// Sends the browser on to another page.
+pub(crate) fn redirect(path: &str) -> Shown {
+    Ok(Redirect::to(path).into_response())
 }

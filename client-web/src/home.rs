@@ -2,21 +2,20 @@
 
 use std::collections::BTreeSet;
 
+use api_types::{Job, JobFields, Node, Page};
 use askama::Template;
 use axum::extract::{Query, State};
-use axum::http::{HeaderMap, StatusCode};
-use axum::response::Response;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse as _, Response};
 use logdb::record::now_ms;
 
 use crate::address::{ListAddress, TIMES};
 use crate::api::Api;
-use crate::csrf;
-use crate::frame::{Frame, rendered, sentence};
-use crate::model::{Fields, Jobs, Node};
+use crate::frame::{Frame, rendered};
 use crate::nodes::NodeAction;
 use crate::rows::JobRow;
 use crate::submit::JobForm;
-use crate::text;
+use crate::{form, text};
 
 #[derive(Template)]
 #[template(path = "home.html")]
@@ -81,36 +80,31 @@ impl NodeCard {
     }
 }
 
-pub(crate) async fn page(
-    State(api): State<Api>,
-    Query(address): Query<ListAddress>,
-    headers: HeaderMap,
-) -> Response {
+pub(crate) async fn page(State(api): State<Api>, Query(address): Query<ListAddress>) -> Response {
     let form = match address.copy.parse::<protocol::JobId>() {
         Ok(id) => {
-            let fields = api.get(&format!("/api/v1/jobs/{id}/fields?stale=1")).await.read::<Fields>();
-            fields.map(|fields| JobForm::of(&fields)).unwrap_or_default()
+            let fields = api.get::<JobFields>(&format!("/api/v1/jobs/{id}/fields?stale=1")).await;
+            fields.map(JobForm::of).unwrap_or_default()
         }
         Err(_) => JobForm { class: "echo".to_string(), ..JobForm::default() },
     };
-    show(&api, &headers, StatusCode::OK, address, form, None).await
+    show(&api, StatusCode::OK, address, form, None).await
 }
 
 /// Renders the page. `error` is about the form.
 pub(crate) async fn show(
     api: &Api,
-    headers: &HeaderMap,
     code: StatusCode,
     address: ListAddress,
     form: JobForm,
     error: Option<String>,
 ) -> Response {
-    let frame = Frame::load(api, headers, "jobs").await;
-    let (jobs, refused) = match api.get(&address.list()).await.read::<Jobs>() {
+    let frame = Frame::load(api, "jobs").await;
+    let (jobs, refused) = match api.get::<Page<Job>>(&address.list()).await {
         Ok(jobs) => (jobs, None),
         // Only wrong filters are told here: the frame tells everything else.
-        Err(problem) if problem.status == 422 => (Jobs::default(), Some(sentence(&problem.detail))),
-        Err(_) => (Jobs::default(), None),
+        Err(problem) if problem.0.status == 422 => (Page::default(), Some(problem.sentence())),
+        Err(_) => (Page::default(), None),
     };
     let now_ms = now_ms();
     let states: Vec<&str> = address.state.split(',').filter(|state| !state.is_empty()).collect();
@@ -128,15 +122,14 @@ pub(crate) async fn show(
         refused,
         may_retry: may(&["failed", "cancelled"]),
         may_cancel: may(&["scheduled", "blocked", "queued", "running"]),
-        form: JobForm { key: if csrf::is_key(&form.key) { form.key } else { csrf::random() }, ..form },
+        form: JobForm { key: form::key(&form.key).map_or_else(form::new_key, String::from), ..form },
         error,
         classes: frame.status.nodes.iter().flat_map(|node| node.classes.iter().cloned()).collect(),
         nodes: frame.status.nodes.iter().cloned().map(NodeCard::from).collect(),
         address,
         frame,
     };
-    let cookie = home.frame.token.cookie();
-    rendered(code, &home, cookie)
+    (code, rendered(&home)).into_response()
 }
 
 /// The states with their numbers. With another filter the numbers are left out, because they count all jobs.

@@ -3,18 +3,16 @@
 mod command;
 mod tries;
 
+use api_types::{Job, LogLine, Logs, Nodes, Retries, Why};
 use askama::Template;
-use axum::extract::{Path, Request, State};
-use axum::http::{HeaderMap, StatusCode, header};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::extract::{Path, State};
+use axum::http::{HeaderMap, Method, header};
 use logdb::record::now_ms;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use crate::api::Api;
-use crate::csrf;
-use crate::frame::{Frame, error_page, rendered};
+use crate::frame::{Frame, PageError, Shown, redirect, rendered};
 use crate::limits::{LOG_LINES, SHOWN_CHARS};
-use crate::model::{Bulk, Fields, Job, LogLine, Logs, Nodes, Problem, Why};
 use crate::rows::JobRow;
 use crate::text::{self, When};
 use tries::Try;
@@ -72,40 +70,32 @@ struct Printed {
 }
 
 impl Printed {
-    fn new(bytes: Option<&[u8]>) -> Self {
-        let bytes = bytes.unwrap_or_default();
+    fn new(bytes: &[u8]) -> Self {
         let html = text::text_of(bytes).map(|text| text::long(&text));
         Self { html, size: text::bytes(bytes.len() as u64), is_cut: false }
     }
 }
 
-pub(crate) async fn page(State(api): State<Api>, Path(id): Path<String>, headers: HeaderMap) -> Response {
-    let Some(path) = path_of(&id) else { return error_page(&api, &headers, &bad_id()).await };
+pub(crate) async fn page(State(api): State<Api>, Path(id): Path<String>, headers: HeaderMap) -> Shown {
+    let path = path_of(&id)?;
     // A node that knows the job answers at once, also without a majority. The page follows what changes.
-    let job: Job = match api.get(&format!("{path}?stale=1")).await.read() {
-        Ok(job) => job,
-        Err(problem) => return error_page(&api, &headers, &problem).await,
-    };
-    let is_open = !matches!(job.state.as_str(), "succeeded" | "failed" | "cancelled");
-    let frame = Frame::load(&api, &headers, "jobs").await;
-    let why = if is_open {
-        api.get(&format!("{path}/why?stale=1")).await.read().unwrap_or_default()
-    } else {
-        Why::default()
-    };
-    let fields: Fields = api.get(&format!("{path}/fields?stale=1")).await.read().unwrap_or_default();
-    let payload = api.get(&format!("{path}/payload?stale=1")).await;
+    let job: Job = api.get(&format!("{path}?stale=1")).await?;
+    let is_open = !job.has_ended();
+    let frame = Frame::load(&api, "jobs").await;
+    let why = if is_open { api.get_or_default(&format!("{path}/why?stale=1")).await } else { Why::default() };
+    let fields: Map<String, Value> = api.get_or_default(&format!("{path}/fields?stale=1")).await;
+    let payload = api.send(Method::GET, &format!("{path}/payload?stale=1")).await;
     let (output, mut errors) = printed(&api, &path, &job).await;
     let failure = failure(&job);
     if failure.as_ref().is_some_and(|failure| failure.tells(&errors)) {
         errors = Printed::default();
     }
-    let logs: Logs = api.get(&format!("{path}/logs?limit={LOG_LINES}")).await.read().unwrap_or_default();
-    let nodes: Nodes = api.get("/api/v1/nodes").await.read().unwrap_or_default();
+    let logs: Logs = api.get_or_default(&format!("{path}/logs?limit={LOG_LINES}")).await;
+    let nodes: Nodes = api.get_or_default("/api/v1/nodes").await;
     let may_retry = matches!(job.state.as_str(), "failed" | "cancelled");
-    let retries: Bulk = match may_retry {
-        true => api.get(&format!("{path}/retries?stale=1")).await.read().unwrap_or_default(),
-        false => Bulk::default(),
+    let retries: Retries = match may_retry {
+        true => api.get_or_default(&format!("{path}/retries?stale=1")).await,
+        false => Retries::default(),
     };
     let now_ms = now_ms();
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or("localhost:3001");
@@ -121,9 +111,14 @@ pub(crate) async fn page(State(api): State<Api>, Path(id): Path<String>, headers
         output,
         errors,
         payload: Printed::new(payload.bytes()),
-        files: result.files.iter().map(|file| (file.name.clone(), text::bytes(file.bytes))).collect(),
+        files: result
+            .files
+            .iter()
+            .flatten()
+            .map(|file| (file.name.clone(), text::bytes(file.bytes)))
+            .collect(),
         fields: fields.iter().filter(|(name, _)| !SHOWN.contains(&name.as_str())).map(field).collect(),
-        logs: logs.items.into_iter().rev().map(LogLine::shown).collect(),
+        logs: logs.items.into_iter().rev().map(text::log_line).collect(),
         command: command::curl(&format!("http://{host}"), &job.id, &fields),
         is_open,
         may_retry,
@@ -132,8 +127,7 @@ pub(crate) async fn page(State(api): State<Api>, Path(id): Path<String>, headers
         job,
         frame,
     };
-    let cookie = page.frame.token.cookie();
-    rendered(StatusCode::OK, &page, cookie)
+    Ok(rendered(&page))
 }
 
 impl JobPage {
@@ -167,7 +161,7 @@ fn field((name, value): (&String, &Value)) -> (String, String) {
 }
 
 fn failure(job: &Job) -> Option<Failure> {
-    let result = job.result.as_ref().filter(|_| job.state != "succeeded")?;
+    let result = job.result.as_ref().filter(|_| !job.has_succeeded())?;
     let error = protocol::plain_text(result.error.as_deref().or(job.text.as_deref()).unwrap_or_default());
     let tail = match &result.stderr_tail {
         Some(tail) => tail.clone(),
@@ -193,7 +187,7 @@ async fn printed(api: &Api, path: &str, job: &Job) -> (Printed, Printed) {
     let read = async |stream: &str| {
         // Four bytes are enough for each character that is shown.
         let most = 4 * SHOWN_CHARS;
-        api.get(&format!("{path}/output?stale=1&stream={stream}&tail={most}")).await
+        api.send(Method::GET, &format!("{path}/output?stale=1&stream={stream}&tail={most}")).await
     };
     let errors = read("stderr").await;
     let errors = Printed::new(errors.bytes());
@@ -204,39 +198,17 @@ async fn printed(api: &Api, path: &str, job: &Job) -> (Printed, Printed) {
     (Printed { html, size: text::bytes(result.output_bytes), is_cut: result.truncated }, errors)
 }
 
-pub(crate) async fn cancel(api: State<Api>, id: Path<String>, request: Request) -> Response {
-    call_action(api, id, "cancel", request).await
-}
-
-pub(crate) async fn retry(api: State<Api>, id: Path<String>, request: Request) -> Response {
-    call_action(api, id, "retry", request).await
-}
-
-/// Handles a button of the page: calls the API and redirects to the job in its response.
-async fn call_action(
-    State(api): State<Api>,
-    Path(id): Path<String>,
-    action: &str,
-    request: Request,
-) -> Response {
-    let headers = request.headers().clone();
-    let Some(path) = path_of(&id) else { return error_page(&api, &headers, &bad_id()).await };
-    if let Err(problem) = csrf::check_button(request).await {
-        return error_page(&api, &headers, &problem).await;
+/// `POST /jobs/{id}/cancel` and `/retry`: leads to the job in the answer.
+pub(crate) async fn act(State(api): State<Api>, Path((id, action)): Path<(String, String)>) -> Shown {
+    if !matches!(action.as_str(), "cancel" | "retry") {
+        return Err(PageError::new(404, "There is no such page", "A job can be cancelled and retried."));
     }
-    let answer = api.post(&format!("{path}/{action}"), None, &json!({})).await;
-    match answer.read::<Job>() {
-        Ok(job) => Redirect::to(&format!("/jobs/{}", job.id)).into_response(),
-        Err(problem) => error_page(&api, &headers, &problem).await,
-    }
+    let job: Job = api.post(&format!("{}/{action}", path_of(&id)?), None, &json!({})).await?;
+    redirect(&format!("/jobs/{}", job.id))
 }
 
-/// Returns the API path of a job, or `None` if `id` is not a valid job id.
-fn path_of(id: &str) -> Option<String> {
-    let id: protocol::JobId = id.parse().ok()?;
-    Some(format!("/api/v1/jobs/{id}"))
-}
-
-fn bad_id() -> Problem {
-    Problem::new(404, "There is no such job", "A job id is 26 characters of base 32.")
+/// Returns the API path of a job.
+fn path_of(id: &str) -> Result<String, PageError> {
+    let unknown = |_| PageError::new(404, "There is no such job", "A job id is 26 characters of base 32.");
+    id.parse::<protocol::JobId>().map(|id| format!("/api/v1/jobs/{id}")).map_err(unknown)
 }

@@ -20,16 +20,16 @@ mod batches;
 mod bulk;
 mod cluster;
 mod container;
-mod csrf;
 mod demo;
+mod docs;
 mod example_payload;
+mod form;
 mod frame;
 mod hidden_characters;
 mod home;
 mod job;
 mod limits;
 mod logs;
-mod model;
 mod nodes;
 mod proxy;
 mod rows;
@@ -43,6 +43,7 @@ use std::convert::Infallible;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
+use axum::middleware::map_response_with_state;
 use axum::response::Response;
 use axum::routing::{get, post};
 use tower::Service;
@@ -52,20 +53,21 @@ use api::Api;
 pub use container::{ClientWeb, ClientWebError, app};
 pub use proxy::{ApiProxy, ServersError};
 
-/// Creates the routes of the pages. `api` answers `/api/v1/…` and can be an axum router. The style comes with the access rules.
+/// Creates the routes of the pages. `api` answers `/api/v1/…` and can be an axum router. The style, the security headers and the
+/// refusal of forms from other sites come with the access rules.
 pub fn router<A>(api: A) -> Router
 where
     A: Service<Request<Body>, Response = Response, Error = Infallible> + Clone + Send + Sync + 'static,
     A::Future: Send + 'static,
 {
+    let api = Api::new(api);
     Router::new()
         .route("/", get(home::page))
         .route("/submit", post(submit::submit))
-        .route("/jobs/retry", get(bulk::confirm_retry).post(bulk::retry))
-        .route("/jobs/cancel", get(bulk::confirm_cancel).post(bulk::cancel))
+        .route("/jobs/retry", get(bulk::confirm::<true>).post(bulk::act::<true>))
+        .route("/jobs/cancel", get(bulk::confirm::<false>).post(bulk::act::<false>))
         .route("/jobs/{id}", get(job::page))
-        .route("/jobs/{id}/cancel", post(job::cancel))
-        .route("/jobs/{id}/retry", post(job::retry))
+        .route("/jobs/{id}/{action}", post(job::act))
         .route("/batches", get(batches::list))
         .route("/batches/{id}", get(batches::one))
         .route("/batches/{id}/{action}", post(batches::act))
@@ -78,7 +80,11 @@ where
         .route("/nodes/{name}/{action}", get(nodes::confirm).post(nodes::submit))
         .route("/assets/live.js", get(assets::live))
         .route("/assets/understudy.js", get(assets::js))
-        .with_state(Api::new(api))
+        .route("/openapi.json", get(docs::description))
+        .route("/docs", get(docs::page))
+        .route("/docs/{operation}", get(docs::send))
+        .layer(map_response_with_state(api.clone(), frame::show_errors))
+        .with_state(api)
 }
 
 #[cfg(test)]

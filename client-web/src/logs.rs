@@ -2,18 +2,17 @@
 
 use std::fmt::Write as _;
 
+use api_types::{LogBar, LogGap, LogLine, Logs};
 use askama::Template;
 use axum::extract::{Query, State};
-use axum::http::{HeaderMap, StatusCode};
-use axum::response::Response;
 use form_urlencoded::Serializer;
 use serde::Deserialize;
 
 use crate::address::TIMES;
 use crate::api::Api;
-use crate::frame::{Frame, rendered, sentence};
+use crate::frame::{Frame, PageError, Shown, rendered};
 use crate::limits::{LOG_BARS, LOG_PAGE_LINES};
-use crate::model::{LogBar, LogGap, LogLine, Logs, Problem};
+use crate::text;
 
 /// The query of the address.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -97,12 +96,8 @@ impl LogsPage {
     }
 }
 
-pub(crate) async fn page(
-    State(api): State<Api>,
-    Query(address): Query<LogAddress>,
-    headers: HeaderMap,
-) -> Response {
-    let frame = Frame::load(&api, &headers, "logs").await;
+pub(crate) async fn page(State(api): State<Api>, Query(address): Query<LogAddress>) -> Shown {
+    let frame = Frame::load(&api, "logs").await;
     let query = address.api_query();
     let place = match (&address.around, &address.before) {
         // The neighbours of a line are not searched.
@@ -111,16 +106,14 @@ pub(crate) async fn page(
         _ => query.clone(),
     };
     let is_first = place == query;
-    let found: Result<Logs, Problem> =
-        api.get(&format!("/api/v1/logs?{place}&limit={LOG_PAGE_LINES}")).await.read();
+    let found: Result<Logs, PageError> =
+        api.get(&format!("/api/v1/logs?{place}&limit={LOG_PAGE_LINES}")).await;
     let (found, error) = match found {
         Ok(found) => (found, None),
-        Err(problem) => (Logs::default(), Some(sentence(&problem.detail))),
+        Err(problem) => (Logs::default(), Some(problem.sentence())),
     };
     let counted: Logs = match is_first && error.is_none() {
-        true => {
-            api.get(&format!("/api/v1/logs?{query}&limit=1&bars={LOG_BARS}")).await.read().unwrap_or_default()
-        }
+        true => api.get_or_default(&format!("/api/v1/logs?{query}&limit=1&bars={LOG_BARS}")).await,
         false => Logs::default(),
     };
     let older = found.next.filter(|_| !LogAddress::is_number(&address.around));
@@ -134,8 +127,7 @@ pub(crate) async fn page(
         error,
         frame,
     };
-    let cookie = page.frame.token.cookie();
-    rendered(StatusCode::OK, &page, cookie)
+    Ok(rendered(&page))
 }
 
 /// Puts missing lines at their place. Both lists begin with the newest, and all times have the same form.
@@ -146,7 +138,7 @@ fn with_gaps(lines: Vec<LogLine>, gaps: Vec<LogGap>) -> Vec<LogRow> {
         while let Some(gap) = gaps.next_if(|gap| gap.time > line.time) {
             rows.push(LogRow::Gap(gap));
         }
-        rows.push(LogRow::Line(line.shown()));
+        rows.push(LogRow::Line(text::log_line(line)));
     }
     rows.extend(gaps.map(LogRow::Gap));
     rows

@@ -1,27 +1,16 @@
 //! Buttons of nodes: stop, resume, drain, undrain and transfer of leadership. Each has a page that asks once more, for browsers without a
 //! script; with one the same words stand in a dialog.
 
-use askama::Template;
+use api_types::{Node, Status};
 use axum::extract::{Path, Request, State};
-use axum::http::{HeaderMap, StatusCode};
-use axum::response::{IntoResponse, Redirect, Response};
-use serde_json::{Value, json};
+use axum::http::Method;
+use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::api::Api;
-use crate::csrf;
-use crate::frame::{Frame, error_page, rendered};
+use crate::form::{self, Button};
+use crate::frame::{ConfirmPage, Frame, PageError, Shown, redirect, rendered};
 use crate::limits::{NAME_BYTES, NODE_PATIENCE, NODE_PAUSE};
-use crate::model::{Node, Problem, Status};
-
-#[derive(Template)]
-#[template(path = "confirm.html")]
-struct ConfirmPage {
-    frame: Frame,
-    title: String,
-    text: &'static str,
-    back: &'static str,
-}
 
 /// What can be asked of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,26 +80,23 @@ fn is_name(name: &str) -> bool {
     (1..=NAME_BYTES).contains(&name.len()) && name.chars().all(good) && !matches!(name, "." | "..")
 }
 
-fn read(name: &str, action: &str) -> Option<NodeAction> {
-    NodeAction::read(action).filter(|_| is_name(name))
+fn read(name: &str, action: &str) -> Result<NodeAction, PageError> {
+    let detail = "A node has a name, and can be stopped, resumed, drained and made leader.";
+    let action = NodeAction::read(action).filter(|_| is_name(name));
+    action.ok_or_else(|| PageError::new(404, "There is no such page", detail))
 }
 
 /// Asks once more.
-pub(crate) async fn confirm(
-    State(api): State<Api>,
-    Path((name, action)): Path<(String, String)>,
-    headers: HeaderMap,
-) -> Response {
-    let Some(action) = read(&name, &action) else { return error_page(&api, &headers, &unknown()).await };
-    let frame = Frame::load(&api, &headers, "cluster").await;
+pub(crate) async fn confirm(State(api): State<Api>, Path((name, action)): Path<(String, String)>) -> Shown {
+    let action = read(&name, &action)?;
+    let frame = Frame::load(&api, "cluster").await;
     let page = ConfirmPage {
         title: format!("{} {name}?", action.label()),
         text: action.text(),
         back: "/cluster",
         frame,
     };
-    let cookie = page.frame.token.cookie();
-    rendered(StatusCode::OK, &page, cookie)
+    Ok(rendered(&page))
 }
 
 /// Carries the action out, and answers when the cluster shows it.
@@ -118,24 +104,15 @@ pub(crate) async fn submit(
     State(api): State<Api>,
     Path((name, action)): Path<(String, String)>,
     request: Request,
-) -> Response {
-    let headers = request.headers().clone();
-    let Some(action) = read(&name, &action) else { return error_page(&api, &headers, &unknown()).await };
-    let button = match csrf::check_button(request).await {
-        Ok(button) => button,
-        Err(problem) => return error_page(&api, &headers, &problem).await,
+) -> Shown {
+    let action = read(&name, &action)?;
+    let Button { back, .. } = form::read(request).await?;
+    match action {
+        NodeAction::Lead => api.post("/api/v1/leader/transfer", None, &json!({"to": name})).await?,
+        action => api.change(Method::POST, &format!("/api/v1/nodes/{name}/{}", action.word())).await?,
     };
-    let answer = match action {
-        NodeAction::Lead => api.post("/api/v1/leader/transfer", None, &json!({"to": name})).await,
-        action => api.post(&format!("/api/v1/nodes/{name}/{}", action.word()), None, &json!({})).await,
-    };
-    match answer.read::<Value>() {
-        Ok(_) => {
-            wait(&api, &name, action).await;
-            Redirect::to(button.back()).into_response()
-        }
-        Err(problem) => error_page(&api, &headers, &problem).await,
-    }
+    wait(&api, &name, action).await;
+    redirect(if back.starts_with("/demo?") { &back } else { "/cluster" })
 }
 
 /// Waits until the node that answers has noticed the change: the others miss a stopped node only after a while.
@@ -143,18 +120,10 @@ async fn wait(api: &Api, name: &str, action: NodeAction) {
     let deadline = Instant::now() + NODE_PATIENCE;
     while Instant::now() < deadline {
         // A node that stopped itself answers no more.
-        let Ok(status) = api.get("/api/v1/status").await.read::<Status>() else { return };
-        if status.nodes.iter().find(|node| node.name == name).is_none_or(|node| action.is_done(node)) {
+        let Ok(status) = api.get::<Status>("/api/v1/status").await else { return };
+        if status.node_named(name).is_none_or(|node| action.is_done(node)) {
             return;
         }
         sleep(NODE_PAUSE).await;
     }
-}
-
-fn unknown() -> Problem {
-    Problem::new(
-        404,
-        "There is no such page",
-        "A node has a name, and can be stopped, resumed, drained and made leader.",
-    )
 }

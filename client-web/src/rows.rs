@@ -1,6 +1,7 @@
 //! Rows of lists of jobs.
 
-use crate::model::Job;
+use api_types::Job;
+
 use crate::text::{self, When};
 
 /// A job in a list.

@@ -1,25 +1,24 @@
 //! Pages of schedules: what runs next, what became of the last times, and the buttons for both.
 
+use api_types::{Job, JobFields, Page, RecentSlot, Schedule, ScheduleFields};
 use askama::Template;
 use axum::extract::{Path, RawQuery, Request, State};
-use axum::http::{HeaderMap, Method, StatusCode};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::http::{Method, StatusCode};
+use axum::response::{IntoResponse, Response};
 use form_urlencoded::byte_serialize;
 use logdb::record::now_ms;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::api::Api;
-use crate::csrf;
-use crate::frame::{Frame, error_page, rendered, sentence};
-use crate::model::{Job, Problem, Schedule, Schedules};
+use crate::form;
+use crate::frame::{ConfirmPage, Frame, PageError, Shown, redirect, rendered};
 use crate::text::{self, When};
 
 /// The form for a new schedule.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 struct ScheduleForm {
-    token: String,
     key: String,
     name: String,
     cron: String,
@@ -47,6 +46,7 @@ struct SchedulesPage {
 struct SchedulePage {
     frame: Frame,
     row: ScheduleRow,
+    recent: Vec<RecentSlot>,
     /// What it runs.
     job: Vec<(String, String)>,
 }
@@ -66,142 +66,107 @@ impl ScheduleRow {
     }
 }
 
-pub(crate) async fn list(State(api): State<Api>, RawQuery(query): RawQuery, headers: HeaderMap) -> Response {
+pub(crate) async fn list(State(api): State<Api>, RawQuery(query): RawQuery) -> Shown {
     let query = query.unwrap_or_default();
     let after = form_urlencoded::parse(query.as_bytes()).find(|(name, _)| name == "after");
     let after = after.map(|(_, value)| value).unwrap_or_default();
     let form = ScheduleForm { class: "sh".to_string(), ..ScheduleForm::default() };
-    show(&api, &headers, StatusCode::OK, &after, form, None).await
+    Ok(show(&api, StatusCode::OK, &after, form, None).await)
 }
 
 async fn show(
     api: &Api,
-    headers: &HeaderMap,
     code: StatusCode,
     after: &str,
     form: ScheduleForm,
     error: Option<String>,
 ) -> Response {
-    let frame = Frame::load(api, headers, "schedules").await;
+    let frame = Frame::load(api, "schedules").await;
     let query = if after.is_empty() { String::new() } else { format!("?after={}", encoded(after)) };
-    let schedules: Schedules = api.get(&format!("/api/v1/schedules{query}")).await.read().unwrap_or_default();
+    let schedules: Page<Schedule> = api.get_or_default(&format!("/api/v1/schedules{query}")).await;
     let now_ms = now_ms();
     let page = SchedulesPage {
         is_later: !after.is_empty(),
         next_page: schedules.next.map(|name| format!("/schedules?after={}", encoded(&name))),
         rows: schedules.items.into_iter().map(|schedule| ScheduleRow::new(schedule, now_ms)).collect(),
-        form: ScheduleForm { key: csrf::random(), ..form },
+        form: ScheduleForm { key: form::new_key(), ..form },
         error,
         frame,
     };
-    let cookie = page.frame.token.cookie();
-    rendered(code, &page, cookie)
+    (code, rendered(&page)).into_response()
 }
 
 /// `POST /schedules`: makes a schedule, or shows the page again with the error and the entered values.
-pub(crate) async fn create(State(api): State<Api>, request: Request) -> Response {
-    let headers = request.headers().clone();
-    let form = match csrf::read::<ScheduleForm>(request).await {
+pub(crate) async fn create(State(api): State<Api>, request: Request) -> Shown {
+    let refuse =
+        async |form, error: PageError| Ok(show(&api, error.status(), "", form, Some(error.sentence())).await);
+    let form: ScheduleForm = match form::read(request).await {
         Ok(form) => form,
-        Err((status, message)) => {
-            return show(&api, &headers, status, "", ScheduleForm::default(), Some(message)).await;
-        }
+        Err(error) => return refuse(ScheduleForm::default(), error).await,
     };
-    if !csrf::is_valid_token(&headers, &form.token) {
-        let message = "This form did not come from a page of this cluster. Please send it again.".to_string();
-        return show(&api, &headers, StatusCode::FORBIDDEN, "", form, Some(message)).await;
-    }
-    let payload = form.payload.replace("\r\n", "\n");
-    let mut schedule =
-        json!({"name": form.name, "cron": form.cron, "job": {"class": form.class, "payload": payload}});
-    for (name, value) in [("timezone", &form.timezone), ("overlap", &form.overlap)] {
-        if !value.trim().is_empty() {
-            schedule[name] = json!(value.trim());
-        }
-    }
-    let key = csrf::is_key(&form.key).then_some(form.key.as_str());
-    match api.post("/api/v1/schedules", key, &schedule).await.read::<Schedule>() {
-        Ok(made) => Redirect::to(&format!("/schedules/{}", encoded(&made.name))).into_response(),
-        Err(problem) => {
-            let code = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::BAD_GATEWAY);
-            show(&api, &headers, code, "", form, Some(sentence(&problem.detail))).await
-        }
+    let given = |text: &str| Some(text.trim().to_string()).filter(|text| !text.is_empty());
+    let schedule = ScheduleFields {
+        name: Some(form.name.clone()),
+        cron: form.cron.clone(),
+        job: JobFields::new(&form.class, form.payload.replace("\r\n", "\n")),
+        timezone: given(&form.timezone),
+        overlap: given(&form.overlap),
+        catch_up: None,
+    };
+    match api.post::<Schedule>("/api/v1/schedules", form::key(&form.key), &schedule).await {
+        Ok(made) => redirect(&format!("/schedules/{}", encoded(&made.name))),
+        Err(error) => refuse(form, error).await,
     }
 }
 
-pub(crate) async fn one(State(api): State<Api>, Path(name): Path<String>, headers: HeaderMap) -> Response {
-    let schedule: Schedule = match api.get(&path_of(&name)).await.read() {
-        Ok(schedule) => schedule,
-        Err(problem) => return error_page(&api, &headers, &problem).await,
-    };
-    let frame = Frame::load(&api, &headers, "schedules").await;
-    let job = schedule.job.iter().map(|(name, value)| {
+pub(crate) async fn one(State(api): State<Api>, Path(name): Path<String>) -> Shown {
+    let schedule: Schedule = api.get(&path_of(&name)).await?;
+    let frame = Frame::load(&api, "schedules").await;
+    let job = schedule.job.iter().flatten().map(|(name, value)| {
         let text = value.as_str().map_or_else(|| value.to_string(), str::to_string);
         (name.replace('_', " "), text::long(&text))
     });
-    let page = SchedulePage { job: job.collect(), row: ScheduleRow::new(schedule, now_ms()), frame };
-    let cookie = page.frame.token.cookie();
-    rendered(StatusCode::OK, &page, cookie)
-}
-
-#[derive(Template)]
-#[template(path = "confirm.html")]
-struct ConfirmPage {
-    frame: Frame,
-    title: String,
-    text: &'static str,
-    back: &'static str,
+    let page = SchedulePage {
+        job: job.collect(),
+        recent: schedule.recent.clone().unwrap_or_default(),
+        row: ScheduleRow::new(schedule, now_ms()),
+        frame,
+    };
+    Ok(rendered(&page))
 }
 
 /// What is said before a schedule is removed.
 const REMOVAL: &str = "It makes no more jobs. Jobs that it has made stay.";
 
 /// `GET /schedules/{name}/remove`: asks once more.
-pub(crate) async fn confirm(
-    State(api): State<Api>,
-    Path((name, action)): Path<(String, String)>,
-    headers: HeaderMap,
-) -> Response {
+pub(crate) async fn confirm(State(api): State<Api>, Path((name, action)): Path<(String, String)>) -> Shown {
     if action != "remove" {
-        return error_page(&api, &headers, &unknown()).await;
+        return Err(unknown());
     }
-    let frame = Frame::load(&api, &headers, "schedules").await;
+    let frame = Frame::load(&api, "schedules").await;
     let page = ConfirmPage { title: format!("Remove {name}?"), text: REMOVAL, back: "/schedules", frame };
-    let cookie = page.frame.token.cookie();
-    rendered(StatusCode::OK, &page, cookie)
+    Ok(rendered(&page))
 }
 
 /// Handles a button: `run` leads to the new job, `remove` to the list, the others back to the schedule.
-pub(crate) async fn act(
-    State(api): State<Api>,
-    Path((name, action)): Path<(String, String)>,
-    request: Request,
-) -> Response {
-    let headers = request.headers().clone();
-    if let Err(problem) = csrf::check_button(request).await {
-        return error_page(&api, &headers, &problem).await;
-    }
+pub(crate) async fn act(State(api): State<Api>, Path((name, action)): Path<(String, String)>) -> Shown {
     let path = path_of(&name);
-    let done = match action.as_str() {
-        "run" => {
-            let answer = api.post(&format!("{path}/run"), None, &json!({})).await;
-            answer.read::<Job>().map(|job| format!("/jobs/{}", job.id))
-        }
+    match action.as_str() {
+        "run" => redirect(&format!(
+            "/jobs/{}",
+            api.post::<Job>(&format!("{path}/run"), None, &json!({})).await?.id
+        )),
         "pause" | "resume" => {
-            let answer = api.post(&format!("{path}/{action}"), None, &json!({})).await;
-            answer.read::<Value>().map(|_| format!("/schedules/{}", encoded(&name)))
+            api.change(Method::POST, &format!("{path}/{action}")).await?;
+            redirect(&format!("/schedules/{}", encoded(&name)))
         }
-        "remove" => api.send(Method::DELETE, &path).await.read::<Value>().map(|_| "/schedules".to_string()),
+        "remove" => api.change(Method::DELETE, &path).await.and(redirect("/schedules")),
         _ => Err(unknown()),
-    };
-    match done {
-        Ok(next) => Redirect::to(&next).into_response(),
-        Err(problem) => error_page(&api, &headers, &problem).await,
     }
 }
 
-fn unknown() -> Problem {
-    Problem::new(404, "There is no such page", "A schedule can be run, paused, resumed and removed.")
+fn unknown() -> PageError {
+    PageError::new(404, "There is no such page", "A schedule can be run, paused, resumed and removed.")
 }
 
 fn path_of(name: &str) -> String {
@@ -209,6 +174,6 @@ fn path_of(name: &str) -> String {
 }
 
 /// Encodes a name for a path, in which a plus stands for itself.
-fn encoded(name: &str) -> String {
+pub(crate) fn encoded(name: &str) -> String {
     byte_serialize(name.as_bytes()).collect::<String>().replace('+', "%20")
 }

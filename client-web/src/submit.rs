@@ -1,22 +1,24 @@
 //! The form for new jobs. With a script the page sends it as a browser would, but asks for JSON and stays where it is.
 
+use std::collections::BTreeMap;
+
+use api_types::{Job, JobFields, ProblemKind};
 use axum::Json;
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use crate::address::ListAddress;
 use crate::api::Api;
-use crate::model::{Fields, Job, Problem};
-use crate::{csrf, example_payload, home};
+use crate::frame::PageError;
+use crate::{example_payload, form, home};
 
 /// The fields of the form. All but class and payload may be empty.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct JobForm {
-    pub(crate) token: String,
     /// Idempotency key of the submission.
     pub(crate) key: String,
     pub(crate) class: String,
@@ -37,32 +39,20 @@ pub(crate) struct JobForm {
 
 impl JobForm {
     /// Fills the form like a job that exists.
-    pub(crate) fn of(fields: &Fields) -> Self {
-        let text = |name: &str| match fields.get(name) {
-            Some(Value::String(text)) => text.clone(),
-            Some(value @ Value::Number(_)) => value.to_string(),
-            _ => String::new(),
-        };
-        let pairs = |name: &str| {
-            let map = fields.get(name).and_then(Value::as_object).into_iter().flatten();
-            let pairs = map.filter(|(key, _)| name != "labels" || *key != "name");
-            let pairs = pairs.map(|(key, value)| format!("{key}={}", value.as_str().unwrap_or_default()));
-            pairs.collect::<Vec<_>>().join(", ")
+    pub(crate) fn of(mut job: JobFields) -> Self {
+        let pairs = |map: BTreeMap<String, String>| {
+            map.into_iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(", ")
         };
         Self {
-            class: text("class"),
-            payload: text("payload"),
-            name: fields
-                .get("labels")
-                .and_then(|labels| labels["name"].as_str())
-                .unwrap_or_default()
-                .to_string(),
-            labels: pairs("labels"),
-            delay: text("delay"),
-            timeout: text("timeout"),
-            max_attempts: text("max_attempts"),
-            priority: text("priority"),
-            requires: pairs("requires"),
+            class: job.class,
+            payload: job.payload.unwrap_or_default(),
+            name: job.labels.remove("name").unwrap_or_default(),
+            labels: pairs(job.labels),
+            delay: job.delay.unwrap_or_default(),
+            timeout: job.timeout.unwrap_or_default(),
+            max_attempts: job.max_attempts.map(|number| number.to_string()).unwrap_or_default(),
+            priority: job.priority.map(|number| number.to_string()).unwrap_or_default(),
+            requires: pairs(job.requires),
             ..Self::default()
         }
     }
@@ -113,85 +103,53 @@ fn pairs(field: &str, text: &str) -> Result<Map<String, Value>, String> {
     parts.map(pair).collect()
 }
 
-/// A refused submission.
-struct Refused {
-    status: StatusCode,
-    message: String,
-    /// The idempotency key belongs to another job.
-    is_key_used: bool,
-}
-
 /// `POST /submit`: redirects to the new job, or shows the page again with the error and the entered values.
 pub(crate) async fn submit(State(api): State<Api>, request: Request) -> Response {
-    let headers = request.headers().clone();
-    let form = match csrf::read::<JobForm>(request).await {
-        Ok(form) => form,
-        Err((status, message)) => {
-            let refused = Refused { status, message, is_key_used: false };
-            return refuse(&api, &headers, JobForm::default(), refused).await;
+    let wants_json = request.headers().get(header::ACCEPT).is_some_and(|accept| accept == "application/json");
+    let show =
+        async |status, form, error| home::show(&api, status, ListAddress::default(), form, error).await;
+    let (mut form, error) = match form::read::<JobForm>(request).await {
+        Err(error) => (JobForm::default(), error),
+        Ok(form) if form.act == "generate" => {
+            let (class, payload) = ("python".to_string(), example_payload::payload());
+            return show(StatusCode::OK, JobForm { class, payload, ..JobForm::default() }, None).await;
         }
+        Ok(form) => match send(&api, &form).await {
+            Ok(job) if wants_json => {
+                return (StatusCode::CREATED, Json(json!({"id": job.id, "rev": job.rev}))).into_response();
+            }
+            Ok(job) => return Redirect::to(&format!("/jobs/{}", job.id)).into_response(),
+            Err(error) => (form, error),
+        },
     };
-    if !csrf::is_valid_token(&headers, &form.token) {
-        let message = "This form did not come from a page of this cluster, or its cookie is gone. Please submit it again.";
-        let refused =
-            Refused { status: StatusCode::FORBIDDEN, message: message.to_string(), is_key_used: false };
-        return refuse(&api, &headers, form, refused).await;
+    let is_key_used = error.0.kind() == Some(ProblemKind::KeyReused);
+    if wants_json {
+        return (error.status(), Json(json!({"detail": error.0.detail, "is_key_used": is_key_used})))
+            .into_response();
     }
-    if form.act == "generate" {
-        let (class, payload) = ("python".to_string(), example_payload::payload());
-        let filled = JobForm { class, payload, ..JobForm::default() };
-        return home::show(&api, &headers, StatusCode::OK, ListAddress::default(), filled, None).await;
-    }
-    let fields = match form.fields() {
-        Ok(fields) => fields,
-        Err(message) => {
-            let refused = Refused { status: StatusCode::UNPROCESSABLE_ENTITY, message, is_key_used: false };
-            return refuse(&api, &headers, form, refused).await;
-        }
-    };
-    let key = csrf::is_key(&form.key).then_some(form.key.as_str());
-    match api.post("/api/v1/jobs", key, &fields).await.read::<Job>() {
-        Ok(job) if wants_json(&headers) => {
-            (StatusCode::CREATED, Json(json!({"id": job.id, "rev": job.rev}))).into_response()
-        }
-        Ok(job) => Redirect::to(&format!("/jobs/{}", job.id)).into_response(),
-        Err(problem) => refuse(&api, &headers, form, explain(&problem)).await,
-    }
-}
-
-fn wants_json(headers: &HeaderMap) -> bool {
-    headers.get(header::ACCEPT).is_some_and(|accept| accept == "application/json")
-}
-
-async fn refuse(api: &Api, headers: &HeaderMap, mut form: JobForm, refused: Refused) -> Response {
-    if wants_json(headers) {
-        let body = json!({"detail": refused.message, "is_key_used": refused.is_key_used});
-        return (refused.status, Json(body)).into_response();
-    }
-    if refused.is_key_used {
+    if is_key_used {
         form.key = String::new();
     }
-    home::show(api, headers, refused.status, ListAddress::default(), form, Some(refused.message)).await
+    show(error.status(), form, Some(error.0.detail)).await
 }
 
-fn explain(problem: &Problem) -> Refused {
-    let is_key_used = problem.kind == "/problems/key-reused";
-    let message = match problem.kind.as_str() {
-        "/problems/key-reused" => {
-            let id = problem.id.as_deref().unwrap_or("another one");
-            format!("This form was submitted before, as job {id}. Submit it again to create a new job.")
-        }
-        "/problems/outcome-unknown" => {
-            "No answer came in time. The job may have been accepted; submitting this form again makes no second one.".to_string()
-        }
-        _ if problem.detail.is_empty() => format!("The job was not accepted ({}).", problem.status),
-        _ => format!("The job was not accepted: {}.", problem.detail),
-    };
-    Refused {
-        status: StatusCode::from_u16(problem.status).unwrap_or(StatusCode::BAD_GATEWAY),
-        message,
-        is_key_used,
-    }
+/// Submits the job. An error says what the user can do.
+async fn send(api: &Api, form: &JobForm) -> Result<Job, PageError> {
+    let fields = form.fields().map_err(|message| PageError::new(422, "", &message))?;
+    api.post("/api/v1/jobs", form::key(&form.key), &fields).await.map_err(|PageError(mut problem)| {
+        problem.detail = match problem.kind() {
+            Some(ProblemKind::KeyReused) => {
+                let id = problem.id.as_deref().unwrap_or("another one");
+                format!("This form was submitted before, as job {id}. Submit it again to create a new job.")
+            }
+            Some(ProblemKind::OutcomeUnknown) => {
+                "No answer came in time. The job may have been accepted; submitting this form again makes no second one.".to_string()
+            }
+            _ if problem.detail.is_empty() => format!("The job was not accepted ({}).", problem.status),
+            _ => format!("The job was not accepted: {}.", problem.detail),
+        };
+        PageError(problem)
+    })
 }
 
 #[cfg(test)]
@@ -214,7 +172,8 @@ mod tests {
         let labels = json!({"name": "nightly import", "run": "17", "project": "x=y"});
         let expected = json!({"class": "sh", "payload": "a\nb", "labels": labels, "timeout": "30s", "priority": 7, "max_attempts": "many"});
         assert_eq!(fields, expected);
-        let back = JobForm::of(fields.as_object().unwrap());
+        let valid = JobForm { max_attempts: "2".into(), ..form.clone() }.fields().unwrap();
+        let back = JobForm::of(serde_json::from_value(valid).unwrap());
         assert_eq!((back.name.as_str(), back.labels.as_str()), ("nightly import", "project=x=y, run=17"));
         assert_eq!((back.priority.as_str(), back.has_options()), ("7", true));
         assert!(

@@ -108,6 +108,7 @@ struct Page {
 
 async fn load(mock: &MockApi, request: Request) -> Page {
     let app = crate::router(Router::new().fallback(api).with_state(mock.clone()));
+    let app = http_service::AccessRules::new("n1", Vec::new(), false, Arc::default()).guard(app);
     let response = app.oneshot(request).await.unwrap();
     let (parts, body) = response.into_parts();
     let text = String::from_utf8(to_bytes(body, 9 << 20).await.unwrap().to_vec()).unwrap();
@@ -118,15 +119,11 @@ async fn get(mock: &MockApi, path: &str) -> Page {
     load(mock, Request::get(path).body(Body::empty()).unwrap()).await
 }
 
-/// Submits the form like a browser that has loaded the page before.
+/// Submits the form like a browser.
 async fn submit(mock: &MockApi, form: &str) -> Page {
-    let page = get(mock, "/").await;
-    let cookie = page.headers[header::SET_COOKIE].to_str().unwrap().split(';').next().unwrap().to_string();
-    let token = cookie.split_once('=').unwrap().1.to_string();
     let request = Request::post("/submit")
-        .header(header::COOKIE, cookie)
         .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
-        .body(Body::from(format!("token={token}&{form}")));
+        .body(Body::from(form.to_string()));
     load(mock, request.unwrap()).await
 }
 
@@ -229,15 +226,20 @@ async fn a_form_becomes_one_job_with_the_key_the_page_made() {
 #[tokio::test]
 async fn a_form_of_another_site_makes_no_job() {
     let mock = healthy();
-    let forged = Request::post("/submit")
-        .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
-        .body(Body::from("token=0123456789abcdef0123456789abcdef&class=sh&payload=x"));
-    assert_eq!(load(&mock, forged.unwrap()).await.status, StatusCode::FORBIDDEN);
-    for what in ["cancel", "retry"] {
-        let pressed = Request::post(format!("/jobs/{ID}/{what}"))
-            .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
-            .body(Body::from("token="));
-        assert_eq!(load(&mock, pressed.unwrap()).await.status, StatusCode::FORBIDDEN);
+    // What browsers send: over HTTPS and to localhost, over plain HTTP, and from a page that hides its address.
+    let marks = [
+        ("sec-fetch-site", "cross-site"),
+        ("sec-fetch-site", "same-site"),
+        ("origin", "http://n1:81"),
+        ("origin", "null"),
+    ];
+    for (name, value) in marks {
+        for path in ["/submit".to_string(), format!("/jobs/{ID}/cancel"), format!("/jobs/{ID}/retry")] {
+            let forged = Request::post(&path).header(header::HOST, "n1").header(name, value);
+            let forged = forged.header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
+            let page = load(&mock, forged.body(Body::from("class=sh&payload=x")).unwrap()).await;
+            assert_eq!(page.status, StatusCode::FORBIDDEN, "{path} {name}: {value}");
+        }
     }
     assert!(mock.received.lock().unwrap().iter().all(|(line, _, _)| line.starts_with("GET ")));
 }

@@ -1,10 +1,9 @@
 //! Formats values for people.
 
-use base64::Engine as _;
+use api_types::{Job, LogLine, Outcome};
 use protocol::{parse_time, plain_text};
 
 use crate::limits::{EXCERPT_CHARS, HEAD_CHARS, SHOWN_CHARS};
-use crate::model::{Job, Outcome};
 use crate::screen;
 
 /// Output counts as text if at most one in this many characters is invalid.
@@ -106,7 +105,7 @@ pub(crate) fn excerpt(text: &str) -> String {
 
 /// What people call a job: its label `name`, else its schedule, else what it runs, else its class.
 pub(crate) fn name(job: &Job) -> String {
-    let first_line = || job.payload_excerpt.lines().map(str::trim).find(|line| !line.is_empty());
+    let first_line = || job.payload_excerpt.as_deref()?.lines().map(str::trim).find(|line| !line.is_empty());
     let label = job.labels.get("name").or_else(|| job.labels.get("schedule"));
     let name = label.map(String::as_str).or(job.command.as_deref()).or_else(first_line);
     Some(excerpt(name.unwrap_or_default()))
@@ -123,29 +122,31 @@ pub(crate) fn said(job: &Job, now_ms: u64) -> String {
         return excerpt(job.progress.text.as_deref().or(job.text.as_deref()).unwrap_or_default());
     };
     if let Some(error) = outcome.error.as_deref().map(plain_text) {
-        let last_line = |printed: &Option<String>| {
-            let text = plain_text(printed.as_deref()?);
+        let last_line = |printed: Option<&str>| {
+            let text = plain_text(printed?);
             text.lines().rev().find(|line| !line.trim().is_empty()).map(String::from)
         };
-        return match last_line(&outcome.stderr_tail).or_else(|| last_line(&outcome.output)) {
+        return match last_line(outcome.stderr_tail.as_deref()).or_else(|| last_line(outcome.text())) {
             Some(last) => excerpt(&format!("{error}: {last}")),
             None => excerpt(&error),
         };
     }
-    match (&outcome.output, outcome.output_base64.as_deref().and_then(nearly_text)) {
-        (Some(output), _) => excerpt(&plain_text(output)),
-        (None, Some(text)) => excerpt(&plain_text(&text)),
-        (None, None) => format!("({})", bytes(outcome.output_bytes)),
+    // Lists leave out long outputs.
+    let is_listed = outcome.text().is_some() || outcome.output_base64.as_ref().is_some_and(Option::is_some);
+    match output(outcome).filter(|_| is_listed) {
+        Some(output) => excerpt(&plain_text(&output)),
+        None => format!("({})", bytes(outcome.output_bytes)),
     }
 }
 
-/// Returns what a job printed. `None` if it is not text.
+/// Returns what a job printed. A few bytes may be no UTF-8, such as file names in an old encoding. `None` if it is not text.
 pub(crate) fn output(outcome: &Outcome) -> Option<String> {
-    match (&outcome.output, &outcome.output_base64) {
-        (Some(output), _) => Some(output.clone()),
-        (None, Some(encoded)) => nearly_text(encoded),
-        (None, None) => Some(String::new()),
-    }
+    outcome.text().map(String::from).or_else(|| text_of(&outcome.bytes().ok()?))
+}
+
+/// A log line as a page shows it.
+pub(crate) fn log_line(line: LogLine) -> LogLine {
+    LogLine { message: screen::line(&line.message), ..line }
 }
 
 /// Returns the last lines of a text.
@@ -174,12 +175,6 @@ pub(crate) fn long(text: &str) -> String {
     )
 }
 
-/// Decodes output with a few bytes that are not UTF-8, such as file names in an old encoding. Returns `None` if the output is not
-/// text.
-fn nearly_text(encoded: &str) -> Option<String> {
-    text_of(&base64::engine::general_purpose::STANDARD.decode(encoded).ok()?)
-}
-
 /// Returns bytes as text. `None` if they are something else.
 pub(crate) fn text_of(bytes: &[u8]) -> Option<String> {
     let text = String::from_utf8_lossy(bytes).into_owned();
@@ -194,7 +189,7 @@ mod tests {
     #[test]
     fn output_with_a_wrong_byte_is_text_and_a_picture_is_none() {
         let shown = |bytes: &[u8]| {
-            let encoded = base64::engine::general_purpose::STANDARD.encode(bytes);
+            let (_, encoded) = api_types::text_or_base64(bytes.to_vec());
             output(&Outcome { output_base64: Some(encoded), output_bytes: 9, ..Outcome::default() })
         };
         assert_eq!(
@@ -228,7 +223,13 @@ mod tests {
         let row = |output: Option<&str>, error: Option<&str>, stderr: Option<&str>| {
             let own = |text: Option<&str>| text.map(str::to_string);
             let (output, error, stderr_tail) = (own(output), own(error), own(stderr));
-            let outcome = Outcome { output, error, stderr_tail, output_bytes: 7, ..Outcome::default() };
+            let outcome = Outcome {
+                output: output.map(Some),
+                error,
+                stderr_tail,
+                output_bytes: 7,
+                ..Outcome::default()
+            };
             said(&Job { result: Some(outcome), ..Job::default() }, 0)
         };
         assert_eq!(row(Some("42\n"), None, None), "42");

@@ -34,7 +34,7 @@ def pages():
     return {
         "jobs": "/", "failed": "/?state=failed&q=sh", "cluster": "/cluster", "schedules": "/schedules",
         "job-failed": jobs[0], "job-running": jobs[1], "job-queued": jobs[2],
-        "batches": "/batches", "batch": f"/batches/{batch['batch']}", "logs": "/logs", "demo": "/demo",
+        "batches": "/batches", "batch": f"/batches/{batch['batch']}", "logs": "/logs", "demo": "/demo", "docs": "/docs",
         "retry": "/jobs/retry?state=failed", "drain": "/nodes/master/drain", "missing": "/jobs/x",
     }
 

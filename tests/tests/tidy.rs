@@ -10,23 +10,38 @@ use tests::source::{self, root};
 
 /// Allowed dependencies between packages. `tests` may use any.
 const ARROWS: &[(&str, &[&str])] = &[
-    ("api", &["calendar", "http-service", "logdb", "master", "node", "protocol", "storage", "system"]),
+    (
+        "api",
+        &[
+            "api-types",
+            "calendar",
+            "http-service",
+            "logdb",
+            "master",
+            "node",
+            "protocol",
+            "storage",
+            "system",
+        ],
+    ),
+    ("api-types", &["protocol"]),
     ("bench", &["bench-flags", "system"]),
     ("bench-flags", &["protocol"]),
-    ("bridge", &["http-service", "protocol", "system"]),
+    ("bridge", &["api-types", "http-service", "protocol", "system"]),
     ("broker", &["protocol", "system"]),
     ("calendar", &["protocol"]),
     ("calls", &["protocol"]),
-    ("client-web", &["http-service", "logdb", "protocol"]),
+    ("client-web", &["api-types", "http-service", "logdb", "protocol"]),
     ("consensus", &[]),
     ("executor", &["protocol", "system", "worker"]),
-    ("http-service", &["protocol", "system"]),
+    ("http-service", &["api-types", "protocol", "system"]),
     ("lab", &["broker", "logdb", "master", "node-core", "protocol", "system", "worker"]),
     ("logdb", &["broker", "http-service", "protocol"]),
     ("master", &["protocol"]),
     (
         "node",
         &[
+            "api-types",
             "broker",
             "calendar",
             "calls",
@@ -58,6 +73,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "understudy",
         &[
             "api",
+            "api-types",
             "bench-flags",
             "bridge",
             "calendar",

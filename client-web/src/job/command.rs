@@ -1,10 +1,11 @@
 //! A command that submits a job again.
 
+use serde_json::{Map, Value};
+
 use crate::limits::COMMAND_BYTES;
-use crate::model::Fields;
 
 /// Returns a line for a shell. `base` is the address of this page without its path.
-pub(super) fn curl(base: &str, id: &str, fields: &Fields) -> String {
+pub(super) fn curl(base: &str, id: &str, fields: &Map<String, Value>) -> String {
     let submit = format!("curl -s '{base}/api/v1/jobs' -H 'content-type: application/json' -d");
     let json = serde_json::to_string(fields).unwrap_or_default();
     if fields.is_empty() || json.len() > COMMAND_BYTES {
@@ -20,7 +21,7 @@ mod tests {
 
     #[test]
     fn a_quote_in_the_job_stays_in_the_job() {
-        let mut fields = Fields::new();
+        let mut fields = Map::new();
         fields.insert("payload".into(), "echo 'a b'".into());
         let line = curl("http://localhost:3001", "X", &fields);
         assert!(line.ends_with(r#"-d '{"payload":"echo '\''a b'\''"}'"#), "{line}");

@@ -1,8 +1,8 @@
 //! The timeline of a job: one bar for each attempt, all on one scale from its submission to its end.
 
+use api_types::{Attempt, Job, Leader};
 use protocol::parse_time;
 
-use crate::model::{Attempt, Job, Leader};
 use crate::text;
 
 /// Width of the scale.
@@ -10,7 +10,7 @@ const WIDTH: u64 = 1_000;
 
 /// An attempt on the timeline.
 pub(super) struct Try {
-    pub(super) number: u64,
+    pub(super) number: u32,
     pub(super) node: String,
     pub(super) state: String,
     /// Beginning and width of its bar.

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use api_types::{Problem, ProblemKind};
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use axum::response::Response;
 use futures_util::stream;
-use serde_json::Value;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::timeout;
 
@@ -53,17 +53,18 @@ pub(super) async fn evaluate(
     let Ok(bytes) = timeout(call.patience(), read_limited(answer)).await else {
         return CallResult::Unknown(None);
     };
-    let problem: Value = serde_json::from_slice(&bytes).unwrap_or_default();
-    let word = problem["type"].as_str().unwrap_or("").trim_start_matches("/problems/").to_string();
-    let is_refused = !call.is_write() || problem["accepted"] == false;
-    match word.as_str() {
-        "stopped" if is_refused => CallResult::Declined(None),
-        "starting" | "no-quorum" if is_refused => {
+    let problem: Problem = serde_json::from_slice(&bytes).unwrap_or_default();
+    let is_refused = !call.is_write() || problem.accepted == Some(false);
+    match problem.kind() {
+        Some(ProblemKind::Stopped) if is_refused => CallResult::Declined(None),
+        Some(ProblemKind::Starting | ProblemKind::NoQuorum) if is_refused => {
             CallResult::Declined(Some(response(status, headers, Body::from(bytes))))
         }
-        "log-store-away" => CallResult::Answered(response(status, headers, Body::from(bytes))),
+        Some(ProblemKind::LogStoreUnavailable) => {
+            CallResult::Answered(response(status, headers, Body::from(bytes)))
+        }
         // Other errors do not rule out that the request took effect.
-        _ if call.is_write() => CallResult::Unknown(problem["id"].as_str().map(str::to_string)),
+        _ if call.is_write() => CallResult::Unknown(problem.id),
         _ => CallResult::Declined(Some(response(status, headers, Body::from(bytes)))),
     }
 }

@@ -3,12 +3,12 @@
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use api_types::Job;
 use axum::http::header::LOCATION;
 use axum::response::Response;
 use http_service::CLIENT_PORT_HEADER;
 use logdb::{Level, RateLimiter};
 use protocol::JobId;
-use serde::Deserialize;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
@@ -29,14 +29,6 @@ impl Default for AwaitedJobs {
         let rate = Mutex::new(RateLimiter::new(AWAITED_JOBS_A_SECOND, AWAITED_JOBS as u64));
         Self { open: Arc::new(Semaphore::new(AWAITED_JOBS)), rate }
     }
-}
-
-/// The part of a job that is used here.
-#[derive(Deserialize)]
-struct JobEnd {
-    state: String,
-    reason: Option<String>,
-    finished_at: Option<String>,
 }
 
 impl ApiProxy {
@@ -74,8 +66,8 @@ impl ApiProxy {
                 answer = self.ask_result(id) => answer,
             };
             match answer {
-                Ok(JobEnd { finished_at: None, .. }) => {}
-                Ok(JobEnd { state, reason, .. }) => {
+                Ok(Job { finished_at: None, .. }) => {}
+                Ok(Job { state, reason, .. }) => {
                     let ending = match (state.as_str(), reason) {
                         ("succeeded", _) => String::new(),
                         (_, Some(reason)) => format!(" ({state}: {reason})"),
@@ -95,7 +87,7 @@ impl ApiProxy {
         }
     }
 
-    async fn ask_result(&self, id: JobId) -> Result<JobEnd, NoJob> {
+    async fn ask_result(&self, id: JobId) -> Result<Job, NoJob> {
         if self.0.stop_switch.is_stopped() {
             return Err(NoJob::Later);
         }

@@ -15,7 +15,6 @@ use super::limits::{
     ANSWER_SILENCE, BODY_BYTES, BODY_PATIENCE, BODY_UNIT, BODY_UNITS, EVENT_SILENCE, READ_PATIENCE,
     WRITE_PATIENCE,
 };
-use crate::csrf;
 
 /// Request headers that are forwarded. Browser headers for host and origin are not, because client-web has already checked them
 /// against its own name.
@@ -112,7 +111,7 @@ fn ensure_key(headers: &mut HeaderMap) -> Option<String> {
     if let Some(key) = headers.get("idempotency-key") {
         return key.to_str().ok().map(str::to_string);
     }
-    let key = Some(csrf::random()).filter(|key| !key.is_empty())?;
+    let key = http_service::new_key().ok()?;
     headers.insert("idempotency-key", HeaderValue::try_from(&key).ok()?);
     Some(key)
 }

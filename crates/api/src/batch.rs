@@ -2,40 +2,23 @@
 
 use std::sync::Arc;
 
+use api_types::AcceptedBatch;
 use axum::body::Body;
-use axum::extract::{Request as HttpRequest, State};
-use axum::http::{HeaderMap, StatusCode};
-use axum::response::Response;
+use axum::http::HeaderMap;
 use http_service::{Problem, ProblemKind};
 use protocol::submit::{self, FieldError};
 use protocol::{Answer, Batch, BatchRound, JobId, JobSpec, Request, RoundStart, limits};
-use serde::Serialize;
 use serde_json::{Value, json};
 use system::clock::wall_ms;
 
-use super::params::{self, QueryParams};
 use super::{body, parents, problem, response, webhooks};
+use crate::call::Call;
 use crate::context::ApiContext;
 use crate::feasibility;
+use crate::response::Reply;
 
 /// The level of the cluster from which on batches have a record ([`protocol::level`]).
 pub(super) const LEVEL: u16 = 1;
-
-/// The answer: the batch, and the ids of its jobs in the order of the request.
-#[derive(Serialize)]
-pub(super) struct BatchReply {
-    /// `None` if the cluster keeps no record of batches yet.
-    pub(super) batch: Option<String>,
-    pub(super) ids: Vec<String>,
-    /// The final job.
-    #[serde(rename = "final", skip_serializing_if = "Option::is_none")]
-    pub(super) final_job: Option<String>,
-    /// The round that a retry began.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) round: Option<u32>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) warning: Option<String>,
-}
 
 /// A request that was read, but not checked.
 struct BatchRequest {
@@ -45,16 +28,11 @@ struct BatchRequest {
     webhook: Option<Value>,
 }
 
-pub(super) async fn submit(
-    State(context): State<ApiContext>,
-    request: HttpRequest,
-) -> Result<Response, Problem> {
-    let (parts, body) = request.into_parts();
-    let query = QueryParams::read(&parts.uri, &["name"]).map_err(Problem::not_accepted)?;
-    let key = params::idempotency_key(&parts.headers).map_err(Problem::not_accepted)?;
-    let read = read(&parts.headers, query.get("name").map(str::to_string), body).await;
+pub(super) async fn submit(context: ApiContext, call: Call, body: Body) -> Reply {
+    let key = call.key().map_err(Problem::not_accepted)?;
+    let read = read(call.headers(), call.get("name").map(str::to_string), body).await;
     let request = read.map_err(Problem::not_accepted)?;
-    drop(query);
+    drop(call);
     let has_record = context.allows(LEVEL).await;
     if !has_record {
         request.check_plain().map_err(Problem::not_accepted)?;
@@ -93,25 +71,14 @@ pub(super) async fn submit(
     }
     let mut reply = reply(batch, (accepted, jobs as usize), has_final);
     reply.warning = warning;
-    Ok(response(&reply, replayed))
+    Ok(response::created(response::json(&reply), replayed))
 }
 
 /// The answer with these jobs: the first one, and their number.
-pub(super) fn reply(batch: Option<JobId>, (first, jobs): (JobId, usize), has_final: bool) -> BatchReply {
+pub(super) fn reply(batch: Option<JobId>, (first, jobs): (JobId, usize), has_final: bool) -> AcceptedBatch {
     let mut ids: Vec<String> = first.following(jobs).map(|id| id.to_string()).collect();
     let final_job = if has_final { ids.pop() } else { None };
-    BatchReply { batch: batch.map(|id| id.to_string()), ids, final_job, round: None, warning: None }
-}
-
-/// Answers with 201, or 200 for a repeated request.
-pub(super) fn response(reply: &BatchReply, replayed: bool) -> Response {
-    let mut response = response::json(reply);
-    *response.status_mut() = if replayed { StatusCode::OK } else { StatusCode::CREATED };
-    if replayed {
-        let yes = axum::http::HeaderValue::from_static("true");
-        response.headers_mut().insert("idempotent-replayed", yes);
-    }
-    response
+    AcceptedBatch { batch: batch.map(|id| id.to_string()), ids, final_job, round: None, warning: None }
 }
 
 impl BatchRequest {
@@ -120,7 +87,7 @@ impl BatchRequest {
         let detail = "works only after all nodes are updated";
         let newer = [("final", &self.last), ("webhook", &self.webhook)];
         match newer.into_iter().find(|(_, value)| value.is_some()) {
-            Some((field, _)) => Err(Problem::field(ProblemKind::Invalid, field, detail, None)),
+            Some((field, _)) => Err(Problem::invalid(field, detail)),
             None => Ok(()),
         }
     }
@@ -170,7 +137,7 @@ async fn read(headers: &HeaderMap, name: Option<String>, body: Body) -> Result<B
         "application/json" => false,
         _ => {
             let detail = "must be application/json or application/x-ndjson";
-            return Err(Problem::field(ProblemKind::Invalid, "Content-Type", detail, None));
+            return Err(Problem::invalid("Content-Type", detail));
         }
     };
     let bytes = body::read(headers, body, "body", limits::BATCH_BODY_BYTES).await?;
@@ -194,7 +161,7 @@ fn lines(bytes: &[u8]) -> Result<Vec<Value>, Problem> {
 }
 
 fn list(value: Value, name: Option<String>) -> Result<BatchRequest, Problem> {
-    let wrong = |field: &str, detail: &str| Problem::field(ProblemKind::Invalid, field, detail, None);
+    let wrong = |field: &str, detail: &str| Problem::invalid(field, detail);
     let mut fields = match value {
         Value::Array(items) => return Ok(BatchRequest { name, items, last: None, webhook: None }),
         Value::Object(fields) => fields,

@@ -6,30 +6,26 @@ mod retry;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{Path, State};
-use axum::http::{HeaderMap, Uri};
-use axum::response::Response;
+use api_types::Page;
 use http_service::{Problem, ProblemKind};
 use node::{NodeEvent, NodeView};
 use protocol::{BatchRecord, JobId, Refusal, Request, limits};
-use serde_json::json;
 use tokio::sync::broadcast::{self, error::RecvError};
 use tokio::time::{Instant, timeout_at};
 
 use super::jobs::{cursor, read_cursor};
 use super::limits::{APPLY_PATIENCE, CONFIRM_PATIENCE, PAGE_JOBS_DEFAULT};
-use super::params::{self, QueryParams};
 use super::{problem, response};
-use crate::context::{ApiContext, with_age};
+use crate::call::Call;
+use crate::context::ApiContext;
+use crate::response::{Reply, with_age};
 
 pub(super) use retry::retry;
 
 /// `GET /batches`: from this node's own state in pages, newest first.
-pub(super) async fn list(State(context): State<ApiContext>, uri: Uri) -> Result<Response, Problem> {
-    let params = QueryParams::read(&uri, &["limit", "after"])?;
-    let most = limits::PAGE_JOBS as u64;
-    let limit = params.number("limit", 1, most)?.map_or(PAGE_JOBS_DEFAULT, |limit| limit as usize);
-    let below = params.get("after").map(read_cursor).transpose()?;
+pub(super) async fn list(context: ApiContext, call: Call) -> Reply {
+    let limit = call.number("limit")?.map_or(PAGE_JOBS_DEFAULT, |limit| limit as usize);
+    let below = call.get("after").map(read_cursor).transpose()?;
     let view = context.view().await?;
     let mut page: Vec<Arc<BatchRecord>> =
         view.ledger.newest_batches(below).take(limit + 1).cloned().collect();
@@ -37,19 +33,14 @@ pub(super) async fn list(State(context): State<ApiContext>, uri: Uri) -> Result<
     let next = next.map(|record| cursor(record.order));
     let (rev, age_ms) = (view.ledger.rev().to_string(), view.leaderless_ms);
     let items = batch_json::of_all(view, page).await;
-    let response = response::json(&json!({"items": items, "next": next, "rev": rev}));
-    Ok(if age_ms > 0 { with_age(response, age_ms) } else { response })
+    let response = response::sorted_json(&Page { items, next, rev });
+    Ok(with_age(response, Some(age_ms).filter(|age_ms| *age_ms > 0)))
 }
 
 /// `GET /batches/{id}`. With `?wait=` the answer comes when the batch has ended, or when the time is over.
-pub(super) async fn get(
-    State(context): State<ApiContext>,
-    Path(id): Path<String>,
-    uri: Uri,
-    headers: HeaderMap,
-) -> Result<Response, Problem> {
-    let id = params::job_id(&id)?;
-    let wait = QueryParams::read(&uri, &["wait"])?.wait()?.or_else(|| params::prefer_wait(&headers));
+pub(super) async fn get(context: ApiContext, call: Call) -> Reply {
+    let id = call.id()?;
+    let wait = call.wait()?;
     // Subscribes before reading the state, so that no end is missed in between.
     let mut events = context.events();
     let (mut view, mut record) = find(&context, id).await?;
@@ -87,15 +78,9 @@ async fn next_end(
 }
 
 /// `POST /batches/{id}/cancel`. Succeeds also if the batch was cancelled before.
-pub(super) async fn cancel(
-    State(context): State<ApiContext>,
-    Path(id): Path<String>,
-    uri: Uri,
-    headers: HeaderMap,
-) -> Result<Response, Problem> {
-    let id = params::job_id(&id)?;
-    QueryParams::read(&uri, &[])?;
-    params::idempotency_key(&headers)?;
+pub(super) async fn cancel(context: ApiContext, call: Call) -> Reply {
+    let id = call.id()?;
+    call.key()?;
     check_level(&context).await?;
     match context.request(Request::CancelBatch { batch: id }).await {
         Ok(_) => {
@@ -122,11 +107,11 @@ async fn check_level(context: &ApiContext) -> Result<(), Problem> {
     Err(problem::refused(Refusal::NotNow("batches work only after all nodes are updated".to_string()), None))
 }
 
-async fn shown(view: NodeView, record: Arc<BatchRecord>) -> Result<Response, Problem> {
+async fn shown(view: NodeView, record: Arc<BatchRecord>) -> Reply {
     let age_ms = view.leaderless_ms;
     let body = batch_json::of_all(view, vec![record]).await;
     let response = response::json(&body.first());
-    Ok(if age_ms > 0 { with_age(response, age_ms) } else { response })
+    Ok(with_age(response, Some(age_ms).filter(|age_ms| *age_ms > 0)))
 }
 
 /// Finds a batch in the state that a majority confirms. If none can be asked, the batch is shown with its age, as far as this node

@@ -9,40 +9,27 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use api_types::{BULK_JOBS, ChangedJobs};
 use axum::body::Body;
-use axum::extract::State;
-use axum::http::{HeaderMap, HeaderValue, Uri};
-use axum::response::Response;
 use futures_util::future::join_all;
 use http_service::{Problem, ProblemKind};
 use master::Ledger;
 use node::NodeView;
 use protocol::submit::{ClientFields, fingerprint};
 use protocol::{Answer, Job, JobId, JobState, Request};
-use serde::Serialize;
 use serde_json::json;
 use storage::{History, JobFilter, ListedJob};
 
 use super::jobs::{cursor, read_cursor, read_filter};
-use super::limits::{
-    APPLY_PATIENCE, BULK_AT_ONCE, BULK_AT_ONCE_BYTES, BULK_JOBS, BULK_TIME, CONFIRM_PATIENCE,
-};
-use super::params::{self, QueryParams};
+use super::limits::{APPLY_PATIENCE, BULK_AT_ONCE, BULK_AT_ONCE_BYTES, BULK_TIME, CONFIRM_PATIENCE};
 use super::{problem, response, retry};
+use crate::call::Call;
 use crate::context::ApiContext;
+use crate::response::Reply;
 
 const FILTERS: [&str; 9] = ["state", "class", "batch", "label", "submitter", "user", "q", "from", "to"];
-const KNOWN: [&str; 11] =
-    ["state", "class", "batch", "label", "submitter", "user", "q", "from", "to", "limit", "after"];
 /// States of jobs that can be cancelled: all that have not ended.
 const OPEN: [JobState; 4] = [JobState::Scheduled, JobState::Blocked, JobState::Queued, JobState::Running];
-
-/// The answer: the ids in list order, and where the next call continues.
-#[derive(Serialize)]
-struct BulkReply {
-    ids: Vec<String>,
-    next: Option<String>,
-}
 
 /// The jobs that a call selects.
 struct JobSelection {
@@ -59,16 +46,11 @@ struct RetryResult {
     is_new: bool,
 }
 
-pub(super) async fn retry(
-    State(context): State<ApiContext>,
-    uri: Uri,
-    headers: HeaderMap,
-    body: Body,
-) -> Result<Response, Problem> {
+pub(super) async fn retry(context: ApiContext, call: Call, body: Body) -> Reply {
     let deadline = Instant::now() + BULK_TIME;
-    let selection = JobSelection::read(&uri, &retry::STATES)?;
-    let key = params::idempotency_key(&headers)?;
-    let fields = retry::client_fields(&headers, body).await?;
+    let selection = JobSelection::read(&call, &retry::STATES)?;
+    let key = call.key()?;
+    let fields = retry::client_fields(call.headers(), body).await?;
     let view = confirmed_view(&context, CONFIRM_PATIENCE).await?;
     let history = context.node.handle.history.now();
     if history.as_ref().is_some_and(|history| !history.is_complete()) {
@@ -92,21 +74,14 @@ pub(super) async fn retry(
         }
     }
     let is_new = done.iter().any(|retried| retried.is_new);
-    let mut response = answer(&context, done.iter().map(|retried| retried.id), next).await?;
-    if !done.is_empty() && !is_new {
-        response.headers_mut().insert("idempotent-replayed", HeaderValue::from_static("true"));
-    }
-    Ok(response)
+    let response = answer(&context, done.iter().map(|retried| retried.id), next).await?;
+    Ok(if done.is_empty() || is_new { response } else { response::created(response, true) })
 }
 
-pub(super) async fn cancel(
-    State(context): State<ApiContext>,
-    uri: Uri,
-    headers: HeaderMap,
-) -> Result<Response, Problem> {
+pub(super) async fn cancel(context: ApiContext, call: Call) -> Reply {
     let deadline = Instant::now() + BULK_TIME;
-    let selection = JobSelection::read(&uri, &OPEN)?;
-    params::idempotency_key(&headers)?;
+    let selection = JobSelection::read(&call, &OPEN)?;
+    call.key()?;
     let view = confirmed_view(&context, CONFIRM_PATIENCE).await?;
     // The ledger holds all jobs that have not ended, so history is not needed.
     let (jobs, mut next) = selection.jobs(&view, None, deadline).await?;
@@ -127,25 +102,24 @@ pub(super) async fn cancel(
 
 impl JobSelection {
     /// Parses the query. At least one filter is required, and only the given `states` are allowed.
-    fn read(uri: &Uri, states: &[JobState]) -> Result<Self, Problem> {
-        let params = QueryParams::read(uri, &KNOWN)?;
+    fn read(call: &Call, states: &[JobState]) -> Result<Self, Problem> {
         let allowed = || states.iter().map(|state| state.name()).collect::<Vec<_>>().join(", ");
-        if FILTERS.iter().all(|name| params.get(name).is_none_or(str::is_empty)) {
+        if FILTERS.iter().all(|name| call.get(name).is_none_or(str::is_empty)) {
             let detail = format!("or another filter is required: one of {}", FILTERS.join(", "));
-            return Err(Problem::field(ProblemKind::Invalid, "state", detail, None));
+            return Err(Problem::invalid("state", detail));
         }
-        let mut filter = read_filter(&params)?;
+        let mut filter = read_filter(call)?;
         if filter.states.iter().any(|state| !states.contains(state)) {
             let detail = format!("must be one of {} here", allowed());
-            return Err(Problem::field(ProblemKind::Invalid, "state", detail, None));
+            return Err(Problem::invalid("state", detail));
         }
         if filter.states.is_empty() {
             filter.states = states.to_vec();
         }
-        let limit = params.number("limit", 1, BULK_JOBS as u64)?.map_or(BULK_JOBS, |limit| limit as usize);
-        let below = params.get("after").map(read_cursor).transpose()?;
+        let limit = call.number("limit")?.unwrap_or(BULK_JOBS) as usize;
+        let below = call.get("after").map(read_cursor).transpose()?;
         // A call that is repeated later still has the same text, also if its times are counted from now.
-        let times = [params.get("from"), params.get("to")];
+        let times = [call.get("from"), call.get("to")];
         let text = format!("{:?} {times:?}", JobFilter { from_ms: None, to_ms: None, ..filter.clone() });
         Ok(Self { filter, below, limit, text })
     }
@@ -198,11 +172,7 @@ async fn confirmed_view(context: &ApiContext, patience: Duration) -> Result<Node
 }
 
 /// Answers once this node has applied the changes, or after [`APPLY_PATIENCE`], so that the next read here shows them.
-async fn answer(
-    context: &ApiContext,
-    ids: impl Iterator<Item = JobId>,
-    next: Option<u64>,
-) -> Result<Response, Problem> {
+async fn answer(context: &ApiContext, ids: impl Iterator<Item = JobId>, next: Option<u64>) -> Reply {
     let ids: Vec<String> = ids.map(|id| id.to_string()).collect();
     if !ids.is_empty() {
         context.confirmed_view(APPLY_PATIENCE).await;
@@ -210,7 +180,7 @@ async fn answer(
     if context.is_stopped() {
         return Err(problem::outcome_unknown(None));
     }
-    Ok(response::json(&BulkReply { ids, next: next.map(cursor) }))
+    Ok(response::json(&ChangedJobs { ids, next: next.map(cursor) }))
 }
 
 /// Idempotency key for the retry of a job. Contains a control character, which keys of users cannot contain.
@@ -286,7 +256,10 @@ mod tests {
     use super::*;
 
     fn selection(query: &str, states: &[JobState]) -> Result<JobSelection, Problem> {
-        JobSelection::read(&format!("/api/v1/jobs/retry{query}").parse().unwrap(), states)
+        JobSelection::read(
+            &crate::call::tests::call(api_types::Operation::RetryJobs, query.trim_start_matches('?'))?,
+            states,
+        )
     }
 
     #[test]

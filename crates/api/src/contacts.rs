@@ -159,6 +159,6 @@ fn reply_of(body: &[u8]) -> Reply {
     if let Some(why) = String::from_utf8_lossy(body).strip_prefix(DISK_NOT_READY) {
         return Reply::DiskError(why.trim_end().chars().take(PROBE_TEXT_CHARS).collect());
     }
-    let problem: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
-    if problem["type"] == "/problems/stopped" { Reply::Stopped } else { Reply::Alive }
+    let problem: api_types::Problem = serde_json::from_slice(body).unwrap_or_default();
+    if problem.kind() == Some(api_types::ProblemKind::Stopped) { Reply::Stopped } else { Reply::Alive }
 }

@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use axum::http::{HeaderName, HeaderValue};
-use axum::response::Response;
 use http_service::{AccessRules, Problem, ProblemKind};
 use node::webhooks::WebhookClient;
 use node::{
@@ -154,6 +153,14 @@ impl ApiContext {
         tokio::select! {
             () = self.until_stopped() => None,
             view = timeout(patience, request) => view.ok(),
+        }
+    }
+
+    /// Like [`Self::confirmed_view`], but returns this node's own state if no majority confirms one.
+    pub(super) async fn newest_view(&self, patience: Duration) -> Result<NodeView, Problem> {
+        match self.confirmed_view(patience).await {
+            Some(view) => Ok(view),
+            None => self.view().await,
         }
     }
 
@@ -424,10 +431,4 @@ fn job_of(request: &Request) -> Option<JobId> {
         | Request::Forget { .. }
         | Request::Recodex(_) => None,
     }
-}
-
-/// Adds a header with the age of the answer's data, in seconds.
-pub(super) fn with_age(mut response: Response, age_ms: u64) -> Response {
-    response.headers_mut().insert("x-understudy-age", axum::http::HeaderValue::from(age_ms / 1000));
-    response
 }

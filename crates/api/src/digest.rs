@@ -1,27 +1,22 @@
 //! Digest of a node's ledger at one log index. It is equal on all nodes; `understudy status --verify` compares them.
 
-use axum::extract::{Path, Request, State};
-use axum::response::Response;
+use api_types::Digest;
 use http_service::{Problem, ProblemKind};
-use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::limits::{DIGEST_PATIENCE, DIGEST_PAUSE};
-use super::params::QueryParams;
 use super::{nodes, peers, response};
+use crate::call::Call;
 use crate::context::ApiContext;
+use crate::response::Reply;
 
 /// `GET /nodes/{name}/digest?index=N`: waits until the node has applied this index. Without `index`, uses the last applied one.
-pub(super) async fn digest(
-    State(context): State<ApiContext>,
-    Path(name): Path<String>,
-    request: Request,
-) -> Result<Response, Problem> {
-    let index = QueryParams::read(request.uri(), &["index"])?.number("index", 1, u64::MAX)?;
-    if !nodes::is_self(&context, &name) {
-        peers::refuse_loop(request.headers())?;
-        let member = nodes::member_named(&context.view().await?, &name)?;
-        return peers::forward(&context, &member.http, request).await;
+pub(super) async fn digest(context: ApiContext, call: Call) -> Reply {
+    let index = call.number("index")?;
+    if !nodes::is_self(&context, call.name()) {
+        peers::refuse_loop(call.headers())?;
+        let member = nodes::member_named(&context.view().await?, call.name())?;
+        return peers::forward(&context, &member.http, &call).await;
     }
     let deadline = Instant::now() + DIGEST_PATIENCE;
     loop {
@@ -30,8 +25,8 @@ pub(super) async fn digest(
         match current.digest {
             Some(digest) => {
                 let digest = format!("{digest:016x}");
-                let node = &context.node.settings.name;
-                return Ok(response::json(&json!({"node": node, "index": wanted, "digest": digest})));
+                let node = context.node.settings.name.clone();
+                return Ok(response::json(&Digest { digest, index: wanted, node }));
             }
             None if current.applied >= wanted => {
                 let detail = format!("index {wanted} is too long ago, this node is at {}", current.applied);

@@ -5,16 +5,15 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 
-use axum::extract::State;
-use axum::http::{HeaderMap, Uri};
+use api_types::Node;
+use axum::response::IntoResponse;
 use axum::response::sse::{Event as SseEvent, KeepAlive, Sse};
-use axum::response::{IntoResponse, Response};
 use http_service::{Problem, ProblemKind};
 use node::json::{self, JobDetail};
 use node::{NodeEvent, NodeView};
 use protocol::{AttemptRef, JobId, NodeLoad, Revision};
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::{Instant, sleep_until};
@@ -24,8 +23,9 @@ use super::limits::{
     BEAT_EVERY, BEAT_PAUSE, CATCH_UP_PATIENCE, EVENT_BACKLOG, EVENT_KEEP_ALIVE, EVENT_STREAMS,
 };
 use super::nodes;
-use super::params::{QueryParams, job_id};
+use crate::call::{Call, job_id};
 use crate::context::ApiContext;
+use crate::response::Reply;
 
 /// The events that a client wants.
 #[derive(Default)]
@@ -40,10 +40,9 @@ struct EventFilter {
 }
 
 impl EventFilter {
-    fn read(uri: &Uri, headers: &HeaderMap) -> Result<Self, Problem> {
-        let params = QueryParams::read(uri, &["kinds", "job", "since"])?;
+    fn read(call: &Call) -> Result<Self, Problem> {
         let mut filter = Self::default();
-        for kind in params.get("kinds").unwrap_or("job,node,leader").split(',') {
+        for kind in call.get("kinds").unwrap_or("job,node,leader").split(',') {
             match kind.trim() {
                 "job" => filter.jobs = true,
                 "node" => filter.nodes = true,
@@ -52,42 +51,36 @@ impl EventFilter {
                 "progress" => filter.progress = true,
                 "log" => {
                     let detail = "log is not supported by this version yet; see /logging?follow=1";
-                    return Err(Problem::field(ProblemKind::Invalid, "kinds", detail, None));
+                    return Err(Problem::invalid("kinds", detail));
                 }
                 _ => {
                     let detail = "must be of job, node, leader, progress, beat";
-                    return Err(Problem::field(ProblemKind::Invalid, "kinds", detail, None));
+                    return Err(Problem::invalid("kinds", detail));
                 }
             }
         }
-        filter.job = params.get("job").map(job_id).transpose()?;
-        let last = headers.get("last-event-id").and_then(|id| id.to_str().ok());
+        filter.job = call.get("job").map(job_id).transpose()?;
+        let last = call.headers().get("last-event-id").and_then(|id| id.to_str().ok());
         // A browser that reconnects sends the id of its last event. The `since` in the address is older then.
-        let since = last.filter(|id| !id.is_empty()).or(params.get("since"));
+        let since = last.filter(|id| !id.is_empty()).or(call.get("since"));
         filter.since = since
             .map(|text| {
                 text.parse().map_err(|error: protocol::ids::InvalidRevision| {
-                    Problem::field(ProblemKind::Invalid, "since", error.to_string(), None)
+                    Problem::invalid("since", error.to_string())
                 })
             })
             .transpose()?;
         Ok(filter)
     }
-}
 
-impl EventFilter {
     /// Whether the client learns of changes from beats alone, and so needs nothing repeated.
     fn is_beat_only(&self) -> bool {
         !(self.jobs || self.nodes || self.leader || self.progress)
     }
 }
 
-pub(super) async fn events(
-    State(context): State<ApiContext>,
-    uri: Uri,
-    headers: HeaderMap,
-) -> Result<Response, Problem> {
-    let filter = EventFilter::read(&uri, &headers)?;
+pub(super) async fn events(context: ApiContext, call: Call) -> Reply {
+    let filter = EventFilter::read(&call)?;
     let Ok(permit) = context.streams.clone().try_acquire_owned() else {
         return Err(Problem::new(
             ProblemKind::Full,
@@ -122,10 +115,7 @@ async fn caught_up(context: &ApiContext, since: Option<Revision>) -> Result<Node
     if since.is_none_or(|since| since <= view.ledger.rev()) {
         return Ok(view);
     }
-    match context.confirmed_view(CATCH_UP_PATIENCE).await {
-        Some(view) => Ok(view),
-        None => context.view().await,
-    }
+    context.newest_view(CATCH_UP_PATIENCE).await
 }
 
 /// The event stream of one client.
@@ -134,7 +124,7 @@ struct EventStream {
     filter: EventFilter,
     sender: mpsc::Sender<Result<SseEvent, Infallible>>,
     /// Nodes as last sent, by name.
-    sent_nodes: BTreeMap<String, Value>,
+    sent_nodes: BTreeMap<String, Node>,
     /// Progress of running attempts as last sent.
     sent_progress: BTreeMap<AttemptRef, (u16, String)>,
     /// Job events up to this revision were sent, or are older than the stream.
@@ -288,10 +278,9 @@ impl EventStream {
     /// Sends the nodes that have changed since they were last sent.
     async fn nodes(&mut self, view: &NodeView) -> Result<(), StreamClosed> {
         for node in nodes::all(&self.context, view).await {
-            let Ok(value) = serde_json::to_value(&node) else { continue };
-            if self.sent_nodes.get(&node.name) != Some(&value) {
+            if self.sent_nodes.get(&node.name) != Some(&node) {
                 self.send("node", None, &node).await?;
-                self.sent_nodes.insert(node.name, value);
+                self.sent_nodes.insert(node.name.clone(), node);
             }
         }
         Ok(())

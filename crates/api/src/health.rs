@@ -3,15 +3,15 @@
 use std::fmt::Write as _;
 use std::sync::atomic::Ordering;
 
-use axum::extract::State;
-use axum::http::{StatusCode, Uri};
-use axum::response::{IntoResponse, Response};
-use http_service::{MetricsText, Problem};
+use axum::http::StatusCode;
+use axum::response::IntoResponse;
+use http_service::MetricsText;
 use node::{DropReason, NodeView};
 
-use super::params::QueryParams;
 use super::{contacts, intake, nodes};
+use crate::call::Call;
 use crate::context::ApiContext;
+use crate::response::Reply;
 
 /// Beginning of the answer of a node that cannot write to its disk. Other nodes read it.
 pub(super) const DISK_NOT_READY: &str = "not ready: disk: ";
@@ -20,8 +20,8 @@ pub(super) const NODE_ID: &str = "x-understudy-node-id";
 
 /// Answers 200 if this node's disk works, it knows a leader with a majority, it is not about to exit, and the cluster accepts
 /// jobs; otherwise 503. With `?verbose`, lists each check.
-pub(super) async fn readyz(State(context): State<ApiContext>, uri: Uri) -> Result<Response, Problem> {
-    let verbose = QueryParams::read(&uri, &["verbose"])?.flag("verbose")?;
+pub(super) async fn readyz(context: ApiContext, call: Call) -> Reply {
+    let verbose = call.flag("verbose")?;
     let view = context.view().await.ok();
     let disk_error = context.node.handle.disk.description();
     let checks = [
@@ -59,7 +59,7 @@ pub(super) async fn readyz(State(context): State<ApiContext>, uri: Uri) -> Resul
 }
 
 /// Metrics in the Prometheus text format.
-pub(super) async fn metrics(State(context): State<ApiContext>) -> Result<MetricsText, Problem> {
+pub(super) async fn metrics(context: ApiContext) -> Reply {
     let view = context.view().await?;
     let jobs: Vec<(String, u64)> =
         nodes::counts(&view).into_iter().map(|(state, n)| (format!("{{state=\"{state}\"}}"), n)).collect();
@@ -123,7 +123,8 @@ pub(super) async fn metrics(State(context): State<ApiContext>) -> Result<Metrics
             "news_dropped",
             "Events that were dropped because their queue was full.",
             context.node.handle.pubsub.dropped(),
-        ))
+        )
+        .into_response())
 }
 
 /// Free space, and what keeps jobs from being accepted or run.

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::{Candidate, Reason, Retries, Why};
 use axum::body::Body;
-use axum::extract::{Path, Request, State};
-use axum::http::{HeaderMap, HeaderValue, Uri, header};
+use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http_service::{Problem, ProblemKind};
@@ -13,14 +13,14 @@ use node::NodeView;
 use node::json::{self, JobDetail};
 use protocol::submit::fields_of;
 use protocol::{AttemptRef, Job, JobId, limits};
-use serde::Serialize;
 use tokio::time::Instant;
 
 use super::limits::{CONFIRM_PATIENCE, SCANNED_JOBS};
-use super::params::{QueryParams, job_id};
 use super::{nodes, peers, problem, response};
-use crate::context::{ApiContext, WaitResult, with_age};
+use crate::call::Call;
+use crate::context::{ApiContext, WaitResult};
 use crate::output::{self, OutputQuery};
+use crate::response::{Reply, with_age};
 use crate::whole_output::{self, WholeOutput};
 
 /// A job that this node found. `age_ms` is the possible age of its state; `None` if a majority has just confirmed it.
@@ -32,10 +32,7 @@ pub(super) struct FoundJob {
 
 impl FoundJob {
     fn answer(&self, response: Response) -> Response {
-        match self.age_ms {
-            Some(age_ms) => with_age(response, age_ms),
-            None => response,
-        }
+        with_age(response, self.age_ms)
     }
 }
 
@@ -67,6 +64,11 @@ async fn find(context: &ApiContext, id: JobId, stale: bool) -> Result<FoundJob, 
     }
 }
 
+/// Finds the job in the path of a request.
+async fn named(context: &ApiContext, call: &Call) -> Result<FoundJob, Problem> {
+    find(context, call.id()?, call.flag("stale")?).await
+}
+
 /// Finds a job for a request that needs its end. Fails if the job had not ended when this node last heard of it and no majority
 /// can confirm that: it may have ended since.
 pub(super) async fn ended_as_far_as_known(context: &ApiContext, id: JobId) -> Result<Arc<Job>, Problem> {
@@ -91,18 +93,12 @@ async fn known(
     })
 }
 
-pub(super) async fn get(
-    State(context): State<ApiContext>,
-    Path(id): Path<String>,
-    uri: Uri,
-    headers: HeaderMap,
-) -> Result<Response, Problem> {
-    let id = job_id(&id)?;
-    let params = QueryParams::read(&uri, &["stale", "wait"])?;
-    let wait = params.wait()?.or_else(|| super::params::prefer_wait(&headers));
-    let mut found = find(&context, id, params.flag("stale")?).await?;
+pub(super) async fn get(context: ApiContext, call: Call) -> Reply {
+    let id = call.id()?;
+    let wait = call.wait()?;
+    let mut found = named(&context, &call).await?;
     if let Some(wait) = wait.filter(|_| !found.job.state.is_terminal()) {
-        super::logs::note_client(&context, &headers, id);
+        super::logs::note_client(&context, call.headers(), id);
         if matches!(context.wait_for_end(id, wait).await, WaitResult::Stopped) {
             return Err(problem::stopped());
         }
@@ -112,42 +108,27 @@ pub(super) async fn get(
         found = now.map_err(|view| problem::unknown_job(&view.ledger, id))?;
     }
     let body = json::job(&found.job, &found.view.ledger, JobDetail::Whole);
-    let response = response::json(&body.with_progress(&found.job, &found.view.roster));
-    Ok(found.answer(response))
+    let progress = json::progress(&found.job, &found.view.roster);
+    Ok(found.answer(response::json(&api_types::Job { progress, ..body })))
 }
 
-pub(super) async fn payload(
-    State(context): State<ApiContext>,
-    Path(id): Path<String>,
-    uri: Uri,
-) -> Result<Response, Problem> {
-    let params = QueryParams::read(&uri, &["stale"])?;
-    let found = find(&context, job_id(&id)?, params.flag("stale")?).await?;
+pub(super) async fn payload(context: ApiContext, call: Call) -> Reply {
+    let found = named(&context, &call).await?;
     let response = raw(found.job.spec.payload.clone());
     Ok(found.answer(response))
 }
 
 /// `GET /jobs/{id}/fields`: the job as it was submitted. It can be sent again.
-pub(super) async fn fields(
-    State(context): State<ApiContext>,
-    Path(id): Path<String>,
-    uri: Uri,
-) -> Result<Response, Problem> {
-    let params = QueryParams::read(&uri, &["stale"])?;
-    let found = find(&context, job_id(&id)?, params.flag("stale")?).await?;
+pub(super) async fn fields(context: ApiContext, call: Call) -> Reply {
+    let found = named(&context, &call).await?;
     let response = response::json(&fields_of(&found.job.spec));
     Ok(found.answer(response))
 }
 
 /// `GET /jobs/{id}/retries`: the jobs that repeat this one, newest first, among the newest [`SCANNED_JOBS`].
-pub(super) async fn retries(
-    State(context): State<ApiContext>,
-    Path(id): Path<String>,
-    uri: Uri,
-) -> Result<Response, Problem> {
-    let id = job_id(&id)?;
-    let params = QueryParams::read(&uri, &["stale"])?;
-    let found = find(&context, id, params.flag("stale")?).await?;
+pub(super) async fn retries(context: ApiContext, call: Call) -> Reply {
+    let id = call.id()?;
+    let found = named(&context, &call).await?;
     let (ledger, order) = (found.view.ledger.clone(), found.job.order);
     let scan = move || {
         let newer = ledger.newest(None).take(SCANNED_JOBS).take_while(|job| job.order > order);
@@ -155,61 +136,50 @@ pub(super) async fn retries(
         retries.map(|job| job.id.to_string()).collect::<Vec<_>>()
     };
     let ids = tokio::task::spawn_blocking(scan).await.unwrap_or_default();
-    Ok(found.answer(response::json(&serde_json::json!({"ids": ids}))))
+    Ok(found.answer(response::json(&Retries { ids })))
 }
 
 /// `GET /jobs/{id}/files/{name}`: a file of the result, or else a file that was submitted with the job.
-pub(super) async fn file(
-    State(context): State<ApiContext>,
-    Path((id, name)): Path<(String, String)>,
-    uri: Uri,
-) -> Result<Response, Problem> {
-    let params = QueryParams::read(&uri, &["stale"])?;
-    let found = find(&context, job_id(&id)?, params.flag("stale")?).await?;
+pub(super) async fn file(context: ApiContext, call: Call) -> Reply {
+    let found = named(&context, &call).await?;
     let result = found.job.result.as_ref();
-    let made = result.and_then(|outcome| outcome.result_files().find(|(made, _)| *made == name));
-    match made.map(|(_, bytes)| bytes).or_else(|| found.job.spec.extensions.files.get(&name)) {
+    let made = result.and_then(|outcome| outcome.result_files().find(|(made, _)| *made == call.rest()));
+    match made.map(|(_, bytes)| bytes).or_else(|| found.job.spec.extensions.files.get(call.rest())) {
         Some(bytes) => Ok(found.answer(raw(bytes.clone()))),
         None => Err(Problem::new(ProblemKind::NotFound, "the job has no such file")),
     }
 }
 
 /// `GET /jobs/{id}/output`: the output of an ended job, or what a running job has printed so far, from the node that runs it.
-pub(super) async fn output(
-    State(context): State<ApiContext>,
-    Path(id): Path<String>,
-    request: Request,
-) -> Result<Response, Problem> {
-    let id = job_id(&id)?;
-    let params =
-        QueryParams::read(request.uri(), &["stream", "attempt", "stale", "follow", "from", "tail", "whole"])?;
-    let is_stderr = match params.get("stream") {
+pub(super) async fn output(context: ApiContext, call: Call) -> Reply {
+    let id = call.id()?;
+    let is_stderr = match call.get("stream") {
         None | Some("stdout") => false,
         Some("stderr") => true,
         Some(_) => {
-            return Err(Problem::field(ProblemKind::Invalid, "stream", "must be stdout or stderr", None));
+            return Err(Problem::invalid("stream", "must be stdout or stderr"));
         }
     };
-    let wanted = params.number("attempt", 1, u64::from(u32::MAX))?.map(|number| number as u32);
-    let is_forwarded = peers::is_forwarded(request.headers());
-    let from = params.number("from", 0, u64::MAX)?.unwrap_or(0);
-    if params.flag("whole")? {
-        let found = if is_forwarded { None } else { Some(find(&context, id, params.flag("stale")?).await?) };
+    let wanted = call.number("attempt")?.map(|number| number as u32);
+    let is_forwarded = peers::is_forwarded(call.headers());
+    let from = call.number("from")?.unwrap_or(0);
+    if call.flag("whole")? {
+        let found = if is_forwarded { None } else { Some(named(&context, &call).await?) };
         let wanted = WholeOutput { job: id, attempt: wanted, is_stderr, from };
         return whole_output::of_job(&context, found, wanted).await;
     }
-    if params.flag("follow")? {
+    if call.flag("follow")? {
         if !is_forwarded {
             // Checks that the job exists before the stream begins, because afterwards no error status can be sent.
-            find(&context, id, params.flag("stale")?).await?;
+            named(&context, &call).await?;
         }
         return output::answer(
             context,
             OutputQuery { job: id, is_stderr, attempt: wanted, from, is_forwarded },
         );
     }
-    let found = find(&context, id, params.flag("stale")?).await?;
-    let tail = params.number("tail", 1, u64::MAX)?.map_or(usize::MAX, |tail| tail as usize);
+    let found = named(&context, &call).await?;
+    let tail = call.number("tail")?.map_or(usize::MAX, |tail| tail as usize);
     let pick = |(stdout, stderr): (Bytes, Bytes)| {
         let printed = if is_stderr { stderr } else { stdout };
         raw(printed.slice(printed.len().saturating_sub(tail)..))
@@ -240,7 +210,7 @@ pub(super) async fn output(
     }
     let elsewhere = found.view.ledger.member(attempt.node).filter(|_| attempt.node != found.view.node);
     let relayed = match elsewhere {
-        Some(member) => peers::forward(&context, &member.http, request).await.ok(),
+        Some(member) => peers::forward(&context, &member.http, &call).await.ok(),
         None => None,
     };
     let response = relayed.filter(|response| response.status().is_success());
@@ -262,49 +232,22 @@ fn raw(bytes: Bytes) -> Response {
     ([(header::CONTENT_TYPE, HeaderValue::from_static(kind))], Body::from(bytes)).into_response()
 }
 
-#[derive(Serialize)]
-struct PlacementJson {
-    state: &'static str,
-    text: String,
-    chosen: Option<String>,
-    nodes: Vec<CandidateJson>,
-}
-
-#[derive(Serialize)]
-struct CandidateJson {
-    name: String,
-    fits: bool,
-    reasons: Vec<ReasonJson>,
-    score: u64,
-}
-
-#[derive(Serialize)]
-struct ReasonJson {
-    code: &'static str,
-    text: String,
-}
-
-pub(super) async fn why(
-    State(context): State<ApiContext>,
-    Path(id): Path<String>,
-    uri: Uri,
-) -> Result<Response, Problem> {
-    let params = QueryParams::read(&uri, &["stale"])?;
-    let found = find(&context, job_id(&id)?, params.flag("stale")?).await?;
+pub(super) async fn why(context: ApiContext, call: Call) -> Reply {
+    let found = named(&context, &call).await?;
     let why = nodes::why(&context, &found.job, &found.view);
     let name = |id| json::node_name(&found.view.ledger, id);
-    let nodes = why.nodes.into_iter().map(|candidate| CandidateJson {
+    let nodes = why.nodes.into_iter().map(|candidate| Candidate {
         name: name(candidate.node),
         fits: candidate.fits,
         reasons: candidate
             .reasons
             .into_iter()
-            .map(|reason| ReasonJson { code: reason.code, text: reason.text })
+            .map(|reason| Reason { code: reason.code.into(), text: reason.text })
             .collect(),
         score: candidate.score,
     });
-    let placement = PlacementJson {
-        state: why.state.name(),
+    let placement = Why {
+        state: why.state.name().into(),
         text: why.text,
         chosen: why.chosen.map(name),
         nodes: nodes.collect(),

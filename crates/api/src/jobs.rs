@@ -1,35 +1,22 @@
 //! `GET /jobs`: lists jobs from this node's own state in pages, newest acceptance first.
 
-use axum::extract::State;
-use axum::http::{HeaderValue, Uri};
-use axum::response::Response;
+use api_types::Page;
+use axum::http::HeaderValue;
 use http_service::{Problem, ProblemKind};
-use node::json::{self, JobJson};
+use node::json;
 use protocol::{JobId, JobState, limits, submit};
-use serde::Serialize;
 use storage::{History, JobFilter};
 
 use super::limits::PAGE_JOBS_DEFAULT;
-use super::params::QueryParams;
 use super::{problem, response};
-use crate::context::{ApiContext, with_age};
+use crate::call::Call;
+use crate::context::ApiContext;
+use crate::response::{Reply, with_age};
 
-const KNOWN: [&str; 11] =
-    ["state", "class", "batch", "label", "submitter", "user", "q", "from", "to", "limit", "after"];
-
-#[derive(Serialize)]
-struct JobListJson<'a> {
-    items: Vec<JobJson<'a>>,
-    next: Option<String>,
-    rev: String,
-}
-
-pub(super) async fn list(State(context): State<ApiContext>, uri: Uri) -> Result<Response, Problem> {
-    let params = QueryParams::read(&uri, &KNOWN)?;
-    let filter = read_filter(&params)?;
-    let most = limits::PAGE_JOBS as u64;
-    let limit = params.number("limit", 1, most)?.map_or(PAGE_JOBS_DEFAULT, |limit| limit as usize);
-    let below = params.get("after").map(read_cursor).transpose()?;
+pub(super) async fn list(context: ApiContext, call: Call) -> Reply {
+    let filter = read_filter(&call)?;
+    let limit = call.number("limit")?.map_or(PAGE_JOBS_DEFAULT, |limit| limit as usize);
+    let below = call.get("after").map(read_cursor).transpose()?;
     let view = context.view().await?;
     let history = context.node.handle.history.now();
     let is_complete = history.as_ref().is_none_or(History::is_complete);
@@ -37,12 +24,12 @@ pub(super) async fn list(State(context): State<ApiContext>, uri: Uri) -> Result<
     let page = page.map_err(|error| problem::history(&error))?;
     let items = page.jobs.iter().map(|listed| json::listed_job(listed, &view)).collect();
     let next = page.next.map(cursor);
-    let mut response = response::json(&JobListJson { items, next, rev: view.ledger.rev().to_string() });
+    let mut response = response::json(&Page { items, next, rev: view.ledger.rev().to_string() });
     if !is_complete {
         let incomplete = HeaderValue::from_static("incomplete");
         response.headers_mut().insert("x-understudy-history", incomplete);
     }
-    Ok(if view.leaderless_ms > 0 { with_age(response, view.leaderless_ms) } else { response })
+    Ok(with_age(response, Some(view.leaderless_ms).filter(|age_ms| *age_ms > 0)))
 }
 
 /// Returns the cursor that continues a list below this position in the order of acceptance.
@@ -54,49 +41,46 @@ pub(super) fn read_cursor(text: &str) -> Result<u64, Problem> {
     text.strip_prefix('o')
         .filter(|digits| digits.bytes().all(|b| b.is_ascii_hexdigit()))
         .and_then(|digits| u64::from_str_radix(digits, 16).ok())
-        .ok_or_else(|| {
-            Problem::field(ProblemKind::Invalid, "after", "must be the `next` of an earlier page", None)
-        })
+        .ok_or_else(|| Problem::invalid("after", "must be the `next` of an earlier page"))
 }
 
-pub(super) fn read_filter(params: &QueryParams) -> Result<JobFilter, Problem> {
+pub(super) fn read_filter(call: &Call) -> Result<JobFilter, Problem> {
     let mut states = Vec::new();
-    for word in params.all("state").flat_map(|list| list.split(',')) {
+    for word in call.all("state").flat_map(|list| list.split(',')) {
         let state = JobState::ALL.into_iter().find(|state| state.name() == word);
         states.push(state.ok_or_else(|| no_state(word))?);
     }
     let mut labels = Vec::new();
-    for label in params.all("label") {
+    for label in call.all("label") {
         if labels.len() == limits::LABELS {
             let most = limits::LABELS as u64;
             return Err(Problem::field(ProblemKind::Invalid, "label", "comes too often", Some(most)));
         }
-        let (name, value) = label
-            .split_once('=')
-            .ok_or_else(|| Problem::field(ProblemKind::Invalid, "label", "must be name=value", None))?;
+        let (name, value) =
+            label.split_once('=').ok_or_else(|| Problem::invalid("label", "must be name=value"))?;
         labels.push((name.to_string(), value.to_string()));
     }
     Ok(JobFilter {
         states,
-        class: params.get("class").map(str::to_string),
-        batch: params.get("batch").map(read_batch).transpose()?,
+        class: call.get("class").map(str::to_string),
+        batch: call.get("batch").map(read_batch).transpose()?,
         labels,
-        submitter: params.get("submitter").map(str::to_string),
-        user: params.get("user").map(str::to_string),
-        texts: texts(params)?,
-        from_ms: time(params, "from")?,
-        to_ms: time(params, "to")?,
+        submitter: call.get("submitter").map(str::to_string),
+        user: call.get("user").map(str::to_string),
+        texts: texts(call)?,
+        from_ms: time(call, "from")?,
+        to_ms: time(call, "to")?,
     })
 }
 
 fn read_batch(text: &str) -> Result<JobId, Problem> {
     let id = text.parse();
-    id.map_err(|_| Problem::field(ProblemKind::Invalid, "batch", "must be the id of a batch", None))
+    id.map_err(|_| Problem::invalid("batch", "must be the id of a batch"))
 }
 
 /// Texts of which a job must have all.
-fn texts(params: &QueryParams) -> Result<Vec<String>, Problem> {
-    let texts: Vec<String> = params.all("q").filter(|text| !text.is_empty()).map(str::to_lowercase).collect();
+fn texts(call: &Call) -> Result<Vec<String>, Problem> {
+    let texts: Vec<String> = call.all("q").filter(|text| !text.is_empty()).map(str::to_lowercase).collect();
     if texts.len() > limits::LABELS {
         let most = limits::LABELS as u64;
         return Err(Problem::field(ProblemKind::Invalid, "q", "comes too often", Some(most)));
@@ -105,14 +89,14 @@ fn texts(params: &QueryParams) -> Result<Vec<String>, Problem> {
 }
 
 /// Reads a time, or how long ago it was: `2027-03-01T02:30:00Z` or `-15m`.
-fn time(params: &QueryParams, name: &str) -> Result<Option<u64>, Problem> {
-    let Some(text) = params.get(name) else { return Ok(None) };
+fn time(call: &Call, name: &str) -> Result<Option<u64>, Problem> {
+    let Some(text) = call.get(name) else { return Ok(None) };
     let ago = text.strip_prefix('-').and_then(|ago| protocol::parse_ms(ago).ok());
     let time = ago
         .map(|ago_ms| system::clock::wall_ms().saturating_sub(ago_ms))
         .or_else(|| protocol::parse_time(text));
     let detail = "must be a time such as 2027-03-01T02:30:00Z, or how long ago it was, such as -15m";
-    time.map(Some).ok_or_else(|| Problem::field(ProblemKind::Invalid, name, detail, None))
+    time.map(Some).ok_or_else(|| Problem::invalid(name, detail))
 }
 
 /// Names that other queues use for these states, for suggestions in errors.
@@ -138,28 +122,25 @@ fn no_state(typed: &str) -> Problem {
     let meant = other.map(|(_, state)| state.name()).or_else(|| submit::nearest(typed, words));
     let meant = meant.map_or_else(String::new, |word| format!("; did you mean {word}?"));
     let detail = format!("must be one of {}{meant}", words.join(", "));
-    Problem::field(ProblemKind::Invalid, "state", detail, None)
+    Problem::invalid("state", detail)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::call::tests::list;
 
     #[test]
     fn a_state_that_does_not_exist_names_the_one_that_was_meant() {
         for (typed, meant) in [("waiting", "queued"), ("Runing", "running"), ("canceled", "cancelled")] {
-            let uri = format!("/jobs?state={typed}").parse().unwrap();
-            let refused = read_filter(&QueryParams::read(&uri, &KNOWN).ok().unwrap()).err().unwrap();
+            let refused = read_filter(&list(&format!("state={typed}")).unwrap()).err().unwrap();
             assert!(format!("{refused:?}").contains(&format!("did you mean {meant}?")), "{refused:?}");
         }
     }
 
     #[test]
     fn a_time_is_a_moment_or_a_distance() {
-        let filter = |query: &str| {
-            let uri = format!("/jobs?{query}").parse().unwrap();
-            read_filter(&QueryParams::read(&uri, &KNOWN).ok().unwrap())
-        };
+        let filter = |query: &str| read_filter(&list(query).unwrap());
         let moment = filter("from=2027-03-01T02:30:00Z&to=2027-03-01T03:30:00%2B01:00").ok().unwrap();
         assert_eq!((moment.from_ms, moment.to_ms), (Some(1_803_868_200_000), Some(1_803_868_200_000)));
         let from_ms = filter("from=-15m").ok().unwrap().from_ms.unwrap();

@@ -22,8 +22,6 @@ pub(super) const CONFIRM_PAUSE: Duration = Duration::from_millis(100);
 pub(super) const WRITE_GRACE: Duration = Duration::from_secs(5);
 /// Jobs of a batch that are read at the same time for its retry.
 pub(super) const BATCH_READS: usize = 64;
-/// Most schedules on one page of a list, and the default.
-pub(super) const PAGE_SCHEDULES: usize = 100;
 /// How long an acknowledged job may take to reach this node's ledger.
 pub(super) const APPLY_PATIENCE: Duration = Duration::from_secs(5);
 /// Age at which the cached leader, term and nodes are refreshed.
@@ -36,8 +34,6 @@ pub(super) const DIGEST_PATIENCE: Duration = Duration::from_secs(5);
 pub(super) const DIGEST_PAUSE: Duration = Duration::from_millis(20);
 /// Jobs per page when the request names no limit.
 pub(super) const PAGE_JOBS_DEFAULT: usize = 50;
-/// Most jobs that one call retries or cancels by a filter.
-pub(super) const BULK_JOBS: usize = 10_000;
 /// Most jobs of such a call that are sent to the leader at once.
 pub(super) const BULK_AT_ONCE: usize = 500;
 /// Most payload bytes of the jobs that are sent at once. A single larger job is sent alone.
@@ -74,8 +70,6 @@ pub(super) const PROBE_TEXT_CHARS: usize = 500;
 pub(super) const PEER_ANSWER_BYTES: usize = 2 << 20;
 /// Most webhooks that are tested at once.
 pub(super) const WEBHOOK_TESTS: usize = 4;
-/// Most log records in one answer.
-pub(super) const LOG_RECORDS: usize = 1_000;
 /// Most bytes that are read and discarded of a body over its limit, so that the client gets to read the error.
 pub(super) const DRAIN_BYTES: usize = 16 << 20;
 /// How long reading these bytes may take.

@@ -7,56 +7,35 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use axum::extract::{Path, RawQuery, State};
-use axum::http::{HeaderMap, Uri};
-use axum::response::{IntoResponse, Response};
+use api_types::{JOB_LOG_LINES, LogLine, Logs};
+use axum::http::HeaderMap;
 use http_service::{Problem, ProblemKind};
 use logdb::{CLUSTER, ClusterFactPage, ClusterFacts, FactWording, Record};
 use node::NodeView;
 use node::log_lines::FactLines;
 use protocol::limits::FACTS_KEPT;
 use protocol::{Fact, JobId, LeaderTerm};
-use serde::Serialize;
 
-use super::limits::LOG_RECORDS;
-use super::params::{QueryParams, job_id};
 use super::{problem, response};
+use crate::call::Call;
 use crate::context::ApiContext;
-
-#[derive(Serialize)]
-struct LogPageJson {
-    items: Vec<Arc<Record>>,
-    next: Option<String>,
-    prev: Option<String>,
-    behind: Vec<MissingSource>,
-}
-
-/// A log source with missing records. Nodes always send an empty list of these.
-#[derive(Serialize)]
-struct MissingSource {
-    source: String,
-    missing: u64,
-}
+use crate::response::Reply;
 
 /// `GET /logs`: the answer of the log store.
-pub(super) async fn of_all(State(context): State<ApiContext>, RawQuery(query): RawQuery) -> Response {
-    match &context.log_store {
-        Some(store) => store.logs(query.as_deref()).await,
-        None => {
-            let detail = "this node knows no log store: start it with --logdb, or ask /logging";
-            Problem::new(ProblemKind::NotFound, detail).into_response()
-        }
-    }
+pub(super) async fn of_all(context: ApiContext, call: Call) -> Reply {
+    let none = || {
+        Problem::new(
+            ProblemKind::NotFound,
+            "this node knows no log store: start it with --logdb, or ask /logging",
+        )
+    };
+    Ok(context.log_store.as_ref().ok_or_else(none)?.logs(call.head.uri.query()).await)
 }
 
-pub(super) async fn of_job(
-    State(context): State<ApiContext>,
-    Path(id): Path<String>,
-    uri: Uri,
-) -> Result<Response, Problem> {
-    let id = job_id(&id)?;
-    let limit = QueryParams::read(&uri, &["limit"])?.number("limit", 1, LOG_RECORDS as u64)?;
-    let limit = limit.map_or(LOG_RECORDS, |limit| limit as usize);
+pub(super) async fn of_job(context: ApiContext, call: Call) -> Reply {
+    let id = call.id()?;
+    let limit = call.number("limit")?;
+    let limit = limit.unwrap_or(JOB_LOG_LINES) as usize;
     let view = context.view().await?;
     // Some records may not have reached the log store yet, so this node's own records are always included.
     let stored = match &context.log_store {
@@ -70,7 +49,7 @@ pub(super) async fn of_job(
         found => found?,
     };
     let older = match history {
-        Some(history) => history.facts_of(id, job.as_deref(), LOG_RECORDS).await,
+        Some(history) => history.facts_of(id, job.as_deref(), JOB_LOG_LINES as usize).await,
         None => Ok(Vec::new()),
     };
     let older = older.map_err(|error| problem::history(&error))?;
@@ -94,14 +73,29 @@ pub(super) async fn of_job(
     let mut seen = BTreeSet::new();
     let items = facts.iter().cloned().chain(others);
     let items = items.filter(|record| seen.insert((Arc::clone(&record.source), record.seq)));
-    let mut items = logdb::in_order(items.collect(), |record: &Arc<Record>| record);
+    let items = logdb::in_order(items.collect(), |record: &Arc<Record>| record);
     if items.is_empty() && job.is_none() {
         context.job(&view, id).await?;
         return Err(problem::unknown_job(&view.ledger, id));
     }
-    items.reverse();
-    items.truncate(limit);
-    Ok(response::json(&LogPageJson { items, next: None, prev: None, behind: Vec::new() }))
+    let items = items.iter().rev().take(limit).map(|record| line(record)).collect();
+    Ok(response::json(&Logs { items, ..Logs::default() }))
+}
+
+fn line(record: &Record) -> LogLine {
+    LogLine {
+        n: None,
+        container: None,
+        source: record.source.to_string(),
+        seq: record.seq,
+        time: logdb::record::time_text(record.time_ms),
+        level: record.level.word().into(),
+        event: record.event.to_string(),
+        job: record.job.map(|job| job.to_string()),
+        node: record.node.to_string(),
+        message: record.message.clone(),
+        redundant: record.is_redundant,
+    }
 }
 
 /// Notes the port of the client-web that has sent a request about this job, if one has.

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use axum::body::Body;
-use axum::extract::{Path, State};
-use axum::http::{HeaderMap, HeaderValue, Uri, header};
+use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 use http_service::{Problem, ProblemKind};
 use node::pubsub::{self, MESSAGE_VALUE_BYTES, NAME_BYTES, PublishError, is_valid_name};
@@ -12,32 +11,28 @@ use protocol::submit::FieldError;
 use serde_json::value::RawValue;
 
 use super::limits::SMALL_BODY_BYTES;
-use super::params::{QueryParams, idempotency_key};
 use super::{body, response};
-use crate::context::{ApiContext, with_age};
+use crate::call::Call;
+use crate::context::ApiContext;
+use crate::response::{Reply, with_age};
 
 /// `GET /views`: all values, as `{node: {kind: value}}`.
-pub(super) async fn all(State(context): State<ApiContext>, uri: Uri) -> Result<Response, Problem> {
-    QueryParams::read(&uri, &[])?;
+pub(super) async fn all(context: ApiContext) -> Reply {
     Ok(json(context.node.handle.pubsub.page()))
 }
 
 /// `GET /views/{node}/{kind}`: one value and its age.
-pub(super) async fn one(
-    State(context): State<ApiContext>,
-    Path((node, kind)): Path<(String, String)>,
-    uri: Uri,
-) -> Result<Response, Problem> {
-    QueryParams::read(&uri, &[])?;
-    let name = if node == "self" { &context.node.settings.name } else { &node };
-    let Some(published) = context.node.handle.pubsub.one(name, &kind) else {
+pub(super) async fn one(context: ApiContext, call: Call) -> Reply {
+    let (node, kind) = (call.name(), call.rest());
+    let name = if node == "self" { &context.node.settings.name } else { node };
+    let Some(published) = context.node.handle.pubsub.one(name, kind) else {
         let (node, kind): (String, String) =
             (name.chars().take(200).collect(), kind.chars().take(200).collect());
         let detail = format!("this node has no {kind:?} of a node {node:?}");
         return Err(Problem::new(ProblemKind::NotFound, detail));
     };
     let age_ms = u64::try_from(published.age.as_millis()).unwrap_or(u64::MAX);
-    Ok(with_age(json(published.value().to_string()), age_ms))
+    Ok(with_age(json(published.value().to_string()), Some(age_ms)))
 }
 
 fn json(text: String) -> Response {
@@ -52,15 +47,9 @@ struct MessageJson {
 }
 
 /// `POST /messages`: publishes a message to the subscribers of this node.
-pub(super) async fn post_message(
-    State(context): State<ApiContext>,
-    uri: Uri,
-    headers: HeaderMap,
-    body: Body,
-) -> Result<Response, Problem> {
-    QueryParams::read(&uri, &[])?;
-    let key = idempotency_key(&headers)?;
-    let bytes = body::read(&headers, body, "body", SMALL_BODY_BYTES).await?;
+pub(super) async fn post_message(context: ApiContext, call: Call, body: Body) -> Reply {
+    let key = call.key()?;
+    let bytes = body::read(call.headers(), body, "body", SMALL_BODY_BYTES).await?;
     // Only checks syntax and nesting. The value is published as the client wrote it.
     body::json(&bytes)?;
     let MessageJson { kind, name, value } = read(&bytes)?;
@@ -83,8 +72,8 @@ fn read(bytes: &[u8]) -> Result<MessageJson, Problem> {
         limit: limit.map(|limit| limit as u64),
     };
     let whole = "must be {\"kind\": …, \"name\": …, \"value\": …}";
-    let fields: BTreeMap<String, Box<RawValue>> = serde_json::from_slice(bytes)
-        .map_err(|_| Problem::field(ProblemKind::Invalid, "body", whole, None))?;
+    let fields: BTreeMap<String, Box<RawValue>> =
+        serde_json::from_slice(bytes).map_err(|_| Problem::invalid("body", whole))?;
     let mut errors = Vec::new();
     for name in fields.keys().filter(|name| !matches!(name.as_str(), "kind" | "name" | "value")) {
         let detail = "is no field of a message; it has kind, name and value".to_string();

@@ -1,68 +1,26 @@
 //! JSON of nodes.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use api_types::Node;
 use master::Ledger;
 use node::NodeView;
-use node::json::{Thousandths, amounts};
+use node::json::amounts;
 use protocol::{CHAOS_HEADER, LACKS_HEADER, Load, Member, NodeLoad, text_of_time};
-use serde::Serialize;
 
 use crate::contacts::{self, MemberState};
 use crate::context::ApiContext;
 
-#[derive(Serialize)]
-pub(super) struct NodeJson {
-    pub(super) id: String,
-    pub(super) name: String,
-    /// Its number in log lines: `Container 2`.
-    number: u32,
-    url: String,
-    role: &'static str,
-    voter: bool,
-    pub(super) alive: bool,
-    /// When a silent node was last known to be alive. Absent if that was before this process began.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    silent_since: Option<String>,
-    pub(super) stopped: bool,
-    draining: bool,
-    /// Whether `/stop` works on it, as far as known.
-    chaos: bool,
-    /// What the node lacks for running programs. Such a node gets no jobs.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    lacks: Option<String>,
-    cpu_percent: u32,
-    memory_used_bytes: u64,
-    memory_total_bytes: u64,
-    disk_free_bytes: u64,
-    disk_total_bytes: u64,
-    disk_nearly_full: bool,
-    /// Why the node cannot write to its disk, if it takes no part for that reason.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    disk_error: Option<String>,
-    slots: u32,
-    running: u32,
-    classes: BTreeSet<String>,
-    headers: BTreeMap<String, BTreeSet<String>>,
-    resources: BTreeMap<String, Thousandths>,
-    version: Option<&'static str>,
-    /// Processor load in the last minutes, one value for each ten seconds, oldest first. Only in `GET /nodes`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) recent_cpu_percent: Option<Vec<u32>>,
-}
-
 /// Converts a member to JSON.
-pub(super) fn node(context: &ApiContext, member: &Member, view: &NodeView) -> NodeJson {
+pub(super) fn node(context: &ApiContext, member: &Member, view: &NodeView) -> Node {
     let entry: Option<&NodeLoad> = view.roster.iter().find(|entry| entry.id == member.id);
     let load = entry.map(|entry| entry.load).unwrap_or_default();
     let offer = entry.map(|entry| entry.offer.clone()).unwrap_or_default();
     let is_self = member.id == view.node;
     let MemberState { alive, stopped, disk_error, silent_since_ms } =
         contacts::state(context, view, member.id);
-    NodeJson {
+    Node {
         id: member.id.to_string(),
         name: member.name.clone(),
-        number: member.number,
+        number: Some(member.number),
         url: format!("http://{}", member.http),
         role: role(alive && view.leader == Some(member.id)),
         voter: view.voters.contains(&member.id),
@@ -89,7 +47,7 @@ pub(super) fn node(context: &ApiContext, member: &Member, view: &NodeView) -> No
             .filter(|(name, _)| name != LACKS_HEADER && name != CHAOS_HEADER)
             .collect(),
         resources: amounts(&offer.resources),
-        version: is_self.then_some(env!("CARGO_PKG_VERSION")),
+        version: is_self.then_some(env!("CARGO_PKG_VERSION").into()),
         recent_cpu_percent: None,
     }
 }
@@ -98,8 +56,8 @@ pub(super) fn cpu_percent(load: Load) -> u32 {
     (u64::from(load.cpu_used_milli) * 100 / u64::from(load.cpu_total_milli.max(1))) as u32
 }
 
-pub(super) fn role(is_leader: bool) -> &'static str {
-    if is_leader { "leader" } else { "worker" }
+pub(super) fn role(is_leader: bool) -> String {
+    if is_leader { "leader" } else { "worker" }.into()
 }
 
 /// The hosts under which the members can be reached.

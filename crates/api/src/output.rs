@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{HeaderValue, header};
-use axum::response::{IntoResponse, Response};
+use axum::response::IntoResponse;
 use bytes::Bytes;
 use http_service::{Problem, ProblemKind};
 use node::{NodeEvent, NodeView, OutputFollower, json};
@@ -29,6 +29,7 @@ use super::job::decides;
 use super::limits::{FOLLOW_LIMIT, FOLLOW_REST, FOLLOW_RETRY_PAUSE};
 use super::peers;
 use crate::context::ApiContext;
+use crate::response::Reply;
 
 /// What a client wants to follow.
 #[derive(Clone, Copy, Debug)]
@@ -44,7 +45,7 @@ pub(super) struct OutputQuery {
 }
 
 /// Answers with the output stream.
-pub(super) fn answer(context: ApiContext, query: OutputQuery) -> Result<Response, Problem> {
+pub(super) fn answer(context: ApiContext, query: OutputQuery) -> Reply {
     let Ok(permit) = context.streams.clone().try_acquire_owned() else {
         return Err(Problem::new(ProblemKind::Full, "too many streams are open already"));
     };

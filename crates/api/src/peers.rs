@@ -1,13 +1,14 @@
 //! Requests to other nodes over HTTP: forwards a request, at most once.
 
 use axum::body::Body;
-use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::Response;
 use http_service::{Problem, ProblemKind};
 
 use super::limits::{FOLLOW_LIMIT, PEER_ANSWER_BYTES, PEER_PATIENCE};
+use crate::call::Call;
 use crate::context::ApiContext;
+use crate::response::Reply;
 
 /// Marks a forwarded request. The node that receives it answers or fails, and never forwards it again.
 pub(super) const FORWARDED: &str = "x-understudy-passed-on";
@@ -24,9 +25,9 @@ pub(super) fn refuse_loop(headers: &HeaderMap) -> Result<(), Problem> {
 }
 
 /// Forwards a request without a body to the node at `http` and returns its answer.
-pub(super) async fn forward(context: &ApiContext, http: &str, request: Request) -> Result<Response, Problem> {
-    refuse_loop(request.headers())?;
-    let path = request.uri().path_and_query().map_or("/", |path| path.as_str());
+pub(super) async fn forward(context: &ApiContext, http: &str, call: &Call) -> Reply {
+    refuse_loop(call.headers())?;
+    let path = call.head.uri.path_and_query().map_or("/", |path| path.as_str());
     let failed = |error: reqwest::Error| {
         Problem::new(
             ProblemKind::OutcomeUnknown,
@@ -35,7 +36,7 @@ pub(super) async fn forward(context: &ApiContext, http: &str, request: Request) 
     };
     let mut answer = context
         .client
-        .request(request.method().clone(), format!("http://{http}{path}"))
+        .request(call.head.method.clone(), format!("http://{http}{path}"))
         .header(FORWARDED, "1")
         .send()
         .await

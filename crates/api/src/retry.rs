@@ -3,33 +3,26 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::extract::{Path, State};
-use axum::http::{HeaderMap, Uri};
-use axum::response::Response;
+use axum::http::HeaderMap;
 use http_service::{Problem, ProblemKind};
 use protocol::submit::{ClientFields, fingerprint};
 use protocol::{CacheRule, Job, JobExtensions, JobSpec, JobState, StartTime, limits};
 use serde_json::{Value, json};
 
-use super::params::{self, QueryParams};
 use super::submit::{self, ReplyMode};
 use super::{body, job, problem};
+use crate::call::Call;
 use crate::context::ApiContext;
+use crate::response::Reply;
 
 /// States of jobs that can be retried: all that ended without success.
 pub(super) const STATES: [JobState; 2] = [JobState::Failed, JobState::Cancelled];
 
-pub(super) async fn one(
-    State(context): State<ApiContext>,
-    Path(id): Path<String>,
-    uri: Uri,
-    headers: HeaderMap,
-    body: Body,
-) -> Result<Response, Problem> {
-    let id = params::job_id(&id)?;
-    let mode = ReplyMode::of(QueryParams::read(&uri, &["wait"])?.wait()?, &headers);
-    let key = params::idempotency_key(&headers)?;
-    let fields = client_fields(&headers, body).await?;
+pub(super) async fn one(context: ApiContext, call: Call, body: Body) -> Reply {
+    let id = call.id()?;
+    let mode = ReplyMode::of(&call)?;
+    let key = call.key()?;
+    let fields = client_fields(call.headers(), body).await?;
     let job = job::ended_as_far_as_known(&context, id).await?;
     if !STATES.contains(&job.state) {
         let detail = format!(
@@ -55,7 +48,7 @@ pub(super) async fn client_fields(headers: &HeaderMap, body: Body) -> Result<Cli
     match body::json(&bytes)? {
         Value::Null => Ok(ClientFields::default()),
         Value::Object(fields) => ClientFields::parse(&fields).map_err(problem::submission),
-        _ => Err(Problem::field(ProblemKind::Invalid, "body", "must be a JSON object", None)),
+        _ => Err(Problem::invalid("body", "must be a JSON object")),
     }
 }
 

@@ -6,9 +6,9 @@ mod schedule_json;
 
 use std::sync::Arc;
 
+use api_types::{PAGE_SCHEDULES, Page, RemovedSchedule};
 use axum::body::Body;
-use axum::extract::{Path, Request as HttpRequest, State};
-use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
+use axum::http::HeaderMap;
 use axum::response::Response;
 use http_service::{Problem, ProblemKind};
 use node::NodeView;
@@ -17,21 +17,21 @@ use protocol::{Refusal, Request, Schedule, ScheduleOrder, ScheduleSpec, limits};
 use serde_json::{Value, json};
 use system::clock::wall_ms;
 
-use super::limits::{APPLY_PATIENCE, PAGE_SCHEDULES};
-use super::params::{self, QueryParams};
+use super::limits::APPLY_PATIENCE;
 use super::submit::{self, ReplyMode};
 use super::{body, problem, response, webhooks};
+use crate::call::Call;
 use crate::context::ApiContext;
+use crate::response::Reply;
 
 /// The level of the cluster from which on it knows schedules ([`protocol::level`]).
 const LEVEL: u16 = 1;
 
 /// `GET /schedules`: sorted by name, in pages.
-pub(super) async fn list(State(context): State<ApiContext>, uri: Uri) -> Result<Response, Problem> {
-    let params = QueryParams::read(&uri, &["limit", "after"])?;
-    let limit = params.number("limit", 1, PAGE_SCHEDULES as u64)?.unwrap_or(PAGE_SCHEDULES as u64) as usize;
+pub(super) async fn list(context: ApiContext, call: Call) -> Reply {
+    let limit = call.number("limit")?.unwrap_or(PAGE_SCHEDULES) as usize;
     let view = context.view().await?;
-    let after = params.get("after").unwrap_or_default();
+    let after = call.get("after").unwrap_or_default();
     let rest = view.ledger.schedules().into_iter().filter(|schedule| schedule.spec.name.as_str() > after);
     let mut page: Vec<Arc<Schedule>> = rest.take(limit + 1).cloned().collect();
     let next = if page.len() > limit { page.pop().and(page.last()) } else { None };
@@ -40,19 +40,14 @@ pub(super) async fn list(State(context): State<ApiContext>, uri: Uri) -> Result<
     for schedule in &page {
         items.push(schedule_json::listed(&context, &view, schedule).await);
     }
-    Ok(response::json(&json!({"items": items, "next": next, "rev": view.ledger.rev().to_string()})))
+    Ok(response::sorted_json(&Page { items, next, rev: view.ledger.rev().to_string() }))
 }
 
 /// `POST /schedules`: makes a schedule, whose name must be free.
-pub(super) async fn create(
-    State(context): State<ApiContext>,
-    request: HttpRequest,
-) -> Result<Response, Problem> {
-    let (parts, body) = request.into_parts();
-    QueryParams::read(&parts.uri, &[]).map_err(Problem::not_accepted)?;
-    let key = params::idempotency_key(&parts.headers).map_err(Problem::not_accepted)?;
+pub(super) async fn create(context: ApiContext, call: Call, body: Body) -> Reply {
+    let key = call.key().map_err(Problem::not_accepted)?;
     let (schedule, mut value) =
-        read(&context, &parts.headers, body, None).await.map_err(Problem::not_accepted)?;
+        read(&context, call.headers(), body, None).await.map_err(Problem::not_accepted)?;
     let name = schedule.name.clone();
     value.get_mut("job").into_iter().for_each(protocol::submit::remove_client_fields);
     let request = key.map(|key| fingerprint(&key, &value));
@@ -62,14 +57,9 @@ pub(super) async fn create(
 }
 
 /// `PUT /schedules/{name}`: makes a schedule, or changes it.
-pub(super) async fn put(
-    State(context): State<ApiContext>,
-    Path(name): Path<String>,
-    request: HttpRequest,
-) -> Result<Response, Problem> {
-    let (parts, body) = request.into_parts();
-    QueryParams::read(&parts.uri, &[]).map_err(Problem::not_accepted)?;
-    let read = read(&context, &parts.headers, body, Some(&name)).await;
+pub(super) async fn put(context: ApiContext, call: Call, body: Body) -> Reply {
+    let name = call.name().to_string();
+    let read = read(&context, call.headers(), body, Some(&name)).await;
     let (schedule, _) = read.map_err(Problem::not_accepted)?;
     let is_known = context.view().await?.ledger.schedule(&name).is_some();
     send(&context, ScheduleOrder::Put { schedule: Arc::new(schedule), is_new: false, request: None }).await?;
@@ -78,75 +68,35 @@ pub(super) async fn put(
 }
 
 /// `GET /schedules/{name}`.
-pub(super) async fn get(
-    State(context): State<ApiContext>,
-    Path(name): Path<String>,
-    uri: Uri,
-) -> Result<Response, Problem> {
-    QueryParams::read(&uri, &[])?;
+pub(super) async fn get(context: ApiContext, call: Call) -> Reply {
+    let name = call.name().to_string();
     // A schedule that was just made through another node is there already.
-    let view = match context.confirmed_view(APPLY_PATIENCE).await {
-        Some(view) => view,
-        None => context.view().await?,
-    };
+    let view = context.newest_view(APPLY_PATIENCE).await?;
     let schedule = view.ledger.schedule(&name).ok_or_else(|| unknown(&view, &name))?;
     Ok(response::json(&schedule_json::whole(&context, &view, schedule).await))
 }
 
 /// `DELETE /schedules/{name}`: its jobs stay.
-pub(super) async fn remove(
-    State(context): State<ApiContext>,
-    Path(name): Path<String>,
-    uri: Uri,
-) -> Result<Response, Problem> {
-    QueryParams::read(&uri, &[])?;
+pub(super) async fn remove(context: ApiContext, call: Call) -> Reply {
+    let name = call.name().to_string();
     send(&context, ScheduleOrder::Remove { name: name.clone() }).await?;
-    Ok(response::json(&json!({"schedule": name, "removed": true})))
+    Ok(response::json(&RemovedSchedule { removed: true, schedule: name }))
 }
 
-/// `POST /schedules/{name}/pause`.
-pub(super) async fn pause(
-    State(context): State<ApiContext>,
-    Path(name): Path<String>,
-    uri: Uri,
-    headers: HeaderMap,
-) -> Result<Response, Problem> {
-    change(&context, &uri, &headers, ScheduleOrder::Pause { name }).await
-}
-
-/// `POST /schedules/{name}/resume`.
-pub(super) async fn resume(
-    State(context): State<ApiContext>,
-    Path(name): Path<String>,
-    uri: Uri,
-    headers: HeaderMap,
-) -> Result<Response, Problem> {
-    change(&context, &uri, &headers, ScheduleOrder::Resume { name }).await
-}
-
-/// Sends a change that has the same effect when it is repeated.
-async fn change(
-    context: &ApiContext,
-    uri: &Uri,
-    headers: &HeaderMap,
-    order: ScheduleOrder,
-) -> Result<Response, Problem> {
-    QueryParams::read(uri, &[])?;
-    params::idempotency_key(headers)?;
-    let name = order.name().to_string();
-    send(context, order).await?;
-    shown(context, &name).await
+/// `POST /schedules/{name}/pause` and `/resume`. A repetition has the same effect.
+pub(super) async fn set_paused(context: ApiContext, call: Call, paused: bool) -> Reply {
+    call.key()?;
+    let name = call.name().to_string();
+    send(&context, if paused { ScheduleOrder::Pause { name } } else { ScheduleOrder::Resume { name } })
+        .await?;
+    shown(&context, call.name()).await
 }
 
 /// `POST /schedules/{name}/run`: makes a job now. The answer is that of a submission.
-pub(super) async fn run(
-    State(context): State<ApiContext>,
-    Path(name): Path<String>,
-    uri: Uri,
-    headers: HeaderMap,
-) -> Result<Response, Problem> {
-    let mode = ReplyMode::of(QueryParams::read(&uri, &["wait"])?.wait()?, &headers);
-    let key = params::idempotency_key(&headers)?;
+pub(super) async fn run(context: ApiContext, call: Call) -> Reply {
+    let name = call.name().to_string();
+    let mode = ReplyMode::of(&call)?;
+    let key = call.key()?;
     let view = context.view().await?;
     check_level(&view)?;
     let schedule = view.ledger.schedule(&name).ok_or_else(|| unknown(&view, &name))?;
@@ -167,7 +117,7 @@ async fn read(
     let bytes = body::read(headers, body, "body", limits::JSON_BODY_BYTES).await?;
     let value = body::json(&bytes)?;
     let Value::Object(fields) = &value else {
-        return Err(Problem::field(ProblemKind::Invalid, "body", "must be a JSON object", None));
+        return Err(Problem::invalid("body", "must be a JSON object"));
     };
     let schedule = definition::parse(fields, name, wall_ms()).map_err(problem::submission)?;
     webhooks::check(context, std::iter::once(("job.".to_string(), &*schedule.job.extensions.webhooks)))?;
@@ -208,25 +158,20 @@ fn about_schedule(problem: Problem, view: &NodeView, name: &str) -> Problem {
 
 fn unknown(view: &NodeView, name: &str) -> Problem {
     let schedules = view.ledger.schedules();
-    let meant = protocol::submit::nearest(name, schedules.iter().map(|known| known.spec.name.as_str()));
-    let meant = meant.map_or_else(String::new, |known| format!("; did you mean {known}?"));
+    let meant = protocol::submit::suggestion(name, schedules.iter().map(|known| known.spec.name.as_str()));
     let name: String = name.chars().take(limits::SCHEDULE_NAME_BYTES).collect();
     Problem::new(ProblemKind::NotFound, format!("no schedule has the name {name:?}{meant}"))
 }
 
 /// The schedule after a change that the leader has confirmed.
-async fn shown(context: &ApiContext, name: &str) -> Result<Response, Problem> {
+async fn shown(context: &ApiContext, name: &str) -> Reply {
     let view = context.confirmed_view(APPLY_PATIENCE).await.ok_or_else(|| problem::outcome_unknown(None))?;
     let schedule = view.ledger.schedule(name).ok_or_else(|| unknown(&view, name))?;
     Ok(response::json(&schedule_json::whole(context, &view, schedule).await))
 }
 
 /// Sets the status 201 and the schedule's location.
-fn created(mut response: Response, name: &str) -> Response {
-    *response.status_mut() = StatusCode::CREATED;
+fn created(response: Response, name: &str) -> Response {
     let name: String = form_urlencoded::byte_serialize(name.as_bytes()).collect();
-    if let Ok(location) = HeaderValue::try_from(format!("/api/v1/schedules/{name}")) {
-        response.headers_mut().insert(header::LOCATION, location);
-    }
-    response
+    response::created(response::located(response, format!("/api/v1/schedules/{name}")), false)
 }

@@ -4,22 +4,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::extract::{Request as HttpRequest, State};
-use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::Response;
 use http_service::{Problem, ProblemKind};
 use node::json::{self, JobDetail};
 use node::{JobSnapshot, NodeView};
-use protocol::submit::{self, FieldError};
+use protocol::submit::{self};
 use protocol::{Answer, Job, JobId, JobSpec, JobState, Refusal, Request, Revision, limits};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use system::clock::wall_ms;
 
-use super::params::{self, QueryParams};
 use super::{body, logs, parents, problem, response, webhooks};
+use crate::call::{Call, prefer_minimal};
 use crate::context::{ApiContext, WaitResult};
 use crate::feasibility;
+use crate::response::Reply;
 
 /// A submission that was parsed and checked.
 struct Submission {
@@ -40,30 +39,24 @@ pub(super) enum ReplyMode {
 
 impl ReplyMode {
     /// Reads the mode from a request. Waiting for the end takes precedence over `Prefer: return=minimal`.
-    pub(super) fn of(wait: Option<Duration>, headers: &HeaderMap) -> Self {
-        match wait.or_else(|| params::prefer_wait(headers)).filter(|wait| *wait > Duration::ZERO) {
+    pub(super) fn of(call: &Call) -> Result<Self, Problem> {
+        Ok(match call.wait()?.filter(|wait| *wait > Duration::ZERO) {
             Some(wait) => Self::End(wait),
-            None if params::prefer_minimal(headers) => Self::Location,
+            None if prefer_minimal(call.headers()) => Self::Location,
             None => Self::Job,
-        }
+        })
     }
 }
 
-pub(super) async fn submit(
-    State(context): State<ApiContext>,
-    request: HttpRequest,
-) -> Result<Response, Problem> {
-    let (parts, body) = request.into_parts();
-    let query = QueryParams::read(&parts.uri, &["class", "wait"]).map_err(Problem::not_accepted)?;
-    let mode = ReplyMode::of(query.wait().map_err(Problem::not_accepted)?, &parts.headers);
-    let key = params::idempotency_key(&parts.headers).map_err(Problem::not_accepted)?;
-    let read = read(&parts.headers, &parts.uri, query.get("class"), key.is_some(), body).await;
+pub(super) async fn submit(context: ApiContext, call: Call, body: Body) -> Reply {
+    let mode = ReplyMode::of(&call).map_err(Problem::not_accepted)?;
+    let key = call.key().map_err(Problem::not_accepted)?;
+    let read = read(&call, key.is_some(), body).await;
     let Submission { spec, fingerprint } = read.map_err(Problem::not_accepted)?;
     webhooks::check(&context, std::iter::once((String::new(), &*spec.extensions.webhooks)))?;
-    drop(query);
     let job = context.generate_id()?;
-    logs::note_client(&context, &parts.headers, job);
-    drop(parts);
+    logs::note_client(&context, call.headers(), job);
+    drop(call);
     submit_as(&context, job, Arc::new(spec), key.map(|key| (key, fingerprint)), mode).await
 }
 
@@ -73,7 +66,7 @@ pub(super) async fn submit_job(
     spec: Arc<JobSpec>,
     key: Option<(String, [u8; 32])>,
     mode: ReplyMode,
-) -> Result<Response, Problem> {
+) -> Reply {
     submit_as(context, context.generate_id()?, spec, key, mode).await
 }
 
@@ -83,7 +76,7 @@ async fn submit_as(
     spec: Arc<JobSpec>,
     key: Option<(String, [u8; 32])>,
     mode: ReplyMode,
-) -> Result<Response, Problem> {
+) -> Reply {
     let (key, fingerprint) = key.map_or((None, [0; 32]), |(key, fingerprint)| (Some(key), fingerprint));
     let request = Request::Submit { job, spec: Arc::clone(&spec), key, fingerprint };
     request_job(context, request, (job, spec), mode).await
@@ -95,7 +88,7 @@ pub(super) async fn request_job(
     request: Request,
     (job, spec): (JobId, Arc<JobSpec>),
     mode: ReplyMode,
-) -> Result<Response, Problem> {
+) -> Reply {
     let (Answer::Accepted { job: id, replayed }, snapshot) =
         parents::submit(context, request, mode != ReplyMode::Location).await?
     else {
@@ -125,7 +118,7 @@ pub(super) async fn request_job(
         _ => None,
     };
     Ok(with_location(
-        response::json(&json::job_snapshot(&snapshot).with_warning(warning)),
+        response::json(&api_types::Job { warning, ..json::job_snapshot(&snapshot) }),
         snapshot.job.id,
         replayed,
     ))
@@ -146,16 +139,8 @@ async fn ended_or_current(
 }
 
 /// Sets the status 201, or 200 for a repeated request, and the job's location.
-fn with_location(mut response: Response, job: JobId, replayed: bool) -> Response {
-    *response.status_mut() = if replayed { StatusCode::OK } else { StatusCode::CREATED };
-    let headers = response.headers_mut();
-    if let Ok(location) = HeaderValue::try_from(format!("/api/v1/jobs/{job}")) {
-        headers.insert(header::LOCATION, location);
-    }
-    if replayed {
-        headers.insert("idempotent-replayed", HeaderValue::from_static("true"));
-    }
-    response
+fn with_location(response: Response, job: JobId, replayed: bool) -> Response {
+    response::created(response::located(response, format!("/api/v1/jobs/{job}")), replayed)
 }
 
 /// Builds the job from its submission, for a node that has not applied it in time.
@@ -184,25 +169,22 @@ fn from_submission(id: JobId, spec: Arc<JobSpec>) -> JobSnapshot {
 }
 
 async fn read(
-    headers: &HeaderMap,
-    uri: &Uri,
-    class: Option<&str>,
+    call: &Call,
     // Without a key the fingerprint is not needed.
     has_key: bool,
     body: Body,
 ) -> Result<Submission, Problem> {
-    let query = uri.query().unwrap_or("");
-
+    let (headers, class, query) = (call.headers(), call.get("class"), call.head.uri.query().unwrap_or(""));
     match &*body::media_type(headers) {
         "application/json" => {
             let bytes = body::read(headers, body, "body", limits::JSON_BODY_BYTES).await?;
             if class.is_some() {
                 let detail = "is only for a body that is the payload itself, not for application/json";
-                return Err(Problem::field(ProblemKind::Invalid, "class", detail, None));
+                return Err(Problem::invalid("class", detail));
             }
             let mut value = body::json(&bytes)?;
             let Value::Object(fields) = &value else {
-                return Err(Problem::field(ProblemKind::Invalid, "body", "must be a JSON object", None));
+                return Err(Problem::invalid("body", "must be a JSON object"));
             };
             let spec = submit::parse(fields, wall_ms()).map_err(problem::submission)?;
             submit::remove_client_fields(&mut value);
@@ -211,10 +193,11 @@ async fn read(
         }
         "application/x-ndjson" => {
             let detail = "application/x-ndjson is for batches; one job is application/json";
-            Err(Problem::field(ProblemKind::Invalid, "Content-Type", detail, None))
+            Err(Problem::invalid("Content-Type", detail))
         }
         _ => {
-            let Some(class) = class else { return Err(missing_class()) };
+            let missing = "is required in the query (?class=echo) unless the body is application/json";
+            let class = class.ok_or_else(|| Problem::invalid("class", missing))?;
             let payload = body::read(headers, body, "payload", limits::PAYLOAD_BYTES).await?;
             let hash = |payload: &[u8]| json!(<[u8; 32]>::from(Sha256::digest(payload)));
             let fingerprint = if has_key { submit::fingerprint(query, &hash(&payload)) } else { [0; 32] };
@@ -224,22 +207,10 @@ async fn read(
     }
 }
 
-fn missing_class() -> Problem {
-    let detail = "is required in the query (?class=echo) unless the body is application/json";
-    Problem::fields(
-        ProblemKind::Invalid,
-        vec![FieldError { field: "class".to_string(), detail: detail.to_string(), limit: None }],
-    )
-}
-
 /// `POST /jobs/{id}/cancel`. Succeeds also if the job was cancelled before.
-pub(super) async fn cancel(
-    State(context): State<ApiContext>,
-    axum::extract::Path(id): axum::extract::Path<String>,
-    headers: HeaderMap,
-) -> Result<Response, Problem> {
-    let id = params::job_id(&id)?;
-    params::idempotency_key(&headers)?;
+pub(super) async fn cancel(context: ApiContext, call: Call) -> Reply {
+    let id = call.id()?;
+    call.key()?;
     let reply =
         |(view, job): (NodeView, Arc<Job>)| response::json(&json::job(&job, &view.ledger, JobDetail::Whole));
     match context.request(Request::Cancel { job: id }).await {

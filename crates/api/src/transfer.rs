@@ -1,47 +1,30 @@
 //! Leadership transfer: any node forwards the request to the leader, and answers when the leader has changed.
 
+use api_types::NewLeader;
 use axum::body::Body;
-use axum::extract::State;
-use axum::http::{HeaderMap, Uri};
-use axum::response::Response;
 use http_service::{Problem, ProblemKind};
 use node::{NodeEvent, NodeView, json};
-use protocol::{Answer, NodeId, Request};
-use serde_json::{Value, json};
+use protocol::{NodeId, Request};
+use serde_json::Value;
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::timeout;
 
 use super::limits::{CONFIRM_PATIENCE, SMALL_BODY_BYTES, TRANSFER_PATIENCE};
-use super::params::QueryParams;
-use super::{body, nodes, problem, response};
+use super::{body, nodes, response};
+use crate::call::Call;
 use crate::context::ApiContext;
+use crate::response::Reply;
 
 /// `POST /leader/transfer` with `{to?}`. Without `to`, the fittest voter becomes leader.
-pub(super) async fn transfer(
-    State(context): State<ApiContext>,
-    uri: Uri,
-    headers: HeaderMap,
-    body: Body,
-) -> Result<Response, Problem> {
-    QueryParams::read(&uri, &[])?;
-    let bytes = body::read(&headers, body, "body", SMALL_BODY_BYTES).await?;
+pub(super) async fn transfer(context: ApiContext, call: Call, body: Body) -> Reply {
+    let bytes = body::read(call.headers(), body, "body", SMALL_BODY_BYTES).await?;
     let target = parse_target(&bytes)?;
     // A confirmed state shows the current leader, not an earlier one.
-    let before = match context.confirmed_view(CONFIRM_PATIENCE).await {
-        Some(view) => view,
-        None => context.view().await?,
-    };
-    let to = match target {
-        Some(name) if nodes::is_self(&context, &name) => Some(before.node),
-        Some(name) => Some(nodes::member_named(&before, &name)?.id),
-        None => None,
-    };
+    let before = context.newest_view(CONFIRM_PATIENCE).await?;
+    let to = target.map(|name| nodes::id_of(&context, &before, &name)).transpose()?;
     let mut events = context.events();
-    match context.request(Request::Transfer { to }).await? {
-        Answer::Done | Answer::Accepted { .. } | Answer::AllAccepted { .. } => {}
-        Answer::Refused(refusal) => return Err(problem::refused(refusal, None)),
-    }
+    context.request(Request::Transfer { to }).await?;
     let has_moved = |view: &NodeView| match to {
         Some(to) => view.leader == Some(to),
         None => view.leader.is_some() && view.leader != before.leader,
@@ -52,7 +35,7 @@ pub(super) async fn transfer(
     let name = |id: NodeId| json::node_name(&after.ledger, id);
     let leader = after.leader.map(name);
     if has_moved(&after) {
-        return Ok(response::json(&json!({"leader": leader, "term": after.term})));
+        return Ok(response::json(&NewLeader { leader, term: after.term }));
     }
     let leads =
         leader.map_or_else(|| "there is no leader now".to_string(), |name| format!("the leader is {name}"));
@@ -81,7 +64,7 @@ fn parse_target(bytes: &[u8]) -> Result<Option<String>, Problem> {
     if bytes.iter().all(u8::is_ascii_whitespace) {
         return Ok(None);
     }
-    let wrong = || Problem::field(ProblemKind::Invalid, "body", "must be {} or {\"to\": \"NODE\"}", None);
+    let wrong = || Problem::invalid("body", "must be {} or {\"to\": \"NODE\"}");
     let value = body::json(bytes)?;
     let fields = value.as_object().ok_or_else(wrong)?;
     if let Some(name) = fields.keys().find(|name| *name != "to") {
@@ -96,6 +79,6 @@ fn parse_target(bytes: &[u8]) -> Result<Option<String>, Problem> {
     match fields.get("to") {
         None | Some(Value::Null) => Ok(None),
         Some(Value::String(name)) => Ok(Some(name.clone())),
-        Some(_) => Err(Problem::field(ProblemKind::Invalid, "to", "must be the name of a node", None)),
+        Some(_) => Err(Problem::invalid("to", "must be the name of a node")),
     }
 }

@@ -3,21 +3,20 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use api_types::WebhookTest;
 use axum::body::Body;
-use axum::extract::State;
-use axum::http::{HeaderMap, Uri};
-use axum::response::Response;
 use http_service::{Problem, ProblemKind};
 use node::webhooks::{CallError, WebhookClient};
 use protocol::submit::{FieldError, parse_webhooks};
 use protocol::webhook::template;
 use protocol::{Webhook, limits};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::limits::SMALL_BODY_BYTES;
-use super::params::{self, QueryParams};
 use super::{body, response};
+use crate::call::Call;
 use crate::context::ApiContext;
+use crate::response::Reply;
 
 /// Refuses webhooks that the settings of this node do not allow. Those of each job come with the beginning of its fields' names.
 /// What counts is the check before each call; this one lets the user know at once.
@@ -50,19 +49,13 @@ pub(super) fn of_batch(context: &ApiContext, value: Option<&Value>) -> Result<Ve
 }
 
 /// `POST /webhooks/test`: this node calls a webhook once, as if a job had failed.
-pub(super) async fn test(
-    State(context): State<ApiContext>,
-    uri: Uri,
-    headers: HeaderMap,
-    body: Body,
-) -> Result<Response, Problem> {
-    QueryParams::read(&uri, &[])?;
-    params::idempotency_key(&headers)?;
-    let bytes = body::read(&headers, body, "body", SMALL_BODY_BYTES).await?;
+pub(super) async fn test(context: ApiContext, call: Call, body: Body) -> Reply {
+    call.key()?;
+    let bytes = body::read(call.headers(), body, "body", SMALL_BODY_BYTES).await?;
     let value = body::json(&bytes)?;
     let invalid = |errors| Problem::fields(ProblemKind::Invalid, errors);
     if !value.is_object() {
-        return Err(Problem::field(ProblemKind::Invalid, "body", "must be a JSON object with url", None));
+        return Err(Problem::invalid("body", "must be a JSON object with url"));
     }
     let webhooks = parse_webhooks(&value, template::JOB_NAMES).map_err(|errors| {
         let own_field = |error: FieldError| {
@@ -87,10 +80,8 @@ pub(super) async fn test(
         Err(error @ CallError::Refused(status, _)) => (Some(status.as_u16()), Some(error.to_string())),
         Err(error @ CallError::Failed(_)) => (None, Some(error.to_string())),
     };
-    let answer = json!({
-        "host": webhook.host(), "delivered": error.is_none(), "status": status, "error": error, "elapsed_ms": elapsed_ms,
-    });
-    Ok(response::json(&answer))
+    let host = webhook.host().to_string();
+    Ok(response::json(&WebhookTest { delivered: error.is_none(), elapsed_ms, error, host, status }))
 }
 
 impl ApiContext {

@@ -16,6 +16,7 @@ use protocol::{AttemptRef, AttemptState, JobId, Member, Outcome};
 use crate::context::ApiContext;
 use crate::job::{FoundJob, decides};
 use crate::peers;
+use crate::response::Reply;
 
 /// The part of an output that a client wants.
 #[derive(Clone, Copy, Debug)]
@@ -29,11 +30,7 @@ pub(super) struct WholeOutput {
 }
 
 /// Answers with the output of a job. `found` is `None` if another node has forwarded the request.
-pub(super) async fn of_job(
-    context: &ApiContext,
-    found: Option<FoundJob>,
-    wanted: WholeOutput,
-) -> Result<Response, Problem> {
+pub(super) async fn of_job(context: &ApiContext, found: Option<FoundJob>, wanted: WholeOutput) -> Reply {
     let Some(found) = found else {
         let own = wanted.attempt.and_then(|number| own(context, wanted, number));
         return own.ok_or_else(not_kept);
@@ -46,7 +43,7 @@ pub(super) async fn of_job(
     let attempt = job.attempts.iter().find(|attempt| Some(attempt.number) == number);
     if !job.state.is_terminal() || attempt.is_some_and(|attempt| attempt.state == AttemptState::Running) {
         let detail = "is for attempts that have ended; follow=1 sends the output of a running one";
-        return Err(Problem::field(ProblemKind::Invalid, "whole", detail, None));
+        return Err(Problem::invalid("whole", detail));
     }
     let is_recorded = attempt.is_none_or(|attempt| decides(job, attempt.number));
     if let Some(recorded) =
@@ -81,12 +78,7 @@ fn own(context: &ApiContext, wanted: WholeOutput, number: u32) -> Option<Respons
     Some(response(length, Body::from_stream(pieces(follower))))
 }
 
-async fn from_peer(
-    context: &ApiContext,
-    wanted: WholeOutput,
-    number: u32,
-    member: &Member,
-) -> Result<Response, Problem> {
+async fn from_peer(context: &ApiContext, wanted: WholeOutput, number: u32, member: &Member) -> Reply {
     let WholeOutput { job, is_stderr, from, .. } = wanted;
     let stream = if is_stderr { "stderr" } else { "stdout" };
     let path = format!("/api/v1/jobs/{job}/output?whole=1&stream={stream}&attempt={number}&from={from}");

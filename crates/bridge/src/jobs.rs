@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use http_service::{ApiClient, ApiError, ApiRequest, job};
-use serde_json::Value;
+use api_types::{Job, JobFields};
+use http_service::{ApiClient, ApiError, ApiRequest};
 
 use crate::notice::RepeatedNotice;
 
@@ -46,25 +46,26 @@ impl JobRunner {
     }
 
     /// Submits the job and returns it when it has ended, without a time limit.
-    pub(crate) async fn run(&self, key: &str, body: &Value) -> Result<Value, JobRefused> {
+    pub(crate) async fn run(&self, key: &str, job: &JobFields) -> Result<Job, JobRefused> {
+        let body = &api_types::to_json(job);
         let path = format!("/api/v1/jobs?wait={}s", WAIT.as_secs());
-        let submitted = loop {
+        let submitted: Job = loop {
             let request = ApiRequest::post(&path, key).body(body).with_wait(WAIT).with_patience(WAIT);
             match self.api.json(request).await {
                 Ok(submitted) => break submitted,
                 Err(error) => self.retry_or_fail(error).await?,
             }
         };
-        if job::has_ended(&submitted) {
+        if submitted.has_ended() {
             return Ok(submitted);
         }
-        let id = job::id_of(&submitted).ok_or_else(|| JobRefused {
+        let id = submitted.id.parse().map_err(|_| JobRefused {
             name: "bad-answer".to_string(),
             text: "the answer names no job".to_string(),
         })?;
         loop {
-            match job::wait_for_end(&self.api, id, Some(WAIT)).await {
-                Ok(Some(ended)) => return Ok(ended),
+            match self.api.wait_for_end(id, Some(WAIT)).await {
+                Ok(Some(ended)) => return Ok(ended.value),
                 Ok(None) => {}
                 Err(error) => self.retry_or_fail(error).await?,
             }
@@ -76,7 +77,7 @@ impl JobRunner {
         if !error.is_retryable() {
             (self.log)(&format!("a task was refused: {error}"));
             let name = match &error {
-                ApiError::Refused(problem) if !problem.name().is_empty() => problem.name(),
+                ApiError::Refused(problem) if !problem.word().is_empty() => problem.word(),
                 _ => "refused",
             };
             return Err(JobRefused { name: name.to_string(), text: error.to_string() });

@@ -5,7 +5,10 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use api_types::{Answer, Job, Problem, ProblemKind};
+use protocol::JobId;
 use reqwest::{Method, Response, StatusCode, Url, header};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::text::safe;
@@ -18,6 +21,10 @@ const ANSWER_PATIENCE: Duration = Duration::from_secs(15);
 const NOTICE_AFTER: Duration = Duration::from_millis(800);
 /// Pause before the next round over all servers.
 const ROUND_PAUSE: Duration = Duration::from_millis(200);
+/// Longest wait for a job's end in one request, after which the request is repeated.
+const WAIT_SLICE: Duration = Duration::from_secs(20);
+/// Shortest interval between two such requests, for servers that answer without waiting.
+const WAIT_PAUSE: Duration = Duration::from_millis(100);
 /// Most characters that are kept of an answer that is no problem document.
 const PLAIN_CHARS: usize = 600;
 /// Beginning of the line of a failed check in the answer of `/readyz?verbose`.
@@ -135,27 +142,13 @@ pub struct RandomKeyError {
     why: String,
 }
 
-/// The body of an error response (`application/problem+json`).
-#[derive(Clone, Debug, Default, serde::Deserialize)]
-#[serde(default)]
-pub struct ProblemReply {
-    #[serde(rename = "type")]
-    kind: String,
-    title: String,
-    status: u16,
-    detail: String,
-    errors: Vec<ProblemField>,
-    id: Option<String>,
-}
-
-#[derive(Clone, Debug, Default, serde::Deserialize)]
-#[serde(default)]
-struct ProblemField {
-    field: String,
-    detail: String,
-}
-
 impl ApiError {
+    /// The kind of the problem, if a node has refused the request.
+    #[must_use]
+    pub fn kind(&self) -> Option<ProblemKind> {
+        if let Self::Refused(problem) = self { problem.kind() } else { None }
+    }
+
     /// Returns true if repeating the request with the same key may succeed.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
@@ -177,8 +170,8 @@ pub enum ApiError {
         tried: Vec<(Url, String)>,
     },
     /// A node refused the request.
-    #[error("{}", .0.text())]
-    Refused(ProblemReply),
+    #[error("{}", text(.0))]
+    Refused(Box<Problem>),
     /// The answer cannot be read.
     #[error("reading the answer of {server}: {detail}")]
     BadAnswer {
@@ -189,66 +182,20 @@ pub enum ApiError {
     },
 }
 
-impl ProblemReply {
-    /// The fields that were refused.
-    pub fn fields(&self) -> impl Iterator<Item = &str> {
-        self.errors.iter().map(|error| error.field.as_str())
-    }
+/// The detail with status and type.
+fn sentence(problem: &Problem) -> String {
+    format!("{} ({} {})", safe(&problem.detail), problem.status, safe(problem.word()))
+}
 
-    /// What is wrong with each field, without the names of the fields.
-    pub fn details(&self) -> impl Iterator<Item = &str> {
-        self.errors.iter().map(|error| error.detail.as_str())
-    }
-
-    /// The last part of the problem type, such as `invalid` or `no-quorum`. Empty if the answer was not a problem document.
-    #[must_use]
-    pub fn name(&self) -> &str {
-        self.kind.rsplit('/').next().unwrap_or("")
-    }
-
-    /// The detail with status and type.
-    fn sentence(&self) -> String {
-        format!("{} ({} {})", safe(&self.detail), self.status, safe(self.name()))
-    }
-
-    /// The text for users. If single fields are invalid, their messages replace the general one.
-    fn text(&self) -> String {
-        let fault = |fault: &ProblemField| format!("{} {}", safe(&fault.field), safe(&fault.detail));
-        let faults: Vec<String> = self.errors.iter().map(fault).collect();
-        let mut text = match (faults.as_slice(), self.detail.as_str()) {
-            ([], "") => format!("{} {}", self.status, safe(&self.title)),
-            ([], _) => self.sentence(),
-            (faults, _) => faults.join("\n"),
-        };
-        if let Some(id) = &self.id {
-            text.push_str(&format!("\n  job {}", safe(id)));
-        }
-        text
-    }
-
-    /// What the server said about the problem.
-    #[must_use]
-    pub fn detail(&self) -> &str {
-        &self.detail
-    }
-
-    /// The HTTP status of the answer.
-    #[must_use]
-    pub fn status(&self) -> u16 {
-        self.status
-    }
-
-    /// Returns true if the request itself is invalid, so that repeating it cannot help.
-    #[must_use]
-    pub fn is_invalid_request(&self) -> bool {
-        matches!(self.name(), "invalid" | "malformed" | "too-large")
-    }
-
-    /// Returns true if the cluster cannot decide now but may do so soon.
-    #[must_use]
-    pub fn is_temporary(&self) -> bool {
-        matches!(self.name(), "no-quorum" | "outcome-unknown" | "starting")
-    }
+/// The text for users. If single fields are invalid, their messages replace the general one.
+fn text(problem: &Problem) -> String {
+    let faults = problem.errors.iter().map(|fault| safe(&format!("{} {}", fault.field, fault.detail)));
+    let text = match (problem.errors.is_empty(), problem.detail.is_empty()) {
+        (true, true) => format!("{} {}", problem.status, safe(&problem.title)),
+        (true, false) => sentence(problem),
+        (false, _) => faults.collect::<Vec<_>>().join("\n"),
+    };
+    text + &problem.id.as_ref().map(|id| format!("\n  job {}", safe(id))).unwrap_or_default()
 }
 
 /// Generates an idempotency key.
@@ -306,12 +253,40 @@ impl ApiClient {
     /// Sends a request and parses the JSON answer.
     ///
     /// # Errors
-    /// [`ApiError`] as for [`ApiClient::send`], and if the answer is not JSON.
-    pub async fn json(&self, request: ApiRequest<'_>) -> Result<Value, ApiError> {
+    /// [`ApiError`] as for [`ApiClient::send`], and if the answer is no `T`.
+    pub async fn json<T: DeserializeOwned>(&self, request: ApiRequest<'_>) -> Result<T, ApiError> {
         let answer = self.send(request).await?;
         let server = answer.url().to_string();
         let bad = |cause: reqwest::Error| ApiError::BadAnswer { server, detail: root_cause(&cause) };
         answer.json().await.map_err(bad)
+    }
+
+    /// Waits until the job has ended and returns it, or `None` after `timeout`. Survives changes of the leader and failed servers.
+    ///
+    /// # Errors
+    /// [`ApiError`] if the job is unknown, or if no server could answer for [`PATIENCE`] (or for `timeout`, if that is shorter).
+    pub async fn wait_for_end(
+        &self,
+        id: JobId,
+        timeout: Option<Duration>,
+    ) -> Result<Option<Answer<Job>>, ApiError> {
+        let began = Instant::now();
+        loop {
+            let left =
+                timeout.map_or(WAIT_SLICE, |timeout| timeout.saturating_sub(began.elapsed()).min(WAIT_SLICE));
+            let path = format!("/api/v1/jobs/{id}?wait={}ms", left.as_millis().max(1));
+            let patience = timeout.map_or(PATIENCE, |timeout| timeout.min(PATIENCE));
+            let sent_at = Instant::now();
+            let job: Answer<Job> =
+                self.json(ApiRequest::get(&path).with_wait(left).with_patience(patience)).await?;
+            if job.has_ended() {
+                return Ok(Some(job));
+            }
+            if timeout.is_some_and(|timeout| began.elapsed() >= timeout) {
+                return Ok(None);
+            }
+            tokio::time::sleep(WAIT_PAUSE.saturating_sub(sent_at.elapsed())).await;
+        }
     }
 
     /// Sends a request to one server after the other until one accepts or refuses it. Retries within the request's patience.
@@ -389,14 +364,14 @@ impl ApiClient {
                     return Ok(answer);
                 }
                 Ok(answer) => {
-                    let problem = problem_of(answer).await;
+                    let problem = Box::new(problem_of(answer).await);
                     let at = server.as_str().trim_end_matches('/');
-                    first_answer.get_or_init(|| format!("{at} answered: {}", problem.sentence()));
-                    match problem.name() {
-                        "stopped" => {
+                    first_answer.get_or_init(|| format!("{at} answered: {}", sentence(&problem)));
+                    match problem.kind() {
+                        Some(ProblemKind::Stopped) => {
                             tried.push((server.clone(), format!("it is stopped: {}", safe(&problem.detail))))
                         }
-                        "no-quorum" | "starting" => without_leader = Some(problem),
+                        Some(ProblemKind::NoQuorum | ProblemKind::Starting) => without_leader = Some(problem),
                         _ => return Err(ApiError::Refused(problem)),
                     }
                 }
@@ -433,16 +408,16 @@ fn parse_server(text: &str) -> Result<Url, ServerListError> {
     }
 }
 
-async fn problem_of(answer: Response) -> ProblemReply {
+async fn problem_of(answer: Response) -> Problem {
     let status = answer.status();
     let text = answer.text().await.unwrap_or_default();
-    let read = serde_json::from_str::<ProblemReply>(&text).ok().filter(|problem| !problem.kind.is_empty());
-    read.unwrap_or_else(|| ProblemReply {
+    let read = serde_json::from_str::<Problem>(&text).ok().filter(|problem| !problem.r#type.is_empty());
+    read.unwrap_or_else(|| Problem {
         status: status.as_u16(),
         title: status.canonical_reason().unwrap_or("unknown status").to_string(),
-        kind: if status == StatusCode::SERVICE_UNAVAILABLE { "unavailable".into() } else { String::new() },
+        r#type: if status == StatusCode::SERVICE_UNAVAILABLE { "unavailable".into() } else { String::new() },
         detail: plain_detail(&text),
-        ..ProblemReply::default()
+        ..Problem::default()
     })
 }
 

@@ -9,11 +9,10 @@
 //! Nodes, the web client and the log store share these rules and their error texts. [`ApiClient`] calls the API from outside: it
 //! tries one node after the other.
 //!
-//! **May not touch:** jobs, apart from the JSON that the client reads.
+//! **May not touch:** jobs, apart from the answers that the client reads.
 
 mod access;
 mod client;
-pub mod job;
 mod login;
 mod metrics;
 mod page;
@@ -34,7 +33,7 @@ pub use client::{
     new_key,
 };
 pub use metrics::MetricsText;
-pub use page::{escape as escape_html, read_in_debug_build};
+pub use page::{escape as escape_html, read_in_debug_build, sentence};
 pub use problem::{Problem, ProblemKind};
 pub use server::{serve, shutdown_signal};
 pub use service::{GuardedService, unknown, wrong_method};

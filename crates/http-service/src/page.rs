@@ -107,10 +107,12 @@ pub(crate) fn problem_page(response: Response) -> Response {
 }
 
 /// Details begin with a small letter and have no full stop, because programs put them into their own sentences.
-fn sentence(detail: &str) -> String {
+#[must_use]
+pub fn sentence(detail: &str) -> String {
     let mut letters = detail.chars();
     let first = letters.next().map(|first| first.to_uppercase().to_string()).unwrap_or_default();
-    format!("{first}{}.", letters.as_str())
+    let end = if detail.is_empty() || detail.ends_with('.') { "" } else { "." };
+    format!("{first}{}{end}", letters.as_str())
 }
 
 #[cfg(test)]

@@ -5,12 +5,13 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
+use api_types::{self as api, Reason, ResultFile};
 use base64::Engine as _;
 use master::Ledger;
 use protocol::{
     Attempt, AttemptEnd, AttemptRef, Job, JobSpec, JobState, NodeId, NodeLoad, Outcome, Parent, text_of_time,
 };
-use serde::Serialize;
+use serde_json::Number;
 use storage::ListedJob;
 
 use crate::requests::{JobSnapshot, NodeView};
@@ -31,148 +32,19 @@ pub enum JobDetail {
     Event,
 }
 
-/// A job.
-#[derive(Serialize)]
-pub struct JobJson<'a> {
-    id: String,
-    class: &'a str,
-    state: &'static str,
-    reason: Option<&'static str>,
-    text: Option<Cow<'a, str>>,
-    not_before: Option<String>,
-    /// The latest time to start the first attempt.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    expires: Option<String>,
-    /// The jobs that must end before this one starts.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    after: Vec<ParentJson>,
-    priority: u8,
-    labels: &'a BTreeMap<String, String>,
-    requires: &'a BTreeMap<String, String>,
-    submitter: &'a str,
-    /// Who submitted the job.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    user: &'a str,
-    /// Who is told how the job ended. Addresses lack their path, which may contain a secret.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    webhook: Option<serde_json::Value>,
-    /// The directory on the node in which the job runs.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    workdir: Option<&'a str>,
-    #[cfg(feature = "next-level")]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    note: Option<&'a str>,
-    batch: Option<String>,
-    retry_of: Option<String>,
-    /// The earlier job whose result this one has.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    answered_by: Option<String>,
-    /// The script or command in one line.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    command: Option<String>,
-    payload_bytes: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    payload_excerpt: Option<Cow<'a, str>>,
-    submitted_at: String,
-    started_at: Option<String>,
-    finished_at: Option<String>,
-    progress: ProgressJson,
-    attempts: Vec<AttemptJson>,
-    result: Option<ResultJson>,
-    rev: String,
-    /// A warning for the submitter.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    warning: Option<String>,
-}
-
-#[derive(Serialize)]
-struct ParentJson {
-    job: String,
-    /// How it must end.
-    on: &'static str,
-    /// How it ended, if it has.
-    ended: Option<&'static str>,
-}
-
-impl ParentJson {
-    fn new(parent: Parent) -> Self {
-        let ended = parent.ended.map(JobState::name);
-        Self { job: parent.job.to_string(), on: parent.on.name(), ended }
-    }
-}
-
-#[derive(Serialize)]
-struct ProgressJson {
-    value: Option<f64>,
-    text: Option<String>,
-}
-
-#[derive(Serialize)]
-struct AttemptJson {
-    number: u32,
-    node: String,
-    term: u64,
-    state: &'static str,
-    reason: Option<&'static str>,
-    exit_code: Option<i32>,
-    signal: Option<i32>,
-    started_at: String,
-    finished_at: Option<String>,
-    cpu_ms: Option<u64>,
-    memory_peak_bytes: Option<u64>,
-    /// Why the attempt was placed on this node.
-    why: Option<NoteJson>,
-    /// Why the result of the attempt was refused.
-    refused: Option<NoteJson>,
-}
-
-/// A reason: `code` for programs, `text` for people.
-#[derive(Serialize)]
-struct NoteJson {
-    code: &'static str,
-    text: String,
-}
-
-#[derive(Serialize)]
-struct ResultJson {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    output: Option<Option<String>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    output_base64: Option<Option<String>>,
-    output_bytes: u64,
-    truncated: bool,
-    exit_code: Option<i32>,
-    error: Option<String>,
-    /// The end of what a failed program wrote to standard error.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    stderr_tail: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    files: Option<Vec<FileJson>>,
-    /// Names of files that the program left in its directory and that were deleted with it.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    left_behind: Vec<String>,
-}
-
-/// A file of a result. Its content is at `/jobs/{id}/files/{name}`.
-#[derive(Serialize)]
-struct FileJson {
-    name: String,
-    bytes: u64,
-}
-
 /// Most bytes of standard error that are shown of a failed job: by itself, and in a list.
 const STDERR_TAIL_SHOWN: usize = 4 << 10;
 const STDERR_TAIL_LISTED: usize = 512;
 
 /// Converts a job to JSON.
-pub fn job<'a>(job: &'a Job, ledger: &Ledger, detail: JobDetail) -> JobJson<'a> {
+pub fn job(job: &Job, ledger: &Ledger, detail: JobDetail) -> api::Job {
     let shown = job_named(job, &|id| node_name(ledger, id), detail);
     if job.state != JobState::Blocked || detail != JobDetail::Whole {
         return shown;
     }
     // The job itself gets the ends of its parents only when it stops waiting.
-    let after = ledger.parents(&job.spec.extensions.after).map(ParentJson::new).collect();
-    JobJson { after, ..shown }
+    let after = ledger.parents(&job.spec.extensions.after).map(parent).collect();
+    api::Job { after, ..shown }
 }
 
 /// Converts thousandths to a number from 0 to 1.
@@ -181,77 +53,69 @@ pub fn fraction(permille: u16) -> f64 {
     f64::from(permille) / 1_000.0
 }
 
-impl JobJson<'_> {
-    /// Adds a warning for the submitter.
-    pub fn with_warning(self, warning: Option<String>) -> Self {
-        Self { warning, ..self }
+/// The progress that the running attempt last reported, as far as this node knows it.
+pub fn progress(job: &Job, roster: &[NodeLoad]) -> api::Progress {
+    let reported = job.current().and_then(|current| {
+        let attempt = AttemptRef { job: job.id, attempt: current.number };
+        let node = roster.iter().find(|node| node.id == current.node)?;
+        node.progress.iter().find(|progress| progress.attempt == attempt)
+    });
+    api::Progress {
+        value: reported.map(|progress| fraction(progress.permille)),
+        text: reported.map(|progress| progress.text.clone()),
     }
+}
 
-    /// Adds the progress that the running attempt last reported, as far as this node knows it.
-    pub fn with_progress(self, job: &Job, roster: &[NodeLoad]) -> Self {
-        let current =
-            job.current().map(|current| (current.node, AttemptRef { job: job.id, attempt: current.number }));
-        let progress = current.and_then(|(id, attempt)| {
-            let node = roster.iter().find(|node| node.id == id)?;
-            node.progress.iter().find(|progress| progress.attempt == attempt)
-        });
-        match progress {
-            Some(progress) => {
-                let value = Some(fraction(progress.permille));
-                Self { progress: ProgressJson { value, text: Some(progress.text.clone()) }, ..self }
-            }
-            None => self,
-        }
-    }
+fn parent(parent: Parent) -> api::Parent {
+    let ended = parent.ended.map(|state| state.name().into());
+    api::Parent { job: parent.job.to_string(), on: parent.on.name().into(), ended }
 }
 
 /// Converts a job for a list. Its payload may be cut short, so the true size comes from `listed`.
-pub fn listed_job<'a>(listed: &'a ListedJob, view: &NodeView) -> JobJson<'a> {
-    let shown = job(&listed.job, &view.ledger, JobDetail::Listed).with_progress(&listed.job, &view.roster);
-    JobJson { payload_bytes: listed.payload_bytes, ..shown }
+pub fn listed_job(listed: &ListedJob, view: &NodeView) -> api::Job {
+    let shown = job(&listed.job, &view.ledger, JobDetail::Listed);
+    api::Job { payload_bytes: listed.payload_bytes, progress: progress(&listed.job, &view.roster), ..shown }
 }
 
 /// Converts a job that came with the members of its time.
-pub fn job_snapshot(snapshot: &JobSnapshot) -> JobJson<'_> {
+pub fn job_snapshot(snapshot: &JobSnapshot) -> api::Job {
     job_named(&snapshot.job, &|id| snapshot.node_name(id), JobDetail::Whole)
 }
 
 /// Converts a job. `name` returns the names of nodes.
-pub(crate) fn job_named<'a>(job: &'a Job, name: &dyn Fn(NodeId) -> String, detail: JobDetail) -> JobJson<'a> {
+pub(crate) fn job_named(job: &Job, name: &dyn Fn(NodeId) -> String, detail: JobDetail) -> api::Job {
     let spec = &job.spec;
-    JobJson {
+    api::Job {
         id: job.id.to_string(),
-        class: &spec.class,
-        state: job.state.name(),
-        reason: job.reason.map(protocol::FailureReason::name),
-        text: text(job, name),
+        class: spec.class.clone(),
+        state: job.state.name().into(),
+        reason: job.reason.map(|reason| reason.name().into()),
+        text: text(job, name).map(Cow::into_owned),
         not_before: job.not_before_wall_ms.map(time),
         expires: job.expires_wall_ms().map(time),
         after: match detail {
-            JobDetail::Whole => spec.extensions.after.iter().copied().map(ParentJson::new).collect(),
+            JobDetail::Whole => spec.extensions.after.iter().copied().map(parent).collect(),
             // There can be hundreds of them.
             JobDetail::Listed | JobDetail::Event => Vec::new(),
         },
         priority: spec.priority,
-        labels: &spec.labels,
-        requires: &spec.requires,
-        submitter: &spec.submitter,
-        user: &spec.extensions.user,
+        labels: spec.labels.clone(),
+        requires: spec.requires.clone(),
+        submitter: spec.submitter.clone(),
+        user: spec.extensions.user.clone(),
         webhook: (detail == JobDetail::Whole && !spec.extensions.webhooks.is_empty())
             .then(|| protocol::submit::shown_webhooks(&spec.extensions.webhooks)),
-        workdir: spec.extensions.workdir.as_deref(),
-        #[cfg(feature = "next-level")]
-        note: spec.extensions.note.as_deref(),
+        workdir: spec.extensions.workdir.clone(),
         batch: spec.extensions.batch.map(|id| id.to_string()),
         retry_of: spec.extensions.retry_of.map(|id| id.to_string()),
         answered_by: job.answered_by().map(|id| id.to_string()),
         command: command(spec),
         payload_bytes: spec.payload.len() as u64,
-        payload_excerpt: (detail != JobDetail::Event).then(|| excerpt(&spec.payload)),
+        payload_excerpt: (detail != JobDetail::Event).then(|| excerpt(&spec.payload).into_owned()),
         submitted_at: time(job.submitted_wall_ms),
         started_at: job.started_wall_ms.map(time),
         finished_at: job.finished_wall_ms.map(time),
-        progress: ProgressJson { value: None, text: None },
+        progress: api::Progress::default(),
         attempts: job.attempts.iter().map(|a| attempt(a, name)).collect(),
         result: job.state.is_terminal().then(|| result(job, detail)),
         rev: job.rev.to_string(),
@@ -291,26 +155,28 @@ fn end_error(job: &Job) -> Option<String> {
     job.dependency_error().or_else(|| job.command_error())
 }
 
-fn attempt(attempt: &Attempt, name: &dyn Fn(NodeId) -> String) -> AttemptJson {
-    AttemptJson {
+fn attempt(attempt: &Attempt, name: &dyn Fn(NodeId) -> String) -> api::Attempt {
+    api::Attempt {
         number: attempt.number,
         node: name(attempt.node),
         term: attempt.term,
-        state: attempt.state.name(),
-        reason: attempt.reason.map(protocol::FailureReason::name),
+        state: attempt.state.name().into(),
+        reason: attempt.reason.map(|reason| reason.name().into()),
         exit_code: attempt.exit_code,
         signal: attempt.signal,
         started_at: time(attempt.started_wall_ms),
         finished_at: attempt.finished_wall_ms.map(time),
         cpu_ms: attempt.cpu_ms,
         memory_peak_bytes: attempt.details.memory_peak_bytes,
-        why: attempt.details.placement.map(|why| NoteJson { code: why.name(), text: why.text() }),
-        refused: attempt.rejection().map(|why| NoteJson { code: why.name(), text: why.text().to_string() }),
+        why: attempt.details.placement.map(|why| Reason { code: why.name().into(), text: why.text() }),
+        refused: attempt
+            .rejection()
+            .map(|why| Reason { code: why.name().into(), text: why.text().to_string() }),
     }
 }
 
 /// Converts a job's result. A job that ended without one gets an empty result, so clients need not handle a third case.
-fn result(job: &Job, detail: JobDetail) -> ResultJson {
+fn result(job: &Job, detail: JobDetail) -> api::Outcome {
     let none = Outcome::failure(job.reason.unwrap_or(protocol::FailureReason::Exit), String::new());
     let (outcome, error) = match &job.result {
         Some(outcome) => (&**outcome, outcome.error.clone()),
@@ -331,7 +197,7 @@ fn result(job: &Job, detail: JobDetail) -> ResultJson {
         AttemptEnd::Success => error,
         AttemptEnd::Failure(reason) => error.or_else(|| Some(format!("failed: {}", reason.name()))),
     };
-    ResultJson {
+    api::Outcome {
         output: shown.then_some(as_text),
         output_base64: shown.then_some(as_base64),
         output_bytes: outcome.output_bytes,
@@ -361,9 +227,11 @@ fn stderr_tail(stderr: &[u8], detail: JobDetail) -> Option<String> {
     Some(whole.to_owned()).filter(|text| !text.is_empty())
 }
 
-fn files(outcome: &Outcome) -> Vec<FileJson> {
-    let shown =
-        |(name, bytes): (&str, &bytes::Bytes)| FileJson { name: name.to_owned(), bytes: bytes.len() as u64 };
+fn files(outcome: &Outcome) -> Vec<ResultFile> {
+    let shown = |(name, bytes): (&str, &bytes::Bytes)| ResultFile {
+        name: name.to_owned(),
+        bytes: bytes.len() as u64,
+    };
     outcome.result_files().map(shown).collect()
 }
 
@@ -399,24 +267,15 @@ fn excerpt(payload: &[u8]) -> Cow<'_, str> {
     }
 }
 
-/// A number with up to three decimals. A whole number is shown without them.
-#[derive(Clone, Debug, PartialEq, Serialize)]
-#[serde(untagged)]
-pub enum Thousandths {
-    /// A whole number.
-    Whole(u64),
-    /// Any other number.
-    Part(f64),
-}
-
 /// Converts thousandths to numbers that people read.
 #[expect(clippy::float_arithmetic, reason = "only shown")]
-pub fn amounts(thousandths: &BTreeMap<String, u64>) -> BTreeMap<String, Thousandths> {
-    let amount = |milli: u64| match milli % 1_000 {
-        0 => Thousandths::Whole(milli / 1_000),
-        _ => Thousandths::Part(milli as f64 / 1_000.0),
-    };
-    thousandths.iter().map(|(name, milli)| (name.clone(), amount(*milli))).collect()
+pub fn amounts(thousandths: &BTreeMap<String, u64>) -> BTreeMap<String, Number> {
+    // A whole number is shown without decimals.
+    let part = |milli: u64| Number::from_f64(milli as f64 / 1_000.0).filter(|_| !milli.is_multiple_of(1_000));
+    thousandths
+        .iter()
+        .map(|(name, milli)| (name.clone(), part(*milli).unwrap_or((milli / 1_000).into())))
+        .collect()
 }
 
 /// The name of a node, or its id if the ledger does not hold the node (any more).

@@ -3,14 +3,14 @@
 mod examples;
 pub(crate) mod help;
 
-use std::path::PathBuf;
-
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
-use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
-use protocol::submit::distance;
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
-use crate::commands::{bridge, cache, completions, config, keygen, listen, recover, repair, simulate};
+use crate::client::ClientFlags;
+use crate::commands::{
+    ClientCommand, bridge, cache, completions, config, keygen, listen, recover, repair, simulate,
+};
 use crate::demo::DemoFlags;
 use crate::settings::{ClientWebFlags, LogdbFlags, NodeFlags};
 use crate::up::UpFlags;
@@ -65,31 +65,6 @@ fn command_hint(error: &clap::Error, typed: &[String]) -> Option<String> {
         .then(|| format!("\nto run the command as typed: understudy exec {words}"))
 }
 
-/// Flags that every command accepts.
-#[derive(Clone, Debug, Args)]
-pub(crate) struct ClientFlags {
-    /// Nodes to ask [default: ports 3002, 3004, 3005 and 3006 of 127.0.0.1]
-    #[arg(
-        long,
-        global = true,
-        env = "UNDERSTUDY_SERVER",
-        value_name = "URL,…",
-        value_delimiter = ',',
-        default_value = "http://127.0.0.1:3002,http://127.0.0.1:3004,http://127.0.0.1:3005,http://127.0.0.1:3006",
-        hide_default_value = true
-    )]
-    pub(crate) server: Vec<String>,
-    /// File with the HTTP token of the cluster
-    #[arg(long, global = true, env = "UNDERSTUDY_TOKEN_FILE", value_name = "FILE")]
-    pub(crate) token_file: Option<PathBuf>,
-    /// Print JSON instead of text
-    #[arg(long, global = true)]
-    pub(crate) json: bool,
-    /// The servers were named, not taken by default.
-    #[arg(skip)]
-    pub(crate) server_is_given: bool,
-}
-
 /// The subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
@@ -133,95 +108,6 @@ pub(crate) enum Command {
     Keygen(keygen::KeygenFlags),
     #[command(hide = true)]
     Keeper,
-}
-
-/// Commands that send requests to a running cluster.
-#[derive(Debug, Subcommand)]
-pub(crate) enum ClientCommand {
-    /// Run a job, print its output and exit with its exit code
-    Run(crate::commands::submit::JobFlags),
-    /// Run a command as typed, in the current folder
-    Exec(crate::commands::exec::ExecFlags),
-    /// Submit a job and print its id
-    Submit(crate::commands::submit::SubmitFlags),
-    /// List jobs, newest first
-    Jobs(crate::commands::jobs::JobsFlags),
-    /// Show jobs with their attempts and the end of their output
-    Job(crate::commands::selection::SomeJobs),
-    /// Wait until jobs or batches have ended
-    Wait(crate::commands::wait::WaitFlags),
-    /// Cancel jobs
-    Cancel(crate::commands::jobs::ChangeFlags),
-    /// Run failed or cancelled jobs again, as new jobs
-    Retry(crate::commands::jobs::ChangeFlags),
-    /// Explain why a job waits, or why it runs on its node
-    Why(crate::commands::selection::OneJob),
-    /// Print the output of jobs
-    Output(crate::commands::job::OutputFlags),
-    /// List, show, retry or cancel batches: jobs submitted together
-    #[command(subcommand)]
-    Batch(crate::commands::batch::BatchCommand),
-    /// Run jobs at fixed times
-    #[command(subcommand)]
-    Schedule(crate::commands::schedule::ScheduleCommand),
-    /// Test a webhook: an address that is called when jobs end
-    #[command(subcommand)]
-    Webhook(crate::commands::webhook::WebhookCommand),
-    /// Show the leader, the nodes and the number of jobs by state
-    Status(StatusFlags),
-    /// List the nodes
-    Nodes,
-    /// Search the log lines of all nodes, or print the log of one
-    Logs(crate::commands::logs::LogsFlags),
-    /// Simulate a crash of a node that runs with --chaos
-    Stop(NodeName),
-    /// End a simulated crash
-    Resume(NodeName),
-    /// Give a node no new jobs; those that run there continue
-    Drain(NodeName),
-    /// Give a drained node jobs again
-    Undrain(NodeName),
-    /// Remove a node that left from the cluster
-    Forget(NodeName),
-    /// Transfer leadership to another node
-    Transfer(crate::commands::nodes::TransferFlags),
-    /// Publish a message to the subscribers of a node
-    Say(crate::commands::say::SayFlags),
-    /// Exit with 0 if the first node of --server is ready
-    Health,
-}
-
-/// What `status` shows.
-#[derive(Debug, Args)]
-pub(crate) struct StatusFlags {
-    /// Compare the data of all nodes; exit code 1 if it differs or a node does not answer
-    #[arg(long)]
-    pub(crate) verify: bool,
-}
-
-/// Names a node.
-#[derive(Debug, Args)]
-pub(crate) struct NodeName {
-    /// Name of the node, or `self` for the node that is asked
-    pub(crate) node: String,
-}
-
-/// Most edits between two similar names.
-const MAX_EDITS: usize = 2;
-
-/// The most similar name in `known`. Returns `None` if none is similar.
-pub(crate) fn nearest<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    let all = known.into_iter().map(|candidate| (distance(name, candidate), candidate));
-    all.min().filter(|(edits, _)| *edits <= MAX_EDITS).map(|(_, candidate)| candidate)
-}
-
-/// `did you mean X?`, or a list of the known names.
-pub(crate) fn hint<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> String {
-    let known: Vec<&str> = known.into_iter().collect();
-    match nearest(name, known.iter().copied()) {
-        Some(near) => format!("did you mean {near}?"),
-        None => format!("choose from {}", known.join(", ")),
-    }
 }
 
 #[cfg(test)]

@@ -2,13 +2,117 @@
 
 pub(crate) use http_service::{ApiClient, PATIENCE, new_key};
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use http_service::job::OutputError;
-use http_service::{ApiError, RandomKeyError, ServerListError, Token};
+use api_types::{Answer, Page};
+use clap::Args;
+use http_service::{ApiError, ApiRequest, RandomKeyError, ServerListError, Token};
+use serde::de::DeserializeOwned;
 
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, Outcome};
 use crate::output;
+
+/// Items in one page of a list that is looked through.
+pub(crate) const PAGE_ITEMS: usize = 500;
+/// Most jobs or batches that one command shows or looks through.
+pub(crate) const MAX_ITEMS: usize = 10_000;
+
+/// Flags that every command accepts.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct ClientFlags {
+    /// Nodes to ask [default: ports 3002, 3004, 3005 and 3006 of 127.0.0.1]
+    #[arg(
+        long,
+        global = true,
+        env = "UNDERSTUDY_SERVER",
+        value_name = "URL,…",
+        value_delimiter = ',',
+        default_value = "http://127.0.0.1:3002,http://127.0.0.1:3004,http://127.0.0.1:3005,http://127.0.0.1:3006",
+        hide_default_value = true
+    )]
+    pub(crate) server: Vec<String>,
+    /// File with the HTTP token of the cluster
+    #[arg(long, global = true, env = "UNDERSTUDY_TOKEN_FILE", value_name = "FILE")]
+    pub(crate) token_file: Option<PathBuf>,
+    /// Print JSON instead of text
+    #[arg(long, global = true)]
+    pub(crate) json: bool,
+    /// The servers were named, not taken by default.
+    #[arg(skip)]
+    pub(crate) server_is_given: bool,
+}
+
+/// What all client subcommands need.
+pub(crate) struct Client {
+    pub(crate) api: ApiClient,
+    pub(crate) json: bool,
+    /// The file of the token that `api` sends.
+    pub(crate) token_file: Option<PathBuf>,
+}
+
+impl Client {
+    pub(crate) fn new(
+        servers: Vec<String>,
+        token_file: Option<PathBuf>,
+        json: bool,
+    ) -> Result<Self, Failure> {
+        Ok(Self { api: create(servers, token_file.as_deref())?, json, token_file })
+    }
+
+    pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ApiError> {
+        self.api.json(ApiRequest::get(path)).await
+    }
+
+    /// Sends a change without a body, and repeats it while no node can decide.
+    pub(crate) async fn post<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
+        Ok(self.api.json(ApiRequest::post(path, &new_key()?).with_patience(PATIENCE)).await?)
+    }
+
+    /// Prints an answer: with `--json` as the node sent it, else by `text`.
+    pub(crate) fn print<T>(
+        &self,
+        answer: &Answer<T>,
+        text: impl FnOnce(&T) -> Result<(), Failure>,
+    ) -> Outcome {
+        if self.json { output::json(answer) } else { text(answer) }.map(|()| Exit::Ok)
+    }
+
+    /// Shows the items of a list to `is_enough`, page after page, until it returns true. Returns false if that has not happened
+    /// within `most` items, and there are more.
+    pub(crate) async fn scan<T: DeserializeOwned + Default>(
+        &self,
+        path: &str,
+        most: usize,
+        mut is_enough: impl FnMut(T) -> bool,
+    ) -> Result<bool, ApiError> {
+        let (limit, mut after) = (most.min(PAGE_ITEMS).to_string(), None);
+        for _ in 0..most.div_ceil(PAGE_ITEMS) {
+            let page: Page<T> =
+                self.get(&with_query(path, [("limit", Some(&*limit)), ("after", after.as_deref())])).await?;
+            after = page.next;
+            if page.items.into_iter().any(&mut is_enough) || after.is_none() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// Adds the parameters that have a value to a path, which may have some already.
+pub(crate) fn with_query<'a>(
+    path: &str,
+    parameters: impl IntoIterator<Item = (&'a str, Option<&'a str>)>,
+) -> String {
+    let (path, query) = path.split_once('?').unwrap_or((path, ""));
+    let mut query = form_urlencoded::Serializer::for_suffix(query.to_string(), 0);
+    query.extend_pairs(parameters.into_iter().filter_map(|(name, value)| Some((name, value?))));
+    format!("{path}?{}", query.finish())
+}
+
+/// Encodes a name as one part of a path.
+pub(crate) fn encoded(name: &str) -> String {
+    form_urlencoded::byte_serialize(name.as_bytes()).collect::<String>().replace('+', "%20")
+}
 
 /// Creates a client for these servers that sends the token in this file, if one is named.
 pub(crate) fn create(servers: Vec<String>, token_file: Option<&Path>) -> Result<ApiClient, Failure> {
@@ -48,18 +152,11 @@ impl From<RandomKeyError> for Failure {
     }
 }
 
-impl From<OutputError> for Failure {
-    fn from(error: OutputError) -> Self {
-        Self::error(error.to_string())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use axum::Router;
     use axum::http::StatusCode;
     use axum::routing::any;
-    use http_service::ApiRequest;
 
     use super::*;
 
@@ -81,7 +178,8 @@ mod tests {
             (server(422, invalid).await, Exit::Usage),
             (format!("http://{gone}"), Exit::Error),
         ] {
-            let error = ApiClient::new(vec![url]).unwrap().json(ApiRequest::get("/x")).await.unwrap_err();
+            let error =
+                ApiClient::new(vec![url]).unwrap().json::<()>(ApiRequest::get("/x")).await.unwrap_err();
             let failure = Failure::from(error);
             assert_eq!(failure.exit, exit, "{}", failure.message);
         }

@@ -39,29 +39,85 @@ pub(crate) mod wait;
 pub(crate) mod webhook;
 mod whole_output;
 
-use std::path::PathBuf;
+use clap::{Args, Subcommand};
 
-use http_service::ApiClient;
-
-use crate::cli::{ClientCommand, ClientFlags};
-use crate::client;
+use crate::client::{Client, ClientFlags};
 use crate::exit::Outcome;
 
-/// What all client subcommands need.
-pub(crate) struct Client {
-    pub(crate) api: ApiClient,
-    pub(crate) json: bool,
-    /// The file of the token that `api` sends.
-    pub(crate) token_file: Option<PathBuf>,
+/// Commands that send requests to a running cluster.
+#[derive(Debug, Subcommand)]
+pub(crate) enum ClientCommand {
+    /// Run a job, print its output and exit with its exit code
+    Run(submit::JobFlags),
+    /// Run a command as typed, in the current folder
+    Exec(exec::ExecFlags),
+    /// Submit a job and print its id
+    Submit(submit::SubmitFlags),
+    /// List jobs, newest first
+    Jobs(jobs::JobsFlags),
+    /// Show jobs with their attempts and the end of their output
+    Job(selection::SomeJobs),
+    /// Wait until jobs or batches have ended
+    Wait(wait::WaitFlags),
+    /// Cancel jobs
+    Cancel(jobs::ChangeFlags),
+    /// Run failed or cancelled jobs again, as new jobs
+    Retry(jobs::ChangeFlags),
+    /// Explain why a job waits, or why it runs on its node
+    Why(selection::OneJob),
+    /// Print the output of jobs
+    Output(job::OutputFlags),
+    /// List, show, retry or cancel batches: jobs submitted together
+    #[command(subcommand)]
+    Batch(batch::BatchCommand),
+    /// Run jobs at fixed times
+    #[command(subcommand)]
+    Schedule(schedule::ScheduleCommand),
+    /// Test a webhook: an address that is called when jobs end
+    #[command(subcommand)]
+    Webhook(webhook::WebhookCommand),
+    /// Show the leader, the nodes and the number of jobs by state
+    Status(StatusFlags),
+    /// List the nodes
+    Nodes,
+    /// Search the log lines of all nodes, or print the log of one
+    Logs(logs::LogsFlags),
+    /// Simulate a crash of a node that runs with --chaos
+    Stop(NodeName),
+    /// End a simulated crash
+    Resume(NodeName),
+    /// Give a node no new jobs; those that run there continue
+    Drain(NodeName),
+    /// Give a drained node jobs again
+    Undrain(NodeName),
+    /// Remove a node that left from the cluster
+    Forget(NodeName),
+    /// Transfer leadership to another node
+    Transfer(nodes::TransferFlags),
+    /// Publish a message to the subscribers of a node
+    Say(say::SayFlags),
+    /// Exit with 0 if the first node of --server is ready
+    Health,
+}
+
+/// What `status` shows.
+#[derive(Debug, Args)]
+pub(crate) struct StatusFlags {
+    /// Compare the data of all nodes; exit code 1 if it differs or a node does not answer
+    #[arg(long)]
+    pub(crate) verify: bool,
+}
+
+/// Names a node.
+#[derive(Debug, Args)]
+pub(crate) struct NodeName {
+    /// Name of the node, or `self` for the node that is asked
+    pub(crate) node: String,
 }
 
 /// Runs a client subcommand.
 pub(crate) async fn client(command: ClientCommand, common: ClientFlags) -> Outcome {
-    let client = Client {
-        api: client::create(common.server, common.token_file.as_deref())?,
-        json: common.json,
-        token_file: common.token_file,
-    };
+    let client = Client::new(common.server, common.token_file, common.json)?;
     match command {
         ClientCommand::Run(flags) => run::run(&client, &flags).await,
         ClientCommand::Exec(flags) => exec::run(&client, flags).await,
@@ -80,10 +136,14 @@ pub(crate) async fn client(command: ClientCommand, common: ClientFlags) -> Outco
         ClientCommand::Status(_) => status::run(&client).await,
         ClientCommand::Nodes => nodes::list(&client).await,
         ClientCommand::Logs(flags) => logs::run(&client, &flags).await,
-        ClientCommand::Stop(name) => nodes::stop(&client, &name.node).await,
-        ClientCommand::Resume(name) => nodes::resume(&client, &name.node).await,
-        ClientCommand::Drain(name) => nodes::drain(&client, &name.node).await,
-        ClientCommand::Undrain(name) => nodes::undrain(&client, &name.node).await,
+        ClientCommand::Stop(name) => nodes::change(&client, &name.node, "stop", "stopped").await,
+        ClientCommand::Resume(name) => nodes::change(&client, &name.node, "resume", "resumed").await,
+        ClientCommand::Drain(name) => {
+            nodes::change(&client, &name.node, "drain", "is drained: it gets no new jobs").await
+        }
+        ClientCommand::Undrain(name) => {
+            nodes::change(&client, &name.node, "undrain", "gets jobs again").await
+        }
         ClientCommand::Forget(name) => nodes::forget(&client, &name.node).await,
         ClientCommand::Transfer(flags) => nodes::transfer(&client, &flags).await,
         ClientCommand::Say(flags) => say::run(&client, &flags).await,

@@ -8,32 +8,25 @@ use std::io::{IsTerminal as _, Write as _};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use api_types::{DEMO_DONE_BEFORE_STOP, DEMO_JOBS as JOBS, Job, LogLine, NodeChange, Page, Receipt, Status};
 use clap::Args;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use http_service::{ApiClient, ApiRequest, PATIENCE, job};
-use protocol::JobId;
-use serde_json::{Value, json};
+use http_service::{ApiClient, ApiRequest, PATIENCE};
+use serde_json::json;
 use tokio::time::MissedTickBehavior;
 
-use crate::client::{self, new_key};
-use crate::commands::Client;
+use crate::client::{self, Client, new_key};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output;
 use crate::up::{self, UpFlags};
-use receipt::{Receipt, Record};
 
-/// Jobs of the demo, and how many have ended when the leader is stopped.
-const JOBS: usize = 40;
-const DONE_BEFORE_STOP: usize = 12;
 /// Interval between two jobs.
 const JOB_INTERVAL: Duration = Duration::from_millis(100);
 /// What each job does.
 const JOB_SECONDS: &str = "0.5";
 /// Time limit for the jobs, and for the record to be complete on all nodes.
 const END_TIMEOUT: Duration = Duration::from_secs(60);
-/// Facts in one answer.
-const PAGE_FACTS: u64 = 1_000;
 
 /// The cluster of the demo.
 #[derive(Debug, Args)]
@@ -73,11 +66,7 @@ impl Demo {
     fn of(servers: Vec<String>, token_file: Option<PathBuf>, json: bool) -> Result<Self, Failure> {
         let create = |servers| client::create(servers, token_file.as_deref());
         let nodes = servers.iter().map(|server| create(vec![server.clone()])).collect::<Result<_, _>>()?;
-        Ok(Self {
-            client: Client { api: create(servers)?, json, token_file: token_file.clone() },
-            nodes,
-            run: new_key()?,
-        })
+        Ok(Self { client: Client::new(servers, token_file, json)?, nodes, run: new_key()? })
     }
 
     fn say(&self, text: &str) -> Result<(), Failure> {
@@ -86,9 +75,9 @@ impl Demo {
 
     async fn run(&self) -> Outcome {
         let status = self.status().await?;
-        let leader = output::cell(&status, "/leader");
-        let first_fact = self.last_fact().await? + 1;
-        let nodes = status["nodes"].as_array().map_or(0, Vec::len);
+        let leader = output::cell(status.leader.as_ref());
+        let earlier = self.last_fact().await?;
+        let nodes = status.nodes.len();
         self.say(&format!(
             "{nodes} nodes are up, the leader is {leader}. Submitting {JOBS} jobs, ten a second."
         ))?;
@@ -96,16 +85,16 @@ impl Demo {
         // Also after an error, the cluster is left as it was.
         self.switch(&leader, "resume").await?;
         let accepted = accepted?;
-        let (record, names) = self.record(first_fact).await?;
-        let silent_ms = self.status().await?["leaders"][0]["silent_ms"].as_u64();
+        let (record, names) = self.record(earlier).await?;
+        let silent_ms = self.status().await?.leaders.first().and_then(|leader| leader.silent_ms);
         let receipt = Receipt::of(&accepted, &record, silent_ms);
         if self.client.json {
-            output::json(&receipt.json())?;
+            output::json(&receipt)?;
         } else {
             output::line(&format!("Result, from the records of {}:", names.join(", ")))?;
-            output::line(&format!("  {receipt}"))?;
+            output::line(&format!("  {}", receipt::text(&receipt)))?;
         }
-        match receipt.fault() {
+        match receipt::fault(&receipt) {
             Some(fault) => Err(Failure::error(fault)),
             None => {
                 self.say("To try it yourself: understudy up, then stop a node on the page Cluster.")?;
@@ -115,7 +104,7 @@ impl Demo {
     }
 
     /// Submits all jobs, stops the leader in between, and waits for the end of the jobs. Returns the ids that were acknowledged.
-    async fn run_jobs(&self, leader: &str) -> Result<Vec<JobId>, Failure> {
+    async fn run_jobs(&self, leader: &str) -> Result<Vec<String>, Failure> {
         let deadline = Instant::now() + END_TIMEOUT;
         let mut interval = tokio::time::interval(JOB_INTERVAL);
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -130,7 +119,7 @@ impl Demo {
                         submissions.push(self.submit(submitted));
                     }
                     let done = self.show_progress().await?;
-                    if done >= DONE_BEFORE_STOP && !has_stopped {
+                    if done >= DEMO_DONE_BEFORE_STOP && !has_stopped {
                         has_stopped = true;
                         self.end_progress();
                         self.say(&format!("{done} of {JOBS} done. Now {leader} is stopped, which simulates a crash."))?;
@@ -158,21 +147,20 @@ impl Demo {
         }
     }
 
-    async fn submit(&self, number: usize) -> Result<JobId, Failure> {
+    async fn submit(&self, number: usize) -> Result<String, Failure> {
         let labels = json!({"demo": self.run, "name": format!("demo {number}")});
         let body = json!({"class": "sleep", "payload": JOB_SECONDS, "labels": labels});
         let key = new_key()?;
         let request = ApiRequest::post("/api/v1/jobs", &key).body(&body).with_patience(PATIENCE);
-        let answer = self.client.api.json(request).await?;
-        job::id_of(&answer).ok_or_else(|| Failure::error("the answer to a new job has no id"))
+        Ok(self.client.api.json::<Job>(request).await?.id)
     }
 
     /// Draws a tile for each job if a person is looking. Returns how many have succeeded.
     async fn show_progress(&self) -> Result<usize, Failure> {
         let path = format!("/api/v1/jobs?label=demo={}&limit={JOBS}", self.run);
-        let page = self.client.api.json(ApiRequest::get(&path).with_patience(PATIENCE)).await?;
-        let jobs = page["items"].as_array().map(Vec::as_slice).unwrap_or_default();
-        let count = |state: &str| jobs.iter().filter(|job| job["state"] == state).count();
+        let Page::<Job> { items: jobs, .. } =
+            self.client.api.json(ApiRequest::get(&path).with_patience(PATIENCE)).await?;
+        let count = |state: &str| jobs.iter().filter(|job| job.state == state).count();
         let (done, running) = (count("succeeded"), count("running"));
         if std::io::stderr().is_terminal() && !self.client.json {
             let queued = jobs.len() - done - running;
@@ -190,16 +178,16 @@ impl Demo {
         }
     }
 
-    async fn status(&self) -> Result<Value, Failure> {
+    async fn status(&self) -> Result<Status, Failure> {
         Ok(self.client.api.json(ApiRequest::get("/api/v1/status").with_patience(PATIENCE)).await?)
     }
 
     /// Who leads after `former`, in words. `None`: nobody yet.
     async fn successor(&self, former: &str) -> Option<String> {
         let status = self.status().await.ok()?;
-        let leader = status["leaders"].get(0).filter(|leader| leader["name"] != former)?;
-        let name = output::cell(leader, "/name");
-        Some(match leader["silent_ms"].as_u64() {
+        let leader = status.leaders.first().filter(|leader| leader.name != former)?;
+        let name = output::safe(&leader.name);
+        Some(match leader.silent_ms {
             Some(silent_ms) => format!("{name} is the leader after {}.", receipt::seconds(silent_ms)),
             None => format!("{name} is the leader."),
         })
@@ -207,43 +195,38 @@ impl Demo {
 
     /// Stops or resumes a node.
     async fn switch(&self, node: &str, verb: &str) -> Result<(), Failure> {
-        let (path, key) = (format!("/api/v1/nodes/{node}/{verb}"), new_key()?);
-        self.client.api.json(ApiRequest::post(&path, &key).with_patience(PATIENCE)).await?;
-        Ok(())
+        self.client.post::<NodeChange>(&format!("/api/v1/nodes/{node}/{verb}")).await.map(drop)
     }
 
     /// Number of the newest fact that any node knows.
     async fn last_fact(&self) -> Result<u64, Failure> {
         let mut last = 0;
         for node in &self.nodes {
-            last = last.max(Record::read(node, u64::MAX - 1, 1).await?.last);
+            last = last.max(receipt::read(node, u64::MAX - 1).await?.0);
         }
         Ok(last)
     }
 
-    /// The facts from this number on, which all nodes must have alike. Also the names of the nodes.
-    async fn record(&self, first: u64) -> Result<(Vec<Value>, Vec<String>), Failure> {
+    /// The facts after this number, which all nodes must have alike. Also the names of the nodes.
+    async fn record(&self, after: u64) -> Result<(Vec<LogLine>, Vec<String>), Failure> {
         let last = self.last_fact().await?;
         let deadline = Instant::now() + END_TIMEOUT;
-        let (mut common, mut names): (Option<Vec<Value>>, Vec<String>) = (None, Vec::new());
+        let (mut common, mut names): (Option<Vec<LogLine>>, Vec<String>) = (None, Vec::new());
         for node in &self.nodes {
             let facts = loop {
-                match Record::read_all(node, first, last, PAGE_FACTS).await {
-                    Ok(Some(facts)) => break facts,
-                    result if Instant::now() >= deadline => {
-                        let why = result
-                            .err()
-                            .map_or_else(|| "facts are missing".to_string(), |failure| failure.message);
+                match receipt::read_all(node, after, last).await {
+                    Ok(facts) => break facts,
+                    Err(Failure { message, .. }) if Instant::now() >= deadline => {
                         return Err(Failure::error(format!(
-                            "reading the record on {}: {why}",
+                            "reading the record on {}: {message}",
                             node.server()
                         )));
                     }
                     _ => tokio::time::sleep(JOB_INTERVAL).await,
                 }
             };
-            let status = node.json(ApiRequest::get("/api/v1/status").with_patience(PATIENCE)).await?;
-            names.push(output::cell(&status, "/node"));
+            let status: Status = node.json(ApiRequest::get("/api/v1/status").with_patience(PATIENCE)).await?;
+            names.push(output::safe(&status.node));
             if common.get_or_insert_with(|| facts.clone()) != &facts {
                 return Err(Failure::error(format!(
                     "the record on {} differs from that on {}",

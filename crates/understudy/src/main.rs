@@ -25,12 +25,14 @@ mod exit;
 mod local_disk;
 mod output;
 mod settings;
+mod similar_names;
 mod up;
 
 use std::process::ExitCode;
 
 use crate::exit::{Exit, Failure, Outcome};
-use cli::{Cli, ClientFlags, Command};
+use cli::{Cli, Command};
+use client::ClientFlags;
 
 // mimalloc replaces `malloc` in the whole program, including SQLite and libzmq. Many threads allocate and free batches of many
 // sizes, for which the system's allocator uses much processor time: it asks the kernel again for each large one. As a

@@ -1,12 +1,13 @@
 //! Output of the command line: data to standard output, messages to standard error.
 
+use std::fmt::Display;
 use std::io::{self, ErrorKind, IsTerminal as _, Write as _};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use serde_json::Value;
+use serde::Serialize;
 
 pub(crate) use http_service::safe;
 
@@ -45,8 +46,8 @@ pub(crate) fn error_bytes(data: &[u8]) -> Result<(), Failure> {
 }
 
 /// Writes an indented JSON value.
-pub(crate) fn json(value: &Value) -> Result<(), Failure> {
-    line(&format!("{value:#}"))
+pub(crate) fn json(value: &impl Serialize) -> Result<(), Failure> {
+    line(&format!("{:#}", api_types::to_json(value)))
 }
 
 /// Prints a message for the user to standard error. Write errors are ignored.
@@ -55,10 +56,10 @@ pub(crate) fn print_notice(text: &str) {
 }
 
 /// Writes a single answer as it is, and several as a list.
-pub(crate) fn json_of(mut answers: Vec<Value>, is_one: bool) -> Result<(), Failure> {
-    match answers.pop() {
-        Some(answer) if is_one => json(&answer),
-        last => json(&answers.into_iter().chain(last).collect()),
+pub(crate) fn json_of<T: Serialize>(answers: &[T], is_one: bool) -> Result<(), Failure> {
+    match answers {
+        [answer] if is_one => json(answer),
+        _ => json(&answers),
     }
 }
 
@@ -145,23 +146,35 @@ pub(crate) fn duration(time: Duration) -> String {
     }
 }
 
-/// A time of the answer in the local time zone. Any other value is returned unchanged.
-pub(crate) fn local_time(value: &Value, pointer: &str) -> String {
-    let time = value.pointer(pointer).and_then(Value::as_str).and_then(|text| text.parse::<Timestamp>().ok());
-    match time {
+/// A time of an answer in the local time zone, or `-`.
+pub(crate) fn local_time(time: Option<&String>) -> String {
+    match time.and_then(|text| text.parse::<Timestamp>().ok()) {
         Some(time) => time.to_zoned_datetime(TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S %Z").to_string(),
-        None => cell(value, pointer),
+        None => cell(time),
     }
 }
 
-/// A field of an answer as text. A missing field or null becomes `-`, and control characters are escaped for the terminal.
-pub(crate) fn cell(value: &Value, pointer: &str) -> String {
-    match value.pointer(pointer) {
-        None | Some(Value::Null) => "-".to_string(),
-        Some(Value::String(text)) => safe(text),
-        Some(Value::Bool(flag)) => if *flag { "yes" } else { "no" }.to_string(),
-        Some(other) => safe(&other.to_string()),
-    }
+/// A field of an answer as text, or `-`. Control characters are escaped for the terminal.
+pub(crate) fn cell(value: Option<impl Display>) -> String {
+    value.map_or_else(|| "-".to_string(), |value| safe(&value.to_string()))
+}
+
+/// A row of a table, of which each cell is escaped for the terminal.
+macro_rules! row {
+    ($($cell:expr),* $(,)?) => { vec![$($crate::output::safe(&$cell.to_string())),*] };
+}
+pub(crate) use row;
+
+/// Writes names and values in two columns, without the values that are missing.
+pub(crate) fn details(rows: impl IntoIterator<Item = (&'static str, String)>) -> Result<(), Failure> {
+    let given = rows.into_iter().filter(|(_, text)| !matches!(text.as_str(), "-" | ""));
+    table(&given.map(|(name, text)| row![name, text]).collect::<Vec<_>>())
+}
+
+/// Says how a list goes on, if it does.
+pub(crate) fn next_page(next: Option<&String>) -> Result<(), Failure> {
+    next.inspect(|next| print_notice(&format!("next page: --after {}", safe(next))));
+    Ok(())
 }
 
 /// Quotes a word for a POSIX shell.
@@ -187,13 +200,11 @@ mod tests {
 
     #[test]
     fn text_from_others_cannot_drive_the_terminal() {
-        let value = serde_json::json!({"name": "a\u{1b}[2Jb\n", "n": 3, "none": null, "flag": true});
-        assert_eq!(cell(&value, "/name"), "a\\u{1b}[2Jb\\n");
         assert_eq!(
-            (cell(&value, "/n"), cell(&value, "/none"), cell(&value, "/x")),
-            ("3".into(), "-".into(), "-".into())
+            [cell(Some("a\u{1b}[2Jb\n")), cell(Some(3)), cell(None::<u8>)],
+            ["a\\u{1b}[2Jb\\n", "3", "-"]
         );
-        assert_eq!(cell(&value, "/flag"), "yes");
+        assert_eq!(row!["a\u{1b}", 3], ["a\\u{1b}", "3"]);
     }
 
     #[test]

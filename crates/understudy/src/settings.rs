@@ -16,6 +16,7 @@ mod webhooks;
 
 use std::path::Path;
 
+use self::recodex::BrokerFile;
 use figment::Figment;
 use figment::error::Kind;
 use figment::providers::{Format as _, Serialized, Toml};
@@ -23,9 +24,8 @@ use node::settings::RecodexSettings;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use self::recodex::BrokerFile;
-use crate::cli;
 use crate::exit::Failure;
+use crate::similar_names;
 
 pub(crate) use self::check::{host_and_port, host_name, is_loopback};
 pub(crate) use self::client_web::{ClientWebFlags, ClientWebSettings};
@@ -151,7 +151,7 @@ fn error_text(error: &figment::Error, file: Option<&Path>) -> String {
             if file::is_unsupported(&key) {
                 return format!("{prefix}setting {key} is not supported by this version yet");
             }
-            format!("{prefix}setting {key} is unknown: {}", cli::hint(name, known.iter().copied()))
+            format!("{prefix}setting {key} is unknown: {}", similar_names::hint(name, known.iter().copied()))
         }
         kind if error.path.is_empty() => format!("{prefix}{kind}"),
         kind => format!("{prefix}setting {}: {kind}", error.path.join(".")),
@@ -171,7 +171,7 @@ fn refuse_unknown_variables(names: impl Iterator<Item = String>) -> Result<(), F
         if !name.starts_with("UNDERSTUDY_") || known.contains(&name) {
             continue;
         }
-        if let Some(near) = cli::nearest(&name, known.iter().map(String::as_str)) {
+        if let Some(near) = similar_names::nearest(&name, known.iter().map(String::as_str)) {
             return Err(Failure::usage(format!(
                 "environment variable {name} is unknown: did you mean {near}?"
             )));

@@ -63,7 +63,13 @@ async fn a_cluster_gets_a_newer_program_node_by_node_and_loses_no_job() {
             .await;
     }
     let ended = cluster.client(2).run(&noted()).await;
-    assert_eq!((&ended["state"], &ended["note"]), (&"succeeded".into(), &"newer".into()), "{ended}");
+    let path = format!("/api/v1/jobs/{}/fields", ended["id"].as_str().expect("an id"));
+    let (_, fields) = cluster.get(2, &path).await.expect("an answer");
+    assert_eq!(
+        (&ended["state"], &fields["note"]),
+        (&"succeeded".into(), &"newer".into()),
+        "{ended} {fields}"
+    );
     load.goes_on(20).await;
     assert!(load.all_succeeded_once().await >= 100);
 

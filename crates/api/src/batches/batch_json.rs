@@ -3,74 +3,43 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use api_types::{Batch, FinalJob};
 use master::Ledger;
 use node::NodeView;
 use protocol::{BatchRecord, JobState, text_of_time};
-use serde::Serialize;
 use system::clock::wall_ms;
 
-/// A batch.
-#[derive(Debug, Serialize)]
-pub(super) struct BatchJson {
-    id: String,
-    name: String,
-    /// `running` until all jobs have ended.
-    state: &'static str,
-    round: u32,
-    /// Number of items.
-    total: u32,
-    /// Ended items, from 0 to 1.
-    progress: f64,
-    /// The items by the state of their newest job.
-    counts: BTreeMap<&'static str, u32>,
-    #[serde(rename = "final")]
-    final_job: Option<FinalJobJson>,
-    submitted_at: String,
-    /// When the current round began.
-    started_at: String,
-    finished_at: Option<String>,
-    /// Duration of the current round so far.
-    elapsed_ms: u64,
-}
-
-#[derive(Debug, Serialize)]
-struct FinalJobJson {
-    id: String,
-    on: &'static str,
-    state: &'static str,
-}
-
 /// Converts batches. Open jobs are counted one by one, which can take long, so it runs on a thread for blocking work.
-pub(super) async fn of_all(view: NodeView, records: Vec<Arc<BatchRecord>>) -> Vec<BatchJson> {
+pub(super) async fn of_all(view: NodeView, records: Vec<Arc<BatchRecord>>) -> Vec<Batch> {
     let convert = move || records.iter().map(|record| of(&view.ledger, record, wall_ms())).collect();
     tokio::task::spawn_blocking(convert).await.unwrap_or_default()
 }
 
-fn of(ledger: &Ledger, record: &BatchRecord, now_ms: u64) -> BatchJson {
+fn of(ledger: &Ledger, record: &BatchRecord, now_ms: u64) -> Batch {
     let counts = record.counts;
-    let mut by_state: BTreeMap<&'static str, u32> =
-        JobState::ALL.into_iter().map(|state| (state.name(), 0)).collect();
+    let mut by_state: BTreeMap<String, u32> =
+        JobState::ALL.into_iter().map(|state| (state.name().to_string(), 0)).collect();
     let ended = [
         (JobState::Succeeded, counts.succeeded),
         (JobState::Failed, counts.failed),
         (JobState::Cancelled, counts.cancelled),
     ];
-    by_state.extend(ended.map(|(state, jobs)| (state.name(), jobs)));
+    by_state.extend(ended.map(|(state, jobs)| (state.name().to_string(), jobs)));
     let final_id = record.final_job.map(|last| last.job);
     let items = record.newest_jobs().filter(|job| counts.open > 0 && Some(*job) != final_id);
     for state in items.filter_map(|job| ledger.state(job)).filter(|state| !state.is_terminal()) {
-        *by_state.entry(state.name()).or_default() += 1;
+        *by_state.entry(state.name().to_string()).or_default() += 1;
     }
-    let final_job = record.final_job.map(|last| FinalJobJson {
+    let final_job = record.final_job.map(|last| FinalJob {
         id: last.job.to_string(),
-        on: last.on.name(),
-        state: last.end.or_else(|| ledger.state(last.job)).unwrap_or(JobState::Blocked).name(),
+        on: last.on.name().to_string(),
+        state: last.end.or_else(|| ledger.state(last.job)).unwrap_or(JobState::Blocked).name().to_string(),
     });
     let total = counts.items();
-    BatchJson {
+    Batch {
         id: record.id.to_string(),
         name: record.name.clone(),
-        state: record.end().unwrap_or(JobState::Running).name(),
+        state: record.end().unwrap_or(JobState::Running).name().to_string(),
         round: record.round,
         total,
         progress: share(total - counts.open, total),

@@ -4,10 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use api_types::AcceptedBatch;
 use axum::body::Body;
-use axum::extract::{Path, State};
-use axum::http::{HeaderMap, Uri};
-use axum::response::Response;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use http_service::{Problem, ProblemKind};
 use node::NodeView;
@@ -18,24 +16,18 @@ use protocol::{
 use serde_json::json;
 
 use super::{check_level, known};
-use crate::batch::{BatchReply, reply, response};
+use crate::batch::reply;
+use crate::call::Call;
 use crate::context::ApiContext;
 use crate::limits::{BATCH_READS, CONFIRM_PATIENCE};
-use crate::params::{self, QueryParams};
+use crate::response::Reply;
 use crate::retry::{client_fields, retry_spec};
-use crate::{parents, problem};
+use crate::{parents, problem, response};
 
-pub(crate) async fn retry(
-    State(context): State<ApiContext>,
-    Path(id): Path<String>,
-    uri: Uri,
-    headers: HeaderMap,
-    body: Body,
-) -> Result<Response, Problem> {
-    let id = params::job_id(&id)?;
-    QueryParams::read(&uri, &[])?;
-    let key = params::idempotency_key(&headers)?;
-    let fields = client_fields(&headers, body).await?;
+pub(crate) async fn retry(context: ApiContext, call: Call, body: Body) -> Reply {
+    let id = call.id()?;
+    let key = call.key()?;
+    let fields = client_fields(call.headers(), body).await?;
     check_level(&context).await?;
     let Some(view) = context.confirmed_view(CONFIRM_PATIENCE).await else {
         let detail =
@@ -72,11 +64,11 @@ pub(crate) async fn retry(
         return Err(problem::outcome_unknown(Some(id)));
     }
     let reply = reply(Some(id), (first, jobs as usize), has_final);
-    Ok(response(&BatchReply { round: Some(record.round + 1), ..reply }, replayed))
+    Ok(response::created(response::json(&AcceptedBatch { round: Some(record.round + 1), ..reply }), replayed))
 }
 
 /// Answers a request whose idempotency key is known: `first` is the first job that it made.
-fn repeated(record: &BatchRecord, first: JobId, is_same: bool) -> Result<Response, Problem> {
+fn repeated(record: &BatchRecord, first: JobId, is_same: bool) -> Reply {
     if !is_same {
         return Err(problem::refused(Refusal::KeyReused { job: first }, None));
     }
@@ -88,7 +80,7 @@ fn repeated(record: &BatchRecord, first: JobId, is_same: bool) -> Result<Respons
     let is_final = |job: JobId| record.final_job.is_some_and(|last| last.job == job);
     let has_final = first.following(jobs as usize).any(is_final);
     let reply = reply(Some(record.id), (first, jobs as usize), has_final);
-    Ok(response(&BatchReply { round: Some(record.round), ..reply }, true))
+    Ok(response::created(response::json(&AcceptedBatch { round: Some(record.round), ..reply }), true))
 }
 
 /// Copies the old jobs for the next round. `first` is the id of the first new one.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use calendar::{Cron, Zone, split_zone};
 use protocol::limits::SCHEDULE_NAME_BYTES;
-use protocol::submit::{self, FieldError, nearest};
+use protocol::submit::{self, FieldError, suggestion};
 use protocol::{CatchUp, JobSpec, Overlap, ScheduleSpec, StartTime};
 use serde_json::{Map, Value};
 
@@ -18,8 +18,7 @@ pub(super) fn parse(
 ) -> Result<ScheduleSpec, Vec<FieldError>> {
     let mut reader = Reader { fields, errors: Vec::new() };
     for name in fields.keys().filter(|name| !FIELDS.contains(&name.as_str())) {
-        let meant =
-            nearest(name, FIELDS).map_or_else(String::new, |known| format!("; did you mean {known}?"));
+        let meant = suggestion(name, FIELDS);
         let in_job = ["class", "payload", "args", "env", "webhook"].contains(&name.as_str());
         let hint = if in_job { "; it belongs in job".to_string() } else { meant };
         reader.add_error(name, format!("is no field of a schedule{hint}"), None);

@@ -1,11 +1,10 @@
 //! JSON of schedules.
 
+use api_types as api;
 use calendar::{Cron, Zone};
 use node::NodeView;
 use protocol::submit::fields_of;
 use protocol::{JobId, RecentSlot, Schedule, SlotOutcome, text_of_time};
-use serde::Serialize;
-use serde_json::{Map, Value};
 use system::clock::wall_ms;
 
 use crate::context::ApiContext;
@@ -13,78 +12,27 @@ use crate::context::ApiContext;
 /// Number of future slots that are shown.
 const NEXT_SLOTS: usize = 5;
 
-/// A schedule.
-#[derive(Debug, Serialize)]
-pub(super) struct ScheduleJson {
-    name: String,
-    cron: String,
-    timezone: String,
-    overlap: &'static str,
-    catch_up: &'static str,
-    paused: bool,
-    /// The next slots. None while it is paused.
-    next: Vec<NextSlotJson>,
-    last_job: Option<LastJobJson>,
-    /// Number of slots that passed without a job because none could be made.
-    missed: u64,
-    /// The newest slots, newest first. Absent in lists.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    recent: Option<Vec<RecentSlotJson>>,
-    /// The job as it is submitted. Absent in lists.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    job: Option<Map<String, Value>>,
-}
-
-#[derive(Debug, Serialize)]
-struct NextSlotJson {
-    time: String,
-    /// The time in the schedule's zone, for people.
-    local: String,
-    /// What a change of the clocks does to it.
-    note: Option<String>,
-}
-
-#[derive(Debug, Serialize)]
-struct LastJobJson {
-    id: String,
-    /// Absent if no node knows the job any more.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    state: Option<&'static str>,
-    finished_at: Option<String>,
-}
-
-#[derive(Debug, PartialEq, Eq, Serialize)]
-struct RecentSlotJson {
-    time: String,
-    local: String,
-    job: Option<String>,
-    /// Why there is no job, in a word. For a job made by hand, that.
-    reason: Option<&'static str>,
-    /// The same in a sentence.
-    text: Option<String>,
-}
-
 /// A schedule with everything.
-pub(super) async fn whole(context: &ApiContext, view: &NodeView, schedule: &Schedule) -> ScheduleJson {
+pub(super) async fn whole(context: &ApiContext, view: &NodeView, schedule: &Schedule) -> api::Schedule {
     let zone = zone_of(schedule);
     let recent = schedule.recent.iter().rev().map(|slot| recent_slot(slot, &zone)).collect();
     let job = Some(fields_of(&schedule.spec.job));
-    ScheduleJson { recent: Some(recent), job, ..listed(context, view, schedule).await }
+    api::Schedule { recent: Some(recent), job, ..listed(context, view, schedule).await }
 }
 
 /// A schedule as in a list.
-pub(super) async fn listed(context: &ApiContext, view: &NodeView, schedule: &Schedule) -> ScheduleJson {
+pub(super) async fn listed(context: &ApiContext, view: &NodeView, schedule: &Schedule) -> api::Schedule {
     let spec = &schedule.spec;
     let last_job = match schedule.last_job {
         Some(job) => Some(last_job(context, view, job).await),
         None => None,
     };
-    ScheduleJson {
+    api::Schedule {
         name: spec.name.clone(),
         cron: spec.cron.clone(),
         timezone: spec.timezone.clone(),
-        overlap: spec.overlap.name(),
-        catch_up: spec.catch_up.name(),
+        overlap: spec.overlap.name().into(),
+        catch_up: spec.catch_up.name().into(),
         paused: schedule.paused,
         next: if schedule.paused { Vec::new() } else { next_slots(schedule, wall_ms()) },
         last_job,
@@ -94,12 +42,12 @@ pub(super) async fn listed(context: &ApiContext, view: &NodeView, schedule: &Sch
     }
 }
 
-async fn last_job(context: &ApiContext, view: &NodeView, id: JobId) -> LastJobJson {
+async fn last_job(context: &ApiContext, view: &NodeView, id: JobId) -> api::LastJob {
     let job = context.job(view, id).await.ok().flatten();
     let finished_ms = job.as_ref().and_then(|job| job.finished_wall_ms);
-    LastJobJson {
+    api::LastJob {
         id: id.to_string(),
-        state: job.map(|job| job.state.name()),
+        state: job.map(|job| job.state.name().into()),
         finished_at: finished_ms.map(text_of_time),
     }
 }
@@ -109,11 +57,11 @@ fn zone_of(schedule: &Schedule) -> Zone {
     schedule.spec.timezone.parse().unwrap_or_else(|_| Zone::utc())
 }
 
-fn next_slots(schedule: &Schedule, now_ms: u64) -> Vec<NextSlotJson> {
+fn next_slots(schedule: &Schedule, now_ms: u64) -> Vec<api::NextSlot> {
     let Ok(cron) = schedule.spec.cron.parse::<Cron>() else { return Vec::new() };
     let zone = zone_of(schedule);
     let slots = cron.slots(&zone, now_ms.max(schedule.settled_ms)).take(NEXT_SLOTS);
-    let shown = slots.map(|slot| NextSlotJson {
+    let shown = slots.map(|slot| api::NextSlot {
         time: text_of_time(slot.at_ms),
         local: zone.format(slot.at_ms),
         note: slot.note.map(|note| note.to_string()),
@@ -121,7 +69,7 @@ fn next_slots(schedule: &Schedule, now_ms: u64) -> Vec<NextSlotJson> {
     shown.collect()
 }
 
-fn recent_slot(slot: &RecentSlot, zone: &Zone) -> RecentSlotJson {
+fn recent_slot(slot: &RecentSlot, zone: &Zone) -> api::RecentSlot {
     let (reason, text) = match slot.outcome {
         SlotOutcome::Job(_) => (None, None),
         SlotOutcome::ByHand(_) => (Some("by-hand"), Some("started by hand".to_string())),
@@ -135,11 +83,11 @@ fn recent_slot(slot: &RecentSlot, zone: &Zone) -> RecentSlotJson {
             (Some("missed"), Some(format!("{slots} times passed before, when no job could be made")))
         }
     };
-    RecentSlotJson {
+    api::RecentSlot {
         time: text_of_time(slot.at_ms),
         local: zone.format(slot.at_ms),
         job: slot.outcome.job().map(|job| job.to_string()),
-        reason,
+        reason: reason.map(String::from),
         text,
     }
 }

@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use http_service::job;
+use api_types::JobFields;
 use lapin::BasicProperties;
 use lapin::message::Delivery;
 use lapin::options::{BasicAckOptions, BasicRejectOptions};
 use lapin::types::ShortString;
-use serde_json::{Map, Value, json};
 
 use super::AmqpSettings;
 use super::keys::{JobKey, ReturnedKeys, id_of};
@@ -69,24 +68,20 @@ impl MessageHandler {
     }
 
     async fn run_job(&self, delivery: &Delivery, key: &str) -> (MessageResult, Vec<u8>) {
-        let mut labels = json!({"queue": self.queue});
-        if let Some(id) = id_of(delivery).filter(|id| !id.contains('\0')) {
-            labels["message"] = json!(id);
-        }
-        let mut body = Map::new();
-        body.insert("class".into(), json!(self.class));
-        body.insert("labels".into(), labels);
+        let mut job = JobFields::new(&self.class, delivery.data.clone());
+        job.labels.insert("queue".into(), self.queue.clone());
+        job.labels
+            .extend(id_of(delivery).filter(|id| !id.contains('\0')).map(|id| ("message".into(), id.into())));
         // If a signal ended the consumer, the job is retried as after any other failure.
-        body.insert("retry".into(), json!({"on": ["exit", "signal", "timeout"]}));
-        job::put_payload(&mut body, delivery.data.clone());
-        let mut ended = self.jobs.run(key, &Value::Object(body.clone())).await;
+        job.retry.on = Some(["exit", "signal", "timeout"].map(String::from).into());
+        let mut ended = self.jobs.run(key, &job).await;
         if ended.as_ref().is_err_and(|refused| refused.name == "key-reused") {
             // An earlier version may have submitted this key without a `retry` field.
-            body.remove("retry");
-            ended = self.jobs.run(key, &Value::Object(body)).await;
+            job.retry.on = None;
+            ended = self.jobs.run(key, &job).await;
         }
         match ended {
-            Ok(job) => (MessageResult::of(&job), job::output_of(&job).unwrap_or_default()),
+            Ok(job) => (MessageResult::of(&job), job.output().unwrap_or_default()),
             Err(JobRefused { name, text }) => (MessageResult::refused(&name, &text), Vec::new()),
         }
     }

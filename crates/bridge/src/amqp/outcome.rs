@@ -1,8 +1,8 @@
 //! The outcome of a message's job, and how replies and dead letters report it.
 
+use api_types::Job;
 use lapin::BasicProperties;
 use lapin::types::{AMQPValue, FieldTable, LongString, ShortString};
-use serde_json::Value;
 
 /// Longest text in a header, in bytes.
 const HEADER_BYTES: usize = 1_024;
@@ -21,14 +21,14 @@ impl MessageResult {
         self.state == "succeeded"
     }
 
-    pub(super) fn of(job: &Value) -> Self {
-        let text = |value: &Value| value.as_str().map(ToString::to_string);
+    pub(super) fn of(job: &Job) -> Self {
+        let result = job.result.as_ref();
         Self {
-            state: text(&job["state"]).unwrap_or_default(),
-            job: text(&job["id"]),
-            reason: text(&job["reason"]),
-            exit_code: job["result"]["exit_code"].as_i64(),
-            error: text(&job["result"]["error"]),
+            state: job.state.clone(),
+            job: Some(job.id.clone()),
+            reason: job.reason.clone(),
+            exit_code: result.and_then(|result| result.exit_code).map(i64::from),
+            error: result.and_then(|result| result.error.clone()),
         }
     }
 
@@ -135,7 +135,8 @@ mod tests {
         let properties = BasicProperties::default().with_headers(own_headers).with_message_id("17".into());
         let properties = properties.with_timestamp(5).with_priority(3).with_type("order".into());
         let message = properties.clone().with_expiration("9000".into()).with_user_id("somebody".into());
-        let dead_letter = MessageResult::of(&job).dead_letter_properties(&message);
+        let dead_letter =
+            MessageResult::of(&serde_json::from_value(job).unwrap()).dead_letter_properties(&message);
         let table = dead_letter.headers().clone().unwrap();
         assert_eq!(dead_letter, properties.with_headers(table), "all else is as it was");
         let headers = dead_letter.headers().clone().unwrap();

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::Status;
 use http_service::ApiRequest;
-use serde_json::Value;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -36,13 +36,10 @@ pub(super) fn watch(
 }
 
 /// Counts the slots of live, not draining nodes that serve this class.
-fn slots_for_class(status: &Value, class: &str) -> usize {
-    let nodes = status["nodes"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let serves_class = |node: &&Value| {
-        let classes = node["classes"].as_array().map(Vec::as_slice).unwrap_or_default();
-        node["alive"] == true && node["draining"] != true && classes.iter().any(|served| served == class)
-    };
-    nodes.iter().filter(serves_class).filter_map(|node| node["slots"].as_u64()).sum::<u64>() as usize
+fn slots_for_class(status: &Status, class: &str) -> usize {
+    let serving =
+        status.nodes.iter().filter(|node| node.alive && !node.draining && node.classes.contains(class));
+    serving.map(|node| node.slots as usize).sum()
 }
 
 #[cfg(test)]
@@ -61,7 +58,7 @@ mod tests {
             node(true, true, "C", 32),
             node(true, false, "C", 64),
         ];
-        assert_eq!(slots_for_class(&json!({"nodes": nodes}), "C"), 68);
-        assert_eq!(slots_for_class(&json!({}), "C"), 0);
+        assert_eq!(slots_for_class(&serde_json::from_value(json!({"nodes": nodes})).unwrap(), "C"), 68);
+        assert_eq!(slots_for_class(&Status::default(), "C"), 0);
     }
 }

@@ -1,7 +1,7 @@
 //! Runs the job of a task and converts its end to an answer.
 
-use http_service::{ApiClient, job};
-use serde_json::{Map, Value, json};
+use api_types::{Job, JobFields};
+use http_service::ApiClient;
 
 use super::template::Template;
 use crate::jobs::{JobRefused, JobRunner, LogFn};
@@ -23,13 +23,10 @@ impl TaskRunner {
     /// Returns the output of the task's job, or `ERROR reason`. Has no time limit.
     pub(super) async fn answer(&self, task: &[u8]) -> Vec<u8> {
         let Some(payload) = self.template.fill(task) else { return b"ERROR too-large".to_vec() };
-        let mut body = Map::new();
-        body.insert("class".into(), json!(self.class));
-        job::put_payload(&mut body, payload);
         let Ok(key) = http_service::new_key().inspect_err(|error| (self.log)(&error.to_string())) else {
             return b"ERROR key".to_vec();
         };
-        match self.jobs.run(&key, &Value::Object(body)).await {
+        match self.jobs.run(&key, &JobFields::new(&self.class, payload)).await {
             Ok(ended) => answer_of(&ended),
             Err(JobRefused { name, .. }) => format!("ERROR {name}").into_bytes(),
         }
@@ -37,12 +34,12 @@ impl TaskRunner {
 }
 
 /// The answer for an ended job.
-fn answer_of(job: &Value) -> Vec<u8> {
-    if job["state"] != "succeeded" {
-        let reason = job["reason"].as_str().filter(|reason| !reason.is_empty());
-        return format!("ERROR {}", reason.or(job["state"].as_str()).unwrap_or("failed")).into_bytes();
+fn answer_of(job: &Job) -> Vec<u8> {
+    if !job.has_succeeded() {
+        let reason = job.reason.as_ref().filter(|reason| !reason.is_empty());
+        return format!("ERROR {}", reason.unwrap_or(&job.state)).into_bytes();
     }
-    job::output_of(job).unwrap_or_else(|_| b"ERROR bad-answer".to_vec())
+    job.output().unwrap_or_else(|_| b"ERROR bad-answer".to_vec())
 }
 
 #[cfg(test)]

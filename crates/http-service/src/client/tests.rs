@@ -42,7 +42,7 @@ async fn the_next_server_is_asked_under_the_same_key_and_stays_preferred() {
     let (stopped, first_keys) = server(&[(503, STOPPED)]).await;
     let (good, keys) = server(&[(201, r#"{"id":"x"}"#)]).await;
     let api = ApiClient::new(vec![closed_address().await, stopped, good.clone()]).unwrap();
-    let answer = api.json(ApiRequest::post("/api/v1/jobs", "k1")).await.unwrap();
+    let answer = api.json::<Value>(ApiRequest::post("/api/v1/jobs", "k1")).await.unwrap();
     assert_eq!(answer["id"], "x");
     assert_eq!(
         (first_keys.lock().unwrap().as_slice(), keys.lock().unwrap().as_slice()),
@@ -56,9 +56,9 @@ async fn a_node_that_is_cut_off_from_the_leader_stands_for_itself_alone() {
     let (cut_off, _) = server(&[(503, NO_QUORUM)]).await;
     let (good, _) = server(&[(201, r#"{"id":"x"}"#)]).await;
     let api = ApiClient::new(vec![cut_off.clone(), good]).unwrap();
-    assert_eq!(api.json(ApiRequest::post("/api/v1/jobs", "k3")).await.unwrap()["id"], "x");
+    assert_eq!(api.json::<Value>(ApiRequest::post("/api/v1/jobs", "k3")).await.unwrap()["id"], "x");
     let alone = ApiClient::new(vec![cut_off, closed_address().await]).unwrap();
-    let error = alone.json(ApiRequest::get("/x")).await.unwrap_err();
+    let error = alone.json::<Value>(ApiRequest::get("/x")).await.unwrap_err();
     assert!(error.to_string().contains("no leader"), "{error}");
 }
 
@@ -66,7 +66,9 @@ async fn a_node_that_is_cut_off_from_the_leader_stands_for_itself_alone() {
 async fn a_patient_request_outlives_a_lost_quorum_and_keeps_its_key() {
     let (at, keys) = server(&[(503, NO_QUORUM), (503, NO_QUORUM), (201, "{}")]).await;
     let api = ApiClient::new(vec![at]).unwrap();
-    api.json(ApiRequest::post("/api/v1/jobs", "k2").with_patience(Duration::from_secs(20))).await.unwrap();
+    api.json::<Value>(ApiRequest::post("/api/v1/jobs", "k2").with_patience(Duration::from_secs(20)))
+        .await
+        .unwrap();
     assert_eq!(*keys.lock().unwrap(), ["k2", "k2", "k2"]);
 }
 
@@ -77,12 +79,12 @@ async fn a_request_that_is_repeated_says_once_what_the_node_answered() {
     let (at, _) = server(&[(503, DISK), (503, DISK), (503, DISK), (201, "{}"), (503, DISK)]).await;
     let api = ApiClient::new(vec![at.clone()]).unwrap();
     let api = api.with_notice(|text| NOTICES.lock().unwrap().push(text.to_string()));
-    api.json(ApiRequest::post("/api/v1/jobs", "k4").with_patience(PATIENCE)).await.unwrap();
+    api.json::<Value>(ApiRequest::post("/api/v1/jobs", "k4").with_patience(PATIENCE)).await.unwrap();
     let notices = NOTICES.lock().unwrap().clone();
     // On a slow machine the first answer may be late, which is told too.
     let told: Vec<&String> = notices.iter().skip_while(|text| text.starts_with("no node")).collect();
     assert_eq!(told, [&format!("{at} answered: the disk failed (503 stopped); trying again for 30 s")]);
-    let error = api.json(ApiRequest::get("/x")).await.unwrap_err();
+    let error = api.json::<Value>(ApiRequest::get("/x")).await.unwrap_err();
     assert!(error.to_string().ends_with("it is stopped: the disk failed"), "{error}");
 }
 
@@ -97,7 +99,7 @@ async fn a_refusal_says_what_is_wrong_and_whether_a_repeat_may_help() {
         (full, "busy (429 )", true),
         (closed_address().await, "no node answered", true),
     ] {
-        let error = ApiClient::new(vec![at]).unwrap().json(ApiRequest::get("/x")).await.unwrap_err();
+        let error = ApiClient::new(vec![at]).unwrap().json::<Value>(ApiRequest::get("/x")).await.unwrap_err();
         assert!(error.to_string().contains(part), "{error}");
         assert_eq!(error.is_retryable(), may_pass, "{error}");
     }

@@ -15,7 +15,7 @@ use serde_json::Value;
 use system::clock::wall_ms;
 
 use super::chat::Chat;
-use crate::json::{self, JobDetail, JobJson};
+use crate::json::{self, JobDetail};
 use crate::requests::JobSnapshot;
 
 /// What a call tells.
@@ -42,7 +42,7 @@ struct UsualBody<'a> {
     delivery: &'a str,
     id: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    job: Option<JobJson<'a>>,
+    job: Option<api_types::Job>,
     #[serde(skip_serializing_if = "Option::is_none")]
     batch: Option<Value>,
 }

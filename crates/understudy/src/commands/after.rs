@@ -2,11 +2,11 @@
 
 use std::str::FromStr;
 
+use api_types::{Job, JobFields, ParentFields};
 use clap::Args;
 use protocol::WantedEnd;
-use serde_json::{Map, Value, json};
 
-use crate::commands::Client;
+use crate::client::Client;
 use crate::commands::selection::JobRef;
 use crate::exit::Failure;
 
@@ -38,23 +38,19 @@ impl FromStr for ParentRef {
 
 impl AfterFlags {
     /// Adds the field `after` to a submission. Asks the cluster for the ids that are not typed in full.
-    pub(super) async fn add_to(&self, client: &Client, job: &mut Map<String, Value>) -> Result<(), Failure> {
-        let mut parents = Vec::new();
+    pub(super) async fn add_to(&self, client: &Client, job: &mut JobFields) -> Result<(), Failure> {
         for parent in &self.after {
             let id = parent.job.resolve(client).await?;
-            parents.push(json!({"job": id.to_string(), "on": parent.on.name()}));
-        }
-        if !parents.is_empty() {
-            job.insert("after".into(), Value::Array(parents));
+            job.after.push(ParentFields { job: id.to_string(), on: Some(parent.on.name().into()) });
         }
         Ok(())
     }
 }
 
 /// Says for how many jobs a job waits that was just submitted. `None` if it waits for none.
-pub(super) fn blocked_notice(job: &Value) -> Option<String> {
-    let parents = job["after"].as_array().filter(|_| job["state"] == "blocked")?;
-    match parents.iter().filter(|parent| parent["ended"].is_null()).count() {
+pub(super) fn blocked_notice(job: &Job) -> Option<String> {
+    let parents = Some(&job.after).filter(|_| job.state == "blocked")?;
+    match parents.iter().filter(|parent| parent.ended.is_none()).count() {
         // They have ended, but one of them not as wanted, or just now.
         0 => None,
         1 => Some("blocked by 1 job".to_string()),
@@ -64,6 +60,8 @@ pub(super) fn blocked_notice(job: &Value) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
 
     #[test]
@@ -81,11 +79,11 @@ mod tests {
     fn only_a_blocked_job_is_said_to_wait() {
         let job = |state: &str, ends: &[Value]| {
             let after: Vec<Value> = ends.iter().map(|ended| json!({"job": "x", "ended": ended})).collect();
-            blocked_notice(&json!({"state": state, "after": after}))
+            blocked_notice(&serde_json::from_value(json!({"state": state, "after": after})).unwrap())
         };
         let (open, ended) = (Value::Null, json!("succeeded"));
         assert_eq!(job("blocked", &[open.clone(), open.clone()]).as_deref(), Some("blocked by 2 jobs"));
         assert_eq!(job("blocked", &[open, ended.clone()]).as_deref(), Some("blocked by 1 job"));
-        assert_eq!((job("queued", &[ended]), blocked_notice(&json!({"ids": []}))), (None, None));
+        assert_eq!((job("queued", &[ended]), blocked_notice(&Job::default())), (None, None));
     }
 }

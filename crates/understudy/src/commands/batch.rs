@@ -4,15 +4,17 @@
 use std::io::{IsTerminal as _, Write as _};
 use std::time::Duration;
 
+use api_types::{AcceptedBatch, Answer, Batch, Job, Page, ProblemKind};
 use clap::{Args, Subcommand};
-use http_service::{ApiError, ApiRequest, job::has_ended};
+use http_service::{ApiError, ApiRequest};
 use protocol::JobId;
-use serde_json::Value;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
-use crate::commands::Client;
-use crate::commands::selection::{JobRef, MAX_JOBS, PAGE_JOBS, short_id};
-use crate::exit::{Exit, Failure, Outcome};
-use crate::{client, output};
+use crate::client::{self, Client, MAX_ITEMS, with_query};
+use crate::commands::selection::{JobRef, short_id};
+use crate::exit::{Failure, Outcome};
+use crate::output::{self, cell, local_time, row, safe};
 
 /// Path of all batches.
 const BATCHES: &str = "/api/v1/batches";
@@ -54,35 +56,28 @@ pub(crate) struct BatchName {
 
 /// Runs a subcommand of `batch`.
 pub(crate) async fn run(client: &Client, command: BatchCommand) -> Outcome {
+    let path = async |batch: BatchName, verb: &str| {
+        resolve(client, &batch.id).await.map(|id| format!("{BATCHES}/{id}{verb}"))
+    };
     match command {
-        BatchCommand::List(flags) => list(client, &flags).await,
-        BatchCommand::Show(BatchName { id }) => {
-            let path = format!("{BATCHES}/{}", resolve(client, &id).await?);
-            print(client, &client.api.json(ApiRequest::get(&path)).await?, show)
+        BatchCommand::List(ListFlags { limit, after }) => {
+            let path =
+                with_query(BATCHES, [("limit", Some(&*limit.to_string())), ("after", after.as_deref())]);
+            client.print(&client.get(&path).await?, |page: &Page<Batch>| {
+                output::table_with_states(&rows(&page.items, std::io::stdout().is_terminal()), 2)?;
+                output::next_page(page.next.as_ref())
+            })
         }
-        BatchCommand::Retry(BatchName { id }) => {
-            let answer = post(client, &format!("{BATCHES}/{}/retry", resolve(client, &id).await?)).await?;
-            print(client, &answer, |answer| output::line(&retried(answer)))
-        }
-        BatchCommand::Cancel(BatchName { id }) => {
-            let answer = post(client, &format!("{BATCHES}/{}/cancel", resolve(client, &id).await?)).await?;
-            print(client, &answer, |batch| output::line(&summary(batch)))
-        }
+        BatchCommand::Show(batch) => client.print(&client.get(&path(batch, "").await?).await?, show),
+        BatchCommand::Retry(batch) => client
+            .print(&client.post(&path(batch, "/retry").await?).await?, |answer| {
+                output::line(&retried(answer))
+            }),
+        BatchCommand::Cancel(batch) => client
+            .print(&client.post(&path(batch, "/cancel").await?).await?, |batch| {
+                output::line(&summary(batch))
+            }),
     }
-}
-
-fn print(client: &Client, answer: &Value, text: impl FnOnce(&Value) -> Result<(), Failure>) -> Outcome {
-    if client.json {
-        output::json(answer)?
-    } else {
-        text(answer)?
-    }
-    Ok(Exit::Ok)
-}
-
-async fn post(client: &Client, path: &str) -> Result<Value, Failure> {
-    let key = client::new_key()?;
-    Ok(client.api.json(ApiRequest::post(path, &key).with_patience(client::PATIENCE)).await?)
 }
 
 async fn resolve(client: &Client, id: &JobRef) -> Result<JobId, Failure> {
@@ -103,54 +98,60 @@ async fn resolve(client: &Client, id: &JobRef) -> Result<JobId, Failure> {
     }
 }
 
-/// The ids of batches that begin or end with `part`, newest first. Looks at the newest [`MAX_JOBS`] batches.
+/// The ids of the newest two batches that begin or end with `part`. Looks at the newest [`MAX_ITEMS`].
 pub(super) async fn find_ids(client: &Client, part: &str) -> Result<Vec<String>, Failure> {
-    let limit = if part.is_empty() { 1 } else { PAGE_JOBS };
-    let (mut matching, mut after) = (Vec::new(), String::new());
-    for _ in 0..MAX_JOBS / PAGE_JOBS as usize {
-        let page = client.api.json(ApiRequest::get(&format!("{BATCHES}?limit={limit}{after}"))).await?;
-        let ids = page["items"].as_array().into_iter().flatten().filter_map(|batch| batch["id"].as_str());
-        matching.extend(ids.filter(|id| id.starts_with(part) || id.ends_with(part)).map(String::from));
-        match page["next"].as_str() {
-            Some(next) if matching.len() < 2 && !part.is_empty() => after = format!("&after={next}"),
-            _ => break,
-        }
-    }
+    let mut matching = Vec::new();
+    let is_enough = |batch: Batch| {
+        matching.extend(Some(batch.id).filter(|id| id.starts_with(part) || id.ends_with(part)));
+        matching.len() > 1
+    };
+    client.scan(BATCHES, if part.is_empty() { 1 } else { MAX_ITEMS }, is_enough).await?;
     Ok(matching)
 }
 
-/// The id of the newest batch with this name, among the newest [`MAX_JOBS`].
+/// The id of the newest batch with this name, among the newest [`MAX_ITEMS`].
 pub(super) async fn newest_of_name(client: &Client, name: &str) -> Result<String, Failure> {
-    let mut after = String::new();
-    for _ in 0..MAX_JOBS / PAGE_JOBS as usize {
-        let page = client.api.json(ApiRequest::get(&format!("{BATCHES}?limit={PAGE_JOBS}{after}"))).await?;
-        let mut batches = page["items"].as_array().into_iter().flatten();
-        if let Some(batch) = batches.find(|batch| batch["name"] == name) {
-            return Ok(output::cell(batch, "/id"));
-        }
-        let Some(next) = page["next"].as_str() else { break };
-        after = format!("&after={next}");
-    }
-    Err(Failure::error(format!("no batch has the name {}", output::safe(name))))
+    let mut found = None;
+    let is_it = |batch: Batch| {
+        found = (batch.name == name).then_some(batch.id);
+        found.is_some()
+    };
+    client.scan(BATCHES, MAX_ITEMS, is_it).await?;
+    found.ok_or_else(|| Failure::error(format!("no batch has the name {}", safe(name))))
 }
 
-/// Sends a request about a job, or if there is none with this id, about the batch. `ask` gets the path of either.
-pub(super) async fn of_job_or_batch(
+/// The answer about an id: a job, or what is answered of a batch.
+#[derive(Clone, Debug, Serialize)]
+#[serde(untagged, bound = "")]
+pub(super) enum JobOrBatch<B = Batch> {
+    Job(Box<Answer<Job>>),
+    Batch(Box<Answer<B>>),
+}
+
+/// Sends a request about a job, or if there is none with this id, about the batch. With a verb and a key, it is a change.
+pub(super) async fn of_job_or_batch<B: DeserializeOwned>(
+    client: &Client,
     id: JobId,
-    ask: impl AsyncFn(String) -> Result<Value, ApiError>,
-) -> Result<Value, ApiError> {
-    match ask(format!("/api/v1/jobs/{id}")).await {
-        Err(error) if is_unknown(&error) => match ask(format!("{BATCHES}/{id}")).await {
+    change: Option<(&str, &str)>,
+) -> Result<JobOrBatch<B>, ApiError> {
+    let verb = change.map(|(verb, _)| format!("/{verb}")).unwrap_or_default();
+    let (of_job, of_batch) = (format!("/api/v1/jobs/{id}{verb}"), format!("{BATCHES}/{id}{verb}"));
+    let request = |path| match change {
+        Some((_, key)) => ApiRequest::post(path, key).with_patience(client::PATIENCE),
+        None => ApiRequest::get(path),
+    };
+    match client.api.json(request(&of_job)).await {
+        Err(error) if is_unknown(&error) => match client.api.json(request(&of_batch)).await {
             Err(other) if is_unknown(&other) => Err(error),
-            answered => answered,
+            answered => answered.map(JobOrBatch::Batch),
         },
-        answered => answered,
+        answered => answered.map(JobOrBatch::Job),
     }
 }
 
 /// Returns true if no node knows the job or batch.
 pub(super) fn is_unknown(error: &ApiError) -> bool {
-    matches!(error, ApiError::Refused(problem) if matches!(problem.name(), "not-found" | "forgotten"))
+    matches!(error.kind(), Some(ProblemKind::NotFound | ProblemKind::Forgotten))
 }
 
 /// Waits for the end of a batch. Returns `None` if there is none with this id. With `is_shown`, a terminal shows the counts.
@@ -158,13 +159,13 @@ pub(super) async fn wait_for_end(
     client: &Client,
     id: JobId,
     is_shown: bool,
-) -> Result<Option<Value>, Failure> {
+) -> Result<Option<Box<Answer<Batch>>>, Failure> {
     let is_shown = is_shown && !client.json && std::io::stderr().is_terminal();
     let slice = if is_shown { SHOWN_SLICE } else { SLICE };
     loop {
         let path = format!("{BATCHES}/{id}?wait={}ms", slice.as_millis());
         let request = ApiRequest::get(&path).with_wait(slice).with_patience(client::PATIENCE);
-        let batch = match client.api.json(request).await {
+        let batch: Box<Answer<Batch>> = match client.api.json(request).await {
             Err(error) if is_unknown(&error) => return Ok(None),
             answered => answered?,
         };
@@ -172,7 +173,7 @@ pub(super) async fn wait_for_end(
             // Errors are ignored: the counts are not essential.
             let _ = write!(std::io::stderr(), "\r{}\u{1b}[K", counts(&batch));
         }
-        if has_ended(&batch) {
+        if api_types::is_final(&batch.state) {
             if is_shown {
                 output::print_notice("");
             }
@@ -181,96 +182,69 @@ pub(super) async fn wait_for_end(
     }
 }
 
-/// Returns true if an answer describes a batch, not a job.
-pub(super) fn is_batch(answer: &Value) -> bool {
-    answer["counts"].is_object()
-}
-
 /// The state of a batch and its counts.
-pub(super) fn summary(batch: &Value) -> String {
-    format!("{}: {}", output::cell(batch, "/state"), counts(batch))
+pub(super) fn summary(batch: &Batch) -> String {
+    format!("{}: {}", safe(&batch.state), counts(batch))
 }
 
 /// The counts of a batch by state, without zeros: `3 running, 397 succeeded`.
-fn counts(batch: &Value) -> String {
-    let states = protocol::JobState::ALL.map(protocol::JobState::name).into_iter();
-    let jobs = states.filter_map(|state| Some((batch["counts"][state].as_u64()?, state)));
-    let mut parts: Vec<String> =
-        jobs.filter(|(jobs, _)| *jobs > 0).map(|(jobs, state)| format!("{jobs} {state}")).collect();
-    if batch["final"].is_object() {
-        parts.push(format!("final job {}", output::cell(batch, "/final/state")));
-    }
-    parts.join(", ")
+fn counts(batch: &Batch) -> String {
+    let last = batch.final_job.iter().map(|last| format!("final job {}", safe(&last.state)));
+    batch.states().map(|(state, jobs)| format!("{jobs} {state}")).chain(last).collect::<Vec<_>>().join(", ")
 }
 
 /// What a retry of a batch did.
-pub(super) fn retried(answer: &Value) -> String {
-    let jobs = answer["ids"].as_array().map_or(0, Vec::len);
-    let last = if answer["final"].is_string() { " and the final job" } else { "" };
-    format!("retried {jobs}{last}, round {}", output::cell(answer, "/round"))
+pub(super) fn retried(answer: &AcceptedBatch) -> String {
+    let last = if answer.final_job.is_some() { " and the final job" } else { "" };
+    format!("retried {}{last}, round {}", answer.ids.len(), cell(answer.round))
 }
 
 /// Prints everything about a batch.
-pub(super) fn show(batch: &Value) -> Result<(), Failure> {
-    let row = |name: &str, text: String| vec![name.to_string(), text];
-    let cell = |pointer| output::cell(batch, pointer);
-    let mut rows = vec![
-        row("batch", cell("/id")),
-        row("name", cell("/name")),
-        row("state", cell("/state")),
-        row("jobs", format!("{}: {}", cell("/total"), counts(batch))),
-        row("round", cell("/round")),
-        row("final job", cell("/final/id")),
-        row("submitted", output::local_time(batch, "/submitted_at")),
-        row("finished", output::local_time(batch, "/finished_at")),
-        row("duration", elapsed(batch)),
-    ];
-    rows.retain(|row| !matches!(row[1].as_str(), "-" | ""));
-    output::table(&rows)?;
-    if batch["counts"]["failed"].as_u64() > Some(0) {
-        output::print_notice(&format!("failed jobs: understudy jobs --batch {} --state failed", cell("/id")));
+pub(super) fn show(batch: &Batch) -> Result<(), Failure> {
+    output::details([
+        ("batch", batch.id.clone()),
+        ("name", batch.name.clone()),
+        ("state", batch.state.clone()),
+        ("jobs", format!("{}: {}", batch.total, counts(batch))),
+        ("round", batch.round.to_string()),
+        ("final job", cell(batch.final_job.as_ref().map(|last| &last.id))),
+        ("submitted", local_time(Some(&batch.submitted_at))),
+        ("finished", local_time(batch.finished_at.as_ref())),
+        ("duration", elapsed(batch)),
+    ])?;
+    if batch.count("failed") > 0 {
+        output::print_notice(&format!(
+            "failed jobs: understudy jobs --batch {} --state failed",
+            safe(&batch.id)
+        ));
     }
     Ok(())
 }
 
-fn elapsed(batch: &Value) -> String {
-    batch["elapsed_ms"].as_u64().map(Duration::from_millis).map_or_else(|| "-".to_string(), output::duration)
-}
-
-async fn list(client: &Client, flags: &ListFlags) -> Outcome {
-    let after = flags.after.as_ref().map(|after| format!("&after={after}")).unwrap_or_default();
-    let path = format!("{BATCHES}?limit={}{after}", flags.limit);
-    let answer = client.api.json(ApiRequest::get(&path)).await?;
-    if client.json {
-        output::json(&answer)?;
-        return Ok(Exit::Ok);
-    }
-    output::table_with_states(&rows(&answer, std::io::stdout().is_terminal()), 2)?;
-    if answer["next"].is_string() {
-        output::print_notice(&format!("next page: --after {}", output::cell(&answer, "/next")));
-    }
-    Ok(Exit::Ok)
+fn elapsed(batch: &Batch) -> String {
+    output::duration(Duration::from_millis(batch.elapsed_ms))
 }
 
 /// The rows of the table. Ids are shortened only for a terminal, so that programs get whole ones.
-fn rows(answer: &Value, is_terminal: bool) -> Vec<Vec<String>> {
-    let header = ["ID", "NAME", "STATE", "JOBS", "SUCCEEDED", "FAILED", "CANCELLED", "ROUND", "DURATION"];
-    let mut rows = vec![header.map(String::from).to_vec()];
-    for batch in answer["items"].as_array().into_iter().flatten() {
-        let id = if is_terminal { short_id(batch) } else { output::cell(batch, "/id") };
-        let rest = [
-            "/name",
-            "/state",
-            "/total",
-            "/counts/succeeded",
-            "/counts/failed",
-            "/counts/cancelled",
-            "/round",
-        ];
-        let cells = rest.into_iter().map(|pointer| output::cell(batch, pointer));
-        rows.push([id].into_iter().chain(cells).chain([elapsed(batch)]).collect());
-    }
-    rows
+fn rows(batches: &[Batch], is_terminal: bool) -> Vec<Vec<String>> {
+    let header = row!["ID", "NAME", "STATE", "JOBS", "SUCCEEDED", "FAILED", "CANCELLED", "ROUND", "DURATION"];
+    let rows = batches.iter().map(|batch| {
+        let id = if is_terminal { short_id(&batch.id) } else { &batch.id };
+        let [succeeded, failed, cancelled] =
+            ["succeeded", "failed", "cancelled"].map(|state| batch.count(state));
+        row![
+            id,
+            batch.name,
+            batch.state,
+            batch.total,
+            succeeded,
+            failed,
+            cancelled,
+            batch.round,
+            elapsed(batch)
+        ]
+    });
+    [header].into_iter().chain(rows).collect()
 }
 
 #[cfg(test)]
@@ -279,23 +253,29 @@ mod tests {
 
     use super::*;
 
-    fn batch() -> Value {
-        json!({"id": "01MAF0VFY5VSTZSYG6Q3GE9ZV5", "name": "import", "state": "running", "round": 2, "total": 400,
+    fn read<T: serde::de::DeserializeOwned>(json: serde_json::Value) -> T {
+        serde_json::from_value(json).unwrap()
+    }
+
+    fn batch() -> Batch {
+        read(
+            json!({"id": "01MAF0VFY5VSTZSYG6Q3GE9ZV5", "name": "import", "state": "running", "round": 2, "total": 400,
             "counts": {"queued": 0, "running": 3, "succeeded": 396, "failed": 1, "cancelled": 0},
-            "final": {"id": "01MAF0VFY5VSTZSYG6Q3GE9ZV9", "state": "blocked"}, "elapsed_ms": 65_000})
+            "final": {"id": "01MAF0VFY5VSTZSYG6Q3GE9ZV9", "state": "blocked"}, "elapsed_ms": 65_000}),
+        )
     }
 
     #[test]
     fn counts_leave_out_what_is_none() {
         assert_eq!(summary(&batch()), "running: 3 running, 396 succeeded, 1 failed, final job blocked");
         let answer = json!({"batch": "x", "ids": ["a", "b"], "final": "c", "round": 3});
-        assert_eq!(retried(&answer), "retried 2 and the final job, round 3");
-        assert_eq!(retried(&json!({"ids": ["a"], "round": 2})), "retried 1, round 2");
+        assert_eq!(retried(&read(answer)), "retried 2 and the final job, round 3");
+        assert_eq!(retried(&read(json!({"ids": ["a"], "round": 2}))), "retried 1, round 2");
     }
 
     #[test]
     fn the_list_has_the_counts_of_each_batch() {
-        insta::assert_snapshot!(output::aligned(&rows(&json!({"items": [batch()]}), true)), @r"
+        insta::assert_snapshot!(output::aligned(&rows(&[batch()], true)), @r"
         ID        NAME    STATE    JOBS  SUCCEEDED  FAILED  CANCELLED  ROUND  DURATION
         Q3GE9ZV5  import  running  400   396        1       0          2      1m 5s
         ");

@@ -10,7 +10,7 @@ use bridge::{StopSignal, ZmqAddress, limits};
 use clap::{ArgGroup, Args, Subcommand};
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::cli::ClientFlags;
+use crate::client::ClientFlags;
 use crate::commands::job::parse_duration;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::settings::host_name;

@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 
+use api_types::Job;
 use clap::{Arg, Args, Command};
 use serde_json::{Value, json};
 
@@ -21,18 +22,15 @@ pub(crate) struct CacheFlags {
 }
 
 impl CacheFlags {
-    /// The value of the field. Null: not given.
-    pub(super) fn field(&self) -> Value {
-        match self.cache.as_deref() {
-            Some(DEFAULT_AGE) => json!(true),
-            age => json!(age),
-        }
+    /// The value of the field, if it is given.
+    pub(super) fn field(&self) -> Option<Value> {
+        self.cache.as_deref().map(|age| if age == DEFAULT_AGE { json!(true) } else { json!(age) })
     }
 }
 
 /// Says whose result answered a job that was just submitted. `None` if the job runs.
-pub(super) fn answer_notice(job: &Value) -> Option<String> {
-    let earlier = job["answered_by"].as_str()?;
+pub(super) fn answer_notice(job: &Job) -> Option<String> {
+    let earlier = job.answered_by.as_ref()?;
     Some(format!("not run again: this is the result of job {}", output::safe(earlier)))
 }
 
@@ -107,8 +105,8 @@ mod tests {
 
     #[test]
     fn only_an_answered_job_names_another() {
-        let notice = answer_notice(&json!({"id": "b", "answered_by": "a"}));
+        let notice = answer_notice(&Job { answered_by: Some("a".into()), ..Job::default() });
         assert_eq!(notice.as_deref(), Some("not run again: this is the result of job a"));
-        assert_eq!(answer_notice(&json!({"id": "b"})), None);
+        assert_eq!(answer_notice(&Job::default()), None);
     }
 }

@@ -1,10 +1,12 @@
 //! What this program adds to a job by itself: who typed it, and in which environment ([`protocol::submit::CLIENT_FIELDS`]).
 
+use api_types::JobFields;
 use http_service::{ApiError, ApiRequest};
 use protocol::submit::{CLIENT_FIELDS, remove_client_fields};
-use serde_json::{Map, Value, json};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
 
-use crate::commands::Client;
+use crate::client::Client;
 
 /// Variables of an active environment of Python, which the job's program needs to find the same packages.
 const ENVIRONMENTS: [&str; 2] = ["VIRTUAL_ENV", "CONDA_PREFIX"];
@@ -16,30 +18,33 @@ pub(super) fn user() -> Option<String> {
 }
 
 /// Adds the user, and for a command that runs as typed also the environment.
-pub(super) fn add_to(job: &mut Map<String, Value>, is_typed: bool) {
-    job.extend(user().map(|user| ("user".to_string(), json!(user))));
+pub(super) fn add_to(job: &mut JobFields, is_typed: bool) {
+    job.user = user();
     if is_typed {
-        job.insert("home".to_string(), json!("node"));
-        let active = ENVIRONMENTS.into_iter().filter_map(|name| Some((name, std::env::var(name).ok()?)));
-        let active: Map<String, Value> =
-            active.map(|(name, value)| (name.to_string(), json!(value))).collect();
-        if !active.is_empty() {
-            job.insert("client_env".to_string(), Value::Object(active));
-        }
+        job.home = Some("node".to_string());
+        job.client_env = ENVIRONMENTS
+            .into_iter()
+            .filter_map(|name| Some((name.into(), std::env::var(name).ok()?)))
+            .collect();
     }
 }
 
 /// Sends a submission. A node of an earlier version refuses these fields by name: then they are left out.
-pub(super) async fn send(client: &Client, path: &str, key: &str, body: &Value) -> Result<Value, ApiError> {
-    let post = |body: Value| async move {
-        let request = ApiRequest::post(path, key).body(&body).with_patience(crate::client::PATIENCE);
-        client.api.json(request).await
+pub(super) async fn send<T: DeserializeOwned>(
+    client: &Client,
+    path: &str,
+    key: &str,
+    mut body: Value,
+) -> Result<T, ApiError> {
+    let post = async |body: &Value| {
+        client.api.json(ApiRequest::post(path, key).body(body).with_patience(crate::client::PATIENCE)).await
     };
-    match post(body.clone()).await {
-        Err(ApiError::Refused(problem)) if is_about_them(problem.fields()) => {
-            let mut body = body.clone();
+    match post(&body).await {
+        Err(ApiError::Refused(problem))
+            if is_about_them(problem.errors.iter().map(|error| &*error.field)) =>
+        {
             remove_from(&mut body);
-            post(body).await
+            post(&body).await
         }
         answered => answered,
     }
@@ -64,6 +69,8 @@ fn remove_from(body: &mut Value) {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

@@ -2,9 +2,10 @@
 
 use clap::Args;
 
+use crate::client::Client;
 use crate::commands::job_options::JobOptions;
+use crate::commands::run;
 use crate::commands::submit::JobFlags;
-use crate::commands::{Client, run};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output;
 

@@ -5,15 +5,15 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
+use api_types::{InputFile, JobFields};
 use base64::Engine as _;
 use clap::Args;
 use http_service::ApiRequest;
 use protocol::limits::PAYLOAD_BYTES;
 use protocol::submit::is_file_name;
 use protocol::text_file;
-use serde_json::{Map, Value, json};
 
-use crate::commands::Client;
+use crate::client::{Client, encoded};
 use crate::exit::Failure;
 use crate::output;
 
@@ -52,8 +52,7 @@ impl FileFlags {
     }
 
     /// Adds the fields `files`, `outputs` and `workdir` to a submission. Reads the files.
-    pub(super) fn add_to(&self, body: &mut Map<String, Value>) -> Result<(), Failure> {
-        let mut files = Map::new();
+    pub(super) fn add_to(&self, job: &mut JobFields) -> Result<(), Failure> {
         let mut bytes_left = PAYLOAD_BYTES;
         for path in &self.inputs {
             let read_error = |cause| Failure::usage(format!("--input {path}: {cause}"));
@@ -70,20 +69,17 @@ impl FileFlags {
             let text = base64::engine::general_purpose::STANDARD.encode(&bytes);
             // Servers of the first release only accept text. On these, a file that begins with `#!` becomes executable by itself.
             let is_program = !bytes.starts_with(b"#!") && is_executable(path);
-            let file = if is_program { json!({"base64": text, "executable": true}) } else { json!(text) };
-            files.insert(name_in_folder(path)?.to_owned(), file);
+            let file = if is_program {
+                InputFile::WithMode { base64: text, executable: true }
+            } else {
+                InputFile::Plain(text)
+            };
+            job.files.insert(name_in_folder(path)?.to_owned(), file);
         }
-        if !files.is_empty() {
-            body.insert("files".into(), Value::Object(files));
+        for name in &self.outputs {
+            job.outputs.push(check_name("output", name)?.to_string());
         }
-        if !self.outputs.is_empty() {
-            let names: Result<Vec<&str>, Failure> =
-                self.outputs.iter().map(|name| check_name("output", name)).collect();
-            body.insert("outputs".into(), json!(names?));
-        }
-        if let Some(folder) = self.folder()? {
-            body.insert("workdir".into(), json!(folder));
-        }
+        job.workdir = self.folder()?;
         Ok(())
     }
 
@@ -128,7 +124,10 @@ impl FileFlags {
     /// Writes the output files of a succeeded job to the current folder.
     pub(super) async fn fetch(&self, client: &Client, id: &str) -> Result<(), Failure> {
         for name in &self.outputs {
-            let path = format!("/api/v1/jobs/{id}/files/{}", url_encode(name));
+            let path = format!(
+                "/api/v1/jobs/{id}/files/{}",
+                name.split('/').map(encoded).collect::<Vec<_>>().join("/")
+            );
             let response = client.api.send(ApiRequest::get(&path)).await?;
             let bytes = response.bytes().await;
             let bytes =
@@ -191,14 +190,6 @@ fn check_name<'a>(flag: &str, name: &'a str) -> Result<&'a str, Failure> {
     )))
 }
 
-/// Encodes a name as a part of a URL.
-fn url_encode(name: &str) -> String {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~/".contains(&byte);
-    name.bytes()
-        .map(|byte| if plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
-        .collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -211,7 +202,7 @@ mod tests {
             assert_eq!(name_in_folder(typed).unwrap(), name);
         }
         assert!(name_in_folder("..").is_err() && check_name("output", "/tmp/x").is_err());
-        assert_eq!(url_encode("a/b c%ü"), "a/b%20c%25%C3%BC");
+        assert_eq!(encoded("a/b c%ü"), "a%2Fb%20c%25%C3%BC");
     }
 
     #[test]
@@ -220,7 +211,7 @@ mod tests {
         let path = folder.path().join("large");
         fs::File::create(&path).unwrap().set_len(PAYLOAD_BYTES as u64 + 1).unwrap();
         let flags = FileFlags { inputs: vec![path.display().to_string()], ..FileFlags::default() };
-        let failure = flags.add_to(&mut Map::new()).unwrap_err();
+        let failure = flags.add_to(&mut JobFields::default()).unwrap_err();
         assert!(
             failure.message.contains("large") && failure.message.contains("1048576"),
             "{}",

@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
+use api_types::{Job, Outcome as JobOutcome, Why};
 use clap::Args;
 use futures_util::StreamExt as _;
 use http_service::ApiRequest;
 use protocol::{JobId, plain_text};
-use serde_json::Value;
 
+use crate::client::Client;
+use crate::commands::batch::{self, JobOrBatch};
 use crate::commands::selection::{OneJob, SomeJobs};
-use crate::commands::{Client, batch};
 use crate::exit::{Exit, Failure, Outcome};
-use crate::output;
+use crate::output::{self, cell, local_time, row, safe};
 
 /// Jobs whose output is wanted.
 #[derive(Debug, Args)]
@@ -35,21 +36,20 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
 
 /// Runs `job ID…`.
 pub(crate) async fn show(client: &Client, jobs: &SomeJobs) -> Outcome {
-    let mut shown_jobs = Vec::new();
+    let mut all = Vec::new();
     for (index, id) in jobs.ids(client).await?.into_iter().enumerate() {
-        let ask = async |path: String| client.api.json(ApiRequest::get(&path)).await;
-        let job = batch::of_job_or_batch(id, ask).await?;
-        if client.json {
-            shown_jobs.push(job);
-            continue;
-        }
-        if index > 0 {
+        let found = batch::of_job_or_batch(client, id, None).await?;
+        if index > 0 && !client.json {
             output::line("")?;
         }
-        if batch::is_batch(&job) { batch::show(&job)? } else { print(&job)? }
+        match found {
+            found if client.json => all.push(found),
+            JobOrBatch::Job(job) => print(&job)?,
+            JobOrBatch::Batch(batch) => batch::show(&batch)?,
+        }
     }
     if client.json {
-        output::json_of(shown_jobs, jobs.is_one())?;
+        output::json_of(&all, jobs.is_one())?;
     }
     Ok(Exit::Ok)
 }
@@ -57,23 +57,14 @@ pub(crate) async fn show(client: &Client, jobs: &SomeJobs) -> Outcome {
 /// Runs `why ID`.
 pub(crate) async fn why(client: &Client, job: &OneJob) -> Outcome {
     let id = job.id(client).await?;
-    let why = client.api.json(ApiRequest::get(&format!("/api/v1/jobs/{id}/why"))).await?;
-    if client.json {
-        output::json(&why)?;
-        return Ok(Exit::Ok);
-    }
-    output::line(&format!("{}: {}", output::cell(&why, "/state"), output::cell(&why, "/text")))?;
-    for node in why["nodes"].as_array().into_iter().flatten() {
-        let fits = if node["fits"] == true { "fits" } else { "does not fit" };
-        let reasons: Vec<String> = node["reasons"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .map(|reason| output::cell(reason, "/text"))
-            .collect();
-        output::line(&format!("  {} {fits}  {}", output::cell(node, "/name"), reasons.join("; ")))?;
-    }
-    Ok(Exit::Ok)
+    client.print(&client.get(&format!("/api/v1/jobs/{id}/why")).await?, |why: &Why| {
+        output::line(&safe(&format!("{}: {}", why.state, why.text)))?;
+        why.nodes.iter().try_for_each(|node| {
+            let fits = if node.fits { "fits" } else { "does not fit" };
+            let reasons: Vec<&str> = node.reasons.iter().map(|reason| reason.text.as_str()).collect();
+            output::line(&safe(&format!("  {} {fits}  {}", node.name, reasons.join("; "))))
+        })
+    })
 }
 
 /// Runs `output ID…`.
@@ -122,69 +113,56 @@ async fn print_stream(
     Ok(())
 }
 
-/// The id of the job in an answer.
-pub(crate) fn id_of(job: &Value) -> Result<JobId, Failure> {
-    http_service::job::id_of(job).ok_or_else(|| Failure::error("reading the answer: it names no job id"))
-}
-
 /// Number of output lines shown with a job.
 const OUTPUT_LINES: usize = 10;
 
-fn print(job: &Value) -> Result<(), Failure> {
-    let fields = [
-        ("id", "/id"),
-        ("name", "/labels/name"),
-        ("class", "/class"),
-        ("command", "/command"),
-        ("runs in", "/workdir"),
-        ("state", "/state"),
-        ("reason", "/reason"),
-        ("why", "/text"),
-        ("progress", "/progress/text"),
-        ("retry of", "/retry_of"),
-        ("answered by", "/answered_by"),
-        ("submitter", "/submitter"),
-    ];
-    let times = [("submitted", "/submitted_at"), ("started", "/started_at"), ("finished", "/finished_at")];
-    let result = [
-        ("exit code", "/result/exit_code"),
-        ("error", "/result/error"),
-        ("output bytes", "/result/output_bytes"),
-    ];
-    let row = |name: &str, text: String| vec![name.to_string(), text];
-    let mut rows: Vec<Vec<String>> =
-        fields.iter().map(|(name, pointer)| row(name, output::cell(job, pointer))).collect();
-    rows.extend(labels(job).map(|labels| row("labels", labels)));
-    rows.extend(times.iter().map(|(name, pointer)| row(name, output::local_time(job, pointer))));
-    rows.extend(result.iter().map(|(name, pointer)| row(name, output::cell(job, pointer))));
-    rows.retain(|row| !matches!(row[1].as_str(), "-" | ""));
-    output::table(&rows)?;
-    print_attempts(job)?;
-    print_tail("standard error ends with:", job["result"]["stderr_tail"].as_str())?;
-    print_tail("output ends with:", job["result"]["output"].as_str())
-}
-
-/// All labels except the name. Returns `None` if there are none.
-fn labels(job: &Value) -> Option<String> {
-    let labels = job["labels"].as_object()?.iter().filter(|(name, _)| *name != "name");
-    let labels: Vec<String> = labels
-        .map(|(name, value)| output::safe(&format!("{name}={}", value.as_str().unwrap_or_default())))
-        .collect();
-    Some(labels.join(", ")).filter(|labels| !labels.is_empty())
-}
-
-fn print_attempts(job: &Value) -> Result<(), Failure> {
-    let header = ["ATTEMPT", "NODE", "TERM", "STATE", "REASON", "STARTED", "FINISHED", "WHY THIS NODE"];
-    let mut rows = vec![header.map(String::from).to_vec()];
-    for attempt in job["attempts"].as_array().into_iter().flatten() {
-        let mut row: Vec<String> = ["/number", "/node", "/term", "/state", "/reason"]
-            .map(|pointer| output::cell(attempt, pointer))
-            .to_vec();
-        row.extend(["/started_at", "/finished_at"].map(|pointer| output::local_time(attempt, pointer)));
-        row.push(output::cell(attempt, "/why/text"));
-        rows.push(row);
+fn print(job: &Job) -> Result<(), Failure> {
+    let result = job.result.as_ref();
+    let labels =
+        job.labels.iter().filter(|(name, _)| *name != "name").map(|(name, value)| format!("{name}={value}"));
+    output::details([
+        ("id", job.id.clone()),
+        ("name", cell(job.labels.get("name"))),
+        ("class", job.class.clone()),
+        ("command", cell(job.command.as_ref())),
+        ("runs in", cell(job.workdir.as_ref())),
+        ("state", job.state.clone()),
+        ("reason", cell(job.reason.as_ref())),
+        ("why", cell(job.text.as_ref())),
+        ("progress", cell(job.progress.text.as_ref())),
+        ("retry of", cell(job.retry_of.as_ref())),
+        ("answered by", cell(job.answered_by.as_ref())),
+        ("submitter", job.submitter.clone()),
+        ("labels", labels.collect::<Vec<_>>().join(", ")),
+        ("submitted", local_time(Some(&job.submitted_at))),
+        ("started", local_time(job.started_at.as_ref())),
+        ("finished", local_time(job.finished_at.as_ref())),
+        ("exit code", cell(result.and_then(|result| result.exit_code))),
+        ("error", cell(result.and_then(|result| result.error.as_ref()))),
+        ("output bytes", cell(result.map(|result| result.output_bytes))),
+    ])?;
+    let mut rows =
+        vec![row!["ATTEMPT", "NODE", "TERM", "STATE", "REASON", "STARTED", "FINISHED", "WHY THIS NODE"]];
+    for attempt in &job.attempts {
+        let (reason, why) = (cell(attempt.reason.as_ref()), cell(attempt.why.as_ref().map(|why| &why.text)));
+        let (started, finished) =
+            (local_time(Some(&attempt.started_at)), local_time(attempt.finished_at.as_ref()));
+        rows.push(row![
+            attempt.number,
+            attempt.node,
+            attempt.term,
+            attempt.state,
+            reason,
+            started,
+            finished,
+            why
+        ]);
     }
-    if rows.len() > 1 { output::table(&rows) } else { Ok(()) }
+    if rows.len() > 1 {
+        output::table(&rows)?;
+    }
+    print_tail("standard error ends with:", result.and_then(|result| result.stderr_tail.as_deref()))?;
+    print_tail("output ends with:", result.and_then(JobOutcome::text))
 }
 
 fn print_tail(title: &str, text: Option<&str>) -> Result<(), Failure> {

@@ -1,7 +1,7 @@
 //! The flags that describe a job, for all commands that submit one. `submit` adds the class and the payload.
 
+use api_types::{Amount, JobFields, RetryFields, SharedLimits};
 use clap::Args;
-use serde_json::{Map, Value, json};
 
 use crate::commands::after::AfterFlags;
 use crate::commands::cache::CacheFlags;
@@ -151,11 +151,6 @@ fn exported(name: &str) -> Result<(String, String), String> {
     Ok((name.to_string(), value))
 }
 
-/// A map of texts as JSON.
-fn object(pairs: &[(String, String)]) -> Value {
-    Value::Object(pairs.iter().map(|(name, value)| (name.clone(), json!(value))).collect())
-}
-
 impl JobOptions {
     /// Returns true if a flag says what happens after a failure.
     pub(super) fn has_retry_flags(&self) -> bool {
@@ -173,56 +168,45 @@ impl JobOptions {
     }
 
     /// The fields of a submission that were given, except those that need a file or the cluster.
-    pub(super) fn fields(&self) -> Map<String, Value> {
+    pub(super) fn fields(&self) -> JobFields {
         let Self { work, cache, placement, start, turn, limits, retries, .. } = self;
         let name = work.name.iter().map(|name| ("name".to_string(), name.clone()));
-        let labels: Vec<(String, String)> = name.chain(work.label.iter().cloned()).collect();
-        let fields = [
-            ("env", object(&[&work.export[..], &work.env].concat())),
-            ("labels", object(&labels)),
-            ("requires", object(&placement.require)),
-            ("cpu", json!(placement.cpu)),
-            ("memory", json!(placement.memory)),
-            ("resources", object(&placement.resource)),
-            ("if_unsatisfiable", json!(placement.fail_if_unsatisfiable.then_some("fail"))),
-            ("cache", cache.field()),
-            ("priority", json!(turn.priority)),
-            ("submitter", json!(turn.submitter)),
-            ("limits", limits.shared()),
-            ("timeout", json!(limits.timeout)),
-            ("quiet_limit", json!(limits.quiet_limit)),
-            ("max_attempts", json!(retries.max_attempts)),
-            ("retry", retries.rule()),
-            ("at_most_once", json!(retries.at_most_once.then_some(true))),
-        ];
-        let is_given = |(_, value): &(&str, Value)| {
-            !value.is_null() && value.as_object().is_none_or(|members| !members.is_empty())
+        let shared = |key| SharedLimits {
+            key,
+            concurrency: limits.limit_concurrency,
+            rate: limits.limit_rate.clone(),
         };
-        let given = fields.into_iter().chain(start.fields()).filter(is_given);
-        given.map(|(name, value)| (name.to_string(), value)).collect()
-    }
-}
-
-impl LimitFlags {
-    /// The field `limits`. Null: not given.
-    fn shared(&self) -> Value {
-        let limits =
-            |key| json!({"key": key, "concurrency": self.limit_concurrency, "rate": self.limit_rate});
-        self.limit_key.as_ref().map_or(Value::Null, limits)
-    }
-}
-
-impl RetryFlags {
-    /// The field `retry`, with the members that were given.
-    fn rule(&self) -> Value {
-        let codes = (!self.no_retry_code.is_empty()).then_some(&self.no_retry_code);
-        let members = [
-            ("on", json!(self.retry_on)),
-            ("not_exit_codes", json!(codes)),
-            ("base", json!(self.retry_base)),
-            ("max", json!(self.retry_max)),
-        ];
-        let given = members.into_iter().filter(|(_, value)| !value.is_null());
-        Value::Object(given.map(|(name, value)| (name.to_string(), value)).collect())
+        JobFields {
+            env: work.export.iter().chain(&work.env).cloned().collect(),
+            labels: name.chain(work.label.iter().cloned()).collect(),
+            requires: placement.require.iter().cloned().collect(),
+            cpu: placement.cpu.clone().map(Amount::Text),
+            memory: placement.memory.clone().map(Amount::Text),
+            resources: placement
+                .resource
+                .iter()
+                .cloned()
+                .map(|(name, amount)| (name, Amount::Text(amount)))
+                .collect(),
+            if_unsatisfiable: placement.fail_if_unsatisfiable.then(|| "fail".to_string()),
+            cache: cache.field(),
+            delay: start.delay.clone(),
+            run_at: start.at.clone(),
+            expires: start.expires.clone(),
+            priority: turn.priority,
+            submitter: turn.submitter.clone(),
+            limits: limits.limit_key.clone().map(shared),
+            timeout: limits.timeout.clone(),
+            quiet_limit: limits.quiet_limit.clone(),
+            max_attempts: retries.max_attempts,
+            retry: RetryFields {
+                base: retries.retry_base.clone(),
+                max: retries.retry_max.clone(),
+                on: retries.retry_on.clone(),
+                not_exit_codes: retries.no_retry_code.clone(),
+            },
+            at_most_once: retries.at_most_once,
+            ..JobFields::default()
+        }
     }
 }

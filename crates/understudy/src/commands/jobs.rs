@@ -4,19 +4,22 @@ use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
+use api_types::{ChangedJobs, Job, Page};
 use clap::Args;
 use http_service::ApiRequest;
 use jiff::Timestamp;
-use protocol::JobId;
-use serde_json::{Value, json};
+use serde::de::DeserializeOwned;
+use serde_json::json;
 
+use crate::client::{self, Client, with_query};
+use crate::commands::batch::{self, JobOrBatch};
 use crate::commands::selection::{Filters, SomeJobs, short_id};
-use crate::commands::{Client, batch, job, other_users};
+use crate::commands::{job, other_users};
 use crate::exit::{Exit, Failure, Outcome};
-use crate::{client, output};
+use crate::output::{self, cell, row, safe};
 
 /// Most jobs in one request that changes all matching jobs, so that each answer arrives in time.
-const BATCH_JOBS: u32 = 1_000;
+const BATCH_JOBS: &str = "1000";
 /// Longest command in the list, in characters.
 const COMMAND_CHARS: usize = 40;
 
@@ -48,93 +51,63 @@ pub(crate) struct ChangeFlags {
 
 /// Lists jobs.
 pub(crate) async fn run(client: &Client, flags: &JobsFlags) -> Outcome {
-    let filters = flags.filters.with_batch_id(client).await?;
-    let path = filters.path("/api/v1/jobs", flags.limit, flags.after.as_deref())?;
-    let mut response = client.api.json(ApiRequest::get(&path)).await?;
-    let now = Timestamp::now();
-    if let Some(since) = flags.since {
-        let is_recent = |job: &Value| age(job, now).is_none_or(|age| age <= since);
-        let has_older = match response["items"].as_array_mut() {
-            Some(items) => {
-                let all = items.len();
-                items.retain(is_recent);
-                items.len() < all
-            }
-            None => false,
-        };
-        if has_older {
-            response["next"] = Value::Null;
-        }
-    }
-    if client.json {
-        output::json(&response)?;
-        return Ok(Exit::Ok);
-    }
-    output::table_with_states(&rows(&response, now, std::io::stdout().is_terminal()), STATE_COLUMN)?;
-    if response["next"].is_string() {
-        output::print_notice(&format!("next page: --after {}", output::cell(&response, "/next")));
-    }
-    Ok(Exit::Ok)
+    let path = flags.filters.with_batch_id(client).await?.path("/api/v1/jobs");
+    let (limit, from) =
+        (flags.limit.to_string(), flags.since.map(|since| format!("-{}ms", since.as_millis())));
+    let path = with_query(
+        &path,
+        [("limit", Some(&*limit)), ("from", from.as_deref()), ("after", flags.after.as_deref())],
+    );
+    client.print(&client.get(&path).await?, |page: &Page<Job>| {
+        output::table_with_states(
+            &rows(&page.items, Timestamp::now(), std::io::stdout().is_terminal()),
+            STATE_COLUMN,
+        )?;
+        output::next_page(page.next.as_ref())
+    })
 }
 
 /// Index of the state column.
 const STATE_COLUMN: usize = 4;
 
 /// The rows of the table. Ids are shortened only for a terminal, so that programs get whole ones.
-fn rows(response: &Value, now: Timestamp, is_terminal: bool) -> Vec<Vec<String>> {
-    let header = ["ID", "NAME", "CLASS", "COMMAND", "STATE", "NODE", "DURATION", "AGE"];
-    let mut rows = vec![header.map(String::from).to_vec()];
-    let jobs = || response["items"].as_array().into_iter().flatten();
-    let users: BTreeSet<&str> = jobs().filter_map(|job| job["user"].as_str()).collect();
-    let has_users = users.len() > 1;
-    if has_users {
-        rows[0].push("USER".to_string());
-    }
-    for job in jobs() {
-        let cell = |pointer| output::cell(job, pointer);
-        let command: String = cell("/command").chars().take(COMMAND_CHARS).collect();
-        let node = job["attempts"].as_array().and_then(|attempts| attempts.last());
-        let duration_text = |time: Option<Duration>| time.map_or_else(|| "-".to_string(), output::duration);
-        rows.push(vec![
-            if is_terminal { short_id(job) } else { cell("/id") },
-            cell("/labels/name"),
-            cell("/class"),
-            command,
+fn rows(jobs: &[Job], now: Timestamp, is_terminal: bool) -> Vec<Vec<String>> {
+    let mut rows = vec![row!["ID", "NAME", "CLASS", "COMMAND", "STATE", "NODE", "DURATION", "AGE", "USER"]];
+    let time = |text: Option<&String>| text?.parse::<Timestamp>().ok();
+    let since = |begin, end: Timestamp| {
+        cell(time(begin).map(|begin| output::duration(end.duration_since(begin).unsigned_abs())))
+    };
+    for job in jobs {
+        rows.push(row![
+            if is_terminal { short_id(&job.id) } else { &job.id },
+            cell(job.labels.get("name")),
+            job.class,
+            cell(job.command.as_ref()).chars().take(COMMAND_CHARS).collect::<String>(),
             state(job),
-            node.map_or_else(|| "-".to_string(), |attempt| output::cell(attempt, "/node")),
-            duration_text(duration(job, now)),
-            duration_text(age(job, now)),
+            cell(job.attempts.last().map(|attempt| &attempt.node)),
+            since(job.started_at.as_ref(), time(job.finished_at.as_ref()).unwrap_or(now)),
+            since(Some(&job.submitted_at), now),
+            cell(Some(&job.user).filter(|user| !user.is_empty())),
         ]);
-        if let Some(row) = rows.last_mut().filter(|_| has_users) {
-            row.push(cell("/user"));
-        }
+    }
+    let users: BTreeSet<&String> = jobs.iter().map(|job| &job.user).filter(|user| !user.is_empty()).collect();
+    if users.len() < 2 {
+        rows.iter_mut().for_each(|row| drop(row.pop()));
     }
     rows
 }
 
 /// The state, with the exit code or the reason of a failure.
-fn state(job: &Value) -> String {
-    let state = output::cell(job, "/state");
-    let code = job["result"]["exit_code"].as_i64().filter(|code| *code != 0 && state == "failed");
-    match (code, job["reason"].as_str()) {
-        (Some(code), _) => format!("{state} ({code})"),
-        (None, Some(reason)) => format!("{state} ({})", output::safe(reason)),
-        (None, None) => state,
+fn state(job: &Job) -> String {
+    let code = job
+        .result
+        .as_ref()
+        .and_then(|result| result.exit_code)
+        .filter(|code| *code != 0 && job.state == "failed");
+    match code.map(|code| code.to_string()).or(job.reason.clone()) {
+        Some(cause) => format!("{} ({cause})", job.state),
+        None => job.state.clone(),
     }
-}
-
-fn time(job: &Value, name: &str) -> Option<Timestamp> {
-    job[name].as_str()?.parse().ok()
-}
-
-fn age(job: &Value, now: Timestamp) -> Option<Duration> {
-    Some(now.duration_since(time(job, "submitted_at")?).unsigned_abs())
-}
-
-/// How long the job ran, or has been running. Returns `None` if it has not started.
-fn duration(job: &Value, now: Timestamp) -> Option<Duration> {
-    let ended = time(job, "finished_at").unwrap_or(now);
-    Some(ended.duration_since(time(job, "started_at")?).unsigned_abs())
 }
 
 /// Runs `cancel`.
@@ -143,7 +116,7 @@ pub(crate) async fn cancel(client: &Client, flags: &ChangeFlags) -> Outcome {
     if !flags.yes && !other_users::may_change(client, &flags.jobs, "cancel", states).await? {
         return Err(Failure::error("nothing was cancelled"));
     }
-    change_jobs(client, &flags.jobs, "cancel", "/state").await
+    change_jobs(client, &flags.jobs, "cancel", |job| &job.state, batch::summary).await
 }
 
 /// Runs `retry`.
@@ -152,62 +125,49 @@ pub(crate) async fn retry(client: &Client, flags: &ChangeFlags) -> Outcome {
     if !flags.yes && !other_users::may_change(client, &flags.jobs, "retry", states).await? {
         return Err(Failure::error("nothing was retried"));
     }
-    change_jobs(client, &flags.jobs, "retry", "/id").await
+    change_jobs(client, &flags.jobs, "retry", |job| &job.id, batch::retried).await
 }
 
-/// Changes the named jobs and prints one field of each answer. Without names, changes all jobs that match the filters.
-async fn change_jobs(client: &Client, jobs: &SomeJobs, action: &str, pointer: &str) -> Outcome {
+/// Changes the named jobs and batches, and prints a line for each. Without names, changes all jobs that match the filters.
+async fn change_jobs<B: DeserializeOwned>(
+    client: &Client,
+    jobs: &SomeJobs,
+    verb: &str,
+    of_job: fn(&Job) -> &String,
+    of_batch: fn(&B) -> String,
+) -> Outcome {
     if !jobs.are_named() {
-        return change_all(client, &jobs.filters, action).await;
+        return change_all(client, &jobs.filters, verb).await;
     }
-    let mut responses = Vec::new();
+    let mut answers = Vec::new();
     for id in jobs.ids(client).await? {
-        let response = change_one(client, id, action).await?;
-        if !client.json {
-            output::line(&match () {
-                () if batch::is_batch(&response) => batch::summary(&response),
-                () if response["ids"].is_array() => batch::retried(&response),
-                () => output::cell(&response, pointer),
-            })?;
+        match batch::of_job_or_batch(client, id, Some((verb, &client::new_key()?))).await? {
+            answer if client.json => answers.push(answer),
+            JobOrBatch::Job(job) => output::line(&safe(of_job(&job)))?,
+            JobOrBatch::Batch(batch) => output::line(&of_batch(&batch))?,
         }
-        responses.push(response);
     }
     if client.json {
-        output::json_of(responses, jobs.is_one())?;
+        output::json_of(&answers, jobs.is_one())?;
     }
     Ok(Exit::Ok)
 }
 
-async fn change_one(client: &Client, id: JobId, action: &str) -> Result<Value, Failure> {
-    let key = client::new_key()?;
-    let ask = async |path: String| {
-        let path = format!("{path}/{action}");
-        client.api.json(ApiRequest::post(&path, &key).with_patience(client::PATIENCE)).await
-    };
-    Ok(batch::of_job_or_batch(id, ask).await?)
-}
-
 /// Repeats the request until all matching jobs are changed. All requests have the same idempotency key.
-async fn change_all(client: &Client, filters: &Filters, action: &str) -> Outcome {
-    let filters = filters.with_batch_id(client).await?;
-    let key = client::new_key()?;
-    let mut ids: Vec<Value> = Vec::new();
-    let mut after = None;
+async fn change_all(client: &Client, filters: &Filters, verb: &str) -> Outcome {
+    let path = filters.with_batch_id(client).await?.path(&format!("/api/v1/jobs/{verb}"));
+    let (key, mut ids, mut after) = (client::new_key()?, Vec::new(), None);
     loop {
-        let path = filters.path(&format!("/api/v1/jobs/{action}"), BATCH_JOBS, after.as_deref())?;
-        let mut response =
+        let path = with_query(&path, [("limit", Some(BATCH_JOBS)), ("after", after.as_deref())]);
+        let changed: ChangedJobs =
             client.api.json(ApiRequest::post(&path, &key).with_patience(client::PATIENCE)).await?;
-        for id in response["ids"].as_array().into_iter().flatten() {
-            if !client.json {
-                output::line(id.as_str().unwrap_or_default())?;
-            }
+        if !client.json {
+            changed.ids.iter().try_for_each(|id| output::line(id))?;
         }
-        if let Value::Array(page_ids) = response["ids"].take() {
-            ids.extend(page_ids);
-        }
-        match response["next"].as_str() {
-            Some(next) => after = Some(next.to_string()),
-            None => break,
+        ids.extend(changed.ids);
+        after = changed.next;
+        if after.is_none() {
+            break;
         }
     }
     if client.json {
@@ -230,7 +190,7 @@ mod tests {
             "attempts": [{"node": "a"}, {"node": "b"}], "result": {"exit_code": 3}});
         let waits = json!({"id": "01MAF0VFY5VSTZSYG6Q3GE9ZV6", "class": "echo", "state": "queued", "labels": {},
             "submitted_at": "2026-12-22T14:59:59Z", "attempts": [], "result": null});
-        let response = json!({"items": [job, waits]});
+        let response: Vec<Job> = serde_json::from_value(json!([job, waits])).unwrap();
         let now = "2026-12-22T15:00:00Z".parse().unwrap();
         insta::assert_snapshot!(output::aligned(&rows(&response, now, true)), @r"
         ID        NAME      CLASS  COMMAND               STATE       NODE  DURATION  AGE

@@ -4,12 +4,12 @@
 mod search;
 mod short_ids;
 
+use api_types::Status;
 use clap::Args;
 use futures_util::StreamExt as _;
 use http_service::ApiRequest;
-use serde_json::Value;
 
-use crate::commands::Client;
+use crate::client::Client;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::{client, output};
 
@@ -74,13 +74,10 @@ pub(crate) async fn run(client: &Client, flags: &LogsFlags) -> Outcome {
 }
 
 async fn url_of(client: &Client, name: &str) -> Result<String, Failure> {
-    let status = client.api.json(ApiRequest::get("/api/v1/status")).await?;
-    let nodes = status["nodes"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let node = nodes.iter().find(|node| node["name"] == name);
-    let url = node.and_then(|node| node["url"].as_str());
-    url.map(String::from).ok_or_else(|| {
-        let names = nodes.iter().filter_map(|node: &Value| node["name"].as_str());
-        Failure::error(format!("no node is named {name:?}: {}", crate::cli::hint(name, names)))
+    let status: Status = client.get("/api/v1/status").await?;
+    status.node_named(name).map(|node| node.url.clone()).ok_or_else(|| {
+        let names = status.nodes.iter().map(|node| node.name.as_str());
+        Failure::error(format!("no node is named {name:?}: {}", crate::similar_names::hint(name, names)))
     })
 }
 

@@ -1,12 +1,12 @@
 //! Subcommands for nodes: `nodes`, `stop`, `resume`, `drain`, `undrain`, `forget`, `transfer`, `health`.
 
+use api_types::{NewLeader, Node, NodeChange, Nodes, TransferFields};
 use clap::Args;
 use http_service::{ApiError, ApiRequest, FAILED_CHECK};
-use serde_json::{Value, json};
 
-use crate::commands::Client;
+use crate::client::{self, Client, encoded};
 use crate::exit::{Exit, Failure, Outcome};
-use crate::{client, output};
+use crate::output::{self, cell, row, safe};
 
 /// The next leader.
 #[derive(Debug, Args)]
@@ -18,132 +18,70 @@ pub(crate) struct TransferFlags {
 
 /// Runs `nodes`.
 pub(crate) async fn list(client: &Client) -> Outcome {
-    let response = client.api.json(ApiRequest::get("/api/v1/nodes")).await?;
-    if client.json {
-        output::json(&response)?;
-    } else {
-        print(response.get("nodes").or(response.get("items")).unwrap_or(&response))?;
-    }
-    Ok(Exit::Ok)
+    client.print(&client.get("/api/v1/nodes").await?, |nodes: &Nodes| print(&nodes.items))
 }
 
 /// Prints a table of nodes.
-pub(crate) fn print(nodes: &Value) -> Result<(), Failure> {
-    let header = ["NODE", "ROLE", "VOTER", "STATE", "CPU %", "MEMORY", "RUNNING", "URL", "CONTAINER"];
-    let mut rows = vec![header.map(String::from).to_vec()];
-    for node in nodes.as_array().into_iter().flatten() {
-        let cell = |pointer| output::cell(node, pointer);
-        rows.push(vec![
-            cell("/name"),
-            cell("/role"),
-            cell("/voter"),
+pub(crate) fn print(nodes: &[Node]) -> Result<(), Failure> {
+    let mut rows =
+        vec![row!["NODE", "ROLE", "VOTER", "STATE", "CPU %", "MEMORY", "RUNNING", "URL", "CONTAINER"]];
+    for node in nodes {
+        let voter = if node.voter { "yes" } else { "no" };
+        let memory = format!("{}/{} MiB", node.memory_used_bytes >> 20, node.memory_total_bytes >> 20);
+        let running = format!("{}/{}", node.running, node.slots);
+        rows.push(row![
+            node.name,
+            node.role,
+            voter,
             state(node),
-            cell("/cpu_percent"),
-            memory(node),
-            format!("{}/{}", cell("/running"), cell("/slots")),
-            cell("/url"),
-            cell("/number"),
+            node.cpu_percent,
+            memory,
+            running,
+            node.url,
+            cell(node.number)
         ]);
     }
     output::table_with_states(&rows, 3)
 }
 
-fn state(node: &Value) -> String {
-    let word = match (node["stopped"] == true, node["alive"] == true, node["draining"] == true) {
-        (true, _, _) => "stopped",
-        (_, false, _) => match node["silent_since"].as_str() {
-            Some(since) => return format!("silent since {}", output::safe(since)),
-            None => "silent",
-        },
-        (_, _, true) => match node["lacks"].as_str() {
-            Some(lacks) => return format!("lacks {}", output::safe(lacks)),
-            None => "draining",
-        },
-        _ => "alive",
-    };
-    word.to_string()
-}
-
-fn memory(node: &Value) -> String {
-    let mib = |pointer: &str| node[pointer].as_u64().map(|bytes| bytes >> 20);
-    match (mib("memory_used_bytes"), mib("memory_total_bytes")) {
-        (Some(used), Some(total)) => format!("{used}/{total} MiB"),
-        _ => "-".to_string(),
+fn state(node: &Node) -> String {
+    match node {
+        Node { stopped: true, .. } => "stopped".into(),
+        Node { alive: false, silent_since: Some(since), .. } => format!("silent since {since}"),
+        Node { alive: false, .. } => "silent".into(),
+        Node { draining: true, lacks: Some(lacks), .. } => format!("lacks {lacks}"),
+        Node { draining: true, .. } => "draining".into(),
+        _ => "alive".into(),
     }
 }
 
-/// Runs `stop NODE`.
-pub(crate) async fn stop(client: &Client, node: &str) -> Outcome {
-    change_node(client, node, "stop", "stopped").await
-}
-
-/// Runs `resume NODE`.
-pub(crate) async fn resume(client: &Client, node: &str) -> Outcome {
-    change_node(client, node, "resume", "resumed").await
-}
-
-/// Runs `drain NODE`.
-pub(crate) async fn drain(client: &Client, node: &str) -> Outcome {
-    change_node(client, node, "drain", "is drained: it gets no new jobs").await
-}
-
-/// Runs `undrain NODE`.
-pub(crate) async fn undrain(client: &Client, node: &str) -> Outcome {
-    change_node(client, node, "undrain", "gets jobs again").await
+/// Runs `stop`, `resume`, `drain` or `undrain`, and prints `message` after the name.
+pub(crate) async fn change(client: &Client, node: &str, verb: &str, message: &str) -> Outcome {
+    let path = format!("{}/{verb}", node_path(node));
+    let answer = client.api.json(ApiRequest::post(&path, &client::new_key()?)).await?;
+    client.print(&answer, |_: &NodeChange| output::line(&format!("{} {message}", safe(node))))
 }
 
 /// Runs `forget NODE`.
 pub(crate) async fn forget(client: &Client, node: &str) -> Outcome {
-    let path = node_path(node, None)?;
     // A node counts as lost some seconds after it was last heard, or after a new leader began.
-    let request = ApiRequest::delete(&path).with_patience(client::PATIENCE);
-    send_request(client, node, request, "is removed from the cluster").await
+    let answer =
+        client.api.json(ApiRequest::delete(&node_path(node)).with_patience(client::PATIENCE)).await?;
+    client
+        .print(&answer, |_: &NodeChange| output::line(&format!("{} is removed from the cluster", safe(node))))
 }
 
-async fn change_node(client: &Client, node: &str, verb: &str, message: &str) -> Outcome {
-    let (key, path) = (client::new_key()?, node_path(node, Some(verb))?);
-    send_request(client, node, ApiRequest::post(&path, &key), message).await
-}
-
-async fn send_request(client: &Client, node: &str, request: ApiRequest<'_>, message: &str) -> Outcome {
-    let response = client.api.send(request).await?;
-    let text = response.text().await.unwrap_or_default();
-    match serde_json::from_str::<Value>(&text) {
-        Ok(value) if client.json => output::json(&value)?,
-        _ => output::line(&format!("{} {message}", output::safe(node)))?,
-    }
-    Ok(Exit::Ok)
-}
-
-pub(super) fn node_path(node: &str, verb: Option<&str>) -> Result<String, Failure> {
-    path_below("/api/v1/nodes", node, verb)
-}
-
-/// The path of a named thing, or of what is done with it.
-pub(super) fn path_below(parent: &str, name: &str, verb: Option<&str>) -> Result<String, Failure> {
-    let mut url = reqwest::Url::parse(&format!("http://node{parent}"))
-        .map_err(|cause| Failure::error(format!("building the request: {cause}")))?;
-    if let Ok(mut path) = url.path_segments_mut() {
-        path.pop_if_empty().push(name).extend(verb);
-    }
-    Ok(url.path().to_string())
+pub(super) fn node_path(node: &str) -> String {
+    format!("/api/v1/nodes/{}", encoded(node))
 }
 
 /// Runs `transfer [NODE]`.
 pub(crate) async fn transfer(client: &Client, flags: &TransferFlags) -> Outcome {
-    let key = client::new_key()?;
-    let body = flags.to.as_ref().map_or_else(|| json!({}), |to| json!({ "to": to }));
-    let response = client.api.send(ApiRequest::post("/api/v1/leader/transfer", &key).body(&body)).await?;
-    let text = response.text().await.unwrap_or_default();
-    match serde_json::from_str::<Value>(&text) {
-        Ok(value) if client.json => output::json(&value)?,
-        Ok(value) => {
-            let cell = |pointer| output::cell(&value, pointer);
-            output::line(&format!("{} is the leader in term {}", cell("/leader"), cell("/term")))?;
-        }
-        Err(_) => output::print_notice("leadership is being transferred"),
-    }
-    Ok(Exit::Ok)
+    let (key, body) = (client::new_key()?, api_types::to_json(&TransferFields { to: flags.to.clone() }));
+    let answer = client.api.json(ApiRequest::post("/api/v1/leader/transfer", &key).body(&body)).await?;
+    client.print(&answer, |NewLeader { leader, term }| {
+        output::line(&format!("{} is the leader in term {term}", cell(leader.as_ref())))
+    })
 }
 
 /// Runs `health`. Asks only the first of the given servers.
@@ -152,8 +90,8 @@ pub(crate) async fn health(client: &Client) -> Outcome {
     let first_server = client::ApiClient::new(vec![server.clone()])?;
     let why = match first_server.send(ApiRequest::get("/readyz?verbose")).await {
         Ok(_) => return Ok(Exit::Ok),
-        Err(ApiError::Refused(problem)) if problem.detail().starts_with(FAILED_CHECK) => {
-            let checks = problem.detail().split(FAILED_CHECK).skip(1);
+        Err(ApiError::Refused(problem)) if problem.detail.starts_with(FAILED_CHECK) => {
+            let checks = problem.detail.split(FAILED_CHECK).skip(1);
             let mut checks: Vec<&str> = checks.map(str::trim_end).collect();
             // Outside a cluster all later checks fail too, and say nothing.
             if let Some(at) = checks.iter().position(|check| *check == "cluster") {
@@ -184,7 +122,7 @@ mod tests {
 
     #[test]
     fn a_nodes_name_cannot_leave_its_place_in_the_path() {
-        assert_eq!(node_path("worker-1", Some("stop")).unwrap(), "/api/v1/nodes/worker-1/stop");
-        assert_eq!(node_path("a/b?c", Some("resume")).unwrap(), "/api/v1/nodes/a%2Fb%3Fc/resume");
+        assert_eq!(node_path("worker-1"), "/api/v1/nodes/worker-1");
+        assert_eq!(node_path("a/b?c"), "/api/v1/nodes/a%2Fb%3Fc");
     }
 }

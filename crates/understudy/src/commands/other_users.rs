@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Write as _};
 
-use http_service::ApiRequest;
+use api_types::{Batch, Job};
 use protocol::JobId;
-use serde_json::Value;
 
-use crate::commands::selection::{Filters, MAX_JOBS, PAGE_JOBS, SomeJobs};
-use crate::commands::{Client, batch, client_fields};
+use crate::client::{Client, MAX_ITEMS};
+use crate::commands::batch::{self, JobOrBatch};
+use crate::commands::client_fields;
+use crate::commands::selection::{Filters, SomeJobs};
 use crate::exit::Failure;
 use crate::output;
 
@@ -50,31 +51,28 @@ struct Owners {
 
 impl Owners {
     async fn add_named(&mut self, client: &Client, id: JobId, states: &str) -> Result<(), Failure> {
-        let ask = async |path: String| client.api.json(ApiRequest::get(&path)).await;
-        let found = batch::of_job_or_batch(id, ask).await?;
-        if batch::is_batch(&found) {
-            return self.add_matching(client, Filters::of_batch(id).or_states(states)).await;
+        match batch::of_job_or_batch::<Batch>(client, id, None).await? {
+            JobOrBatch::Job(job) => self.add(&job),
+            JobOrBatch::Batch(_) => {
+                self.add_matching(client, Filters::of_batch(id).or_states(states)).await?
+            }
         }
-        self.add(&found);
         Ok(())
     }
 
     async fn add_matching(&mut self, client: &Client, filters: Filters) -> Result<(), Failure> {
-        let mut after = None;
-        for _ in 0..MAX_JOBS / PAGE_JOBS as usize {
-            let path = filters.path("/api/v1/jobs", PAGE_JOBS, after.as_deref())?;
-            let page = client.api.json(ApiRequest::get(&path)).await?;
-            page["items"].as_array().into_iter().flatten().for_each(|job| self.add(job));
-            let Some(next) = page["next"].as_str() else { break };
-            after = Some(next.to_string());
-        }
+        let add = |job| {
+            self.add(&job);
+            false
+        };
+        client.scan(&filters.path("/api/v1/jobs"), MAX_ITEMS, add).await?;
         Ok(())
     }
 
-    fn add(&mut self, job: &Value) {
+    fn add(&mut self, job: &Job) {
         self.jobs += 1;
-        if let Some(user) = job["user"].as_str().filter(|user| !user.is_empty() && *user != self.me) {
-            *self.others.entry(user.to_string()).or_default() += 1;
+        if !job.user.is_empty() && job.user != self.me {
+            *self.others.entry(job.user.clone()).or_default() += 1;
         }
     }
 
@@ -91,18 +89,17 @@ impl Owners {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
     fn only_jobs_of_others_raise_a_question() {
         let mut owners = Owners { me: "anna".to_string(), jobs: 0, others: BTreeMap::new() };
-        for job in [json!({"user": "anna"}), json!({"user": ""}), json!({})] {
+        let of = |user: &str| Job { user: user.into(), ..Job::default() };
+        for job in [of("anna"), of(""), of("anna")] {
             owners.add(&job);
         }
         assert_eq!(owners.question("cancel"), None);
-        owners.add(&json!({"user": "bert"}));
+        owners.add(&of("bert"));
         let question = "1 of 4 jobs were submitted by others (bert): cancel them all?";
         assert_eq!(owners.question("cancel").as_deref(), Some(question));
     }

@@ -5,13 +5,12 @@ use std::convert::Infallible;
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
-use http_service::ApiRequest;
-use http_service::job::wait_for_end;
+use api_types::{Job, Why};
 use protocol::JobId;
-use serde_json::Value;
 
+use crate::client::Client;
 use crate::commands::submit::{JobFlags, StdinNotice, print_start, submit};
-use crate::commands::{Client, job, whole_output};
+use crate::commands::{job, selection, whole_output};
 use crate::exit::{Exit, Outcome};
 use crate::output;
 
@@ -21,7 +20,7 @@ const WAIT_REASON_AFTER: Duration = Duration::from_secs(2);
 /// Runs a job like a local program.
 pub(crate) async fn run(client: &Client, flags: &JobFlags) -> Outcome {
     let submitted = submit(client, flags, StdinNotice::Print).await?;
-    let id = job::id_of(&submitted)?;
+    let id = selection::parse_id(&submitted.id)?;
     output::print_notice(&format!("job {id}"));
     print_start(&submitted);
     let follows_output = !client.json && std::io::stdout().is_terminal();
@@ -33,7 +32,7 @@ pub(crate) async fn run(client: &Client, flags: &JobFlags) -> Outcome {
                 failure.message
             ));
         }
-        (followed, wait_for_end(&client.api, id, None).await)
+        (followed, client.api.wait_for_end(id, None).await)
     };
     let (followed, ended) = tokio::select! {
         ended = ending => ended,
@@ -47,14 +46,14 @@ pub(crate) async fn run(client: &Client, flags: &JobFlags) -> Outcome {
             let printed = whole_output::print(client, id, &ended).await;
             // A failed job has its own exit code, and the reader its message.
             match printed {
-                Err(failure) if ended["state"] != "succeeded" => output::print_notice(&failure.message),
+                Err(failure) if !ended.has_succeeded() => output::print_notice(&failure.message),
                 printed => printed?,
             }
         }
         output::end_line()?;
         print_problems(&ended);
     }
-    if ended["state"] == "succeeded" {
+    if ended.has_succeeded() {
         flags.options.files.fetch(client, &id.to_string()).await?;
         print_removed_files(&ended);
     } else if let Some(hint) = flags.unsent_files() {
@@ -66,19 +65,18 @@ pub(crate) async fn run(client: &Client, flags: &JobFlags) -> Outcome {
 /// Prints the reason if the job still waits after a while. Never returns.
 async fn print_wait_reason(client: &Client, id: JobId) -> Infallible {
     tokio::time::sleep(WAIT_REASON_AFTER).await;
-    let why = client.api.json(ApiRequest::get(&format!("/api/v1/jobs/{id}/why"))).await;
-    if let Ok(why) = why.as_ref().map(|why| output::cell(why, "/text"))
-        && why.starts_with("waits")
+    if let Ok(why) = client.get::<Why>(&format!("/api/v1/jobs/{id}/why")).await
+        && why.text.starts_with("waits")
     {
-        output::print_notice(&format!("the job {why}"));
+        output::print_notice(&format!("the job {}", output::safe(&why.text)));
     }
     std::future::pending().await
 }
 
 /// Lists files that were removed with the job's folder because no `--output` named them.
-fn print_removed_files(job: &Value) {
-    let names = job["result"]["left_behind"].as_array().into_iter().flatten().filter_map(Value::as_str);
-    let names: Vec<String> = names.map(output::safe).collect();
+fn print_removed_files(job: &Job) {
+    let names: Vec<String> =
+        job.result.iter().flat_map(|result| &result.left_behind).map(|name| output::safe(name)).collect();
     if let Some(first) = names.first() {
         output::print_notice(&format!(
             "removed with the job's folder: {}; --output {first} keeps it, --here runs the job in the current folder",
@@ -88,35 +86,40 @@ fn print_removed_files(job: &Value) {
 }
 
 /// Prints problems of the job to standard error.
-fn print_problems(job: &Value) {
+fn print_problems(job: &Job) {
     // An attempt that another node took back before its start did not run.
-    let ran = |attempt: &&Value| attempt["reason"].is_string() || attempt["state"] == "succeeded";
-    let times = job["attempts"].as_array().into_iter().flatten().filter(ran).count();
+    let times = job
+        .attempts
+        .iter()
+        .filter(|attempt| attempt.reason.is_some() || attempt.state == "succeeded")
+        .count();
     if times > 1 {
         output::print_notice(&format!(
             "the job had {times} attempts; see: understudy job {}",
-            output::cell(job, "/id")
+            output::safe(&job.id)
         ));
     }
-    if job["state"] != "succeeded" {
-        let (state, reason) = (output::cell(job, "/state"), output::cell(job, "/reason"));
-        let error = job["result"]["error"].as_str().map(|text| format!(": {}", output::safe(text)));
-        output::print_notice(&format!("job {state} ({reason}){}", error.unwrap_or_default()));
+    if !job.has_succeeded() {
+        let error =
+            job.result.as_ref().and_then(|result| result.error.as_ref()).map(|text| format!(": {text}"));
+        let text =
+            format!("job {} ({}){}", job.state, output::cell(job.reason.as_ref()), error.unwrap_or_default());
+        output::print_notice(&output::safe(&text));
     }
 }
 
 /// The exit code of the job if it has one. Otherwise 128 + the number of
 /// the signal that ended it, as in shells, or the code for its state.
-pub(crate) fn exit_of(job: &Value) -> Exit {
-    if job["state"] == "succeeded" {
+pub(crate) fn exit_of(job: &Job) -> Exit {
+    if job.has_succeeded() {
         return Exit::Ok;
     }
-    let last = job["attempts"].as_array().and_then(|attempts| attempts.last()).unwrap_or(&Value::Null);
-    let code = job["result"]["exit_code"].as_i64().or(last["exit_code"].as_i64());
-    let signal = last["signal"].as_i64().map(|signal| signal + 128);
+    let last = job.attempts.last();
+    let code = job.result.as_ref().and_then(|result| result.exit_code).or_else(|| last?.exit_code);
+    let signal = last.and_then(|last| last.signal).map(|signal| signal + 128);
     let exit_code = code.or(signal).and_then(|code| u8::try_from(code).ok()).filter(|code| *code != 0);
     match exit_code {
-        Some(code) if job["state"] == "failed" => Exit::Job(code),
+        Some(code) if job.state == "failed" => Exit::Job(code),
         _ => Exit::JobFailed,
     }
 }
@@ -137,7 +140,7 @@ mod tests {
             (json!({"state":"cancelled","result":{"exit_code":7}}), 3),
         ];
         for (job, code) in cases {
-            assert_eq!(exit_of(&job).code(), code, "{job}");
+            assert_eq!(exit_of(&serde_json::from_value(job.clone()).unwrap()).code(), code, "{job}");
         }
     }
 }

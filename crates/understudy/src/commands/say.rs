@@ -1,11 +1,12 @@
 //! `say`: publishes a message to the subscribers of the node that receives it.
 
+use api_types::{MessageFields, Published};
 use clap::Args;
 use http_service::ApiRequest;
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use crate::commands::Client;
-use crate::exit::{Exit, Failure, Outcome};
+use crate::client::Client;
+use crate::exit::{Failure, Outcome};
 use crate::{client, output};
 
 /// The message.
@@ -26,19 +27,11 @@ pub(crate) async fn run(client: &Client, flags: &SayFlags) -> Outcome {
         let quoted = Value::from(flags.value.as_str());
         Failure::usage(format!("JSON: {cause}; a text needs its own quotes: '{quoted}'"))
     })?;
-    let body = json!({"kind": flags.kind, "name": flags.name, "value": value});
-    let key = client::new_key()?;
-    let response = client.api.json(ApiRequest::post("/api/v1/messages", &key).body(&body)).await?;
-    if client.json {
-        output::json(&response)?;
-    } else {
-        let cell = |pointer| output::cell(&response, pointer);
-        output::line(&format!(
-            "{} published {} as number {}",
-            cell("/node"),
-            cell("/topic"),
-            cell("/number")
-        ))?;
-    }
-    Ok(Exit::Ok)
+    let body =
+        api_types::to_json(&MessageFields { kind: flags.kind.clone(), name: flags.name.clone(), value });
+    let answer =
+        client.api.json(ApiRequest::post("/api/v1/messages", &client::new_key()?).body(&body)).await?;
+    client.print(&answer, |Published { node, topic, number, .. }| {
+        output::line(&output::safe(&format!("{node} published {topic} as number {number}")))
+    })
 }

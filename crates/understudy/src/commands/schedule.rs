@@ -2,18 +2,20 @@
 
 use std::path::{Path, PathBuf};
 
+use api_types::{Answer, Job, Page, ProblemKind, RemovedSchedule, Schedule, ScheduleFields};
 use calendar::{Zone, split_zone};
 use clap::{Args, Subcommand};
-use http_service::{ApiError, ApiRequest};
+use http_service::ApiRequest;
 use protocol::limits::SCHEDULE_NAME_BYTES;
-use serde_json::{Map, Value, json};
+use serde_json::json;
 use system::clock::wall_ms;
 
+use crate::client::{self, Client, encoded, with_query};
 use crate::commands::job_options::JobOptions;
 use crate::commands::submit::{JobFlags, StdinNotice, is_program};
-use crate::commands::{Client, client_fields, exec, nodes};
+use crate::commands::{client_fields, exec};
 use crate::exit::{Exit, Failure, Outcome};
-use crate::{client, output};
+use crate::output::{self, cell, row, safe};
 
 /// Path of all schedules.
 const SCHEDULES: &str = "/api/v1/schedules";
@@ -76,48 +78,27 @@ pub(crate) struct AddFlags {
 
 /// Runs a subcommand of `schedule`.
 pub(crate) async fn run(client: &Client, command: ScheduleCommand) -> Outcome {
+    let path = |name: &str, verb: &str| format!("{SCHEDULES}/{}{verb}", encoded(name));
     match command {
         ScheduleCommand::Add(flags) => add(client, *flags).await,
         ScheduleCommand::List => list(client).await,
         ScheduleCommand::Show(ScheduleName { name }) => {
-            let schedule = client.api.json(ApiRequest::get(&path(&name, None)?)).await?;
-            print(client, &schedule, |schedule| output::line(&details(schedule)))
+            client.print(&client.get(&path(&name, "")).await?, show)
         }
         ScheduleCommand::Run(ScheduleName { name }) => {
-            let job = post(client, &name, "run").await?;
-            print(client, &job, |job| output::line(&output::cell(job, "/id")))
+            client.print(&client.post(&path(&name, "/run")).await?, |job: &Job| output::line(&safe(&job.id)))
         }
         ScheduleCommand::Pause(ScheduleName { name }) => {
-            let schedule = post(client, &name, "pause").await?;
-            print(client, &schedule, |_| output::line(&format!("{}: paused", output::safe(&name))))
+            client.print(&client.post(&path(&name, "/pause")).await?, print_times)
         }
         ScheduleCommand::Resume(ScheduleName { name }) => {
-            let schedule = post(client, &name, "resume").await?;
-            print(client, &schedule, |schedule| output::line(&next_times(schedule)))
+            client.print(&client.post(&path(&name, "/resume")).await?, print_times)
         }
         ScheduleCommand::Remove(ScheduleName { name }) => {
-            let answer = client.api.json(ApiRequest::delete(&path(&name, None)?)).await?;
-            print(client, &answer, |_| output::line(&format!("{}: removed", output::safe(&name))))
+            let answer = client.api.json(ApiRequest::delete(&path(&name, ""))).await?;
+            client.print(&answer, |_: &RemovedSchedule| output::line(&format!("{}: removed", safe(&name))))
         }
     }
-}
-
-fn print(client: &Client, answer: &Value, text: impl FnOnce(&Value) -> Result<(), Failure>) -> Outcome {
-    if client.json {
-        output::json(answer)?
-    } else {
-        text(answer)?
-    }
-    Ok(Exit::Ok)
-}
-
-fn path(name: &str, verb: Option<&str>) -> Result<String, Failure> {
-    nodes::path_below(SCHEDULES, name, verb)
-}
-
-async fn post(client: &Client, name: &str, verb: &str) -> Result<Value, Failure> {
-    let (key, path) = (client::new_key()?, path(name, Some(verb))?);
-    Ok(client.api.json(ApiRequest::post(&path, &key).with_patience(client::PATIENCE)).await?)
 }
 
 async fn add(client: &Client, mut flags: AddFlags) -> Outcome {
@@ -134,27 +115,26 @@ async fn add(client: &Client, mut flags: AddFlags) -> Outcome {
     let job = flags.into_job();
     let mut fields = job.body(StdinNotice::Silent).await?;
     job.options.after.add_to(client, &mut fields).await?;
-    let settings = [
-        ("name", json!(name)),
-        ("cron", json!(cron)),
-        ("timezone", json!(timezone)),
-        ("overlap", json!(overlap)),
-        ("catch_up", json!(catch_up)),
-        ("job", Value::Object(fields)),
-    ];
-    let given = settings.into_iter().filter(|(_, value)| !value.is_null());
-    let body = Value::Object(given.map(|(name, value)| (name.to_string(), value)).collect::<Map<_, _>>());
-    let schedule = client_fields::send(client, SCHEDULES, &key, &body).await.map_err(|error| match error {
-        ApiError::Refused(problem) if problem.name() == "name-taken" => {
+    let body = ScheduleFields {
+        cron,
+        job: fields,
+        name: Some(name.clone()),
+        timezone: Some(timezone),
+        overlap,
+        catch_up,
+    };
+    let sent = client_fields::send(client, SCHEDULES, &key, api_types::to_json(&body)).await;
+    let schedule = sent.map_err(|error| match error.kind() {
+        Some(ProblemKind::NameTaken) => {
             let name = output::safe(&name);
             Failure::error(format!(
                 "a schedule {name} exists: choose another --name, or remove it first: understudy schedule remove {}",
                 output::quoted(&name)
             ))
         }
-        error => error.into(),
+        _ => error.into(),
     })?;
-    print(client, &schedule, |schedule| output::line(&next_times(schedule)))
+    client.print(&schedule, print_times)
 }
 
 impl AddFlags {
@@ -259,66 +239,47 @@ impl AddFlags {
 }
 
 /// The next times: `backup: next Wed 2027-03-03 02:30 +01:00 (Europe/Prague)`, and each further one in a line.
-fn next_times(schedule: &Value) -> String {
-    let cell = |pointer| output::cell(schedule, pointer);
-    if schedule["paused"] == true {
-        return format!("{}: paused", cell("/name"));
+fn next_times(schedule: &Schedule) -> String {
+    if schedule.paused {
+        return format!("{}: paused", safe(&schedule.name));
     }
-    let mut lines = Vec::new();
-    for (index, slot) in schedule["next"].as_array().into_iter().flatten().enumerate() {
-        let local = output::cell(slot, "/local");
-        let mut line = match index {
-            0 => format!("{}: next {local} ({})", cell("/name"), cell("/timezone")),
-            _ => format!("  then {local}"),
-        };
-        if let Some(note) = slot["note"].as_str() {
-            line.push_str(&format!(": {}", output::safe(note)));
-        }
-        lines.push(line);
-    }
-    lines.join("\n")
+    let lines = schedule.next.iter().enumerate().map(|(index, slot)| {
+        let note = slot.note.as_ref().map(|note| format!(": {note}")).unwrap_or_default();
+        safe(&match index {
+            0 => format!("{}: next {} ({}){note}", schedule.name, slot.local, schedule.timezone),
+            _ => format!("  then {}{note}", slot.local),
+        })
+    });
+    lines.collect::<Vec<_>>().join("\n")
 }
 
-/// Everything about a schedule.
-fn details(schedule: &Value) -> String {
-    let cell = |pointer| output::cell(schedule, pointer);
-    let mut lines = vec![
-        next_times(schedule),
-        format!("  cron {}, overlap {}, catch up {}", cell("/cron"), cell("/overlap"), cell("/catch_up")),
-        format!("  missed {}", cell("/missed")),
-    ];
-    let recent = schedule["recent"].as_array().into_iter().flatten();
-    let rows: Vec<Vec<String>> = recent
-        .map(|slot| {
-            let text = slot["text"].as_str().map(output::safe).unwrap_or_default();
-            vec![output::cell(slot, "/local"), output::cell(slot, "/job"), text]
-        })
-        .collect();
-    if !rows.is_empty() {
-        let header = ["TIME", "JOB", "NOTE"].map(String::from).to_vec();
-        let table: Vec<Vec<String>> = std::iter::once(header).chain(rows).collect();
-        lines.push(output::aligned(&table).trim_end().to_string());
-    }
-    lines.join("\n")
+fn print_times(schedule: &Schedule) -> Result<(), Failure> {
+    output::line(&next_times(schedule))
+}
+
+/// Prints everything about a schedule.
+fn show(schedule: &Schedule) -> Result<(), Failure> {
+    let Schedule { cron, overlap, catch_up, missed, recent, .. } = schedule;
+    print_times(schedule)?;
+    output::line(&safe(&format!("  cron {cron}, overlap {overlap}, catch up {catch_up}")))?;
+    output::line(&format!("  missed {missed}"))?;
+    let mut rows = vec![row!["TIME", "JOB", "NOTE"]];
+    rows.extend(
+        recent
+            .iter()
+            .flatten()
+            .map(|slot| row![slot.local, cell(slot.job.as_ref()), slot.text.as_deref().unwrap_or_default()]),
+    );
+    if rows.len() > 1 { output::table(&rows) } else { Ok(()) }
 }
 
 async fn list(client: &Client) -> Outcome {
-    let (mut all, mut after) = (Vec::new(), None::<String>);
+    let (mut all, mut after) = (Vec::new(), None);
     loop {
-        let path = match &after {
-            Some(name) => {
-                let query = reqwest::Url::parse_with_params("http://node/", [("after", name)]);
-                let query =
-                    query.map_err(|cause| Failure::error(format!("building the request: {cause}")))?;
-                format!("{SCHEDULES}?{}", query.query().unwrap_or_default())
-            }
-            None => SCHEDULES.to_string(),
-        };
-        let mut page = client.api.json(ApiRequest::get(&path)).await?;
-        if let Some(items) = page["items"].as_array_mut() {
-            all.append(items);
-        }
-        after = page["next"].as_str().map(String::from);
+        let page: Page<Answer<Schedule>> =
+            client.get(&with_query(SCHEDULES, [("after", after.as_deref())])).await?;
+        all.extend(page.items);
+        after = page.next;
         if after.is_none() {
             break;
         }
@@ -327,19 +288,16 @@ async fn list(client: &Client) -> Outcome {
         output::json(&json!({ "items": all }))?;
         return Ok(Exit::Ok);
     }
-    let header = ["NAME", "NEXT", "ZONE", "LAST JOB", "STATE", "MISSED"];
-    let mut rows = vec![header.map(String::from).to_vec()];
+    let mut rows = vec![row!["NAME", "NEXT", "ZONE", "LAST JOB", "STATE", "MISSED"]];
     for schedule in &all {
-        let cell = |pointer| output::cell(schedule, pointer);
-        let next = if schedule["paused"] == true { "paused".to_string() } else { cell("/next/0/local") };
-        rows.push(vec![
-            cell("/name"),
-            next,
-            cell("/timezone"),
-            cell("/last_job/id"),
-            cell("/last_job/state"),
-            cell("/missed"),
-        ]);
+        let next = if schedule.paused {
+            "paused".to_string()
+        } else {
+            cell(schedule.next.first().map(|slot| &slot.local))
+        };
+        let last = schedule.last_job.as_ref();
+        let (job, state) = (cell(last.map(|job| &job.id)), cell(last.and_then(|job| job.state.as_ref())));
+        rows.push(row![schedule.name, next, schedule.timezone, job, state, schedule.missed]);
     }
     output::table_with_states(&rows, 4)?;
     if all.is_empty() {
@@ -398,7 +356,7 @@ mod tests {
             {"local": "Sun 2027-03-28 03:00 +02:00", "note": "clocks skip 2027-03-28 02:30"}]});
         let expected = "backup: next Sat 2027-03-27 02:30 +01:00 (Europe/Prague)\n  \
                         then Sun 2027-03-28 03:00 +02:00: clocks skip 2027-03-28 02:30";
-        assert_eq!(next_times(&schedule), expected);
+        assert_eq!(next_times(&serde_json::from_value(schedule).unwrap()), expected);
     }
 
     #[test]

@@ -2,21 +2,15 @@
 
 use std::str::FromStr;
 
+use api_types::Job;
 use clap::Args;
-use http_service::ApiRequest;
 use protocol::JobId;
 use protocol::schedule::LABEL;
-use reqwest::Url;
-use serde_json::Value;
 
-use crate::commands::{Client, batch, client_fields, job};
+use crate::client::{Client, MAX_ITEMS, with_query};
+use crate::commands::{batch, client_fields};
 use crate::exit::Failure;
-use crate::output;
 
-/// Jobs in one page of the list.
-pub(super) const PAGE_JOBS: u32 = 500;
-/// Most jobs that one command shows or looks through.
-pub(super) const MAX_JOBS: usize = 10_000;
 /// Most jobs that one command waits for.
 pub(super) const MAX_WAITED_JOBS: usize = 1_000_000;
 /// Length of an id in characters.
@@ -115,7 +109,7 @@ impl SomeJobs {
     /// The ids of the selected jobs and batches: in the given order, or for filters the oldest first.
     pub(super) async fn ids(&self, client: &Client) -> Result<Vec<JobId>, Failure> {
         if !self.are_named() {
-            return self.matching(client, MAX_JOBS).await;
+            return self.matching(client, MAX_ITEMS).await;
         }
         let mut ids = Vec::new();
         for id in &self.ids {
@@ -127,7 +121,7 @@ impl SomeJobs {
     /// The ids of the selected jobs. `latest` is a job here, not its batch.
     pub(super) async fn job_ids(&self, client: &Client) -> Result<Vec<JobId>, Failure> {
         if !self.are_named() {
-            return self.matching(client, MAX_JOBS).await;
+            return self.matching(client, MAX_ITEMS).await;
         }
         let mut ids = Vec::new();
         for id in &self.ids {
@@ -139,18 +133,13 @@ impl SomeJobs {
     /// The ids of at most `max` jobs that match the filters, the oldest first.
     pub(super) async fn matching(&self, client: &Client, max: usize) -> Result<Vec<JobId>, Failure> {
         let filters = self.filters.with_batch_id(client).await?;
-        let (mut ids, mut after) = (Vec::new(), None);
-        loop {
-            let path = filters.path("/api/v1/jobs", PAGE_JOBS, after.as_deref())?;
-            let page = client.api.json(ApiRequest::get(&path)).await?;
-            ids.extend(page["items"].as_array().into_iter().flatten().filter_map(http_service::job::id_of));
-            match page["next"].as_str() {
-                Some(_) if ids.len() >= max => {
-                    return Err(Failure::usage(format!("more than {max} jobs match: add a filter")));
-                }
-                Some(next) => after = Some(next.to_string()),
-                None => break,
-            }
+        let mut ids = Vec::new();
+        let add = |job: Job| {
+            ids.extend(job.id.parse::<JobId>());
+            false
+        };
+        if !client.scan(&filters.path("/api/v1/jobs"), max, add).await? {
+            return Err(Failure::usage(format!("more than {max} jobs match: add a filter")));
         }
         if ids.is_empty() {
             return Err(Failure::error("no job matches"));
@@ -164,7 +153,7 @@ impl JobRef {
     /// Finds the job. `latest` is the newest one of a batch.
     pub(super) async fn resolve_job(&self, client: &Client) -> Result<JobId, Failure> {
         match self {
-            Self::Latest => job::id_of(&latest(client).await?),
+            Self::Latest => parse_id(&latest(client).await?.id),
             Self::Part(_) => self.resolve(client).await,
         }
     }
@@ -174,8 +163,7 @@ impl JobRef {
         let part = match self {
             Self::Latest => {
                 let job = latest(client).await?;
-                let batch = job["batch"].as_str().and_then(|batch| batch.parse().ok());
-                return batch.map_or_else(|| job::id_of(&job), Ok);
+                return parse_id(job.batch.as_ref().unwrap_or(&job.id));
             }
             Self::Part(text) => match text.parse() {
                 Ok(id) => return Ok(id),
@@ -187,7 +175,7 @@ impl JobRef {
             matching = batch::find_ids(client, part).await.unwrap_or_default();
         }
         match matching.as_slice() {
-            [id] => id.parse().map_err(|_| Failure::error("reading the answer: it names no job id")),
+            [id] => parse_id(id),
             [] => Err(Failure::error(format!("no job's id begins or ends with {part}, and no batch's"))),
             [first, second, ..] => Err(Failure::usage(format!(
                 "several ids begin or end with {part}, such as {first} and {second}: type more of it"
@@ -197,48 +185,40 @@ impl JobRef {
 }
 
 /// Returns the job that this user submitted last, or somebody without a name. Jobs that a schedule made do not count.
-async fn latest(client: &Client) -> Result<Value, Failure> {
-    let user = client_fields::user();
-    let is_mine = |job: &Value| {
-        job["user"].as_str().is_none_or(|name| name.is_empty() || Some(name) == user.as_deref())
+async fn latest(client: &Client) -> Result<Job, Failure> {
+    let (user, mut found) = (client_fields::user(), None);
+    let mut is_it = |job: Job| {
+        let is_mine = job.user.is_empty() || Some(&job.user) == user.as_ref();
+        let is_typed = !job.labels.contains_key(LABEL) || job.retry_of.is_some();
+        found = (is_mine && is_typed).then_some(job);
+        found.is_some()
     };
-    let is_typed = |job: &Value| job["labels"][LABEL].is_null() || job["retry_of"].is_string();
-    let (mut limit, mut after) = (1, None::<String>);
-    for _ in 0..=MAX_JOBS / PAGE_JOBS as usize {
-        let path = Filters::default().path("/api/v1/jobs", limit, after.as_deref())?;
-        let mut page = client.api.json(ApiRequest::get(&path)).await?;
-        after = page["next"].as_str().map(String::from);
-        if let Some(job) = page["items"]
-            .as_array_mut()
-            .and_then(|jobs| jobs.iter_mut().find(|job| is_mine(job) && is_typed(job)))
-        {
-            return Ok(job.take());
-        }
-        if after.is_none() {
-            return Err(Failure::error("there is no job of yours yet"));
-        }
-        // Usually the first job is the one.
-        limit = PAGE_JOBS;
+    // Usually the first job is the one.
+    if !client.scan("/api/v1/jobs", 1, &mut is_it).await?
+        && !client.scan("/api/v1/jobs", MAX_ITEMS, &mut is_it).await?
+    {
+        return Err(Failure::error(format!("none of the latest {MAX_ITEMS} jobs is yours: type its id")));
     }
-    Err(Failure::error(format!("none of the latest {MAX_JOBS} jobs is yours: type its id")))
+    found.ok_or_else(|| Failure::error("there is no job of yours yet"))
 }
 
 /// Returns up to two ids that begin or end with `part`.
 async fn find_ids(client: &Client, part: &str) -> Result<Vec<String>, Failure> {
-    let filters = Filters { q: Some(part.to_string()), ..Filters::default() };
-    let (mut matching, mut after) = (Vec::new(), None::<String>);
+    let mut matching = Vec::new();
     // The text may also stand in labels, so a page can hold many jobs and none that is meant.
-    for _ in 0..MAX_JOBS / PAGE_JOBS as usize {
-        let path = filters.path("/api/v1/jobs", PAGE_JOBS, after.as_deref())?;
-        let page = client.api.json(ApiRequest::get(&path)).await?;
-        let ids = page["items"].as_array().into_iter().flatten().filter_map(|job| job["id"].as_str());
-        matching.extend(ids.filter(|id| id.starts_with(part) || id.ends_with(part)).map(String::from));
-        after = page["next"].as_str().map(String::from);
-        if matching.len() > 1 || after.is_none() {
-            return Ok(matching);
-        }
+    let is_enough = |job: Job| {
+        matching.extend(Some(job.id).filter(|id| id.starts_with(part) || id.ends_with(part)));
+        matching.len() > 1
+    };
+    if !client.scan(&with_query("/api/v1/jobs", [("q", Some(part))]), MAX_ITEMS, is_enough).await? {
+        return Err(Failure::usage(format!("{part} is in more than {MAX_ITEMS} jobs: type the whole id")));
     }
-    Err(Failure::usage(format!("{part} is in more than {MAX_JOBS} jobs: type the whole id")))
+    Ok(matching)
+}
+
+/// Reads the id in an answer.
+pub(crate) fn parse_id(id: &str) -> Result<JobId, Failure> {
+    id.parse().map_err(|_| Failure::error("reading the answer: it names no job id"))
 }
 
 impl Filters {
@@ -263,10 +243,7 @@ impl Filters {
     }
 
     /// The path with these filters as its query.
-    pub(super) fn path(&self, path: &str, limit: u32, after: Option<&str>) -> Result<String, Failure> {
-        // The host is a placeholder: only the encoded path and query are used.
-        let mut url = Url::parse(&format!("http://node{path}"))
-            .map_err(|cause| Failure::error(format!("building the request: {cause}")))?;
+    pub(super) fn path(&self, path: &str) -> String {
         let filters = [
             ("state", self.state.as_deref()),
             ("class", self.class.as_deref()),
@@ -274,26 +251,16 @@ impl Filters {
             ("user", self.user.as_deref()),
             ("submitter", self.submitter.as_deref()),
             ("q", self.q.as_deref()),
-            ("after", after),
         ];
         let name = self.name.as_ref().map(|name| format!("name={name}"));
         let labels = self.label.iter().chain(&name).map(|label| ("label", Some(label.as_str())));
-        let mut query = url.query_pairs_mut();
-        query.append_pair("limit", &limit.to_string());
-        for (name, value) in filters.into_iter().chain(labels) {
-            if let Some(value) = value {
-                query.append_pair(name, value);
-            }
-        }
-        drop(query);
-        Ok(format!("{}?{}", url.path(), url.query().unwrap_or("")))
+        with_query(path, filters.into_iter().chain(labels))
     }
 }
 
 /// The last eight characters of an id, which differ between jobs submitted at the same time.
-pub(super) fn short_id(job: &Value) -> String {
-    let id = output::cell(job, "/id");
-    id.get(id.len().saturating_sub(8)..).unwrap_or(&id).to_string()
+pub(super) fn short_id(id: &str) -> &str {
+    id.get(id.len().saturating_sub(8)..).unwrap_or(id)
 }
 
 #[cfg(test)]
@@ -312,6 +279,6 @@ mod tests {
     #[test]
     fn filters_are_encoded() {
         let filters = Filters { name: Some("a b&c".to_string()), ..Filters::default() };
-        assert_eq!(filters.path("/jobs", 5, None).unwrap(), "/jobs?limit=5&label=name%3Da+b%26c");
+        assert_eq!(filters.path("/jobs?limit=5"), "/jobs?limit=5&label=name%3Da+b%26c");
     }
 }

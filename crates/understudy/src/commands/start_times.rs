@@ -2,11 +2,11 @@
 
 use std::convert::Infallible;
 
+use api_types::Job;
 use calendar::{Zone, parse_typed_time};
 use clap::Args;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
-use serde_json::{Value, json};
 use system::clock::wall_ms;
 
 /// The earliest and the latest time to start a job.
@@ -14,20 +14,13 @@ use system::clock::wall_ms;
 pub(crate) struct StartFlags {
     /// Start after this time, such as 10m
     #[arg(long = "in", value_name = "DURATION", conflicts_with = "at")]
-    delay: Option<String>,
+    pub(super) delay: Option<String>,
     /// Start at this time, such as 02:30, 'fri 18:00' or '2027-03-01 02:30'
     #[arg(long, value_name = "TIME", value_parser = parse_at)]
-    at: Option<String>,
+    pub(super) at: Option<String>,
     /// Fail if the job has not started by then, such as 1h, or a time as for --at
     #[arg(long, value_name = "TIME", value_parser = parse_expiry)]
-    expires: Option<String>,
-}
-
-impl StartFlags {
-    /// The fields of a submission. Null: not given.
-    pub(super) fn fields(&self) -> [(&'static str, Value); 3] {
-        [("delay", json!(self.delay)), ("run_at", json!(self.at)), ("expires", json!(self.expires))]
-    }
+    pub(super) expires: Option<String>,
 }
 
 /// Converts the value of `--at` to the RFC 3339 time that the cluster accepts. A time without an offset is one of this machine's zone.
@@ -54,9 +47,8 @@ fn parse_expiry(text: &str) -> Result<String, Infallible> {
 }
 
 /// Says when a job that was just submitted starts, in the user's time zone. `None` if it may start at once.
-pub(super) fn start_notice(job: &Value) -> Option<String> {
-    let start: Timestamp =
-        job["not_before"].as_str().filter(|_| job["state"] == "scheduled")?.parse().ok()?;
+pub(super) fn start_notice(job: &Job) -> Option<String> {
+    let start: Timestamp = job.not_before.as_ref().filter(|_| job.state == "scheduled")?.parse().ok()?;
     let now = ZonedDateTime::now().with_time_zone(TimeZone::system());
     Some(format!("scheduled, starts {}", time_text(start, &now)))
 }
@@ -89,11 +81,14 @@ mod tests {
 
     #[test]
     fn only_a_job_that_waits_for_its_time_has_one_to_tell() {
-        let job = |state: &str, not_before: Value| json!({"state": state, "not_before": not_before});
-        let told = start_notice(&job("scheduled", json!("2027-03-01T13:10:05.250Z")));
+        let job = |state: &str, not_before: Option<&str>| Job {
+            state: state.into(),
+            not_before: not_before.map(String::from),
+            ..Job::default()
+        };
+        let told = start_notice(&job("scheduled", Some("2027-03-01T13:10:05.250Z")));
         assert!(told.is_some_and(|text| text.starts_with("scheduled, starts ")));
-        assert_eq!(start_notice(&job("queued", Value::Null)), None);
-        assert_eq!(start_notice(&json!({"ids": ["a"]})), None);
+        assert_eq!(start_notice(&job("queued", None)), None);
     }
 
     #[test]

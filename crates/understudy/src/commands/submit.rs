@@ -3,12 +3,13 @@
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
 
-use base64::Engine as _;
+use api_types::{AcceptedBatch, Answer, Job, JobFields, text_or_base64, to_json};
 use clap::Args;
-use http_service::job;
 use protocol::limits::BATCH_NAME_BYTES;
-use serde_json::{Map, Value, json};
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 
+use crate::client::Client;
 use crate::commands::after::blocked_notice;
 use crate::commands::cache::answer_notice;
 use crate::commands::files::read_script;
@@ -16,8 +17,8 @@ use crate::commands::job_options::JobOptions;
 use crate::commands::start_times::start_notice;
 use crate::commands::stdin::{self, Source};
 use crate::commands::webhook::CalledPer;
-use crate::commands::{Client, client_fields, each};
-use crate::exit::{Exit, Failure, Outcome};
+use crate::commands::{client_fields, each};
+use crate::exit::{Failure, Outcome};
 use crate::{client, output};
 
 /// Classes whose programs read the job's standard input.
@@ -64,34 +65,28 @@ pub(crate) struct JobFlags {
 
 /// Submits the job or jobs and prints their ids.
 pub(crate) async fn run(client: &Client, flags: &SubmitFlags) -> Outcome {
-    let job_flags = &flags.job;
-    let response = match &flags.each {
-        Some(file) => submit_each(client, flags, &each::lines(file).await?).await?,
-        None => submit(client, job_flags, StdinNotice::Silent).await?,
+    let print_hint = || flags.job.unsent_files().inspect(|hint| output::print_notice(hint));
+    let Some(file) = &flags.each else {
+        let job = submit(client, &flags.job, StdinNotice::Silent).await?;
+        print_hint();
+        return client.print(&job, |job| output::line(&output::safe(&job.id)).map(|()| print_start(job)));
     };
-    if let Some(hint) = job_flags.unsent_files() {
-        output::print_notice(&hint);
-    }
-    if client.json {
-        output::json(&response)?;
-        return Ok(Exit::Ok);
-    }
-    match response["ids"].as_array() {
-        Some(_) if flags.print_batch => output::line(&output::cell(&response, "/batch"))?,
-        Some(ids) => {
-            ids.iter().try_for_each(|id| output::line(id.as_str().unwrap_or_default()))?;
-            if let Some(batch) = response["batch"].as_str() {
-                output::print_notice(&format!("batch {}, {} jobs", output::safe(batch), ids.len()));
-            }
+    let accepted = submit_each(client, flags, &each::lines(file).await?).await?;
+    print_hint();
+    client.print(&accepted, |AcceptedBatch { batch, ids, .. }| {
+        if flags.print_batch {
+            return output::line(&output::cell(batch.as_ref()));
         }
-        None => output::line(&output::cell(&response, "/id"))?,
-    }
-    print_start(&response);
-    Ok(Exit::Ok)
+        ids.iter().try_for_each(|id| output::line(id))?;
+        batch.as_ref().inspect(|batch| {
+            output::print_notice(&format!("batch {}, {} jobs", output::safe(batch), ids.len()))
+        });
+        Ok(())
+    })
 }
 
 /// Tells when the job starts or for how many others it waits, if it does not start at once, and whose result it has, if it never runs.
-pub(super) fn print_start(job: &Value) {
+pub(super) fn print_start(job: &Job) {
     if let Some(notice) = start_notice(job).or_else(|| blocked_notice(job)).or_else(|| answer_notice(job)) {
         output::print_notice(&notice);
     }
@@ -105,37 +100,40 @@ pub(crate) enum StdinNotice {
 }
 
 /// Submits a job and prints the warnings of the answer.
-pub(crate) async fn submit(client: &Client, flags: &JobFlags, notice: StdinNotice) -> Result<Value, Failure> {
+pub(crate) async fn submit(
+    client: &Client,
+    flags: &JobFlags,
+    notice: StdinNotice,
+) -> Result<Answer<Job>, Failure> {
     let mut body = flags.body(notice).await?;
     flags.options.after.add_to(client, &mut body).await?;
     // Only `run` and `exec` print these notices, and only they pass on the output.
-    if notice == StdinNotice::Print {
-        body.insert("whole_output".into(), json!(true));
-    }
-    flags.send(client, "/api/v1/jobs", &Value::Object(body)).await
+    body.whole_output = notice == StdinNotice::Print;
+    flags.send(client, "/api/v1/jobs", to_json(&body), |job: &Job| &job.warning).await
 }
 
-async fn submit_each(client: &Client, submission: &SubmitFlags, lines: &[String]) -> Result<Value, Failure> {
+async fn submit_each(
+    client: &Client,
+    submission: &SubmitFlags,
+    lines: &[String],
+) -> Result<Answer<AcceptedBatch>, Failure> {
     let flags = &submission.job;
-    let mut job = flags.fields();
-    client_fields::add_to(&mut job, flags.runs_as_typed());
-    flags.options.files.add_to(&mut job)?;
-    flags.options.webhooks.add_to(&mut job)?;
+    let mut job = flags.with_files()?;
     let differ =
-        job.get("webhook").is_some_and(|field| each::has_placeholder(field, &submission.placeholders));
+        job.webhook.as_ref().is_some_and(|field| each::has_placeholder(field, &submission.placeholders));
     let called_per = flags.options.webhooks.called_per(submission.webhook_per, differ)?;
-    let of_batch = if called_per == Some(CalledPer::Batch) { job.remove("webhook") } else { None };
+    let of_batch = if called_per == Some(CalledPer::Batch) { job.webhook.take() } else { None };
     flags.options.after.add_to(client, &mut job).await?;
-    if let Some(payload) = flags.payload()? {
-        job.insert("payload".into(), json!(payload));
-    }
+    job.payload = flags.payload()?.map(String::from);
+    let job = to_json(&job).as_object().cloned().unwrap_or_default();
     let mut batch = each::batch(&job, lines, &submission.placeholders, flags.script.is_some())?;
     // A script from a file stays as it is, even if it contains `{}`.
     if let Some(script) = &flags.script {
-        let mut payload = Map::new();
-        job::put_payload(&mut payload, read_script(script)?);
-        let jobs = batch["jobs"].as_array_mut().into_iter().flatten().filter_map(Value::as_object_mut);
-        jobs.for_each(|job| job.extend(payload.clone()));
+        let (field, text) = match text_or_base64(read_script(script)?) {
+            (Some(text), _) => ("payload", Some(text)),
+            (None, encoded) => ("payload_base64", encoded),
+        };
+        batch["jobs"].as_array_mut().into_iter().flatten().for_each(|job| job[field] = json!(text));
     }
     if let Some(name) = &flags.options.work.name {
         batch["name"] = json!(batch_name(name));
@@ -143,7 +141,8 @@ async fn submit_each(client: &Client, submission: &SubmitFlags, lines: &[String]
     if let Some(webhooks) = of_batch {
         batch["webhook"] = webhooks;
     }
-    let response = flags.send(client, "/api/v1/jobs/batch", &batch).await?;
+    let response =
+        flags.send(client, "/api/v1/jobs/batch", batch, |batch: &AcceptedBatch| &batch.warning).await?;
     if called_per == Some(CalledPer::Job) && submission.webhook_per.is_none() && !differ && lines.len() > 1 {
         output::print_notice("the webhook is called for each job; with --webhook-per batch once for all");
     }
@@ -162,13 +161,19 @@ fn batch_name(name: &str) -> String {
 
 impl JobFlags {
     /// Sends a submission. The key is generated before the first try, so that repeats to other nodes create no second job.
-    async fn send(&self, client: &Client, path: &str, body: &Value) -> Result<Value, Failure> {
+    async fn send<T: DeserializeOwned>(
+        &self,
+        client: &Client,
+        path: &str,
+        body: Value,
+        warning: fn(&T) -> &Option<String>,
+    ) -> Result<Answer<T>, Failure> {
         let key = match &self.options.work.key {
             Some(key) => key.clone(),
             None => client::new_key()?,
         };
-        let response = client_fields::send(client, path, &key, body).await?;
-        if let Some(warning) = response["warning"].as_str() {
+        let response: Answer<T> = client_fields::send(client, path, &key, body).await?;
+        if let Some(warning) = warning(&response) {
             output::print_notice(&format!("warning: {}", output::safe(warning)));
             if is_program(&self.class) {
                 output::print_notice(&self.exec_hint());
@@ -178,22 +183,19 @@ impl JobFlags {
     }
 
     /// The submission as JSON. Reads standard input if it is the payload or the job's input.
-    pub(super) async fn body(&self, notice: StdinNotice) -> Result<Map<String, Value>, Failure> {
-        let mut body = self.fields();
-        client_fields::add_to(&mut body, self.runs_as_typed());
-        self.options.files.add_to(&mut body)?;
-        self.options.webhooks.add_to(&mut body)?;
+    pub(super) async fn body(&self, notice: StdinNotice) -> Result<JobFields, Failure> {
+        let mut body = self.with_files()?;
         let payload = self.payload()?;
         match (&self.script, payload) {
             (None, None | Some("-")) => {
                 if payload.is_none() && std::io::stdin().is_terminal() && is_program(&self.class) {
                     output::print_notice(&self.exec_hint());
                 }
-                job::put_payload(&mut body, stdin::read("the payload").await?);
+                (body.payload, body.payload_base64) = text_or_base64(stdin::read("the payload").await?);
                 return Ok(body);
             }
-            (Some(script), _) => job::put_payload(&mut body, read_script(script)?),
-            (None, Some(payload)) => drop(body.insert("payload".into(), json!(payload))),
+            (Some(script), _) => (body.payload, body.payload_base64) = text_or_base64(read_script(script)?),
+            (None, Some(payload)) => body.payload = Some(payload.to_string()),
         }
         if self.takes_stdin(notice) {
             put_stdin(&mut body, stdin::read("the job's standard input").await?);
@@ -201,9 +203,14 @@ impl JobFlags {
         Ok(body)
     }
 
-    /// Returns true if the program shall find what it would find without a cluster.
-    fn runs_as_typed(&self) -> bool {
-        self.is_typed || self.options.files.is_here()
+    /// The fields that do not depend on standard input or the cluster. Reads the files.
+    fn with_files(&self) -> Result<JobFields, Failure> {
+        let mut job = self.fields();
+        // Such a program shall find what it would find without a cluster.
+        client_fields::add_to(&mut job, self.is_typed || self.options.files.is_here());
+        self.options.files.add_to(&mut job)?;
+        self.options.webhooks.add_to(&mut job)?;
+        Ok(job)
     }
 
     /// Returns true if standard input becomes the job's standard input. Only called if it is not the payload.
@@ -263,27 +270,17 @@ impl JobFlags {
         self.options.files.unsent(texts)
     }
 
-    fn fields(&self) -> Map<String, Value> {
-        let mut body = self.options.fields();
-        body.insert("class".into(), json!(self.class));
+    fn fields(&self) -> JobFields {
         let words = self.words.iter().filter(|_| self.script.is_some());
-        let args: Vec<&String> = self.options.work.args.iter().chain(words).chain(&self.arguments).collect();
-        if !args.is_empty() {
-            body.insert("args".into(), json!(args));
-        }
-        body
+        let args = self.options.work.args.iter().chain(words).chain(&self.arguments).cloned().collect();
+        JobFields { class: self.class.clone(), args, ..self.options.fields() }
     }
 }
 
 /// Adds the job's standard input: as text if it is UTF-8, otherwise as base64.
-fn put_stdin(body: &mut Map<String, Value>, bytes: Vec<u8>) {
-    match String::from_utf8(bytes) {
-        Ok(text) if text.is_empty() => {}
-        Ok(text) => drop(body.insert("stdin".into(), json!(text))),
-        Err(error) => {
-            let encoded = base64::engine::general_purpose::STANDARD.encode(error.as_bytes());
-            body.insert("stdin_base64".into(), json!(encoded));
-        }
+fn put_stdin(job: &mut JobFields, bytes: Vec<u8>) {
+    if !bytes.is_empty() {
+        (job.stdin, job.stdin_base64) = text_or_base64(bytes);
     }
 }
 
@@ -336,9 +333,9 @@ mod tests {
             "--expires",
             "1h",
         ]);
-        let fields = Value::Object(line.words.fields());
+        let fields = to_json(&line.words.fields());
         let given = Line::parse_from(["x", "sh", "echo $1 $2", "--arg", "a", "--", "b", "-c"]);
-        assert_eq!(given.words.fields()["args"], json!(["a", "b", "-c"]));
+        assert_eq!(given.words.fields().args, ["a", "b", "-c"]);
         let expected = json!({"class":"sh","args":["-n"],"env":{"A":"b=c"},"priority":9,
             "limits":{"key":"k","concurrency":null,"rate":"5/s"},"timeout":"3s","quiet_limit":"1s","resources":{"gpu":"0.5"},
             "delay":"10m","expires":"1h"});
@@ -346,9 +343,9 @@ mod tests {
         assert!(Line::try_parse_from(["x", "sh", "--env", "A"]).is_err());
         assert!(Line::try_parse_from(["x", "sh", "--limit-rate", "5/s"]).is_err());
         let at = "2027-03-01T02:30:00+01:00";
-        assert_eq!(Line::parse_from(["x", "sh", "--at", at]).words.fields()["run_at"], at);
+        assert_eq!(Line::parse_from(["x", "sh", "--at", at]).words.fields().run_at.as_deref(), Some(at));
         assert!(Line::try_parse_from(["x", "sh", "--at", at, "--in", "1s"]).is_err());
-        let cache = |flag| Line::parse_from(["x", flag, "sh"]).words.fields()["cache"].clone();
+        let cache = |flag| Line::parse_from(["x", flag, "sh"]).words.fields().cache.unwrap();
         assert_eq!([cache("--cache"), cache("--cache=1h")], [json!(true), json!("1h")]);
     }
 
@@ -361,12 +358,12 @@ mod tests {
     #[test]
     fn standard_input_may_be_any_bytes() {
         let put = |bytes: &[u8]| {
-            let mut body = Map::new();
+            let mut body = JobFields::default();
             put_stdin(&mut body, bytes.to_vec());
-            Value::Object(body)
+            json!([body.stdin, body.stdin_base64])
         };
-        assert_eq!(put(b"6 7\n"), json!({"stdin": "6 7\n"}));
-        assert_eq!(put(b"\x1f\x8b"), json!({"stdin_base64": "H4s="}));
-        assert_eq!(put(b""), json!({}));
+        assert_eq!(put(b"6 7\n"), json!(["6 7\n", null]));
+        assert_eq!(put(b"\x1f\x8b"), json!([null, "H4s="]));
+        assert_eq!(put(b""), json!([null, null]));
     }
 }

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use api_types::{Digest, Nodes};
 use http_service::ApiRequest;
 use serde_json::{Value, json};
 
-use crate::commands::Client;
+use crate::client::Client;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output;
 
@@ -17,33 +18,26 @@ struct NodeDigest {
 
 /// Compares all ledgers at the highest index that any node had applied at the beginning.
 pub(crate) async fn run(client: &Client) -> Outcome {
-    let node_list = client.api.json(ApiRequest::get("/api/v1/nodes")).await?;
-    let nodes = node_list["items"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let names: Vec<String> =
-        nodes.iter().filter_map(|node| node["name"].as_str().map(String::from)).collect();
-    let is_silent = |name: &str| nodes.iter().any(|node| node["name"] == name && node["alive"] == false);
+    let nodes = client.get::<Nodes>("/api/v1/nodes").await?.items;
+    let path = |name: &str| format!("{}/digest", super::nodes::node_path(name));
     let mut index = 0;
-    for name in names.iter().filter(|name| !is_silent(name)) {
+    for node in nodes.iter().filter(|node| node.alive) {
         // A node without an answer is reported below.
-        let checkpoint = client.api.json(ApiRequest::get(&path(name, None)?)).await.ok();
-        index = index.max(checkpoint.and_then(|checkpoint| checkpoint["index"].as_u64()).unwrap_or(0));
+        index = index.max(client.get::<Digest>(&path(&node.name)).await.map_or(0, |digest| digest.index));
     }
     let mut digests = Vec::new();
-    for name in names {
+    for node in nodes {
         // The asked node waits for the named one, so a late answer is no reason for a notice about it.
-        let path = path(&name, Some(index))?;
-        let response = client.api.json(ApiRequest::get(&path).with_wait(Duration::from_secs(1))).await;
-        let digest = match response {
-            Ok(checkpoint) => checkpoint["digest"]
-                .as_str()
-                .map(String::from)
-                .ok_or_else(|| "an answer without a digest".into()),
-            Err(error) if is_silent(&name) => {
-                Err(format!("{error}; it is silent: start it, or remove it with `understudy forget {name}`"))
-            }
-            Err(error) => Err(error.to_string()),
-        };
-        digests.push(NodeDigest { node: name, digest });
+        let (name, path) = (&node.name, format!("{}?index={index}", path(&node.name)));
+        let digest =
+            match client.api.json::<Digest>(ApiRequest::get(&path).with_wait(Duration::from_secs(1))).await {
+                Ok(answer) => Ok(answer.digest),
+                Err(error) if node.alive => Err(error.to_string()),
+                Err(error) => Err(format!(
+                    "{error}; it is silent: start it, or remove it with `understudy forget {name}`"
+                )),
+            };
+        digests.push(NodeDigest { node: node.name, digest });
     }
     let same = are_equal(&digests);
     if client.json {
@@ -74,11 +68,6 @@ pub(crate) async fn run(client: &Client) -> Outcome {
 fn are_equal(digests: &[NodeDigest]) -> bool {
     let first = digests.first().and_then(|entry| entry.digest.as_ref().ok());
     first.is_some() && digests.iter().all(|entry| entry.digest.as_ref().ok() == first)
-}
-
-fn path(node: &str, index: Option<u64>) -> Result<String, Failure> {
-    let path = super::nodes::node_path(node, Some("digest"))?;
-    Ok(index.map_or_else(|| path.clone(), |index| format!("{path}?index={index}")))
 }
 
 #[cfg(test)]

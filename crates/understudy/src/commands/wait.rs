@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use clap::Args;
 use futures_util::{StreamExt as _, stream};
-use http_service::job::wait_for_end;
 use protocol::JobId;
-use serde_json::Value;
 
+use crate::client::Client;
+use crate::commands::batch::{self, JobOrBatch};
+use crate::commands::job;
 use crate::commands::selection::{MAX_WAITED_JOBS, SomeJobs};
-use crate::commands::{Client, batch, job};
 use crate::exit::{Exit, Failure, Outcome};
-use crate::output;
+use crate::output::{self, cell, safe};
 
 /// Most jobs that are waited for at the same time.
 const CONCURRENCY: usize = 64;
@@ -45,35 +45,48 @@ pub(crate) async fn run(client: &Client, flags: &WaitFlags) -> Outcome {
         },
     };
     let ended = if flags.jobs.are_named() { ended } else { without_repeated(ended) };
-    let failed: Vec<&Value> = ended.iter().filter(|job| job["state"] != "succeeded").collect();
-    let exit = if failed.is_empty() { Exit::Ok } else { Exit::JobFailed };
-    if client.json {
-        output::json_of(ended, flags.jobs.is_one())?;
-        return Ok(exit);
+    let failed: Vec<&JobOrBatch> = ended.iter().filter(|one| !has_succeeded(one)).collect();
+    match ended.as_slice() {
+        _ if client.json => output::json_of(&ended, flags.jobs.is_one())?,
+        [JobOrBatch::Job(job)] => output::line(&safe(&job.state))?,
+        [JobOrBatch::Batch(batch)] => output::line(&batch::summary(batch))?,
+        _ => {
+            failed.iter().try_for_each(|one| output::line(&safe(&failure(one))))?;
+            output::line(&format!("{} succeeded, {} did not", ended.len() - failed.len(), failed.len()))?;
+        }
     }
-    if let [job] = ended.as_slice() {
-        output::line(&text(job, "/state"))?;
-        return Ok(exit);
-    }
-    for job in &failed {
-        let cell = |pointer| output::cell(job, pointer);
-        let state = if batch::is_batch(job) { String::new() } else { cell("/state") + ": " };
-        output::line(&format!("{} {state}{}", cell("/id"), text(job, "/result/error")))?;
-    }
-    output::line(&format!("{} succeeded, {} did not", ended.len() - failed.len(), failed.len()))?;
-    Ok(exit)
+    Ok(if failed.is_empty() { Exit::Ok } else { Exit::JobFailed })
 }
 
-/// One field of a job, or the state and the counts of a batch.
-fn text(ended: &Value, pointer: &str) -> String {
-    if batch::is_batch(ended) { batch::summary(ended) } else { output::cell(ended, pointer) }
+fn has_succeeded(ended: &JobOrBatch) -> bool {
+    match ended {
+        JobOrBatch::Job(job) => job.has_succeeded(),
+        JobOrBatch::Batch(batch) => batch.state == "succeeded",
+    }
+}
+
+/// The id and state of what did not succeed, with the error of a job or the counts of a batch.
+fn failure(ended: &JobOrBatch) -> String {
+    match ended {
+        JobOrBatch::Job(job) => {
+            format!(
+                "{} {}: {}",
+                job.id,
+                job.state,
+                cell(job.result.as_ref().and_then(|result| result.error.as_ref()))
+            )
+        }
+        JobOrBatch::Batch(batch) => format!("{} {}", batch.id, batch::summary(batch)),
+    }
 }
 
 /// Removes jobs that were retried, because only the later job counts.
-fn without_repeated(jobs: Vec<Value>) -> Vec<Value> {
-    let retried: BTreeSet<String> =
-        jobs.iter().filter_map(|job| job["retry_of"].as_str()).map(String::from).collect();
-    jobs.into_iter().filter(|job| !job["id"].as_str().is_some_and(|id| retried.contains(id))).collect()
+fn without_repeated(mut all: Vec<JobOrBatch>) -> Vec<JobOrBatch> {
+    let retry_of =
+        |one: &JobOrBatch| if let JobOrBatch::Job(job) = one { job.retry_of.clone() } else { None };
+    let retried: BTreeSet<String> = all.iter().filter_map(retry_of).collect();
+    all.retain(|one| !matches!(one, JobOrBatch::Job(job) if retried.contains(&job.id)));
+    all
 }
 
 fn not_ended(ids: &[JobId]) -> String {
@@ -84,13 +97,13 @@ fn not_ended(ids: &[JobId]) -> String {
 }
 
 /// Waits for all jobs and returns them in the given order.
-async fn wait_for_all(client: &Client, ids: &[JobId]) -> Result<Vec<Value>, Failure> {
+async fn wait_for_all(client: &Client, ids: &[JobId]) -> Result<Vec<JobOrBatch>, Failure> {
     let wait = |(index, id): (usize, JobId)| async move {
-        match wait_for_end(&client.api, id, None).await {
-            Ok(job) => Ok::<_, Failure>((index, job.unwrap_or_default())),
+        match client.api.wait_for_end(id, None).await {
+            Ok(job) => Ok::<_, Failure>((index, JobOrBatch::Job(Box::new(job.unwrap_or_default())))),
             Err(error) if batch::is_unknown(&error) => {
                 let ended = batch::wait_for_end(client, id, ids.len() == 1).await?;
-                ended.map(|batch| (index, batch)).ok_or_else(|| error.into())
+                ended.map(|batch| (index, JobOrBatch::Batch(batch))).ok_or_else(|| error.into())
             }
             Err(error) => Err(error.into()),
         }
@@ -100,7 +113,7 @@ async fn wait_for_all(client: &Client, ids: &[JobId]) -> Result<Vec<Value>, Fail
     let (mut ended, mut failed) = (Vec::new(), 0);
     while let Some(result) = results.next().await {
         let (index, job) = result?;
-        failed += usize::from(job["state"] != "succeeded");
+        failed += usize::from(!has_succeeded(&job));
         ended.push((index, job));
         if is_shown {
             // Errors are ignored: the progress bar is not essential.
@@ -129,8 +142,9 @@ mod tests {
     #[test]
     fn a_job_that_was_run_again_counts_as_its_later_run() {
         let jobs = [json!({"id": "A"}), json!({"id": "B"}), json!({"id": "C", "retry_of": "A"})];
-        let left = without_repeated(jobs.to_vec());
-        assert_eq!(left.iter().map(|job| &job["id"]).collect::<Vec<_>>(), ["B", "C"]);
+        let left =
+            without_repeated(jobs.map(|job| JobOrBatch::Job(serde_json::from_value(job).unwrap())).into());
+        assert_eq!(json!(left), json!([{"id": "B"}, {"id": "C", "retry_of": "A"}]));
     }
 
     #[test]

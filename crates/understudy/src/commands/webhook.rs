@@ -2,12 +2,13 @@
 
 use std::path::PathBuf;
 
+use api_types::{Answer, JobFields, WebhookFields, WebhookTest};
 use clap::{Args, Subcommand, ValueEnum};
 use http_service::{ApiError, ApiRequest};
 use protocol::limits::JSON_BODY_BYTES;
-use serde_json::{Map, Value, json};
+use serde_json::Value;
 
-use crate::commands::Client;
+use crate::client::Client;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::{client, output};
 
@@ -119,12 +120,12 @@ impl Chat {
 
 impl WebhookFlags {
     /// Adds the field `webhook` to a submission.
-    pub(super) fn add_to(&self, job: &mut Map<String, Value>) -> Result<(), Failure> {
+    pub(super) fn add_to(&self, job: &mut JobFields) -> Result<(), Failure> {
         let template = self.body.template()?;
         if !self.webhook.is_empty() {
             self.webhook.iter().for_each(|url| self.body.warn(url));
             let one = |url: &String| webhook(url, self.webhook_on.as_deref(), &template);
-            job.insert("webhook".into(), self.webhook.iter().map(one).collect());
+            job.webhook = Some(self.webhook.iter().map(one).collect());
         } else if !template.is_null() {
             return Err(Failure::usage("--webhook-form and --webhook-body need --webhook URL"));
         }
@@ -152,14 +153,8 @@ impl WebhookFlags {
 
 /// A webhook as JSON. Members without a value are left out.
 fn webhook(url: &str, on: Option<&[String]>, template: &Value) -> Value {
-    let mut webhook = json!({"url": url});
-    if let Some(on) = on {
-        webhook["on"] = json!(on);
-    }
-    if !template.is_null() {
-        webhook["body"] = template.clone();
-    }
-    webhook
+    let body = Some(template.clone()).filter(|template| !template.is_null());
+    api_types::to_json(&WebhookFields { url: url.to_string(), on: on.map(<[_]>::to_vec), body })
 }
 
 /// Runs a subcommand of `webhook`.
@@ -168,29 +163,30 @@ pub(crate) async fn run(client: &Client, command: WebhookCommand) -> Outcome {
     flags.body.warn(&flags.url);
     let (key, body) = (client::new_key()?, webhook(&flags.url, None, &flags.body.template()?));
     let request = ApiRequest::post("/api/v1/webhooks/test", &key).body(&body).with_patience(client::PATIENCE);
-    let answer = client.api.json(request).await.map_err(|error| match not_allowed(&error) {
-        Some(text) => Failure::usage(text),
-        None => error.into(),
-    })?;
-    let is_delivered = answer["delivered"] == true;
-    if client.json {
-        output::json(&answer)?;
-    } else {
-        output::line(&result(&answer))?;
-    }
-    Ok(if is_delivered { Exit::Ok } else { Exit::Error })
+    let answer: Answer<WebhookTest> =
+        client.api.json(request).await.map_err(|error| match not_allowed(&error) {
+            Some(text) => Failure::usage(text),
+            None => error.into(),
+        })?;
+    client.print(&answer, |answer| output::line(&result(answer)))?;
+    Ok(if answer.delivered { Exit::Ok } else { Exit::Error })
 }
 
 /// What the settings lack, if they do not allow the address.
 fn not_allowed(error: &ApiError) -> Option<String> {
     let ApiError::Refused(problem) = error else { return None };
-    problem.details().find(|detail| detail.contains("not allowed")).map(output::safe)
+    problem
+        .errors
+        .iter()
+        .map(|error| &*error.detail)
+        .find(|detail| detail.contains("not allowed"))
+        .map(output::safe)
 }
 
 /// `204 in 81 ms`, or what went wrong.
-fn result(answer: &Value) -> String {
-    let elapsed = format!("in {} ms", output::cell(answer, "/elapsed_ms"));
-    match (answer["status"].as_u64(), answer["error"].as_str()) {
+fn result(answer: &WebhookTest) -> String {
+    let elapsed = format!("in {} ms", answer.elapsed_ms);
+    match (answer.status, answer.error.as_deref()) {
         (Some(status), None) => format!("{status} {elapsed}"),
         (Some(status), Some(_)) => format!("{status} {elapsed}: only 2xx counts as delivered"),
         (None, error) => format!("no answer {elapsed}: {}", output::safe(error.unwrap_or_default())),
@@ -203,6 +199,8 @@ mod tests {
     use protocol::submit::parse_webhooks;
     use protocol::webhook::template;
 
+    use serde_json::json;
+
     use super::*;
 
     #[derive(clap::Parser)]
@@ -212,9 +210,9 @@ mod tests {
     }
 
     fn field(words: &[&str]) -> Result<Value, Failure> {
-        let mut job = Map::new();
+        let mut job = JobFields::default();
         Line::parse_from([&["x"], words].concat()).flags.add_to(&mut job)?;
-        Ok(job.remove("webhook").unwrap_or_default())
+        Ok(job.webhook.unwrap_or_default())
     }
 
     #[test]
@@ -283,7 +281,9 @@ mod tests {
     #[test]
     fn a_test_says_what_the_receiver_answered() {
         let of = |status: Value, error: Value| {
-            result(&json!({"status": status, "error": error, "elapsed_ms": 81}))
+            result(
+                &serde_json::from_value(json!({"status": status, "error": error, "elapsed_ms": 81})).unwrap(),
+            )
         };
         assert_eq!(of(json!(204), Value::Null), "204 in 81 ms");
         assert_eq!(of(json!(500), json!("it answered 500")), "500 in 81 ms: only 2xx counts as delivered");

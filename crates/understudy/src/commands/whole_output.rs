@@ -3,14 +3,13 @@
 
 use std::time::Duration;
 
+use api_types::{Job, ProblemKind};
 use futures_util::StreamExt as _;
-use http_service::job::output_of;
 use http_service::{ApiError, ApiRequest};
 use protocol::JobId;
 use protocol::limits::STDERR_TAIL_BYTES;
-use serde_json::Value;
 
-use crate::commands::Client;
+use crate::client::Client;
 use crate::exit::Failure;
 use crate::{client, output};
 
@@ -20,11 +19,13 @@ const PAUSE: Duration = Duration::from_millis(200);
 const MAX_EMPTY_TRANSFERS: u32 = 50;
 
 /// Prints both streams of an ended job.
-pub(super) async fn print(client: &Client, id: JobId, ended: &Value) -> Result<(), Failure> {
-    if ended["result"]["truncated"] == true {
+pub(super) async fn print(client: &Client, id: JobId, ended: &Job) -> Result<(), Failure> {
+    if ended.result.as_ref().is_some_and(|result| result.truncated) {
         print_stream(client, id, "stdout", output::bytes).await?;
     } else {
-        output::bytes(&output_of(ended)?)?;
+        output::bytes(
+            &ended.output().map_err(|cause| Failure::error(format!("reading the output: {cause}")))?,
+        )?;
     }
     let path = format!("/api/v1/jobs/{id}/output?stream=stderr");
     let recorded = client.api.send(ApiRequest::get(&path)).await?.bytes().await;
@@ -76,7 +77,9 @@ async fn print_stream(
 fn lost(id: JobId, error: &ApiError) -> Failure {
     match error {
         // Nodes of earlier versions do not know the parameter.
-        ApiError::Refused(problem) if problem.name() == "not-found" || problem.is_invalid_request() => {
+        ApiError::Refused(problem)
+            if problem.kind() == Some(ProblemKind::NotFound) || problem.is_invalid_request() =>
+        {
             Failure::error(format!(
                 "the whole output of job {id} is not kept, only its beginning and end (understudy output {id}). Let the command write \
              a file: understudy exec sh -c 'COMMAND > FILE'"

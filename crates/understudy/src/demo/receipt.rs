@@ -1,132 +1,73 @@
-//! What the replicated record says about jobs that were acknowledged.
+//! Reads the replicated record, and puts the receipt into words.
 
-use std::collections::BTreeMap;
-use std::fmt;
-
+use api_types::{LogLine, Receipt};
 use http_service::{ApiClient, ApiRequest};
-use protocol::JobId;
-use serde_json::{Value, json};
+use serde::Deserialize;
 
 use crate::exit::Failure;
 
 /// Most ids that an error names.
 const NAMED_JOBS: usize = 3;
+/// Facts in one answer.
+const PAGE_FACTS: u64 = 1_000;
 
-/// A page of the ledger's facts, as one node knows them.
-pub(super) struct Record {
-    /// Number of the newest fact on that node.
-    pub(super) last: u64,
-    facts: Vec<Value>,
+/// The first line of a node's log.
+#[derive(Deserialize)]
+struct Head {
+    last: u64,
 }
 
-impl Record {
-    /// Reads the facts after this number.
-    pub(super) async fn read(node: &ApiClient, after: u64, limit: u64) -> Result<Self, Failure> {
-        let path = format!("/logging?source=cluster&format=jsonl&after={after}&limit={limit}");
-        let response = node.send(ApiRequest::get(&path)).await?;
-        let text =
-            response.text().await.map_err(|cause| Failure::error(format!("reading the record: {cause}")))?;
-        let lines = text.lines().map(serde_json::from_str).collect::<Result<Vec<Value>, _>>();
-        let mut lines =
-            lines.map_err(|cause| Failure::error(format!("reading the record: {cause}")))?.into_iter();
-        let last = lines.next().and_then(|head| head["last"].as_u64()).unwrap_or(0);
-        Ok(Self { last, facts: lines.collect() })
-    }
-
-    /// Reads the facts from `first` to `last`. Returns `None` if the node does not have them all yet.
-    pub(super) async fn read_all(
-        node: &ApiClient,
-        first: u64,
-        last: u64,
-        page: u64,
-    ) -> Result<Option<Vec<Value>>, Failure> {
-        let mut facts = Vec::new();
-        let mut after = first.saturating_sub(1);
-        while after < last {
-            let read = Self::read(node, after, page).await?;
-            let Some(newest) = read.facts.last().and_then(|fact| fact["seq"].as_u64()) else {
-                return Ok(None);
-            };
-            after = newest;
-            facts.extend(read.facts);
-        }
-        facts.retain(|fact| fact["seq"].as_u64().is_some_and(|number| number <= last));
-        Ok(Some(facts))
-    }
+/// Reads a page of the ledger's facts after this number. Also returns the number of the newest fact on that node.
+pub(super) async fn read(node: &ApiClient, after: u64) -> Result<(u64, Vec<LogLine>), Failure> {
+    let failed = |cause: &dyn std::error::Error| Failure::error(format!("reading the record: {cause}"));
+    let path = format!("/logging?source=cluster&format=jsonl&after={after}&limit={PAGE_FACTS}");
+    let text = node.send(ApiRequest::get(&path)).await?.text().await.map_err(|cause| failed(&cause))?;
+    let mut lines = text.lines();
+    let head: Head =
+        serde_json::from_str(lines.next().unwrap_or_default()).map_err(|cause| failed(&cause))?;
+    Ok((
+        head.last,
+        lines.map(serde_json::from_str).collect::<Result<_, _>>().map_err(|cause| failed(&cause))?,
+    ))
 }
 
-/// Counts for the acknowledged jobs.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Receipt {
-    /// Jobs that were acknowledged.
-    accepted: usize,
-    /// Those with exactly one acceptance and one end in the record.
-    done: usize,
-    /// Those without acceptance or end in the record.
-    lost: Vec<JobId>,
-    /// Those with a second acceptance or end.
-    twice: Vec<JobId>,
-    /// Attempts that were taken from a lost node and made again elsewhere.
-    run_again: usize,
-    /// Time without a leader.
-    silent_ms: Option<u64>,
+/// Reads the facts after `after`, up to `last`. Fails if the node does not have them all yet.
+pub(super) async fn read_all(node: &ApiClient, mut after: u64, last: u64) -> Result<Vec<LogLine>, Failure> {
+    let mut facts = Vec::new();
+    while after < last {
+        let (_, page) = read(node, after).await?;
+        after = page.last().ok_or_else(|| Failure::error("facts are missing"))?.seq;
+        facts.extend(page.into_iter().filter(|fact| fact.seq <= last));
+    }
+    Ok(facts)
 }
 
-impl Receipt {
-    /// Looks up these jobs in the facts. `silent_ms`: what the record says about the new leader.
-    pub(super) fn of(accepted: &[JobId], facts: &[Value], silent_ms: Option<u64>) -> Self {
-        let mut found: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
-        let mut receipt = Self { accepted: accepted.len(), silent_ms, ..Self::default() };
-        for fact in facts {
-            let (accepted, ended) = found.entry(fact["job"].as_str().unwrap_or_default()).or_default();
-            match fact["event"].as_str() {
-                Some("accepted") => *accepted += 1,
-                Some("finished") => *ended += 1,
-                Some("requeued") => receipt.run_again += 1,
-                _ => {}
-            }
-        }
-        for id in accepted {
-            match found.get(id.to_string().as_str()).copied().unwrap_or_default() {
-                (0, _) | (_, 0) => receipt.lost.push(*id),
-                (1, 1) => receipt.done += 1,
-                _ => receipt.twice.push(*id),
-            }
-        }
-        receipt
-    }
-
-    /// Why the promise was broken. `None`: it was kept.
-    pub(super) fn fault(&self) -> Option<String> {
-        let of_all = |jobs: &[JobId]| {
-            let named: Vec<String> = jobs.iter().take(NAMED_JOBS).map(ToString::to_string).collect();
-            let more = if jobs.len() > NAMED_JOBS { " …" } else { "" };
-            format!("{} of {} jobs: {}{more}", jobs.len(), self.accepted, named.join(" "))
-        };
-        match (&self.lost[..], &self.twice[..]) {
-            ([], []) => None,
-            ([], twice) => Some(format!("the record has two results for {}", of_all(twice))),
-            (lost, _) => Some(format!("the record lacks {}", of_all(lost))),
-        }
-    }
-
-    pub(super) fn json(&self) -> Value {
-        let texts = |jobs: &[JobId]| jobs.iter().map(ToString::to_string).collect::<Vec<_>>();
-        json!({"accepted": self.accepted, "done": self.done, "lost": texts(&self.lost), "recorded_twice": texts(&self.twice),
-            "run_again": self.run_again, "silent_ms": self.silent_ms})
+/// Why the promise was broken. `None`: it was kept.
+pub(super) fn fault(receipt: &Receipt) -> Option<String> {
+    let of_all = |jobs: &[String]| {
+        let more = if jobs.len() > NAMED_JOBS { " …" } else { "" };
+        format!(
+            "{} of {} jobs: {}{more}",
+            jobs.len(),
+            receipt.accepted,
+            jobs[..jobs.len().min(NAMED_JOBS)].join(" ")
+        )
+    };
+    match (&receipt.lost[..], &receipt.recorded_twice[..]) {
+        ([], []) => None,
+        ([], twice) => Some(format!("the record has two results for {}", of_all(twice))),
+        (lost, _) => Some(format!("the record lacks {}", of_all(lost))),
     }
 }
 
-impl fmt::Display for Receipt {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { accepted, done, lost, twice, run_again, silent_ms } = self;
-        let (lost, twice) = (lost.len(), twice.len());
-        write!(
-            f,
-            "accepted {accepted} · done {done} · lost {lost} · recorded twice {twice} · run again {run_again}"
-        )?;
-        silent_ms.map_or(Ok(()), |silent_ms| write!(f, " · without a leader {}", seconds(silent_ms)))
-    }
+pub(super) fn text(receipt: &Receipt) -> String {
+    let Receipt { accepted, done, run_again, .. } = receipt;
+    let (lost, twice) = (receipt.lost.len(), receipt.recorded_twice.len());
+    let silence =
+        receipt.silent_ms.map(|ms| format!(" · without a leader {}", seconds(ms))).unwrap_or_default();
+    format!(
+        "accepted {accepted} · done {done} · lost {lost} · recorded twice {twice} · run again {run_again}{silence}"
+    )
 }
 
 /// A time as people say it.
@@ -138,34 +79,17 @@ pub(super) fn seconds(ms: u64) -> String {
 mod tests {
     use super::*;
 
-    const JOBS: [&str; 2] = ["01ARZ3NDEKTSV4RRFFQ69G5FAV", "01ARZ3NDEKTSV4RRFFQ69G5FAW"];
-
-    fn receipt(facts: &[(&str, usize)]) -> Receipt {
-        let facts: Vec<Value> =
-            facts.iter().map(|(event, job)| json!({"event": event, "job": JOBS[*job]})).collect();
-        Receipt::of(&JOBS.map(|id| id.parse().unwrap()), &facts, Some(1_050))
-    }
-
-    const WHOLE: [(&str, usize); 5] =
-        [("accepted", 0), ("accepted", 1), ("requeued", 0), ("finished", 0), ("finished", 1)];
-
     #[test]
-    fn a_whole_record_gives_a_clean_receipt() {
-        let receipt = receipt(&WHOLE);
-        assert_eq!(receipt.fault(), None);
-        let text = "accepted 2 · done 2 · lost 0 · recorded twice 0 · run again 1 · without a leader 1.05 s";
-        assert_eq!(receipt.to_string(), text);
-    }
-
-    #[test]
-    fn whatever_is_missing_or_there_twice_is_named() {
-        for lacking in [0, 4] {
-            let facts: Vec<_> =
-                WHOLE.iter().enumerate().filter(|(n, _)| *n != lacking).map(|(_, fact)| *fact).collect();
-            let fault = receipt(&facts).fault().unwrap();
-            assert_eq!(fault, format!("the record lacks 1 of 2 jobs: {}", JOBS[usize::from(lacking == 4)]));
-        }
-        let fault = receipt(&[&WHOLE[..], &[("finished", 1)]].concat()).fault().unwrap();
-        assert_eq!(fault, format!("the record has two results for 1 of 2 jobs: {}", JOBS[1]));
+    fn a_receipt_names_what_is_missing_or_there_twice() {
+        let whole =
+            Receipt { accepted: 2, done: 2, run_again: 1, silent_ms: Some(1_050), ..Receipt::default() };
+        let words = "accepted 2 · done 2 · lost 0 · recorded twice 0 · run again 1 · without a leader 1.05 s";
+        assert_eq!((fault(&whole), text(&whole)), (None, words.to_string()));
+        let twice = Receipt { recorded_twice: vec!["B".into()], ..whole };
+        assert_eq!(fault(&twice).unwrap(), "the record has two results for 1 of 2 jobs: B");
+        assert_eq!(
+            fault(&Receipt { lost: vec!["A".into()], ..twice }).unwrap(),
+            "the record lacks 1 of 2 jobs: A"
+        );
     }
 }

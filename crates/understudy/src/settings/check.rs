@@ -16,9 +16,9 @@ use super::file::{
     Amount, ClassTable, DiskTable, LabTable, NodeFile, OneOrMany, RetentionTable, TimeoutSetting,
 };
 use super::{Role, webhooks};
-use crate::cli;
 use crate::client::token;
 use crate::exit::Failure;
+use crate::similar_names;
 
 /// Classes that every node has.
 const BUILT_IN: [&str; 4] = ["echo", "sleep", "burn", "hash"];
@@ -374,7 +374,7 @@ fn allow(classes: Vec<String>) -> Result<BTreeSet<String>, Failure> {
             true => Ok(class),
             false => Err(invalid(
                 "worker.allow",
-                format!("{class:?} is no script class: {}", cli::hint(&class, SCRIPTS)),
+                format!("{class:?} is no script class: {}", similar_names::hint(&class, SCRIPTS)),
             )),
         })
         .collect()
@@ -400,7 +400,8 @@ fn shared_kinds(names: Vec<String>) -> Result<SharedKinds, Failure> {
     names
         .map(|word| {
             let words = InfoKind::ALL.map(InfoKind::word);
-            let hint = || format!("{word:?} is no kind of information: {}", cli::hint(&word, words));
+            let hint =
+                || format!("{word:?} is no kind of information: {}", similar_names::hint(&word, words));
             InfoKind::named(&word).ok_or_else(|| invalid("share.kinds", hint()))
         })
         .collect()

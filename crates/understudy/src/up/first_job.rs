@@ -3,13 +3,14 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use api_types::{Answer, Job, JobFields, Status};
 use http_service::ApiRequest;
-use http_service::job::{output_of, wait_for_end};
 use serde_json::{Value, json};
 
 use super::ClusterDir;
 use super::plan::{NodePlan, Plan};
-use crate::commands::{Client, job};
+use crate::client::Client;
+use crate::commands::selection::parse_id;
 use crate::exit::Failure;
 use crate::{client, output};
 
@@ -36,21 +37,18 @@ pub(super) async fn run_first_job(
         print_addresses(plan, cluster_dir)?;
     }
     let key = client::new_key()?;
-    let hello = json!({"class": "echo", "payload": HELLO});
-    let submitted = client
+    let hello = api_types::to_json(&JobFields::new("echo", HELLO));
+    let submitted: Answer<Job> = client
         .api
         .json(ApiRequest::post("/api/v1/jobs", &key).body(&hello).with_patience(client::PATIENCE))
         .await?;
-    let id = job::id_of(&submitted)?;
-    let ended = wait_for_end(&client.api, id, Some(START_TIMEOUT)).await?.unwrap_or(submitted);
-    if ended["state"] != "succeeded" {
-        return Err(Failure::error(format!(
-            "the first job did not succeed: {}",
-            output::cell(&ended, "/state")
-        )));
+    let id = parse_id(&submitted.id)?;
+    let ended = client.api.wait_for_end(id, Some(START_TIMEOUT)).await?.unwrap_or(submitted);
+    if !ended.has_succeeded() {
+        return Err(Failure::error(format!("the first job did not succeed: {}", output::safe(&ended.state))));
     }
-    let output = String::from_utf8_lossy(&output_of(&ended)?).into_owned();
-    let node = output::cell(&ended, "/attempts/0/node");
+    let output = String::from_utf8_lossy(&ended.output().unwrap_or_default()).into_owned();
+    let node = output::cell(ended.attempts.first().map(|attempt| &attempt.node));
     if json {
         let described = |node: &NodePlan| {
             let zeromq: Value = NODE_PORTS.iter().map(|(link, word)| (*word, node.zeromq(link))).collect();
@@ -75,10 +73,7 @@ pub(super) async fn wait_until_ready(
     token_file: Option<&Path>,
     json: bool,
 ) -> Result<Client, Failure> {
-    let client_for = |servers| {
-        let token_file = token_file.map(Path::to_path_buf);
-        client::create(servers, token_file.as_deref()).map(|api| Client { api, json, token_file })
-    };
+    let client_for = |servers| Client::new(servers, token_file.map(Path::to_path_buf), json);
     wait_for_voters(&client_for(plan.urls())?, plan).await?;
     let client = client_for(vec![plan.user_url()])?;
     wait_for_client_web(&client).await?;
@@ -90,10 +85,9 @@ async fn wait_for_voters(client: &Client, plan: &Plan) -> Result<(), Failure> {
     let deadline = Instant::now() + START_TIMEOUT;
     let (mut next_disk_check, mut had_disk_error) = (Instant::now() + DISK_CHECK_INTERVAL, false);
     loop {
-        let (is_complete, why) = match client.api.json(ApiRequest::get("/api/v1/status")).await {
+        let (is_complete, why) = match client.get::<Status>("/api/v1/status").await {
             Ok(status) => {
-                let (voters, members) =
-                    (count_voters(&status), status["nodes"].as_array().map_or(0, Vec::len));
+                let (voters, members) = (status.voters_alive().0, status.nodes.len());
                 let why =
                     format!("{voters} of {} voters, {members} of {} nodes", plan.voters, plan.nodes.len());
                 (voters >= plan.voters && members >= plan.nodes.len(), why)
@@ -143,11 +137,6 @@ async fn wait_for_client_web(client: &Client) -> Result<(), Failure> {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
-}
-
-fn count_voters(status: &Value) -> usize {
-    let nodes = status["nodes"].as_array().map(Vec::as_slice).unwrap_or_default();
-    nodes.iter().filter(|node| node["voter"] == true && node["alive"] == true).count()
 }
 
 fn print_addresses(plan: &Plan, cluster_dir: &ClusterDir) -> Result<(), Failure> {

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::commands::Client;
+use crate::client::Client;
 use crate::commands::selection::JobRef;
 use crate::exit::Failure;
 

@@ -6,9 +6,9 @@ use std::str::FromStr;
 
 use super::table::{LoggerTable, NotifierTable, PlaceTable, RecodexTable, WorkersTable};
 use super::yaml::{self, LineValue, Value};
-use crate::cli;
 use crate::exit::Failure;
 use crate::settings::text_of;
+use crate::similar_names;
 
 /// Most unknown keys that are listed. Beyond this, only their number is given.
 const MAX_LISTED_KEYS: usize = 20;
@@ -171,7 +171,8 @@ impl YamlEntries {
 /// The warning for one key. Also suggests a known key that has the same name in another section.
 fn warning_for(name: &str, line: usize) -> String {
     let last = |key: &str| key.rsplit_once('.').map_or(key.to_string(), |(_, last)| last.to_string());
-    let near = cli::nearest(name, KEYS).or_else(|| KEYS.into_iter().find(|key| last(key) == last(name)));
+    let near =
+        similar_names::nearest(name, KEYS).or_else(|| KEYS.into_iter().find(|key| last(key) == last(name)));
     let hint = near.map_or(String::new(), |near| format!(": did you mean {near}?"));
     format!("line {line}: the key {name} is unknown and does nothing{hint}")
 }

@@ -9,9 +9,9 @@ use node::settings::{
 use protocol::{limits, submit};
 
 use super::table::{LoggerTable, NotifierTable, PlaceTable, RecodexTable};
-use crate::cli;
 use crate::exit::Failure;
 use crate::settings::check::invalid;
+use crate::similar_names;
 
 /// Pings that a worker may miss: default and largest value.
 const MAX_LIVENESS: (u32, u32) = (4, 1_000_000);
@@ -153,7 +153,7 @@ fn notifier(table: NotifierTable, warnings: &mut Vec<String>) -> Result<Option<F
 fn log_file(table: LoggerTable, warnings: &mut Vec<String>) -> Result<BrokerLogFile, Failure> {
     let level = table.level.unwrap_or_else(|| "debug".to_string());
     if BrokerLogLevel::named(&level) == BrokerLogLevel::Trace && level != "trace" {
-        let hint = cli::hint(&level, BrokerLogLevel::words());
+        let hint = similar_names::hint(&level, BrokerLogLevel::words());
         warnings.push(format!("recodex.logger.level {level:?} is no level, every line is written: {hint}"));
     }
     let max_bytes = match table.max_size.as_deref() {

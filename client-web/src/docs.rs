@@ -1,0 +1,145 @@
+//! The description of the API: `/openapi.json` for programs, and `/docs` for people.
+
+use api_types::{OPENAPI, ROUTES, Route};
+use askama::Template;
+use axum::extract::{Path, Query, State};
+use axum::http::{HeaderMap, header};
+use axum::response::IntoResponse;
+use form_urlencoded::Serializer;
+use serde_json::Value;
+
+use crate::api::Api;
+use crate::frame::{Frame, PageError, Shown, redirect, rendered};
+use crate::schedules::encoded;
+
+#[derive(Template)]
+#[template(path = "docs.html")]
+struct DocsPage {
+    frame: Frame,
+    operations: Vec<OperationView>,
+    /// Each object with its description and its fields: name, type and description.
+    objects: Vec<(String, String, Vec<[String; 3]>)>,
+}
+
+struct OperationView {
+    route: &'static Route,
+    /// Names of the objects that it takes and answers. Empty if there are none.
+    body: String,
+    answer: String,
+    command: String,
+}
+
+pub(crate) async fn description() -> impl IntoResponse {
+    ([(header::CONTENT_TYPE, "application/json")], OPENAPI)
+}
+
+pub(crate) async fn page(State(api): State<Api>, headers: HeaderMap) -> Shown {
+    let document: Value = serde_json::from_str(OPENAPI).unwrap_or_default();
+    let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or("localhost:3001");
+    let operation = |route: &'static Route| {
+        let path = route.path.replace('*', "");
+        let described = &document["paths"][&path][route.method.to_lowercase()];
+        let object = |holder: &Value| {
+            object_name(&holder["content"]["application/json"]["schema"]).unwrap_or_default()
+        };
+        let body = object(&described["requestBody"]);
+        let answer = object(described["responses"].get("200").unwrap_or(&described["responses"]["201"]));
+        let method = if route.method == "GET" { String::new() } else { format!("-X {} ", route.method) };
+        let path = path
+            .replace("{id}", "ID")
+            .replace("{name}", "NAME")
+            .replace("{node}", "NODE")
+            .replace("{kind}", "KIND");
+        let command = format!("curl -sN {method}'http://{host}{path}'{}", example(&body));
+        OperationView { route, body, answer, command }
+    };
+    let text = |schema: &Value| schema["description"].as_str().unwrap_or_default().to_string();
+    let object = |(name, schema): (&String, &Value)| {
+        let fields = schema["properties"].as_object().into_iter().flatten();
+        let about = if schema["type"] == "object" {
+            text(schema)
+        } else {
+            format!("{} ({})", text(schema), type_of(schema))
+        };
+        (
+            name.clone(),
+            about,
+            fields.map(|(name, field)| [name.clone(), type_of(field), text(field)]).collect(),
+        )
+    };
+    let objects = document["components"]["schemas"].as_object().into_iter().flatten().map(object).collect();
+    let operations = ROUTES.iter().map(operation).collect();
+    Ok(rendered(&DocsPage { frame: Frame::load(&api, "").await, operations, objects }))
+}
+
+/// The flags of curl that send an example of this body.
+fn example(body: &str) -> String {
+    let json = match body {
+        "JobFields" => r#"{"class": "echo", "payload": "hello"}"#,
+        "BatchFields" => r#"{"jobs": [{"class": "echo", "payload": "hello"}]}"#,
+        "ScheduleFields" => r#"{"name": "NAME", "cron": "30 2 * * *", "job": {"class": "echo"}}"#,
+        "WebhookFields" => r#"{"url": "https://hooks.example.org/x"}"#,
+        "MessageFields" => r#"{"kind": "weather", "name": "hall", "value": 21.5}"#,
+        _ => return String::new(),
+    };
+    format!(" -H 'content-type: application/json' -d '{json}'")
+}
+
+fn object_name(schema: &Value) -> Option<String> {
+    Some(schema["$ref"].as_str()?.rsplit('/').next()?.to_string())
+}
+
+/// The type of a schema in words.
+fn type_of(schema: &Value) -> String {
+    let named = |name: &Value| match name.as_str().unwrap_or_default() {
+        "array" => format!("list of {}", type_of(&schema["items"])),
+        "object" if schema["additionalProperties"].is_object() => {
+            format!("map of {}", type_of(&schema["additionalProperties"]))
+        }
+        other => other.to_string(),
+    };
+    let choices: Vec<String> = match (&schema["anyOf"], &schema["type"]) {
+        (Value::Array(schemas), _) => schemas.iter().map(type_of).collect(),
+        (_, Value::Array(names)) => names.iter().map(named).collect(),
+        (_, Value::Null) => vec![object_name(schema).unwrap_or_else(|| "any".to_string())],
+        (_, name) => vec![named(name)],
+    };
+    choices.join(" or ")
+}
+
+/// The names of the placeholders in a path.
+fn placeholders(route: &Route) -> impl Iterator<Item = &'static str> {
+    route
+        .path
+        .split('/')
+        .filter_map(|part| Some(part.strip_prefix('{')?.strip_suffix('}')?.trim_start_matches('*')))
+}
+
+/// Returns true if the page has a button for this operation. `/stop` is a `GET` too, but no read.
+fn is_read(route: &Route) -> bool {
+    route.method == "GET" && route.path != "/stop"
+}
+
+/// `GET /docs/{operation}`: leads to the request that a form of the page describes. Empty fields are left out.
+pub(crate) async fn send(
+    Path(operation): Path<String>,
+    Query(fields): Query<Vec<(String, String)>>,
+) -> Shown {
+    let route = ROUTES.iter().find(|route| is_read(route) && format!("{:?}", route.operation) == operation);
+    let route = route
+        .ok_or_else(|| PageError::new(404, "There is no such page", "Only reads can be sent from here."))?;
+    let (mut path, mut query) = (route.path.replace('*', ""), Serializer::new(String::new()));
+    for (name, value) in fields.iter().filter(|(_, value)| !value.is_empty()) {
+        if placeholders(route).any(|placeholder| placeholder == name) {
+            path = path.replace(&format!("{{{name}}}"), &encoded(value));
+        } else {
+            query.append_pair(name, value);
+        }
+    }
+    redirect(format!("{path}?{}", query.finish()).trim_end_matches('?'))
+}
+
+/// Splits a description at its backquotes: each part, and whether it is code.
+fn parts(text: &str) -> impl Iterator<Item = (&str, bool)> {
+    text.split('`').zip([false, true].into_iter().cycle())
+}

@@ -1,0 +1,158 @@
+//! The cluster and its nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Number;
+
+use crate::is_default;
+
+objects! {
+    /// The cluster as one node sees it.
+    pub struct Status {
+        pub cluster: String,
+        /// The node that answers.
+        pub node: String,
+        pub role: String,
+        pub leader: Option<String>,
+        pub term: u64,
+        pub commit_index: u64,
+        pub applied_index: u64,
+        /// Whether the node has contact with a leader that has a majority.
+        pub quorum: bool,
+        /// Whether the cluster accepts jobs.
+        pub open: bool,
+        /// Number of voters that must have been in sync once before the first job is accepted. Absent after that.
+        #[serde(skip_serializing_if = "is_default")]
+        pub expected_voters: Option<usize>,
+        /// Why new jobs are refused although there is a leader.
+        #[serde(skip_serializing_if = "is_default")]
+        pub refuses_jobs: Option<String>,
+        pub voters: usize,
+        /// The setting `cluster.voters` of this node.
+        pub intended_voters: usize,
+        /// How many voters may fail.
+        pub losses_survived: usize,
+        /// What may be used. Rises when all nodes are updated.
+        pub level: u16,
+        /// The nodes that keep the level from rising although others are updated.
+        #[serde(skip_serializing_if = "is_default")]
+        pub outdated: Vec<String>,
+        pub stopped: bool,
+        pub rev: String,
+        /// The last leaders, newest first.
+        pub leaders: Vec<Leader>,
+        pub nodes: Vec<Node>,
+        /// Number of jobs by state.
+        pub jobs: BTreeMap<String, u64>,
+    }
+
+    /// One leader of the cluster.
+    pub struct Leader {
+        pub name: String,
+        pub term: u64,
+        pub since: String,
+        /// Time without a leader before. Null if that is not known.
+        pub silent_ms: Option<u64>,
+    }
+
+    /// A member of the cluster.
+    pub struct Node {
+        pub id: String,
+        pub name: String,
+        /// Its number in log lines: `Container 2`. Nodes before 0.3.0 do not send it.
+        pub number: Option<u32>,
+        pub url: String,
+        /// `leader` or `worker`.
+        pub role: String,
+        pub voter: bool,
+        pub alive: bool,
+        /// When a silent node was last known to be alive. Absent if that was before the asked node started.
+        #[serde(skip_serializing_if = "is_default")]
+        pub silent_since: Option<String>,
+        pub stopped: bool,
+        pub draining: bool,
+        /// Whether `/stop` works on it, as far as known.
+        pub chaos: bool,
+        /// What it lacks for running programs. Such a node gets no jobs.
+        #[serde(skip_serializing_if = "is_default")]
+        pub lacks: Option<String>,
+        pub cpu_percent: u32,
+        pub memory_used_bytes: u64,
+        pub memory_total_bytes: u64,
+        pub disk_free_bytes: u64,
+        pub disk_total_bytes: u64,
+        pub disk_nearly_full: bool,
+        /// Why it cannot write to its disk, if it takes no part for that reason.
+        #[serde(skip_serializing_if = "is_default")]
+        pub disk_error: Option<String>,
+        pub slots: u32,
+        pub running: u32,
+        pub classes: BTreeSet<String>,
+        pub headers: BTreeMap<String, BTreeSet<String>>,
+        pub resources: BTreeMap<String, Number>,
+        /// That of its program. A node knows only its own.
+        pub version: Option<String>,
+        /// Processor load in the last minutes, one value for each ten seconds, oldest first. Only in the list of nodes.
+        #[serde(skip_serializing_if = "is_default")]
+        pub recent_cpu_percent: Option<Vec<u32>>,
+    }
+
+    /// All members in order of joining, and the last leaders.
+    pub struct Nodes {
+        pub items: Vec<Node>,
+        pub leaders: Vec<Leader>,
+        pub rev: String,
+    }
+
+    /// What was done to a node.
+    pub struct NodeChange {
+        #[serde(skip_serializing_if = "is_default")]
+        pub draining: Option<bool>,
+        #[serde(skip_serializing_if = "is_default")]
+        pub forgotten: Option<bool>,
+        pub node: String,
+        #[serde(skip_serializing_if = "is_default")]
+        pub stopped: Option<bool>,
+    }
+
+    /// The digest of a node's ledger. It is equal on all nodes at the same index.
+    pub struct Digest {
+        pub digest: String,
+        pub index: u64,
+        pub node: String,
+    }
+
+    /// The leader after a transfer.
+    pub struct NewLeader {
+        pub leader: Option<String>,
+        pub term: u64,
+    }
+
+    /// A message that was published.
+    pub struct Published {
+        pub node: String,
+        pub topic: String,
+        pub number: u64,
+        pub at: String,
+    }
+}
+
+impl Status {
+    /// How many voters are alive, and how many there are.
+    #[must_use]
+    pub fn voters_alive(&self) -> (usize, usize) {
+        let voters = self.nodes.iter().filter(|node| node.voter);
+        (voters.clone().filter(|node| node.alive).count(), voters.count())
+    }
+
+    /// Returns true if there are enough nodes for five voters, but three are set.
+    #[must_use]
+    pub fn could_have_five_voters(&self) -> bool {
+        self.nodes.len() >= 5 && self.voters == 3 && self.intended_voters == 3
+    }
+
+    #[must_use]
+    pub fn node_named(&self, name: &str) -> Option<&Node> {
+        self.nodes.iter().find(|node| node.name == name)
+    }
+}

@@ -1,0 +1,218 @@
+//! Jobs. Times are RFC 3339 in UTC, and nodes are named.
+
+use std::collections::BTreeMap;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::Value;
+
+use crate::is_default;
+
+objects! {
+    /// A job, and what has become of it.
+    pub struct Job {
+        pub id: String,
+        pub class: String,
+        /// `scheduled`, `blocked`, `queued`, `running`, `succeeded`, `failed` or `cancelled`.
+        pub state: String,
+        /// Why it failed, in a word.
+        pub reason: Option<String>,
+        /// An unfinished or failed job in a sentence.
+        pub text: Option<String>,
+        /// The time until which a scheduled job waits.
+        pub not_before: Option<String>,
+        /// The latest time to start the first attempt.
+        #[serde(skip_serializing_if = "is_default")]
+        pub expires: Option<String>,
+        /// The jobs that must end before this one starts. Not in lists.
+        #[serde(skip_serializing_if = "is_default")]
+        pub after: Vec<Parent>,
+        pub priority: u8,
+        pub labels: BTreeMap<String, String>,
+        pub requires: BTreeMap<String, String>,
+        pub submitter: String,
+        /// Who submitted the job.
+        #[serde(skip_serializing_if = "is_default")]
+        pub user: String,
+        /// Who is told how the job ended. Addresses lack their path, which may contain a secret. Not in lists.
+        #[serde(skip_serializing_if = "is_default")]
+        pub webhook: Option<Value>,
+        /// The folder of the node in which the job runs.
+        #[serde(skip_serializing_if = "is_default")]
+        pub workdir: Option<String>,
+        pub batch: Option<String>,
+        /// The job that this one repeats.
+        pub retry_of: Option<String>,
+        /// The earlier job whose result this one has.
+        #[serde(skip_serializing_if = "is_default")]
+        pub answered_by: Option<String>,
+        /// The script or command in one line.
+        #[serde(skip_serializing_if = "is_default")]
+        pub command: Option<String>,
+        pub payload_bytes: u64,
+        /// The first characters of the payload. Not in events.
+        #[serde(skip_serializing_if = "is_default")]
+        pub payload_excerpt: Option<String>,
+        pub submitted_at: String,
+        pub started_at: Option<String>,
+        pub finished_at: Option<String>,
+        pub progress: Progress,
+        pub attempts: Vec<Attempt>,
+        /// Null until the job has ended.
+        pub result: Option<Outcome>,
+        /// The revision of its last change.
+        pub rev: String,
+        /// In the answer to a submission: why no present node could ever run the job.
+        #[serde(skip_serializing_if = "is_default")]
+        pub warning: Option<String>,
+    }
+
+    /// A job or batch that must end before another job starts.
+    pub struct Parent {
+        pub job: String,
+        /// How it must end: `succeeded`, `failed` or `ended`.
+        pub on: String,
+        /// How it ended, if it has.
+        pub ended: Option<String>,
+    }
+
+    /// What the program of a running job has last reported.
+    pub struct Progress {
+        /// From 0 to 1.
+        pub value: Option<f64>,
+        pub text: Option<String>,
+    }
+
+    /// One run of a job on a node.
+    pub struct Attempt {
+        pub number: u32,
+        pub node: String,
+        /// The term of the leader that sent it. With `number`, its fencing token.
+        pub term: u64,
+        pub state: String,
+        pub reason: Option<String>,
+        pub exit_code: Option<i32>,
+        pub signal: Option<i32>,
+        pub started_at: String,
+        pub finished_at: Option<String>,
+        pub cpu_ms: Option<u64>,
+        pub memory_peak_bytes: Option<u64>,
+        /// Why it was placed on this node.
+        pub why: Option<Reason>,
+        /// Why its result was refused.
+        pub refused: Option<Reason>,
+    }
+
+    /// A reason: `code` for programs, `text` for people.
+    pub struct Reason {
+        pub code: String,
+        pub text: String,
+    }
+
+    /// The result of a job.
+    pub struct Outcome {
+        /// Null if the output is not UTF-8. Not in events, and in lists only up to 4 KiB.
+        #[serde(skip_serializing_if = "is_default")]
+        pub output: Option<Option<String>>,
+        /// Output that is not UTF-8.
+        #[serde(skip_serializing_if = "is_default")]
+        pub output_base64: Option<Option<String>>,
+        /// All that the program printed, even if less was recorded.
+        pub output_bytes: u64,
+        /// Whether the middle of the output is missing.
+        pub truncated: bool,
+        pub exit_code: Option<i32>,
+        pub error: Option<String>,
+        /// The end of what a failed program wrote to standard error.
+        #[serde(skip_serializing_if = "is_default")]
+        pub stderr_tail: Option<String>,
+        /// Not in lists.
+        #[serde(skip_serializing_if = "is_default")]
+        pub files: Option<Vec<ResultFile>>,
+        /// Files that the program left in its folder, and that were deleted with it.
+        #[serde(skip_serializing_if = "is_default")]
+        pub left_behind: Vec<String>,
+    }
+
+    /// A file of a result. Its content is at `/api/v1/jobs/{id}/files/{name}`.
+    pub struct ResultFile {
+        pub name: String,
+        pub bytes: u64,
+    }
+
+    /// Why a job does not run yet, or why it runs on its node.
+    pub struct Why {
+        pub state: String,
+        pub text: String,
+        pub chosen: Option<String>,
+        pub nodes: Vec<Candidate>,
+    }
+
+    /// Whether a node can run a job, and why not.
+    pub struct Candidate {
+        pub name: String,
+        pub fits: bool,
+        pub reasons: Vec<Reason>,
+        pub score: u64,
+    }
+
+    /// The jobs that a call has cancelled, or made as retries.
+    pub struct ChangedJobs {
+        pub ids: Vec<String>,
+        /// The parameter `after` of the next call, if jobs are left.
+        pub next: Option<String>,
+    }
+
+    /// The jobs that repeat one, newest first.
+    pub struct Retries {
+        pub ids: Vec<String>,
+    }
+
+    /// What a webhook has answered.
+    pub struct WebhookTest {
+        pub delivered: bool,
+        pub elapsed_ms: u64,
+        pub error: Option<String>,
+        pub host: String,
+        pub status: Option<u16>,
+    }
+}
+
+impl Job {
+    #[must_use]
+    pub fn has_ended(&self) -> bool {
+        crate::is_final(&self.state)
+    }
+
+    #[must_use]
+    pub fn has_succeeded(&self) -> bool {
+        self.state == "succeeded"
+    }
+
+    /// The recorded output. Empty if there is none.
+    ///
+    /// # Errors
+    /// The answer has invalid base64.
+    pub fn output(&self) -> Result<Vec<u8>, base64::DecodeError> {
+        self.result.as_ref().map_or(Ok(Vec::new()), Outcome::bytes)
+    }
+}
+
+impl Outcome {
+    /// The output, if it is UTF-8 and part of the answer.
+    #[must_use]
+    pub fn text(&self) -> Option<&str> {
+        self.output.as_ref()?.as_deref()
+    }
+
+    /// The output. Empty if it is not part of the answer.
+    ///
+    /// # Errors
+    /// The answer has invalid base64.
+    pub fn bytes(&self) -> Result<Vec<u8>, base64::DecodeError> {
+        match (self.text(), &self.output_base64) {
+            (None, Some(Some(encoded))) => STANDARD.decode(encoded),
+            (text, _) => Ok(text.unwrap_or_default().into()),
+        }
+    }
+}

@@ -1,0 +1,222 @@
+//! All routes of the public API. This list makes the router of a node, `openapi.json` and the page `/docs`.
+
+use protocol::limits::PAGE_JOBS;
+
+/// What the value of a parameter is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ValueKind {
+    Text,
+    /// `1` or `0`.
+    Flag,
+    /// A whole number from the first to the second.
+    Number(u64, u64),
+}
+
+/// A parameter in the query.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Parameter {
+    pub name: &'static str,
+    pub kind: ValueKind,
+    pub text: &'static str,
+}
+
+/// Most schedules on a page, and the default.
+pub const PAGE_SCHEDULES: u64 = 100;
+/// Most jobs that one call retries or cancels by a filter, and the default.
+pub const BULK_JOBS: u64 = 10_000;
+/// Most log lines of a job in one answer, and the default.
+pub const JOB_LOG_LINES: u64 = 1_000;
+
+/// Defines parameters. A row: its constant, its name, its kind and its meaning.
+macro_rules! parameters {
+    ($($constant:ident $name:literal $kind:expr, $text:literal)*) => {
+        $(const $constant: Parameter = { use ValueKind::*; Parameter { name: $name, kind: $kind, text: $text } };)*
+    };
+}
+
+parameters! {
+    RAW_CLASS "class" Text, "The class, if the body is the payload itself"
+    WAIT "wait" Text, "Answer at the end, or after this duration, such as `10s`; at most `5m`"
+    STALE "stale" Flag, "Answer without asking a majority whether the node is up to date"
+    NAME "name" Text, "Name of the batch"
+    STATE "state" Text, "Jobs in one of these states, separated by commas"
+    CLASS "class" Text, "Jobs of this class"
+    BATCH "batch" Text, "Jobs of the batch with this id"
+    LABEL "label" Text, "Jobs with this label: `name=value`. Can be repeated"
+    SUBMITTER "submitter" Text, "Jobs of this submitter"
+    USER "user" Text, "Jobs of this user"
+    TEXT "q" Text, "Jobs with this text in id, class, submitter or labels. Can be repeated"
+    FROM "from" Text, "From this time on: RFC 3339, or counted back from now, such as `-15m`"
+    TO "to" Text, "Before this time"
+    LIMIT "limit" Number(1, PAGE_JOBS as u64), "Items on the page; 50 if it is not given"
+    BULK_LIMIT "limit" Number(1, BULK_JOBS), "Most jobs to change"
+    SCHEDULE_LIMIT "limit" Number(1, PAGE_SCHEDULES), "Schedules on the page"
+    JOB_LINES "limit" Number(1, JOB_LOG_LINES), "Most lines"
+    AFTER "after" Text, "The `next` of the answer before"
+    STREAM "stream" Text, "`stdout` or `stderr`"
+    ATTEMPT "attempt" Number(1, u32::MAX as u64), "Number of an attempt; the last one if it is not given"
+    FOLLOW "follow" Flag, "Go on with what comes later"
+    SKIP "from" Number(0, u64::MAX), "With `follow` or `whole`: bytes to skip"
+    TAIL "tail" Number(1, u64::MAX), "Only so many bytes of the end"
+    WHOLE "whole" Flag, "After the end: all that the attempt printed, from its node"
+    INDEX "index" Number(1, u64::MAX), "Index of the log; the last applied one if it is not given"
+    KINDS "kinds" Text, "Of `job`, `node`, `leader` (the default), `progress` and `beat`, separated by commas"
+    JOB "job" Text, "Only of the job with this id"
+    SINCE "since" Text, "First send the jobs that changed after this `rev`"
+    SEARCH "q" Text, "The text of the search"
+    NODE "node" Text, "Lines of this node"
+    LEVEL "level" Text, "Lines of this level and above"
+    LINES "limit" Number(1, 10_000), "Lines on the page; 1,000 if it is not given"
+    BEFORE_LINE "before" Number(0, u64::MAX), "Lines that are older than the one with this number"
+    AFTER_LINE "after" Number(0, u64::MAX), "Lines that came after the one with this number"
+    AROUND "around" Number(0, u64::MAX), "The line with this number and its neighbours"
+    BARS "bars" Number(1, 500), "Count the matching lines in so many parts of the time"
+    FORMAT "format" Text, "`text` or `jsonl`"
+    ORDER "order" Text, "`time` sorts the lines by their time"
+    INCARNATION "incarnation" Text, "Lines of this run of the process"
+    SOURCE "source" Text, "`cluster`: what has happened to jobs and members"
+    VERBOSE "verbose" Flag, "List the checks"
+}
+
+/// An operation as it stands in the list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Route {
+    pub operation: Operation,
+    pub method: &'static str,
+    /// With `{name}` for one part, and `{*name}` for all the rest.
+    pub path: &'static str,
+    pub summary: &'static str,
+    pub parameters: &'static [Parameter],
+}
+
+/// Defines the operations. A row: name, method, path, summary, parameters, the body if there is one, and after the arrow the statuses
+/// of success, the answer, and the errors beside those that any request can get. `crates/api` has a handler for each.
+macro_rules! operations {
+    ($(
+        $name:ident: $method:ident $path:literal $summary:literal
+        [$($parameter:ident),*] $($body:ty)? => $($status:literal)+ $(: $answer:ty)? $(, or [$($problem:ident),*])?;
+    )*) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Operation {
+            $(#[doc = $summary] $name,)*
+        }
+
+        pub const ROUTES: &[Route] = &[$(Route {
+            operation: Operation::$name,
+            method: stringify!($method),
+            path: $path,
+            summary: $summary,
+            parameters: &[$($parameter),*],
+        }),*];
+
+        /// Tells what each operation takes and answers.
+        #[cfg(test)]
+        pub(crate) fn describe(description: &mut crate::tests::Description) {
+            use crate::tests::media::*;
+            use crate::*;
+            $(description.operation(Operation::$name, &[$($status),+], &[$($(ProblemKind::$problem),*)?])
+                $(.takes::<$body>())? $(.answers::<$answer>())?;)*
+        }
+    };
+}
+
+operations! {
+    SubmitJob: POST "/api/v1/jobs" "Submit a job"
+        [RAW_CLASS, WAIT] JobFields => 201 200: Job;
+    ListJobs: GET "/api/v1/jobs" "List jobs, newest first"
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, FROM, TO, LIMIT, AFTER] => 200: Page<Job>;
+    SubmitBatch: POST "/api/v1/jobs/batch" "Submit several jobs, all or none"
+        [NAME] BatchFields => 201 200: AcceptedBatch;
+    RetryJobs: POST "/api/v1/jobs/retry" "Run the failed and cancelled jobs again that match a filter"
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, FROM, TO, BULK_LIMIT, AFTER] RetryChanges => 200: ChangedJobs;
+    CancelJobs: POST "/api/v1/jobs/cancel" "Cancel the jobs that match a filter"
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, FROM, TO, BULK_LIMIT, AFTER] => 200: ChangedJobs;
+    GetJob: GET "/api/v1/jobs/{id}" "Read a job, or wait for its end"
+        [STALE, WAIT] => 200: Job, or [Forgotten];
+    GetOutput: GET "/api/v1/jobs/{id}/output" "Read what a job has printed"
+        [STREAM, ATTEMPT, STALE, FOLLOW, SKIP, TAIL, WHOLE] => 200: Bytes, or [Forgotten];
+    GetPayload: GET "/api/v1/jobs/{id}/payload" "Read the payload of a job"
+        [STALE] => 200: Bytes, or [Forgotten];
+    GetFields: GET "/api/v1/jobs/{id}/fields" "Read a job as it was submitted, ready to be sent again"
+        [STALE] => 200: JobFields, or [Forgotten];
+    ListRetries: GET "/api/v1/jobs/{id}/retries" "List the jobs that repeat a job"
+        [STALE] => 200: Retries, or [Forgotten];
+    GetFile: GET "/api/v1/jobs/{id}/files/{*name}" "Read a file of the result, or one that came with the job"
+        [STALE] => 200: Bytes, or [Forgotten];
+    ExplainJob: GET "/api/v1/jobs/{id}/why" "Explain why a job waits, or why it runs on its node"
+        [STALE] => 200: Why, or [Forgotten];
+    ListJobLogs: GET "/api/v1/jobs/{id}/logs" "List the log lines about a job"
+        [JOB_LINES] => 200: Logs, or [Forgotten];
+    CancelJob: POST "/api/v1/jobs/{id}/cancel" "Cancel a job"
+        [] => 200: Job, or [Ended, Forgotten];
+    RetryJob: POST "/api/v1/jobs/{id}/retry" "Run a failed or cancelled job again, as a new job"
+        [WAIT] RetryChanges => 201 200: Job, or [Ended, Forgotten];
+    ListBatches: GET "/api/v1/batches" "List batches, newest first"
+        [LIMIT, AFTER] => 200: Page<Batch>;
+    GetBatch: GET "/api/v1/batches/{id}" "Read a batch, or wait for its end"
+        [WAIT] => 200: Batch, or [Forgotten];
+    CancelBatch: POST "/api/v1/batches/{id}/cancel" "Cancel the jobs of a batch that have not ended"
+        [] => 200: Batch, or [Ended, Forgotten];
+    RetryBatch: POST "/api/v1/batches/{id}/retry" "Run the failed and cancelled jobs of a batch again"
+        [] RetryChanges => 201 200: AcceptedBatch, or [Ended, BatchOpen, Forgotten];
+    CreateSchedule: POST "/api/v1/schedules" "Make a schedule"
+        [] ScheduleFields => 201: Schedule, or [NameTaken];
+    ListSchedules: GET "/api/v1/schedules" "List schedules by name"
+        [SCHEDULE_LIMIT, AFTER] => 200: Page<Schedule>;
+    GetSchedule: GET "/api/v1/schedules/{name}" "Read a schedule"
+        [] => 200: Schedule;
+    PutSchedule: PUT "/api/v1/schedules/{name}" "Make or change a schedule"
+        [] ScheduleFields => 200 201: Schedule;
+    RemoveSchedule: DELETE "/api/v1/schedules/{name}" "Remove a schedule; its jobs stay"
+        [] => 200: RemovedSchedule;
+    RunSchedule: POST "/api/v1/schedules/{name}/run" "Make the job of a schedule now"
+        [WAIT] => 201 200: Job;
+    PauseSchedule: POST "/api/v1/schedules/{name}/pause" "Pause a schedule"
+        [] => 200: Schedule;
+    ResumeSchedule: POST "/api/v1/schedules/{name}/resume" "Resume a schedule"
+        [] => 200: Schedule;
+    TestWebhook: POST "/api/v1/webhooks/test" "Call an address once, as if a job had failed"
+        [] WebhookFields => 200: WebhookTest;
+    GetStatus: GET "/api/v1/status" "Read leader, nodes and the number of jobs by state"
+        [] => 200: Status;
+    ListNodes: GET "/api/v1/nodes" "List the nodes"
+        [] => 200: Nodes;
+    GetNode: GET "/api/v1/nodes/{name}" "Read a node; `self` is the one that is asked"
+        [] => 200: Node;
+    ForgetNode: DELETE "/api/v1/nodes/{name}" "Remove a node that has left"
+        [] => 200: NodeChange;
+    DrainNode: POST "/api/v1/nodes/{name}/drain" "Give a node no new jobs"
+        [] => 200: NodeChange;
+    UndrainNode: POST "/api/v1/nodes/{name}/undrain" "Give a node jobs again"
+        [] => 200: NodeChange;
+    StopNode: POST "/api/v1/nodes/{name}/stop" "Simulate a crash of a node"
+        [] => 200: NodeChange, or [ChaosOff];
+    ResumeNode: POST "/api/v1/nodes/{name}/resume" "End a simulated crash"
+        [] => 200: NodeChange, or [ChaosOff];
+    GetDigest: GET "/api/v1/nodes/{name}/digest" "Read the digest of a node's ledger"
+        [INDEX] => 200: Digest;
+    TransferLeadership: POST "/api/v1/leader/transfer" "Make another node the leader"
+        [] TransferFields => 200: NewLeader, or [NotFound];
+    FollowEvents: GET "/api/v1/events" "Follow changes as server-sent events"
+        [KINDS, JOB, SINCE] => 200: Events;
+    ListViews: GET "/api/v1/views" "Read all that the nodes publish, by node and kind"
+        [] => 200: Json;
+    GetView: GET "/api/v1/views/{node}/{*kind}" "Read one value that a node publishes"
+        [] => 200: Json;
+    PublishMessage: POST "/api/v1/messages" "Publish a message to the subscribers of this node"
+        [] MessageFields => 200: Published;
+    SearchLogs: GET "/api/v1/logs" "Search the log lines of all processes"
+        [SEARCH, JOB, NODE, LEVEL, FROM, TO, LINES, BEFORE_LINE, AFTER_LINE, AROUND, BARS] => 200: Logs, or [NotFound, LogStoreUnavailable];
+    CheckReadiness: GET "/readyz" "Ask whether the node can serve"
+        [VERBOSE] => 200 503: Text;
+    GetMetrics: GET "/metrics" "Read the metrics for Prometheus"
+        [] => 200: Text;
+    CheckLiveness: GET "/livez" "Ask whether the process lives"
+        [] => 200: Text;
+    GetOwnLog: GET "/logging" "Read the log of this process"
+        [AFTER_LINE, LINES, FORMAT, ORDER, FOLLOW, INCARNATION, SOURCE] => 200 400 404: Lines;
+    ToggleStop: GET "/stop" "Stop the service of this process, or resume it"
+        [] => 200: Text, or [ChaosOff];
+    GetDescription: GET "/openapi.json" "Read this description"
+        [] => 200: Json;
+}

@@ -1,0 +1,181 @@
+//! Makes the OpenAPI document from the list of routes and the types. It is made in a test, so that the program needs no library for it.
+
+use std::collections::BTreeMap;
+
+use schemars::generate::SchemaSettings;
+use schemars::transform::RecursiveTransform;
+use schemars::{JsonSchema, Schema, SchemaGenerator};
+use serde_json::{Value, json};
+
+use crate::{Operation, Parameter, Problem, ProblemKind, ROUTES, Route, ValueKind, routes};
+
+/// Answers that are no objects of this package.
+pub(crate) mod media {
+    pub(crate) struct Bytes;
+    pub(crate) struct Text;
+    pub(crate) struct Lines;
+    pub(crate) struct Events;
+    pub(crate) struct Json;
+}
+
+/// A body: its schema by media type.
+pub(crate) trait Content {
+    fn content(generator: &mut SchemaGenerator) -> Value;
+}
+
+impl<T: JsonSchema> Content for T {
+    fn content(generator: &mut SchemaGenerator) -> Value {
+        json!({"application/json": {"schema": generator.subschema_for::<T>()}})
+    }
+}
+
+macro_rules! content {
+    ($($media:ident $content:tt)*) => {$(
+        impl Content for media::$media {
+            fn content(_: &mut SchemaGenerator) -> Value {
+                json!($content)
+            }
+        }
+    )*};
+}
+
+content! {
+    Bytes {"application/octet-stream": {"schema": {"type": "string", "format": "binary"}}, "text/plain": {"schema": {"type": "string"}}}
+    Text {"text/plain": {"schema": {"type": "string"}}}
+    Lines {"text/plain": {"schema": {"type": "string"}}, "application/x-ndjson": {}}
+    Events {"text/event-stream": {"schema": {"type": "string"}}}
+    Json {"application/json": {"schema": {}}}
+}
+
+/// The document so far.
+pub(crate) struct Description {
+    generator: SchemaGenerator,
+    paths: Value,
+    /// The operation that is being described, and its statuses of success.
+    current: (Route, &'static [u16]),
+}
+
+impl Description {
+    pub(crate) fn document() -> Value {
+        // Defaults are for clients that read answers of older nodes. In a request they would be wrong.
+        let plain = RecursiveTransform(|schema: &mut Schema| {
+            schema.remove("default");
+            schema.remove("format");
+        });
+        let settings = SchemaSettings::draft2020_12().for_serialize().with_transform(plain);
+        let generator = settings
+            .with(|settings| settings.definitions_path = "/components/schemas".into())
+            .into_generator();
+        let mut description = Self { generator, paths: json!({}), current: (ROUTES[0], &[]) };
+        routes::describe(&mut description);
+        json!({
+            "openapi": "3.1.0",
+            "info": {
+                "title": "Understudy",
+                "version": env!("CARGO_PKG_VERSION"),
+                "description": "A replicated job queue and scheduler. Every node answers every call. Later versions add fields, states and reasons.",
+                "license": {"name": env!("CARGO_PKG_LICENSE"), "identifier": env!("CARGO_PKG_LICENSE")},
+            },
+            "security": [{}, {"token": []}],
+            "paths": description.paths,
+            "components": {
+                "schemas": description.generator.take_definitions(true),
+                "securitySchemes": {"token": {"type": "http", "scheme": "bearer", "description": "Needed if the nodes have `--token-file`"}},
+            },
+        })
+    }
+
+    fn current(&mut self) -> &mut Value {
+        let Route { path, method, .. } = self.current.0;
+        &mut self.paths[path.replace('*', "")][method.to_lowercase()]
+    }
+
+    pub(crate) fn operation(
+        &mut self,
+        operation: Operation,
+        statuses: &'static [u16],
+        own: &[ProblemKind],
+    ) -> &mut Self {
+        let route = *ROUTES.iter().find(|route| route.operation == operation).unwrap();
+        self.current = (route, statuses);
+        let mut words: BTreeMap<u16, Vec<String>> = BTreeMap::new();
+        for kind in ProblemKind::ALL.iter().filter(|kind| own.contains(kind) || is_common(**kind, route)) {
+            words.entry(kind.parts().1).or_default().push(format!("`{}`", kind.parts().0));
+        }
+        let content =
+            json!({"application/problem+json": {"schema": self.generator.subschema_for::<Problem>()}});
+        let response = |(status, words): (u16, Vec<String>)| {
+            (status.to_string(), json!({"description": words.join(", "), "content": content}))
+        };
+        let part = route.path.strip_prefix("/api/v1/").and_then(|rest| rest.split('/').next());
+        *self.current() = json!({
+            "operationId": format!("{operation:?}"),
+            "summary": route.summary,
+            "tags": [part.unwrap_or("process")],
+            "parameters": parameters(route),
+            "responses": words.into_iter().map(response).collect::<Value>(),
+        });
+        self
+    }
+
+    pub(crate) fn takes<T: Content + 'static>(&mut self) -> &mut Self {
+        let optional =
+            [std::any::TypeId::of::<crate::RetryChanges>(), std::any::TypeId::of::<crate::TransferFields>()];
+        let is_required = !optional.contains(&std::any::TypeId::of::<T>());
+        self.current()["requestBody"] =
+            json!({"required": is_required, "content": T::content(&mut self.generator)});
+        self
+    }
+
+    pub(crate) fn answers<T: Content>(&mut self) {
+        let (Value::Object(content), statuses) = (T::content(&mut self.generator), self.current.1) else {
+            panic!()
+        };
+        for status in statuses {
+            let response = &mut self.current()["responses"][status.to_string()];
+            response["description"] = json!(match status {
+                200 if statuses[0] == 201 => "The request is a repetition",
+                200 => "Success",
+                201 => "It was made",
+                503 => "The node cannot serve",
+                _ => "A parameter is wrong",
+            });
+            for (media_type, schema) in &content {
+                response["content"][media_type] = schema.clone();
+            }
+        }
+    }
+}
+
+/// Returns true for the errors that any request with such a method and path can get.
+fn is_common(kind: ProblemKind, route: Route) -> bool {
+    use ProblemKind::*;
+    match kind {
+        Malformed | Unauthorized | WrongHost | Invalid | Full | RateLimited | Internal | Stopped
+        | Starting | NoQuorum => true,
+        CrossSite | TooLarge | UnsupportedEncoding | KeyReused | OutcomeUnknown => route.method != "GET",
+        NotFound => route.path.contains('{'),
+        _ => false,
+    }
+}
+
+fn parameters(route: Route) -> Vec<Value> {
+    let names = route.path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
+    let in_path = names.map(|name| {
+        json!({"name": name.trim_start_matches('*'), "in": "path", "required": true, "schema": {"type": "string", "minLength": 1}})
+    });
+    let in_query = route.parameters.iter().map(|Parameter { name, kind, text }| {
+        let schema = match *kind {
+            ValueKind::Text => json!({"type": "string"}),
+            ValueKind::Flag => json!({"type": "boolean"}),
+            ValueKind::Number(least, u64::MAX) => json!({"type": "integer", "minimum": least}),
+            ValueKind::Number(least, most) => json!({"type": "integer", "minimum": least, "maximum": most}),
+        };
+        json!({"name": name, "in": "query", "description": text, "schema": schema})
+    });
+    let key = json!({
+        "name": "Idempotency-Key", "in": "header", "description": "With the same key, the request can be repeated safely",
+        "schema": {"type": "string", "minLength": 1, "maxLength": protocol::limits::KEY_BYTES},
+    });
+    in_path.chain(in_query).chain((route.method == "POST").then_some(key)).collect()
+}

@@ -1,0 +1,101 @@
+//! Makes the router from the list of routes.
+
+use api_types::{Operation, ROUTES, Route};
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{RawPathParams, Request, State};
+use axum::routing::{MethodFilter, any, get, on, post};
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use http_service::{unknown, wrong_method};
+
+use crate::call::Call;
+use crate::context::ApiContext;
+use crate::response::Reply;
+use crate::{
+    batch, batches, bulk, digest, events, health, job, jobs, logs, membership, messages, nodes, retry,
+    schedules, submit, transfer, webhooks,
+};
+
+type Handler = fn(ApiContext, Call, Body) -> BoxFuture<'static, Reply>;
+
+/// The handler of an operation. `None` for those that every process has.
+fn handler(operation: Operation) -> Option<Handler> {
+    use Operation::*;
+    Some(match operation {
+        SubmitJob => |context, call, body| submit::submit(context, call, body).boxed(),
+        ListJobs => |context, call, _| jobs::list(context, call).boxed(),
+        SubmitBatch => |context, call, body| batch::submit(context, call, body).boxed(),
+        RetryJobs => |context, call, body| bulk::retry(context, call, body).boxed(),
+        CancelJobs => |context, call, _| bulk::cancel(context, call).boxed(),
+        GetJob => |context, call, _| job::get(context, call).boxed(),
+        GetOutput => |context, call, _| job::output(context, call).boxed(),
+        GetPayload => |context, call, _| job::payload(context, call).boxed(),
+        GetFields => |context, call, _| job::fields(context, call).boxed(),
+        ListRetries => |context, call, _| job::retries(context, call).boxed(),
+        GetFile => |context, call, _| job::file(context, call).boxed(),
+        ExplainJob => |context, call, _| job::why(context, call).boxed(),
+        ListJobLogs => |context, call, _| logs::of_job(context, call).boxed(),
+        CancelJob => |context, call, _| submit::cancel(context, call).boxed(),
+        RetryJob => |context, call, body| retry::one(context, call, body).boxed(),
+        ListBatches => |context, call, _| batches::list(context, call).boxed(),
+        GetBatch => |context, call, _| batches::get(context, call).boxed(),
+        CancelBatch => |context, call, _| batches::cancel(context, call).boxed(),
+        RetryBatch => |context, call, body| batches::retry(context, call, body).boxed(),
+        CreateSchedule => |context, call, body| schedules::create(context, call, body).boxed(),
+        ListSchedules => |context, call, _| schedules::list(context, call).boxed(),
+        GetSchedule => |context, call, _| schedules::get(context, call).boxed(),
+        PutSchedule => |context, call, body| schedules::put(context, call, body).boxed(),
+        RemoveSchedule => |context, call, _| schedules::remove(context, call).boxed(),
+        RunSchedule => |context, call, _| schedules::run(context, call).boxed(),
+        PauseSchedule => |context, call, _| schedules::set_paused(context, call, true).boxed(),
+        ResumeSchedule => |context, call, _| schedules::set_paused(context, call, false).boxed(),
+        TestWebhook => |context, call, body| webhooks::test(context, call, body).boxed(),
+        GetStatus => |context, _, _| nodes::status(context).boxed(),
+        ListNodes => |context, _, _| nodes::list(context).boxed(),
+        GetNode => |context, call, _| nodes::one(context, call).boxed(),
+        ForgetNode => |context, call, _| nodes::forget(context, call).boxed(),
+        DrainNode => |context, call, _| nodes::set_draining(context, call, true).boxed(),
+        UndrainNode => |context, call, _| nodes::set_draining(context, call, false).boxed(),
+        StopNode => |context, call, _| nodes::set_stopped(context, call, true).boxed(),
+        ResumeNode => |context, call, _| nodes::set_stopped(context, call, false).boxed(),
+        GetDigest => |context, call, _| digest::digest(context, call).boxed(),
+        TransferLeadership => |context, call, body| transfer::transfer(context, call, body).boxed(),
+        FollowEvents => |context, call, _| events::events(context, call).boxed(),
+        ListViews => |context, _, _| messages::all(context).boxed(),
+        GetView => |context, call, _| messages::one(context, call).boxed(),
+        PublishMessage => |context, call, body| messages::post_message(context, call, body).boxed(),
+        SearchLogs => |context, call, _| logs::of_all(context, call).boxed(),
+        CheckReadiness => |context, call, _| health::readyz(context, call).boxed(),
+        GetMetrics => |context, _, _| health::metrics(context).boxed(),
+        CheckLiveness | GetOwnLog | ToggleStop | GetDescription => return None,
+    })
+}
+
+/// Lists full paths, because a nested router copies the path of every request.
+pub(super) fn router(context: ApiContext) -> Router {
+    let add = |router: Router<ApiContext>, route: &'static Route| {
+        let Some(handler) = handler(route.operation) else { return router };
+        let method = match route.method {
+            "POST" => MethodFilter::POST,
+            "PUT" => MethodFilter::PUT,
+            "DELETE" => MethodFilter::DELETE,
+            _ => MethodFilter::GET,
+        };
+        let handle = move |State(context), path: RawPathParams, request: Request| {
+            let (head, body) = request.into_parts();
+            let call = Call::read(route, head, path.iter().map(|(_, value)| value.to_string()).collect());
+            let reply = call.map(|call| handler(context, call, body));
+            async move { reply?.await }
+        };
+        router.route(route.path, on(method, handle))
+    };
+    ROUTES
+        .iter()
+        .fold(Router::new(), add)
+        .route(membership::JOIN_PATH, post(membership::join))
+        .route(membership::CLUSTER_PATH, get(membership::cluster))
+        .route("/api/{*rest}", any(unknown))
+        .method_not_allowed_fallback(wrong_method)
+        .with_state(context)
+}
