@@ -75,6 +75,8 @@ requests! {
         timeout: Option<String>,
         /// Longest time in which the program prints nothing.
         quiet_limit: Option<String>,
+        /// 0 to 19: how much lower than usual the processor priority of the program is.
+        nice: Option<u8>,
         /// Attempts that may fail.
         max_attempts: Option<u32>,
         /// Attempts that may be lost with their worker.

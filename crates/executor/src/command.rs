@@ -60,6 +60,7 @@ impl ExecutorSettings {
             understands_lacks: true,
             workdir: spec.extensions.workdir.as_ref().map(PathBuf::from),
             executables: spec.extensions.executables.clone(),
+            nice: spec.extensions.nice,
         };
         let timeout_ms = spec.timeout_ms.or(class.and_then(|class| class.timeout_ms));
         let limits = ProgramLimits { timeout_ms, quiet_ms: spec.extensions.quiet_limit_ms };

@@ -57,6 +57,8 @@ pub(crate) struct StartOptions {
     pub(crate) workdir: Option<PathBuf>,
     /// Names of files to make executable. Files that begin with `#!` are executable anyway.
     pub(crate) executables: Vec<String>,
+    /// Added to the nice value that the program inherits.
+    pub(crate) nice: u8,
 }
 
 /// Name of the program's folder within the attempt's folder.

@@ -85,6 +85,8 @@ extensions! {
     /// How far the latest calendar time so far was ahead of the time when the job was accepted: a wrong clock had been corrected. Set
     /// by the ledger.
     ClockLead clock_lead_ms: u64, level CORRECTION_LEVEL, cached false, as "clock_lead";
+    /// How much lower than usual the priority of the program is, in the steps of `nice`.
+    Nice nice: u8, level 2, cached false;
     /// Any text.
     [feature "next-level"]
     Note note: Option<String>, level 3, cached false;

@@ -11,7 +11,7 @@
 //! | 1 | [`crate::batch`]: [`crate::Command::SubmitBatch`], [`crate::Command::CancelBatch`]; [`crate::FactKind::BatchEnded`] |
 //! | 1 | [`crate::cache`]: `cache` of a job; [`crate::FactKind::Answered`] |
 //! | 1 | [`crate::webhook`]: `webhook` of a job, [`crate::Command::SettleCalls`] |
-//! | 2 | `user`, `client_env`, `home` and `whole_output` of a job |
+//! | 2 | `user`, `client_env`, `home`, `whole_output` and `nice` of a job |
 //! | 2 | [`crate::lasting_failure`]: [`crate::Command::FinishFinal`] |
 //! | 2 | [`crate::schedule`]: the retry of a job takes its place; [`crate::ScheduleChange::Corrected`] |
 //! | 2 | [`CORRECTION_LEVEL`]: [`crate::Command::CorrectTime`], [`crate::FactKind::TimeCorrected`] |

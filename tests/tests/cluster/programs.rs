@@ -29,6 +29,22 @@ async fn a_silent_job_fails_as_quiet_and_is_tried_again() {
     assert_eq!(ended["result"]["output"], "begins\n", "{ended}");
 }
 
+#[tokio::test]
+async fn a_job_with_nice_runs_with_lower_priority_and_the_next_one_does_not() {
+    let cluster = Cluster::start(Plan::of(1)).await;
+    let nice_of = async |more: Value| {
+        let ended = cluster.client(1).run(&with(job("sh", "nice"), &more)).await;
+        ended["result"]["output"]
+            .as_str()
+            .and_then(|text| text.trim().parse::<i32>().ok())
+            .unwrap_or_else(|| panic!("{ended}"))
+    };
+    let usual = nice_of(json!({})).await;
+    assert_eq!(nice_of(json!({"nice": 3})).await, (usual + 3).min(19));
+    assert_eq!(nice_of(json!({"nice": 19, "memory": "64MiB"})).await, 19);
+    assert_eq!(nice_of(json!({})).await, usual);
+}
+
 /// Prints half a GiB, or as many GiB as `UNDERSTUDY_PRINT_GIB` says. The documents promise ten, which takes minutes.
 #[tokio::test]
 async fn a_node_stays_small_whatever_a_program_prints() {

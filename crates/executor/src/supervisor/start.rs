@@ -48,8 +48,8 @@ pub(super) fn start(
     command.stdin(input.map_or(Ok(Stdio::null()), |bytes| stdin(bytes))?);
     // A separate process group, so that killing it does not kill the supervisor.
     command.process_group(0);
-    if let Some(cgroup) = cgroup {
-        start_by_fork(&mut command, Some(cgroup.procs_file()));
+    if cgroup.is_some() || options.nice > 0 {
+        start_by_fork(&mut command, cgroup.map(AttemptCgroup::procs_file), options.nice);
     }
     env::set_current_dir(runs_in)?;
     let child = spawn(&mut command);
@@ -76,17 +76,21 @@ fn spawn(command: &mut Command) -> Result<Child> {
     let mut child = command.spawn();
     if child.as_ref().is_err_and(|error| error.raw_os_error() == Some(libc::ENOEXEC)) {
         // Most C libraries run a script without a `#!` line by a shell, but not in `posix_spawn`.
-        start_by_fork(command, None);
+        start_by_fork(command, None, 0);
         child = command.spawn();
     }
     blocked.thread_set_mask()?;
     child
 }
 
-/// Makes the standard library start this command by a fork. The program joins the cgroup of `procs_file` before it begins.
+/// Makes the standard library start this command by a fork. Before it begins, the program joins the cgroup of `procs_file`
+/// and lowers its priority by `nice`. The supervisor cannot do that for it, because it could not raise its own again.
 #[expect(unsafe_code, reason = "a child can join a cgroup before its exec only in `pre_exec`")]
-fn start_by_fork(command: &mut Command, procs_file: Option<PathBuf>) {
-    let join = move || procs_file.as_ref().map_or(Ok(()), |file| fs::write(file, "0"));
+fn start_by_fork(command: &mut Command, procs_file: Option<PathBuf>, nice: u8) {
+    let join = move || {
+        rustix::process::nice(nice.into())?;
+        procs_file.as_ref().map_or(Ok(()), |file| fs::write(file, "0"))
+    };
     // SAFETY: `join` runs in the forked child before its exec. The supervisor has one thread, so no other thread can hold a lock at
     // the fork. The closure makes plain system calls and touches no state of the parent.
     unsafe { command.pre_exec(join) };

@@ -43,6 +43,7 @@ fn all(retry_of: Option<JobId>) -> JobExtensions {
         node_home: true,
         whole_output: true,
         clock_lead_ms: 11,
+        nice: 5,
         #[cfg(feature = "next-level")]
         note: Some("x".to_string()),
     }
@@ -90,6 +91,12 @@ fn parents_keep_their_bytes() {
     let extensions = JobExtensions { after: vec![open, ended], ..JobExtensions::default() };
     assert_eq!(codec::encode(&extensions), [2, 1, 13, 2, 5, 0, 0, 6, 1, 1, 5]);
     assert_eq!(extensions.level(), 1);
+}
+
+#[test]
+fn nice_keeps_its_bytes() {
+    let extensions = JobExtensions { nice: 5, ..JobExtensions::default() };
+    assert_eq!((codec::encode(&extensions), extensions.level()), (vec![2, 1, 22, 5], 2));
 }
 
 #[test]

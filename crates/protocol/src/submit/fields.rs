@@ -64,6 +64,7 @@ const FIELDS: &[Field] = &[
     Field("if_unsatisfiable", |r, job| job.if_unsatisfiable = r.if_unsatisfiable(),
         |job| json!((job.if_unsatisfiable == IfUnsatisfiable::Fail).then_some("fail"))),
     Field("limits", |r, job| job.extensions.limits = r.key_limits(), |job| json!(job.extensions.limits.as_ref().map(key_limits))),
+    Field("nice", |r, job| job.extensions.nice = r.number("nice", 0, 19).unwrap_or(0) as u8, |job| json!(job.extensions.nice)),
     #[cfg(feature = "next-level")]
     Field("note", |r, job| job.extensions.note = r.text("note"), |job| json!(job.extensions.note)),
     // Last, because its key is made of the others.
@@ -179,7 +180,7 @@ mod tests {
             json!({"class": "echo"}),
             json!({"class": "sh", "payload": "echo \"$1\"", "args": ["a b"], "env": {"A": "b"}, "stdin": "x",
                 "requires": {"gpu": "a|b"}, "labels": {"run": "7"}, "cpu": 0.5, "memory": "2G", "priority": 9,
-                "submitter": "anna", "user": "bert", "client_env": {"C": "d"}, "home": "node", "whole_output": true, "timeout": "90s", "max_attempts": 7, "max_lost": 2, "quiet_limit": "250ms",
+                "submitter": "anna", "user": "bert", "client_env": {"C": "d"}, "home": "node", "whole_output": true, "timeout": "90s", "max_attempts": 7, "max_lost": 2, "quiet_limit": "250ms", "nice": 3,
                 "retry": {"on": ["exit", "memory"], "not_exit_codes": [3], "base": "2s", "max": "1h"},
                 "if_unsatisfiable": "fail", "resources": {"gpu": 0.25}, "outputs": ["out.txt"],
                 "limits": {"key": "shop", "concurrency": 2, "rate": "5/m"}, "delay": "10m", "expires": "2h",

@@ -103,6 +103,9 @@ struct LimitFlags {
     /// Time limit without any output, such as 5m [default: none]
     #[arg(long, value_name = "DURATION")]
     quiet_limit: Option<String>,
+    /// Lower the processor priority of the program by 0 to 19, as nice does [default: 0]
+    #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = clap::value_parser!(u8).range(0..=19))]
+    nice: Option<u8>,
     /// Key of the shared limits below, such as license-x
     #[arg(long, value_name = "KEY")]
     limit_key: Option<String>,
@@ -198,6 +201,7 @@ impl JobOptions {
             limits: limits.limit_key.clone().map(shared),
             timeout: limits.timeout.clone(),
             quiet_limit: limits.quiet_limit.clone(),
+            nice: limits.nice,
             max_attempts: retries.max_attempts,
             retry: RetryFields {
                 base: retries.retry_base.clone(),
