@@ -217,7 +217,7 @@ fn copy_lines(
 ) -> Option<std::io::Result<logdb::LogFile>> {
     let settings = logdb::LogFileSettings {
         stem: file.file.clone(),
-        least: file.level.least()?,
+        least: file.least?,
         max_bytes: file.max_bytes,
         rotations: file.rotations,
     };

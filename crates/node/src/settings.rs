@@ -10,9 +10,7 @@ use executor::ProgramClass;
 pub use master::{Policy, Retention, RunsJobs};
 pub use node_core::AnswerTimeouts;
 use protocol::limits;
-pub use recodex::settings::{
-    BrokerLogFile, BrokerLogLevel, CLIENTS_PORT, FrontEndApi, MONITOR_PORT, RecodexSettings, WORKERS_PORT,
-};
+pub use recodex::settings::{BrokerLogFile, FrontEndApi, RecodexSettings};
 pub use webhooks::WebhookSettings;
 
 /// All settings of one node.

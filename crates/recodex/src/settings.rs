@@ -4,13 +4,6 @@ use std::path::PathBuf;
 
 use calls::Secret;
 
-/// Default port for front ends.
-pub const CLIENTS_PORT: u16 = 9658;
-/// Default port for workers.
-pub const WORKERS_PORT: u16 = 9657;
-/// Default port of the monitor.
-pub const MONITOR_PORT: u16 = 7894;
-
 /// Settings of the original ReCodEx broker, which this node replaces.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecodexSettings {
@@ -62,102 +55,17 @@ pub struct FrontEndApi {
 pub struct BrokerLogFile {
     /// Path without the suffix: `broker` means `broker.log`, and `broker.1.log`, `broker.2.log` … for older files.
     pub file: PathBuf,
-    /// Lowest level that is written.
-    pub level: BrokerLogLevel,
+    /// Lowest level that is written. `None` writes no line.
+    pub least: Option<logdb::Level>,
     /// Size in bytes after which a new file is started.
     pub max_bytes: u64,
     /// Number of older files that are kept.
     pub rotations: u32,
 }
 
-/// Log levels of the original broker, from the most to the least severe.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum BrokerLogLevel {
-    /// No lines.
-    Off,
-    /// The system is unusable.
-    Emerg,
-    /// Action is needed at once.
-    Alert,
-    /// A function does not work at all.
-    Critical,
-    /// Errors.
-    Err,
-    /// Warnings.
-    Warn,
-    /// Normal but notable events.
-    Notice,
-    /// Normal events.
-    Info,
-    /// Details for debugging.
-    Debug,
-    /// All lines. Every unknown word means this level.
-    Trace,
-}
-
-impl BrokerLogLevel {
-    /// The levels that have a word.
-    const WORDS: [(&'static str, Self); 9] = [
-        ("off", Self::Off),
-        ("emerg", Self::Emerg),
-        ("alert", Self::Alert),
-        ("critical", Self::Critical),
-        ("err", Self::Err),
-        ("warn", Self::Warn),
-        ("notice", Self::Notice),
-        ("info", Self::Info),
-        ("debug", Self::Debug),
-    ];
-
-    /// Returns the level with this name. Any other word means [`Self::Trace`], as in the original.
-    #[must_use]
-    pub fn named(word: &str) -> Self {
-        Self::WORDS.iter().find(|(name, _)| *name == word).map_or(Self::Trace, |(_, level)| *level)
-    }
-
-    /// Returns the lowest level of a node's log lines that is written. `None` if no line is severe enough.
-    #[must_use]
-    pub fn least(self) -> Option<logdb::Level> {
-        match self {
-            Self::Off | Self::Emerg | Self::Alert | Self::Critical => None,
-            Self::Err => Some(logdb::Level::Error),
-            Self::Warn | Self::Notice => Some(logdb::Level::Warn),
-            Self::Info => Some(logdb::Level::Info),
-            Self::Debug | Self::Trace => Some(logdb::Level::Debug),
-        }
-    }
-
-    /// All words for levels.
-    #[must_use]
-    pub fn words() -> [&'static str; 9] {
-        Self::WORDS.map(|(word, _)| word)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn every_level_has_its_word_and_any_other_word_is_everything() {
-        for word in BrokerLogLevel::words() {
-            let level = BrokerLogLevel::named(word);
-            assert_eq!(format!("{level:?}").to_lowercase(), word);
-            assert!(level < BrokerLogLevel::Trace);
-        }
-        assert_eq!(
-            (BrokerLogLevel::named("INFO"), BrokerLogLevel::named("")),
-            (BrokerLogLevel::Trace, BrokerLogLevel::Trace)
-        );
-    }
-
-    #[test]
-    fn a_graver_level_asks_for_no_more_lines_than_the_one_below_it() {
-        let levels = BrokerLogLevel::words().map(BrokerLogLevel::named).map(BrokerLogLevel::least);
-        let lines = |least: Option<logdb::Level>| least.map_or(0, |least| 4 - least as usize);
-        assert!(levels.windows(2).all(|pair| lines(pair[0]) <= lines(pair[1])), "{levels:?}");
-        assert_eq!((levels[0], levels[8]), (None, Some(logdb::Level::Debug)));
-    }
 
     #[test]
     fn a_password_is_not_seen_by_accident() {

@@ -1,7 +1,8 @@
 //! Definition of the command line. The subcommands interpret the values.
 
 mod examples;
-pub(crate) mod help;
+mod help;
+mod variables;
 
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
@@ -12,6 +13,7 @@ use crate::commands::{
     ClientCommand, bridge, cache, completions, config, keygen, listen, recover, repair, simulate,
 };
 use crate::demo::DemoFlags;
+use crate::exit::Failure;
 use crate::settings::{ClientWebFlags, LogdbFlags, NodeFlags};
 use crate::up::UpFlags;
 
@@ -50,6 +52,16 @@ impl Cli {
         cli
     }
 
+    /// For a command that reads settings, refuses an environment variable whose name is nearly a known one.
+    pub(crate) fn check_variables(&self) -> Result<(), Failure> {
+        use Command::{ClientWeb, Config, Logdb, Master, Worker};
+        if !matches!(self.command, Master(_) | Worker(_) | ClientWeb(_) | Logdb(_) | Config(_)) {
+            return Ok(());
+        }
+        let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+        variables::refuse_unknown(&Self::command(), names)
+    }
+
     /// The command line as shown in its help.
     pub(crate) fn for_help() -> clap::Command {
         help::arranged(Self::command())
@@ -67,6 +79,7 @@ fn command_hint(error: &clap::Error, typed: &[String]) -> Option<String> {
 
 /// The subcommands.
 #[derive(Debug, Subcommand)]
+#[expect(clippy::large_enum_variant, reason = "a process has one value of it")]
 pub(crate) enum Command {
     /// Start a cluster on this machine and run a first job
     Up(UpFlags),

@@ -58,24 +58,13 @@ fn main() -> ExitCode {
 }
 
 fn run_command(cli: Cli) -> Outcome {
+    cli.check_variables()?;
     match cli.command {
-        Command::Master(mut flags) => {
-            flags.token_file = cli.common.token_file;
-            commands::start::run(&flags, settings::Role::Master)
-        }
-        Command::Worker(mut flags) => {
-            flags.token_file = cli.common.token_file;
-            commands::start::run(&flags, settings::Role::Worker)
-        }
-        Command::ClientWeb(mut flags) => {
-            flags.beside.token_file = cli.common.token_file;
-            commands::client_web::run(&flags)
-        }
+        Command::Master(flags) => commands::start::run(&flags, settings::Role::Master),
+        Command::Worker(flags) => commands::start::run(&flags, settings::Role::Worker),
+        Command::ClientWeb(flags) => commands::client_web::run(&flags),
         Command::Listen(flags) => commands::listen::run(&flags),
-        Command::Logdb(mut flags) => {
-            flags.beside.token_file = cli.common.token_file;
-            commands::logdb::run(&flags)
-        }
+        Command::Logdb(flags) => commands::logdb::run(&flags),
         Command::Up(mut flags) => {
             flags.token_file = cli.common.token_file;
             block_on(up::run(&flags, cli.common.json))
@@ -88,10 +77,7 @@ fn run_command(cli: Cli) -> Outcome {
         Command::Bridge(command) => commands::bridge::run(&command, cli.common),
         Command::Bench(_) => commands::bench::run(),
         Command::Simulate(flags) => commands::simulate::run(&flags, cli.common.json),
-        Command::Config(mut command) => {
-            command.name_token_file(cli.common.token_file);
-            commands::config::run(&command, cli.common.json)
-        }
+        Command::Config(command) => commands::config::run(&command, cli.common.json),
         Command::Repair(flags) => commands::repair::run(&flags),
         Command::Recover(flags) => commands::recover::run(&flags),
         Command::Completions(flags) => commands::completions::completions(&flags),

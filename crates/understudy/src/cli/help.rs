@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use clap::{Arg, ArgAction, Command};
 
 use super::examples::EXAMPLES;
+use crate::settings::ACCESS_TITLE;
 
 /// The commands as the help of the program lists them, everyday ones first.
 const COMMANDS: [(&str, &[&str]); 4] = [
@@ -31,8 +32,6 @@ const COMMANDS: [(&str, &[&str]); 4] = [
 
 /// Heading of the flags for requests to a cluster.
 const CONNECTION: &str = "Connection";
-/// Heading of the flags that say who may use a server.
-pub(crate) const ACCESS: &str = "Access";
 
 /// Commands that send no requests to a running cluster, and what they use of the flags for that.
 const LOCAL_COMMANDS: [(&str, &[&str]); 15] = [
@@ -140,12 +139,12 @@ fn with_local_flags(command: Command, used: &[&str], globals: &[Arg]) -> Command
     let headings: Vec<Option<&str>> = own.map(Arg::get_help_heading).collect();
     // Flags without a heading come first, where `--help` shall not stand alone.
     let last = (!headings.is_empty() && headings.iter().all(Option::is_some)).then_some("General");
-    let has_access = headings.contains(&Some(ACCESS));
+    let has_access = headings.contains(&Some(ACCESS_TITLE));
     let flags = globals.iter().cloned().zip(GLOBAL_ORDER..).map(|(flag, order)| {
         let is_shown = flag.get_id() == "help" || used.iter().any(|id| flag.get_id() == id);
         let flag = flag.hide(!is_shown).help_heading(last).display_order(order);
         match flag.get_id() == "token_file" {
-            true if has_access => flag.help(SERVER_TOKEN).help_heading(ACCESS),
+            true if has_access => flag.help(SERVER_TOKEN).help_heading(ACCESS_TITLE),
             true => flag.help(SERVER_TOKEN),
             false => flag,
         }

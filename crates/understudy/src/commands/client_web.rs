@@ -24,11 +24,11 @@ pub(crate) fn run(flags: &ClientWebFlags) -> Outcome {
     if settings.service.insecure && settings.service.token.is_none() {
         output::print_notice("understudy: --insecure: whoever reaches this port can control the cluster");
     }
-    if flags.beside.leash {
-        start::end_with_parent().map_err(failed)?;
+    if flags.leash() {
+        start::end_with_parent("client-web")?;
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
-    let runtime = runtime.map_err(failed)?;
+    let runtime = runtime.map_err(|cause| Failure::error(format!("starting client-web: {cause}")))?;
     let outcome = runtime.block_on(serve_until_signal(settings));
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     outcome
@@ -78,10 +78,6 @@ async fn serve_until_signal(settings: ClientWebSettings) -> Outcome {
     }
     log.flush(SHUTDOWN_TIMEOUT);
     Ok(Exit::Ok)
-}
-
-fn failed(cause: std::io::Error) -> Failure {
-    Failure::error(format!("starting client-web: {cause}"))
 }
 
 fn usage(error: impl std::fmt::Display) -> Failure {

@@ -1,7 +1,5 @@
 //! `config show|check`: prints or checks the settings that a node would use.
 
-use std::path::PathBuf;
-
 use clap::{Args, Subcommand};
 
 use crate::exit::{Exit, Failure, Outcome};
@@ -27,14 +25,6 @@ pub(crate) struct ConfigFlags {
     flags: NodeFlags,
 }
 
-impl ConfigCommand {
-    /// Sets the token file, which is a flag of all subcommands.
-    pub(crate) fn name_token_file(&mut self, file: Option<PathBuf>) {
-        let (Self::Show(config) | Self::Check(config)) = self;
-        config.flags.token_file = file;
-    }
-}
-
 /// Runs `config show` or `config check`.
 pub(crate) fn run(command: &ConfigCommand, json: bool) -> Outcome {
     match command {
@@ -46,20 +36,17 @@ pub(crate) fn run(command: &ConfigCommand, json: bool) -> Outcome {
             output::print_notice("the settings are good");
         }
         ConfigCommand::Show(config) => {
-            let table = settings::table(&config.flags, config.role)?.without_secrets();
+            let shown = settings::shown(&config.flags, config.role)?;
             if json {
-                let value = serde_json::to_value(&table);
-                output::json(
-                    &value.map_err(|cause| Failure::error(format!("writing the settings: {cause}")))?,
-                )?;
+                output::json(&serde_json::to_value(&shown).map_err(write_error)?)?;
             } else {
-                let text = toml::to_string(&table);
-                output::line(
-                    text.map_err(|cause| Failure::error(format!("writing the settings: {cause}")))?
-                        .trim_end(),
-                )?;
+                output::line(toml::to_string(&shown).map_err(write_error)?.trim_end())?;
             }
         }
     }
     Ok(Exit::Ok)
+}
+
+fn write_error(cause: impl std::fmt::Display) -> Failure {
+    Failure::error(format!("writing the settings: {cause}"))
 }

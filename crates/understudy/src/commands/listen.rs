@@ -3,11 +3,12 @@
 use clap::Args;
 use clap::builder::BoolishValueParser;
 use node::pubsub::{RelaySettings, URLS, run_station};
+use node::settings::is_loopback;
 
 use crate::commands::start;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output;
-use crate::settings::{host_and_port, host_name, is_loopback};
+use crate::settings::{host_and_port, host_name, invalid, tcp_host};
 
 /// Flags of `listen`, each also a variable of the environment.
 #[derive(Clone, Debug, Args)]
@@ -37,8 +38,7 @@ pub(crate) fn run(flags: &ListenFlags) -> Outcome {
         output::print_notice("understudy: --insecure: whoever reaches these ports can read all events");
     }
     if flags.leash {
-        start::end_with_parent()
-            .map_err(|cause| Failure::error(format!("starting the listener: {cause}")))?;
+        start::end_with_parent("the listener")?;
     }
     output::print_notice(&format!("the view is at http://{}/api/v1/views", settings.listen));
     run_station(settings).map_err(|error| Failure::error(error.to_string()))?;
@@ -50,12 +50,12 @@ fn settings(flags: &ListenFlags) -> Result<RelaySettings, Failure> {
         return Err(Failure::usage(format!("{} URLs are given, the limit is {URLS}", flags.urls.len())));
     }
     for url in &flags.urls {
-        endpoint("URL", url)?;
+        tcp_host(url).map_err(|why| invalid("URL", why))?;
     }
-    let (listen_host, _) = host_and_port("listen", &flags.listen)?;
+    let (listen_host, _) = host_and_port(&flags.listen).map_err(|why| invalid("listen", why))?;
     check_exposure(flags, "listen", &listen_host)?;
     if let Some(publish) = &flags.publish {
-        check_exposure(flags, "publish", &endpoint("publish", publish)?)?;
+        check_exposure(flags, "publish", &tcp_host(publish).map_err(|why| invalid("publish", why))?)?;
     }
     Ok(RelaySettings {
         urls: flags.urls.clone(),
@@ -65,22 +65,12 @@ fn settings(flags: &ListenFlags) -> Result<RelaySettings, Failure> {
     })
 }
 
-/// The host of `tcp://HOST:PORT`.
-fn endpoint(setting: &str, text: &str) -> Result<String, Failure> {
-    let address = text.strip_prefix("tcp://").ok_or_else(|| {
-        Failure::usage(format!("setting {setting}: must be tcp://HOST:PORT, this is {text:?}"))
-    })?;
-    host_and_port(setting, address).map(|(host, _)| host)
-}
-
 fn check_exposure(flags: &ListenFlags, setting: &str, host: &str) -> Result<(), Failure> {
     if flags.insecure || is_loopback(host) {
         return Ok(());
     }
     let why = "these ports have no access control";
-    Err(Failure::usage(format!(
-        "setting {setting}: {host} is beyond loopback and {why}: add --insecure to allow it"
-    )))
+    Err(invalid(setting, format!("{host} is beyond loopback and {why}: add --insecure to allow it")))
 }
 
 #[cfg(test)]

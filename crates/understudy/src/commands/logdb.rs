@@ -14,9 +14,8 @@ pub(crate) fn run(flags: &LogdbFlags) -> Outcome {
         );
     }
     local_disk::warn_if_remote("the database", &settings.database);
-    if flags.beside.leash {
-        start::end_with_parent()
-            .map_err(|cause| Failure::error(format!("starting the log store: {cause}")))?;
+    if flags.leash() {
+        start::end_with_parent("the log store")?;
     }
     logdb::store::run(settings).map_err(|error| Failure::error(error.to_string()))?;
     Ok(Exit::Ok)

@@ -20,8 +20,8 @@ pub(crate) fn run(flags: &NodeFlags, role: Role) -> Outcome {
         output::print_notice(&format!("understudy: --insecure: {missing}"));
     }
     local_disk::warn_if_remote("the data folder", &settings.data);
-    if flags.leash {
-        end_with_parent().map_err(|cause| Failure::error(format!("starting the node: {cause}")))?;
+    if flags.leash() {
+        end_with_parent("the node")?;
     }
     node::run(settings, |context| api::service(context, client_web::router))
         .map_err(|error| Failure::error(error.to_string()))?;
@@ -29,8 +29,8 @@ pub(crate) fn run(flags: &NodeFlags, role: Role) -> Outcome {
 }
 
 /// Ends this process when its parent ends. The parent holds the other end of standard input and never writes, so the end of the
-/// input means that the parent has ended, for whatever reason.
-pub(crate) fn end_with_parent() -> std::io::Result<()> {
+/// input means that the parent has ended, for whatever reason. `program` names this one in an error.
+pub(crate) fn end_with_parent(program: &str) -> Result<(), Failure> {
     let watch = move || {
         // Input is ignored, and a read error counts as the end.
         let _ = std::io::copy(&mut std::io::stdin().lock().take(u64::MAX), &mut std::io::sink());
@@ -38,5 +38,6 @@ pub(crate) fn end_with_parent() -> std::io::Result<()> {
         std::thread::sleep(KILL_DELAY);
         let _ = kill(getpid(), Signal::SIGKILL);
     };
-    std::thread::Builder::new().name("parent-watch".to_string()).spawn(watch).map(drop)
+    let thread = std::thread::Builder::new().name("parent-watch".to_string()).spawn(watch);
+    thread.map(drop).map_err(|cause| Failure::error(format!("starting {program}: {cause}")))
 }

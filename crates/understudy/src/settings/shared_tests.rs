@@ -3,29 +3,19 @@
 use std::io::Write as _;
 use std::path::PathBuf;
 
-use clap::{Args, CommandFactory as _, Parser as _};
+use clap::{CommandFactory as _, Parser as _};
 
-use super::client_web::{ClientWebFlags, ClientWebSettings};
-use super::logdb::LogdbFlags;
-use crate::settings::shared::ServiceFlags;
-
-#[derive(clap::Parser)]
-struct Line<F: Args> {
-    #[command(flatten)]
-    flags: F,
-}
-
-fn flags<F: Args>(args: &[&str]) -> F {
-    Line::<F>::parse_from(["one"].iter().chain(args)).flags
-}
+use super::tests::{Line, flags};
+use super::{ClientWebFlags, ClientWebSettings, LogdbFlags};
 
 fn web(args: &[&str]) -> Result<ClientWebSettings, String> {
     flags::<ClientWebFlags>(args).read().map_err(|failure| failure.message)
 }
 
 fn store(args: &[&str]) -> Result<logdb::LogStoreSettings, String> {
-    let read = flags::<LogdbFlags>(args).read_with(None);
-    read.map(|(settings, _)| settings).map_err(|failure| failure.message)
+    let mut flags = flags::<LogdbFlags>(args);
+    flags.given.variable = |_| None;
+    flags.read().map(|(settings, _)| settings).map_err(|failure| failure.message)
 }
 
 /// Creates a settings file. Returns it with the flag that names it.
@@ -69,9 +59,7 @@ fn a_flag_beats_the_file_and_the_file_beats_the_default() {
 
 #[test]
 fn every_flag_has_its_variable() {
-    for command in
-        [Line::<ServiceFlags>::command(), Line::<ClientWebFlags>::command(), Line::<LogdbFlags>::command()]
-    {
+    for command in [Line::<ClientWebFlags>::command(), Line::<LogdbFlags>::command()] {
         for flag in command.get_arguments().filter(|flag| !flag.is_hide_set()) {
             let name = flag.get_long().unwrap().to_uppercase();
             let variable = flag.get_env().unwrap_or_else(|| panic!("{name} has no variable"));
@@ -141,21 +129,22 @@ fn a_flag_of_a_later_version_is_an_error() {
 #[test]
 fn a_token_opens_addresses_beyond_loopback_and_a_bad_one_is_named() {
     let (kept, _) = file("0123456789abcdef0123456789abcdef\n");
-    let mut web = flags::<ClientWebFlags>(&["--listen", "0.0.0.0:3001"]);
-    web.beside.token_file = Some(kept.path().to_path_buf());
-    assert!(web.read().unwrap().service.token.is_some());
-    let mut store = flags::<LogdbFlags>(&["--listen", "0.0.0.0:3003"]);
-    store.beside.token_file = Some(kept.path().to_path_buf());
-    assert!(store.read_with(None).unwrap().0.token.is_some());
+    let token = kept.path().to_str().unwrap();
+    assert!(web(&["--listen", "0.0.0.0:3001", "--token-file", token]).unwrap().service.token.is_some());
+    assert!(store(&["--listen", "0.0.0.0:3003", "--token-file", token]).unwrap().token.is_some());
     let (short, _) = file("secret\n");
-    web.beside.token_file = Some(short.path().to_path_buf());
-    let message = web.read().unwrap_err().message;
+    let message =
+        web(&["--listen", "0.0.0.0:3001", "--token-file", short.path().to_str().unwrap()]).unwrap_err();
     assert!(message.contains("http.token_file") && message.contains("32 to 512"), "{message}");
 }
 
 #[test]
 fn the_seeds_folder_names_the_file_where_no_flag_does() {
-    let read = |args: &[&str]| flags::<LogdbFlags>(args).read_with(Some("/cbw".into())).unwrap().0.file;
+    let read = |args: &[&str]| {
+        let mut flags = flags::<LogdbFlags>(args);
+        flags.given.variable = |name| (name == "LOGGER_DIR").then(|| "/cbw".into());
+        flags.read().unwrap().0.file
+    };
     assert_eq!(read(&[]), Some(PathBuf::from("/cbw/logs")));
     assert_eq!(read(&["--file", "/mine"]), Some(PathBuf::from("/mine")));
 }

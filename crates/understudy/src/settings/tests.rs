@@ -4,16 +4,20 @@ use std::io::Write as _;
 
 use clap::Parser as _;
 
+use super::row::Table as _;
 use super::*;
 
 #[derive(clap::Parser)]
-struct Line {
+pub(super) struct Line<F: clap::Args> {
     #[command(flatten)]
-    flags: NodeFlags,
+    flags: F,
+    /// The program has this flag for all subcommands.
+    #[arg(long, hide = true)]
+    token_file: Option<std::path::PathBuf>,
 }
 
-fn flags(args: &[&str]) -> NodeFlags {
-    Line::parse_from(["node"].iter().chain(args)).flags
+pub(super) fn flags<F: clap::Args>(args: &[&str]) -> F {
+    Line::<F>::parse_from(["one"].iter().chain(args)).flags
 }
 
 fn file(text: &str) -> tempfile::NamedTempFile {
@@ -57,7 +61,7 @@ fn a_script_serves_its_class() {
     let here = std::env::current_dir().unwrap().join("myaction");
     assert_eq!(settings.classes["myaction"].command, [here.to_str().unwrap()]);
     for half in [["--script", "x"], ["--class", "x"]] {
-        assert!(Line::try_parse_from(["node"].iter().chain(&half)).is_err(), "{half:?}");
+        assert!(Line::<NodeFlags>::try_parse_from(["node"].iter().chain(&half)).is_err(), "{half:?}");
     }
 }
 
@@ -87,7 +91,7 @@ fn resources_are_numbers_down_to_thousandths_and_a_policy_is_one_of_two() {
 #[test]
 fn a_variable_is_a_flag_that_a_flag_beats() {
     use clap::CommandFactory as _;
-    let command = Line::command();
+    let command = Line::<NodeFlags>::command();
     let variable = |flag: &str| {
         let flag = command.get_arguments().find(|argument| argument.get_long() == Some(flag)).unwrap();
         flag.get_env().unwrap().to_str().unwrap().to_string()
@@ -222,10 +226,14 @@ fn addresses_beyond_loopback_need_the_word_and_then_advertise_the_host_name() {
 fn beyond_loopback_a_key_and_a_token_are_needed_and_what_is_missing_is_named() {
     let (key, token) = (file(&"0f".repeat(32)), file("0123456789abcdef0123456789abcdef\n"));
     let read_with = |has_key: bool, has_token: bool, more: &[&str]| {
-        let mut flags = flags(&[&["--listen", "0.0.0.0:3002"], more].concat());
-        flags.cluster_key_file = has_key.then(|| key.path().to_path_buf());
-        flags.token_file = has_token.then(|| token.path().to_path_buf());
-        read(&flags, Role::Master).map_err(|failure| failure.message)
+        let mut args = [&["--listen", "0.0.0.0:3002"], more].concat();
+        if has_key {
+            args.extend(["--cluster-key-file", key.path().to_str().unwrap()]);
+        }
+        if has_token {
+            args.extend(["--token-file", token.path().to_str().unwrap()]);
+        }
+        read(&flags(&args), Role::Master).map_err(|failure| failure.message)
     };
     let settings = read_with(true, true, &[]).unwrap();
     assert!(settings.cluster_key.is_some() && settings.token.is_some());
@@ -238,17 +246,52 @@ fn beyond_loopback_a_key_and_a_token_are_needed_and_what_is_missing_is_named() {
     assert!(waived.cluster_key.is_some() && waived.missing_beyond_loopback().len() == 1);
     assert_eq!(read_with(false, false, &["--insecure"]).unwrap().missing_beyond_loopback().len(), 2);
     let bad_key = file("secret");
-    let mut flags = flags(&[]);
-    flags.cluster_key_file = Some(bad_key.path().to_path_buf());
+    let flags = flags(&["--cluster-key-file", bad_key.path().to_str().unwrap()]);
     let message = read(&flags, Role::Master).unwrap_err().message;
     assert!(message.contains("cluster.key_file") && message.contains("/dev/urandom"), "{message}");
 }
 
 #[test]
-fn a_variable_that_is_nearly_ours_is_refused_and_a_platforms_is_not() {
-    let refuse = |name: &str| refuse_unknown_variables([name.to_string()].into_iter()).map_err(|f| f.message);
-    assert!(refuse("UNDERSTUDY_SLOST").unwrap_err().contains("did you mean UNDERSTUDY_SLOTS?"));
-    for fine in ["UNDERSTUDY_NAME", "UNDERSTUDY_SERVICE_HOST", "UNDERSTUDY_JOB", "PATH"] {
-        assert_eq!(refuse(fine), Ok(()), "{fine}");
+fn what_is_shown_has_the_order_of_the_rows_and_reads_as_the_same_settings() {
+    let shown_with = |args: &[&str]| toml::to_string(&shown(&flags(args), Role::Worker).unwrap()).unwrap();
+    let given = file("[worker]\nheaders = {}\n[class.a]\nmemory = '1MiB'\ntimeout = '3s'\ncommand = ['x']\n");
+    let text = shown_with(&["-c", given.path().to_str().unwrap(), "--name", "b", "--slots", "2"]);
+    assert!(text.starts_with("[node]\nname = \"b\"\ndata = "), "{text}");
+    let part = "[http]\n\n[worker]\nslots = 2\n\n[class.a]\ncommand = [\"x\"]\ntimeout = \"3s\"\nmemory = ";
+    assert!(text.contains(part) && !text.contains("recodex"), "{text}");
+    assert_eq!(shown_with(&["-c", file(&text).path().to_str().unwrap()]), text);
+}
+
+#[test]
+fn the_rows_of_a_table_are_adjacent_and_no_key_has_two() {
+    for rows in [node_rows::NodeRows::rows(), services::ClientWebRows::rows(), services::LogdbRows::rows()] {
+        for depth in 1..=3 {
+            let mut names: Vec<Vec<&str>> =
+                rows.iter().map(|row| row.key.split('.').take(depth).collect()).collect();
+            names.dedup();
+            let different = names.iter().collect::<std::collections::BTreeSet<_>>().len();
+            assert_eq!(different, if depth == 3 { rows.len() } else { names.len() }, "{names:?}");
+        }
     }
+}
+
+#[test]
+fn the_configuration_page_lists_each_key_of_the_settings_files_and_no_other() {
+    let rows =
+        [node_rows::NodeRows::rows(), services::ClientWebRows::rows(), services::LogdbRows::rows()].concat();
+    // Only tests use `[test]`. The keys of a class are those that the refusal of another one names.
+    let keys = rows.iter().map(|row| row.key).filter(|key| !key.starts_with("test.") && *key != "class");
+    let refusal = refusal("[class.a]\nno_such_key = 1\n");
+    let of_class =
+        refusal.split_once("choose from ").unwrap().1.split(", ").map(|key| format!("class.NAME.{key}"));
+    let known: Vec<String> = keys.map(String::from).chain(of_class).collect();
+    let page = include_str!("../../../../docs/configuration.md");
+    let lines = page.split("\n\n").filter(|block| block.starts_with("| Key")).flat_map(str::lines);
+    let cells = lines.filter_map(|line| line.split('|').nth(1));
+    let listed: Vec<String> =
+        cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).map(String::from).collect();
+    let absent: Vec<_> = known.iter().filter(|key| !listed.contains(key)).collect();
+    assert!(absent.is_empty(), "these keys are in no table of docs/configuration.md: {absent:?}");
+    let unknown: Vec<_> = listed.iter().filter(|key| !known.contains(key)).collect();
+    assert!(unknown.is_empty(), "docs/configuration.md lists keys that no settings file has: {unknown:?}");
 }

@@ -1,13 +1,9 @@
-//! Settings for calls to webhooks.
+//! Checks of the settings for calls to webhooks.
 
-use std::path::Path;
+use std::path::PathBuf;
 
-use node::settings::{Secret, WebhookSettings};
+use node::settings::Secret;
 use node::webhooks::AllowList;
-
-use super::check::invalid;
-use super::file::WebhooksTable;
-use crate::exit::Failure;
 
 /// Least length of a key, so that nobody guesses it.
 const SECRET_MIN_BYTES: usize = 16;
@@ -16,41 +12,43 @@ const SECRETS: usize = 2;
 /// Longest file with keys.
 const SECRET_FILE_BYTES: u64 = 4 << 10;
 
-/// Builds the settings.
-pub(super) fn settings(table: WebhooksTable) -> Result<WebhookSettings, Failure> {
-    let entries = table.allow.unwrap_or_default();
-    let allow = AllowList::parse(entries.iter().map(String::as_str));
-    let allow = allow.map_err(|error| invalid("webhooks.allow", error))?;
-    let secrets = table.secret_file.as_deref().map_or_else(|| Ok(Vec::new()), secrets)?;
-    if let Some(pages) = table.pages.as_ref().filter(|pages| !is_http(pages)) {
-        let why = format!("must begin with http:// or https://, this is {pages:?}");
-        return Err(invalid("webhooks.pages", why));
-    }
-    Ok(WebhookSettings { allow, secrets, pages: table.pages })
+pub(super) fn allow_list(entries: Vec<String>) -> Result<AllowList, String> {
+    AllowList::parse(entries.iter().map(String::as_str)).map_err(|error| error.to_string())
 }
 
-fn is_http(url: &str) -> bool {
-    reqwest::Url::parse(url).is_ok_and(|url| matches!(url.scheme(), "http" | "https"))
+pub(super) fn pages(url: String) -> Result<String, String> {
+    match reqwest::Url::parse(&url).is_ok_and(|url| matches!(url.scheme(), "http" | "https")) {
+        true => Ok(url),
+        false => Err(format!("must begin with http:// or https://, this is {url:?}")),
+    }
 }
 
 /// Reads one key, or two in two lines while the key is being changed.
-fn secrets(file: &Path) -> Result<Vec<Secret>, Failure> {
-    let failure =
-        |why: &dyn std::fmt::Display| invalid("webhooks.secret_file", format!("{}: {why}", file.display()));
-    let text = http_service::read_text(file, SECRET_FILE_BYTES).map_err(|error| failure(&error))?;
+pub(super) fn secrets(file: PathBuf) -> Result<Vec<Secret>, String> {
+    let name = file.display();
+    let text =
+        http_service::read_text(&file, SECRET_FILE_BYTES).map_err(|error| format!("{name}: {error}"))?;
     let secrets: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
     if !(1..=SECRETS).contains(&secrets.len()) || secrets.iter().any(|secret| secret.len() < SECRET_MIN_BYTES)
     {
-        return Err(failure(&format!(
-            "must have one line, or two while the key is being changed, each of at least {SECRET_MIN_BYTES} characters"
-        )));
+        return Err(format!(
+            "{name}: must have one line, or two while the key is being changed, each of at least {SECRET_MIN_BYTES} characters"
+        ));
     }
     Ok(secrets.into_iter().map(|secret| Secret::new(secret.to_string())).collect())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use node::settings::WebhookSettings;
+
+    use crate::exit::Failure;
+    use crate::settings::tests::flags;
+    use crate::settings::{Role, read};
+
+    fn settings(args: &[&str]) -> Result<WebhookSettings, Failure> {
+        read(&flags(args), Role::Master).map(|settings| settings.webhooks)
+    }
 
     #[test]
     fn a_file_has_one_key_or_two() {
@@ -58,7 +56,7 @@ mod tests {
         let file = folder.path().join("secret");
         let read = |text: &str| {
             std::fs::write(&file, text).unwrap();
-            settings(WebhooksTable { secret_file: Some(file.clone()), ..WebhooksTable::default() })
+            settings(&["--webhook-secret-file", file.to_str().unwrap()])
         };
         let [old, new] = ["0123456789abcdef", "fedcba9876543210"];
         let keys = |found: Result<WebhookSettings, Failure>| {
@@ -74,9 +72,9 @@ mod tests {
 
     #[test]
     fn wrong_entries_and_addresses_name_their_setting() {
-        let allow = WebhooksTable { allow: Some(vec!["https://a.test".into()]), ..WebhooksTable::default() };
+        let allow = &["--webhook-allow", "https://a.test"];
         assert!(settings(allow).unwrap_err().message.starts_with("setting webhooks.allow: "));
-        let pages = WebhooksTable { pages: Some("jobs.test".into()), ..WebhooksTable::default() };
+        let pages = &["--webhook-pages", "jobs.test"];
         assert!(settings(pages).unwrap_err().message.starts_with("setting webhooks.pages: "));
     }
 }

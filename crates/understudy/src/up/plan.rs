@@ -1,5 +1,6 @@
 //! Plans the processes of the cluster: their ports and command lines.
 
+use std::fmt::Display;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 
@@ -41,10 +42,10 @@ pub(super) struct NodePlan {
     pub(super) folder: PathBuf,
     pub(super) http_port: u16,
     /// Link ports by the name of their flag.
-    links: Vec<(String, u16)>,
+    links: Vec<(&'static str, u16)>,
     /// Arguments of the first start.
     pub(super) args: Vec<String>,
-    /// Arguments of a restart: with all other nodes in `--join`, in case the disk is lost.
+    /// Further arguments of a restart: the founder gets all other nodes in `--join`, in case its disk is lost.
     pub(super) restart_args: Vec<String>,
 }
 
@@ -58,48 +59,38 @@ impl Plan {
             let detail = format!("leaves no room for the ports of {count} nodes above it");
             Failure::usage(format!("--port {}: {detail}", flags.port))
         };
-        let ports: Vec<Ports> = (0..count)
-            .map(|k| Ports::of(flags.port, k, count))
-            .collect::<Option<_>>()
-            .ok_or_else(too_high)?;
-        let names: Vec<String> =
-            (0..count).map(|k| if k == 0 { "master".to_string() } else { format!("worker{k}") }).collect();
-        let store = log_store(flags, dir, &ports[0]).ok_or_else(too_high)?;
-        let logger = logger(&store);
+        let nodes: Option<Vec<NodePlan>> =
+            (0..count).map(|k| NodePlan::node(flags.port, dir, k, count)).collect();
+        let mut nodes = nodes.ok_or_else(too_high)?;
+        let mut store = log_store(flags, dir, &nodes[0]).ok_or_else(too_high)?;
+        let addresses: Vec<String> = nodes.iter().map(NodePlan::address).collect();
         // In a new cluster there is no node to ask, so the master founds the cluster at once.
-        let is_new = names.iter().all(|name| !dir.join(name).join("data").exists());
-        let nodes = ports.iter().zip(&names).enumerate().map(|(k, (node_ports, name))| {
+        let is_new = nodes.iter().all(|node| !node.folder.join("data").exists());
+        for (k, node) in nodes.iter_mut().enumerate() {
+            node.add_node_flags(flags, dir, voters).add_access(flags).add_log_store(&store);
+            let mut join = addresses.clone();
             // New workers that find themselves in the list join in its order, and so get their numbers.
-            let others = ports.iter().enumerate().filter(|(other, _)| *other != k || (is_new && k > 0));
-            let join: Vec<String> = others.map(|(_, ports)| format!("127.0.0.1:{}", ports.http)).collect();
-            let folder = dir.join(name);
-            let mut args = node_args(flags, name, node_ports, dir, voters);
-            args.extend(logger.clone());
-            let mut restart_args = args.clone();
+            if k == 0 || !is_new {
+                join.remove(k);
+            }
             if !join.is_empty() {
-                restart_args.extend(["--join".to_string(), join.join(",")]);
+                let args = if k == 0 && is_new { &mut node.restart_args } else { &mut node.args };
+                args.extend(["--join".to_string(), join.join(",")]);
             }
-            NodePlan {
-                name: name.clone(),
-                folder,
-                http_port: node_ports.http,
-                links: node_ports.links.clone(),
-                args: if k == 0 && is_new { args } else { restart_args.clone() },
-                restart_args,
-            }
-        });
-        let nodes: Vec<NodePlan> = nodes.collect();
-        let client_web = client_web(flags, dir, &nodes, &logger);
-        let sources: Vec<String> = nodes.iter().chain([&client_web]).map(NodePlan::url).collect();
-        let services = vec![client_web, store.with_args(["--sources".to_string(), sources.join(",")])];
+        }
+        let servers = nodes.iter().map(NodePlan::url).collect::<Vec<_>>().join(",");
+        let mut web = NodePlan::new(CLIENT_WEB, CLIENT_WEB, dir, flags.port, Vec::new());
+        web.add("--listen", web.address()).add_log_store(&store).add("--servers", &servers);
+        web.add("--data", web.folder.join("data").display()).add_access(flags);
+        store.add("--sources", format!("{servers},{}", web.url()));
+        let services = vec![web, store];
         Ok(Self { nodes, services, voters })
     }
 
     /// Checks that all ports are free before any process starts. An error names the port and the flag.
     pub(super) fn check_ports(&self) -> Result<(), Failure> {
         for node in self.all() {
-            let http = ("HTTP".to_string(), node.http_port);
-            for (purpose, port) in std::iter::once(&http).chain(&node.links) {
+            for (purpose, port) in [("HTTP", node.http_port)].iter().chain(&node.links) {
                 TcpListener::bind(("127.0.0.1", *port)).map_err(|cause| {
                     let name = &node.name;
                     Failure::error(format!(
@@ -118,8 +109,7 @@ impl Plan {
 
     /// The address for users, served by client-web.
     pub(super) fn user_url(&self) -> String {
-        let client_web = self.services.iter().find(|service| service.name == CLIENT_WEB);
-        client_web.map_or_else(|| self.nodes[0].url(), NodePlan::url)
+        self.services[0].url()
     }
 
     /// HTTP addresses of the nodes, the master first.
@@ -129,40 +119,23 @@ impl Plan {
 }
 
 impl NodePlan {
-    /// Address of the HTTP server.
-    pub(super) fn url(&self) -> String {
-        format!("http://127.0.0.1:{}", self.http_port)
+    /// A process that runs `command`, so far with no flag but its name.
+    fn new(command: &str, name: &str, dir: &Path, http_port: u16, links: Vec<(&'static str, u16)>) -> Self {
+        let args = [command, "--name", name].map(String::from).to_vec();
+        Self {
+            name: name.to_string(),
+            folder: dir.join(name),
+            http_port,
+            links,
+            args,
+            restart_args: Vec::new(),
+        }
     }
 
-    /// The ZeroMQ address with this name: `clients`, `workers`, `pub` or `pull`.
-    pub(super) fn zeromq(&self, name: &str) -> Option<String> {
-        self.links.iter().find(|(link, _)| link == name).map(|(_, port)| format!("tcp://127.0.0.1:{port}"))
-    }
-
-    /// Adds arguments to every start.
-    fn with_args<const N: usize>(mut self, args: [String; N]) -> Self {
-        self.args.extend(args.clone());
-        self.restart_args.extend(args);
-        self
-    }
-
-    /// The file with the process's console output.
-    pub(super) fn console(&self) -> PathBuf {
-        self.folder.join("console.log")
-    }
-}
-
-struct Ports {
-    http: u16,
-    links: Vec<(String, u16)>,
-}
-
-impl Ports {
-    /// Ports of node `k` of `count`, where 0 is the master. Returns `None` if they do not fit below 65536. With the default first
+    /// Node `k` of `count`, where 0 is the master. Returns `None` if its ports do not fit below 65536. With the default first
     /// port, nodes have the usual link ports, 100 apart. With another first port, the link ports follow the last HTTP port, so
     /// that two clusters do not collide.
-    fn of(first: u16, k: u16, count: u16) -> Option<Self> {
-        let http = if k == 0 { first.checked_add(1)? } else { first.checked_add(WORKER_OFFSET + k - 1)? };
+    fn node(first: u16, dir: &Path, k: u16, count: u16) -> Option<Self> {
         let link = |default_port: u16| match first {
             PORT => default_port.checked_add(100 * k),
             _ => {
@@ -170,9 +143,79 @@ impl Ports {
                 first.checked_add(offset)?.checked_add(k * LINK_PORTS)?.checked_add(default_port - LINKS[0].1)
             }
         };
-        let links =
-            LINKS.iter().map(|(name, default_port)| Some(((*name).to_string(), link(*default_port)?)));
-        Some(Self { http, links: links.collect::<Option<_>>()? })
+        let links = LINKS.iter().map(|(name, port)| Some((*name, link(*port)?))).collect::<Option<_>>()?;
+        Some(match k {
+            0 => Self::new("master", "master", dir, first.checked_add(1)?, links),
+            _ => Self::new(
+                "worker",
+                &format!("worker{k}"),
+                dir,
+                first.checked_add(WORKER_OFFSET + k - 1)?,
+                links,
+            ),
+        })
+    }
+
+    fn address(&self) -> String {
+        format!("127.0.0.1:{}", self.http_port)
+    }
+
+    /// Address of the HTTP server.
+    pub(super) fn url(&self) -> String {
+        format!("http://{}", self.address())
+    }
+
+    /// The ZeroMQ address with this name: `clients`, `workers`, `pub` or `pull`.
+    pub(super) fn zeromq(&self, name: &str) -> Option<String> {
+        self.links.iter().find(|(link, _)| *link == name).map(|(_, port)| format!("tcp://127.0.0.1:{port}"))
+    }
+
+    /// The file with the process's console output.
+    pub(super) fn console(&self) -> PathBuf {
+        self.folder.join("console.log")
+    }
+
+    fn add(&mut self, flag: &str, value: impl Display) -> &mut Self {
+        self.add_some(flag, Some(value))
+    }
+
+    /// Adds a flag if there is a value for it.
+    fn add_some(&mut self, flag: &str, value: Option<impl Display>) -> &mut Self {
+        self.args.extend(value.into_iter().flat_map(|value| [flag.to_string(), value.to_string()]));
+        self
+    }
+
+    fn add_node_flags(&mut self, flags: &UpFlags, dir: &Path, voters: usize) -> &mut Self {
+        self.add("--data", self.folder.join("data").display());
+        self.add("--listen", self.address());
+        for (link, port) in self.links.clone() {
+            self.add(&format!("--{link}-port"), port);
+        }
+        // All nodes run on one machine, so one of them offers what jobs can reserve there.
+        let offers_machine = self.name == if flags.workers == 0 { "master" } else { "worker1" };
+        // A machine has the ports of a ReCodEx broker only once, so only the master may use them, if the settings file says so.
+        let may_serve_recodex = self.name == "master" && flags.config.is_some();
+        self.add("--cluster-key-file", key_file(dir).display())
+            .add("--allow", "sh,python")
+            .add("--expect", voters)
+            .add_some("--header", (!offers_machine).then(|| format!("{}=none", protocol::RESERVES_HEADER)))
+            .add_some("--slots", flags.slots)
+            .add("--webhook-pages", format!("http://127.0.0.1:{}", flags.port))
+            .add_some("--webhook-allow", flags.webhook_allow.as_ref())
+            .add_some("--webhook-secret-file", flags.webhook_secret_file.as_deref().map(Path::display))
+            .add_some("--config", flags.config.as_deref().map(Path::display))
+            .add_some("--recodex-config", (!may_serve_recodex).then_some("none"))
+    }
+
+    /// Passes on whether crashes may be simulated, and the token file of `up`.
+    fn add_access(&mut self, flags: &UpFlags) -> &mut Self {
+        self.args.extend((!flags.no_chaos).then(|| "--chaos".to_string()));
+        self.add_some("--token-file", flags.token_file.as_deref().map(Path::display))
+    }
+
+    /// Makes the process send its log lines to the log store and read those of all from there.
+    fn add_log_store(&mut self, store: &Self) -> &mut Self {
+        self.add_some("--logger", store.zeromq("pull")).add("--logdb", store.url())
     }
 }
 
@@ -181,103 +224,18 @@ pub(super) fn key_file(dir: &Path) -> PathBuf {
     dir.join("cluster.key")
 }
 
-fn node_args(flags: &UpFlags, name: &str, ports: &Ports, dir: &Path, voters: usize) -> Vec<String> {
-    let folder = dir.join(name);
-    let role = if name == "master" { "master" } else { "worker" };
-    let mut args: Vec<String> = [role, "--name", name, "--data"].map(String::from).to_vec();
-    args.push(folder.join("data").to_string_lossy().into_owned());
-    args.extend(["--listen".to_string(), format!("127.0.0.1:{}", ports.http)]);
-    for (link, port) in &ports.links {
-        args.extend([format!("--{link}-port"), port.to_string()]);
-    }
-    args.extend(["--cluster-key-file".to_string(), key_file(dir).to_string_lossy().into_owned()]);
-    args.extend(["--allow", "sh,python", "--expect", &voters.to_string()].map(String::from));
-    // All nodes run on one machine, so one of them offers what jobs can reserve there.
-    let offers_machine = if flags.workers == 0 { "master" } else { "worker1" };
-    if name != offers_machine {
-        args.extend(["--header".to_string(), format!("{}=none", protocol::RESERVES_HEADER)]);
-    }
-    if let Some(slots) = flags.slots {
-        args.extend(["--slots".to_string(), slots.to_string()]);
-    }
-    args.extend(webhooks(flags));
-    if let Some(file) = &flags.config {
-        args.extend(["--config".to_string(), file.to_string_lossy().into_owned()]);
-    }
-    // A machine has the ports of a ReCodEx broker only once, so only the master may use them, if the settings file says so.
-    if role == "worker" || flags.config.is_none() {
-        args.extend(["--recodex-config", "none"].map(String::from));
-    }
-    if !flags.no_chaos {
-        args.push("--chaos".to_string());
-    }
-    args.extend(token(flags));
-    args
-}
-
-/// Arguments for webhooks, with the address of the pages for links.
-fn webhooks(flags: &UpFlags) -> Vec<String> {
-    let mut args = vec!["--webhook-pages".to_string(), format!("http://127.0.0.1:{}", flags.port)];
-    if let Some(hosts) = &flags.webhook_allow {
-        args.extend(["--webhook-allow".to_string(), hosts.clone()]);
-    }
-    if let Some(file) = &flags.webhook_secret_file {
-        args.extend(["--webhook-secret-file".to_string(), file.to_string_lossy().into_owned()]);
-    }
-    args
-}
-
-/// client-web on the first port, with all nodes as servers.
-fn client_web(flags: &UpFlags, dir: &Path, nodes: &[NodePlan], logger: &[String]) -> NodePlan {
-    let mut args: Vec<String> = [CLIENT_WEB, "--name", CLIENT_WEB, "--listen"].map(String::from).to_vec();
-    args.push(format!("127.0.0.1:{}", flags.port));
-    args.extend(logger.to_vec());
-    args.extend(["--servers".to_string(), nodes.iter().map(NodePlan::url).collect::<Vec<_>>().join(",")]);
-    args.extend(["--data".to_string(), dir.join(CLIENT_WEB).join("data").to_string_lossy().into_owned()]);
-    if !flags.no_chaos {
-        args.push("--chaos".to_string());
-    }
-    args.extend(token(flags));
-    NodePlan {
-        name: CLIENT_WEB.to_string(),
-        folder: dir.join(CLIENT_WEB),
-        http_port: flags.port,
-        links: Vec::new(),
-        restart_args: args.clone(),
-        args,
-    }
-}
-
 /// The log store: its HTTP port follows the master's, and its port for log lines lies among the master's link ports. Returns
 /// `None` if a port does not fit below 65536.
-fn log_store(flags: &UpFlags, dir: &Path, master: &Ports) -> Option<NodePlan> {
-    let (name, folder) = (LOGDB, dir.join(LOGDB));
-    let http_port = flags.port.checked_add(LOGDB_OFFSET)?;
+fn log_store(flags: &UpFlags, dir: &Path, master: &NodePlan) -> Option<NodePlan> {
     let (_, broker) = master.links.first()?;
-    let pull = broker.checked_add(PULL_PORT - LINKS[0].1)?;
-    let mut args: Vec<String> = [name, "--name", name, "--listen"].map(String::from).to_vec();
-    args.push(format!("127.0.0.1:{http_port}"));
-    args.extend(["--pull".to_string(), format!("tcp://127.0.0.1:{pull}"), "--database".to_string()]);
-    args.push(format!("sqlite:{}", folder.join("logs.sqlite").display()));
-    if !flags.no_chaos {
-        args.push("--chaos".to_string());
-    }
-    args.extend(token(flags));
-    let links = vec![("pull".to_string(), pull)];
-    Some(NodePlan { name: name.to_string(), folder, http_port, links, restart_args: args.clone(), args })
-}
-
-/// Arguments that pass on the token file of `up`, if there is one.
-fn token(flags: &UpFlags) -> Vec<String> {
-    let file = flags.token_file.iter();
-    file.flat_map(|file| ["--token-file".to_string(), file.to_string_lossy().into_owned()]).collect()
-}
-
-/// Arguments that make a process send its log lines to the log store and read those of all from there.
-fn logger(store: &NodePlan) -> Vec<String> {
-    let logger_args = |(_, port): &(String, u16)| ["--logger".to_string(), format!("tcp://127.0.0.1:{port}")];
-    let logdb_args = ["--logdb".to_string(), store.url()];
-    store.links.iter().flat_map(logger_args).chain(logdb_args).collect()
+    let links = vec![("pull", broker.checked_add(PULL_PORT - LINKS[0].1)?)];
+    let mut store = NodePlan::new(LOGDB, LOGDB, dir, flags.port.checked_add(LOGDB_OFFSET)?, links);
+    store.add("--listen", store.address());
+    store.add_some("--pull", store.zeromq("pull"));
+    store
+        .add("--database", format!("sqlite:{}", store.folder.join("logs.sqlite").display()))
+        .add_access(flags);
+    Some(store)
 }
 
 #[cfg(test)]

@@ -58,7 +58,7 @@ impl Child {
         Ok(Self {
             name: node.name.clone(),
             program: program.to_path_buf(),
-            restart_args: node.restart_args.clone(),
+            restart_args: [&node.args[..], &node.restart_args].concat(),
             console: node.console(),
             _stop_guard: process.stdin.take(),
             process,

@@ -4,43 +4,62 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::str::FromStr;
 
-use super::table::{LoggerTable, NotifierTable, PlaceTable, RecodexTable, WorkersTable};
+use figment::value::{Dict, Value as Setting};
+
 use super::yaml::{self, LineValue, Value};
 use crate::exit::Failure;
-use crate::settings::text_of;
-use crate::similar_names;
+use crate::settings::check;
+use crate::settings::values::{Layer, text_of};
+use crate::similar_names::nearest;
 
 /// Most unknown keys that are listed. Beyond this, only their number is given.
 const MAX_LISTED_KEYS: usize = 20;
 
+/// What a key takes: in words, and the conversion to the value of its setting.
+type Kind = (&'static str, fn(&str) -> Option<Setting>);
+
+const TEXT: Kind = ("a text", |text| Some(text.into()));
+const PORT: Kind = ("a port, 0 to 65535", number::<u16>);
+
+/// The key for `queue.policy`. Every other key is the setting of its name in `[recodex]`, with `_` for `-`.
+const POLICY: &str = "queue_manager";
+
 /// All known keys.
-const KEYS: [&str; 18] = [
-    "queue_manager",
-    "clients.address",
-    "clients.port",
-    "workers.address",
-    "workers.port",
-    "workers.max_liveness",
-    "workers.ping_interval",
-    "workers.max_request_failures",
-    "monitor.address",
-    "monitor.port",
-    "notifier.address",
-    "notifier.port",
-    "notifier.username",
-    "notifier.password",
-    "logger.file",
-    "logger.level",
-    "logger.max-size",
-    "logger.rotations",
+const KEYS: [(&str, Kind); 18] = [
+    ("workers.address", TEXT),
+    ("workers.port", PORT),
+    ("workers.max_liveness", ("a number of pings", number::<u32>)),
+    ("workers.ping_interval", ("a number of milliseconds", |text| with_unit(text, "ms"))),
+    ("workers.max_request_failures", ("a number of failures", number::<u32>)),
+    ("notifier.address", TEXT),
+    ("notifier.port", PORT),
+    ("notifier.username", TEXT),
+    ("notifier.password", TEXT),
+    ("logger.file", TEXT),
+    ("logger.level", TEXT),
+    ("logger.max-size", ("a number of bytes", |text| with_unit(text, ""))),
+    ("logger.rotations", ("a number of files", number::<u32>)),
+    (POLICY, TEXT),
+    ("clients.address", TEXT),
+    ("clients.port", PORT),
+    ("monitor.address", TEXT),
+    ("monitor.port", PORT),
 ];
 
+fn number<N: FromStr + Into<Setting>>(text: &str) -> Option<Setting> {
+    text.parse().ok().map(N::into)
+}
+
+/// A number, for a setting that has a unit.
+fn with_unit(text: &str, unit: &str) -> Option<Setting> {
+    Some(format!("{}{unit}", text.parse::<u64>().ok()?).into())
+}
+
 /// The contents of the file.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(in crate::settings) struct BrokerYaml {
-    pub(in crate::settings) table: RecodexTable,
-    /// The queue policy, `[queue] policy` in Understudy's own file.
-    pub(in crate::settings) policy: Option<String>,
+    /// The values by the keys of Understudy's own file.
+    pub(in crate::settings) values: Layer,
     /// Warnings about unknown keys.
     pub(in crate::settings) warnings: Vec<String>,
 }
@@ -57,122 +76,68 @@ pub(in crate::settings) fn read(file: &Path) -> Result<BrokerYaml, Failure> {
 }
 
 fn parse(text: &str) -> Result<BrokerYaml, String> {
-    let entries = YamlEntries(yaml::values(text)?);
-    entries.sections_are_maps()?;
-    let address_table = |part: &str| -> Result<PlaceTable, String> {
-        let (address, port) = (format!("{part}.address"), format!("{part}.port"));
-        Ok(PlaceTable {
-            address: entries.text(&address)?,
-            port: entries.number(&port, "a port, 0 to 65535")?,
-        })
-    };
-    let has_section = |part: &str| entries.0.contains_key(part);
-    let PlaceTable { address, port } = address_table("workers")?;
-    let workers = WorkersTable {
-        address,
-        port,
-        max_liveness: entries.number("workers.max_liveness", "a number of pings")?,
-        ping_interval: entries
-            .number::<u64>("workers.ping_interval", "a number of milliseconds")?
-            .map(|ms| format!("{ms}ms")),
-        max_request_failures: entries.number("workers.max_request_failures", "a number of failures")?,
-    };
-    let PlaceTable { address, port } = address_table("notifier")?;
-    let notifier = NotifierTable {
-        address,
-        port,
-        username: entries.text("notifier.username")?,
-        password: entries.text("notifier.password")?,
-    };
-    let logger = LoggerTable {
-        file: entries.text("logger.file")?.map(Into::into),
-        level: entries.text("logger.level")?,
-        max_size: entries
-            .number::<u64>("logger.max-size", "a number of bytes")?
-            .map(|bytes| bytes.to_string()),
-        rotations: entries.number("logger.rotations", "a number of files")?,
-    };
-    let policy = entries.text("queue_manager")?;
-    if let Some(other) = policy.as_deref().filter(|policy| !matches!(*policy, "single" | "multi")) {
-        let line = entries.0.get("queue_manager").map_or(0, |entry| entry.line);
-        return Err(format!("line {line}: queue_manager must be single or multi, this is {other:?}"));
+    let entries = yaml::values(text)?;
+    let mut values: Layer = vec![("recodex".to_string(), Dict::new().into())];
+    for (name, LineValue { line, value }) in &entries {
+        let keys = keys_of(name);
+        if keys.is_empty() {
+            continue;
+        }
+        if !matches!(value, Value::Map | Value::Nothing) {
+            let (keys, this) = (keys.join(", "), value.description());
+            return Err(format!(
+                "line {line}: {name} must be a map with keys such as {keys}, this is {this}"
+            ));
+        }
+        values.push((format!("recodex.{name}"), Dict::new().into()));
     }
-    let table = RecodexTable {
-        config: None,
-        clients: has_section("clients").then_some(address_table("clients")?),
-        workers: has_section("workers").then_some(workers),
-        monitor: has_section("monitor").then_some(address_table("monitor")?),
-        notifier: has_section("notifier").then_some(notifier),
-        logger: has_section("logger").then_some(logger),
-    };
-    Ok(BrokerYaml { table, policy, warnings: entries.unknown() })
+    for (key, (expected, convert)) in KEYS {
+        let Some(LineValue { line, value }) = entries.get(key) else { continue };
+        let converted = match value {
+            Value::Nothing => continue,
+            Value::Text(text) if key == POLICY => {
+                check::policy(text.clone()).map_err(|why| format!("line {line}: {key} {why}"))?;
+                convert(text)
+            }
+            Value::Text(text) => convert(text),
+            Value::Map | Value::List => None,
+        };
+        let refusal = || format!("line {line}: {key} must be {expected}, this is {}", value.description());
+        let converted = converted.ok_or_else(refusal)?;
+        match key.split_once('.') {
+            None => values.push(("queue.policy".to_string(), converted)),
+            // A dotted key outside its section does nothing.
+            Some((section, _)) if !entries.contains_key(section) => {}
+            Some(_) => values.push((format!("recodex.{}", key.replace('-', "_")), converted)),
+        }
+    }
+    Ok(BrokerYaml { values, warnings: unknown(&entries) })
 }
 
-/// The entries of the file by name.
-struct YamlEntries(BTreeMap<String, LineValue>);
+/// The keys of a section. Empty if there is no such section.
+fn keys_of(section: &str) -> Vec<&'static str> {
+    KEYS.iter().filter_map(|(key, _)| key.strip_prefix(section)?.strip_prefix('.')).collect()
+}
 
-impl YamlEntries {
-    /// Checks that each section is a map or empty.
-    fn sections_are_maps(&self) -> Result<(), String> {
-        for (name, entry) in &self.0 {
-            let mut keys =
-                KEYS.iter().filter_map(|key| key.strip_prefix(name.as_str())?.strip_prefix('.')).peekable();
-            if keys.peek().is_some() && !matches!(entry.value, Value::Map | Value::Nothing) {
-                let (line, this) = (entry.line, entry.value.description());
-                let keys: Vec<&str> = keys.collect();
-                return Err(format!(
-                    "line {line}: {name} must be a map with keys such as {}, this is {this}",
-                    keys.join(", ")
-                ));
-            }
-        }
-        Ok(())
+/// A warning for each unknown key. Keys below an unknown key are not listed again.
+fn unknown(entries: &BTreeMap<String, LineValue>) -> Vec<String> {
+    let is_known = |name: &str| KEYS.iter().any(|(key, _)| *key == name) || !keys_of(name).is_empty();
+    let is_below_unknown = |name: &str| name.rmatch_indices('.').any(|(end, _)| !is_known(&name[..end]));
+    let unknown: Vec<_> =
+        entries.iter().filter(|(name, _)| !is_known(name) && !is_below_unknown(name)).collect();
+    let mut warnings: Vec<String> =
+        unknown.iter().take(MAX_LISTED_KEYS).map(|(name, entry)| warning_for(name, entry.line)).collect();
+    if unknown.len() > MAX_LISTED_KEYS {
+        warnings.push(format!("{} more keys are unknown and do nothing", unknown.len() - MAX_LISTED_KEYS));
     }
-
-    fn text(&self, key: &str) -> Result<Option<String>, String> {
-        match self.0.get(key) {
-            None => Ok(None),
-            Some(LineValue { value: Value::Nothing, .. }) => Ok(None),
-            Some(LineValue { value: Value::Text(text), .. }) => Ok(Some(text.clone())),
-            Some(LineValue { line, value }) => {
-                Err(format!("line {line}: {key} must be a text, this is {}", value.description()))
-            }
-        }
-    }
-
-    fn number<N: FromStr>(&self, key: &str, expected: &str) -> Result<Option<N>, String> {
-        let Some(LineValue { line, value }) = self.0.get(key) else { return Ok(None) };
-        match value {
-            Value::Nothing => Ok(None),
-            Value::Text(text) if text.parse::<N>().is_ok() => Ok(text.parse().ok()),
-            other => Err(format!("line {line}: {key} must be {expected}, this is {}", other.description())),
-        }
-    }
-
-    /// A warning for each unknown key. Keys below an unknown key are not listed again.
-    fn unknown(&self) -> Vec<String> {
-        let is_known = |name: &str| {
-            KEYS.iter().any(|key| {
-                key.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
-            })
-        };
-        let is_below_unknown = |name: &str| name.rmatch_indices('.').any(|(end, _)| !is_known(&name[..end]));
-        let unknown: Vec<_> =
-            self.0.iter().filter(|(name, _)| !is_known(name) && !is_below_unknown(name)).collect();
-        let mut warnings: Vec<String> =
-            unknown.iter().take(MAX_LISTED_KEYS).map(|(name, entry)| warning_for(name, entry.line)).collect();
-        if let Some(others) = unknown.len().checked_sub(MAX_LISTED_KEYS).filter(|others| *others > 0) {
-            warnings.push(format!("{others} more keys are unknown and do nothing"));
-        }
-        warnings
-    }
+    warnings
 }
 
 /// The warning for one key. Also suggests a known key that has the same name in another section.
 fn warning_for(name: &str, line: usize) -> String {
-    let last = |key: &str| key.rsplit_once('.').map_or(key.to_string(), |(_, last)| last.to_string());
-    let near =
-        similar_names::nearest(name, KEYS).or_else(|| KEYS.into_iter().find(|key| last(key) == last(name)));
+    let keys = KEYS.map(|(key, _)| key);
+    let ends_alike = |key: &&str| key.rsplit('.').next() == name.rsplit('.').next();
+    let near = nearest(name, keys).or_else(|| keys.into_iter().filter(ends_alike).min());
     let hint = near.map_or(String::new(), |near| format!(": did you mean {near}?"));
     format!("line {line}: the key {name} is unknown and does nothing{hint}")
 }
@@ -184,37 +149,44 @@ mod tests {
     /// The example of the original broker's manual.
     const MANUAL: &str = include_str!("../../../../../packaging/recodex/config.yml");
 
+    /// The values of the file, without its sections.
+    fn settings(broker_yaml: BrokerYaml) -> serde_json::Value {
+        let values = broker_yaml.values.into_iter().filter(|(_, value)| value.as_dict().is_none());
+        serde_json::to_value(values.collect::<Dict>()).unwrap()
+    }
+
     #[test]
     fn the_file_of_the_manual_is_read_whole() {
         let broker_yaml = parse(MANUAL).unwrap();
-        assert_eq!((broker_yaml.warnings.len(), broker_yaml.policy.as_deref()), (0, Some("single")));
-        let RecodexTable { config: None, clients, workers, monitor, notifier, logger } = broker_yaml.table
-        else {
-            panic!("it names another file")
-        };
-        let address_table =
-            |address: &str, port| PlaceTable { address: Some(address.into()), port: Some(port) };
-        assert_eq!(clients, Some(address_table("*", 9658)));
-        let workers = workers.unwrap();
-        assert_eq!((workers.address.as_deref(), workers.port), (Some("*"), Some(9657)));
-        assert_eq!((workers.max_liveness, workers.max_request_failures), (Some(10), Some(3)));
-        assert_eq!(workers.ping_interval, None);
-        assert_eq!(monitor, Some(address_table("127.0.0.1", 7894)));
-        let notifier = notifier.unwrap();
-        assert_eq!((notifier.address.as_deref(), notifier.port), (Some("127.0.0.1"), Some(8080)));
-        assert_eq!((notifier.username.as_deref(), notifier.password.as_deref()), (Some(""), Some("")));
-        let logger = logger.unwrap();
-        assert_eq!(logger.file.as_deref(), Some(Path::new("/var/log/recodex/broker")));
-        assert_eq!((logger.level.as_deref(), logger.max_size.as_deref()), (Some("debug"), Some("1048576")));
-        assert_eq!(logger.rotations, Some(3));
+        assert_eq!(broker_yaml.warnings.len(), 0);
+        let expected = serde_json::json!({
+            "queue.policy": "single",
+            "recodex.clients.address": "*",
+            "recodex.clients.port": 9658,
+            "recodex.workers.address": "*",
+            "recodex.workers.port": 9657,
+            "recodex.workers.max_liveness": 10,
+            "recodex.workers.max_request_failures": 3,
+            "recodex.monitor.address": "127.0.0.1",
+            "recodex.monitor.port": 7894,
+            "recodex.notifier.address": "127.0.0.1",
+            "recodex.notifier.port": 8080,
+            "recodex.notifier.username": "",
+            "recodex.notifier.password": "",
+            "recodex.logger.file": "/var/log/recodex/broker",
+            "recodex.logger.level": "debug",
+            "recodex.logger.max_size": "1048576",
+            "recodex.logger.rotations": 3,
+        });
+        assert_eq!(settings(broker_yaml), expected);
     }
 
     #[test]
     fn every_key_may_be_missing_or_empty() {
         for text in ["", "clients:\n", "clients: {}\nworkers:\n  port:\n", "logger: ~\n"] {
             let broker_yaml = parse(text).unwrap_or_else(|error| panic!("{text:?}: {error}"));
-            assert!(broker_yaml.warnings.is_empty() && broker_yaml.policy.is_none(), "{text:?}");
-            assert!(broker_yaml.table.workers.is_none_or(|workers| workers.port.is_none()), "{text:?}");
+            assert!(broker_yaml.warnings.is_empty(), "{text:?}");
+            assert_eq!(settings(broker_yaml), serde_json::json!({}), "{text:?}");
         }
     }
 
@@ -232,7 +204,7 @@ mod tests {
                 "line 2: the key workers.prot is unknown and does nothing: did you mean workers.port?",
             ]
         );
-        assert_eq!(broker_yaml.table.workers.unwrap().ping_interval.as_deref(), Some("500ms"));
+        assert_eq!(settings(broker_yaml)["recodex.workers.ping_interval"], "500ms");
         let many: String = (0..MAX_LISTED_KEYS + 5).map(|number| format!("x{number:02}: 1\n")).collect();
         let warnings = parse(&many).unwrap().warnings;
         assert_eq!(warnings.len(), MAX_LISTED_KEYS + 1);
@@ -268,7 +240,7 @@ mod tests {
         let refusal = read(Path::new("/nowhere/config.yml")).unwrap_err();
         assert!(refusal.message.contains("/nowhere/config.yml"), "{refusal:?}");
         let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(file.path(), "#".repeat(crate::settings::FILE_BYTES as usize + 1)).unwrap();
+        std::fs::write(file.path(), "#".repeat(crate::settings::values::FILE_BYTES as usize + 1)).unwrap();
         assert!(read(file.path()).unwrap_err().message.contains("more than 262144 bytes"));
     }
 }

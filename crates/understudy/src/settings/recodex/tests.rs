@@ -1,17 +1,13 @@
 //! Tests of the ReCodEx settings: layers, defaults and refusals.
 
-use clap::Parser as _;
-use node::settings::{BrokerLogLevel, Policy, RecodexSettings, Settings};
+use logdb::Level;
+use node::settings::{Policy, RecodexSettings, Settings};
 
-use super::super::{NodeFile, NodeFlags, Role, checked};
-use super::ports_are_free;
+use super::{LEVELS, ports_are_free};
 use crate::exit::Failure;
-
-#[derive(clap::Parser)]
-struct Line {
-    #[command(flatten)]
-    flags: NodeFlags,
-}
+use crate::settings::node_settings::{Role, checked};
+use crate::settings::tests::flags;
+use crate::settings::values::Values;
 
 fn file(text: &str) -> tempfile::NamedTempFile {
     let file = tempfile::NamedTempFile::new().unwrap();
@@ -30,25 +26,25 @@ struct Case<'a> {
 }
 
 impl Case<'_> {
-    fn checked(&self) -> Result<(Settings, NodeFile), Failure> {
+    fn checked(&self) -> Result<(Settings, Values), Failure> {
         self.checked_where(|_| Ok(()))
     }
 
     fn checked_where(
         &self,
         may_serve: fn(&RecodexSettings) -> Result<(), Failure>,
-    ) -> Result<(Settings, NodeFile), Failure> {
+    ) -> Result<(Settings, Values), Failure> {
         let toml = self.toml.map(file);
         let yaml = self.yaml.map(file);
-        let mut flags = Line::parse_from(["node"].iter().chain(self.flags)).flags;
-        flags.config = toml.as_ref().map(|file| file.path().to_path_buf());
-        let path = yaml.as_ref().map(|file| file.path().to_path_buf());
-        if !self.is_default_file {
-            flags.recodex_config = flags.recodex_config.or(path.clone());
+        let mut args = self.flags.to_vec();
+        args.extend(toml.iter().flat_map(|file| ["--config", file.path().to_str().unwrap()]));
+        if !self.is_default_file && !args.contains(&"--recodex-config") {
+            args.extend(yaml.iter().flat_map(|file| ["--recodex-config", file.path().to_str().unwrap()]));
         }
+        let path = yaml.as_ref().map(|file| file.path().to_path_buf());
         let default_file =
             path.filter(|_| self.is_default_file).unwrap_or_else(|| "/nowhere/config.yml".into());
-        checked(&flags, Role::Master, &default_file, may_serve)
+        checked(&flags(&args), Role::Master, &default_file, may_serve)
     }
 
     fn node(&self) -> Result<Settings, String> {
@@ -78,7 +74,7 @@ fn what_is_not_said_is_as_with_the_original() {
     assert_eq!((settings.notifier, settings.logger), (None, None));
     assert_eq!(yaml("clients: {port: 0}\nmonitor: {address: ''}\n").monitor, None);
     let logger = yaml("logger:\n").logger.unwrap();
-    assert_eq!((logger.level, logger.max_bytes, logger.rotations), (BrokerLogLevel::Debug, 1 << 20, 3));
+    assert_eq!((logger.least, logger.max_bytes, logger.rotations), (Some(Level::Debug), 1 << 20, 3));
     assert_eq!(logger.file, std::path::Path::new("/var/log/recodex/broker"));
 }
 
@@ -260,12 +256,25 @@ fn what_is_odd_is_said_and_does_no_harm() {
 }
 
 #[test]
+fn a_graver_level_asks_for_no_more_lines_and_any_other_word_is_everything() {
+    let least = |word: &str| yaml(&format!("logger: {{level: '{word}'}}\n")).logger.unwrap().least;
+    let levels = LEVELS.map(|(word, _)| least(word));
+    let lines = |least: Option<Level>| least.map_or(0, |least| 4 - least as usize);
+    assert!(levels.windows(2).all(|pair| lines(pair[0]) <= lines(pair[1])), "{levels:?}");
+    assert_eq!(
+        ["off", "err", "warn", "info"].map(least),
+        [None, Some(Level::Error), Some(Level::Warn), Some(Level::Info)]
+    );
+    assert_eq!(["debug", "trace", "INFO", ""].map(least), [Some(Level::Debug); 4]);
+}
+
+#[test]
 fn a_password_is_sent_and_not_shown() {
     let case = Case { yaml: Some("notifier: {address: a, password: hunter2}\n"), ..Case::default() };
     let recodex = case.recodex();
     assert!(!format!("{recodex:?}").contains("hunter2"));
     assert_eq!(recodex.notifier.unwrap().password.reveal(), "hunter2");
-    let shown = toml::to_string(&case.checked().unwrap().1.without_secrets()).unwrap();
+    let shown = toml::to_string(&case.checked().unwrap().1.shown("")).unwrap();
     assert!(shown.contains("[recodex.notifier]") && !shown.contains("hunter2"), "{shown}");
 }
 

@@ -1,0 +1,223 @@
+//! The settings of `master` and `worker`, one row each.
+//!
+//! ```text
+//!   /// The help of the flag
+//!   NAME: type that the node gets = setting::<type in the file>("table.key")
+//!       .flag(HEADING, "flag", "VALUE")                 also the variable UNDERSTUDY_FLAG
+//!       .check_if_set(…).default(…);                    or .default(…).check(…): the steps apply in their order
+//! ```
+//!
+//! A new row stands beside the others of its table. `build` in `node_settings.rs` reads it with `values.get(&NAME)`, and
+//! `docs/configuration.md` needs a line for it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use clap::Arg;
+use executor::ProgramClass;
+use http_service::Token;
+use node::pubsub::{SharedKinds, share_all};
+use node::settings::{AnswerTimeouts, Policy, RunsJobs, Secret};
+use node::webhooks::AllowList;
+use protocol::limits;
+use transport::ClusterKey;
+
+use super::check::{self, bytes, duration, within};
+use super::row::{ACCESS, CLUSTER, HIDDEN, JOBS, LOGS, NODE, PORTS, WEBHOOKS};
+use super::row::{FlagValue as _, Given, flag, list, rows, setting};
+use super::types::{Amount, ClassTable, OneOrMany, Shown, TimeoutSetting};
+use super::webhooks;
+
+const HOUR_MS: u64 = 3_600_000;
+
+rows! {
+    table NodeRows;
+
+    /// Name, unique in the cluster [default: the host name]
+    NAME: String = setting::<String>("node.name").flag(NODE, "name", "NAME")
+        .check(|name| name.map_or_else(check::host_name, Ok).and_then(check::name));
+    /// Data folder [default: /var/lib/understudy]
+    DATA: PathBuf = setting::<PathBuf>("node.data").flag(NODE, "data", "DIR")
+        .shown_default("/var/lib/understudy".into());
+    // The role gives the default.
+    /// Address for HTTP; all ports use its host [default: 127.0.0.1:3002, for a worker 127.0.0.1:3004]
+    LISTEN: (String, u16) = setting::<String>("node.listen").flag(NODE, "listen", "HOST:PORT")
+        .check(|address| check::host_and_port(&address.unwrap_or_default()));
+    /// Host name that other nodes use for this one [default: that of --listen]
+    ADVERTISE: Option<String> = setting::<String>("node.advertise").flag(NODE, "advertise", "HOST");
+    /// Port for messages between nodes [default: 9990]
+    BROKER_PORT: u16 = setting("node.broker_port").flag(PORTS, "broker-port", "PORT").shown_default(9990);
+    /// Port for consensus, snapshots and history [default: 9991]
+    LINK_PORT: u16 = setting("node.link_port").flag(PORTS, "link-port", "PORT").shown_default(9991);
+    /// Port for events [default: 9997]
+    PUB_PORT: u16 = setting("node.pub_port").flag(PORTS, "pub-port", "PORT").shown_default(9997);
+    /// Port for ZeroMQ clients, without access control [default: 9998]
+    CLIENTS_PORT: u16 = setting("node.clients_port").flag(PORTS, "clients-port", "PORT").shown_default(9998);
+    /// Port for ZeroMQ workers, without access control [default: 9999]
+    WORKERS_PORT: u16 = setting("node.workers_port").flag(PORTS, "workers-port", "PORT").shown_default(9999);
+
+    /// HTTP addresses of nodes whose cluster to join
+    JOIN: Vec<String> = setting::<Vec<String>>("cluster.join").flag(CLUSTER, "join", "HOST:PORT,…")
+        .shown_default(Vec::new()).check(check::addresses);
+    /// Voters that must be up to date before any job [default: 1]
+    EXPECT: usize = setting("cluster.expect").flag(CLUSTER, "expect", "N").shown_default(1);
+    /// Number of nodes that vote for the leader: 1, 3 or 5 [default: 3]
+    VOTERS: usize = setting("cluster.voters").flag(CLUSTER, "voters", "N").shown_default(3).check(check::voters);
+    // Check and default depend on `raft.election_ms`.
+    /// Replace a voter that is unreachable for this long [default: 10s]
+    REPLACE_AFTER: Option<String> = setting("cluster.replace_after").flag(CLUSTER, "replace-after", "DURATION");
+    /// File with the cluster key, which encrypts the links between nodes
+    CLUSTER_KEY: Option<ClusterKey> = setting::<PathBuf>("cluster.key_file")
+        .flag(ACCESS, "cluster-key-file", "FILE")
+        .check_if_set(|file| ClusterKey::read(&file).map_err(|error| format!("{}: {error}", file.display())));
+
+    HEARTBEAT_MS: u64 = setting("raft.heartbeat_ms").shown_default(100).check(within(10..=10_000));
+    ELECTION_MS: u64 = setting("raft.election_ms").shown_default(500);
+
+    DISK_HANGS: u64 = setting("disk.hangs")
+        .check_if_set(duration(100..=60_000, "from 100ms to 1m")).default(limits::DISK_HANGS_MS);
+    DISK_LOW: u64 = setting("disk.low").check_if_set(check::free_bytes).default(limits::DISK_LOW_BYTES);
+    DISK_LOW_PERCENT: u8 = setting("disk.low_percent").default(limits::DISK_LOW_PERCENT).check(within(0..=90));
+
+    ALLOWED_HOSTS: Vec<String> = setting("http.allowed_hosts").default(Vec::new());
+    /// Let other machines connect without cluster key or token
+    INSECURE: bool = setting("http.insecure").flag(ACCESS, "insecure", "true|false").default(false);
+    // `--token-file` is a flag of every subcommand.
+    TOKEN: Option<Token> = setting::<PathBuf>("http.token_file").flags(HIDDEN, [], |given| given.one("token_file"))
+        .check_if_set(|file| crate::client::token("http.token_file", &file));
+
+    /// Jobs that run at once [default: 2 for each core, at least 4]
+    SLOTS: u32 = setting("worker.slots").flag(JOBS, "slots", "N").check(check::slots);
+    DRAIN_DEADLINE: u64 = setting("worker.drain_deadline")
+        .check_if_set(duration(0..=24 * HOUR_MS, "at most 24h")).default(limits::DRAIN_DEADLINE_MS);
+    /// Header that jobs can require, such as env=python (repeatable)
+    HEADERS: BTreeMap<String, BTreeSet<String>> = setting("worker.headers").shown_as(Shown::unless_empty)
+        .flags(JOBS, [pairs("header", "NAME=VALUE")], headers).place(2)
+        .default(BTreeMap::new()).check(check::headers);
+    /// Script classes that may run here: sh, python [default: none]
+    ALLOW: BTreeSet<String> = setting("worker.allow").flag(JOBS, "allow", "CLASS,…").place(1)
+        .default(Vec::new()).check(check::script_classes);
+    /// Environment variables to pass on to jobs, such as HOME,CONDA_*
+    INHERIT_ENV: Vec<String> = setting("worker.inherit_env").flag(JOBS, "inherit-env", "NAME,…").place(4)
+        .default(Vec::new()).check(check::variable_names);
+    /// Resource that jobs can reserve, such as gpu=2 (repeatable)
+    RESOURCES: BTreeMap<String, u64> = setting("worker.resources").shown_as(Shown::unless_empty)
+        .flags(JOBS, [pairs("resource", "NAME=N")], resources).place(3)
+        .default(BTreeMap::new()).check(check::resources);
+
+    /// Program that runs the jobs of --class, with the payload as its input
+    CLASSES: BTreeMap<String, ProgramClass> = setting("class").shown_as(Shown::classes)
+        .flags(JOBS, script_flags(), script_class).place(5)
+        .default(BTreeMap::new()).check(|classes| classes.into_iter().map(check::class).collect());
+
+    RUNS_JOBS: RunsJobs = setting("master.runs_jobs").shown_default("auto".into()).check(check::runs_jobs);
+    POLICY: Policy = setting("queue.policy").shown_default("single".into()).check(check::policy);
+
+    LAB_ANSWER_TIMEOUT: AnswerTimeouts = setting::<TimeoutSetting>("lab.answer_timeout")
+        .check_if_set(check::by_class(duration(1..=HOUR_MS, "from 1ms to 1h"))).default(AnswerTimeouts::default());
+    LAB_MAX_OFFERS: u32 = setting("lab.max_offers").default(limits::MAX_OFFERS).check(within(1..=100));
+    LAB_ALLOW: BTreeSet<String> = setting("lab.allow").default(BTreeSet::new());
+
+    // The keys and defaults of the original broker's file, with `_` for `-`, and durations and sizes as in all other tables.
+    /// Settings file of a ReCodEx broker (YAML), whose ports this node opens
+    /// [default: /etc/recodex/broker/config.yml if it exists]
+    RECODEX_CONFIG: Option<PathBuf> = setting("recodex.config").flag(PORTS, "recodex-config", "FILE|none");
+    RECODEX_CLIENTS_HOST: Option<String> = setting("recodex.clients.address").check(check::host_or_any);
+    RECODEX_CLIENTS_PORT: u16 = setting("recodex.clients.port").check(check::port_or(9658));
+    RECODEX_WORKERS_HOST: Option<String> = setting("recodex.workers.address").check(check::host_or_any);
+    RECODEX_WORKERS_PORT: u16 = setting("recodex.workers.port").check(check::port_or(9657));
+    RECODEX_LIVENESS: u32 = setting("recodex.workers.max_liveness").default(4).check(within(1..=1_000_000));
+    RECODEX_PING_INTERVAL: u64 = setting("recodex.workers.ping_interval")
+        .check_if_set(duration(10..=HOUR_MS, "from 10ms to 1h")).default(1_000);
+    RECODEX_FAILURES: u32 = setting("recodex.workers.max_request_failures")
+        .default(3).check(within(0..=limits::MAX_ATTEMPTS));
+    // An empty address switches the monitor off.
+    RECODEX_MONITOR_HOST: Option<String> = setting::<String>("recodex.monitor.address")
+        .default("127.0.0.1".into()).check(|host| (!host.is_empty()).then(|| check::host(host)).transpose());
+    RECODEX_MONITOR_PORT: u16 = setting("recodex.monitor.port").check(check::port_or(7894));
+    RECODEX_NOTIFIER_ADDRESS: String = setting("recodex.notifier.address").default(String::new());
+    RECODEX_NOTIFIER_PORT: u16 = setting("recodex.notifier.port").default(0);
+    RECODEX_USERNAME: String = setting("recodex.notifier.username").default(String::new());
+    RECODEX_PASSWORD: String = setting("recodex.notifier.password").shown_as(Shown::password).default(String::new());
+    RECODEX_LOG_FILE: PathBuf = setting("recodex.logger.file")
+        .default("/var/log/recodex/broker".into()).check(check::file);
+    RECODEX_LOG_LEVEL: String = setting("recodex.logger.level").default("debug".into());
+    RECODEX_LOG_BYTES: u64 = setting("recodex.logger.max_size").check_if_set(bytes(1, "1MiB")).default(1 << 20);
+    RECODEX_LOG_ROTATIONS: u32 = setting("recodex.logger.rotations").default(3).check(within(0..=1_000));
+
+    /// Information that the node publishes [default: common,static,dynamic,state]
+    SHARE: SharedKinds = setting("share.kinds").flag(LOGS, "share", "KIND,…").place(2)
+        .check_if_set(check::shared_kinds).default(share_all());
+
+    /// Log store in which this node searches
+    LOG_STORE: Option<String> = setting("logs.store").flag(LOGS, "logdb", "http://HOST:PORT").place(1)
+        .check_if_set(check::http_address);
+    /// Log store that receives the log lines of this node [default: $LOGGER_URL]
+    LOGGER: Option<String> = setting("logs.logger").flags(LOGS, [flag("logger", "tcp://HOST:PORT")], logger_url)
+        .check_if_set(check::tcp_address);
+
+    RETENTION_DAYS: u64 = setting("retention.days")
+        .check_if_set(|days| check::positive(days).map(|days| days.saturating_mul(24 * HOUR_MS)))
+        .default(limits::KEEP_MS);
+    RETENTION_COUNT: u64 = setting("retention.count").default(limits::KEEP_JOBS).check(check::positive);
+    RETENTION_BYTES: u64 = setting("retention.bytes").check_if_set(bytes(0, "16GiB")).default(limits::KEEP_BYTES);
+
+    /// Hosts and networks that webhooks may call [default: none]
+    WEBHOOK_ALLOW: AllowList = setting("webhooks.allow").flag(WEBHOOKS, "webhook-allow", "HOST,…")
+        .default(Vec::new()).check(webhooks::allow_list);
+    /// File with the key that signs calls to webhooks
+    WEBHOOK_SECRETS: Vec<Secret> = setting("webhooks.secret_file").flag(WEBHOOKS, "webhook-secret-file", "FILE")
+        .check_if_set(webhooks::secrets).default(Vec::new());
+    /// Address of the web pages, for links in messages
+    WEBHOOK_PAGES: Option<String> = setting("webhooks.pages").flag(WEBHOOKS, "webhook-pages", "URL")
+        .check_if_set(webhooks::pages);
+
+    /// Allow `understudy stop`, which simulates a crash
+    CHAOS: bool = setting("chaos.enabled").flag(ACCESS, "chaos", "true|false").default(false);
+
+    /// For tests: a snapshot is due after so many bytes of commands
+    SNAPSHOT_BYTES: u64 = setting("test.snapshot_bytes").flag(HIDDEN, "snapshot-bytes", "SNAPSHOT_BYTES").place(1)
+        .default(node::SNAPSHOT_BYTES);
+    /// For tests: a leader records assignments and does not send them
+    HOLD_DISPATCH: bool = setting("test.hold_dispatch").flag(HIDDEN, "hold-dispatch", "HOLD_DISPATCH").default(false);
+    /// For tests: ended jobs that the ledger holds; the same on every node
+    ENDED_JOBS: u64 = setting("test.ended_jobs").flag(HIDDEN, "ended-jobs", "ENDED_JOBS").default(limits::ENDED_JOBS);
+}
+
+/// A flag that takes a list of `NAME=VALUE`.
+fn pairs(name: &'static str, value: &'static str) -> Arg {
+    list(flag(name, value)).value_parser(|text: &str| {
+        let pair = text.split_once('=').ok_or("must be NAME=VALUE");
+        pair.map(|(name, value)| (name.trim().to_string(), value.trim().to_string()))
+    })
+}
+
+fn headers(given: &Given) -> Option<BTreeMap<String, OneOrMany>> {
+    let mut headers = BTreeMap::<String, Vec<String>>::new();
+    for (name, value) in given.many::<(String, String)>("header")? {
+        headers.entry(name).or_default().push(value);
+    }
+    Some(headers.into_iter().map(|(name, values)| (name, OneOrMany::Many(values))).collect())
+}
+
+fn resources(given: &Given) -> Option<BTreeMap<String, Amount>> {
+    Some(given.many("resource")?.into_iter().map(|(name, number)| (name, Amount::Text(number))).collect())
+}
+
+fn script_flags() -> [Arg; 2] {
+    let class = flag("class", "CLASS").help("Class of the jobs that --script runs");
+    [PathBuf::parsed(flag("script", "FILE")).requires("class"), class.requires("script")]
+}
+
+/// The class of `--script`. Its path becomes absolute, because jobs run in folders of their own.
+fn script_class(given: &Given) -> Option<BTreeMap<String, ClassTable>> {
+    let script: PathBuf = given.one("script")?;
+    let command = vec![std::path::absolute(&script).unwrap_or(script).to_string_lossy().into_owned()];
+    Some([(given.one("class")?, ClassTable { command, ..ClassTable::default() })].into())
+}
+
+/// The log store's port: the flag or its variable, otherwise `LOGGER_URL`. An empty value counts as none.
+pub(super) fn logger_url(given: &Given) -> Option<String> {
+    let url = given.one("logger").or_else(|| (given.variable)("LOGGER_URL")?.into_string().ok());
+    url.filter(|url| !url.is_empty())
+}

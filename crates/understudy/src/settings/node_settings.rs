@@ -1,0 +1,211 @@
+//! Builds the settings of a node from its rows. The rules that concern several settings are here.
+
+use std::net::IpAddr;
+use std::path::Path;
+
+use node::settings::{DiskSettings, LabSettings, RecodexSettings, Retention, Settings, WebhookSettings};
+use protocol::recodex::CLASS;
+
+use super::check::{duration, host_name};
+use super::flags::Flags;
+use super::node_rows::{self as row, NodeRows};
+use super::recodex;
+use super::row::invalid;
+use super::types::Shown;
+use super::values::{Layer, Values};
+use crate::exit::Failure;
+
+/// Default time without contact after which a voter is replaced.
+const REPLACE_AFTER_MS: u64 = 10_000;
+
+/// Flags of `master` and `worker`.
+pub(crate) type NodeFlags = Flags<NodeRows>;
+
+/// What the node is started as.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Role {
+    /// It may found a cluster.
+    Master,
+    /// It joins one.
+    Worker,
+}
+
+/// Reads and checks the settings.
+pub(crate) fn read(flags: &NodeFlags, role: Role) -> Result<Settings, Failure> {
+    checked(flags, role, Path::new(recodex::DEFAULT_FILE), |_| Ok(())).map(|(settings, _)| settings)
+}
+
+/// The settings for a node that is about to start. If a ReCodEx broker's file was only found, not named, and its ports are in
+/// use, the file is ignored completely.
+pub(crate) fn read_to_start(flags: &NodeFlags, role: Role) -> Result<Settings, Failure> {
+    checked(flags, role, Path::new(recodex::DEFAULT_FILE), recodex::ports_are_free)
+        .map(|(settings, _)| settings)
+}
+
+/// The checked settings for printing, without passwords.
+pub(crate) fn shown(flags: &NodeFlags, role: Role) -> Result<Shown, Failure> {
+    checked(flags, role, Path::new(recodex::DEFAULT_FILE), |_| Ok(())).map(|(_, values)| values.shown(""))
+}
+
+/// The settings and the values they were built from. If no setting mentions ReCodEx, a broker's file at `default_file` is used,
+/// unless it makes the settings invalid or `may_serve` fails. So an unrelated file cannot keep a node from starting.
+pub(super) fn checked(
+    flags: &NodeFlags,
+    role: Role,
+    default_file: &Path,
+    may_serve: fn(&RecodexSettings) -> Result<(), Failure>,
+) -> Result<(Settings, Values), Failure> {
+    let listen = if role == Role::Master { "127.0.0.1:3002" } else { "127.0.0.1:3004" };
+    let defaults: Layer = vec![(row::LISTEN.row.key.into(), listen.into())];
+    let values = flags.values(defaults.clone())?;
+    let with_broker_file = |file: &Path, is_required: bool| {
+        let broker_yaml = recodex::read(file)?;
+        let values = flags.values([defaults, broker_yaml.values].concat())?;
+        let mut settings = build(&values, role)?;
+        if let Some(recodex) = &mut settings.recodex {
+            if !is_required {
+                may_serve(recodex)?;
+            }
+            recodex.is_required = is_required;
+            recodex.warnings.splice(..0, broker_yaml.warnings);
+        }
+        Ok((settings, values))
+    };
+    if let Some(file) = values.get(&row::RECODEX_CONFIG)?.filter(|file| !recodex::is_none(file)) {
+        return with_broker_file(&file, true);
+    }
+    if values.has("recodex") || !default_file.exists() {
+        return Ok((build(&values, role)?, values));
+    }
+    with_broker_file(default_file, false).or_else(|Failure { message: why, .. }| {
+        let unused_recodex_file = Some(format!(
+            "{} was found and is not used, so nothing of ReCodEx is served: {why}. --recodex-config names the file to use, \
+             or none",
+            default_file.display()
+        ));
+        Ok((Settings { unused_recodex_file, ..build(&values, role)? }, values))
+    })
+}
+
+fn build(values: &Values, role: Role) -> Result<Settings, Failure> {
+    let (listen_host, http_port) = values.get(&row::LISTEN)?;
+    let advertise = advertised(values, &listen_host)?;
+    let voters = values.get(&row::VOTERS)?;
+    let expect = expect(values, voters)?;
+    let heartbeat_ms = values.get(&row::HEARTBEAT_MS)?;
+    let election_ms = election_ms(values, heartbeat_ms)?;
+    check_exposure(Settings {
+        replace_after_ms: replace_after(values, election_ms)?,
+        name: values.get(&row::NAME)?,
+        data: values.get(&row::DATA)?,
+        recodex: recodex::build(values, &listen_host)?,
+        unused_recodex_file: None,
+        listen_host,
+        http_port,
+        advertise,
+        founds: role == Role::Master,
+        join: values.get(&row::JOIN)?,
+        expect,
+        voters,
+        broker_port: values.get(&row::BROKER_PORT)?,
+        link_port: values.get(&row::LINK_PORT)?,
+        clients_port: values.get(&row::CLIENTS_PORT)?,
+        workers_port: values.get(&row::WORKERS_PORT)?,
+        lab: LabSettings {
+            answer_timeouts: values.get(&row::LAB_ANSWER_TIMEOUT)?,
+            max_offers: values.get(&row::LAB_MAX_OFFERS)?,
+            allow: values.get(&row::LAB_ALLOW)?,
+        },
+        pub_port: values.get(&row::PUB_PORT)?,
+        share: values.get(&row::SHARE)?,
+        heartbeat_ms,
+        election_ms,
+        disk: disk(values)?,
+        slots: values.get(&row::SLOTS)?,
+        drain_deadline_ms: values.get(&row::DRAIN_DEADLINE)?,
+        headers: values.get(&row::HEADERS)?,
+        resources: values.get(&row::RESOURCES)?,
+        allow: values.get(&row::ALLOW)?,
+        inherit_env: values.get(&row::INHERIT_ENV)?,
+        classes: values.get(&row::CLASSES)?,
+        runs_jobs: values.get(&row::RUNS_JOBS)?,
+        policy: values.get(&row::POLICY)?,
+        cluster_key: values.get(&row::CLUSTER_KEY)?,
+        token: values.get(&row::TOKEN)?,
+        insecure: values.get(&row::INSECURE)?,
+        chaos: values.get(&row::CHAOS)?,
+        allowed_hosts: values.get(&row::ALLOWED_HOSTS)?,
+        logger: values.get(&row::LOGGER)?,
+        logdb: values.get(&row::LOG_STORE)?,
+        retention: Retention {
+            keep_bytes: values.get(&row::RETENTION_BYTES)?,
+            keep_ms: values.get(&row::RETENTION_DAYS)?,
+            keep_jobs: values.get(&row::RETENTION_COUNT)?,
+        },
+        webhooks: WebhookSettings {
+            allow: values.get(&row::WEBHOOK_ALLOW)?,
+            secrets: values.get(&row::WEBHOOK_SECRETS)?,
+            pages: values.get(&row::WEBHOOK_PAGES)?,
+        },
+        ended_jobs: values.get(&row::ENDED_JOBS)?,
+        snapshot_bytes: values.get(&row::SNAPSHOT_BYTES)?,
+        hold_dispatch: values.get(&row::HOLD_DISPATCH)?,
+    })
+}
+
+fn disk(values: &Values) -> Result<DiskSettings, Failure> {
+    Ok(DiskSettings {
+        hangs_ms: values.get(&row::DISK_HANGS)?,
+        low_bytes: values.get(&row::DISK_LOW)?,
+        low_percent: values.get(&row::DISK_LOW_PERCENT)?,
+    })
+}
+
+/// The host that other nodes connect to: the listening host, or the host name if the node listens on all addresses.
+fn advertised(values: &Values, listen_host: &str) -> Result<String, Failure> {
+    match values.get(&row::ADVERTISE)? {
+        Some(host) => Ok(host),
+        None if listen_host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()) => {
+            host_name()
+        }
+        None => Ok(listen_host.to_string()),
+    }
+}
+
+fn expect(values: &Values, voters: usize) -> Result<usize, Failure> {
+    match values.get(&row::EXPECT)? {
+        expect if (1..=voters).contains(&expect) => Ok(expect),
+        other => Err(row::EXPECT.invalid(format!("must be from 1 to the {voters} voters, this is {other}"))),
+    }
+}
+
+/// With fewer than three heartbeats in an election timeout, a single lost message could cause an election.
+fn election_ms(values: &Values, heartbeat_ms: u64) -> Result<u64, Failure> {
+    let (ms, min) = (values.get(&row::ELECTION_MS)?, heartbeat_ms * 3);
+    let why = format!("must be from {min} (three heartbeats) to 100000, this is {ms}");
+    if (min..=100_000).contains(&ms) { Ok(ms) } else { Err(row::ELECTION_MS.invalid(why)) }
+}
+
+/// At least as long as the longest election timeout, so that a voter that waits for an election does not count as lost.
+fn replace_after(values: &Values, election_ms: u64) -> Result<u64, Failure> {
+    let min_ms = 2 * election_ms;
+    let Some(text) = values.get(&row::REPLACE_AFTER)? else { return Ok(REPLACE_AFTER_MS.max(min_ms)) };
+    let rule = format!("at least {min_ms}ms (twice raft.election_ms)");
+    duration(min_ms..=u64::MAX, rule)(text).map_err(|why| row::REPLACE_AFTER.invalid(why))
+}
+
+/// Refuses addresses beyond loopback if the cluster key or the token is missing, unless `insecure` allows it. Also refuses a
+/// class with the name that ReCodEx evaluations use.
+fn check_exposure(settings: Settings) -> Result<Settings, Failure> {
+    if settings.recodex.is_some() && settings.classes.contains_key(CLASS) {
+        let why = "is the class of ReCodEx evaluations on this node: choose another name";
+        return Err(invalid(&format!("class.{CLASS}"), why));
+    }
+    let missing = settings.missing_beyond_loopback();
+    if !settings.insecure && !missing.is_empty() {
+        let why = missing.join("; ");
+        let (setting, host) = settings.beyond_loopback().unwrap_or(("node.listen", &settings.listen_host));
+        return Err(invalid(setting, format!("{host} is beyond loopback: {why}; --insecure allows it")));
+    }
+    Ok(settings)
+}

@@ -1,0 +1,192 @@
+//! The settings of `client-web` and `logdb`, one row each. [`super::node_rows`] explains the form of a row.
+
+use std::path::PathBuf;
+
+use http_service::Token;
+use logdb::LogStoreSettings;
+use node::settings::is_loopback;
+
+use super::check;
+use super::flags::Flags;
+use super::node_rows::{ALLOWED_HOSTS, TOKEN, logger_url};
+use super::row::{ACCESS, OPTIONS};
+use super::row::{FlagValue as _, Given, flag, rows, setting};
+use super::values::Values;
+use crate::exit::Failure;
+
+rows! {
+    table ClientWebRows;
+
+    /// Name in the log [default: the host name]
+    NAME: String = setting::<String>("node.name").flag(OPTIONS, "name", "NAME")
+        .check(|name| check::name(name.unwrap_or_else(|| check::host_name().unwrap_or_default())));
+    // The program gives the default.
+    /// Address for HTTP
+    LISTEN: (String, u16) = setting::<String>("node.listen").flag(OPTIONS, "listen", "HOST:PORT")
+        .check(|address| check::host_and_port(&address.unwrap_or_default()));
+    // The default is the nodes that `up` starts.
+    /// Nodes that receive the requests [default: ports 3002, 3004, 3005 and 3006 of 127.0.0.1]
+    WEB_SERVERS: Vec<String> = setting("client-web.servers").flag(OPTIONS, "servers", "URL,…")
+        .default([3002, 3004, 3005, 3006].map(|port| format!("http://127.0.0.1:{port}")).into());
+    /// Folder for its own log lines [default: none, they are kept in memory]
+    WEB_DATA: Option<PathBuf> = setting("client-web.data").flag(OPTIONS, "data", "DIR").place(1);
+    ALLOWED_HOSTS;
+    /// Let other machines connect without a token
+    INSECURE: bool = setting("http.insecure").flag(ACCESS, "insecure", "true|false").default(false);
+    TOKEN;
+    /// Log store in which the pages search
+    LOG_STORE: Option<String> = setting("logs.store").flag(OPTIONS, "logdb", "http://HOST:PORT")
+        .check_if_set(check::http_address);
+    /// Log store that receives its own log lines [default: $LOGGER_URL]
+    LOGGER: Option<String> = setting("logs.logger").flags(OPTIONS, [flag("logger", "tcp://HOST:PORT")], logger_url)
+        .check_if_set(check::tcp_address);
+    /// Allow /stop, which simulates a crash
+    CHAOS: bool = setting("chaos.enabled").flag(ACCESS, "chaos", "true|false").default(false);
+}
+
+rows! {
+    table LogdbRows;
+
+    NAME;
+    LISTEN;
+    /// Address that receives log lines (ZeroMQ PULL) [default: tcp://127.0.0.1:9995]
+    PULL: String = setting("logdb.pull").flag(OPTIONS, "pull", "tcp://HOST:PORT")
+        .default("tcp://127.0.0.1:9995".into());
+    /// Database of the lines [default: sqlite:/var/lib/understudy/logs.sqlite]
+    DATABASE: PathBuf = setting("logdb.database").flag(OPTIONS, "database", "sqlite:PATH")
+        .default("sqlite:/var/lib/understudy/logs.sqlite".into()).check(database);
+    /// Text file that receives each line too [default: $LOGGER_DIR/logs if that is set]
+    FILE: Option<PathBuf> = setting("logdb.file").flags(OPTIONS, [PathBuf::parsed(flag("file", "FILE"))], text_file);
+    /// Any node, such as http://127.0.0.1:3002; all nodes of its cluster are asked for missing lines
+    SERVERS: Vec<String> = setting("logdb.servers").flag(OPTIONS, "servers", "URL,…")
+        .default(Vec::new()).check(sources);
+    /// Other processes to ask for missing lines, such as client-web
+    SOURCES: Vec<String> = setting("logdb.sources").flag(OPTIONS, "sources", "URL,…")
+        .default(Vec::new()).check(sources);
+    ALLOWED_HOSTS;
+    INSECURE;
+    TOKEN;
+    CHAOS;
+}
+
+/// Flags of `client-web`.
+pub(crate) type ClientWebFlags = Flags<ClientWebRows>;
+/// Flags of `logdb`.
+pub(crate) type LogdbFlags = Flags<LogdbRows>;
+
+/// Settings that client-web and logdb share.
+#[derive(Debug)]
+pub(crate) struct ServiceSettings {
+    /// The name of the service.
+    pub(crate) name: String,
+    /// Host that the HTTP server binds.
+    pub(crate) host: String,
+    /// Port of the HTTP server.
+    pub(crate) port: u16,
+    /// Accepted `Host` names, in addition to IP literals and `localhost`.
+    pub(crate) hosts: Vec<String>,
+    /// If true, addresses beyond loopback are allowed without a token.
+    pub(crate) insecure: bool,
+    /// If true, `/stop` is enabled.
+    pub(crate) chaos: bool,
+    /// The token that clients must send, and that this service sends to others.
+    pub(crate) token: Option<Token>,
+}
+
+/// The settings of client-web.
+#[derive(Debug)]
+pub(crate) struct ClientWebSettings {
+    /// Name, address and access settings.
+    pub(crate) service: ServiceSettings,
+    /// Nodes that requests are forwarded to.
+    pub(crate) servers: Vec<String>,
+    /// Log store that is asked for lines: `http://HOST:PORT`.
+    pub(crate) logdb: Option<String>,
+    /// Log store that receives this program's lines: `tcp://HOST:PORT`.
+    pub(crate) logger: Option<String>,
+    /// Folder for its own lines.
+    pub(crate) data: Option<PathBuf>,
+}
+
+impl ClientWebFlags {
+    /// Reads and checks the settings.
+    pub(crate) fn read(&self) -> Result<ClientWebSettings, Failure> {
+        let values = self.values(vec![(LISTEN.row.key.into(), "127.0.0.1:3001".into())])?;
+        Ok(ClientWebSettings {
+            service: service(&values)?,
+            servers: values.get(&WEB_SERVERS)?,
+            logdb: values.get(&LOG_STORE)?,
+            logger: values.get(&LOGGER)?,
+            data: values.get(&WEB_DATA)?,
+        })
+    }
+}
+
+impl LogdbFlags {
+    /// Reads and checks the settings. The second value is true if addresses beyond loopback are allowed.
+    pub(crate) fn read(&self) -> Result<(LogStoreSettings, bool), Failure> {
+        let values = self.values(vec![(LISTEN.row.key.into(), "127.0.0.1:3003".into())])?;
+        let ServiceSettings { name, host, port, hosts, insecure, chaos, token } = service(&values)?;
+        let pull = values.get(&PULL)?;
+        check::tcp_host(&pull)
+            .and_then(|host| on_loopback(&host, "this port has no access control", insecure))
+            .map_err(|why| PULL.invalid(why))?;
+        let settings = LogStoreSettings {
+            name,
+            listen_host: host,
+            http_port: port,
+            pull,
+            database: values.get(&DATABASE)?,
+            file: values.get(&FILE)?,
+            chaos,
+            allowed_hosts: hosts,
+            token,
+            sources: [values.get(&SERVERS)?, values.get(&SOURCES)?].concat(),
+        };
+        Ok((settings, insecure))
+    }
+}
+
+fn service(values: &Values) -> Result<ServiceSettings, Failure> {
+    let (host, port) = values.get(&LISTEN)?;
+    let (insecure, token) = (values.get(&INSECURE)?, values.get(&TOKEN)?);
+    on_loopback(&host, "its HTTP requires no token (--token-file)", insecure || token.is_some())
+        .map_err(|why| LISTEN.invalid(why))?;
+    let name = values.get(&NAME)?;
+    let mut hosts = vec![name.clone(), check::host_name().unwrap_or_default(), host.clone()];
+    hosts.extend(values.get(&ALLOWED_HOSTS)?);
+    Ok(ServiceSettings { name, host, port, hosts, insecure, chaos: values.get(&CHAOS)?, token })
+}
+
+/// Refuses a host beyond loopback unless it `is_allowed`, because the whole network could use the port.
+fn on_loopback(host: &str, why: &str, is_allowed: bool) -> Result<(), String> {
+    match is_allowed || is_loopback(host) {
+        true => Ok(()),
+        false => Err(format!("{host} is beyond loopback and {why}; --insecure allows it")),
+    }
+}
+
+/// The log store's text file: the flag or its variable, otherwise `logs` in `LOGGER_DIR`.
+fn text_file(given: &Given) -> Option<PathBuf> {
+    given.one("file").or_else(|| Some(PathBuf::from((given.variable)("LOGGER_DIR")?).join("logs")))
+}
+
+/// Checks the addresses that are asked for lines.
+fn sources(urls: Vec<String>) -> Result<Vec<String>, String> {
+    let max = logdb::limits::FETCH_SOURCES;
+    if urls.len() > max {
+        return Err(format!("must have at most {max} addresses, these are {}", urls.len()));
+    }
+    urls.into_iter().map(check::http_address).collect()
+}
+
+/// The file in `sqlite:PATH`.
+fn database(url: String) -> Result<PathBuf, String> {
+    match url.strip_prefix("sqlite:").map(|rest| rest.strip_prefix("//").unwrap_or(rest)) {
+        Some(path) if !path.is_empty() && !path.starts_with(':') => Ok(PathBuf::from(path)),
+        _ if url.starts_with("postgres") => {
+            Err("PostgreSQL is not supported by this version yet".to_string())
+        }
+        _ => Err(format!("must be sqlite:PATH, this is {url:?}")),
+    }
+}
