@@ -25,6 +25,7 @@ pub(crate) mod stored_job;
 mod webhooks;
 
 use alloc::collections::BTreeMap;
+use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -52,10 +53,10 @@ use stored_job::{SpecInterner, StoredJob};
 use webhooks::OwedCalls;
 
 /// Number of priorities: 0 to 9.
-const LEVELS: usize = 10;
+pub(crate) const LEVELS: usize = 10;
 
 /// The replicated state. A clone is a cheap immutable snapshot that shares all data.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Ledger {
     pub(crate) limits: LedgerLimits,
     #[cfg(feature = "mutants")]
@@ -167,47 +168,13 @@ impl Ledger {
     /// Creates the ledger that precedes the first entry.
     #[must_use]
     pub fn new() -> Self {
-        Self::with_limits(LedgerLimits::default())
+        Self::default()
     }
 
     /// Creates a ledger with other limits. All nodes of a cluster need the same limits.
     #[must_use]
     pub fn with_limits(limits: LedgerLimits) -> Self {
-        Self {
-            limits,
-            #[cfg(feature = "mutants")]
-            mutant: None,
-            jobs: ShardedMap::new(),
-            specs: SpecInterner::new(),
-            order: AcceptanceOrder::default(),
-            keys: IdempotencyKeys::new(),
-            ended_jobs: EndedJobs::new(),
-            end_times: EndTimeIndex::default(),
-            retention_floor: RetentionFloor::default(),
-            former: Vec::new(),
-            leaders: Leaders::default(),
-            members: Members::default(),
-            gateways: GatewaySessions::default(),
-            facts: RecentFacts::default(),
-            open: false,
-            level: 0,
-            clock_ms: 0,
-            wall_ms: 0,
-            latest_wall_ms: 0,
-            applied: 0,
-            digest: RunningDigest::new(),
-            totals: Totals::default(),
-            queued: Default::default(),
-            scheduled: JobBitmap::default(),
-            blocked: JobBitmap::default(),
-            awaited: ShardedMap::new(),
-            running: Arc::default(),
-            key_usage: KeyUsageTable::new(),
-            recodex: RecodexState::new(),
-            schedules: Schedules::new(),
-            batches: Batches::new(),
-            owed_calls: OwedCalls::new(),
-        }
+        Self::new().replace_limits(limits)
     }
 
     /// Creates a ledger with a broken rule.
@@ -250,6 +217,12 @@ impl Ledger {
     /// All members, in the order of joining.
     pub fn members(&self) -> impl Iterator<Item = &Member> + '_ {
         self.members.iter()
+    }
+
+    /// The name of a member, or the id of a node that is none.
+    #[must_use]
+    pub fn name_of(&self, id: NodeId) -> String {
+        self.member(id).map_or_else(|| id.to_string(), |member| member.name.clone())
     }
 
     /// A member by its name.
@@ -370,12 +343,6 @@ impl Ledger {
         }
     }
 
-    /// Returns true if a job is known under this idempotency key.
-    #[must_use]
-    pub fn knows_key(&self, key: &str) -> bool {
-        self.keys.get(&Arc::from(key)).is_some()
-    }
-
     /// Running digest of all entries and facts. Nodes that applied the same log have the same digest.
     #[must_use]
     pub fn digest(&self) -> u64 {
@@ -388,22 +355,11 @@ impl Ledger {
         self.mutant == Some(rule)
     }
 
-    /// Bytes of all jobs that ever ended, held or not.
-    pub(crate) fn ended_bytes(&self) -> u64 {
-        self.totals.ended_bytes
-    }
-
     pub(crate) fn is_mutant(&self) -> bool {
         #[cfg(feature = "mutants")]
         return self.mutant.is_some();
         #[cfg(not(feature = "mutants"))]
         false
-    }
-}
-
-impl Default for Ledger {
-    fn default() -> Self {
-        Self::new()
     }
 }
 
@@ -423,7 +379,7 @@ pub(crate) fn state_index(state: JobState) -> usize {
     JobState::ALL.iter().position(|s| *s == state).unwrap_or_default()
 }
 
-fn level_of(spec: &JobSpec) -> usize {
+pub(crate) fn level_of(spec: &JobSpec) -> usize {
     usize::from(spec.priority).min(LEVELS - 1)
 }
 

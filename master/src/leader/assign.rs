@@ -32,7 +32,7 @@ impl Master {
                 (_, Some(batch)) => &batch.key,
                 _ => continue,
             };
-            if key.as_deref().is_some_and(|key| ledger.knows_key(key)) {
+            if key.as_deref().is_some_and(|key| ledger.job_of_key(key).is_some()) {
                 continue;
             }
             if let Command::Submit { job, spec, .. } = command {
@@ -253,9 +253,7 @@ impl Master {
         let is_rate_limited = spec.extensions.limits.as_ref().is_some_and(|limits| limits.rate.is_some());
         self.settings.policy == Policy::Multi || !(starts_at_once(spec) || is_rate_limited)
     }
-}
 
-impl Master {
     /// Recalls attempts that have waited long on a node, at most as many as other nodes can start now. The node gives
     /// back those that it has not started ([`protocol::LossCause::NotStarted`]) and keeps the rest.
     pub(crate) fn recall_prefetched(&mut self, ledger: &Ledger, from: NodeId, report: &WorkerReport) {

@@ -3,7 +3,7 @@
 //! jobs are always accepted.
 
 use alloc::format;
-use alloc::string::{String, ToString};
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::leader::roster::RosterNode;
@@ -98,7 +98,7 @@ fn disks(
     }
     let describe = |(id, load): &(NodeId, Load)| {
         let (free, total) = (load.disk_free_bytes >> 20, load.disk_total_bytes >> 20);
-        format!("{} has {free} MiB free of {total} MiB", name(ledger, *id))
+        format!("{} has {free} MiB free of {total} MiB", ledger.name_of(*id))
     };
     let lines: Vec<String> = low.iter().map(describe).collect();
     Some(format!("the disks of too many voters are nearly full: {}", lines.join(", ")))
@@ -112,12 +112,8 @@ fn memory(ledger: &Ledger, voters: impl Iterator<Item = (NodeId, Load)>) -> Opti
         format!(
             "the open jobs take {} MiB, more than one part in {MEMORY_DIVISOR} of the memory of {} ({} MiB)",
             ledger.live_bytes() >> 20,
-            name(ledger, smallest),
+            ledger.name_of(smallest),
             total_bytes >> 20
         )
     })
-}
-
-fn name(ledger: &Ledger, id: NodeId) -> String {
-    ledger.member(id).map_or_else(|| id.to_string(), |member| member.name.clone())
 }

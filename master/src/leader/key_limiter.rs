@@ -9,7 +9,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::leader::Master;
-use crate::leader::roster::RosterNode;
+use crate::leader::slot_usage::decrement;
 use crate::ledger::Ledger;
 use crate::ledger::key_usage::LimitReached;
 use protocol::{JobId, JobSpec, KeyLimits};
@@ -19,9 +19,9 @@ use protocol::{JobId, JobSpec, KeyLimits};
 pub(crate) struct KeyLimiter {
     by_job: BTreeMap<JobId, KeyLimits>,
     /// Number of such commands for each key.
-    running: BTreeMap<String, u64>,
+    running: BTreeMap<String, u32>,
     /// Number of such commands for each key and period.
-    starts: BTreeMap<(String, u64), u64>,
+    starts: BTreeMap<(String, u64), u32>,
     due: BTreeSet<(u64, KeyLimits)>,
 }
 
@@ -41,26 +41,19 @@ impl KeyLimiter {
     pub(crate) fn remove(&mut self, job: JobId) -> Option<KeyLimits> {
         let limits = self.by_job.remove(&job)?;
         if let Some((_, period_ms)) = limits.rate {
-            decrement(&mut self.starts, (limits.key.clone(), period_ms));
+            decrement(&mut self.starts, &(limits.key.clone(), period_ms));
         }
-        decrement(&mut self.running, limits.key.clone());
+        decrement(&mut self.running, &limits.key);
         Some(limits)
     }
 
     fn running(&self, key: &String) -> u64 {
-        self.running.get(key).copied().unwrap_or(0)
+        self.running.get(key).copied().map_or(0, u64::from)
     }
 
     fn starts(&self, limits: &KeyLimits) -> u64 {
         let Some((_, period_ms)) = limits.rate.filter(|_| !self.starts.is_empty()) else { return 0 };
-        self.starts.get(&(limits.key.clone(), period_ms)).copied().unwrap_or(0)
-    }
-}
-
-fn decrement<K: Ord>(counts: &mut BTreeMap<K, u64>, key: K) {
-    match counts.get_mut(&key) {
-        Some(count) if *count > 1 => *count -= 1,
-        _ => drop(counts.remove(&key)),
+        self.starts.get(&(limits.key.clone(), period_ms)).copied().map_or(0, u64::from)
     }
 }
 
@@ -74,7 +67,7 @@ impl Master {
         let committed =
             u64::from(ledger.key_usage.running(&limits.key)) + self.key_limiter.running(&limits.key);
         let present = self.peers.values().filter(|peer| peer.status.alive);
-        let held: u64 = present.map(|peer| u64::from(peer.held_of_key(&limits.key))).sum();
+        let held: u64 = present.map(|peer| u64::from(peer.usage().held_of_key(&limits.key))).sum();
         let starts = self.key_limiter.starts(limits);
         ledger.key_usage.limit_reached(limits, self.now_ms, (committed.max(held), starts))
     }
@@ -111,12 +104,5 @@ impl Master {
         {
             self.queue.release(&limits);
         }
-    }
-}
-
-impl RosterNode {
-    /// Number of attempts of this key's jobs that the node holds or is about to get.
-    pub(crate) fn held_of_key(&self, key: &str) -> u32 {
-        self.usage().held_of_key(key)
     }
 }

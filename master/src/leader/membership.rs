@@ -99,12 +99,10 @@ impl Master {
     /// Answers open removal requests, or tries them again. `changed` is the removed node, or `None` after a change
     /// without effect.
     pub(crate) fn retry_removals(&mut self, ledger: &Ledger, changed: Option<NodeId>) {
-        let requests = core::mem::take(&mut self.removals);
-        let (due, rest) =
-            requests.into_iter().partition(|(_, node)| changed.is_none_or(|changed| changed == *node));
-        self.removals = rest;
-        let due: Vec<(RequestOrigin, NodeId)> = due;
-        due.into_iter().for_each(|(requester, node)| self.forget_node(ledger, requester, node));
+        let is_due = |(_, node): &mut (RequestOrigin, NodeId)| changed.is_none_or(|changed| changed == *node);
+        for (requester, node) in self.removals.extract_if(.., is_due).collect::<Vec<_>>() {
+            self.forget_node(ledger, requester, node);
+        }
     }
 
     /// A silent voter counts as lost after the time for its replacement, a learner as soon as it is no longer alive.

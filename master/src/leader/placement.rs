@@ -226,9 +226,14 @@ fn reservations<'a>(spec: &'a JobSpec, node: &NodeLoad) -> impl Iterator<Item = 
 
 /// Returns true if the node could run the job when idle.
 pub(crate) fn could_ever(spec: &JobSpec, node: &NodeLoad) -> bool {
+    suits_offer(spec, node) && reservations(spec, node).all(|(_, wanted, total)| wanted <= total)
+}
+
+/// Returns true if [`check_offer`] finds no obstacle.
+fn suits_offer(spec: &JobSpec, node: &NodeLoad) -> bool {
     let mut is_suitable = true;
     check_offer(spec, &node.offer, &mut |_| is_suitable = false);
-    is_suitable && reservations(spec, node).all(|(_, wanted, total)| wanted <= total)
+    is_suitable
 }
 
 /// Returns true if any present node except the leader could ever run the job. Draining nodes do not count.

@@ -28,13 +28,10 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::leader::feasibility::nodes_without_command;
-use crate::ledger::Ledger;
+use crate::ledger::{LEVELS, Ledger, level_of};
 use crate::limits::AGEING_MS;
 use priority::{PriorityLevel, ScanProgress};
 use protocol::{JobId, JobSpec, KeyLimits, NodeId};
-
-/// Number of priorities: 0 to 9.
-const LEVELS: usize = 10;
 
 /// Everything that decides on which nodes a job may run, and whether it may start.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -121,10 +118,6 @@ impl QueuePosition {
         let levels = (LEVELS - 1 - level_of(spec)) as u64;
         Self { due_ms: accepted_ms.saturating_add(levels * AGEING_MS), order }
     }
-}
-
-fn level_of(spec: &JobSpec) -> usize {
-    usize::from(spec.priority).min(LEVELS - 1)
 }
 
 /// Jobs with the same priority, submitter ([`JobSpec::turn`]) and requirements.

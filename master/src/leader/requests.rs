@@ -46,69 +46,63 @@ impl Master {
         let origin = ForwardId { gateway, boot, number, floor };
         let starting =
             !ledger.is_open() && !matches!(request, Request::Join { .. } | Request::Transfer { .. });
-        match request {
-            _ if starting => self.answer(requester, Answer::Refused(Refusal::Starting)),
+        let command = match request {
+            _ if starting => return self.answer(requester, Answer::Refused(Refusal::Starting)),
             Request::Submit { job, spec, key, fingerprint } => {
-                self.submit(
-                    ledger,
-                    requester,
-                    Command::Submit { job, spec, key, fingerprint, origin },
-                    &origin,
-                );
+                Command::Submit { job, spec, key, fingerprint, origin }
             }
-            Request::SubmitAll(batch) => {
-                let batch = Arc::new(batch);
-                self.submit(ledger, requester, Command::SubmitAll { batch, origin }, &origin);
+            Request::SubmitAll(batch) => Command::SubmitAll { batch: Arc::new(batch), origin },
+            Request::SubmitBatch(round) => Command::SubmitBatch { round: Arc::new(round), origin },
+            Request::CancelBatch { batch } => Command::CancelBatch { batch, origin },
+            Request::Schedule(order) => Command::Schedule { order, origin },
+            Request::Recodex(command) => Command::Recodex { command, origin },
+            Request::Cancel { job } => return self.cancel(ledger, requester, job),
+            Request::Join { member, level } => {
+                return match self.too_old(ledger, &member, level) {
+                    Some(refusal) => self.answer(requester, Answer::Refused(refusal)),
+                    None => self.join(ledger, requester, member),
+                };
             }
-            Request::SubmitBatch(round) => {
-                let round = Arc::new(round);
-                self.submit(ledger, requester, Command::SubmitBatch { round, origin }, &origin);
-            }
-            Request::CancelBatch { batch } => {
-                self.submit(ledger, requester, Command::CancelBatch { batch, origin }, &origin);
-            }
-            Request::Cancel { job } => self.cancel(ledger, requester, job),
-            Request::Join { member, level } => match self.too_old(ledger, &member, level) {
-                Some(refusal) => self.answer(requester, Answer::Refused(refusal)),
-                None => self.join(ledger, requester, member),
-            },
-            Request::Transfer { to } => self.transfer(requester, to),
-            Request::Drain { node, draining } => self.drain_node(ledger, requester, node, draining),
-            Request::Forget { node } => self.forget_node(ledger, requester, node),
-            Request::Recodex(command) => self.propose_recodex(ledger, requester, command, origin),
-            Request::Schedule(order) => {
-                self.submit(ledger, requester, Command::Schedule { order, origin }, &origin);
-            }
-        }
+            Request::Transfer { to } => return self.transfer(requester, to),
+            Request::Drain { node, draining } => return self.drain_node(ledger, requester, node, draining),
+            Request::Forget { node } => return self.forget_node(ledger, requester, node),
+        };
+        self.submit(ledger, requester, command, &origin);
     }
 
+    /// Proposes a command whose answer the ledger records, once per request.
     fn submit(&mut self, ledger: &Ledger, requester: RequestOrigin, command: Command, origin: &ForwardId) {
         if let Some(answer) = ledger.recorded_answer(origin) {
-            self.answer(requester, answer);
-        } else if self.submits.contains(&requester) {
+            return self.answer(requester, answer);
+        }
+        let refusal = if self.submits.contains(&requester) {
             // The request is in flight.
+            return;
         } else if command.level() > ledger.level() {
-            let text = "not before all nodes are updated".to_string();
-            self.answer(requester, Answer::Refused(Refusal::NotNow(text)));
+            Some(Refusal::NotNow("not before all nodes are updated".to_string()))
         } else if let Some(refusal) = self.unservable_reason(ledger, &command) {
-            self.answer(requester, Answer::Refused(refusal));
+            Some(refusal)
         } else if repeats_accepted(ledger, &command) {
             // The job exists already, so no limit may refuse the answer that names it.
-            self.submits.insert(requester);
-            self.push(command);
+            None
         } else if self.needs_calendar(&command) {
             // Ignored: the gateway repeats the request, and by then the voters have reported their clocks.
+            return;
         } else if !adds_data(&command) {
-            self.submits.insert(requester);
-            self.push(command);
+            None
         } else if self.overloaded || self.waiting_bytes >= WAITING_BYTES {
-            self.answer(requester, Answer::Refused(Refusal::Full));
-        } else if let Some(reason) = self.shortage(ledger) {
-            self.answer(requester, Answer::Refused(Refusal::Short(reason)));
+            Some(Refusal::Full)
         } else {
-            self.submits.insert(requester);
-            self.push(command);
+            self.shortage(ledger).map(Refusal::Short)
+        };
+        if let Some(refusal) = refusal {
+            return self.answer(requester, Answer::Refused(refusal));
         }
+        if let Command::Recodex { command: RecodexCommand::Adopt { attempt, .. }, .. } = &command {
+            self.adopting.insert(requester, *attempt);
+        }
+        self.submits.insert(requester);
+        self.push(command);
     }
 
     /// Returns why an evaluation is refused without a proposal: no present worker could ever run it, or evaluations are frozen.
@@ -122,24 +116,6 @@ impl Master {
         match ledger.is_frozen() {
             true => Some(Refusal::Frozen),
             false => is_unsatisfiable.then_some(Refusal::NoWorker),
-        }
-    }
-
-    /// Proposes a ReCodEx command, once per request.
-    fn propose_recodex(
-        &mut self,
-        ledger: &Ledger,
-        requester: RequestOrigin,
-        command: RecodexCommand,
-        origin: ForwardId,
-    ) {
-        if let Some(answer) = ledger.recorded_answer(&origin) {
-            self.answer(requester, answer);
-        } else if self.submits.insert(requester) {
-            if let RecodexCommand::Adopt { attempt, .. } = &command {
-                self.adopting.insert(requester, *attempt);
-            }
-            self.push(Command::Recodex { command, origin });
         }
     }
 
@@ -340,7 +316,7 @@ fn adds_data(command: &Command) -> bool {
         Command::Schedule { order, .. } => {
             matches!(order, ScheduleOrder::Put { .. } | ScheduleOrder::Run { .. })
         }
-        Command::CancelBatch { .. } => false,
+        Command::CancelBatch { .. } | Command::Recodex { .. } => false,
         _ => true,
     }
 }

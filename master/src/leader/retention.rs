@@ -28,7 +28,7 @@ impl Ledger {
     /// The last end that is past this retention at the given cluster time, or `None` if there is nothing new to forget.
     #[must_use]
     pub fn past_retention(&self, retention: &Retention, now_ms: u64) -> Option<u64> {
-        let bytes = self.ended_bytes();
+        let bytes = self.totals.ended_bytes;
         let is_past = |mark: &EndMark| {
             mark.clock_ms.saturating_add(retention.keep_ms) <= now_ms
                 || bytes - mark.bytes >= retention.keep_bytes

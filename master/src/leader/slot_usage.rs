@@ -2,6 +2,7 @@
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
+use core::borrow::Borrow;
 
 use crate::leader::reserved::ReservedResources;
 use crate::leader::roster::BusySlot;
@@ -41,16 +42,11 @@ impl SlotUsage {
             *self.by_key.entry(limits.key.clone()).or_default() += 1;
         }
         let class = slot.class();
-        let held = match self.by_class.get_mut(class) {
-            Some(held) => {
-                *held += 1;
-                *held
-            }
-            None => {
-                self.by_class.insert(class.into(), 1);
-                1
-            }
-        };
+        let held = self.held(class) + 1;
+        match self.by_class.get_mut(class) {
+            Some(count) => *count = held,
+            None => drop(self.by_class.insert(class.into(), held)),
+        }
         let attached = offer.workers_for(class);
         self.attached_free -= u32::from(held <= attached);
         self.own += u32::from(held > attached && offer.takes_own_slot(class));
@@ -61,17 +57,11 @@ impl SlotUsage {
     /// Removes a slot.
     pub(crate) fn remove(&mut self, offer: &Offer, slot: &BusySlot) {
         if let Some(limits) = slot.key_limits() {
-            match self.by_key.get_mut(&limits.key) {
-                Some(held) if *held > 1 => *held -= 1,
-                _ => drop(self.by_key.remove(&limits.key)),
-            }
+            decrement(&mut self.by_key, &limits.key);
         }
         let class = slot.class();
         let held = self.held(class);
-        match self.by_class.get_mut(class) {
-            Some(held) if *held > 1 => *held -= 1,
-            _ => drop(self.by_class.remove(class)),
-        }
+        decrement(&mut self.by_class, class);
         let attached = offer.workers_for(class);
         self.attached_free += u32::from(held <= attached);
         self.own -= u32::from(held > attached && offer.takes_own_slot(class));
@@ -92,6 +82,14 @@ impl SlotUsage {
     /// Number of attempts of a class.
     pub(crate) fn held(&self, class: &str) -> u32 {
         self.by_class.get(class).copied().unwrap_or(0)
+    }
+}
+
+/// Lowers a count by one, and removes it at 0.
+pub(super) fn decrement<K: Ord + Borrow<Q>, Q: Ord + ?Sized>(counts: &mut BTreeMap<K, u32>, key: &Q) {
+    match counts.get_mut(key) {
+        Some(count) if *count > 1 => *count -= 1,
+        _ => drop(counts.remove(key)),
     }
 }
 

@@ -69,56 +69,43 @@ impl EntryApplier<'_> {
     fn command(&mut self, command: &Command) -> Option<()> {
         match command {
             Command::Submit { job, spec, key, fingerprint, origin } => {
-                self.submit(*job, spec, key.as_deref(), fingerprint, origin);
-                Some(())
+                self.submit(*job, spec, key.as_deref(), fingerprint, origin)
             }
-            Command::Assign { job, attempt, node, boot } => self.assign(*job, *attempt, (*node, *boot), None),
+            Command::Assign { job, attempt, node, boot } => {
+                self.assign(*job, *attempt, (*node, *boot), None)?
+            }
             Command::AssignWithReason { job, attempt, node, boot, reason: why } => {
-                self.assign(*job, *attempt, (*node, *boot), Some(*why))
+                self.assign(*job, *attempt, (*node, *boot), Some(*why))?
             }
             Command::Finish { job, attempt, node, outcome } => {
-                self.finish(*job, *attempt, *node, outcome, RetryRules::First)
+                self.finish(*job, *attempt, *node, outcome, RetryRules::First)?
             }
             Command::FinishByRule { job, attempt, node, outcome } => {
-                self.finish(*job, *attempt, *node, outcome, RetryRules::OfJob)
+                self.finish(*job, *attempt, *node, outcome, RetryRules::OfJob)?
             }
             Command::FinishFinal { job, attempt, node, outcome } => {
-                self.finish(*job, *attempt, *node, outcome, RetryRules::Never)
+                self.finish(*job, *attempt, *node, outcome, RetryRules::Never)?
             }
-            Command::Requeue { job, attempt, cause } => self.requeue(*job, *attempt, *cause),
-            Command::Cancel { job } => self.cancel(*job),
-            Command::Expire { job, reason } => self.expire(*job, *reason),
-            Command::Release { job } => self.release(*job),
-            Command::Configure(change) => self.configure(change),
-            Command::Forget { after, upto } => self.forget(*after, *upto),
-            Command::SubmitAll { batch, origin } => {
-                self.submit_all(batch, None, origin);
-                Some(())
-            }
-            Command::Recover { epoch, node, previous } => self.recover(*epoch, *node, *previous),
-            Command::Recodex { command: order, origin } => {
-                self.apply_recodex(order, origin);
-                Some(())
-            }
-            Command::Ready { job } => self.ready(*job),
-            Command::Schedule { order, origin } => {
-                self.apply_order(order, origin);
-                Some(())
-            }
-            Command::Fire(fire) => self.fire(fire),
-            Command::SubmitBatch { round, origin } => {
-                self.submit_all(&round.jobs, Some(round), origin);
-                Some(())
-            }
-            Command::CancelBatch { batch, origin } => {
-                self.cancel_batch(*batch, origin);
-                Some(())
-            }
-            Command::SettleCalls { delivered, lost } => self.settle_calls(delivered, lost),
-            Command::CorrectTime { wall_ms } => self.correct_time(*wall_ms),
+            Command::Requeue { job, attempt, cause } => self.requeue(*job, *attempt, *cause)?,
+            Command::Cancel { job } => self.cancel(*job)?,
+            Command::Expire { job, reason } => self.expire(*job, *reason)?,
+            Command::Release { job } => self.release(*job)?,
+            Command::Configure(change) => self.configure(change)?,
+            Command::Forget { after, upto } => self.forget(*after, *upto)?,
+            Command::SubmitAll { batch, origin } => self.submit_all(batch, None, origin),
+            Command::Recover { epoch, node, previous } => self.recover(*epoch, *node, *previous)?,
+            Command::Recodex { command: order, origin } => self.apply_recodex(order, origin),
+            Command::Ready { job } => self.ready(*job)?,
+            Command::Schedule { order, origin } => self.apply_order(order, origin),
+            Command::Fire(fire) => self.fire(fire)?,
+            Command::SubmitBatch { round, origin } => self.submit_all(&round.jobs, Some(round), origin),
+            Command::CancelBatch { batch, origin } => self.cancel_batch(*batch, origin),
+            Command::SettleCalls { delivered, lost } => self.settle_calls(delivered, lost)?,
+            Command::CorrectTime { wall_ms } => self.correct_time(*wall_ms)?,
             #[cfg(feature = "next-level")]
-            Command::Note { .. } => Some(()),
+            Command::Note { .. } => {}
         }
+        Some(())
     }
 
     /// The revision of the next fact.
@@ -159,6 +146,25 @@ impl EntryApplier<'_> {
         self.ledger.changed_job(id)
     }
 
+    /// Decides about a request, or repeats the recorded answer. `job` is the first of the `jobs` that the request names.
+    fn decide_once(
+        &mut self,
+        origin: &ForwardId,
+        (job, jobs): (JobId, usize),
+        decide: impl FnOnce(&mut Self) -> Answer,
+    ) {
+        let answer = match self.ledger.gateways.status(origin) {
+            RequestStatus::Answered(answer) => answer,
+            RequestStatus::Stale => Answer::Refused(Refusal::Stale),
+            RequestStatus::Unanswered => {
+                let answer = decide(self);
+                self.ledger.gateways.record(origin, answer.clone(), self.ledger.limits.answers);
+                answer
+            }
+        };
+        self.effects.push(Effect::Decided { origin: *origin, job, jobs, answer });
+    }
+
     fn submit(
         &mut self,
         job: JobId,
@@ -167,33 +173,16 @@ impl EntryApplier<'_> {
         fingerprint: &[u8; 32],
         origin: &ForwardId,
     ) {
-        let answer = match self.ledger.gateways.status(origin) {
-            RequestStatus::Answered(answer) => answer,
-            RequestStatus::Stale => Answer::Refused(Refusal::Stale),
-            RequestStatus::Unanswered => {
-                let key: Option<Arc<str>> = key.map(Arc::from);
-                let repeated = self.repeated_answer(
-                    job,
-                    key.as_ref(),
-                    fingerprint,
-                    #[cfg(feature = "mutants")]
-                    origin.gateway,
-                );
-                let repeated = repeated.or_else(|| self.evaluation_answer(spec));
-                let refused = || self.refusal(1).or_else(|| self.unsettled(spec));
-                let answer = match repeated.or_else(refused) {
-                    Some(answer) => answer,
-                    None => {
-                        let spec = self.in_batch(job, spec);
-                        self.accept(job, &spec, key, fingerprint, origin.gateway)
-                    }
-                };
-                let keep = self.ledger.limits.answers;
-                self.ledger.gateways.record(origin, answer.clone(), keep);
-                answer
-            }
-        };
-        self.effects.push(Effect::Decided { origin: *origin, job, jobs: 1, answer });
+        self.decide_once(origin, (job, 1), |this| {
+            let key: Option<Arc<str>> = key.map(Arc::from);
+            let repeated = this.repeated_answer(job, key.as_ref(), fingerprint, origin.gateway);
+            let repeated = repeated.or_else(|| this.evaluation_answer(spec));
+            let refused = || this.refusal(1).or_else(|| this.unsettled(spec));
+            repeated.or_else(refused).unwrap_or_else(|| {
+                let spec = this.in_batch(job, spec);
+                this.accept(job, &spec, key, fingerprint, origin.gateway)
+            })
+        });
     }
 
     /// Returns the earlier answer to a repeated request, found by job id or idempotency key. Takes precedence over all
@@ -203,7 +192,7 @@ impl EntryApplier<'_> {
         job: JobId,
         key: Option<&Arc<str>>,
         fingerprint: &[u8; 32],
-        #[cfg(feature = "mutants")] gateway: NodeId,
+        #[cfg_attr(not(feature = "mutants"), expect(unused_variables, reason = "a mutant reads it"))] gateway: NodeId,
     ) -> Option<Answer> {
         if self.ledger.holds(job) {
             return Some(Answer::Accepted { job, replayed: false });

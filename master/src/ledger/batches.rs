@@ -10,7 +10,7 @@ use crate::ledger::Ledger;
 use crate::ledger::sharded_map::{AcceptanceOrder, ShardedMap};
 
 /// All open batches, and the latest ended ones.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Batches {
     by_id: ShardedMap<JobId, Arc<BatchRecord>>,
     /// The batches in the order of acceptance.
@@ -27,15 +27,6 @@ pub(crate) struct Batches {
 pub(crate) type LastBatches = (u64, u64);
 
 impl Batches {
-    pub(crate) fn new() -> Self {
-        let (by_id, ended) = (ShardedMap::new(), ShardedMap::new());
-        Self { by_id, order: AcceptanceOrder::default(), ended, ends: (1, 0), bytes: 0 }
-    }
-
-    pub(crate) fn get(&self, id: JobId) -> Option<&Arc<BatchRecord>> {
-        self.by_id.get(&id)
-    }
-
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -54,29 +45,6 @@ impl Batches {
         let result = change(record);
         self.bytes = self.bytes - before_bytes + record.weight_bytes();
         Some(result)
-    }
-
-    /// Notes that the current round of a batch has ended.
-    pub(crate) fn end(&mut self, id: JobId, wall_ms: u64) {
-        self.ends.1 += 1;
-        let number = self.ends.1;
-        self.change(id, |record| {
-            (record.finished_wall_ms, record.ending) = (Some(wall_ms), Some(number));
-        });
-        self.ended.insert(number, id);
-    }
-
-    /// Begins the next round of an ended batch.
-    pub(crate) fn reopen(&mut self, id: JobId, wall_ms: u64) {
-        let ending = self.change(id, |record| {
-            record.round += 1;
-            record.started_wall_ms = wall_ms;
-            record.finished_wall_ms = None;
-            record.ending.take()
-        });
-        if let Some(number) = ending.flatten() {
-            self.ended.remove(&number);
-        }
     }
 
     /// Removes and returns the batch that ended first, if there are more than `keep` ended ones or the records are too large.
@@ -98,10 +66,6 @@ impl Batches {
     /// Batches in the order of acceptance.
     pub(crate) fn in_order(&self) -> impl Iterator<Item = &Arc<BatchRecord>> + '_ {
         self.order.jobs().filter_map(|id| self.by_id.get(&id))
-    }
-
-    fn newest_below(&self, order: u64) -> impl Iterator<Item = &Arc<BatchRecord>> + '_ {
-        self.order.newest_below(order).filter_map(|id| self.by_id.get(&id))
     }
 
     pub(crate) fn last(&self) -> LastBatches {
@@ -133,26 +97,38 @@ impl Ledger {
     /// A batch by its id. All open batches are known, and of the ended ones the latest.
     #[must_use]
     pub fn batch(&self, id: JobId) -> Option<&Arc<BatchRecord>> {
-        self.batches.get(id)
+        self.batches.by_id.get(&id)
     }
 
     /// The known batches, newest first. With `below_order`, only those with a lower [`BatchRecord::order`].
     pub fn newest_batches(&self, below_order: Option<u64>) -> impl Iterator<Item = &Arc<BatchRecord>> + '_ {
-        self.batches.newest_below(below_order.unwrap_or(u64::MAX))
+        self.batches.order.newest_below(below_order.unwrap_or(u64::MAX)).filter_map(|id| self.batch(id))
     }
 
     /// Ends the current round of a batch, whose jobs have all ended. Returns the round, how it ended, and the counts.
     pub(crate) fn end_batch(&mut self, id: JobId) -> Option<(u32, JobState, BatchCounts)> {
         let record = self.batch(id).filter(|record| record.finished_wall_ms.is_none())?;
         let (round, end, counts) = (record.round, record.end()?, record.counts);
-        self.batches.end(id, self.wall_ms);
+        self.batches.ends.1 += 1;
+        let (number, wall_ms) = (self.batches.ends.1, self.wall_ms);
+        self.batches
+            .change(id, |record| (record.finished_wall_ms, record.ending) = (Some(wall_ms), Some(number)));
+        self.batches.ended.insert(number, id);
         self.note_end(id, Some(end));
         Some((round, end, counts))
     }
 
     /// Begins the next round of an ended batch. Jobs that still wait for the batch wait for this round too.
     pub(crate) fn reopen_batch(&mut self, id: JobId) {
-        self.batches.reopen(id, self.wall_ms);
+        let ending = self.batches.change(id, |record| {
+            record.round += 1;
+            record.started_wall_ms = self.wall_ms;
+            record.finished_wall_ms = None;
+            record.ending.take()
+        });
+        if let Some(number) = ending.flatten() {
+            self.batches.ended.remove(&number);
+        }
         self.note_end(id, None);
     }
 

@@ -7,11 +7,13 @@ use serde::Serialize;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RunningDigest(u64);
 
-impl RunningDigest {
-    pub(crate) fn new() -> Self {
+impl Default for RunningDigest {
+    fn default() -> Self {
         Self(0xCBF2_9CE4_8422_2325)
     }
+}
 
+impl RunningDigest {
     /// Continues from an earlier value.
     pub(crate) fn of_value(value: u64) -> Self {
         Self(value)

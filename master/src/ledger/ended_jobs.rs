@@ -24,11 +24,13 @@ pub(crate) struct EndedJobs {
     bytes: u64,
 }
 
-impl EndedJobs {
-    pub(crate) fn new() -> Self {
-        Self { jobs: ShardedMap::new(), first: 1, last: 0, bytes: 0 }
+impl Default for EndedJobs {
+    fn default() -> Self {
+        Self { jobs: ShardedMap::default(), first: 1, last: 0, bytes: 0 }
     }
+}
 
+impl EndedJobs {
     /// Adds a job that has just ended.
     pub(crate) fn push(&mut self, job: JobId, bytes: u64) {
         self.last += 1;

@@ -24,7 +24,7 @@ pub(crate) struct EndedKey {
 }
 
 /// All known keys.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct IdempotencyKeys {
     records: ShardedMap<Arc<str>, KeyRecord>,
     /// Keys of ended jobs, each with the number of the job's end, in the order of these ends.
@@ -35,10 +35,6 @@ pub(crate) struct IdempotencyKeys {
 }
 
 impl IdempotencyKeys {
-    pub(crate) fn new() -> Self {
-        Self { records: ShardedMap::new(), ended: ShardedMap::new(), first: 0, next: 0 }
-    }
-
     pub(crate) fn get(&self, key: &Arc<str>) -> Option<&KeyRecord> {
         self.records.get(key)
     }

@@ -19,7 +19,7 @@ use crate::ledger::sharded_map::ShardedMap;
 use crate::limits::{RATE_KEYS, RATE_SLICES};
 
 /// Usage of all keys. A clone is cheap.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct KeyUsageTable {
     keys: ShardedMap<String, KeyUsage>,
     /// Windows of each period, in the order in which they are checked for removal.
@@ -91,7 +91,7 @@ impl StartWindow {
 }
 
 /// Windows of one period, each with the time of its next check.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct ExpiringWindows {
     first: u64,
     next: u64,
@@ -99,10 +99,6 @@ struct ExpiringWindows {
 }
 
 impl ExpiringWindows {
-    fn new() -> Self {
-        Self { first: 0, next: 0, entries: ShardedMap::new() }
-    }
-
     fn push(&mut self, at_ms: u64, key: String) {
         self.entries.insert(self.next, (at_ms, key));
         self.next += 1;
@@ -140,10 +136,6 @@ pub(crate) enum LimitReached {
 }
 
 impl KeyUsageTable {
-    pub(crate) fn new() -> Self {
-        Self { keys: ShardedMap::new(), expiring: core::array::from_fn(|_| ExpiringWindows::new()) }
-    }
-
     /// Counts a job that starts (true) or stops running (false).
     pub(crate) fn count_running(&mut self, key: &String, starts: bool) {
         match self.keys.get_mut(key) {
@@ -314,7 +306,7 @@ mod tests {
 
     #[test]
     fn starts_that_count_no_more_are_forgotten() {
-        let mut table = KeyUsageTable::new();
+        let mut table = KeyUsageTable::default();
         for n in 0..5_000 {
             table.count_start(&limits(n), n * 10);
             table.count_start(&limits(0), n * 10);
@@ -327,7 +319,7 @@ mod tests {
 
     #[test]
     fn a_start_counts_for_its_period_and_at_most_a_slice_longer() {
-        let mut table = KeyUsageTable::new();
+        let mut table = KeyUsageTable::default();
         for at_ms in [1_049, 1_400] {
             table.count_start(&limits(1), at_ms);
         }
@@ -341,7 +333,7 @@ mod tests {
 
     #[test]
     fn when_as_many_keys_are_counted_as_can_be_others_wait_until_one_is_over() {
-        let mut table = KeyUsageTable::new();
+        let mut table = KeyUsageTable::default();
         for n in 0..RATE_KEYS {
             table.count_start(&limits(n), 100);
         }

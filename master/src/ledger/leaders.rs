@@ -1,6 +1,5 @@
 //! Who led the cluster, out of the replicated record.
 
-use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -33,7 +32,7 @@ impl EntryApplier<'_> {
     pub(crate) fn lead(&mut self, node: NodeId, silent_ms: Option<u64>) -> Option<()> {
         let term = self.term;
         self.ledger.leaders.last().is_none_or(|last| last.term < term).then_some(())?;
-        let name = self.ledger.member(node).map_or_else(|| node.to_string(), |member| member.name.clone());
+        let name = self.ledger.name_of(node);
         let leader = LeaderTerm { node, name, term, since_ms: self.ledger.wall_ms, silent_ms };
         let leaders = Arc::make_mut(&mut self.ledger.leaders);
         if leaders.len() == LEADERS {

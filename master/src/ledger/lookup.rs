@@ -72,19 +72,11 @@ impl Ledger {
         self.order.get(order)
     }
 
-    /// Cluster time at which a job was accepted.
-    #[must_use]
-    pub fn accepted_clock_ms(&self, id: JobId) -> Option<u64> {
-        self.jobs.get(&id).map(|stored| stored.accepted_ms)
-    }
-
     /// Jobs in the ledger, newest first. With `below_order`, only those with a lower [`Job::order`].
     pub fn newest(&self, below_order: Option<u64>) -> impl Iterator<Item = Arc<Job>> + '_ {
         self.order.newest_below(below_order.unwrap_or(u64::MAX)).filter_map(|id| self.job(id))
     }
-}
 
-impl Ledger {
     /// Restores a job. Jobs must come in the order of acceptance. Returns false if the job's numbers do not fit, or if
     /// it is already there.
     pub(crate) fn restore_job(&mut self, job: Arc<Job>, key: Option<Arc<str>>, accepted_ms: u64) -> bool {
@@ -108,21 +100,6 @@ impl Ledger {
         fits && self.jobs.len() > before
     }
 
-    /// Number of jobs by state and bytes of ended jobs. Ended jobs count forever.
-    pub(crate) fn lifetime_totals(&self) -> ([u64; JobState::ALL.len()], u64) {
-        (self.totals.by_state, self.totals.ended_bytes)
-    }
-
-    pub(crate) fn restore_lifetime_totals(
-        &mut self,
-        (by_state, ended_bytes): ([u64; JobState::ALL.len()], u64),
-    ) {
-        self.totals.by_state = by_state;
-        self.totals.ended_bytes = ended_bytes;
-    }
-}
-
-impl Ledger {
     /// Number of jobs in each state, for all states. Ended jobs count forever, even if their history is forgotten.
     #[must_use]
     pub fn counts(&self) -> BTreeMap<JobState, u64> {

@@ -13,7 +13,7 @@ use protocol::{FailureReason, Job, JobId, JobSpec, JobState};
 use serde::{Deserialize, Serialize};
 
 /// The complete state.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct RecodexState {
     /// Open evaluations by the front end's id.
     open: ShardedMap<Arc<str>, JobId>,
@@ -49,10 +49,6 @@ pub struct RecodexCounts {
 }
 
 impl RecodexState {
-    pub(crate) fn new() -> Self {
-        Self { open: ShardedMap::new(), running: 0, record: RecodexRecord::default() }
-    }
-
     /// Adds an open evaluation, new or from a snapshot.
     pub(crate) fn add(&mut self, spec: &JobSpec, job: JobId) {
         if let Some(evaluation) = &spec.extensions.recodex {
@@ -78,12 +74,6 @@ impl RecodexState {
 
     pub(crate) fn job_of(&self, id: &str) -> Option<JobId> {
         self.open.get(&Arc::from(id)).copied()
-    }
-
-    fn counts(&self) -> RecodexCounts {
-        let RecodexRecord { evaluated, failed, .. } = self.record;
-        let queued = (self.open.len() as u64).saturating_sub(self.running);
-        RecodexCounts { evaluated, failed, running: self.running, queued }
     }
 
     /// Asserts that the index contains exactly the open evaluations.
@@ -143,7 +133,9 @@ impl Ledger {
     /// Numbers of evaluations by state.
     #[must_use]
     pub fn recodex(&self) -> RecodexCounts {
-        self.recodex.counts()
+        let RecodexState { open, running, record } = &self.recodex;
+        let queued = (open.len() as u64).saturating_sub(*running);
+        RecodexCounts { evaluated: record.evaluated, failed: record.failed, running: *running, queued }
     }
 
     /// The pending callbacks to the front end, oldest first.

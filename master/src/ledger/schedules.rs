@@ -11,7 +11,7 @@ use crate::ledger::Ledger;
 use crate::ledger::sharded_map::ShardedMap;
 
 /// All schedules, by name.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Schedules {
     by_name: ShardedMap<String, Arc<Schedule>>,
     /// Approximate size of all schedules.
@@ -19,10 +19,6 @@ pub(crate) struct Schedules {
 }
 
 impl Schedules {
-    pub(crate) fn new() -> Self {
-        Self { by_name: ShardedMap::new(), bytes: 0 }
-    }
-
     pub(crate) fn get(&self, name: &str) -> Option<&Arc<Schedule>> {
         self.by_name.get(&String::from(name))
     }
@@ -54,13 +50,6 @@ impl Schedules {
         self.bytes
     }
 
-    /// All schedules, sorted by name.
-    pub(crate) fn sorted(&self) -> Vec<&Arc<Schedule>> {
-        let mut all: Vec<&Arc<Schedule>> = self.by_name.iter().map(|(_, schedule)| schedule).collect();
-        all.sort_unstable_by(|one, other| one.spec.name.cmp(&other.spec.name));
-        all
-    }
-
     /// Asserts that sizes and limits are right.
     pub(crate) fn check(&self) {
         let bytes: u64 = self.by_name.iter().map(|(_, schedule)| schedule.spec.weight_bytes()).sum();
@@ -83,7 +72,9 @@ impl Ledger {
     /// All schedules, sorted by name.
     #[must_use]
     pub fn schedules(&self) -> Vec<&Arc<Schedule>> {
-        self.schedules.sorted()
+        let mut all: Vec<_> = self.schedules.by_name.iter().map(|(_, schedule)| schedule).collect();
+        all.sort_unstable_by(|one, other| one.spec.name.cmp(&other.spec.name));
+        all
     }
 
     /// The newest job of a schedule that later slots must not overlap, unless it has ended.

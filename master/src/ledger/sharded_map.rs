@@ -70,39 +70,6 @@ impl<K: Ord, V> SortedMap<K, V> {
             Some(Ordering::Less) => self.0.binary_search_by(|(known, _)| known.cmp(key)),
         }
     }
-
-    fn get(&self, key: &K) -> Option<&V> {
-        self.find(key).ok().and_then(|at| self.0.get(at)).map(|(_, value)| value)
-    }
-
-    fn get_mut(&mut self, key: &K) -> Option<&mut V> {
-        let at = self.find(key).ok()?;
-        self.0.get_mut(at).map(|(_, value)| value)
-    }
-
-    /// Inserts a value and returns the previous one.
-    fn insert(&mut self, key: K, value: V) -> Option<V> {
-        match self.find(&key) {
-            Ok(at) => self.0.get_mut(at).map(|(_, known)| core::mem::replace(known, value)),
-            Err(at) => {
-                if self.0.len() == self.0.capacity() {
-                    // By default, `Vec` would double its capacity.
-                    self.0.reserve_exact(SHARD_GROWTH);
-                }
-                self.0.insert(at, (key, value));
-                None
-            }
-        }
-    }
-
-    fn remove(&mut self, key: &K) -> Option<V> {
-        let at = self.find(key).ok()?;
-        let (_, value) = self.0.remove(at);
-        if self.0.len() * 2 <= self.0.capacity() {
-            self.0.shrink_to_fit();
-        }
-        Some(value)
-    }
 }
 
 /// A map with [`SHARD_GROUPS`] times [`SHARDS_IN_GROUP`] shards.
@@ -112,13 +79,15 @@ pub(crate) struct ShardedMap<K, V> {
     len: usize,
 }
 
-impl<K: ShardKey, V: Clone> ShardedMap<K, V> {
-    pub(crate) fn new() -> Self {
+impl<K, V> Default for ShardedMap<K, V> {
+    fn default() -> Self {
         let shard: Shard<K, V> = Arc::new(SortedMap(Vec::new()));
         let group: ShardGroup<K, V> = Arc::new((0..SHARDS_IN_GROUP).map(|_| Arc::clone(&shard)).collect());
         Self { groups: Arc::new((0..SHARD_GROUPS).map(|_| Arc::clone(&group)).collect()), len: 0 }
     }
+}
 
+impl<K: ShardKey, V: Clone> ShardedMap<K, V> {
     fn shard(&self, key: &K) -> &SortedMap<K, V> {
         let (group, shard) = shard_of(key);
         &self.groups[group][shard]
@@ -132,26 +101,40 @@ impl<K: ShardKey, V: Clone> ShardedMap<K, V> {
     }
 
     pub(crate) fn get(&self, key: &K) -> Option<&V> {
-        self.shard(key).get(key)
+        let shard = self.shard(key);
+        Some(&shard.0[shard.find(key).ok()?].1)
     }
 
     /// Returns the value for writing. Copies its shard if a clone shares it.
     pub(crate) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
-        self.shard(key).get(key)?;
-        self.shard_mut(key).get_mut(key)
+        let at = self.shard(key).find(key).ok()?;
+        Some(&mut self.shard_mut(key).0[at].1)
     }
 
     pub(crate) fn insert(&mut self, key: K, value: V) {
-        if self.shard_mut(&key).insert(key, value).is_none() {
-            self.len += 1;
+        let shard = self.shard_mut(&key);
+        match shard.find(&key) {
+            Ok(at) => shard.0[at].1 = value,
+            Err(at) => {
+                if shard.0.len() == shard.0.capacity() {
+                    // By default, `Vec` would double its capacity.
+                    shard.0.reserve_exact(SHARD_GROWTH);
+                }
+                shard.0.insert(at, (key, value));
+                self.len += 1;
+            }
         }
     }
 
     pub(crate) fn remove(&mut self, key: &K) -> Option<V> {
-        self.shard(key).get(key)?;
-        let removed = self.shard_mut(key).remove(key);
-        self.len -= usize::from(removed.is_some());
-        removed
+        let at = self.shard(key).find(key).ok()?;
+        self.len -= 1;
+        let entries = &mut self.shard_mut(key).0;
+        let (_, value) = entries.remove(at);
+        if entries.len() * 2 <= entries.capacity() {
+            entries.shrink_to_fit();
+        }
+        Some(value)
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -346,7 +329,7 @@ mod tests {
 
     #[test]
     fn a_clone_keeps_what_it_saw() {
-        let mut map = ShardedMap::new();
+        let mut map = ShardedMap::default();
         for n in 0..5_000_u64 {
             map.insert(id(n), n);
         }

@@ -167,7 +167,7 @@ impl Ledger {
         let recodex = (self.recodex.record != RecodexRecord::default())
             .then(|| SnapshotPart::Recodex(self.recodex.record.clone()));
         let parents = batches(self.departed_parents().into_iter(), |_| 0, SnapshotPart::Parents);
-        let schedules = self.schedules.sorted().into_iter().cloned();
+        let schedules = self.schedules().into_iter().cloned();
         let weight = |schedule: &Arc<Schedule>| schedule.spec.weight_bytes() as usize;
         let schedules = batches(schedules, weight, SnapshotPart::Schedules);
         let leaders = (!self.leaders.is_empty()).then(|| SnapshotPart::Leaders(self.leaders.to_vec()));
@@ -201,7 +201,7 @@ impl Ledger {
             ended_keys: self.keys.ended_range(),
             ends: self.ended_jobs.range(),
             last_order: self.order.last(),
-            lifetime: self.lifetime_totals(),
+            lifetime: (self.totals.by_state, self.totals.ended_bytes),
             retention_floor: self.retention_floor,
             end_times: self.end_times.clone(),
         }
@@ -375,7 +375,7 @@ impl LedgerBuilder {
             return Err(BadSnapshot::Contradicts("it does not say what its cluster was before"));
         }
         let mut ledger = self.ledger;
-        ledger.restore_lifetime_totals(header.lifetime);
+        (ledger.totals.by_state, ledger.totals.ended_bytes) = header.lifetime;
         let ordered = ledger.order.restore_last(header.last_order);
         if !ordered || ledger.snapshot_totals() != totals || ledger.facts.last() != header.last_fact {
             return Err(BadSnapshot::Contradicts("there is not as much in it as it says"));

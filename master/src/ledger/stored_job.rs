@@ -102,59 +102,30 @@ impl CompactJob {
     }
 
     fn job_with(&self, id: JobId, spec: Arc<JobSpec>) -> Job {
-        Job {
-            id,
-            spec,
-            order: self.order,
-            state: self.state(),
-            reason: None,
-            not_before_ms: None,
-            not_before_wall_ms: self.start_wall_ms(),
-            submitted_wall_ms: self.submitted_wall_ms,
-            started_wall_ms: None,
-            finished_wall_ms: None,
-            attempts: Vec::new(),
-            failures: 0,
-            lost: 0,
-            result: None,
-            ending: None,
-            rev: self.rev,
-        }
+        accepted_job(id, spec, self.order, self.submitted_wall_ms, self.rev)
     }
 }
 
-/// Returns true if [`CompactJob`] can represent this job.
-fn fits_compact(job: &Job) -> bool {
-    // Destructured by name, so that the compiler reports a new field that is missing here.
-    let Job {
-        id: _,
-        spec,
-        order: _,
-        state,
-        reason,
-        not_before_ms,
-        not_before_wall_ms,
+/// A job as it is accepted: all that [`CompactJob`] can represent.
+fn accepted_job(id: JobId, spec: Arc<JobSpec>, order: u64, submitted_wall_ms: u64, rev: Revision) -> Job {
+    Job {
+        id,
+        order,
+        state: spec.extensions.first_state(submitted_wall_ms),
+        reason: None,
+        not_before_ms: None,
+        not_before_wall_ms: spec.extensions.start_wall_ms(submitted_wall_ms),
         submitted_wall_ms,
-        started_wall_ms,
-        finished_wall_ms,
-        attempts,
-        failures,
-        lost,
-        result,
-        ending,
-        rev: _,
-    } = job;
-    // A delayed job that was queued since has changed, so it does not fit.
-    let first_state = spec.extensions.first_state(*submitted_wall_ms);
-    (*state, *not_before_wall_ms) == (first_state, spec.extensions.start_wall_ms(*submitted_wall_ms))
-        && reason.is_none()
-        && not_before_ms.is_none()
-        && started_wall_ms.is_none()
-        && finished_wall_ms.is_none()
-        && attempts.is_empty()
-        && (*failures, *lost) == (0, 0)
-        && result.is_none()
-        && ending.is_none()
+        started_wall_ms: None,
+        finished_wall_ms: None,
+        attempts: Vec::new(),
+        failures: 0,
+        lost: 0,
+        result: None,
+        ending: None,
+        rev,
+        spec,
+    }
 }
 
 /// The full specification of the last compact job that was read. The next job mostly has the same one, and then only
@@ -205,7 +176,7 @@ impl StoredJob {
         key: Option<Arc<str>>,
         accepted_ms: u64,
     ) -> Self {
-        if fits_compact(&job) {
+        if *job == accepted_job(job.id, Arc::clone(&job.spec), job.order, job.submitted_wall_ms, job.rev) {
             let accepted = (key, accepted_ms);
             return Self::new((&job.spec, interner), job.order, job.submitted_wall_ms, job.rev, accepted);
         }
@@ -330,11 +301,13 @@ pub(crate) struct SpecInterner {
     slots: Arc<Vec<Option<Arc<JobSpec>>>>,
 }
 
-impl SpecInterner {
-    pub(crate) fn new() -> Self {
+impl Default for SpecInterner {
+    fn default() -> Self {
         Self { slots: Arc::new(vec![None; SHARED_SPECS]) }
     }
+}
 
+impl SpecInterner {
     fn intern(&mut self, spec: &JobSpec) -> Arc<JobSpec> {
         let slot = slot_of(spec);
         if let Some(known) = self.slots[slot].as_ref().filter(|known| is_same(known, spec)) {
@@ -407,7 +380,7 @@ mod tests {
 
     #[test]
     fn jobs_that_differ_in_their_payload_alone_share_the_rest_and_are_told_apart() {
-        let mut interner = SpecInterner::new();
+        let mut interner = SpecInterner::default();
         let [one, two] = [spec("echo", "one"), spec("echo", "two")].map(|spec| stored(&spec, &mut interner));
         assert!(Arc::ptr_eq(one.spec(), two.spec()));
         assert_eq!(
@@ -428,7 +401,7 @@ mod tests {
 
     #[test]
     fn a_job_comes_back_as_it_was_and_weighs_the_same_in_both_forms() {
-        let mut interner = SpecInterner::new();
+        let mut interner = SpecInterner::default();
         let original = spec("echo", "payload");
         let mut compact = stored(&original, &mut interner);
         let (job, bytes) = (compact.job(JobId(1)), compact.bytes());
@@ -446,7 +419,7 @@ mod tests {
 
     #[test]
     fn jobs_seen_one_after_the_other_are_what_they_are_by_themselves() {
-        let (mut interner, mut cache) = (SpecInterner::new(), SpecCache::default());
+        let (mut interner, mut cache) = (SpecInterner::default(), SpecCache::default());
         let specs = [spec("echo", "one"), spec("echo", "two"), spec("sh", "three"), spec("echo", "")];
         for original in &specs {
             let one = stored(original, &mut interner);
@@ -464,7 +437,7 @@ mod tests {
 
     #[test]
     fn a_delayed_job_is_compact_until_it_is_queued() {
-        let mut interner = SpecInterner::new();
+        let mut interner = SpecInterner::default();
         let start = Some(protocol::StartTime::After(500));
         let extensions = protocol::JobExtensions { start, ..protocol::JobExtensions::default() };
         let mut delayed = stored(&JobSpec { extensions, ..spec("echo", "later") }, &mut interner);

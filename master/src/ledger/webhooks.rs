@@ -9,7 +9,7 @@ use crate::ledger::Ledger;
 use crate::ledger::sharded_map::{JobBitmap, ShardedMap};
 
 /// All owed calls, by their numbers.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct OwedCalls {
     calls: ShardedMap<u64, Arc<OwedCall>>,
     /// The numbers of the owed calls, in order.
@@ -21,10 +21,6 @@ pub(crate) struct OwedCalls {
 }
 
 impl OwedCalls {
-    pub(crate) fn new() -> Self {
-        Self { calls: ShardedMap::new(), numbers: JobBitmap::default(), last: 0, bytes: 0 }
-    }
-
     /// Adds a call with the next number. `position` is that of the webhook among those of its job.
     pub(crate) fn add(
         &mut self,

@@ -77,7 +77,11 @@ fn a_job_is_queued_after_all_its_parents_and_shows_their_ends() {
     assert_eq!(facts(&book.apply(ready(1))), [FactKind::Released { job: JobId(1) }]);
     let shown: Vec<_> = book.job(1).spec.extensions.after.iter().map(|parent| parent.ended).collect();
     assert_eq!((book.state(1), shown), (JobState::Queued, [Some(JobState::Succeeded); 2].into()));
-    assert_eq!(book.ledger.accepted_clock_ms(JobId(1)), Some(5_000), "waiting for others earned no priority");
+    assert_eq!(
+        book.ledger.jobs.get(&JobId(1)).map(|job| job.accepted_ms),
+        Some(5_000),
+        "waiting for others earned no priority"
+    );
     assert!(is_void(&book.apply(ready(1))), "once");
 }
 

@@ -100,7 +100,7 @@ fn a_key_lives_on_when_its_job_has_left_and_ends_when_it_is_forgotten() {
     let other = book.submit_as(11, spec("echo"), Some("k"), [2; 32], origin(3));
     assert_eq!(other, Answer::Refused(Refusal::KeyReused { job: JobId(1) }));
     book.apply(Command::Forget { after: 0, upto: 1 });
-    assert!(!book.ledger.knows_key("k"));
+    assert!(book.ledger.job_of_key("k").is_none());
     let anew = book.submit_as(12, spec("echo"), Some("k"), [1; 32], origin(4));
     assert_eq!(anew, Answer::Accepted { job: JobId(12), replayed: false });
 }

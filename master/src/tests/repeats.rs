@@ -89,7 +89,7 @@ fn of_ended_jobs_the_newest_keys_are_remembered() {
     for job in [2, 1, 3] {
         book.cancel(job);
     }
-    let known = [1, 2, 3, 4].map(|job| book.ledger.knows_key(&std::format!("k{job}")));
+    let known = [1, 2, 3, 4].map(|job| book.ledger.job_of_key(&std::format!("k{job}")).is_some());
     assert_eq!(known, [true, false, true, true], "k2 ended first; k4 is of an open job");
 }
 

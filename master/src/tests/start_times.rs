@@ -67,7 +67,11 @@ fn a_delayed_job_is_queued_only_after_its_time_and_counts_as_accepted_then() {
     assert!(is_void(&book.apply(Command::Ready { job: JOB })), "once");
     let job = book.job(1);
     assert_eq!((job.state, job.not_before_wall_ms), (JobState::Queued, None));
-    assert_eq!(book.ledger.accepted_clock_ms(JOB), Some(5_000), "waiting for its time earned no priority");
+    assert_eq!(
+        book.ledger.jobs.get(&JOB).map(|job| job.accepted_ms),
+        Some(5_000),
+        "waiting for its time earned no priority"
+    );
     let restored = through_snapshot(&book.ledger, crate::Ledger::new());
     assert_eq!(restored.job(JOB), Some(job));
 }

@@ -13,7 +13,7 @@ use protocol::{
 
 use super::explain::{ClusterView, NodeAssessment};
 use super::{
-    Obstacle, Policy, Resource, RunsJobs, Shortage, check_offer, could_ever, has_header, reservations,
+    Obstacle, Policy, Resource, RunsJobs, Shortage, could_ever, has_header, reservations, suits_offer,
 };
 use crate::ledger::Ledger;
 
@@ -284,12 +284,6 @@ fn headers(evaluation: &Evaluation) -> String {
     let headers: Vec<String> =
         evaluation.headers.iter().map(|(name, value)| format!("{name}={value}")).collect();
     listed(&headers)
-}
-
-fn suits_offer(spec: &JobSpec, node: &NodeLoad) -> bool {
-    let mut suited = true;
-    check_offer(spec, &node.offer, &mut |_| suited = false);
-    suited
 }
 
 /// Explains what a scheduled job waits for, and for how long.

@@ -174,7 +174,7 @@ impl PriorityLevel {
 
     /// Sets whether a group is held back.
     pub(super) fn hold_back(&mut self, submitter: &str, requirements_id: u64, held_back: bool) {
-        if self.has_group(submitter, requirements_id) {
+        if self.queues.get(submitter).is_some_and(|queue| queue.groups.contains_key(&requirements_id)) {
             self.change(submitter, |queue| {
                 queue.change(requirements_id, |group| group.held_back = held_back)
             });
@@ -213,10 +213,6 @@ impl PriorityLevel {
             }
         }
         None
-    }
-
-    fn has_group(&self, submitter: &str, requirements_id: u64) -> bool {
-        self.queues.get(submitter).is_some_and(|queue| queue.groups.contains_key(&requirements_id))
     }
 
     /// Changes a submitter's jobs and updates its rank. Removes a submitter without jobs.

@@ -5,49 +5,24 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::EntryApplier;
-use crate::ledger::Effect;
-use crate::ledger::gateway_sessions::RequestStatus;
 use protocol::{
     Answer, Batch, BatchCounts, BatchRecord, BatchRound, FinalJob, ForwardId, JobExtensions, JobId, JobSpec,
     JobState, Refusal, RoundStart, WantedEnd,
 };
 
 impl EntryApplier<'_> {
-    /// Decides about a request, or repeats the recorded answer.
-    fn decide_once(&mut self, origin: &ForwardId, decide: impl FnOnce(&mut Self) -> Answer) -> Answer {
-        match self.ledger.gateways.status(origin) {
-            RequestStatus::Answered(answer) => answer,
-            RequestStatus::Stale => Answer::Refused(Refusal::Stale),
-            RequestStatus::Unanswered => {
-                let answer = decide(self);
-                self.ledger.gateways.record(origin, answer.clone(), self.ledger.limits.answers);
-                answer
-            }
-        }
-    }
-
     /// Accepts all jobs of the batch or none. If the whole batch would exceed a limit, the whole batch is refused. With `round`,
     /// the jobs begin that round of a batch with a record.
     pub(super) fn submit_all(&mut self, batch: &Batch, round: Option<&BatchRound>, origin: &ForwardId) {
-        let answer = self.decide_once(origin, |this| this.decide_all(batch, round, origin));
-        self.effects.push(Effect::Decided {
-            origin: *origin,
-            job: batch.first,
-            jobs: batch.specs.len(),
-            answer,
+        self.decide_once(origin, (batch.first, batch.specs.len()), |this| {
+            this.decide_all(batch, round, origin)
         });
     }
 
     fn decide_all(&mut self, batch: &Batch, round: Option<&BatchRound>, origin: &ForwardId) -> Answer {
         let mut key: Option<Arc<str>> = batch.key.as_deref().map(Arc::from);
         let jobs = batch.specs.len() as u32;
-        let repeated = self.repeated_answer(
-            batch.first,
-            key.as_ref(),
-            &batch.fingerprint,
-            #[cfg(feature = "mutants")]
-            origin.gateway,
-        );
+        let repeated = self.repeated_answer(batch.first, key.as_ref(), &batch.fingerprint, origin.gateway);
         match repeated {
             Some(Answer::Accepted { job: first, replayed }) => {
                 return Answer::AllAccepted { first, jobs, replayed };
@@ -193,7 +168,7 @@ impl EntryApplier<'_> {
 
     /// Cancels all open jobs of a batch at once, so that none starts because another one was cancelled.
     pub(super) fn cancel_batch(&mut self, batch: JobId, origin: &ForwardId) {
-        let answer = self.decide_once(origin, |this| {
+        self.decide_once(origin, (batch, 0), |this| {
             let Some(record) = this.ledger.batch(batch) else { return Answer::Refused(Refusal::NotFound) };
             match record.end() {
                 Some(JobState::Cancelled) => return Answer::Done,
@@ -207,6 +182,5 @@ impl EntryApplier<'_> {
             }
             Answer::Done
         });
-        self.effects.push(Effect::Decided { origin: *origin, job: batch, jobs: 0, answer });
     }
 }

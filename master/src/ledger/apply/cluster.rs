@@ -1,7 +1,5 @@
 //! Changes of the cluster: its members, their drains, and whether it accepts jobs, and its manual recovery.
 
-use alloc::string::ToString;
-
 use protocol::{ClusterChange, ClusterId, FactKind, NodeId};
 
 use super::EntryApplier;
@@ -46,14 +44,12 @@ impl EntryApplier<'_> {
         }
         Some(())
     }
-}
 
-impl EntryApplier<'_> {
     /// Starts the next epoch. The fact contains the node's name, because the node may leave the cluster later.
     pub(super) fn recover(&mut self, epoch: u32, node: NodeId, former: ClusterId) -> Option<()> {
         (epoch == self.ledger.epoch() + 1 && epoch <= RECOVERIES).then_some(())?;
         self.ledger.former.push(former);
-        let name = self.ledger.member(node).map_or_else(|| node.to_string(), |member| member.name.clone());
+        let name = self.ledger.name_of(node);
         self.add_fact(FactKind::Recovered { epoch, node, name });
         Some(())
     }

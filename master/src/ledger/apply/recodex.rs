@@ -2,8 +2,8 @@
 
 use super::{EntryApplier, attempt_ref};
 use crate::ledger::gateway_sessions::RequestStatus;
+use crate::ledger::is_recorded;
 use crate::ledger::recodex::callback_for;
-use crate::ledger::{Effect, is_recorded};
 use protocol::recodex::{CallContent, RecodexCommand, truncate};
 use protocol::{
     Answer, AttemptRef, AttemptState, Boot, FactKind, ForwardId, JobId, JobSpec, JobState, NodeId, Refusal,
@@ -12,17 +12,8 @@ use protocol::{
 impl EntryApplier<'_> {
     /// Executes a ReCodEx command. Like a submission, a repeated request gets the recorded answer.
     pub(super) fn apply_recodex(&mut self, command: &RecodexCommand, origin: &ForwardId) {
-        let answer = match self.ledger.gateways.status(origin) {
-            RequestStatus::Answered(answer) => answer,
-            RequestStatus::Stale => Answer::Refused(Refusal::Stale),
-            RequestStatus::Unanswered => {
-                let answer = self.execute_recodex(command, origin);
-                self.ledger.gateways.record(origin, answer.clone(), self.ledger.limits.answers);
-                answer
-            }
-        };
-        // The request did not create any job.
-        self.effects.push(Effect::Decided { origin: *origin, job: JobId(0), jobs: 0, answer });
+        // The request does not create any job.
+        self.decide_once(origin, (JobId(0), 0), |this| this.execute_recodex(command, origin));
     }
 
     fn execute_recodex(&mut self, command: &RecodexCommand, origin: &ForwardId) -> Answer {

@@ -13,8 +13,6 @@ use protocol::{
 };
 
 use super::EntryApplier;
-use crate::ledger::Effect;
-use crate::ledger::gateway_sessions::RequestStatus;
 
 /// Stands for the gateway of a job that a schedule made.
 const NO_GATEWAY: NodeId = NodeId(0);
@@ -22,17 +20,10 @@ const NO_GATEWAY: NodeId = NodeId(0);
 impl EntryApplier<'_> {
     /// Executes a user's order. Like a submission, a repeated request gets the recorded answer.
     pub(super) fn apply_order(&mut self, order: &ScheduleOrder, origin: &ForwardId) {
-        let answer = match self.ledger.gateways.status(origin) {
-            RequestStatus::Answered(answer) => answer,
-            RequestStatus::Stale => Answer::Refused(Refusal::Stale),
-            RequestStatus::Unanswered => {
-                let answer = self.execute_order(order, origin).unwrap_or_else(Answer::Refused);
-                self.ledger.gateways.record(origin, answer.clone(), self.ledger.limits.answers);
-                answer
-            }
-        };
-        let (job, jobs) = order.job().map_or((JobId(0), 0), |job| (job, 1));
-        self.effects.push(Effect::Decided { origin: *origin, job, jobs, answer });
+        let jobs = order.job().map_or((JobId(0), 0), |job| (job, 1));
+        self.decide_once(origin, jobs, |this| {
+            this.execute_order(order, origin).unwrap_or_else(Answer::Refused)
+        });
     }
 
     fn execute_order(&mut self, order: &ScheduleOrder, origin: &ForwardId) -> Result<Answer, Refusal> {
@@ -130,13 +121,7 @@ impl EntryApplier<'_> {
         origin: &ForwardId,
     ) -> Result<Answer, Refusal> {
         let key: Option<Arc<str>> = key.map(Arc::from);
-        let repeated = self.repeated_answer(
-            job,
-            key.as_ref(),
-            fingerprint,
-            #[cfg(feature = "mutants")]
-            origin.gateway,
-        );
+        let repeated = self.repeated_answer(job, key.as_ref(), fingerprint, origin.gateway);
         if let Some(answer) = repeated {
             return Ok(answer);
         }
