@@ -33,38 +33,6 @@ pub enum Mutant {
     LeadBeforeOwnEntry,
 }
 
-impl Mutant {
-    pub(crate) fn sends_before_sync(this: Option<Mutant>) -> bool {
-        match this {
-            None => false,
-            #[cfg(feature = "mutants")]
-            Some(mutant) => mutant == Mutant::MessagesBeforeSync,
-            #[cfg(not(feature = "mutants"))]
-            Some(never) => match never {},
-        }
-    }
-
-    pub(crate) fn votes_twice(this: Option<Mutant>) -> bool {
-        match this {
-            None => false,
-            #[cfg(feature = "mutants")]
-            Some(mutant) => mutant == Mutant::VotesTwice,
-            #[cfg(not(feature = "mutants"))]
-            Some(never) => match never {},
-        }
-    }
-
-    pub(crate) fn leads_at_once(this: Option<Mutant>) -> bool {
-        match this {
-            None => false,
-            #[cfg(feature = "mutants")]
-            Some(mutant) => mutant == Mutant::LeadBeforeOwnEntry,
-            #[cfg(not(feature = "mutants"))]
-            Some(never) => match never {},
-        }
-    }
-}
-
 /// The state on disk. A new node has only the founder's id.
 #[derive(Clone, Debug, Default)]
 pub struct InitialState {

@@ -10,8 +10,8 @@ use crate::outbox::Outbox;
 use crate::raft_storage::RaftStorage;
 use crate::snapshot_transfer::SnapshotTransfers;
 use crate::{
-    Config, Entry, Error, HardState, InitialState, LogWrite, Message, MessageKind, Mutant, PeerId,
-    ReadyAction, ReadyBatch, Refused, Role, SnapshotMeta, Status, limits, members, timeout, validate,
+    Config, Entry, Error, HardState, InitialState, LogWrite, Message, MessageKind, PeerId, ReadyAction,
+    ReadyBatch, Refused, Role, SnapshotMeta, Status, limits, members, timeout, validate,
 };
 
 /// A read is sent as the node's id and its context, so that reads of different nodes never have the same key at the leader.
@@ -103,7 +103,8 @@ impl Consensus {
             MessageKind::VoteResponse | MessageKind::PreVoteResponse if !self.log_synced() => return Ok(()),
             _ => {}
         }
-        if message.kind() == MessageKind::Vote && Mutant::votes_twice(self.config.mutant) {
+        #[cfg(feature = "mutants")]
+        if message.kind() == MessageKind::Vote && self.config.mutant == Some(crate::Mutant::VotesTwice) {
             self.raw.raft.vote = raft::INVALID_ID;
         }
         if matches!(message.kind(), MessageKind::PreVote | MessageKind::Vote) {
@@ -231,7 +232,7 @@ impl Consensus {
     /// Returns all outputs that are ready now.
     pub fn ready(&mut self) -> ReadyBatch {
         let mut batch = ReadyBatch::default();
-        self.report_fetch(&mut batch.actions);
+        batch.actions.extend(self.snapshots.fetch.take());
         self.fix_timeout();
         while self.raw.has_ready() {
             self.round(&mut batch);
@@ -310,11 +311,15 @@ impl Consensus {
             self.deferred = Some(DeferredCommit { number, hard, ticks });
         }
         self.raw.mut_store().append(entries);
-        let at_once = Mutant::sends_before_sync(self.config.mutant);
         let leads = self.raw.raft.state == StateRole::Leader;
         for message in ready.take_messages().into_iter().chain(ready.take_persisted_messages()) {
             if let Some(message) = Message::from_engine(message) {
-                self.outbox.put(message, leads, at_once);
+                #[cfg(feature = "mutants")]
+                if self.config.mutant == Some(crate::Mutant::MessagesBeforeSync) {
+                    self.outbox.waiting.push((0, message));
+                    continue;
+                }
+                self.outbox.put(message, leads);
             }
         }
         let committed = ready.take_committed_entries();
@@ -359,7 +364,7 @@ impl Consensus {
                     }
                 }
                 EntryType::EntryNormal => {
-                    self.snapshots.count_applied(entry.data.len());
+                    self.snapshots.applied_bytes += entry.data.len() as u64;
                     actions.push(ReadyAction::Apply(Entry::from_engine(entry)));
                 }
                 EntryType::EntryConfChange | EntryType::EntryConfChangeV2 => {
@@ -408,7 +413,8 @@ impl Consensus {
             self.reported.following = Some(current);
             actions.push(ReadyAction::Following { term: current.0, leader: current.1 });
         }
-        if leads && Mutant::leads_at_once(self.config.mutant) {
+        #[cfg(feature = "mutants")]
+        if leads && self.config.mutant == Some(crate::Mutant::LeadBeforeOwnEntry) {
             self.reported.leading = Some(raft.term);
             actions.push(ReadyAction::Leading { term: raft.term, index: raft.raft_log.last_index() });
         }
@@ -417,10 +423,8 @@ impl Consensus {
     /// Releases the reads whose index is applied.
     fn release_reads(&mut self, batch: &mut ReadyBatch) {
         let applied = self.raw.raft.raft_log.applied;
-        let (ready, waiting): (Vec<_>, Vec<_>) =
-            std::mem::take(&mut self.reads).into_iter().partition(|(index, _)| *index <= applied);
-        self.reads = waiting;
-        batch.actions.extend(ready.into_iter().map(|(_, context)| ReadyAction::Read { context }));
+        let ready = self.reads.extract_if(.., |(index, _)| *index <= applied);
+        batch.actions.extend(ready.map(|(_, context)| ReadyAction::Read { context }));
     }
 
     /// Takes over the commit index from a refused vote. The engine does that only for the same or a higher term, but

@@ -40,9 +40,9 @@ pub enum Kind {
     Members,
 }
 
-/// An entry of the log.
+/// An entry of the log. (During decoding, the command borrows from the input.)
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Entry {
+pub struct Entry<Data = Bytes> {
     /// Term of the leader that created it.
     pub term: u64,
     /// Its index: 2, 3, 4 … (index 1 is a virtual snapshot from which every node of a cluster starts).
@@ -50,5 +50,5 @@ pub struct Entry {
     /// Command or change of members.
     pub kind: Kind,
     /// The command. Cloning shares the bytes.
-    pub data: Bytes,
+    pub data: Data,
 }

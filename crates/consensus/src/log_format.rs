@@ -179,21 +179,21 @@ impl LogEncoder {
         batch.clear();
         batch.resize(front_bytes + BATCH_HEADER_BYTES, 0);
         if let Some(hard) = hard {
-            batch = put(&RecordRef::Hard(hard), batch);
+            batch = put(&Record::Hard(hard), batch);
         }
         if let Some((index, term)) = self.pending_base.filter(|_| !self.pending_base_written) {
-            batch = put(&RecordRef::Base { index, term }, batch);
+            batch = put(&Record::Base { index, term }, batch);
         }
         for write in writes {
             if let Some(base) = &write.base {
-                batch = put(&RecordRef::Base { index: base.index, term: base.term }, batch);
+                batch = put(&Record::Base { index: base.index, term: base.term }, batch);
             }
             for entry in &write.entries {
-                batch = put(&RecordRef::Entry(entry), batch);
+                batch = put(&Record::Entry(entry), batch);
             }
             // After the entries, because the hard state may commit them.
             if let Some(hard) = write.hard {
-                batch = put(&RecordRef::Hard(hard), batch);
+                batch = put(&Record::Hard(hard), batch);
             }
         }
         batch
@@ -291,18 +291,10 @@ const SEGMENT_MAGIC: [u8; 8] = *b"UNDRSTDY";
 const BATCH_MAGIC: [u8; 4] = *b"UBAT";
 
 /// A record of a batch. An entry replaces all entries at its index and above; a base replaces all entries.
-#[derive(serde::Serialize)]
-enum RecordRef<'a> {
+#[derive(serde::Serialize, serde::Deserialize)]
+pub(crate) enum Record<E = Entry> {
     Hard(HardState),
-    Entry(&'a Entry),
-    Base { index: u64, term: u64 },
-}
-
-/// [`RecordRef`] for decoding. The variants must have the same order.
-#[derive(serde::Deserialize)]
-pub(crate) enum Record {
-    Hard(HardState),
-    Entry(Entry),
+    Entry(E),
     Base { index: u64, term: u64 },
 }
 
@@ -311,7 +303,7 @@ fn batch_bytes(length: usize) -> u64 {
     (length as u64).next_multiple_of(ALIGN as u64)
 }
 
-fn put(record: &RecordRef<'_>, to: Vec<u8>) -> Vec<u8> {
+fn put(record: &Record<&Entry>, to: Vec<u8>) -> Vec<u8> {
     match postcard::serialize_with_flavor(record, VecFlavor(to)) {
         Ok(bytes) => bytes,
         Err(error) => unreachable!("plain values always serialize into a growing vector: {error}"),

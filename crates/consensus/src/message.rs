@@ -28,7 +28,7 @@ pub enum MessageKind {
 /// A message from one peer to another. Any serde format can encode it (postcard is intended). Pass decoded messages
 /// to [`crate::Consensus::step`], which checks every field.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Message {
+pub struct Message<Data = Bytes> {
     pub(crate) kind: MessageKind,
     pub(crate) from: PeerId,
     pub(crate) to: PeerId,
@@ -39,8 +39,8 @@ pub struct Message {
     pub(crate) commit_term: u64,
     pub(crate) reject: bool,
     pub(crate) reject_hint: u64,
-    pub(crate) context: Bytes,
-    pub(crate) entries: Vec<Entry>,
+    pub(crate) context: Data,
+    pub(crate) entries: Vec<Entry<Data>>,
     /// For a snapshot message: position and members. The content of the snapshot is transferred separately.
     pub(crate) base: Option<Box<SnapshotMeta>>,
 }
@@ -50,32 +50,7 @@ pub struct Message {
 const SHARED_BYTES: usize = 16 * 1024;
 
 /// A decoded message whose commands still borrow the received bytes.
-#[derive(Debug, Deserialize)]
-pub struct MessageRead<'a> {
-    kind: MessageKind,
-    from: PeerId,
-    to: PeerId,
-    term: u64,
-    log_term: u64,
-    index: u64,
-    commit: u64,
-    commit_term: u64,
-    reject: bool,
-    reject_hint: u64,
-    context: &'a [u8],
-    #[serde(borrow)]
-    entries: Vec<EntryRead<'a>>,
-    base: Option<Box<SnapshotMeta>>,
-}
-
-/// An [`Entry`] that borrows the received bytes.
-#[derive(Debug, Deserialize)]
-struct EntryRead<'a> {
-    term: u64,
-    index: u64,
-    kind: Kind,
-    data: &'a [u8],
-}
+pub type MessageRead<'a> = Message<&'a [u8]>;
 
 impl MessageRead<'_> {
     /// Converts to an owned message. `bytes` must be the bytes that it was decoded from: large commands share them.
@@ -84,11 +59,11 @@ impl MessageRead<'_> {
         let data = |data: &[u8]| {
             if data.len() < SHARED_BYTES { Bytes::copy_from_slice(data) } else { bytes.slice_ref(data) }
         };
-        let entries = self.entries.into_iter().map(|EntryRead { term, index, kind, data: borrowed }| Entry {
-            term,
-            index,
-            kind,
-            data: data(borrowed),
+        let entries = self.entries.into_iter().map(|e| Entry {
+            term: e.term,
+            index: e.index,
+            kind: e.kind,
+            data: data(e.data),
         });
         Message {
             kind: self.kind,

@@ -9,7 +9,8 @@ use crate::Message;
 
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
-    waiting: Vec<(u64, Message)>,
+    /// Each message with the write that it waits for.
+    pub(crate) waiting: Vec<(u64, Message)>,
     written: u64,
     synced: u64,
     term_written: u64,
@@ -35,12 +36,8 @@ impl Outbox {
     }
 
     /// Holds a message back until the sync that it depends on.
-    pub(crate) fn put(&mut self, message: Message, leader: bool, at_once: bool) {
-        let until = match (at_once, leader) {
-            (true, _) => 0,
-            (false, true) => self.term_written,
-            (false, false) => self.written,
-        };
+    pub(crate) fn put(&mut self, message: Message, leader: bool) {
+        let until = if leader { self.term_written } else { self.written };
         self.waiting.push((until, message));
     }
 
@@ -51,10 +48,7 @@ impl Outbox {
 
     /// Moves the messages that may be sent now to `into`, in order.
     pub(crate) fn take(&mut self, into: &mut Vec<Message>) {
-        let synced = self.synced;
-        let (ready, waiting): (Vec<_>, Vec<_>) =
-            std::mem::take(&mut self.waiting).into_iter().partition(|(until, _)| *until <= synced);
-        self.waiting = waiting;
-        into.extend(ready.into_iter().map(|(_, message)| message));
+        let ready = self.waiting.extract_if(.., |(until, _)| *until <= self.synced);
+        into.extend(ready.map(|(_, message)| message));
     }
 }

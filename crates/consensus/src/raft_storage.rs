@@ -90,11 +90,6 @@ impl RaftStorage {
     /// Records a newer durable snapshot. Drops the entries before it, except for the last `margin_bytes`.
     pub(crate) fn compact(&mut self, snapshot: SnapshotMeta, margin_bytes: u64) {
         self.snapshot = snapshot;
-        self.trim(margin_bytes);
-    }
-
-    /// Drops the entries before the snapshot, except for the last `margin_bytes`.
-    pub(crate) fn trim(&mut self, margin_bytes: u64) {
         let after = self.entries.iter().rev().take_while(|entry| entry.index > self.snapshot.index);
         let mut before = self.bytes - after.map(entry_bytes).sum::<u64>();
         while before > margin_bytes {

@@ -24,12 +24,12 @@ pub(crate) struct SnapshotTransfers {
     /// On a leader: ticks since each peer was sent a snapshot message.
     sent: BTreeMap<PeerId, usize>,
     /// Bytes of all applied commands, and how many of them are in a snapshot.
-    applied_bytes: u64,
+    pub(crate) applied_bytes: u64,
     snapshot_bytes: u64,
     /// Index of a snapshot that is being created, and the applied bytes at that point.
     begun: Option<(u64, u64)>,
     /// To be returned by the next `ready`.
-    fetch: Option<ReadyAction>,
+    pub(crate) fetch: Option<ReadyAction>,
 }
 
 /// A leader's message that waits for the content of its snapshot.
@@ -37,12 +37,6 @@ struct HeldMessage {
     message: Message,
     base: SnapshotMeta,
     ready: bool,
-}
-
-impl SnapshotTransfers {
-    pub(crate) fn count_applied(&mut self, bytes: usize) {
-        self.applied_bytes += bytes as u64;
-    }
 }
 
 impl Consensus {
@@ -182,10 +176,6 @@ impl Consensus {
         {
             self.raw.advance_apply_to(index);
         }
-    }
-
-    pub(crate) fn report_fetch(&mut self, actions: &mut Vec<ReadyAction>) {
-        actions.extend(self.snapshots.fetch.take());
     }
 
     /// Detects lost snapshot messages by a timeout. Otherwise their receivers would wait forever.

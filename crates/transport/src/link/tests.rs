@@ -129,7 +129,7 @@ impl TestNode {
 
 /// A consensus message, decoded from bytes because its fields are private to `consensus`.
 pub(super) fn message(term: u64, data: Vec<u8>) -> Message {
-    let entry = Entry { term, index: 2, kind: Kind::Normal, data: data.into() };
+    let entry: consensus::Entry = Entry { term, index: 2, kind: Kind::Normal, data: data.into() };
     let fields =
         (0_u32, (1_u64, 2_u64, term), (1_u64, 1_u64, 0_u64, 0_u64), false, 0_u64, Vec::<u8>::new(), [entry]);
     let (kind, who, numbers, reject, hint, context, [entry]) = fields;
