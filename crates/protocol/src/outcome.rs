@@ -8,7 +8,6 @@ use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use bytes::Bytes;
-use serde::ser::SerializeStruct as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::states::{AttemptEnd, FailureReason};
@@ -104,21 +103,6 @@ impl Outcome {
     }
 }
 
-/// All fields for decoding.
-#[derive(Deserialize)]
-struct OutcomeWire {
-    end: AttemptEnd,
-    output: Bytes,
-    output_bytes: u64,
-    truncated: bool,
-    stderr: Bytes,
-    exit_code: Option<i32>,
-    signal: Option<i32>,
-    error: Option<String>,
-    cpu_ms: Option<u64>,
-    last: OutcomeTail,
-}
-
 /// The last field. The order of the variants must not change.
 #[derive(Serialize, Deserialize)]
 enum OutcomeTail {
@@ -150,42 +134,22 @@ impl Serialize for Outcome {
             memory_peak_bytes,
             files,
         } = self;
-        let mut fields = serializer.serialize_struct("Outcome", 10)?;
-        fields.serialize_field("end", end)?;
-        fields.serialize_field("output", output)?;
-        fields.serialize_field("output_bytes", output_bytes)?;
-        fields.serialize_field("truncated", truncated)?;
-        fields.serialize_field("stderr", stderr)?;
-        fields.serialize_field("exit_code", exit_code)?;
-        fields.serialize_field("signal", signal)?;
-        fields.serialize_field("error", error)?;
-        fields.serialize_field("cpu_ms", cpu_ms)?;
+        // Postcard encodes a tuple like a structure.
+        let first = (end, output, output_bytes, truncated, stderr, exit_code, signal, error, cpu_ms);
         if files.is_empty() {
             // Encoded as an option, not as the variant with the same bytes: the ledger's digest distinguishes them.
-            fields.serialize_field("last", memory_peak_bytes)?;
-        } else {
-            let peak = memory_peak_bytes.map(OutcomeExtension::MemoryPeak);
-            let extensions = peak.into_iter().chain([OutcomeExtension::Files(files.clone())]).collect();
-            fields.serialize_field("last", &OutcomeTail::Extensions(extensions))?;
+            return (first, memory_peak_bytes).serialize(serializer);
         }
-        fields.end()
+        let peak = memory_peak_bytes.map(OutcomeExtension::MemoryPeak);
+        let extensions = peak.into_iter().chain([OutcomeExtension::Files(files.clone())]).collect();
+        (first, OutcomeTail::Extensions(extensions)).serialize(serializer)
     }
 }
 
 impl<'de> Deserialize<'de> for Outcome {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let OutcomeWire {
-            end,
-            output,
-            output_bytes,
-            truncated,
-            stderr,
-            exit_code,
-            signal,
-            error,
-            cpu_ms,
-            last,
-        } = OutcomeWire::deserialize(deserializer)?;
+        let (end, output, output_bytes, truncated, stderr, exit_code, signal, error, cpu_ms, last) =
+            Deserialize::deserialize(deserializer)?;
         let (memory_peak_bytes, files) = match last {
             OutcomeTail::Nothing => (None, BTreeMap::new()),
             OutcomeTail::MemoryPeak(peak) => (Some(peak), BTreeMap::new()),
