@@ -129,14 +129,8 @@ impl History {
 
     /// Queues the ended jobs and facts of a ledger that replaces the previous one. All earlier ones are missing from now on.
     pub fn restored(&self, ledger: &Ledger) {
-        let mut batch = HistoryBatch {
-            applied: ledger.applied(),
-            last_end: ledger.last_end(),
-            last_fact: ledger.last_fact(),
-            forgotten: ledger.retention_floor().upto,
-            is_whole: true,
-            ..HistoryBatch::default()
-        };
+        let forgotten = ledger.retention_floor().upto;
+        let mut batch = HistoryBatch { forgotten, is_whole: true, ..HistoryBatch::up_to(ledger) };
         ledger.facts_after(0).for_each(|fact| batch.add_fact(fact, None));
         ledger.newest(None).filter(|job| job.state.is_terminal()).for_each(|job| batch.put(job));
         locked(&self.0.backlog).push(batch);

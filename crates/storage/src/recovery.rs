@@ -173,7 +173,7 @@ pub fn recover(data: &Path) -> Result<RecoveryResult, RecoveryError> {
         return Err(RecoveryError::NoState { folder: data.to_path_buf() });
     };
     let ledger = data_dir.take_snapshot().map(|(_, ledger)| ledger).unwrap_or_default();
-    let name = name_of(&ledger, identity);
+    let name = ledger.name_of(identity.node);
     Ok(RecoveryResult { identity, name, epoch: ledger.epoch(), index: ledger.applied(), aside })
 }
 
@@ -204,7 +204,7 @@ fn replay(data_dir: &mut DataDir) -> Result<ReplayedLedger, RecoveryError> {
     let hard = recovered.hard.unwrap_or_default();
     let source = RecoverySource {
         identity,
-        name: name_of(&ledger, identity),
+        name: ledger.name_of(identity.node),
         members: ledger.members().map(|member| member.name.clone()).collect(),
         last_term,
         last_index,
@@ -237,14 +237,14 @@ fn apply_all(
 }
 
 fn apply(ledger: &mut Ledger, index: u64, entry: &CommandBatch) -> HistoryBatch {
-    let mut batch = HistoryBatch::default();
-    for effect in ledger.apply(index, entry) {
+    let effects = ledger.apply(index, entry);
+    let mut batch = HistoryBatch::up_to(ledger);
+    for effect in effects {
         if let Effect::Fact(fact) = effect {
             let job = fact.kind.job().and_then(|job| ledger.job(job));
             batch.add_fact(&fact, job.as_ref());
         }
     }
-    (batch.applied, batch.last_end, batch.last_fact) = (index, ledger.last_end(), ledger.last_fact());
     batch
 }
 
@@ -275,12 +275,7 @@ fn carry_history(
 ) -> Result<(), RecoveryError> {
     let (identity, _, ledger) = replace::begun(data)?;
     let mut batches = replayed.batches;
-    let mut last = HistoryBatch {
-        applied: ledger.applied(),
-        last_end: ledger.last_end(),
-        last_fact: ledger.last_fact(),
-        ..HistoryBatch::default()
-    };
+    let mut last = HistoryBatch::up_to(&ledger);
     ledger.facts_after(ledger.last_fact() - 1).for_each(|fact| last.add_fact(fact, None));
     batches.push(last);
     let clusters = [replayed.source.identity.cluster, identity.cluster];
@@ -291,10 +286,6 @@ fn carry_history(
         }
     })?;
     Ok(())
-}
-
-fn name_of(ledger: &Ledger, identity: Identity) -> String {
-    ledger.member(identity.node).map_or_else(|| identity.node.to_string(), |member| member.name.clone())
 }
 
 #[cfg(test)]

@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use protocol::{CacheKey, Job};
-use sqlx::{QueryBuilder, Row as _, Sqlite, SqliteConnection};
+use sqlx::{QueryBuilder, Sqlite, SqliteConnection};
 
 use super::limits::INSERT_ROWS;
 use super::{History, locked};
 use crate::error::HistoryError;
-use crate::history::rows::JobRow;
+use crate::history::search::whole_job;
 use crate::history::tables::signed;
 
 /// The newest job for each key.
@@ -50,7 +50,7 @@ impl History {
         }
         let mut left_bytes = limit_bytes;
         for key in keys {
-            let Some(AnswerRow { order, ended: number, bytes }) = rows.remove(key) else { continue };
+            let Some((order, number, bytes)) = rows.remove(key) else { continue };
             let is_newer = found.get(key).is_none_or(|known| ended(known) < number);
             if !is_newer || bytes > left_bytes {
                 continue;
@@ -63,7 +63,8 @@ impl History {
         Ok(found)
     }
 
-    async fn answer_rows(&self, keys: &[CacheKey]) -> Result<Vec<(CacheKey, AnswerRow)>, HistoryError> {
+    /// For each key with a row: the acceptance number of its job, the number of its end, and its size.
+    async fn answer_rows(&self, keys: &[CacheKey]) -> Result<Vec<(CacheKey, (u64, u64, u64))>, HistoryError> {
         let sql = "SELECT key, answers.ord, answers.ended, length(head) + ifnull(length(body), 0) AS bytes FROM answers \
                    JOIN jobs ON jobs.ord = answers.ord LEFT JOIN bodies ON bodies.ord = answers.ord WHERE key IN (";
         let mut query = QueryBuilder::<Sqlite>::new(sql);
@@ -72,35 +73,20 @@ impl History {
             list.push_bind(key.to_vec());
         }
         query.push(")");
-        let rows = query.build().persistent(false).fetch_all(&self.0.pool).await?;
-        let mut found = Vec::with_capacity(rows.len());
-        for row in rows {
-            let number = |name: &str| row.try_get::<i64, _>(name).map(i64::unsigned_abs);
-            let answer =
-                AnswerRow { order: number("ord")?, ended: number("ended")?, bytes: number("bytes")? };
-            let key: Vec<u8> = row.try_get("key")?;
-            found.extend(CacheKey::try_from(key).ok().map(|key| (key, answer)));
-        }
-        Ok(found)
+        let rows: Vec<(Vec<u8>, u64, u64, u64)> =
+            query.build_query_as().persistent(false).fetch_all(&self.0.pool).await?;
+        let rows = rows
+            .into_iter()
+            .filter_map(|(key, order, ended, bytes)| Some((key.try_into().ok()?, (order, ended, bytes))));
+        Ok(rows.collect())
     }
 
     /// Returns the job with this acceptance number. `None` if it was deleted meanwhile.
     async fn job_of_order(&self, order: u64) -> Result<Option<Arc<Job>>, HistoryError> {
-        let sql = "SELECT head, body FROM jobs LEFT JOIN bodies ON bodies.ord = jobs.ord WHERE jobs.ord = ?";
-        let Some(row) = sqlx::query(sql).bind(signed(order)).fetch_optional(&self.0.pool).await? else {
-            return Ok(None);
-        };
-        let (head, body): (Vec<u8>, Option<Vec<u8>>) = (row.try_get("head")?, row.try_get("body")?);
-        let job = JobRow::read(&head, body.as_deref()).ok_or(HistoryError::Damaged { order })?;
-        Ok(Some(Arc::new(job)))
+        let sql = "SELECT jobs.ord, head, body FROM jobs LEFT JOIN bodies ON bodies.ord = jobs.ord WHERE jobs.ord = ?";
+        let row = sqlx::query_as(sql).bind(signed(order)).fetch_optional(&self.0.pool).await?;
+        row.map(whole_job).transpose()
     }
-}
-
-/// A row of the table, and the size of its job.
-struct AnswerRow {
-    order: u64,
-    ended: u64,
-    bytes: u64,
 }
 
 /// Adds the jobs that can answer others.

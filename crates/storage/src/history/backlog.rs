@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use master::Ledger;
 use protocol::{CacheKey, Fact, Job, JobId};
 
 use super::limits::{
@@ -36,6 +37,12 @@ pub struct HistoryBatch {
 }
 
 impl HistoryBatch {
+    /// An empty batch that ends where this ledger stands.
+    pub(crate) fn up_to(ledger: &Ledger) -> Self {
+        let (applied, last_end, last_fact) = (ledger.applied(), ledger.last_end(), ledger.last_fact());
+        Self { applied, last_end, last_fact, ..Self::default() }
+    }
+
     /// Adds a fact, and its job if the job has ended.
     pub fn add_fact(&mut self, fact: &Arc<Fact>, job: Option<&Arc<Job>>) {
         self.bytes += FACT_BYTES;

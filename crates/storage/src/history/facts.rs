@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use protocol::{Fact, FactKind, Job, JobId, codec};
 use sqlx::sqlite::{SqlitePool, SqliteRow};
-use sqlx::{QueryBuilder, Row as _, Sqlite, SqliteConnection};
+use sqlx::{FromRow, QueryBuilder, Sqlite, SqliteConnection};
 
 use super::limits::{BLOCK_FACTS, BLOCKS_AT_ONCE, INSERT_ROWS, MOMENT_BLOCKS, SCAN_BLOCKS};
 use crate::history::tables::{key, signed};
@@ -66,8 +66,7 @@ async fn begun_before(
     let first = run.first().map_or(0, |fact| fact.number);
     let sql = "SELECT from_ms FROM fact_blocks WHERE last < ? ORDER BY last DESC LIMIT ?";
     let begun = sqlx::query_scalar(sql).bind(signed(first)).bind(signed(MOMENT_BLOCKS as u64));
-    let begun: Vec<i64> = begun.fetch_all(connection).await?;
-    Ok(begun.into_iter().map(i64::unsigned_abs).collect())
+    Ok(begun.fetch_all(connection).await?.into())
 }
 
 /// The latest wall time in the last block before this run of facts.
@@ -118,10 +117,10 @@ pub(super) async fn from(pool: &SqlitePool, start: u64, limit: usize) -> Result<
 
 /// Number of the oldest stored fact. Its block may also hold facts past their retention.
 pub(super) async fn first(pool: &SqlitePool) -> Result<Option<u64>, sqlx::Error> {
-    let row: Option<i64> = sqlx::query_scalar("SELECT min(number) FROM facts").fetch_one(pool).await?;
+    let row: Option<u64> = sqlx::query_scalar("SELECT min(number) FROM facts").fetch_one(pool).await?;
     let sql = "SELECT first FROM fact_blocks ORDER BY last LIMIT 1";
-    let block: Option<i64> = sqlx::query_scalar(sql).fetch_optional(pool).await?;
-    Ok(row.into_iter().chain(block).min().map(i64::unsigned_abs))
+    let block: Option<u64> = sqlx::query_scalar(sql).fetch_optional(pool).await?;
+    Ok(row.into_iter().chain(block).min())
 }
 
 /// The newest facts about a job, at most `limit`. If `job` is `None`, only facts with marks or rows of their own are found.
@@ -142,9 +141,9 @@ pub(super) async fn of_job(
     for moment_ms in job.into_iter().flat_map(moments) {
         // The last block that began before this wall time may also hold facts of it.
         let sql = "SELECT last FROM fact_blocks WHERE from_ms < ? ORDER BY from_ms DESC, last DESC LIMIT 1";
-        let before: Option<i64> =
+        let before: Option<u64> =
             sqlx::query_scalar(sql).bind(signed(moment_ms)).fetch_optional(&mut *connection).await?;
-        let (mut pages, mut scanned) = (BlockPages::at(before.map_or(0, i64::unsigned_abs)), 0);
+        let (mut pages, mut scanned) = (BlockPages::at(before.unwrap_or(0)), 0);
         while scanned < SCAN_BLOCKS
             && let Some(blocks) = pages.next(&mut *connection).await?
         {
@@ -187,8 +186,8 @@ pub(super) async fn forget(connection: &mut SqliteConnection, upto: u64) -> Resu
 }
 
 fn of_row(row: &SqliteRow) -> Result<(u64, Fact), sqlx::Error> {
-    let (number, fact): (i64, Vec<u8>) = (row.try_get("number")?, row.try_get("fact")?);
-    codec::decode(&fact).map(|fact: Fact| (fact.number, fact)).map_err(|_| damaged(number))
+    let (number, fact): (u64, &[u8]) = FromRow::from_row(row)?;
+    codec::decode(fact).map(|fact: Fact| (fact.number, fact)).map_err(|_| damaged(number))
 }
 
 /// Reads blocks in order, several at a time. Begins with few, because most readers need one or two.
@@ -227,18 +226,11 @@ struct FactBlock {
 
 impl FactBlock {
     fn read(row: &SqliteRow) -> Result<Self, sqlx::Error> {
-        let (first, last, from_ms): (i64, i64, i64) =
-            (row.try_get("first")?, row.try_get("last")?, row.try_get("from_ms")?);
-        let facts = codec::decode(&row.try_get::<Vec<u8>, _>("facts")?).map_err(|_| damaged(last))?;
-        Ok(Self {
-            first: first.unsigned_abs(),
-            last: last.unsigned_abs(),
-            from_ms: from_ms.unsigned_abs(),
-            facts,
-        })
+        let (last, first, from_ms, facts): (u64, u64, u64, &[u8]) = FromRow::from_row(row)?;
+        Ok(Self { first, last, from_ms, facts: codec::decode(facts).map_err(|_| damaged(last))? })
     }
 }
 
-fn damaged(number: i64) -> sqlx::Error {
+fn damaged(number: u64) -> sqlx::Error {
     sqlx::Error::Decode(format!("facts up to number {number} are damaged").into())
 }

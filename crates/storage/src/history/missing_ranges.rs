@@ -2,7 +2,7 @@
 //! restored from a snapshot and so never applies the entries itself. Ends and facts are numbered without gaps, so the missing
 //! ones are known exactly.
 
-use sqlx::{Row as _, SqliteConnection};
+use sqlx::SqliteConnection;
 
 use crate::history::tables::signed;
 
@@ -31,17 +31,14 @@ pub(super) struct MissingRanges(Vec<MissingRange>);
 
 impl MissingRanges {
     pub(super) async fn read(connection: &mut SqliteConnection) -> Result<Self, sqlx::Error> {
-        let rows = sqlx::query("SELECT kind, first, last FROM missing ORDER BY kind, first")
-            .fetch_all(connection)
-            .await?;
-        let mut ranges = Vec::with_capacity(rows.len());
-        for row in rows {
-            let kind =
-                if row.try_get::<i64, _>("kind")? == 0 { SequenceKind::Ends } else { SequenceKind::Facts };
-            let number = |name: &str| row.try_get::<i64, _>(name).map(i64::unsigned_abs);
-            ranges.push(MissingRange { kind, first: number("first")?, last: number("last")? });
-        }
-        Ok(Self(ranges))
+        let sql = "SELECT kind, first, last FROM missing ORDER BY kind, first";
+        let rows: Vec<(i64, u64, u64)> = sqlx::query_as(sql).fetch_all(connection).await?;
+        let kind = |number| if number == 0 { SequenceKind::Ends } else { SequenceKind::Facts };
+        Ok(Self(
+            rows.into_iter()
+                .map(|(number, first, last)| MissingRange { kind: kind(number), first, last })
+                .collect(),
+        ))
     }
 
     pub(super) async fn write(&self, connection: &mut SqliteConnection) -> Result<(), sqlx::Error> {

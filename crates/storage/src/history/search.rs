@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use master::Ledger;
 use protocol::{Fact, Job, JobId};
-use sqlx::{QueryBuilder, Row as _, Sqlite};
+use sqlx::{QueryBuilder, Sqlite};
 
 use super::backlog::find;
 use super::filter::{CORRECTED_LABEL, JobFilter};
@@ -53,13 +53,8 @@ impl History {
         }
         let sql = "SELECT jobs.ord, head, body FROM jobs LEFT JOIN bodies ON bodies.ord = jobs.ord \
                    WHERE id = ? ORDER BY jobs.ord DESC LIMIT 1";
-        let Some(row) = sqlx::query(sql).bind(key(id)).fetch_optional(&self.0.pool).await? else {
-            return Ok(None);
-        };
-        let (head, body): (Vec<u8>, Option<Vec<u8>>) = (row.try_get("head")?, row.try_get("body")?);
-        let order = row.try_get::<i64, _>("ord")?.unsigned_abs();
-        let job = JobRow::read(&head, body.as_deref()).ok_or(HistoryError::Damaged { order })?;
-        Ok(Some(Arc::new(job)))
+        let row = sqlx::query_as(sql).bind(key(id)).fetch_optional(&self.0.pool).await?;
+        row.map(whole_job).transpose()
     }
 
     /// Returns up to `limit` facts with numbers above `number`, in order and without gaps: stops before the first missing fact.
@@ -151,9 +146,9 @@ impl History {
     async fn last_corrected(&self) -> Result<u64, HistoryError> {
         let sql = "SELECT max(ord) FROM labels WHERE name = ? AND value = ?";
         let (name, value) = CORRECTED_LABEL;
-        let last: Option<i64> =
+        let last: Option<u64> =
             sqlx::query_scalar(sql).bind(name).bind(value).fetch_one(&self.0.pool).await?;
-        Ok(last.map_or(0, i64::unsigned_abs))
+        Ok(last.unwrap_or(0))
     }
 
     /// Finds the first job in the tables that was accepted at this time or later, by halving: times rise with the numbers.
@@ -162,15 +157,14 @@ impl History {
         while low < high {
             let middle = low + (high - low) / 2;
             let sql = "SELECT ord, head FROM jobs WHERE ord >= ? ORDER BY ord LIMIT 1";
-            let row = sqlx::query(sql).bind(signed(middle)).fetch_optional(&self.0.pool).await?;
-            let Some(row) = row else {
-                high = middle;
-                continue;
-            };
-            let order = row.try_get::<i64, _>("ord")?.unsigned_abs();
-            let head: Vec<u8> = row.try_get("head")?;
-            let found = listed(&head).ok_or(HistoryError::Damaged { order })?;
-            if found.job.rising_wall_ms() < time_ms { low = order + 1 } else { high = middle }
+            let row = sqlx::query_as(sql).bind(signed(middle)).fetch_optional(&self.0.pool).await?;
+            match row {
+                Some((order, head)) => {
+                    let is_earlier = listed_job((order, head))?.job.rising_wall_ms() < time_ms;
+                    if is_earlier { low = order + 1 } else { high = middle }
+                }
+                None => high = middle,
+            }
         }
         Ok(low)
     }
@@ -188,15 +182,21 @@ impl History {
         query.push_bind(range.0).push(" AND ord < ").push_bind(range.1);
         filter.push(&mut query, range);
         query.push(" ORDER BY ord DESC LIMIT ").push_bind(signed(limit as u64));
-        let rows = query.build().persistent(false).fetch_all(&self.0.pool).await?;
-        let mut found = Vec::with_capacity(rows.len());
-        for row in rows {
-            let order = row.try_get::<i64, _>("ord")?.unsigned_abs();
-            let head: Vec<u8> = row.try_get("head")?;
-            found.push(listed(&head).ok_or(HistoryError::Damaged { order })?);
-        }
-        Ok(found)
+        let rows = query.build_query_as().persistent(false).fetch_all(&self.0.pool).await?;
+        rows.into_iter().map(listed_job).collect()
     }
+}
+
+/// Decodes the columns `ord`, `head` and `body`.
+pub(super) fn whole_job(
+    (order, head, body): (u64, Vec<u8>, Option<Vec<u8>>),
+) -> Result<Arc<Job>, HistoryError> {
+    JobRow::read(&head, body.as_deref()).map(Arc::new).ok_or(HistoryError::Damaged { order })
+}
+
+/// Decodes the columns `ord` and `head`.
+fn listed_job((order, head): (u64, Vec<u8>)) -> Result<ListedJob, HistoryError> {
+    listed(&head).ok_or(HistoryError::Damaged { order })
 }
 
 /// The request for one page.

@@ -9,7 +9,6 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use protocol::{Fact, NodeId, codec};
 use serde::{Deserialize, Serialize};
-use sqlx::Row as _;
 use tokio::sync::watch;
 
 use super::History;
@@ -108,29 +107,27 @@ impl History {
                    FROM jobs LEFT JOIN bodies ON bodies.ord = jobs.ord \
                    WHERE ended > ? AND ended <= ? ORDER BY ended LIMIT ?";
         let half = signed(PAGE_BYTES / 2);
-        let found = sqlx::query(sql)
+        let found = sqlx::query_as(sql)
             .bind(half)
             .bind(signed(after))
             .bind(signed(last_available))
             .bind(signed(PAGE_ROWS));
-        let found = found.fetch_all(&self.0.pool).await?;
+        let found: Vec<(_, _, Vec<u8>, Option<u64>, _)> = found.fetch_all(&self.0.pool).await?;
         let (mut rows, mut bytes, mut through) = (Vec::new(), 0, after);
         let is_all = (found.len() as u64) < PAGE_ROWS;
-        for row in &found {
-            let head: Vec<u8> = row.try_get("head")?;
-            let body =
-                match (row.try_get::<Option<i64>, _>("bytes")?, row.try_get::<Option<Vec<u8>>, _>("body")?) {
-                    (None, _) => SyncRowBody::None,
-                    (Some(_), Some(body)) => SyncRowBody::Whole(body),
-                    (Some(_), None) => SyncRowBody::Long,
-                };
+        for (order, ended, head, length, body) in found {
+            let body = match (length, body) {
+                (None, _) => SyncRowBody::None,
+                (Some(_), Some(body)) => SyncRowBody::Whole(body),
+                (Some(_), None) => SyncRowBody::Long,
+            };
             let body_bytes = if let SyncRowBody::Whole(body) = &body { body.len() } else { 0 };
             bytes += (head.len() + body_bytes + 32) as u64;
             if bytes > PAGE_BYTES && !rows.is_empty() {
                 return Ok(SyncReply::Ends { through, rows });
             }
-            through = row.try_get::<i64, _>("ended")?.unsigned_abs();
-            rows.push(SyncRow { order: row.try_get::<i64, _>("ord")?.unsigned_abs(), head, body });
+            through = ended;
+            rows.push(SyncRow { order, head, body });
         }
         Ok(SyncReply::Ends { through: if is_all { last_available.max(after) } else { through }, rows })
     }
@@ -146,10 +143,10 @@ impl History {
 
     async fn body(&self, order: u64, offset: u64) -> Result<SyncReply, HistoryError> {
         let sql = "SELECT length(body) AS bytes, substr(body, ?, ?) AS part FROM bodies WHERE ord = ?";
-        let row = sqlx::query(sql).bind(signed(offset + 1)).bind(signed(PAGE_BYTES)).bind(signed(order));
-        let row = row.fetch_optional(&self.0.pool).await?.ok_or(HistoryError::Damaged { order })?;
-        let whole_bytes = row.try_get::<i64, _>("bytes")?.unsigned_abs();
-        Ok(SyncReply::Body { whole_bytes, part: row.try_get("part")? })
+        let row = sqlx::query_as(sql).bind(signed(offset + 1)).bind(signed(PAGE_BYTES)).bind(signed(order));
+        let (whole_bytes, part) =
+            row.fetch_optional(&self.0.pool).await?.ok_or(HistoryError::Damaged { order })?;
+        Ok(SyncReply::Body { whole_bytes, part })
     }
 }
 

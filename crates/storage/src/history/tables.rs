@@ -54,15 +54,10 @@ pub(super) struct TableState {
 
 impl TableState {
     async fn read(connection: &mut SqliteConnection) -> Result<Self, sqlx::Error> {
-        let row = sqlx::query("SELECT * FROM about").fetch_one(connection).await?;
-        let number = |name: &str| row.try_get::<i64, _>(name).map(i64::unsigned_abs);
-        Ok(Self {
-            applied: number("applied")?,
-            last_end: number("last_end")?,
-            last_fact: number("last_fact")?,
-            forgotten: number("forgotten")?,
-            forgotten_facts: number("forgotten_facts")?,
-        })
+        let sql = "SELECT applied, last_end, last_fact, forgotten, forgotten_facts FROM about";
+        let (applied, last_end, last_fact, forgotten, forgotten_facts) =
+            sqlx::query_as(sql).fetch_one(connection).await?;
+        Ok(Self { applied, last_end, last_fact, forgotten, forgotten_facts })
     }
 }
 
