@@ -290,9 +290,9 @@ impl ApiContext {
         let patience = Duration::from_millis(limits::WRITE_TIMEOUT_MS);
         let (reply, receiver) = oneshot::channel();
         let requests = &self.node.handle.requests;
-        if let Err(unsent) = requests.put(NodeRequest::Request { request, with_job, reply }) {
+        if let Err(unsent) = requests.try_send(NodeRequest::Request { request, with_job, reply }) {
             // Boxed to keep this future small; the queue is rarely full.
-            match Box::pin(timeout(patience, requests.send(*unsent))).await {
+            match Box::pin(timeout(patience, requests.send(unsent.into_inner()))).await {
                 Err(_) => {
                     let detail = "too many requests wait at this node";
                     return Err(Problem::new(ProblemKind::Full, detail).not_accepted());

@@ -16,7 +16,7 @@ const MAX_MISSES: u32 = 6;
 
 /// State of the delay.
 #[derive(Clone, Debug, Default)]
-pub struct BatchTarget {
+pub(crate) struct BatchTarget {
     /// Number of waiting commands that ends the delay. `None`: no delay is active.
     target: Option<usize>,
     /// Number of delays so far.
@@ -29,7 +29,7 @@ pub struct BatchTarget {
 
 impl BatchTarget {
     /// An entry that answered `answered` clients and workers was applied, while `waiting` commands wait.
-    pub fn on_answered(&mut self, answered: usize, waiting: usize) {
+    pub(crate) fn on_answered(&mut self, answered: usize, waiting: usize) {
         let target = (answered.div_ceil(2) + waiting).min(MAX_TARGET);
         // A delay that is already active does not get longer.
         if answered == 0 || target < 2 || self.target.is_some() {
@@ -44,7 +44,7 @@ impl BatchTarget {
     }
 
     /// Whether the waiting commands are to be held back.
-    pub fn holds_back(&mut self, waiting: usize) -> bool {
+    pub(crate) fn holds_back(&mut self, waiting: usize) -> bool {
         let Some(target) = self.target else { return false };
         if waiting >= target {
             self.target = None;
@@ -53,20 +53,13 @@ impl BatchTarget {
         waiting < target && waiting > 0
     }
 
-    /// The number of waiting commands that ends the delay. `None`: no delay is active.
-    #[must_use]
-    pub fn target(&self) -> Option<usize> {
-        self.target
-    }
-
     /// The number of the active delay. `None`: no delay is active.
-    #[must_use]
-    pub fn delay_number(&self) -> Option<u64> {
+    pub(crate) fn delay_number(&self) -> Option<u64> {
         self.target.map(|_| self.delays)
     }
 
     /// The time for the delay is over, with `waiting` commands.
-    pub fn on_timeout(&mut self, waiting: usize) {
+    pub(crate) fn on_timeout(&mut self, waiting: usize) {
         match self.target.take() {
             Some(target) if waiting < target => {
                 self.misses = (self.misses + 1).min(MAX_MISSES);
@@ -96,7 +89,7 @@ mod tests {
     fn half_of_those_who_were_answered_are_waited_for_by_those_who_wait() {
         let mut batch_target = BatchTarget::default();
         batch_target.on_answered(5, 2);
-        assert_eq!((batch_target.target(), batch_target.delay_number()), (Some(5), Some(1)));
+        assert_eq!((batch_target.target, batch_target.delay_number()), (Some(5), Some(1)));
         assert!(batch_target.holds_back(2) && batch_target.holds_back(4));
         assert!(!batch_target.holds_back(5), "enough are there");
         assert!(!batch_target.holds_back(1), "and the wait is over");
@@ -107,11 +100,11 @@ mod tests {
     fn one_alone_never_waits_and_nobody_waits_for_a_crowd() {
         let mut batch_target = BatchTarget::default();
         batch_target.on_answered(1, 0);
-        assert_eq!(batch_target.target(), None);
+        assert_eq!(batch_target.target, None);
         batch_target.on_answered(0, 7);
-        assert_eq!(batch_target.target(), None, "nobody was answered, so nobody is about to ask");
+        assert_eq!(batch_target.target, None, "nobody was answered, so nobody is about to ask");
         batch_target.on_answered(1_000, 1_000);
-        assert_eq!(batch_target.target(), Some(MAX_TARGET));
+        assert_eq!(batch_target.target, Some(MAX_TARGET));
         assert!(!batch_target.holds_back(0), "with none there is nothing to hold back");
     }
 
@@ -120,7 +113,7 @@ mod tests {
         let mut batch_target = BatchTarget::default();
         batch_target.on_answered(4, 0);
         batch_target.on_answered(20, 0);
-        assert_eq!((batch_target.target(), batch_target.delay_number()), (Some(2), Some(1)));
+        assert_eq!((batch_target.target, batch_target.delay_number()), (Some(2), Some(1)));
         batch_target.on_timeout(2);
         batch_target.on_answered(4, 0);
         assert_eq!(batch_target.delay_number(), Some(2), "it was not in vain");
@@ -137,7 +130,7 @@ mod tests {
             batch_target.on_timeout(1);
             let tries = (0..).find(|_| {
                 batch_target.on_answered(4, 0);
-                batch_target.target().is_some()
+                batch_target.target.is_some()
             });
             skipped.extend(tries);
         }
@@ -147,7 +140,7 @@ mod tests {
         batch_target.on_timeout(1);
         let tries = (0..).find(|_| {
             batch_target.on_answered(4, 0);
-            batch_target.target().is_some()
+            batch_target.target.is_some()
         });
         assert_eq!(tries, Some(2), "a wait that was worth it forgives the others");
     }

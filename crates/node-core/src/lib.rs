@@ -35,7 +35,6 @@ mod snapshots;
 mod tests;
 
 pub use attached::AttachedEvent;
-pub use batching::BatchTarget;
 pub use core::NodeCore;
 pub use mutant::Mutant;
 

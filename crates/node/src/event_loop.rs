@@ -20,7 +20,7 @@ use crate::error::NodeError;
 use crate::handle::NodeContext;
 use crate::inbox::{EventReceivers, event_channels};
 use crate::signals::{NodeSignals, Shutdown};
-use batching::{BatchDeadline, RequestBatcher};
+use batching::BatchDeadline;
 use catch_up::CatchUpThrottle;
 
 /// Limit of events of one kind in an iteration. The rest waits for the next iteration.
@@ -66,7 +66,6 @@ pub(crate) struct EventLoop {
     watchdog: Watchdog,
     /// How long a leader waits for more commands in a log entry.
     batch_deadline: BatchDeadline,
-    batcher: RequestBatcher,
     catch_up: CatchUpThrottle,
 }
 
@@ -112,8 +111,7 @@ impl EventLoop {
             election,
             next_tick,
             watchdog,
-            batch_deadline: BatchDeadline::for_entry(),
-            batcher: RequestBatcher::new(),
+            batch_deadline: BatchDeadline::default(),
             catch_up: CatchUpThrottle::default(),
         })
     }
@@ -172,7 +170,7 @@ impl EventLoop {
     ) -> Result<(), NodeError> {
         self.wait(signals, inputs).await?;
         let began = self.catch_up.begin();
-        self.process(signals, inputs)?;
+        self.process(inputs)?;
         if let Some(pause) = began.and_then(|began| self.catch_up.pause(&began)) {
             tokio::time::sleep(pause).await;
         }
@@ -183,12 +181,7 @@ impl EventLoop {
     async fn wait(&mut self, signals: &mut NodeSignals, inputs: &mut Vec<Input>) -> Result<(), NodeError> {
         let has_enough = self.core.has_enough_uncommitted();
         let due = self.driver.recodex_deadline().map_or(self.next_tick, |due| self.next_tick.min(due.into()));
-        let (threshold, batch_end) = self.batcher.threshold();
-        signals.requests.set_threshold(threshold);
-        let due = [batch_end, self.batch_deadline.end_of(self.core.is_batching())]
-            .into_iter()
-            .flatten()
-            .fold(due, Instant::min);
+        let due = self.batch_deadline.end_of(self.core.is_batching()).map_or(due, |end| due.min(end));
         let receivers = &mut self.receivers;
         let first = async {
             tokio::select! {
@@ -199,7 +192,7 @@ impl EventLoop {
                 Ok(()) = receivers.disk.changed() => {}
                 Some(batch) = receivers.broker.recv(), if !has_enough => on_broker_messages(batch, inputs),
                 Some(event) = receivers.executor.recv() => self.driver.on_executor_event(event, inputs),
-                () = signals.requests.wait_for_enough(), if !has_enough => {}
+                Some(request) = signals.requests.recv(), if !has_enough => self.driver.on_request(request, &self.core, inputs),
                 Some(batch) = receivers.lab.recv() => self.driver.on_lab_events(batch, inputs),
                 Some(batch) = receivers.recodex.recv() => self.driver.on_recodex_events(batch, &self.core, inputs),
                 Some(event) = receivers.snapshots.recv() => self.driver.on_snapshot_event(event, inputs),
@@ -261,8 +254,7 @@ impl EventLoop {
             let Ok(batch) = receivers.recodex.try_recv() else { break };
             self.driver.on_recodex_events(batch, &self.core, inputs);
         }
-        let limit = if self.batcher.holds_back(signals.requests.len()) { 0 } else { ITERATION_EVENTS };
-        for _ in 0..limit {
+        for _ in 0..ITERATION_EVENTS {
             let Ok(request) = signals.requests.try_recv() else { break };
             self.driver.on_request(request, &self.core, inputs);
         }
@@ -270,7 +262,7 @@ impl EventLoop {
     }
 
     /// Runs one iteration: handles all inputs, then at most one tick, however late it is.
-    fn process(&mut self, signals: &mut NodeSignals, inputs: &mut Vec<Input>) -> Result<(), NodeError> {
+    fn process(&mut self, inputs: &mut Vec<Input>) -> Result<(), NodeError> {
         let wall_ms = wall_ms();
         self.driver.reject_overdue(inputs);
         for input in inputs.drain(..) {
@@ -292,9 +284,7 @@ impl EventLoop {
         }
         self.core.watch(self.driver.begin_iteration());
         let outputs = self.outputs(wall_ms);
-        self.driver.execute(&mut self.core, outputs)?;
-        self.batcher.on_answered(self.driver.take_answered(), signals.requests.len());
-        Ok(())
+        self.driver.execute(&mut self.core, outputs)
     }
 
     /// Reports to the core and the log when a write hangs and when it is done. A leader whose disk hangs transfers leadership.

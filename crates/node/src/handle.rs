@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use tokio::sync::broadcast;
+use tokio::sync::{broadcast, mpsc};
 
-use crate::request_queue::RequestSender;
 pub(crate) use crate::requests::NodeEvent;
+use crate::requests::NodeRequest;
 use crate::settings::Settings;
 
-/// Capacity of the request queue. When the queue is full, [`RequestSender::send`] waits.
+/// Capacity of the request queue. When the queue is full, a sender waits or is refused.
 pub const REQUESTS: usize = 4_096;
 
 /// Events that a slow reader may lag behind. After that it must start again with the current state.
@@ -21,7 +21,7 @@ pub use http_service::StopSwitch;
 #[derive(Clone, Debug)]
 pub struct NodeHandle {
     /// Queue for requests to the event loop.
-    pub requests: RequestSender,
+    pub requests: mpsc::Sender<NodeRequest>,
     /// Channel of the events.
     pub events: broadcast::Sender<NodeEvent>,
     /// Shows whether the node is stopped, and stops or resumes it.
@@ -47,7 +47,7 @@ pub struct NodeHandle {
 impl NodeHandle {
     /// Creates a handle for a node that has not opened its sockets yet. `requests` leads to its event loop.
     #[must_use]
-    pub fn new(requests: RequestSender) -> Self {
+    pub fn new(requests: mpsc::Sender<NodeRequest>) -> Self {
         Self {
             requests,
             events: broadcast::Sender::new(EVENTS),

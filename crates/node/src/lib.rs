@@ -24,7 +24,6 @@ pub mod lifecycle;
 pub mod log_lines;
 pub mod membership;
 mod observer;
-mod request_queue;
 mod requests;
 mod run;
 pub mod settings;
@@ -39,7 +38,6 @@ pub use executor::{DISK_SPACE, OutputFollower};
 pub use handle::{NodeContext, NodeHandle};
 pub use pubsub;
 pub use recodex::callbacks;
-pub use request_queue::request_queue;
 pub use requests::{
     JobSnapshot, LedgerDigest, NodeEvent, NodeRequest, NodeView, RequestOutcome, RequestReply,
 };

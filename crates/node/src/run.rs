@@ -8,7 +8,7 @@ use http_service::GuardedService;
 use storage::{DataDir, DiskError};
 use system::{open_files, threads};
 use tokio::net::TcpListener;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::error::NodeError;
 use crate::handle::{NodeContext, NodeHandle, REQUESTS};
@@ -123,7 +123,7 @@ async fn serve(
     let start = StartState::read(folder, None).map_err(|error| unusable(&settings.data, error))?;
     let log = open_log(&settings)?;
     logdb::diagnostics::send_to(&log);
-    let (requests, receiver) = crate::request_queue::request_queue(REQUESTS);
+    let (requests, receiver) = mpsc::channel(REQUESTS);
     let handle = NodeHandle::new(requests);
     // The shipper watches the stop switch too: a stopped node sends nothing.
     let ship = |endpoint: &String| {

@@ -1,8 +1,8 @@
 //! What the event loop gets from outside during a run: requests, and the signals that end the run.
 
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 
-use crate::request_queue::RequestReceiver;
+use crate::requests::NodeRequest;
 
 /// Whether the process must exit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub(crate) enum Shutdown {
 
 /// Receiving ends of the requests and signals. They outlive a run.
 pub(crate) struct NodeSignals {
-    pub(crate) requests: RequestReceiver,
+    pub(crate) requests: mpsc::Receiver<NodeRequest>,
     /// Whether the process must exit.
     pub(crate) shutdown: watch::Receiver<Shutdown>,
     /// Whether the node must stop.

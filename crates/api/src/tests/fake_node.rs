@@ -381,7 +381,7 @@ fn start_with_ledger(
     history: Option<History>,
     level: u16,
 ) -> (GuardedService, FakeNode) {
-    let (sender, mut receiver) = node::request_queue(64);
+    let (sender, mut receiver) = tokio::sync::mpsc::channel(64);
     let handle = NodeHandle {
         events: broadcast::Sender::new(64),
         pubsub: PubSubState::without_port("n1"),

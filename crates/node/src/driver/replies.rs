@@ -19,8 +19,6 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug, Default)]
 pub(crate) struct PendingReplies {
     pending: BTreeMap<u64, ReplyTarget>,
-    /// Requests decided since the last call of [`PendingReplies::take_answered`].
-    answered: usize,
     /// Jobs that the leader accepted and this node's ledger does not contain yet.
     unapplied: BTreeMap<JobId, Vec<AwaitingApply>>,
     /// Jobs that entered the ledger in this iteration. Requests for them are answered in the same iteration, so the job need not
@@ -63,11 +61,6 @@ impl PendingReplies {
         with_job: bool,
     ) {
         self.pending.insert(request_id, ReplyTarget { reply, with_job });
-    }
-
-    /// Returns how many requests were decided since the last call.
-    pub(crate) fn take_answered(&mut self) -> usize {
-        std::mem::take(&mut self.answered)
     }
 
     pub(crate) fn add_view(&mut self, request_id: u64, reply: oneshot::Sender<NodeView>) {
@@ -130,7 +123,6 @@ impl PendingReplies {
         members: &Arc<Vec<Member>>,
     ) {
         let Some(target) = self.pending.remove(&request_id) else { return };
-        self.answered += 1;
         let RequestOutcome::Answer(Answer::Accepted { job: id, .. }) = &outcome else {
             target.send(outcome, None, members);
             return;

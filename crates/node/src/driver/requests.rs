@@ -45,11 +45,6 @@ impl Driver {
         }
     }
 
-    /// Returns how many requests of this node were decided since the last call.
-    pub(crate) fn take_answered(&mut self) -> usize {
-        self.replies.take_answered()
-    }
-
     /// Once a second: cleans up waiting requests, asks to join again if this node may have been removed, and repeats undecided
     /// requests from the lab's and ReCodEx's ports.
     pub(crate) fn retry_requests(&mut self, core: &mut NodeCore, wall_ms: u64) {

@@ -11,13 +11,12 @@ use protocol::{CallLoss, CallSubject, FactKind, Member, OwedCall};
 use storage::CurrentHistory;
 use system::random_u64;
 use tokio::runtime::Handle;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 
 use super::client::{CallError, WebhookClient};
 use super::message::{CallMessage, Ended};
 use super::refusal::AfterRefusal;
 use crate::handle::NodeContext;
-use crate::request_queue::RequestSender;
 use crate::requests::{JobSnapshot, NodeRequest};
 
 /// Least time between two log lines about failed calls to the same host.
@@ -32,7 +31,7 @@ pub(super) struct CallContext {
     pub(super) history: CurrentHistory,
     pub(super) log: logdb::Log,
     /// Takes the reports.
-    pub(super) requests: RequestSender,
+    pub(super) requests: mpsc::Sender<NodeRequest>,
     /// Give nodes their names in messages.
     pub(super) members: watch::Receiver<Arc<Vec<Member>>>,
 }

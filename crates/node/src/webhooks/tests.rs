@@ -20,7 +20,6 @@ use tokio::sync::mpsc;
 use super::client::{CallError, NameLookup, WebhookClient};
 use super::queue::{CallContext, WebhookCaller};
 use super::{AfterRefusal, AllowList, signature};
-use crate::request_queue::{RequestReceiver, request_queue};
 use crate::requests::NodeRequest;
 use crate::settings::{Secret, WebhookSettings};
 
@@ -175,11 +174,11 @@ async fn a_machine_without_certificate_authorities_says_so_and_one_with_others_d
 }
 
 /// A queue for calls to this receiver, and the reports that it makes. No job is known.
-async fn queue(folder: &std::path::Path) -> (CallQueue<OwedCall>, RequestReceiver) {
+async fn queue(folder: &std::path::Path) -> (CallQueue<OwedCall>, tokio::sync::mpsc::Receiver<NodeRequest>) {
     let log = logdb::Log::in_memory("n1");
     let history = CurrentHistory::default();
     history.set(Some(History::open(folder, protocol::ClusterId(1)).await.unwrap()));
-    let (requests, reports) = request_queue(10);
+    let (requests, reports) = tokio::sync::mpsc::channel(10);
     let (_, members) = tokio::sync::watch::channel(Arc::default());
     let context = CallContext { client: client(&["127.0.0.1"], &[]), history, log, requests, members };
     let pause = Duration::from_millis(20);
