@@ -12,7 +12,6 @@
 //! **May not touch:** the bytes of the log and of snapshots; `consensus` makes and checks them.
 
 mod data_dir;
-mod direct_io;
 mod error;
 mod health;
 mod history;

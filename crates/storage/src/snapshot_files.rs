@@ -8,7 +8,7 @@
 //! ```
 
 use std::fs::{self, File};
-use std::io::{self, Read};
+use std::io::{Read, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,7 +18,6 @@ use master::{BadSnapshot, Ledger, LedgerBuilder};
 
 use super::error::DiskError;
 use crate::data_dir::Identity;
-use crate::direct_io::{self, DirectFile};
 use crate::small_files::sync_folder;
 
 const SUFFIX: &str = ".snap";
@@ -117,7 +116,7 @@ impl SnapshotDir {
         mut is_cancelled: impl FnMut() -> bool,
     ) -> Result<Option<PendingSnapshot>, DiskError> {
         let path = self.folder.join(format!("own-{}{UNFINISHED}", base.index));
-        let mut writer = SequentialWriter::create(&path).map_err(DiskError::system("creating", &path))?;
+        let mut file = File::create(&path).map_err(DiskError::system("creating", &path))?;
         let (mut encoder, mut buffer) = SnapshotEncoder::new(self.owner, base);
         let failed = |error| {
             remove(&path);
@@ -130,12 +129,14 @@ impl SnapshotDir {
             }
             buffer.extend(encoder.piece(&piece));
             if buffer.len() >= STEP_BYTES {
-                writer.write(&buffer).map_err(failed)?;
+                // One large sync at the end would delay the syncs of the log.
+                file.write_all(&buffer).and_then(|()| file.sync_data()).map_err(failed)?;
                 buffer.clear();
             }
         }
         buffer.extend(encoder.end());
-        let bytes = writer.write(&buffer).and_then(|()| writer.end()).map_err(failed)?;
+        file.write_all(&buffer).and_then(|()| file.sync_all()).map_err(failed)?;
+        let bytes = file.metadata().map_err(failed)?.len();
         Ok(Some(PendingSnapshot { dir: self.clone(), path, base: base.clone(), bytes }))
     }
 
@@ -275,43 +276,6 @@ impl PendingSnapshot {
             remove(&self.dir.path(old));
         }
         Ok(())
-    }
-}
-
-/// A file that is written sequentially.
-struct SequentialWriter {
-    file: File,
-    /// `None` if the file system does not support direct writes.
-    direct: Option<DirectFile>,
-    bytes: u64,
-}
-
-impl SequentialWriter {
-    fn create(path: &Path) -> io::Result<Self> {
-        let file = File::create(path)?;
-        Ok(Self { file, direct: DirectFile::open(path), bytes: 0 })
-    }
-
-    fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
-        let at = self.bytes;
-        self.bytes += bytes.len() as u64;
-        if let Some(direct) = &mut self.direct {
-            match direct.write(&self.file, bytes, at) {
-                Err(error) if direct_io::is_unsupported(&error) => self.direct = None,
-                done => return done,
-            }
-        }
-        self.file.write_all_at(bytes, at)?;
-        // Syncs after each small write: one large sync at the end would delay the syncs of the log.
-        self.file.sync_data()
-    }
-
-    /// Makes the file durable and returns its size.
-    fn end(&self) -> io::Result<u64> {
-        // A direct write may have filled the last block up with zeros.
-        self.file.set_len(self.bytes)?;
-        self.file.sync_all()?;
-        Ok(self.bytes)
     }
 }
 

@@ -38,9 +38,9 @@ use segments::SegmentFiles;
 pub(crate) const DISK_QUEUE_BYTES: usize = 128 << 20;
 /// Fixed cost of a write and of each of its entries, counted towards [`DISK_QUEUE_BYTES`].
 const WRITE_OVERHEAD_BYTES: usize = 64;
-/// After this time without writes, the thread frees the buffers of large batches and prepares missing spare segments.
+/// After this time without writes, the thread frees the buffer of large batches and prepares missing spare segments.
 const IDLE_AFTER: Duration = Duration::from_secs(1);
-/// The buffers are also freed after this many batches in a row that needed less than a quarter of them.
+/// The buffer is also freed after this many batches in a row that needed less than a quarter of it.
 const SMALL_BATCHES: u32 = 64;
 /// Buffers up to this size are kept.
 const KEPT_BYTES: usize = 256 << 10;
@@ -243,7 +243,7 @@ struct WalThread {
     encoder: LogEncoder,
     /// Buffer of the last batch, reused for the next one.
     buffer: Vec<u8>,
-    /// Number of batches in a row that needed only a small part of the buffers.
+    /// Number of batches in a row that needed only a small part of the buffer.
     small_batches: u32,
     /// An earlier thread failed behind this position: everything behind it in the files must be ignored. `None` as soon as the
     /// log has continued in a new segment.
@@ -308,27 +308,16 @@ impl WalThread {
     fn keep_buffer(&mut self, file_writes: Vec<FileWrite>) {
         self.buffer =
             file_writes.into_iter().next_back().map(|file_write| file_write.bytes).unwrap_or_default();
-        let size = self.buffer_bytes();
+        let size = self.buffer.capacity();
         let is_small = size > KEPT_BYTES && self.buffer.len() < size / 4;
         self.small_batches = if is_small { self.small_batches + 1 } else { 0 };
         if size > KEPT_MOST_BYTES || self.small_batches >= SMALL_BATCHES {
-            self.free_buffers();
+            self.free_buffer();
         }
     }
 
-    /// Size of the larger of the two buffers: the encoder's and the one for direct writes.
-    fn buffer_bytes(&mut self) -> usize {
-        let written = self.segments.buffer_mut().map_or(0, |buffer| buffer.capacity());
-        self.buffer.capacity().max(written)
-    }
-
-    /// Frees both buffers.
-    fn free_buffers(&mut self) {
-        self.small_batches = 0;
-        self.buffer = Vec::new();
-        if let Some(buffer) = self.segments.buffer_mut() {
-            *buffer = Vec::new();
-        }
+    fn free_buffer(&mut self) {
+        (self.buffer, self.small_batches) = (Vec::new(), 0);
     }
 
     /// Recycles the segments whose entries are all in snapshots.
@@ -365,7 +354,7 @@ impl WalThread {
             self.idle_work = self.do_idle_work().unwrap_or_else(|error| {
                 tracing::warn!(%error, "no spare log segment could be prepared; it is tried again when more is written");
                 self.next_prepare = Instant::now() + SPARE_RETRY;
-                self.free_buffers();
+                self.free_buffer();
                 IdleWork::Sleeps
             });
         }
@@ -377,11 +366,13 @@ impl WalThread {
         let idle_work = self.idle_work;
         Ok(match idle_work {
             IdleWork::Prepares if self.segments.prepare()? => IdleWork::Prepares,
-            IdleWork::Prepares if self.buffer_bytes() > KEPT_BYTES || self.segments.pool().is_lacking() => {
+            IdleWork::Prepares
+                if self.buffer.capacity() > KEPT_BYTES || self.segments.pool().is_lacking() =>
+            {
                 IdleWork::Waits
             }
             IdleWork::Waits | IdleWork::Restocks { .. } => {
-                self.free_buffers();
+                self.free_buffer();
                 if began >= self.next_prepare && self.segments.pool_mut().restock()? {
                     IdleWork::Restocks { pause: began.elapsed() }
                 } else {

@@ -14,7 +14,6 @@
 //! disk's capacity. The files that the burst lacked are prepared after it, for the next one.
 
 use std::fs::{self, File};
-use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -23,7 +22,6 @@ use consensus::limits::SEGMENT_BYTES;
 use nix::fcntl::{FallocateFlags, fallocate, posix_fallocate};
 use system::free_space;
 
-use crate::direct_io::{self, DirectFile, ZEROS_BYTES};
 use crate::error::DiskError;
 
 const SPARE: &str = "spare";
@@ -33,6 +31,8 @@ const POOL_FILES: usize = 4;
 /// and the maximum if at least [`AMPLE_BYTES`] are free: half of the size to which long jobs may let the log grow.
 const POOL_FILES_AMPLE: usize = 32;
 const AMPLE_BYTES: u64 = 8 << 30;
+/// Zeros written at a time: few, so that a write arriving meanwhile is not delayed much.
+const ZEROS_BYTES: u64 = 1 << 20;
 
 /// The next segment's file and further files kept for reuse.
 #[derive(Debug)]
@@ -51,8 +51,6 @@ pub(super) struct SegmentPool {
 #[derive(Debug)]
 pub(super) struct PooledSegment {
     pub(super) file: File,
-    /// The same file opened for direct writes. `None` if the file system does not support them.
-    pub(super) direct: Option<DirectFile>,
     bytes: u64,
     /// All blocks before this offset have been written at least once.
     written: u64,
@@ -212,10 +210,12 @@ impl SegmentPool {
     fn step(&mut self) -> Result<bool, DiskError> {
         let Some(spare) = self.next.as_mut().filter(|spare| !spare.is_whole()) else { return Ok(false) };
         let path = path(&self.log);
-        // Fits: the step is limited. It is small so that a write arriving meanwhile is not delayed much.
-        let step = (spare.bytes - spare.written).min(ZEROS_BYTES as u64) as usize;
-        spare.write_zeros(step).map_err(DiskError::system("writing zeros to", &path))?;
-        spare.written += step as u64;
+        let zeros = vec![0; (spare.bytes - spare.written).min(ZEROS_BYTES) as usize];
+        spare
+            .file
+            .write_all_at(&zeros, spare.written)
+            .map_err(DiskError::system("writing zeros to", &path))?;
+        spare.written += zeros.len() as u64;
         spare.file.sync_all().map_err(DiskError::system("syncing", &path))?;
         Ok(!spare.is_whole())
     }
@@ -225,21 +225,11 @@ impl PooledSegment {
     fn new(file: File, path: &Path, bytes: u64, written: u64) -> Result<Self, DiskError> {
         // A numbered segment that is shorter than its header says counts as damaged, so the length is made durable first.
         file.sync_all().map_err(DiskError::system("syncing", path))?;
-        Ok(Self { file, direct: DirectFile::open(path), bytes, written })
+        Ok(Self { file, bytes, written })
     }
 
     fn is_whole(&self) -> bool {
         self.written == self.bytes
-    }
-
-    fn write_zeros(&mut self, bytes: usize) -> io::Result<()> {
-        if let Some(direct) = &self.direct {
-            match direct.write_zeros(bytes, self.written) {
-                Err(error) if direct_io::is_unsupported(&error) => self.direct = None,
-                done => return done,
-            }
-        }
-        self.file.write_all_at(direct_io::zeros(bytes), self.written)
     }
 }
 

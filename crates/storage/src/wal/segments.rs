@@ -6,7 +6,6 @@
 
 use std::collections::VecDeque;
 use std::fs::{self, File};
-use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -15,7 +14,6 @@ use consensus::{FileWrite, FreedSegment};
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 
 use crate::data_dir::{BootRecord, write_boot_record};
-use crate::direct_io::{self, DirectFile};
 use crate::error::DiskError;
 use crate::small_files::sync_folder;
 use crate::wal::segment_pool::{self, SegmentPool};
@@ -91,8 +89,6 @@ pub(crate) struct SegmentFiles {
 struct OpenSegment {
     number: u64,
     file: File,
-    /// `None` if the file system does not support direct writes.
-    direct: Option<DirectFile>,
     /// Still named `spare`.
     unnamed: bool,
     dirty: bool,
@@ -116,11 +112,6 @@ impl SegmentFiles {
         self.syncs
     }
 
-    /// The buffer for direct writes. `None` if there is none.
-    pub(super) fn buffer_mut(&mut self) -> Option<&mut Vec<u8>> {
-        self.open.as_mut().and_then(|open| open.direct.as_mut()).map(DirectFile::buffer_mut)
-    }
-
     /// Writes one batch. Durable on return. After an error, this value must not be used again.
     pub(crate) fn write(&mut self, file_writes: &[FileWrite]) -> Result<(), DiskError> {
         self.last_bytes = file_writes.iter().map(|file_write| file_write.bytes.len()).sum();
@@ -128,10 +119,12 @@ impl SegmentFiles {
             self.open_for(file_write)?;
             let Some(open) = &mut self.open else { unreachable!("a segment was opened above") };
             open.dirty = true;
-            open.write(file_write).map_err(|source| DiskError::Unwritten {
-                path: path(&self.data, file_write.segment),
-                offset: file_write.offset,
-                source,
+            open.file.write_all_at(&file_write.bytes, file_write.offset).map_err(|source| {
+                DiskError::Unwritten {
+                    path: path(&self.data, file_write.segment),
+                    offset: file_write.offset,
+                    source,
+                }
             })?;
         }
         self.sync()
@@ -146,22 +139,20 @@ impl SegmentFiles {
             return Ok(());
         }
         self.sync()?;
-        let mut previous = self.open.take().and_then(|open| open.direct);
-        let (file, mut direct, unnamed) = match file_write.create {
-            Some(bytes) => {
-                let spare = self.pool.take(bytes, self.last_bytes > SMALL_BATCH_BYTES)?;
-                (spare.file, spare.direct, true)
-            }
+        self.open = None;
+        let file = match file_write.create {
+            Some(bytes) => self.pool.take(bytes, self.last_bytes > SMALL_BATCH_BYTES)?.file,
             None => {
                 let path = path(&self.data, file_write.segment);
-                let file = File::options().read(true).write(true).open(&path);
-                (file.map_err(DiskError::system("opening", &path))?, DirectFile::open(&path), false)
+                File::options()
+                    .read(true)
+                    .write(true)
+                    .open(&path)
+                    .map_err(DiskError::system("opening", &path))?
             }
         };
-        if let (Some(direct), Some(previous)) = (&mut direct, &mut previous) {
-            std::mem::swap(direct.buffer_mut(), previous.buffer_mut());
-        }
-        self.open = Some(OpenSegment { number: file_write.segment, file, direct, unnamed, dirty: false });
+        let unnamed = file_write.create.is_some();
+        self.open = Some(OpenSegment { number: file_write.segment, file, unnamed, dirty: false });
         Ok(())
     }
 
@@ -218,17 +209,5 @@ impl SegmentFiles {
             self.freed.pop_front();
         }
         sync_folder(&folder(&self.data))
-    }
-}
-
-impl OpenSegment {
-    fn write(&mut self, file_write: &FileWrite) -> io::Result<()> {
-        if let Some(direct) = &mut self.direct {
-            match direct.write(&self.file, &file_write.bytes, file_write.offset) {
-                Err(error) if direct_io::is_unsupported(&error) => self.direct = None,
-                done => return done,
-            }
-        }
-        self.file.write_all_at(&file_write.bytes, file_write.offset)
     }
 }

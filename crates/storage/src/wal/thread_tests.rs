@@ -45,12 +45,12 @@ fn memory_of_large_batches_stays_for_the_next_one_and_goes_when_only_small_ones_
         assert_eq!(thread.buffer.as_ptr(), address, "batch {number}");
     }
     for number in 21..21 + u64::from(SMALL_BATCHES) {
-        assert!(thread.buffer_bytes() >= 2 << 20, "batch {number}");
+        assert!(thread.buffer.capacity() >= 2 << 20, "batch {number}");
         batch(&mut thread, number, 100);
     }
-    assert!(thread.buffer_bytes() <= KEPT_BYTES);
+    assert!(thread.buffer.capacity() <= KEPT_BYTES);
     batch(&mut thread, 1_000, KEPT_MOST_BYTES);
-    assert_eq!(thread.buffer_bytes(), 0, "one that large is the only one");
+    assert_eq!(thread.buffer.capacity(), 0, "one that large is the only one");
 }
 
 /// Does all idle work that follows a time without writes. Returns the number of steps.
