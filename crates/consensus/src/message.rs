@@ -110,13 +110,6 @@ impl Message {
         entries.sum::<u64>() + self.context.len() as u64 + 64
     }
 
-    /// Number of entries after the last one of this message that were already committed when it was sent. Above 0
-    /// only if the receiver has fallen behind, so that a majority commits without it.
-    pub fn committed_beyond(&self) -> u64 {
-        let last = self.entries.last().map_or(u64::MAX, |entry| entry.index);
-        if self.kind == MessageKind::Append { self.commit.saturating_sub(last) } else { 0 }
-    }
-
     /// Converts from the engine's type. `None` for types that are never sent to other nodes.
     pub(crate) fn from_engine(mut m: eraftpb::Message) -> Option<Message> {
         Some(Message {
@@ -231,26 +224,5 @@ fn kind_into(kind: MessageKind) -> MessageType {
         MessageKind::ReadIndex => MessageType::MsgReadIndex,
         MessageKind::ReadIndexResponse => MessageType::MsgReadIndexResp,
         MessageKind::Snapshot => MessageType::MsgSnapshot,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn whoever_lags_hears_how_much_was_committed_without_it() {
-        let append = |commit, indexes: &[u64]| {
-            let mut message = eraftpb::Message { commit, ..eraftpb::Message::default() };
-            message.set_msg_type(MessageType::MsgAppend);
-            let entries =
-                indexes.iter().map(|index| eraftpb::Entry { index: *index, ..eraftpb::Entry::default() });
-            message.set_entries(entries.collect::<Vec<_>>().into());
-            Message::from_engine(message).unwrap()
-        };
-        assert_eq!(append(7, &[8, 9]).committed_beyond(), 0, "they are to be committed yet");
-        assert_eq!(append(9, &[8, 9]).committed_beyond(), 0);
-        assert_eq!(append(30, &[8, 9]).committed_beyond(), 21);
-        assert_eq!(append(30, &[]).committed_beyond(), 0);
     }
 }

@@ -1,7 +1,6 @@
 //! One run of a node: everything that `/stop` closes and drops, and the event loop that drives the node core.
 
 mod batching;
-mod catch_up;
 
 use std::time::Duration;
 
@@ -21,7 +20,6 @@ use crate::handle::NodeContext;
 use crate::inbox::{EventReceivers, event_channels};
 use crate::signals::{NodeSignals, Shutdown};
 use batching::BatchDeadline;
-use catch_up::CatchUpThrottle;
 
 /// Limit of events of one kind in an iteration. The rest waits for the next iteration.
 pub(crate) const ITERATION_EVENTS: usize = 512;
@@ -66,7 +64,6 @@ pub(crate) struct EventLoop {
     watchdog: Watchdog,
     /// How long a leader waits for more commands in a log entry.
     batch_deadline: BatchDeadline,
-    catch_up: CatchUpThrottle,
 }
 
 impl EventLoop {
@@ -112,7 +109,6 @@ impl EventLoop {
             next_tick,
             watchdog,
             batch_deadline: BatchDeadline::default(),
-            catch_up: CatchUpThrottle::default(),
         })
     }
 
@@ -169,12 +165,7 @@ impl EventLoop {
         inputs: &mut Vec<Input>,
     ) -> Result<(), NodeError> {
         self.wait(signals, inputs).await?;
-        let began = self.catch_up.begin();
-        self.process(inputs)?;
-        if let Some(pause) = began.and_then(|began| self.catch_up.pause(&began)) {
-            tokio::time::sleep(pause).await;
-        }
-        Ok(())
+        self.process(inputs)
     }
 
     /// Waits for the first event, then takes all waiting events: those of peers first, each kind up to its limit.
@@ -223,7 +214,7 @@ impl EventLoop {
     fn take_waiting(&mut self, signals: &mut NodeSignals, inputs: &mut Vec<Input>) -> Result<(), NodeError> {
         let began = Instant::now();
         let receivers = &mut self.receivers;
-        while inputs.len() < ITERATION_EVENTS && !self.catch_up.is_enough(inputs.last()) {
+        while inputs.len() < ITERATION_EVENTS {
             let Ok(event) = receivers.peers.try_recv() else { break };
             self.driver.on_link_event(event, inputs);
         }
