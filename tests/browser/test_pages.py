@@ -1,11 +1,14 @@
 """What people do on the pages: submit, look, stop a node, log in."""
 
 import contextlib
+import functools
 import os
 import re
 import subprocess
 import tempfile
+import threading
 import unittest
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import urlsplit
 
 from playwright.sync_api import Error as PlaywrightError
@@ -19,6 +22,39 @@ class Pages(BrowserTest):
         self.succeeded(self.submit(page, "echo", "hello there"), "hello there")
         self.succeeded(self.submit(page, "python", "print(6 * 7)"), "42")
         self.assertEqual(page.evaluate("window.__mark"), 1, "the page was never loaded anew")
+
+    def test_the_page_of_the_api_sends_a_read_and_its_commands_work(self):
+        job = self.job(**{"class": "echo", "payload": "read me"})["id"]
+        page = self.page()
+        page.goto(self.url + "/docs")
+        for name in ("SubmitJob", "SubmitBatch", "GetStatus"):
+            command = page.locator(f"#curl-{name}").text_content()
+            answer = subprocess.run(command, shell=True, capture_output=True, text=True, check=True).stdout
+            self.assertNotIn("/problems/", answer, command)
+        self.assertEqual(page.locator("#ToggleStop button, #CancelJob button").count(), 0, "only reads have a button")
+        operation = page.locator("#GetPayload")
+        operation.locator("summary").click()
+        operation.get_by_label("id", exact=True).fill(job)
+        operation.get_by_label("stale").check()
+        operation.get_by_role("button", name="Send").click()
+        expect(page.locator("body")).to_have_text("read me")
+        self.assertEqual(page.url, f"{self.url}/api/v1/jobs/{job}/payload?stale=1")
+
+    def test_a_form_on_another_site_makes_no_job(self):
+        form = f'<form method="post" action="{self.url}/submit"><input name="class" value="forged"><button>go</button></form>'
+        with tempfile.TemporaryDirectory() as folder:
+            with open(os.path.join(folder, "index.html"), "w") as file:
+                file.write('<meta name="referrer" content="no-referrer">' + form)
+            site = ThreadingHTTPServer(("127.0.0.1", 0), functools.partial(SimpleHTTPRequestHandler, directory=folder))
+            threading.Thread(target=site.serve_forever, daemon=True).start()
+            self.addCleanup(site.server_close)
+            self.addCleanup(site.shutdown)
+            page = self.context().new_page()
+            page.goto(f"http://127.0.0.1:{site.server_port}/")
+            with page.expect_response(lambda response: response.url.endswith("/submit")) as answer:
+                page.get_by_role("button").click()
+        self.assertEqual(answer.value.status, 403)
+        self.assertNotIn("forged", curl(self.url + "/api/v1/jobs"))
 
     def test_a_list_that_comes_late_takes_no_row_away(self):
         page = self.home()

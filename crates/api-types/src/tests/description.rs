@@ -51,6 +51,8 @@ content! {
 pub(crate) struct Description {
     generator: SchemaGenerator,
     paths: Value,
+    /// The answers with an error, by their status and kinds.
+    errors: Value,
     /// The operation that is being described, and its statuses of success.
     current: (Route, &'static [u16]),
 }
@@ -66,7 +68,8 @@ impl Description {
         let generator = settings
             .with(|settings| settings.definitions_path = "/components/schemas".into())
             .into_generator();
-        let mut description = Self { generator, paths: json!({}), current: (ROUTES[0], &[]) };
+        let mut description =
+            Self { generator, paths: json!({}), errors: json!({}), current: (ROUTES[0], &[]) };
         routes::describe(&mut description);
         json!({
             "openapi": "3.1.0",
@@ -80,6 +83,7 @@ impl Description {
             "paths": description.paths,
             "components": {
                 "schemas": description.generator.take_definitions(true),
+                "responses": description.errors,
                 "securitySchemes": {"token": {"type": "http", "scheme": "bearer", "description": "Needed if the nodes have `--token-file`"}},
             },
         })
@@ -98,22 +102,25 @@ impl Description {
     ) -> &mut Self {
         let route = *ROUTES.iter().find(|route| route.operation == operation).unwrap();
         self.current = (route, statuses);
-        let mut words: BTreeMap<u16, Vec<String>> = BTreeMap::new();
+        let mut words: BTreeMap<u16, Vec<&str>> = BTreeMap::new();
         for kind in ProblemKind::ALL.iter().filter(|kind| own.contains(kind) || is_common(**kind, route)) {
-            words.entry(kind.parts().1).or_default().push(format!("`{}`", kind.parts().0));
+            words.entry(kind.parts().1).or_default().push(kind.parts().0);
         }
         let content =
             json!({"application/problem+json": {"schema": self.generator.subschema_for::<Problem>()}});
-        let response = |(status, words): (u16, Vec<String>)| {
-            (status.to_string(), json!({"description": words.join(", "), "content": content}))
-        };
+        let mut responses = json!({});
+        for (status, words) in words {
+            let name = words.join(".");
+            self.errors[&name] = json!({"description": words.join(", "), "content": content});
+            responses[status.to_string()] = json!({"$ref": format!("#/components/responses/{name}")});
+        }
         let part = route.path.strip_prefix("/api/v1/").and_then(|rest| rest.split('/').next());
         *self.current() = json!({
             "operationId": format!("{operation:?}"),
             "summary": route.summary,
             "tags": [part.unwrap_or("process")],
             "parameters": parameters(route),
-            "responses": words.into_iter().map(response).collect::<Value>(),
+            "responses": responses,
         });
         self
     }
@@ -132,7 +139,10 @@ impl Description {
             panic!()
         };
         for status in statuses {
-            let response = &mut self.current()["responses"][status.to_string()];
+            // Outside the API, a status can be both that of a problem and of plain text.
+            let error = self.current()["responses"][status.to_string()]["$ref"].as_str().map(String::from);
+            let mut response =
+                error.map_or(json!({}), |path| self.errors[path.rsplit('/').next().unwrap()].clone());
             response["description"] = json!(match status {
                 200 if statuses[0] == 201 => "The request is a repetition",
                 200 => "Success",
@@ -143,6 +153,7 @@ impl Description {
             for (media_type, schema) in &content {
                 response["content"][media_type] = schema.clone();
             }
+            self.current()["responses"][status.to_string()] = response;
         }
     }
 }
