@@ -1,13 +1,14 @@
 //! The client's log lines about a job that was submitted through here: `Created payload`, `Sent payload` and `Received result`.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
 
 use api_types::Job;
 use axum::http::header::LOCATION;
 use axum::response::Response;
 use http_service::CLIENT_PORT_HEADER;
 use logdb::{Level, RateLimiter};
+use parking_lot::Mutex;
 use protocol::JobId;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
@@ -45,7 +46,7 @@ impl ApiProxy {
             log.record_at(*sent_ms, Level::Info, "forwarded", Some(id), line);
         }
         let AwaitedJobs { open, rate } = &self.0.awaited;
-        if rate.lock().unwrap_or_else(PoisonError::into_inner).take()
+        if rate.lock().take()
             && let Ok(permit) = Arc::clone(open).try_acquire_owned()
         {
             let proxy = self.clone();

@@ -1,10 +1,10 @@
 //! Finds out which of the servers leads, so that requests go there at once and log lines name the port of the master.
 
 use std::sync::atomic::Ordering;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use axum::http::HeaderMap;
 use futures_util::future::join_all;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
@@ -26,7 +26,7 @@ impl ServerNames {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Option<String>>> {
-        self.names.lock().unwrap_or_else(PoisonError::into_inner)
+        self.names.lock()
     }
 }
 

@@ -125,14 +125,10 @@ async fn find(context: &ApiContext, id: JobId) -> Result<(NodeView, Arc<BatchRec
         return known(context, view, id).await;
     }
     let patience = Duration::from_millis(limits::WRITE_TIMEOUT_MS).saturating_sub(CONFIRM_PATIENCE);
-    match context.confirmed_view(patience).await {
-        Some(view) => known(context, view, id).await,
-        None if context.is_stopped() => Err(problem::stopped()),
-        None => {
-            let detail = "this node does not know the batch, and cannot reach a majority";
-            Err(Problem::new(ProblemKind::NoQuorum, detail))
-        }
-    }
+    let view = context
+        .majority_view(patience, "this node does not know the batch, and cannot reach a majority")
+        .await?;
+    known(context, view, id).await
 }
 
 async fn known(

@@ -4,7 +4,6 @@
 //! members itself over HTTP. It does that in the background too, so that `/metrics` never waits for another node.
 
 use std::collections::BTreeMap;
-use std::sync::{MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
@@ -48,10 +47,6 @@ pub(super) struct MemberState {
     pub(super) silent_since_ms: Option<u64>,
 }
 
-fn contacts(context: &ApiContext) -> MutexGuard<'_, BTreeMap<NodeId, Contact>> {
-    context.contacts.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 fn was_reported_alive(view: &NodeView, id: NodeId) -> bool {
     view.leader == Some(id) || view.roster.iter().any(|entry| entry.id == id && entry.alive)
 }
@@ -63,7 +58,7 @@ fn is_known_alive(view: &NodeView, id: NodeId) -> bool {
 
 /// Returns the state of a member from what is known now. Asks nobody.
 pub(super) fn state(context: &ApiContext, view: &NodeView, id: NodeId) -> MemberState {
-    let mut contacts = contacts(context);
+    let mut contacts = context.contacts.lock();
     let contact = contacts.entry(id).or_default();
     if is_known_alive(view, id) {
         *contact = Contact { alive_ms: Some(wall_ms()), ..Contact::default() };
@@ -91,13 +86,13 @@ pub(super) fn alive(context: &ApiContext, view: &NodeView) -> usize {
 /// Asks the members that are not known to be alive, unless that was just done. Returns within [`PROBE_PATIENCE`].
 pub(super) async fn refresh(context: &ApiContext, view: &NodeView) {
     let is_due = |member: &&Member| {
-        let asked_at = contacts(context).get(&member.id).and_then(|contact| contact.asked_at);
+        let asked_at = context.contacts.lock().get(&member.id).and_then(|contact| contact.asked_at);
         !is_known_alive(view, member.id) && asked_at.is_none_or(|at| at.elapsed() >= PROBE_MAX_AGE)
     };
     let due: Vec<&Member> = view.ledger.members().filter(is_due).collect();
     let replies = join_all(due.iter().map(|member| ask(context, member, PROBE_PATIENCE))).await;
     for (member, reply) in due.into_iter().zip(replies) {
-        contacts(context).entry(member.id).or_default().asked_at = Some(Instant::now());
+        context.contacts.lock().entry(member.id).or_default().asked_at = Some(Instant::now());
         // So short a time without an answer proves nothing, so the last one stays.
         if let Some(reply) = reply {
             record(context, view, member.id, reply);
@@ -113,7 +108,7 @@ pub(super) async fn watch(context: ApiContext) {
             continue;
         }
         let Ok(view) = context.view().await else { continue };
-        contacts(&context).retain(|id, _| view.ledger.member(*id).is_some());
+        context.contacts.lock().retain(|id, _| view.ledger.member(*id).is_some());
         // Notes the time for those that are alive.
         alive(&context, &view);
         if view.leaderless_ms > 0 {
@@ -130,7 +125,7 @@ async fn follow(context: &ApiContext, view: &NodeView, member: &Member) {
 }
 
 fn record(context: &ApiContext, view: &NodeView, id: NodeId, reply: Reply) {
-    let mut contacts = contacts(context);
+    let mut contacts = context.contacts.lock();
     let contact = contacts.entry(id).or_default();
     if reply == Reply::Alive && view.leaderless_ms > 0 {
         contact.alive_ms = Some(wall_ms());

@@ -1,8 +1,8 @@
 //! Context of the request handlers: sends requests to the event loop, each with a time limit.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU16;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use axum::http::{HeaderName, HeaderValue};
@@ -12,6 +12,7 @@ use node::{
     JobSnapshot, LedgerDigest, NodeContext, NodeEvent, NodeRequest, NodeView, RefusalLog, RequestOutcome,
     RequestReply, json, membership,
 };
+use parking_lot::Mutex;
 use protocol::{Answer, Job, JobId, NodeId, Refusal, Request, limits};
 use tokio::sync::{OnceCell, Semaphore, broadcast, oneshot};
 use tokio::time::{sleep, timeout};
@@ -53,7 +54,8 @@ pub(super) struct ApiState {
     pub(super) webhook_client: OnceCell<WebhookClient>,
     /// Tests of webhooks that may run at once.
     pub(super) webhook_tests: Semaphore,
-    recent: Mutex<Recent>,
+    /// What was seen in the last minutes.
+    pub(super) recent: Mutex<Recent>,
 }
 
 impl std::ops::Deref for ApiContext {
@@ -62,16 +64,6 @@ impl std::ops::Deref for ApiContext {
     fn deref(&self) -> &ApiState {
         &self.0
     }
-}
-
-/// Result of waiting for a job's end.
-pub(super) enum WaitResult {
-    /// The job has ended.
-    Ended(JobSnapshot),
-    /// The time is over, or this node's ledger does not hold the job.
-    TimeOver,
-    /// The node was stopped.
-    Stopped,
 }
 
 /// Parts of a [`NodeView`] that many requests need.
@@ -118,11 +110,6 @@ impl ApiContext {
         }))
     }
 
-    /// What was seen in the last minutes.
-    pub(super) fn recent(&self) -> MutexGuard<'_, Recent> {
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn is_stopped(&self) -> bool {
         self.node.handle.stop_switch.is_stopped()
     }
@@ -156,6 +143,14 @@ impl ApiContext {
         }
     }
 
+    /// Like [`Self::confirmed_view`], but fails with `detail` if no majority confirms a state.
+    pub(super) async fn majority_view(&self, patience: Duration, detail: &str) -> Result<NodeView, Problem> {
+        let unconfirmed = || {
+            if self.is_stopped() { problem::stopped() } else { Problem::new(ProblemKind::NoQuorum, detail) }
+        };
+        self.confirmed_view(patience).await.ok_or_else(unconfirmed)
+    }
+
     /// Like [`Self::confirmed_view`], but returns this node's own state if no majority confirms one.
     pub(super) async fn newest_view(&self, patience: Duration) -> Result<NodeView, Problem> {
         match self.confirmed_view(patience).await {
@@ -181,26 +176,30 @@ impl ApiContext {
         if self.node.handle.disk.failure().is_some() {
             return None;
         }
-        let (reply, receiver) = oneshot::channel();
-        let request = NodeRequest::View { linearizable, reply };
-        let view = timeout(patience, async {
-            self.node.handle.requests.send(request).await.ok()?;
-            receiver.await.ok()
-        })
-        .await
-        .ok()??;
+        let view = self.ask(patience, |reply| NodeRequest::View { linearizable, reply }).await?;
         self.cache_view(&view);
         Some(view)
     }
 
     /// Returns the digest of this node's ledger at a log index. `None`: at the last applied one.
     pub(super) async fn digest(&self, index: Option<u64>) -> Result<LedgerDigest, Problem> {
+        self.ask(VIEW_PATIENCE, |reply| NodeRequest::Digest { index, reply })
+            .await
+            .ok_or_else(|| self.no_view())
+    }
+
+    /// Sends a request to the event loop. `None` if it is not answered within `patience`.
+    async fn ask<T>(
+        &self,
+        patience: Duration,
+        request: impl FnOnce(oneshot::Sender<T>) -> NodeRequest,
+    ) -> Option<T> {
         let (reply, receiver) = oneshot::channel();
-        let digest = timeout(VIEW_PATIENCE, async {
-            self.node.handle.requests.send(NodeRequest::Digest { index, reply }).await.ok()?;
+        let answer = async {
+            self.node.handle.requests.send(request(reply)).await.ok()?;
             receiver.await.ok()
-        });
-        digest.await.ok().flatten().ok_or_else(|| self.no_view())
+        };
+        timeout(patience, answer).await.ok()?
     }
 
     fn cache_view(&self, view: &NodeView) {
@@ -217,13 +216,12 @@ impl ApiContext {
             hosts: node_json::member_hosts(&view.ledger),
             nodes: self.known_nodes(view),
         };
-        *self.cached_view.lock().unwrap_or_else(PoisonError::into_inner) =
-            Some((Instant::now(), Arc::new(cached)));
+        *self.cached_view.lock() = Some((Instant::now(), Arc::new(cached)));
     }
 
     /// Returns what the nodes can run. Reuses the last result while it is recent and complete.
     fn known_nodes(&self, view: &NodeView) -> Arc<KnownNodes> {
-        let mut cached = self.known_nodes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.known_nodes.lock();
         match &*cached {
             Some((at, nodes)) if at.elapsed() < VIEW_MAX_AGE && nodes.is_complete() => Arc::clone(nodes),
             _ => {
@@ -236,17 +234,13 @@ impl ApiContext {
 
     /// Returns the cached view, however old. `None` if there was none yet.
     pub(super) fn cached_view(&self) -> Option<Arc<CachedView>> {
-        self.cached_view
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .as_ref()
-            .map(|(_, view)| Arc::clone(view))
+        self.cached_view.lock().as_ref().map(|(_, view)| Arc::clone(view))
     }
 
     /// Returns the cached view. Refreshes it first if it is older than [`VIEW_MAX_AGE`].
     pub(super) async fn recent_view(&self) -> Option<Arc<CachedView>> {
         let recent = {
-            let mut cached = self.cached_view.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut cached = self.cached_view.lock();
             cached.as_mut().and_then(|(at, view)| {
                 let is_fresh = at.elapsed() < VIEW_MAX_AGE;
                 // Only one request refreshes the view; the others continue with the old one.
@@ -344,22 +338,16 @@ impl ApiContext {
         id: JobId,
         fits: impl Fn(&Job) -> bool,
     ) -> Option<(NodeView, Arc<Job>)> {
-        if let Some((view, Some(job))) = self.with_job(self.view().await.ok(), id).await
-            && fits(&job)
+        let fitting = async |view: NodeView| {
+            self.job(&view, id).await.ok()?.filter(|job| fits(job)).map(|job| (view, job))
+        };
+        if let Ok(view) = self.view().await
+            && let Some(found) = fitting(view).await
         {
-            return Some((view, job));
+            return Some(found);
         }
         // A confirmed state is at least as new as the leader's answer.
-        match self.with_job(self.confirmed_view(APPLY_PATIENCE).await, id).await {
-            Some((view, Some(job))) if fits(&job) => Some((view, job)),
-            _ => None,
-        }
-    }
-
-    async fn with_job(&self, view: Option<NodeView>, id: JobId) -> Option<(NodeView, Option<Arc<Job>>)> {
-        let view = view?;
-        let job = self.job(&view, id).await.ok()?;
-        Some((view, job))
+        fitting(self.confirmed_view(APPLY_PATIENCE).await?).await
     }
 
     /// Finds a job in the ledger of `view`, or else in history. `None` if neither has it. Fails if the job may be in a part of
@@ -390,19 +378,10 @@ impl ApiContext {
         Some(JobSnapshot { job, members: Arc::new(view.ledger.members().cloned().collect()) })
     }
 
-    /// Waits until the job has ended, for at most `wait`.
-    pub(super) async fn wait_for_end(&self, id: JobId, wait: Duration) -> WaitResult {
-        let (reply, receiver) = oneshot::channel();
-        let request = async {
-            self.node.handle.requests.send(NodeRequest::Ended { job: id, reply }).await.ok()?;
-            receiver.await.ok()
-        };
-        match timeout(wait, request).await {
-            Ok(Some(snapshot)) => WaitResult::Ended(snapshot),
-            Ok(None) if self.is_stopped() => WaitResult::Stopped,
-            // Either the time is over, or the job had ended and left the ledger. The caller reads the job to find out.
-            Ok(None) | Err(_) => WaitResult::TimeOver,
-        }
+    /// Waits until the job has ended, for at most `wait`. `None` if the time is over, the node is stopped, or the job had ended and left
+    /// the ledger.
+    pub(super) async fn wait_for_end(&self, job: JobId, wait: Duration) -> Option<JobSnapshot> {
+        self.ask(wait, |reply| NodeRequest::Ended { job, reply }).await
     }
 
     /// Generates a job id.
@@ -412,7 +391,7 @@ impl ApiContext {
 
     /// Generates `jobs` consecutive job ids and returns the first.
     pub(super) fn generate_ids(&self, jobs: usize) -> Result<JobId, Problem> {
-        let id = self.id_generator.lock().unwrap_or_else(PoisonError::into_inner).jobs(jobs);
+        let id = self.id_generator.lock().jobs(jobs);
         id.map(JobId).map_err(|error| Problem::new(ProblemKind::Internal, error.to_string()).not_accepted())
     }
 }

@@ -1,10 +1,11 @@
 //! Warning in the answer to a submission if no present node could ever run the job.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use master::ClusterView;
 use node::NodeView;
+use parking_lot::Mutex;
 use protocol::{JobExtensions, JobSpec, NodeId, NodeLoad, submit};
 
 use crate::context::ApiContext;
@@ -44,7 +45,7 @@ fn kind(spec: &JobSpec) -> impl Ord {
 /// Returns why no present node could ever run this job. `None` if one could, or if the nodes are unknown.
 pub(super) async fn of_one(context: &ApiContext, spec: &JobSpec) -> Option<String> {
     let view = context.recent_view().await?;
-    let last = || view.nodes.last.lock().unwrap_or_else(PoisonError::into_inner);
+    let last = || view.nodes.last.lock();
     if let Some((known, warning)) = &*last()
         && kind(known) == kind(spec)
     {

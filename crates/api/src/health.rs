@@ -64,7 +64,8 @@ pub(super) async fn metrics(context: ApiContext) -> Reply {
     let jobs: Vec<(String, u64)> =
         nodes::counts(&view).into_iter().map(|(state, n)| (format!("{{state=\"{state}\"}}"), n)).collect();
     let alive = contacts::alive(&context, &view) as u64;
-    let stats = &context.node.handle.broker;
+    let handle = &context.node.handle;
+    let (stats, invalid, lost_events) = (&handle.broker, handle.lab.unreadable(), handle.pubsub.dropped());
     let dropped = DropReason::ALL.map(|why| (format!("{{reason=\"{}\"}}", why.word()), stats.dropped(why)));
     let (leads, knows_leader) = (view.leader == Some(view.node), view.has_quorum());
     let history = context.node.handle.history.now();
@@ -98,32 +99,16 @@ pub(super) async fn metrics(context: ApiContext) -> Reply {
             "Nodes that respond to the leader, or to this node if there is no leader.",
             alive,
         )
-        .gauge(
-            "lab_unreadable",
-            "Invalid messages at the ZeroMQ ports, which were dropped.",
-            context.node.handle.lab.unreadable(),
-        )
-        .counter(
-            "zeromq_invalid_total",
-            "Invalid messages at the ZeroMQ ports.",
-            context.node.handle.lab.unreadable(),
-        )
-        .counter(
-            "events_dropped_total",
-            "Events that found their queue full.",
-            context.node.handle.pubsub.dropped(),
-        )
+        .gauge("lab_unreadable", "Invalid messages at the ZeroMQ ports, which were dropped.", invalid)
+        .counter("zeromq_invalid_total", "Invalid messages at the ZeroMQ ports.", invalid)
+        .counter("events_dropped_total", "Events that found their queue full.", lost_events)
         .counters("broker_dropped_total", "Dropped messages of the broker link.", &dropped)
         .counters(
             "cache_lookups_total",
             "Jobs with `cache` received here, by whether there was an earlier result.",
             &lookups,
         )
-        .gauge(
-            "news_dropped",
-            "Events that were dropped because their queue was full.",
-            context.node.handle.pubsub.dropped(),
-        )
+        .gauge("news_dropped", "Events that were dropped because their queue was full.", lost_events)
         .into_response())
 }
 

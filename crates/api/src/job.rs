@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use super::limits::{CONFIRM_PATIENCE, SCANNED_JOBS};
 use super::{nodes, peers, problem, response};
 use crate::call::Call;
-use crate::context::{ApiContext, WaitResult};
+use crate::context::ApiContext;
 use crate::output::{self, OutputQuery};
 use crate::response::{Reply, with_age};
 use crate::whole_output::{self, WholeOutput};
@@ -42,26 +42,30 @@ async fn find(context: &ApiContext, id: JobId, stale: bool) -> Result<FoundJob, 
     let since = Instant::now();
     let confirmed = if stale { None } else { context.confirmed_view(CONFIRM_PATIENCE).await };
     if let Some(view) = confirmed {
-        return known(context, view, id, None).await?.map_err(|view| problem::unknown_job(&view.ledger, id));
+        return known(context, view, id, None).await;
     }
     let view = context.view().await?;
     let waited_ms = since.elapsed().as_millis() as u64;
     let age_ms = if stale { view.leaderless_ms } else { view.leaderless_ms.max(waited_ms) };
-    if let Ok(found) = known(context, view, id, Some(age_ms)).await? {
-        return Ok(found);
+    if let Some(job) = context.job(&view, id).await? {
+        return Ok(FoundJob { job, view, age_ms: Some(age_ms) });
     }
     // Another node may know the job. Only a majority can confirm that no node does.
     let left = Duration::from_millis(limits::WRITE_TIMEOUT_MS).saturating_sub(since.elapsed());
-    match context.confirmed_view(left).await {
-        Some(view) => {
-            known(context, view, id, None).await?.map_err(|view| problem::unknown_job(&view.ledger, id))
-        }
-        None if context.is_stopped() => Err(problem::stopped()),
-        None => Err(Problem::new(
-            ProblemKind::NoQuorum,
-            "this node does not know the job, and cannot reach a majority",
-        )),
-    }
+    let view =
+        context.majority_view(left, "this node does not know the job, and cannot reach a majority").await?;
+    known(context, view, id, None).await
+}
+
+/// Finds the job in the ledger of `view` or in history.
+async fn known(
+    context: &ApiContext,
+    view: NodeView,
+    id: JobId,
+    age_ms: Option<u64>,
+) -> Result<FoundJob, Problem> {
+    let job = context.job(&view, id).await?.ok_or_else(|| problem::unknown_job(&view.ledger, id))?;
+    Ok(FoundJob { job, view, age_ms })
 }
 
 /// Finds the job in the path of a request.
@@ -80,32 +84,18 @@ pub(super) async fn ended_as_far_as_known(context: &ApiContext, id: JobId) -> Re
     Ok(found.job)
 }
 
-/// Finds the job in the ledger of `view` or in history. If neither has it, gives `view` back.
-async fn known(
-    context: &ApiContext,
-    view: NodeView,
-    id: JobId,
-    age_ms: Option<u64>,
-) -> Result<Result<FoundJob, NodeView>, Problem> {
-    Ok(match context.job(&view, id).await? {
-        Some(job) => Ok(FoundJob { job, view, age_ms }),
-        None => Err(view),
-    })
-}
-
 pub(super) async fn get(context: ApiContext, call: Call) -> Reply {
     let id = call.id()?;
     let wait = call.wait()?;
     let mut found = named(&context, &call).await?;
     if let Some(wait) = wait.filter(|_| !found.job.state.is_terminal()) {
         super::logs::note_client(&context, call.headers(), id);
-        if matches!(context.wait_for_end(id, wait).await, WaitResult::Stopped) {
+        if context.wait_for_end(id, wait).await.is_none() && context.is_stopped() {
             return Err(problem::stopped());
         }
         let view = context.view().await?;
         let age_ms = (view.leaderless_ms > 0).then_some(view.leaderless_ms).or(found.age_ms);
-        let now = known(&context, view, id, age_ms).await?;
-        found = now.map_err(|view| problem::unknown_job(&view.ledger, id))?;
+        found = known(&context, view, id, age_ms).await?;
     }
     let body = json::job(&found.job, &found.view.ledger, JobDetail::Whole);
     let progress = json::progress(&found.job, &found.view.roster);

@@ -111,11 +111,8 @@ impl ApiContext {
             return Ok(());
         }
         let reached = self.level.load(Ordering::Relaxed);
-        let refuse = |field: NewerField| FieldError {
-            field: field.name,
-            detail: "works only after all nodes are updated".to_string(),
-            limit: None,
-        };
+        let refuse =
+            |field: NewerField| FieldError::new(field.name, "works only after all nodes are updated");
         let errors = fields.into_iter().filter(|field| field.level > reached).map(refuse).collect();
         Err(Problem::fields(ProblemKind::Invalid, errors).not_accepted())
     }

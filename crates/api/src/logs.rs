@@ -5,7 +5,7 @@
 //! that `/logging` needs no leader, no quorum and no event loop: a stopped node shows what it knew last.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use api_types::{JOB_LOG_LINES, LogLine, Logs};
 use axum::http::HeaderMap;
@@ -13,6 +13,7 @@ use http_service::{Problem, ProblemKind};
 use logdb::{CLUSTER, ClusterFactPage, ClusterFacts, FactWording, Record};
 use node::NodeView;
 use node::log_lines::FactLines;
+use parking_lot::Mutex;
 use protocol::limits::FACTS_KEPT;
 use protocol::{Fact, JobId, LeaderTerm};
 
@@ -150,7 +151,7 @@ impl ClusterLog {
     }
 
     fn update(&self, view: &NodeView) {
-        let mut recent = self.recent();
+        let mut recent = self.recent.lock();
         let known = recent.facts.back().map_or(0, |fact| fact.number);
         recent.facts.extend(view.ledger.facts_after(known).cloned());
         let surplus = recent.facts.len().saturating_sub(FACTS_KEPT);
@@ -162,7 +163,7 @@ impl ClusterLog {
 
     async fn page(&self, after: Option<u64>, limit: usize, wording: FactWording) -> ClusterFactPage {
         let (first, last, ledger, mut lines, kept) = {
-            let RecentFacts { facts, leaders, ledger } = &*self.recent();
+            let RecentFacts { facts, leaders, ledger } = &*self.recent.lock();
             let number = |fact: Option<&Arc<Fact>>| fact.map_or(0, |fact| fact.number);
             let begin = match after {
                 Some(after) => facts.partition_point(|fact| fact.number <= after),
@@ -194,9 +195,5 @@ impl ClusterLog {
         let left = limit - page.lines.len();
         page.lines.extend(kept.iter().take(left).map(|fact| lines.line(fact)));
         page
-    }
-
-    fn recent(&self) -> MutexGuard<'_, RecentFacts> {
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

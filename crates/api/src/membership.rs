@@ -12,11 +12,11 @@ use axum::response::Response;
 use http_service::{Problem, ProblemKind};
 use node::NodeView;
 use node::membership::{ClusterInfo, JoinRequest, MemberInfo, PROOF};
-use protocol::{Answer, Member, Request};
+use protocol::{Member, Request};
 use serde::Serialize;
 
 use super::limits::SMALL_BODY_BYTES;
-use super::{body, problem, response};
+use super::{body, response};
 use crate::context::ApiContext;
 
 /// Path for joining the cluster.
@@ -98,7 +98,7 @@ fn check_key(context: &ApiContext, headers: &HeaderMap, bytes: &[u8]) -> Result<
     let name = serde_json::from_slice::<MemberInfo>(bytes).map(|member| member.name).unwrap_or_default();
     let name: String = name.chars().take(NAME_BYTES).collect();
     let message = format!("refused to let node {name:?} join: {why}");
-    let mut refusals = context.refusals.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut refusals = context.refusals.lock();
     if refusals.should_log(&message, Instant::now()) {
         tracing::warn!(name: "join-refused", "{message}");
     }
@@ -118,10 +118,7 @@ pub(super) async fn join(
         })?;
     let member = parse_member(&info)?;
     let id = member.id;
-    match context.request(Request::Join { member, level }).await? {
-        Answer::Done | Answer::Accepted { .. } | Answer::AllAccepted { .. } => {}
-        Answer::Refused(refusal) => return Err(problem::refused(refusal, None)),
-    }
+    context.request(Request::Join { member, level }).await?;
     let mut view = context.view().await?;
     if view.ledger.member(id).is_none() {
         // The leader may be ahead of this node. A confirmed state contains the new member.

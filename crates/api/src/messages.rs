@@ -66,18 +66,13 @@ pub(super) async fn post_message(context: ApiContext, call: Call, body: Body) ->
 }
 
 fn read(bytes: &[u8]) -> Result<MessageJson, Problem> {
-    let fault = |field: &str, detail: String, limit: Option<usize>| FieldError {
-        field: field.to_string(),
-        detail,
-        limit: limit.map(|limit| limit as u64),
-    };
     let whole = "must be {\"kind\": …, \"name\": …, \"value\": …}";
     let fields: BTreeMap<String, Box<RawValue>> =
         serde_json::from_slice(bytes).map_err(|_| Problem::invalid("body", whole))?;
     let mut errors = Vec::new();
     for name in fields.keys().filter(|name| !matches!(name.as_str(), "kind" | "name" | "value")) {
         let detail = "is no field of a message; it has kind, name and value".to_string();
-        errors.push(fault(&name.chars().take(100).collect::<String>(), detail, None));
+        errors.push(FieldError::new(name.chars().take(100).collect::<String>(), detail));
     }
     let mut word = |field: &str| {
         let text = fields.get(field).and_then(|raw| serde_json::from_str::<String>(raw.get()).ok());
@@ -85,21 +80,21 @@ fn read(bytes: &[u8]) -> Result<MessageJson, Problem> {
             return text;
         }
         let rule = format!("must be 1 to {NAME_BYTES} letters, digits, '.', '_' or '-', and not . or ..");
-        errors.push(fault(field, rule, Some(NAME_BYTES)));
+        errors.push(FieldError::new(field, rule).over(NAME_BYTES));
         String::new()
     };
     let (kind, name) = (word("kind"), word("name"));
     if pubsub::InfoKind::named(&kind).is_some() {
         let detail = "common, static, dynamic and state are reserved for information about nodes";
-        errors.push(fault("kind", detail.to_string(), None));
+        errors.push(FieldError::new("kind", detail.to_string()));
     }
     let value = fields.get("value").cloned();
     match &value {
-        None => errors.push(fault("value", "must be given; null is a value too".to_string(), None)),
+        None => errors.push(FieldError::new("value", "must be given; null is a value too".to_string())),
         Some(value) if value.get().len() > MESSAGE_VALUE_BYTES => {
             let detail =
                 format!("has {} bytes as JSON, the limit is {MESSAGE_VALUE_BYTES}", value.get().len());
-            errors.push(fault("value", detail, Some(MESSAGE_VALUE_BYTES)));
+            errors.push(FieldError::new("value", detail).over(MESSAGE_VALUE_BYTES));
         }
         Some(_) => {}
     }

@@ -69,7 +69,7 @@ pub(super) async fn all(context: &ApiContext, view: &NodeView) -> Vec<Node> {
 pub(super) async fn list(context: ApiContext) -> Reply {
     let view = context.view().await?;
     let mut nodes = all(&context, &view).await;
-    let recent = context.recent();
+    let recent = context.recent.lock();
     for node in &mut nodes {
         node.recent_cpu_percent = Some(recent.loads_of(&node.id));
     }

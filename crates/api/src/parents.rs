@@ -86,14 +86,8 @@ fn specs(request: &mut Request) -> &mut [Arc<JobSpec>] {
 async fn look_up(context: &ApiContext, own: OwnJobs, request: &mut Request) -> Result<(), Problem> {
     // As long as a submission waits for a leader.
     let patience = Duration::from_millis(limits::WRITE_TIMEOUT_MS);
-    let Some(view) = context.confirmed_view(patience).await else {
-        let detail = "the jobs in after are unknown, because no majority can be reached; repeating is safe";
-        return Err(if context.is_stopped() {
-            problem::stopped()
-        } else {
-            Problem::new(ProblemKind::NoQuorum, detail)
-        });
-    };
+    let detail = "the jobs in after are unknown, because no majority can be reached; repeating is safe";
+    let view = context.majority_view(patience, detail).await?;
     let key = match request {
         Request::Submit { key, .. } => key.as_deref(),
         Request::SubmitAll(batch) => batch.key.as_deref(),
@@ -127,8 +121,7 @@ async fn look_up(context: &ApiContext, own: OwnJobs, request: &mut Request) -> R
                         true => "names a job that was deleted after its retention time",
                         false => "names no known job",
                     };
-                    let detail = detail.to_string();
-                    errors.push(FieldError { field: format!("{place}after[{index}]"), detail, limit: None });
+                    errors.push(FieldError::new(format!("{place}after[{index}]"), detail));
                 }
                 None => {}
             }

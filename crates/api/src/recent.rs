@@ -33,7 +33,7 @@ pub(super) async fn watch(context: ApiContext) {
             continue;
         }
         if let Ok(view) = context.view().await {
-            context.recent().look(&view);
+            context.recent.lock().look(&view);
         }
     }
 }

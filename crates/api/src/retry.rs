@@ -32,7 +32,8 @@ pub(super) async fn one(context: ApiContext, call: Call, body: Body) -> Reply {
         return Err(Problem::new(ProblemKind::Ended, detail).about(Some(id)).not_accepted());
     }
     let hash = fingerprint("retry", &json!(id.to_string()));
-    submit::submit_job(&context, Arc::new(retry_spec(&job, &fields)), key.map(|key| (key, hash)), mode).await
+    let spec = Arc::new(retry_spec(&job, &fields));
+    submit::submit_job(&context, context.generate_id()?, spec, key.map(|key| (key, hash)), mode).await
 }
 
 /// Reads what a retry changes: who asks for it, and from which environment. Bodies of other types than JSON are ignored, because

@@ -16,7 +16,7 @@ use system::clock::wall_ms;
 
 use super::{body, logs, parents, problem, response, webhooks};
 use crate::call::{Call, prefer_minimal};
-use crate::context::{ApiContext, WaitResult};
+use crate::context::ApiContext;
 use crate::feasibility;
 use crate::response::Reply;
 
@@ -57,20 +57,11 @@ pub(super) async fn submit(context: ApiContext, call: Call, body: Body) -> Reply
     let job = context.generate_id()?;
     logs::note_client(&context, call.headers(), job);
     drop(call);
-    submit_as(&context, job, Arc::new(spec), key.map(|key| (key, fingerprint)), mode).await
+    submit_job(&context, job, Arc::new(spec), key.map(|key| (key, fingerprint)), mode).await
 }
 
 /// Submits a job and answers in this `mode`. `key` has the idempotency key and the fingerprint of the request.
 pub(super) async fn submit_job(
-    context: &ApiContext,
-    spec: Arc<JobSpec>,
-    key: Option<(String, [u8; 32])>,
-    mode: ReplyMode,
-) -> Reply {
-    submit_as(context, context.generate_id()?, spec, key, mode).await
-}
-
-async fn submit_as(
     context: &ApiContext,
     job: JobId,
     spec: Arc<JobSpec>,
@@ -108,7 +99,13 @@ pub(super) async fn request_job(
     if let ReplyMode::End(wait) = mode
         && !snapshot.job.state.is_terminal()
     {
-        snapshot = Box::pin(ended_or_current(context, id, wait, snapshot)).await.ok_or_else(unknown)?;
+        let newest = async {
+            match context.wait_for_end(id, wait).await {
+                None if !context.is_stopped() => context.snapshot(id).await,
+                ended => ended,
+            }
+        };
+        snapshot = Box::pin(newest).await.unwrap_or(snapshot);
     }
     if context.is_stopped() {
         return Err(unknown());
@@ -122,20 +119,6 @@ pub(super) async fn request_job(
         snapshot.job.id,
         replayed,
     ))
-}
-
-/// Waits until the job has ended. After `wait`, returns its current state. Returns `None` if the node was stopped.
-async fn ended_or_current(
-    context: &ApiContext,
-    id: JobId,
-    wait: Duration,
-    snapshot: JobSnapshot,
-) -> Option<JobSnapshot> {
-    match context.wait_for_end(id, wait).await {
-        WaitResult::Ended(ended) => Some(ended),
-        WaitResult::TimeOver => Some(context.snapshot(id).await.unwrap_or(snapshot)),
-        WaitResult::Stopped => None,
-    }
 }
 
 /// Sets the status 201, or 200 for a repeated request, and the job's location.

@@ -1,7 +1,8 @@
 //! Limits how often a persistent fault is logged.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use crate::LogFn;
 
@@ -20,8 +21,7 @@ impl RepeatedNotice {
     }
 
     pub(crate) fn log(&self, line: &str) {
-        // No code that can panic runs under this lock.
-        let mut last_logged = self.last_logged.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_logged = self.last_logged.lock();
         if last_logged.is_none_or(|at| at.elapsed() >= INTERVAL) {
             *last_logged = Some(Instant::now());
             (self.log)(line);
@@ -30,6 +30,6 @@ impl RepeatedNotice {
 
     /// Marks the fault as over, so that the next one is logged at once.
     pub(crate) fn clear(&self) {
-        *self.last_logged.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.last_logged.lock() = None;
     }
 }

@@ -120,20 +120,6 @@ impl Zone {
         time.strftime(form).to_string()
     }
 
-    /// Formats a moment as [`Zone::format`] does, but one of today as `02:30`. The offset is added if clocks change between
-    /// now and then.
-    #[must_use]
-    pub fn format_near(&self, at_ms: u64, now_ms: u64) -> String {
-        let time = timestamp(at_ms).to_zoned_datetime(self.rules.clone());
-        let now = timestamp(now_ms).to_zoned_datetime(self.rules.clone());
-        if time.date() != now.date() {
-            return self.format(at_ms);
-        }
-        let seconds = if time.second() == 0 { "" } else { ":%S" };
-        let offset = if time.offset() == now.offset() { "" } else { " %:z" };
-        time.strftime(&format!("%H:%M{seconds}{offset}")).to_string()
-    }
-
     pub(crate) fn rules(&self) -> &TimeZone {
         &self.rules
     }

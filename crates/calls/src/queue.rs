@@ -1,8 +1,9 @@
 //! The task that makes calls when they are due.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::task::{AbortHandle, JoinSet};
@@ -40,7 +41,7 @@ pub struct SharedPacer<C> {
 impl<C> SharedPacer<C> {
     /// The event loop takes this lock too, so it must be held briefly.
     pub fn lock(&self) -> MutexGuard<'_, CallPacer<C>> {
-        self.pacer.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pacer.lock()
     }
 }
 

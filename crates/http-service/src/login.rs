@@ -7,7 +7,7 @@
 //! The right token is always accepted, so failed attempts of others cannot lock out its holder. The token's length protects it
 //! against guessing.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use axum::Router;
@@ -16,6 +16,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
+use parking_lot::Mutex;
 use serde::Deserialize;
 
 use crate::access::AccessRules;
@@ -100,7 +101,7 @@ impl TokenAuth {
 
     /// Counts a failed attempt and returns the error for it.
     fn count_failure(&self) -> Problem {
-        let fits = self.failed_logins.lock().unwrap_or_else(PoisonError::into_inner).count(Instant::now());
+        let fits = self.failed_logins.lock().count(Instant::now());
         if fits {
             return Problem::new(ProblemKind::Unauthorized, "the token is wrong").not_accepted();
         }

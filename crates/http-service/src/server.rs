@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::future::{Future, ready};
 use std::net::IpAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -21,6 +21,7 @@ use hyper::service::Service;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::server::graceful::GracefulShutdown;
+use parking_lot::Mutex;
 use system::open_files::http_connections;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::signal::unix::{SignalKind, signal};
@@ -79,7 +80,7 @@ struct ConnectionPermit {
 
 impl ConnectionPermit {
     fn take(table: &ClientTable, address: IpAddr, most: usize) -> Option<Self> {
-        let mut clients = table.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = table.lock();
         let new_client =
             || ClientAddress { connections: 0, requests: Arc::new(Semaphore::new(REQUESTS_ADDRESS)) };
         let client = clients.entry(address).or_insert_with(new_client);
@@ -93,7 +94,7 @@ impl ConnectionPermit {
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = self.clients.lock();
         if let Some(client) = clients.get_mut(&self.address) {
             client.connections -= 1;
             if client.connections == 0 {

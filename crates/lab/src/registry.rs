@@ -5,11 +5,12 @@
 use std::collections::VecDeque;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use protocol::limits::LAB_WORKERS;
 use serde::{Deserialize, Serialize};
 
@@ -133,7 +134,7 @@ impl RegistryWriter {
 
     /// Schedules this content to be written soon. It replaces content that is not written yet.
     pub(super) fn put(&self, content: Vec<u8>) {
-        *self.newest.lock().unwrap_or_else(PoisonError::into_inner) = Some(content);
+        *self.newest.lock() = Some(content);
         if let Some(wake) = &self.wake {
             // If the channel is full, the thread wakes up anyway and finds the newest content.
             let _ = wake.try_send(());
@@ -150,7 +151,7 @@ impl Drop for RegistryWriter {
 }
 
 fn write(file: &PathBuf, newest: &LatestRegistry) {
-    let Some(content) = newest.lock().unwrap_or_else(PoisonError::into_inner).take() else { return };
+    let Some(content) = newest.lock().take() else { return };
     let new = file.with_extension("new");
     if let Err(error) = fs::write(&new, content).and_then(|()| fs::rename(&new, file)) {
         tracing::warn!(%error, file = %file.display(), "keeping the names of lab workers");

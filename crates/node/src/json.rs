@@ -111,7 +111,7 @@ pub(crate) fn job_named(job: &Job, name: &dyn Fn(NodeId) -> String, detail: JobD
         answered_by: job.answered_by().map(|id| id.to_string()),
         command: command(spec),
         payload_bytes: spec.payload.len() as u64,
-        payload_excerpt: (detail != JobDetail::Event).then(|| excerpt(&spec.payload).into_owned()),
+        payload_excerpt: (detail != JobDetail::Event).then(|| excerpt(&spec.payload)),
         submitted_at: time(job.submitted_wall_ms),
         started_at: job.started_wall_ms.map(time),
         finished_at: job.finished_wall_ms.map(time),
@@ -251,20 +251,11 @@ fn command(spec: &JobSpec) -> Option<String> {
 }
 
 /// The first characters of a payload.
-fn excerpt(payload: &[u8]) -> Cow<'_, str> {
-    let head = String::from_utf8_lossy(&payload[..payload.len().min(EXCERPT_CHARS * 4)]);
-    // A text has at most as many characters as bytes.
-    if head.len() <= EXCERPT_CHARS {
-        return head;
-    }
-    let end = head.char_indices().nth(EXCERPT_CHARS).map_or(head.len(), |(at, _)| at);
-    match head {
-        Cow::Borrowed(head) => Cow::Borrowed(&head[..end]),
-        Cow::Owned(mut head) => {
-            head.truncate(end);
-            Cow::Owned(head)
-        }
-    }
+fn excerpt(payload: &[u8]) -> String {
+    String::from_utf8_lossy(&payload[..payload.len().min(EXCERPT_CHARS * 4)])
+        .chars()
+        .take(EXCERPT_CHARS)
+        .collect()
 }
 
 /// Converts thousandths to numbers that people read.

@@ -2,9 +2,10 @@
 //! full, the message is dropped and counted.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use system::Waker;
 
 use super::limits::{JOB_SUBSCRIPTIONS, QUEUE_BYTES, QUEUE_ITEMS};
@@ -45,11 +46,6 @@ impl PublishQueue {
         Ok(Self { state: Mutex::default(), waker, dropped, jobs_wanted })
     }
 
-    fn lock(&self) -> MutexGuard<'_, PublishQueueState> {
-        // No code can panic while it holds this lock.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Wakes the thread when it has work to do.
     pub(crate) fn waker(&self) -> &Waker {
         &self.waker
@@ -58,7 +54,7 @@ impl PublishQueue {
     /// Adds a message. Never blocks.
     pub(crate) fn put(&self, topic: String, body: Arc<str>) -> Result<(), PublishQueueFull> {
         let bytes = topic.len() + body.len() + OVERHEAD_BYTES;
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.closing || state.publications.len() >= QUEUE_ITEMS || state.bytes + bytes > QUEUE_BYTES {
             drop(state);
             self.count_dropped(1);
@@ -77,7 +73,7 @@ impl PublishQueue {
 
     /// Takes up to `limit` messages, oldest first.
     pub(crate) fn take(&self, limit: usize) -> Vec<Publication> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let count = limit.min(state.publications.len());
         let taken: Vec<Publication> = state.publications.drain(..count).collect();
         let bytes: usize = taken.iter().map(|(topic, body)| topic.len() + body.len() + OVERHEAD_BYTES).sum();
@@ -87,12 +83,12 @@ impl PublishQueue {
 
     /// Refuses new messages. Messages in the queue can still be sent.
     pub(crate) fn close(&self) {
-        self.lock().closing = true;
+        self.state.lock().closing = true;
         self.waker.wake();
     }
 
     pub(crate) fn is_closing(&self) -> bool {
-        self.lock().closing
+        self.state.lock().closing
     }
 
     pub(crate) fn count_dropped(&self, count: u64) {

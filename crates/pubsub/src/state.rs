@@ -4,9 +4,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::value::RawValue;
 use system::clock::wall_ms;
@@ -123,10 +124,6 @@ impl PubSubTables {
 }
 
 impl PubSubState {
-    fn lock(&self) -> MutexGuard<'_, PubSubTables> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Creates a state that publishes as `node` to no subscriber, for tests.
     #[must_use]
     pub fn without_port(node: &str) -> Self {
@@ -140,7 +137,7 @@ impl PubSubState {
 
     /// Starts a run. Forgets everything received before and watches only this node.
     pub(crate) fn open(&self, publisher: PublisherHandle) {
-        let mut tables = self.lock();
+        let mut tables = self.0.lock();
         let MessageSource { node, id, boot } = publisher.source.clone();
         tables.cache = NodeInfoCache::default();
         tables.cache.watch([(node, WatchedNode { id, boot })].into());
@@ -149,14 +146,14 @@ impl PubSubState {
 
     /// Ends a run.
     pub(crate) fn close(&self) {
-        let mut tables = self.lock();
+        let mut tables = self.0.lock();
         tables.dropped += tables.publisher.take().map_or(0, |publisher| publisher.queue.dropped());
         tables.cache = NodeInfoCache::default();
     }
 
     /// Sets the other nodes whose information is kept.
     pub(crate) fn watch(&self, mut watched: BTreeMap<String, WatchedNode>) {
-        let mut tables = self.lock();
+        let mut tables = self.0.lock();
         let Some(publisher) = &tables.publisher else { return };
         let MessageSource { node, id, boot } = publisher.source.clone();
         watched.insert(node, WatchedNode { id, boot });
@@ -166,12 +163,12 @@ impl PubSubState {
     /// Publishes node information. Returns false if the operator does not share this kind, the
     /// information is too large, or the queue is full.
     pub(crate) fn publish_info(&self, kind: InfoKind, what: &impl Serialize) -> bool {
-        self.lock().publish_info(kind, what)
+        self.0.lock().publish_info(kind, what)
     }
 
     /// Publishes the last node information of this run.
     pub(crate) fn publish_last_info(&self, kind: InfoKind, what: &impl Serialize) {
-        let mut tables = self.lock();
+        let mut tables = self.0.lock();
         tables.publish_info(kind, what);
         if let Some(publisher) = &mut tables.publisher {
             publisher.share.clear();
@@ -186,7 +183,7 @@ impl PubSubState {
         value: &RawValue,
         key: Option<String>,
     ) -> Result<PublishReceipt, PublishError> {
-        let mut tables = self.lock();
+        let mut tables = self.0.lock();
         let topic = topics::message(kind, name);
         let what = format!("{topic} {value}");
         if let Some((known, receipt)) = key.as_ref().and_then(|key| tables.keys.known.get(key)) {
@@ -212,12 +209,12 @@ impl PubSubState {
 
     /// Handles a message from another node.
     pub(crate) fn receive(&self, topic: &str, body: &str) -> UpdateResult {
-        self.lock().cache.update(topic, body, Instant::now())
+        self.0.lock().cache.update(topic, body, Instant::now())
     }
 
     /// Returns what is repeated for a new subscriber: this node's own information, or that of all nodes in a relay.
     pub(crate) fn repeats(&self, messages: bool) -> Vec<Publication> {
-        let tables = self.lock();
+        let tables = self.0.lock();
         let own = tables.publisher.as_ref().map(|publisher| publisher.source.node.as_str());
         tables.cache.repeats(own, messages, Instant::now())
     }
@@ -225,7 +222,7 @@ impl PubSubState {
     /// Returns `{node: {kind: value}}` as JSON text.
     #[must_use]
     pub fn page(&self) -> String {
-        let all = self.lock().cache.all(Instant::now());
+        let all = self.0.lock().cache.all(Instant::now());
         // Built as text, because the values are JSON already and must stay unchanged.
         let field = |name: &str, value: &str| format!("{}:{value}", serde_json::Value::from(name));
         let object = |fields: Vec<String>| format!("{{{}}}", fields.join(","));
@@ -238,13 +235,13 @@ impl PubSubState {
     /// Returns one value. Returns `None` if it is unknown.
     #[must_use]
     pub fn one(&self, node: &str, kind: &str) -> Option<CachedValueJson> {
-        self.lock().cache.one(node, kind, Instant::now())
+        self.0.lock().cache.one(node, kind, Instant::now())
     }
 
     /// Returns how many messages were dropped before they were published, since the process started.
     #[must_use]
     pub fn dropped(&self) -> u64 {
-        let tables = self.lock();
+        let tables = self.0.lock();
         tables.dropped + tables.publisher.as_ref().map_or(0, |publisher| publisher.queue.dropped())
     }
 }

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::os::fd::AsRawFd;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use broker::DialingContext;
+use parking_lot::Mutex;
 use system::Waker;
 use system::threads::{self, ThreadEnd};
 use zmq::{Context, DONTWAIT, PollItem, Socket};
@@ -51,7 +52,7 @@ impl SubscriberCommands {
     }
 
     fn send(&self, change: impl FnOnce(&mut WantedPublisher)) {
-        change(&mut self.wanted.lock().unwrap_or_else(PoisonError::into_inner));
+        change(&mut self.wanted.lock());
         self.waker.wake();
     }
 }
@@ -126,8 +127,7 @@ impl<OnMessage: FnMut(&str, &str)> SubscriberThread<OnMessage> {
     fn run(mut self) -> ThreadEnd {
         let mut end = ThreadEnd::Failed;
         while self.wait() {
-            let wanted =
-                std::mem::take(&mut *self.commands.wanted.lock().unwrap_or_else(PoisonError::into_inner));
+            let wanted = std::mem::take(&mut *self.commands.wanted.lock());
             if wanted.closing {
                 end = ThreadEnd::Closed;
                 break;

@@ -70,26 +70,7 @@ pub(crate) fn table(rows: &[Vec<String>]) -> Result<(), Failure> {
 
 /// As [`table`], with coloured states in this column if standard output is a terminal.
 pub(crate) fn table_with_states(rows: &[Vec<String>], column: usize) -> Result<(), Failure> {
-    let text = aligned(rows);
-    if !has_colours() {
-        return bytes(text.as_bytes());
-    }
-    let mut coloured = String::new();
-    for (line, row) in text.lines().zip(rows) {
-        let state = row.get(column).map_or("", String::as_str);
-        match colour_of(state) {
-            // Looks at the state's own column, because a name or a command may contain the same word.
-            Some(colour) => {
-                let before: usize = widths(rows).iter().take(column).map(|width| width + 2).sum();
-                let offset = line.char_indices().nth(before).map_or(line.len(), |(offset, _)| offset);
-                let (start, rest) = line.split_at(offset);
-                let rest = rest.strip_prefix(state).unwrap_or(rest);
-                coloured.push_str(&format!("{start}\u{1b}[{colour}m{state}\u{1b}[0m{rest}\n"));
-            }
-            None => coloured.push_str(&format!("{line}\n")),
-        }
-    }
-    bytes(coloured.as_bytes())
+    bytes(coloured(rows, Some(column).filter(|_| has_colours())).as_bytes())
 }
 
 /// Returns true if standard output is a terminal and `NO_COLOR` is not set.
@@ -117,18 +98,22 @@ fn widths(rows: &[Vec<String>]) -> Vec<usize> {
 
 /// Formats rows in aligned columns.
 pub(crate) fn aligned(rows: &[Vec<String>]) -> String {
+    coloured(rows, None)
+}
+
+/// Formats rows in aligned columns, with colours for the states in one of them.
+fn coloured(rows: &[Vec<String>], states: Option<usize>) -> String {
     let widths = widths(rows);
-    let mut text = String::new();
-    for row in rows {
-        let mut line = String::new();
-        for (cell, width) in row.iter().zip(&widths) {
-            line.push_str(cell);
-            line.extend(std::iter::repeat_n(' ', width + 2 - cell.chars().count()));
+    let cell = |(column, text): (usize, &String)| {
+        let gap = " ".repeat(widths[column] + 2 - text.chars().count());
+        match colour_of(text).filter(|_| states == Some(column)) {
+            Some(colour) => format!("\u{1b}[{colour}m{text}\u{1b}[0m{gap}"),
+            None => format!("{text}{gap}"),
         }
-        text.push_str(line.trim_end());
-        text.push('\n');
-    }
-    text
+    };
+    rows.iter()
+        .map(|row| format!("{}\n", row.iter().enumerate().map(cell).collect::<String>().trim_end()))
+        .collect()
 }
 
 /// Formats a duration with its two largest units.

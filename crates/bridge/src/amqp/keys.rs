@@ -5,12 +5,13 @@
 //! So each acknowledged message has had a job of its own, however many messages are equal.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use http_service::RandomKeyError;
 use lapin::message::Delivery;
 use lapin::types::{FieldTable, ShortString};
+use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 
 use crate::limits;
@@ -72,23 +73,18 @@ impl Drop for JobKey {
 impl ReturnedKeys {
     /// Takes the newest matching key, so an older key that is never redelivered does not block later ones.
     fn take(&self, fingerprint: Fingerprint) -> Option<String> {
-        let mut keys = self.keys();
+        let mut keys = self.keys.lock();
         keys.retain(|(_, _, since)| since.elapsed() < RETENTION);
         let index = keys.iter().rposition(|(other, _, _)| *other == fingerprint)?;
         keys.remove(index).map(|(_, key, _)| key)
     }
 
     fn put(&self, fingerprint: Fingerprint, key: String) {
-        let mut keys = self.keys();
+        let mut keys = self.keys.lock();
         if keys.len() >= limits::AMQP_RETURNED {
             keys.pop_front();
         }
         keys.push_back((fingerprint, key, Instant::now()));
-    }
-
-    fn keys(&self) -> MutexGuard<'_, VecDeque<(Fingerprint, String, Instant)>> {
-        // No code that can panic runs under this lock.
-        self.keys.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

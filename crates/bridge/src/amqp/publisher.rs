@@ -3,12 +3,13 @@
 //! there too. Each message under way has its own channel, because a refusal closes the channel.
 
 use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use lapin::options::{BasicPublishOptions, ConfirmSelectOptions};
 use lapin::types::ShortString;
 use lapin::{BasicProperties, Channel, Confirmation, Connection};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
@@ -85,7 +86,7 @@ impl Publisher {
         let queue = message.queue.clone();
         let sent = channel.basic_publish("".into(), queue, options, message.body, properties).await;
         let confirmed = sent.map_err(AmqpError::server)?.await.map_err(AmqpError::server)?;
-        self.idle().push(channel);
+        self.idle.lock().push(channel);
         match confirmed {
             Confirmation::Ack(None) | Confirmation::NotRequested => Ok(()),
             Confirmation::Ack(Some(_)) => {
@@ -101,24 +102,19 @@ impl Publisher {
         if let Some(connection) = current.as_ref().filter(|connection| connection.status().connected()) {
             return Ok(Arc::clone(connection));
         }
-        self.idle().clear();
+        self.idle.lock().clear();
         let opened = Arc::new(connect(&self.settings).await?);
         *current = Some(Arc::clone(&opened));
         Ok(opened)
     }
 
     async fn channel(&self, connection: &Connection) -> Result<Channel, AmqpError> {
-        let idle = self.idle().pop();
+        let idle = self.idle.lock().pop();
         if let Some(channel) = idle.filter(|channel| channel.status().connected()) {
             return Ok(channel);
         }
         let channel = connection.create_channel().await.map_err(AmqpError::server)?;
         channel.confirm_select(ConfirmSelectOptions::default()).await.map_err(AmqpError::server)?;
         Ok(channel)
-    }
-
-    fn idle(&self) -> std::sync::MutexGuard<'_, Vec<Channel>> {
-        // No code that can panic runs under this lock.
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -89,7 +89,7 @@ proptest! {
     ) {
         let zone: Zone = PRAGUE.parse().expect("a zone");
         if let Ok(slot) = parse_typed_time(&text, &zone, now_ms) {
-            prop_assert!(!zone.format_near(slot.at_ms, now_ms).is_empty());
+            prop_assert!(!zone.format(slot.at_ms).is_empty());
         }
     }
 }

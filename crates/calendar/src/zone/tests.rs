@@ -97,14 +97,10 @@ fn rules_without_a_name_get_one_that_is_right_all_year() {
 }
 
 #[test]
-fn moments_are_short_today_and_show_seconds_only_if_there_are_any() {
+fn moments_show_seconds_only_if_there_are_any() {
     let zone: Zone = "Europe/Prague".parse().expect("a zone");
     assert_eq!(zone.format(ms("2027-03-03T01:30:00Z")), "Wed 2027-03-03 02:30 +01:00");
     assert_eq!(zone.format(ms("2027-03-03T01:30:05Z")), "Wed 2027-03-03 02:30:05 +01:00");
-    let now_ms = ms("2027-10-30T22:30:00Z");
-    assert_eq!(zone.format_near(ms("2027-10-31T00:30:00Z"), now_ms), "02:30");
-    assert_eq!(zone.format_near(ms("2027-10-31T01:30:05Z"), now_ms), "02:30:05 +01:00");
-    assert_eq!(zone.format_near(ms("2027-10-31T23:30:00Z"), now_ms), "Mon 2027-11-01 00:30 +01:00");
 }
 
 proptest! {
