@@ -11,7 +11,7 @@
 //!   1 id              only `retry_of`
 //!   2 n extension…    anything else; an older program refuses it, because it would not run the job as requested
 //! ```
-//! A new extension is a row below, and needs a fixture. It is refused until the cluster's level
+//! A new extension is a row below, and needs a test of its bytes. It is refused until the cluster's level
 //! allows it ([`crate::level`]), because until then a node may run an older program.
 
 #[macro_use]
@@ -38,7 +38,8 @@ use crate::webhook::Webhook;
 use encoding::{Stored, Wire};
 
 // A row: the variant in the encoding, the field, its type, the level of the cluster that it needs ([`crate::level`]), whether jobs that
-// differ in it have different results ([`crate::cache`]), and its name in a submission if that is another one. New rows go last.
+// differ in it have different results ([`crate::cache`]), and its name in a submission if that is another one. New rows go last,
+// but before that of `next-level`.
 extensions! {
     /// The job that a user repeated by submitting this one.
     RetryOf retry_of: Option<JobId>, level 0, cached false;
