@@ -3,7 +3,6 @@
 //! While there is a leader with a majority, its roster says who is alive. Without one the roster is out of date, so this node asks the
 //! members itself over HTTP. It does that in the background too, so that `/metrics` never waits for another node.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;

@@ -2,7 +2,6 @@
 //!
 //! The client side and the JSON types are in [`membership`](node::membership).
 
-use std::sync::PoisonError;
 use std::time::Instant;
 
 use axum::body::Body;

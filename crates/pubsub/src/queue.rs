@@ -157,7 +157,7 @@ mod tests {
         assert_eq!(queue.put(String::new(), Arc::clone(&large)), Ok(()));
         assert_eq!(queue.put(String::new(), large), Err(PublishQueueFull));
         queue.take(1);
-        assert_eq!(queue.lock().bytes, 0);
+        assert_eq!(queue.state.lock().bytes, 0);
         queue.close();
         assert_eq!(queue.put("late".into(), "x".into()), Err(PublishQueueFull));
     }

@@ -66,7 +66,7 @@ fn messages_are_numbered_without_holes_and_a_repeated_key_is_one_message() {
     for k in 0..=KEYS {
         publish("4", Some(&k.to_string())).unwrap();
     }
-    assert!(state.lock().keys.known.len() <= KEYS && state.lock().keys.order.len() <= KEYS);
+    assert!(state.0.lock().keys.known.len() <= KEYS && state.0.lock().keys.order.len() <= KEYS);
 }
 
 #[test]
