@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use http_service::{Problem, ProblemKind};
-use protocol::submit::{CLIENT_FIELDS, CLIENT_FIELDS_LEVEL, FieldError};
+use protocol::level::CLIENT_FIELDS_LEVEL;
+use protocol::submit::{CLIENT_FIELDS, FieldError};
 use protocol::{Batch, JobSpec, Request, ScheduleOrder};
 
 use super::limits::APPLY_PATIENCE;

@@ -26,14 +26,13 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::cache::CacheRule;
+use crate::cache_rule::CacheRule;
+use crate::evaluation::Evaluation;
 use crate::ids::JobId;
-use crate::level::CORRECTION_LEVEL;
+use crate::level::{CLIENT_FIELDS_LEVEL, CORRECTION_LEVEL};
 use crate::parents::{Parent, ParentsVerdict};
-use crate::recodex::Evaluation;
 use crate::start_time::StartTime;
 use crate::states::{FailureReason, JobState};
-use crate::submit::CLIENT_FIELDS_LEVEL;
 use crate::webhook::Webhook;
 use encoding::{Stored, Wire};
 

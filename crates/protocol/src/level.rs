@@ -32,6 +32,9 @@ pub const LEVEL: u16 = if cfg!(feature = "next-level") { 3 } else { 2 };
 /// until the clocks have caught up.
 pub const CORRECTION_LEVEL: u16 = 2;
 
+/// From this level on, jobs can have the fields that programs add by themselves ([`crate::submit::CLIENT_FIELDS`]).
+pub const CLIENT_FIELDS_LEVEL: u16 = 2;
+
 /// The data or the cluster has a higher level than a program knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(

@@ -31,7 +31,7 @@ mod tests;
 mod webhooks;
 
 pub use batch::parse_batch;
-pub use client_fields::{CLIENT_FIELDS, CLIENT_FIELDS_LEVEL, ClientFields, remove_client_fields};
+pub use client_fields::{CLIENT_FIELDS, ClientFields, remove_client_fields};
 pub use fields::{field_names, fields_of};
 pub use files::is_file_name;
 pub use final_job::{check_batch_name, parse_final};

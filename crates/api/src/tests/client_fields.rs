@@ -1,7 +1,7 @@
 //! Fields that programs add by themselves: who submits a job, and from which environment.
 
 use axum::body::Body;
-use protocol::submit::CLIENT_FIELDS_LEVEL;
+use protocol::level::CLIENT_FIELDS_LEVEL;
 use protocol::{FailureReason, Outcome};
 use serde_json::{Value, json};
 

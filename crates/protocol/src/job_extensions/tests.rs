@@ -1,7 +1,7 @@
 //! Encoding of the fields.
 
 use super::*;
-use crate::cache::EarlierResult;
+use crate::cache_rule::EarlierResult;
 use crate::codec;
 use crate::outcome::Outcome;
 use crate::parents::WantedEnd;

@@ -6,7 +6,7 @@ use alloc::string::ToString;
 use serde_json::Value;
 
 use super::reader::FieldReader;
-use crate::cache::CacheRule;
+use crate::cache_rule::CacheRule;
 use crate::job::JobSpec;
 use crate::limits::{CACHE_AGE_MS, DURATION_MS};
 use crate::text_values::parse_ms;

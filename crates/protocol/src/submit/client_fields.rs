@@ -18,9 +18,6 @@ use crate::limits::{HEADERS_BYTES, JOB_LIST};
 /// The names of these fields.
 pub const CLIENT_FIELDS: [&str; 4] = ["user", "client_env", "home", "whole_output"];
 
-/// The level of the cluster from which on jobs can have them ([`crate::level`]).
-pub const CLIENT_FIELDS_LEVEL: u16 = 2;
-
 /// The value of `home` for the home folder of the node's user.
 pub(super) const NODE_HOME: &str = "node";
 
