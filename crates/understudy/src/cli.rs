@@ -33,7 +33,8 @@ impl Cli {
         let command = Self::for_help();
         let words = cache::join_age(&command, std::env::args_os());
         let matches = command.try_get_matches_from(words).unwrap_or_else(|error| {
-            let typed: Vec<String> = std::env::args().skip(1).collect();
+            let typed: Vec<String> =
+                std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
             if let Some(hint) = command_hint(&error, &typed) {
                 // clap selects the right stream: standard output for help and versions, standard error for errors.
                 let _ = error.print();
