@@ -250,12 +250,6 @@ impl Consensus {
         batch
     }
 
-    /// The current term, as in [`Consensus::status`]. Cheaper, for callers that need it with every message.
-    #[must_use]
-    pub fn term(&self) -> u64 {
-        self.raw.raft.term
-    }
-
     /// The current state.
     pub fn status(&self) -> Status {
         let raft = &self.raw.raft;

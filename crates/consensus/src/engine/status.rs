@@ -3,6 +3,12 @@
 use super::Consensus;
 
 impl Consensus {
+    /// The current term, as in [`Consensus::status`]. Cheaper, for callers that need it with every message.
+    #[must_use]
+    pub fn term(&self) -> u64 {
+        self.raw.raft.term
+    }
+
     /// Number of entries in this node's log that are not known to be committed.
     #[must_use]
     pub fn uncommitted(&self) -> u64 {
