@@ -21,7 +21,6 @@ mod feasibility;
 mod key_limiter;
 mod level;
 mod membership;
-#[cfg(feature = "mutants")]
 mod mutants;
 pub mod placement;
 pub(crate) mod queue;
@@ -40,7 +39,7 @@ use alloc::vec::Vec;
 use protocol::limits::{ENTRY_COMMANDS, LIVENESS_MS};
 use protocol::{
     AttemptRef, Boot, ClusterChange, Command, CommandBatch, IfUnsatisfiable, JobId, JobSpec, Load, LossCause,
-    Member, NodeId, NodeLoad, OwedCall, ToNode,
+    Member, Mutant, NodeId, NodeLoad, OwedCall, ToNode,
 };
 
 use crate::ledger::Ledger;
@@ -56,9 +55,6 @@ use queue::JobQueue;
 use roster::{BusySlot, RosterNode};
 use settings::MasterSettings;
 use voters::VoterPlanner;
-
-#[cfg(feature = "mutants")]
-pub use mutants::Mutant;
 
 /// An output of the leader, for its driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -236,7 +232,6 @@ impl Master {
             }
         }
         for id in ledger.queued().chain(ledger.scheduled()).chain(ledger.blocked()) {
-            #[cfg(feature = "mutants")]
             if master.breaks(Mutant::ForgetsDelayed) && ledger.waits_for_start(id) {
                 continue;
             }
@@ -275,7 +270,6 @@ impl Master {
         self.propose_announcement(ledger);
         self.propose_due(ledger);
         self.release_held_back();
-        #[cfg(feature = "mutants")]
         self.requeue_too_early(ledger);
         self.propose_forget(ledger);
         self.advance_calls(ledger);
@@ -418,7 +412,6 @@ impl Master {
         let known_boot = peer.map_or(Boot(0), |peer| peer.boot);
         let boot = ledger.member(node).map_or(known_boot, |member| member.boot.max(known_boot));
         for (attempt, assigned_to) in ledger.attempts_on(node) {
-            #[cfg(feature = "mutants")]
             let boot = if self.breaks(Mutant::ForgetsRestarts) { assigned_to } else { boot };
             let cause = match (assigned_to < boot, is_lost) {
                 (true, _) => LossCause::Restarted,

@@ -14,7 +14,6 @@ pub(crate) mod key_usage;
 mod leaders;
 mod lookup;
 mod members;
-#[cfg(feature = "mutants")]
 mod mutants;
 pub(crate) mod recodex;
 pub(crate) mod retention;
@@ -32,7 +31,7 @@ use alloc::vec::Vec;
 use protocol::level::CORRECTION_LEVEL;
 use protocol::{
     Answer, AttemptRef, AttemptState, Boot, ClusterId, Fact, ForwardId, Job, JobId, JobSpec, JobState,
-    Member, NodeId, Outcome, Revision,
+    Member, Mutant, NodeId, Outcome, Revision,
 };
 
 use crate::limits::{CORRECTION_MS, LedgerLimits};
@@ -59,8 +58,7 @@ pub(crate) const LEVELS: usize = 10;
 #[derive(Clone, Debug, Default)]
 pub struct Ledger {
     pub(crate) limits: LedgerLimits,
-    #[cfg(feature = "mutants")]
-    pub(crate) mutant: Option<LedgerMutant>,
+    pub(crate) mutant: Option<Mutant>,
     pub(crate) jobs: ShardedMap<JobId, StoredJob>,
     pub(crate) specs: SpecInterner,
     pub(crate) order: AcceptanceOrder,
@@ -109,36 +107,6 @@ pub(crate) struct Totals {
     pub(crate) ended_bytes: u64,
 }
 
-/// A rule that is broken on purpose, to show that the invariant checks find the fault.
-#[cfg(feature = "mutants")]
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LedgerMutant {
-    /// A later success overwrites the result of an ended job.
-    SecondResult,
-    /// An ended job can be cancelled.
-    CancelsEnded,
-    /// A late failure of a lost attempt counts as a failure of the current one.
-    LateFailureCounts,
-    /// The attempt after a lost one reuses its number.
-    SameAttemptNumber,
-    /// An idempotency key is known only at the gateway that received it first.
-    KeyPerGateway,
-    /// Some facts are not reported. Facts of acceptance always are: another check finds missing ones.
-    SkipsFacts,
-    /// An at-most-once job gets another attempt after its first one was lost.
-    OnceMore,
-    /// A front end is notified of a job's end again when a late result arrives.
-    TellsTwice,
-    /// A blocked job starts before its parents have ended.
-    StartsBlocked,
-    /// How a job ended is forgotten when it leaves the ledger, although others wait for it.
-    ForgetsAwaited,
-    /// A span of a schedule's time is settled again.
-    FiresAgain,
-    /// The retry of a job counts for its batch as one more item.
-    CountsRetries,
-}
-
 /// A consequence of an applied entry. Answers, dispatches and events are made only from effects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
@@ -177,11 +145,10 @@ impl Ledger {
         Self::new().replace_limits(limits)
     }
 
-    /// Creates a ledger with a broken rule.
-    #[cfg(feature = "mutants")]
+    /// Creates an empty ledger with a rule to break.
     #[must_use]
-    pub fn with_mutant(mutant: LedgerMutant) -> Self {
-        Self { mutant: Some(mutant), ..Self::new() }
+    pub fn with_mutant(mutant: Option<Mutant>) -> Self {
+        Self { mutant, ..Self::new() }
     }
 
     /// Returns this ledger with other limits. All nodes of a cluster need the same limits from the first entry on.
@@ -350,16 +317,12 @@ impl Ledger {
     }
 
     /// Returns true if this rule is broken on purpose.
-    #[cfg(feature = "mutants")]
-    pub(crate) fn breaks(&self, rule: LedgerMutant) -> bool {
-        self.mutant == Some(rule)
+    pub(crate) fn breaks(&self, rule: Mutant) -> bool {
+        rule.is(self.mutant)
     }
 
     pub(crate) fn is_mutant(&self) -> bool {
-        #[cfg(feature = "mutants")]
-        return self.mutant.is_some();
-        #[cfg(not(feature = "mutants"))]
-        false
+        self.mutant.is_some_and(|rule| self.breaks(rule))
     }
 }
 

@@ -27,8 +27,6 @@ pub mod leader;
 pub mod ledger;
 pub mod limits;
 
-#[cfg(feature = "mutants")]
-pub use leader::Mutant;
 pub use leader::disk_shortage::{DiskThresholds, Shortage};
 pub use leader::due_slots::SlotFunctions;
 pub use leader::placement::{
@@ -38,8 +36,6 @@ pub use leader::retention::Retention;
 pub use leader::settings::MasterSettings;
 pub use leader::voters::Configuration;
 pub use leader::{Action, Master};
-#[cfg(feature = "mutants")]
-pub use ledger::LedgerMutant;
 pub use ledger::recodex::RecodexCounts;
 pub use ledger::retention::RetentionFloor;
 pub use ledger::snapshot::{BadSnapshot, LedgerBuilder};

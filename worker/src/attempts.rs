@@ -24,8 +24,8 @@ use alloc::vec::Vec;
 use protocol::limits::{PROGRESS_SHOWN, REPORT_MS, RESEND_MS};
 use protocol::recodex::CLASS;
 use protocol::{
-    AttemptEnd, AttemptRef, Dispatch, ExpectedAttempts, LAB_HEADER, LedgerCheckpoint, Load, LossCause, Offer,
-    Outcome, Progress, ToMaster, ToNode, WorkerReport,
+    AttemptEnd, AttemptRef, Dispatch, ExpectedAttempts, LAB_HEADER, LedgerCheckpoint, Load, LossCause,
+    Mutant, Offer, Outcome, Progress, ToMaster, ToNode, WorkerReport,
 };
 
 use crate::attached::{AttachedWorkers, WorkerId};
@@ -113,18 +113,7 @@ pub struct Worker {
     echo: u64,
     since_report_ms: u64,
     outputs: Vec<Action>,
-    #[cfg(feature = "mutants")]
     mutant: Option<Mutant>,
-}
-
-/// A rule that is broken on purpose, to show that the invariant checks find the fault.
-#[cfg(feature = "mutants")]
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mutant {
-    /// Stops running attempts when the leader changes.
-    EndsWithLead,
-    /// Reports the result of one of two running attempts as the other's.
-    SwapsResults,
 }
 
 impl Worker {
@@ -135,7 +124,6 @@ impl Worker {
     }
 
     /// Sets a rule to break.
-    #[cfg(feature = "mutants")]
     #[must_use]
     pub fn with_mutant(self, mutant: Option<Mutant>) -> Self {
         Self { mutant, ..self }
@@ -148,8 +136,7 @@ impl Worker {
         self.last_report = 0;
         self.echo = 0;
         self.returned.values_mut().for_each(|returned| returned.report_before = 0);
-        #[cfg(feature = "mutants")]
-        if self.mutant == Some(Mutant::EndsWithLead) {
+        if Mutant::EndsWithLead.is(self.mutant) {
             self.outputs.extend(self.held.keys().map(|attempt| Action::Kill(*attempt)));
         }
         if has_leader {
@@ -182,9 +169,8 @@ impl Worker {
             self.report();
             return;
         }
-        #[cfg(feature = "mutants")]
         let attempt = match self.held.first_entry() {
-            Some(other) if self.mutant == Some(Mutant::SwapsResults) => other.remove_entry().0,
+            Some(other) if Mutant::SwapsResults.is(self.mutant) => other.remove_entry().0,
             _ => attempt,
         };
         self.keep_result(attempt, outcome);

@@ -13,7 +13,7 @@ use protocol::limits::{
     OPEN_FORWARD_BYTES, OPEN_FORWARDS, RECODEX_MESSAGE_BYTES, RESEND_MS, WRITE_TIMEOUT_MS,
 };
 use protocol::recodex::RecodexCommand;
-use protocol::{Answer, Forward, JobId, NodeId, Refusal, Request, ToMaster};
+use protocol::{Answer, Forward, JobId, Mutant, NodeId, Refusal, Request, ToMaster};
 
 /// The outcome of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,8 +77,7 @@ pub struct Gateway {
     last_number: u64,
     leader: Option<NodeId>,
     outputs: Vec<GatewayAction>,
-    #[cfg(feature = "mutants")]
-    floor_too_high: bool,
+    mutant: Option<Mutant>,
 }
 
 impl Gateway {
@@ -88,11 +87,10 @@ impl Gateway {
         Self::default()
     }
 
-    /// Creates a gateway with a broken rule: it reports a lowest open number while lower ones are open.
-    #[cfg(feature = "mutants")]
+    /// Sets a rule to break.
     #[must_use]
-    pub fn with_floor_too_high(self, floor_too_high: bool) -> Self {
-        Self { floor_too_high, ..self }
+    pub fn with_mutant(self, mutant: Option<Mutant>) -> Self {
+        Self { mutant, ..self }
     }
 
     /// Accepts a request and sends it if there is a leader. The outcome is reported with `request_id`.
@@ -202,8 +200,7 @@ impl Gateway {
 
     fn send(&mut self, number: u64) {
         let floor = self.open.keys().next().copied().unwrap_or(number);
-        #[cfg(feature = "mutants")]
-        let floor = if self.floor_too_high { self.last_number } else { floor };
+        let floor = if Mutant::FloorTooHigh.is(self.mutant) { self.last_number } else { floor };
         let current = self.leader;
         let Some(open) = self.open.get_mut(&number) else { return };
         let Some(leader) = current else {

@@ -25,7 +25,5 @@ mod gateway;
 mod waiting;
 
 pub use attached::{AnswerTimeouts, ClaimedJob, WorkerId};
-#[cfg(feature = "mutants")]
-pub use attempts::Mutant;
 pub use attempts::{Action, AttachedAction, MissingResources, Worker};
 pub use gateway::{Gateway, GatewayAction, GatewayFull, RequestOutcome};

@@ -14,8 +14,7 @@ pub struct Config {
     /// A follower starts an election after `election_ticks` to `2 * election_ticks - 1` ticks of silence. More than
     /// `heartbeat_ticks`.
     pub election_ticks: usize,
-    /// A deliberate fault (simulator only). Without the feature `mutants` the type has no value, so this is `None`.
-    /// The field always exists, so that the same literal compiles with any features.
+    /// A deliberate fault (simulator only). Without the feature `mutants` it has no effect.
     pub mutant: Option<Mutant>,
 }
 
@@ -23,13 +22,10 @@ pub struct Config {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutant {
     /// Messages that promise durable state are sent before that state is on disk.
-    #[cfg(feature = "mutants")]
     MessagesBeforeSync,
     /// A voter votes for every candidate of a term.
-    #[cfg(feature = "mutants")]
     VotesTwice,
     /// `Leading` is reported at the election, not with the first applied entry of the own term.
-    #[cfg(feature = "mutants")]
     LeadBeforeOwnEntry,
 }
 

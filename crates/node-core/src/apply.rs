@@ -5,12 +5,11 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use consensus::{PeerId, ReadyAction, Refused};
 use master::{Effect, Master};
-use protocol::{Command, CommandBatch, Fact, FactKind, NodeId, codec};
+use protocol::{Command, CommandBatch, Fact, FactKind, Mutant, NodeId, codec};
 
 use crate::Output;
 use crate::core::NodeCore;
 use crate::leadership::LEADERSHIP_CHECK_ID;
-use crate::mutant::Mutant;
 use crate::payloads::SharedPayloads;
 
 /// A member counts as caught up when its log lacks at most this many entries.
@@ -70,11 +69,8 @@ impl NodeCore {
     /// Creates the `Master` when this node becomes the leader. Its state comes only from the ledger and the workers'
     /// reports; nothing survives from earlier terms.
     fn become_master(&mut self, term: u64) {
-        let settings = master::MasterSettings {
-            #[cfg(feature = "mutants")]
-            mutant: Mutant::of_master(self.settings.mutant),
-            ..self.settings.master.clone()
-        };
+        let settings =
+            master::MasterSettings { mutant: self.settings.mutant, ..self.settings.master.clone() };
         let mut master = Master::take_over(settings, &self.ledger, term);
         master.set_overloaded(self.overloaded);
         master.pause_assignments(self.disk_hangs.is_some());
@@ -112,7 +108,8 @@ impl NodeCore {
             self.batch_target.on_answered(awaited_commands(&entry), master.waiting_commands());
         }
         let before = (self.ledger.applied(), self.ledger.digest());
-        let entry = Mutant::entry(self.settings.mutant, entry, self.wall_ms);
+        let wall_ms = if Mutant::OwnWallTime.is(self.settings.mutant) { self.wall_ms } else { entry.wall_ms };
+        let entry = CommandBatch { wall_ms, ..entry };
         let effects = self.ledger.apply(committed.index, &entry);
         let passed = self.digests.applied(before, committed.index, self.ledger.digest());
         let me = self.me();

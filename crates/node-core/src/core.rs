@@ -6,14 +6,13 @@ use bytes::Bytes;
 use consensus::{Config, Consensus, InitialState, PeerId, SnapshotMeta};
 use master::{Ledger, Master};
 use protocol::limits::{LIVENESS_MS, REJOIN_MS};
-use protocol::{CommandBatch, Envelope, NodeId, NodeLoad, ToMaster, ToNode};
+use protocol::{CommandBatch, Envelope, Mutant, NodeId, NodeLoad, ToMaster, ToNode};
 use worker::{Gateway, Worker};
 
 use crate::attached::PendingReassignments;
 use crate::batching::BatchTarget;
 use crate::digests::LedgerDigests;
 use crate::leadership::{LEADERSHIP_CHECK_ID, LeaveState};
-use crate::mutant::Mutant;
 use crate::payloads::SharedPayloads;
 use crate::requests::PendingReads;
 use crate::{CoreSettings, Input, Output, SessionOrder};
@@ -119,10 +118,10 @@ impl NodeCore {
             seed: settings.seed,
             heartbeat_ticks: settings.heartbeat_ticks,
             election_ticks: settings.election_ticks,
-            mutant: Mutant::of_consensus(settings.mutant),
+            mutant: settings.mutant.and_then(consensus_mutant),
         };
         let (base, ledger) = snapshot.unwrap_or_else(|| {
-            (SnapshotMeta::initial(PeerId(settings.founder.0)), crate::empty_ledger(settings.mutant))
+            (SnapshotMeta::initial(PeerId(settings.founder.0)), Ledger::with_mutant(settings.mutant))
         });
         let restored = InitialState { base, hard, entries };
         let salt = mix(settings.member.id.0 ^ mix(settings.member.boot.0));
@@ -131,13 +130,14 @@ impl NodeCore {
             ledger: ledger.replace_limits(settings.ledger_limits),
             fetched: None,
             master: None,
-            worker: Mutant::worker(settings.mutant, Worker::new(settings.offer.clone()))
+            worker: Worker::new(settings.offer.clone())
+                .with_mutant(settings.mutant)
                 .with_answer_timeouts(settings.answer_timeouts.clone())
                 .with_recodex_workers(
                     settings.recodex_timeout_ms,
                     settings.master.policy == master::Policy::Multi,
                 ),
-            gateway: Mutant::gateway(settings.mutant),
+            gateway: Gateway::new().with_mutant(settings.mutant),
             reads: PendingReads::new(salt),
             following: None,
             // Session numbers of earlier runs are never used again, so their messages are not mistaken for new ones.
@@ -413,4 +413,14 @@ pub(crate) fn mix(number: u64) -> u64 {
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     z ^ (z >> 31)
+}
+
+/// The same rule in `consensus`, which does not know `protocol`.
+fn consensus_mutant(mutant: Mutant) -> Option<consensus::Mutant> {
+    match mutant {
+        Mutant::MessagesBeforeSync => Some(consensus::Mutant::MessagesBeforeSync),
+        Mutant::VotesTwice => Some(consensus::Mutant::VotesTwice),
+        Mutant::LeadBeforeOwnEntry => Some(consensus::Mutant::LeadBeforeOwnEntry),
+        _ => None,
+    }
 }

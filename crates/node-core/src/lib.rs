@@ -27,7 +27,6 @@ mod core;
 mod digests;
 mod leadership;
 mod messages;
-mod mutant;
 mod payloads;
 mod requests;
 mod snapshots;
@@ -36,7 +35,7 @@ mod tests;
 
 pub use attached::AttachedEvent;
 pub use core::NodeCore;
-pub use mutant::Mutant;
+pub use protocol::Mutant;
 
 use std::sync::Arc;
 
@@ -300,12 +299,6 @@ pub struct LeaderAddress {
     pub address: Option<String>,
     /// The session that all messages name.
     pub session: u64,
-}
-
-/// The ledger before the first entry.
-#[must_use]
-pub fn empty_ledger(mutant: Option<Mutant>) -> Ledger {
-    Mutant::ledger(mutant)
 }
 
 /// Boot number and session number: sessions of a node are ordered by them.

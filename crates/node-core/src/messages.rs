@@ -1,9 +1,8 @@
 //! Messages of the broker link: which ones are accepted, and in which session answers are sent.
 
-use protocol::{Answer, Envelope, Forward, NodeId, Refusal, ToMaster, ToNode};
+use protocol::{Answer, Envelope, Forward, Mutant, NodeId, Refusal, ToMaster, ToNode};
 
 use crate::core::{LeaderSession, LocalMessage, NodeCore};
-use crate::mutant::Mutant;
 use crate::{LeaderAddress, Output};
 
 impl NodeCore {
@@ -98,7 +97,7 @@ impl NodeCore {
     fn acknowledge_early(&mut self, envelope: &Envelope<ToMaster>) {
         if let ToMaster::Forward(Forward { number, request: protocol::Request::Submit { job, .. }, .. }) =
             &envelope.body
-            && Mutant::acks_early(self.settings.mutant)
+            && Mutant::AckBeforeMajority.is(self.settings.mutant)
         {
             let answer = Answer::Accepted { job: *job, replayed: false };
             let body = ToNode::Forwarded { number: *number, answer };
@@ -125,9 +124,11 @@ impl NodeCore {
 
     /// Handles a message from the leader. Messages of another leader, session or term are ignored.
     pub(crate) fn on_message_from_leader(&mut self, envelope: Envelope<ToNode>) {
-        let received = LeaderSession { node: envelope.from, term: envelope.term, session: envelope.session };
-        let is_current = |ours: LeaderSession| Mutant::accepts(self.settings.mutant, ours, received);
-        if self.following.map(is_current) != Some(true) {
+        let session = match self.following {
+            Some(ours) if Mutant::EarlierSessionHeard.is(self.settings.mutant) => ours.session,
+            _ => envelope.session,
+        };
+        if self.following != Some(LeaderSession { node: envelope.from, term: envelope.term, session }) {
             return;
         }
         match envelope.body {

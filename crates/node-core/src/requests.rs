@@ -6,12 +6,11 @@
 use std::collections::BTreeMap;
 
 use protocol::limits::WRITE_TIMEOUT_MS;
-use protocol::{Answer, JobId, Refusal, Request, ToMaster};
+use protocol::{Answer, JobId, Mutant, Refusal, Request, ToMaster};
 use worker::{Action as WorkerAction, GatewayAction, RequestOutcome};
 
 use crate::Output;
 use crate::core::NodeCore;
-use crate::mutant::Mutant;
 
 /// The request id of this node's own join request; those of users start at 1.
 const JOIN_REQUEST_ID: u64 = 0;
@@ -30,7 +29,7 @@ impl NodeCore {
     }
 
     pub(crate) fn read(&mut self, request_id: u64) {
-        if Mutant::reads_at_once(self.settings.mutant) {
+        if Mutant::ReadWithoutIndex.is(self.settings.mutant) {
             self.outputs.push(Output::ReadReady { request_id });
             return;
         }

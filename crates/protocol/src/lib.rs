@@ -33,6 +33,7 @@ pub mod level;
 pub mod limits;
 pub mod member;
 pub mod message;
+mod mutant;
 mod outcome;
 pub mod parents;
 mod plain_text;
@@ -65,6 +66,7 @@ pub use message::{
     Dispatch, Envelope, ExpectedAttempts, Forward, LedgerCheckpoint, ResultVerdict, ToMaster, ToNode,
     WorkerReport,
 };
+pub use mutant::Mutant;
 pub use outcome::Outcome;
 pub use parents::{Parent, ParentsVerdict, WantedEnd};
 pub use plain_text::plain_text;

@@ -350,7 +350,7 @@ fn read(
         _ => {}
     }
     #[cfg(not(feature = "mutants"))]
-    let None = mutant;
+    let _ = mutant;
     match durable {
         Some(durable) => recover_until(Some(owner), base, files, durable),
         None => recover_after(Some(owner), base, files),

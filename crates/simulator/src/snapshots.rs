@@ -39,7 +39,7 @@ impl SnapshotFile {
     /// Restores the ledger from the snapshot, like a starting or fetching node.
     pub(crate) fn ledger(&self, mutant: Option<node_core::Mutant>) -> Result<Ledger, String> {
         let (mut decoder, mut builder) =
-            (SnapshotDecoder::new(), LedgerBuilder::new(node_core::empty_ledger(mutant)));
+            (SnapshotDecoder::new(), LedgerBuilder::new(Ledger::with_mutant(mutant)));
         decoder.feed(&self.bytes);
         while let Some(section) = decoder.take().map_err(|error| error.to_string())? {
             match section {

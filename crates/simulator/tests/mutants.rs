@@ -103,7 +103,7 @@ fn each_broken_rule_is_found_by_the_promise_meant_for_it() {
 #[test]
 fn each_of_them_has_its_line_here() {
     let listed: BTreeSet<Mutant> = EXPECTED.iter().map(|(mutant, _)| *mutant).collect();
-    assert_eq!(listed, BTreeSet::from(Mutant::ALL));
+    assert_eq!(listed, Mutant::ALL.iter().copied().collect());
 }
 
 #[test]

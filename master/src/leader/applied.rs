@@ -9,7 +9,7 @@ use crate::leader::{Master, RequestOrigin};
 use crate::ledger::stored_job::StoredJob;
 use crate::ledger::{Effect, Ledger, is_recorded};
 use protocol::{
-    Answer, AttemptRef, Fact, FactKind, IfUnsatisfiable, Job, JobId, JobState, NodeId, Refusal,
+    Answer, AttemptRef, Fact, FactKind, IfUnsatisfiable, Job, JobId, JobState, Mutant, NodeId, Refusal,
     ResultVerdict, ToNode,
 };
 
@@ -130,8 +130,7 @@ impl Master {
         let planned = peer.slots().get(&attempt).and_then(BusySlot::pool_number);
         let pool = planned.or_else(|| peer.choose_pool(spec?));
         peer.occupy(attempt, BusySlot::new(spec, false, peer.last_answer, self.now_ms).with_pool(pool));
-        #[cfg(feature = "mutants")]
-        if self.settings.mutant == Some(crate::leader::Mutant::OverCapacity) {
+        if Mutant::OverCapacity.is(self.settings.mutant) {
             peer.free(attempt);
         }
         self.dispatch(ledger, node, attempt);
@@ -210,9 +209,7 @@ impl Master {
             self.send(node, ToNode::Settled { attempt, verdict });
         }
         let state = ledger.state(id);
-        #[cfg(feature = "mutants")]
-        if self.breaks(crate::leader::Mutant::SlotFreedByJobsEnd) && state.is_some_and(JobState::is_terminal)
-        {
+        if self.breaks(Mutant::SlotFreedByJobsEnd) && state.is_some_and(JobState::is_terminal) {
             let all = AttemptRef { job: id, attempt: 0 }..=AttemptRef { job: id, attempt: u32::MAX };
             for peer in self.peers.values_mut() {
                 let slots: Vec<AttemptRef> = peer.slots().range(all.clone()).map(|(held, _)| *held).collect();

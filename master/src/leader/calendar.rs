@@ -6,8 +6,8 @@
 
 use alloc::vec::Vec;
 
-use protocol::Command;
 use protocol::limits::REPORT_MS;
+use protocol::{Command, Mutant};
 
 use crate::leader::Master;
 use crate::leader::roster::RosterNode;
@@ -76,8 +76,7 @@ impl Master {
 
     /// The median of the live voters' offsets from cluster time, once a majority of the voters has reported.
     fn median_offset_ms(&self) -> Option<i64> {
-        #[cfg(feature = "mutants")]
-        if self.breaks(crate::leader::Mutant::OwnClock) {
+        if self.breaks(Mutant::OwnClock) {
             return self.peers.get(&self.settings.me)?.clock_offset_ms;
         }
         let offsets = self.voters_offsets_ms();

@@ -6,7 +6,7 @@
 use alloc::vec::Vec;
 
 use protocol::limits::{CALL_AGE_MS, SETTLED_CALLS};
-use protocol::{CallLoss, Command};
+use protocol::{CallLoss, Command, Mutant};
 
 use crate::leader::{Action, Master};
 use crate::ledger::Ledger;
@@ -40,8 +40,7 @@ impl Master {
         self.calls.lost.extend(old.into_iter().map(|number| (number, CallLoss::Late)));
         for call in ledger.owed_calls(self.calls.handed_over.max(self.calls.expired)).take(CALLS_IN_TICK) {
             self.calls.handed_over = call.number;
-            #[cfg(feature = "mutants")]
-            if self.breaks(crate::leader::Mutant::DeliveredUnsent) {
+            if self.breaks(Mutant::DeliveredUnsent) {
                 self.calls.delivered.push(call.number);
             }
             self.outputs.push(Action::Call(call.clone()));

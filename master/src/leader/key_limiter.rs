@@ -12,7 +12,7 @@ use crate::leader::Master;
 use crate::leader::slot_usage::decrement;
 use crate::ledger::Ledger;
 use crate::ledger::key_usage::LimitReached;
-use protocol::{JobId, JobSpec, KeyLimits};
+use protocol::{JobId, JobSpec, KeyLimits, Mutant};
 
 /// `Assign` commands in flight of jobs with key limits, and the times at which held back jobs are checked again.
 #[derive(Clone, Debug, Default)]
@@ -60,8 +60,7 @@ impl KeyLimiter {
 impl Master {
     /// The limit that keeps jobs with these limits from starting now, or `None`.
     fn limit_reached(&self, ledger: &Ledger, limits: &KeyLimits) -> Option<LimitReached> {
-        #[cfg(feature = "mutants")]
-        if self.breaks(crate::leader::Mutant::IgnoresShares) {
+        if self.breaks(Mutant::IgnoresShares) {
             return None;
         }
         let committed =

@@ -6,7 +6,7 @@
 use alloc::format;
 use alloc::vec::Vec;
 
-use protocol::{ClusterChange, Command, Member, NodeId, NodeLoad, Refusal};
+use protocol::{ClusterChange, Command, Member, Mutant, NodeId, NodeLoad, Refusal};
 
 use crate::leader::{Action, Master};
 use crate::ledger::Ledger;
@@ -39,9 +39,7 @@ impl Master {
         let members = members.filter(|node| ledger.member(node.id).is_some());
         let known = |node: &NodeLoad| node.level.filter(|_| node.alive).unwrap_or(0);
         let lowest = members.clone().map(known).min().unwrap_or(0);
-        #[cfg(feature = "mutants")]
-        let lowest =
-            if self.breaks(crate::leader::Mutant::LevelTooEarly) { self.settings.level } else { lowest };
+        let lowest = if self.breaks(Mutant::LevelTooEarly) { self.settings.level } else { lowest };
         let outdated = protocol::outdated_nodes(members, ledger.level());
         self.propose_level(ledger, lowest);
         if outdated != self.level.outdated {

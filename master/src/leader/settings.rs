@@ -1,6 +1,6 @@
 //! Settings of the leader.
 
-use protocol::NodeId;
+use protocol::{Mutant, NodeId};
 
 use crate::leader::disk_shortage::DiskThresholds;
 use crate::leader::due_slots::SlotFunctions;
@@ -42,8 +42,7 @@ pub struct MasterSettings {
     /// Test hook: suppresses all dispatches.
     pub hold_dispatch: bool,
     /// A rule that is broken on purpose.
-    #[cfg(feature = "mutants")]
-    pub mutant: Option<crate::leader::Mutant>,
+    pub mutant: Option<Mutant>,
 }
 
 impl MasterSettings {
@@ -65,7 +64,6 @@ impl MasterSettings {
             retention: Retention::default(),
             entry_full_bytes: crate::limits::ENTRY_FULL_BYTES,
             hold_dispatch: false,
-            #[cfg(feature = "mutants")]
             mutant: None,
         }
     }

@@ -22,8 +22,8 @@ use crate::ledger::idempotency::KeyRecord;
 use crate::ledger::{Effect, Ledger, is_recorded};
 use protocol::{
     Answer, Attempt, AttemptDetails, AttemptEnd, AttemptRef, AttemptState, Boot, Command, CommandBatch, Fact,
-    FactKind, FailureReason, ForwardId, Job, JobId, JobState, LossCause, NodeId, Outcome, PlacementReason,
-    Refusal, Revision,
+    FactKind, FailureReason, ForwardId, Job, JobId, JobState, LossCause, Mutant, NodeId, Outcome,
+    PlacementReason, Refusal, Revision,
 };
 use retry::{RetryRules, counts, pause_after_failure};
 
@@ -119,10 +119,7 @@ impl EntryApplier<'_> {
         self.n += 1;
         self.ledger.digest.add(&*fact);
         self.ledger.facts.push(Arc::clone(&fact), self.ledger.limits.facts);
-        #[cfg(feature = "mutants")]
-        if self.ledger.breaks(crate::ledger::LedgerMutant::SkipsFacts)
-            && crate::ledger::facts::is_to_be_skipped(&fact)
-        {
+        if self.ledger.breaks(Mutant::SkipsFacts) && crate::ledger::facts::is_to_be_skipped(&fact) {
             return;
         }
         self.effects.push(Effect::Fact(fact));
@@ -192,15 +189,13 @@ impl EntryApplier<'_> {
         job: JobId,
         key: Option<&Arc<str>>,
         fingerprint: &[u8; 32],
-        #[cfg_attr(not(feature = "mutants"), expect(unused_variables, reason = "a mutant reads it"))] gateway: NodeId,
+        gateway: NodeId,
     ) -> Option<Answer> {
         if self.ledger.holds(job) {
             return Some(Answer::Accepted { job, replayed: false });
         }
         let known = self.ledger.keys.get(key?)?;
-        #[cfg(feature = "mutants")]
-        if self.ledger.breaks(crate::ledger::LedgerMutant::KeyPerGateway)
-            && !self.ledger.gateways.acknowledged(gateway, known.job)
+        if self.ledger.breaks(Mutant::KeyPerGateway) && !self.ledger.gateways.acknowledged(gateway, known.job)
         {
             return None;
         }
@@ -256,7 +251,6 @@ impl EntryApplier<'_> {
         (node, boot): (NodeId, Boot),
         placement: Option<PlacementReason>,
     ) -> Option<()> {
-        #[cfg(feature = "mutants")]
         let number = self.reuse_number(id, number);
         let state = self.ledger.state(id)?;
         let attempts = self.changed_job(id).map_or(0, |job| job.attempts.len());
@@ -309,8 +303,7 @@ impl EntryApplier<'_> {
         let job = self.changed_job(id)?;
         let index = (number as usize).checked_sub(1)?;
         let attempt = job.attempts.get(index).filter(|a| a.node == node)?;
-        #[cfg(feature = "mutants")]
-        if self.ledger.breaks(crate::ledger::LedgerMutant::SecondResult)
+        if self.ledger.breaks(Mutant::SecondResult)
             && job.state.is_terminal()
             && outcome.end == AttemptEnd::Success
         {
@@ -321,8 +314,7 @@ impl EntryApplier<'_> {
             return None;
         }
         let current = job.state == JobState::Running && index + 1 == job.attempts.len();
-        #[cfg(feature = "mutants")]
-        let current = current || self.ledger.breaks(crate::ledger::LedgerMutant::LateFailureCounts);
+        let current = current || self.ledger.breaks(Mutant::LateFailureCounts);
         match outcome.end {
             _ if job.state.is_terminal() => self.record_late_result(id, index, node, outcome),
             AttemptEnd::Success => self.succeed(id, index, node, outcome),
@@ -409,8 +401,7 @@ impl EntryApplier<'_> {
                 job.result = Some(Arc::clone(outcome));
             }
         });
-        #[cfg(feature = "mutants")]
-        if self.ledger.breaks(crate::ledger::LedgerMutant::TellsTwice) {
+        if self.ledger.breaks(Mutant::TellsTwice) {
             self.add_end_callback(id);
         }
     }

@@ -3,7 +3,7 @@
 
 use alloc::vec::Vec;
 
-use protocol::{JobId, JobState, Parent, ParentsVerdict};
+use protocol::{JobId, JobState, Mutant, Parent, ParentsVerdict};
 
 use super::Ledger;
 use crate::ledger::sharded_map::JobBitmap;
@@ -34,8 +34,7 @@ impl Ledger {
 
     /// What the ends of these parents mean for the blocked job that waits for them.
     pub(crate) fn parents_verdict(&self, after: &[Parent]) -> ParentsVerdict {
-        #[cfg(feature = "mutants")]
-        if self.breaks(crate::ledger::LedgerMutant::StartsBlocked) {
+        if self.breaks(Mutant::StartsBlocked) {
             return ParentsVerdict::Fulfilled;
         }
         ParentsVerdict::of(self.parents(after))
@@ -125,9 +124,8 @@ impl Ledger {
     }
 
     /// Forgets how a job ended that leaves the ledger, if this rule is broken on purpose.
-    #[cfg(feature = "mutants")]
     pub(super) fn forget_awaited(&mut self, id: JobId) {
-        if self.breaks(crate::ledger::LedgerMutant::ForgetsAwaited)
+        if self.breaks(Mutant::ForgetsAwaited)
             && let Some(awaited) = self.awaited.get_mut(&id)
         {
             awaited.end = None;

@@ -114,7 +114,6 @@ impl Ledger {
             let Some((id, stored)) = oldest.and_then(|id| Some((id, self.jobs.remove(&id)?))) else {
                 unreachable!("acked_survives: a job leaves the ledger once")
             };
-            #[cfg(feature = "mutants")]
             self.forget_awaited(id);
             let bytes = stored.bytes();
             self.ended_jobs.pop(bytes);

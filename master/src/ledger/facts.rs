@@ -76,7 +76,6 @@ impl RecentFacts {
 }
 
 /// Selects the facts that are not reported when this rule is broken on purpose.
-#[cfg(feature = "mutants")]
 pub(crate) fn is_to_be_skipped(fact: &Fact) -> bool {
     fact.number.is_multiple_of(50) && !matches!(fact.kind, protocol::FactKind::Accepted { .. })
 }

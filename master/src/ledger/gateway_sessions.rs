@@ -115,7 +115,6 @@ impl GatewaySessions {
     }
 
     /// Returns true if this gateway acknowledged the job.
-    #[cfg(feature = "mutants")]
     pub(crate) fn acknowledged(&self, gateway: NodeId, job: protocol::JobId) -> bool {
         let chunks = self.sessions.get(&gateway).into_iter().flat_map(|session| session.chunks.values());
         chunks

@@ -3,7 +3,7 @@
 use alloc::sync::Arc;
 
 use crate::ledger::apply::EntryApplier;
-use protocol::{AttemptRef, AttemptState, FactKind, Job, JobId, JobState, NodeId, Outcome};
+use protocol::{AttemptRef, AttemptState, FactKind, Job, JobId, JobState, Mutant, NodeId, Outcome};
 
 impl crate::ledger::Ledger {
     /// Returns true if the job waits for its own time to start.
@@ -16,9 +16,7 @@ impl EntryApplier<'_> {
     /// Removes a lost attempt, so that the next one reuses its number.
     pub(crate) fn reuse_number(&mut self, id: JobId, number: u32) -> u32 {
         let queued = |job: &&Arc<Job>| job.state == JobState::Queued && !job.attempts.is_empty();
-        if !self.ledger.breaks(crate::ledger::LedgerMutant::SameAttemptNumber)
-            || self.changed_job(id).filter(queued).is_none()
-        {
+        if !self.ledger.breaks(Mutant::SameAttemptNumber) || self.changed_job(id).filter(queued).is_none() {
             return number;
         }
         let rev = self.rev();

@@ -182,7 +182,7 @@ fn the_roster_tells_who_is_alive_and_how_busy() {
 #[test]
 fn the_mutant_that_takes_back_too_early_runs_a_job_that_is_held() {
     let mut scene = Scene::with_slots(&[1, 1]);
-    scene.settings.mutant = Some(crate::Mutant::RedispatchWhileHeld);
+    scene.settings.mutant = Some(protocol::Mutant::RedispatchWhileHeld);
     scene.promote();
     scene.advance(2 * REPORT_MS);
     let job = scene.submit(spec("echo"));

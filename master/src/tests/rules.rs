@@ -302,7 +302,7 @@ fn an_entry_is_never_applied_twice() {
 #[test]
 fn the_mutant_that_takes_a_second_result_is_caught() {
     let mut book = Book::new();
-    book.ledger.mutant = Some(crate::LedgerMutant::SecondResult);
+    book.ledger.mutant = Some(protocol::Mutant::SecondResult);
     book.submit(1, spec("echo"));
     book.assign(1, 1, BERT);
     book.requeue(1, 1, LossCause::Silent);

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use super::EntryApplier;
 use protocol::{
     Answer, Batch, BatchCounts, BatchRecord, BatchRound, FinalJob, ForwardId, JobExtensions, JobId, JobSpec,
-    JobState, Refusal, RoundStart, WantedEnd,
+    JobState, Mutant, Refusal, RoundStart, WantedEnd,
 };
 
 impl EntryApplier<'_> {
@@ -114,8 +114,7 @@ impl EntryApplier<'_> {
 
     /// Counts items as open whose jobs did not succeed and are replaced.
     fn replace_items(&mut self, batch: JobId, replaced: &[JobId]) {
-        #[cfg(feature = "mutants")]
-        if self.ledger.breaks(crate::ledger::LedgerMutant::CountsRetries) {
+        if self.ledger.breaks(Mutant::CountsRetries) {
             self.ledger.batches.change(batch, |record| record.counts.open += replaced.len() as u32);
             return;
         }

@@ -1,15 +1,12 @@
 //! Cancels jobs.
 
-use protocol::{AttemptState, FactKind, JobId, JobState};
+use protocol::{AttemptState, FactKind, JobId, JobState, Mutant};
 
 use super::{EntryApplier, end_job};
 
 impl EntryApplier<'_> {
     pub(super) fn cancel(&mut self, id: JobId) -> Option<()> {
-        #[cfg(feature = "mutants")]
-        if self.ledger.breaks(crate::ledger::LedgerMutant::CancelsEnded)
-            && self.ledger.state(id)? == JobState::Succeeded
-        {
+        if self.ledger.breaks(Mutant::CancelsEnded) && self.ledger.state(id)? == JobState::Succeeded {
             self.change(id, FactKind::Cancelled { job: id }, |job| {
                 (job.state, job.result) = (JobState::Cancelled, None);
             });

@@ -6,7 +6,7 @@
 
 use super::EntryApplier;
 use crate::limits::LOST_PAUSE_MS;
-use protocol::{FailureReason, Job, JobId, JobSpec, JobState, LossCause, Outcome, RetryRule};
+use protocol::{FailureReason, Job, JobId, JobSpec, JobState, LossCause, Mutant, Outcome, RetryRule};
 
 /// Retry rules, chosen by the command. Old log entries keep the rules of the program version that wrote them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,8 +64,7 @@ fn is_retried(spec: &JobSpec, reason: FailureReason, exit_code: Option<i32>) -> 
 impl EntryApplier<'_> {
     /// Returns true if a job that has had an attempt must not get another one.
     pub(super) fn is_spent(&self, spec: &JobSpec) -> bool {
-        #[cfg(feature = "mutants")]
-        if self.ledger.breaks(crate::ledger::LedgerMutant::OnceMore) {
+        if self.ledger.breaks(Mutant::OnceMore) {
             return false;
         }
         spec.extensions.at_most_once

@@ -8,8 +8,8 @@ use alloc::sync::Arc;
 use protocol::level::CORRECTION_LEVEL;
 use protocol::limits::{SCHEDULES, SCHEDULES_BYTES, WAITING_SLOTS};
 use protocol::{
-    Answer, FactKind, Fire, ForwardId, JobId, JobSpec, NodeId, Overlap, RecentSlot, Refusal, Schedule,
-    ScheduleChange, ScheduleOrder, ScheduleSpec, SlotOutcome, schedule,
+    Answer, FactKind, Fire, ForwardId, JobId, JobSpec, Mutant, NodeId, Overlap, RecentSlot, Refusal,
+    Schedule, ScheduleChange, ScheduleOrder, ScheduleSpec, SlotOutcome, schedule,
 };
 
 use super::EntryApplier;
@@ -160,8 +160,7 @@ impl EntryApplier<'_> {
         let Fire { name, change, after_ms, upto_ms, slots, missed } = fire;
         let schedule = Arc::clone(self.ledger.schedules.get(name)?);
         let is_next = schedule.settled_ms == *after_ms;
-        #[cfg(feature = "mutants")]
-        let is_next = is_next || self.ledger.breaks(crate::ledger::LedgerMutant::FiresAgain);
+        let is_next = is_next || self.ledger.breaks(Mutant::FiresAgain);
         (!schedule.paused && schedule.change == *change && is_next).then_some(())?;
         if upto_ms < after_ms {
             return self.correct_schedule(fire);
@@ -233,8 +232,7 @@ impl EntryApplier<'_> {
     fn start_slot(&mut self, schedule: &Schedule, slot_ms: u64) {
         let name = &schedule.spec.name;
         let id = schedule.job_id(slot_ms);
-        #[cfg(feature = "mutants")]
-        let id = if self.ledger.breaks(crate::ledger::LedgerMutant::FiresAgain) {
+        let id = if self.ledger.breaks(Mutant::FiresAgain) {
             Schedule { change: self.rev().index << 32 | u64::from(self.rev().n), ..schedule.clone() }
                 .job_id(slot_ms)
         } else {

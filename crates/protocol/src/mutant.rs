@@ -1,0 +1,92 @@
+//! Rules that are broken on purpose. For each, the simulator must report the invariant meant for it (`docs/verification.md`).
+
+macro_rules! mutants {
+    ($($(#[$doc:meta])* $name:ident,)*) => {
+        /// A broken rule.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Mutant { $($(#[$doc])* $name,)* }
+
+        impl Mutant {
+            /// All mutants.
+            pub const ALL: &[Self] = &[$(Self::$name),*];
+        }
+    };
+}
+
+mutants! {
+    /// A leader answers `accepted` when it proposes a job, before a majority has it.
+    AckBeforeMajority,
+    /// Votes and confirmations are sent before they are on disk.
+    MessagesBeforeSync,
+    /// A voter votes for every candidate of a term.
+    VotesTwice,
+    /// A leader acts before the first entry of its own term is applied.
+    LeadBeforeOwnEntry,
+    /// The next run accepts a torn last write as valid.
+    TornTailTaken,
+    /// After a failed sync, the process goes on as if the data were on disk.
+    FailedSyncTrusted,
+    /// A read accesses the ledger before a majority has confirmed the leader.
+    ReadWithoutIndex,
+    /// A node applies entries with its own wall time.
+    OwnWallTime,
+    /// A node accepts a leader's messages for an earlier session.
+    EarlierSessionHeard,
+    /// A later success overwrites an ended job's result.
+    SecondResult,
+    /// An ended job can be cancelled.
+    CancelsEnded,
+    /// A failure of a lost attempt counts as a failure of the running one.
+    LateFailureCounts,
+    /// The attempt after a lost one gets the same number.
+    SameAttemptNumber,
+    /// Only the gateway that first received an idempotency key knows it.
+    KeyPerGateway,
+    /// Some facts are not reported. Facts of acceptance always are: another check finds missing ones.
+    SkipsFacts,
+    /// A job limited to one attempt gets another one after the first was lost.
+    OnceMore,
+    /// A late result makes the cluster report a job's end to the front end again.
+    TellsTwice,
+    /// A job starts before the jobs that it waits for have ended.
+    StartsBlocked,
+    /// How a job ended is forgotten when it leaves the ledger, although others wait for it.
+    ForgetsAwaited,
+    /// A leader gives a running attempt to another worker after one missed report.
+    RedispatchWhileHeld,
+    /// A leader counts a slot as free as soon as its job has ended.
+    SlotFreedByJobsEnd,
+    /// A leader forgets the attempts that it sent to a worker since the worker's last report.
+    OverCapacity,
+    /// A leader does not take attempts from a worker that restarted.
+    ForgetsRestarts,
+    /// A leader ignores the limits that jobs of one key share.
+    IgnoresShares,
+    /// A leader follows its own clock instead of the median of the voters' clocks.
+    OwnClock,
+    /// A new leader does not look for jobs that wait for their time to start.
+    ForgetsDelayed,
+    /// A span of a schedule's time is settled again.
+    FiresAgain,
+    /// The retry of a job counts for its batch as one more item.
+    CountsRetries,
+    /// A leader raises the level of the cluster before all nodes are updated.
+    LevelTooEarly,
+    /// A leader records a call to a webhook as delivered before it is made.
+    DeliveredUnsent,
+    /// A worker ends its attempts when the leader changes.
+    EndsWithLead,
+    /// A worker reports a result for the wrong attempt.
+    SwapsResults,
+    /// A gateway reports an open request number as closed.
+    FloorTooHigh,
+}
+
+impl Mutant {
+    /// Returns true if `chosen` is this rule. Without the feature `mutants` it is never true, so the compiler leaves the fault out.
+    #[inline]
+    #[must_use]
+    pub fn is(self, chosen: Option<Self>) -> bool {
+        cfg!(feature = "mutants") && chosen == Some(self)
+    }
+}
