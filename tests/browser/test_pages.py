@@ -39,6 +39,8 @@ class Pages(BrowserTest):
         operation.get_by_role("button", name="Send").click()
         expect(page.locator("body")).to_have_text("read me")
         self.assertEqual(page.url, f"{self.url}/api/v1/jobs/{job}/payload?stale=1")
+        icon = page.request.get(self.url + "/favicon.ico")
+        self.assertEqual((icon.status, icon.headers["content-type"]), (200, "image/svg+xml"), "browsers ask for it here")
 
     def test_a_form_on_another_site_makes_no_job(self):
         form = f'<form method="post" action="{self.url}/submit"><input name="class" value="forged"><button>go</button></form>'

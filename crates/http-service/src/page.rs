@@ -14,17 +14,22 @@ use crate::source_file;
 /// Style and icon of all pages. Every container answers them, also while it is stopped and without a token.
 const STYLE_PATH: &str = "/assets/understudy.css";
 const ICON_PATH: &str = "/assets/icon.svg";
+/// Where browsers look for the icon when they show something that is no page, such as a payload.
+const DEFAULT_ICON_PATH: &str = "/favicon.ico";
 
 /// Returns true for files that a page needs before anybody has logged in.
 pub(crate) fn is_public_file(path: &str) -> bool {
-    matches!(path, STYLE_PATH | ICON_PATH)
+    matches!(path, STYLE_PATH | ICON_PATH | DEFAULT_ICON_PATH)
 }
 
 /// Routes the style and the icon. Part of [`crate::AccessRules::guard`].
 pub(crate) fn routes() -> Router {
     let style = async || asset("text/css; charset=utf-8", &source_file!("understudy.css"));
     let icon = async || asset("image/svg+xml", &source_file!("icon.svg"));
-    Router::new().route(STYLE_PATH, get(style)).route(ICON_PATH, get(icon))
+    Router::new()
+        .route(STYLE_PATH, get(style))
+        .route(ICON_PATH, get(icon))
+        .route(DEFAULT_ICON_PATH, get(icon))
 }
 
 fn asset(kind: &'static str, text: &str) -> Response {
