@@ -19,6 +19,8 @@ pub(super) async fn digest(context: ApiContext, call: Call) -> Reply {
         return peers::forward(&context, &member.http, &call).await;
     }
     let deadline = Instant::now() + DIGEST_PATIENCE;
+    // Only a node that a majority has confirmed knows that it is not merely behind.
+    let mut is_confirmed = false;
     loop {
         let current = context.digest(index).await?;
         let wanted = index.unwrap_or(current.applied);
@@ -34,8 +36,10 @@ pub(super) async fn digest(context: ApiContext, call: Call) -> Reply {
             }
             None if Instant::now() >= deadline => {
                 let detail = format!("this node has applied {} and not yet {wanted}", current.applied);
-                return Err(Problem::new(ProblemKind::NoQuorum, detail));
+                let kind = if is_confirmed { ProblemKind::NotFound } else { ProblemKind::NoQuorum };
+                return Err(Problem::new(kind, detail));
             }
+            None if !is_confirmed => is_confirmed = context.confirmed_view(DIGEST_PATIENCE).await.is_some(),
             None => sleep(DIGEST_PAUSE).await,
         }
     }

@@ -143,3 +143,13 @@ async fn a_follower_away_for_many_jobs_comes_back_by_snapshot() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_digest_that_the_cluster_has_not_reached_is_not_found() {
+    let cluster = Cluster::start(Plan::of(1)).await;
+    let leader = cluster.leader().await;
+    let path = "/api/v1/nodes/self/digest?index=1000000";
+    let (status, problem) = cluster.get(leader, path).await.expect("an answer");
+    assert_eq!(status, 404, "{problem}");
+    assert!(problem["detail"].as_str().is_some_and(|text| text.ends_with("not yet 1000000")), "{problem}");
+}
