@@ -8,21 +8,10 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use http_service::{AccessRules, GuardedService, MetricsText, StopSwitch, Token};
-use logdb::{Log, LogStoreClient, LogStoreClientError};
+use logdb::{Log, LogStoreClient};
 use tokio::sync::watch;
 
-use crate::proxy::{ApiProxy, ServersError};
-
-/// Reasons why client-web cannot start.
-#[derive(Debug, thiserror::Error, PartialEq, Eq)]
-pub enum ClientWebError {
-    /// The list of servers is invalid.
-    #[error(transparent)]
-    Servers(#[from] ServersError),
-    /// The address of the log store is invalid.
-    #[error(transparent)]
-    LogStore(#[from] LogStoreClientError),
-}
+use crate::proxy::ApiProxy;
 
 /// Settings and shared parts of client-web.
 #[derive(Clone, Debug)]
@@ -48,8 +37,8 @@ pub struct ClientWeb {
 /// Creates the HTTP service of client-web. Must be called within a tokio runtime.
 ///
 /// # Errors
-/// [`ClientWebError`] when the list of servers or the address of the log store is invalid.
-pub fn app(client_web: ClientWeb) -> Result<GuardedService, ClientWebError> {
+/// The list of servers or the address of the log store is invalid.
+pub fn app(client_web: ClientWeb) -> Result<GuardedService, String> {
     let ClientWeb { servers, logdb, hosts, port, chaos, token, log, stop_switch } = client_web;
     let log_store =
         logdb.map(|url| LogStoreClient::new(&url, token.as_ref(), stop_switch.watch())).transpose()?;

@@ -50,8 +50,8 @@ use tower::Service;
 
 use api::Api;
 
-pub use container::{ClientWeb, ClientWebError, app};
-pub use proxy::{ApiProxy, ServersError};
+pub use container::{ClientWeb, app};
+pub use proxy::ApiProxy;
 
 /// Creates the routes of the pages. `api` answers `/api/v1/…` and can be an axum router. The style, the security headers and the
 /// refusal of forms from other sites come with the access rules.

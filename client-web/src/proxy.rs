@@ -21,9 +21,9 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use axum::Router;
 use axum::extract::Request;
-use axum::http::{StatusCode, header};
+use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use http_service::{CLIENT_PORT_HEADER, MetricsText, Problem, ProblemKind, StopSwitch, Token};
+use http_service::{CLIENT_PORT_HEADER, MetricsText, Origin, Problem, ProblemKind, StopSwitch, Token};
 use logdb::Log;
 use logdb::record::now_ms;
 use tokio::sync::Semaphore;
@@ -34,35 +34,6 @@ use job_lines::AwaitedJobs;
 use leader::ServerNames;
 use limits::{BODY_UNITS, CALL_PATIENCE, CALLS, CONNECT_PATIENCE, SERVERS};
 use request::ProxiedCall;
-
-/// A node that receives requests.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct ApiServer {
-    /// `http://HOST:PORT` without a path.
-    base: String,
-    /// HTTP port, for log lines.
-    port: u16,
-}
-
-/// Reasons why the proxy cannot be created.
-#[derive(Debug, thiserror::Error, PartialEq, Eq)]
-pub enum ServersError {
-    /// An address is invalid.
-    #[error("server {given:?} is no address such as http://127.0.0.1:3002")]
-    Address {
-        /// The given address.
-        given: String,
-    },
-    /// There are no servers or too many.
-    #[error("{count} servers are given, it must be 1 to {SERVERS}")]
-    Count {
-        /// Number of given servers.
-        count: usize,
-    },
-    /// The HTTP client cannot be created.
-    #[error("making the HTTP client: {0}")]
-    Client(String),
-}
 
 /// Counters since the start.
 #[derive(Debug, Default)]
@@ -78,7 +49,7 @@ pub struct ApiProxy(Arc<ProxyState>);
 
 #[derive(Debug)]
 struct ProxyState {
-    servers: Vec<ApiServer>,
+    servers: Vec<Origin>,
     /// Index of the server that is asked first.
     preferred: AtomicUsize,
     names: ServerNames,
@@ -98,25 +69,25 @@ impl ApiProxy {
     /// receives lines about jobs submitted through the proxy, which listens on `port`. While `stop_switch` is stopped, nothing is forwarded.
     ///
     /// # Errors
-    /// [`ServersError`] when an address is invalid, or there are no servers or too many.
+    /// An address is invalid, or there are no servers or too many.
     pub fn new(
         servers: &[String],
         token: Option<&Token>,
         log: Log,
         port: u16,
         stop_switch: Arc<StopSwitch>,
-    ) -> Result<Self, ServersError> {
-        let servers = servers.iter().map(|given| parse_server(given)).collect::<Result<Vec<_>, _>>()?;
+    ) -> Result<Self, String> {
+        let invalid = |given: &str| {
+            format!("server {:?} is no address such as http://127.0.0.1:3002", format!("{given:.200}"))
+        };
+        let servers = servers.iter().map(|given| Origin::parse(given).ok_or_else(|| invalid(given)));
+        let servers = servers.collect::<Result<Vec<_>, _>>()?;
         if servers.is_empty() || servers.len() > SERVERS {
-            return Err(ServersError::Count { count: servers.len() });
+            return Err(format!("{} servers are given, it must be 1 to {SERVERS}", servers.len()));
         }
         // A caller's own token takes precedence. The access rules have checked it, or require none.
-        let headers = token.map(|token| (header::AUTHORIZATION, token.bearer())).into_iter().collect();
-        let client = http_service::cluster_client()
-            .default_headers(headers)
-            .connect_timeout(CONNECT_PATIENCE)
-            .build()
-            .map_err(|error| ServersError::Client(error.to_string()))?;
+        let client = http_service::cluster_client(token).connect_timeout(CONNECT_PATIENCE).build();
+        let client = client.map_err(|error| format!("making the HTTP client: {error}"))?;
         Ok(Self(Arc::new(ProxyState {
             names: ServerNames::new(servers.len()),
             awaited: AwaitedJobs::default(),
@@ -245,7 +216,7 @@ impl ApiProxy {
         }
     }
 
-    async fn send(&self, server: &ApiServer, call: &mut ProxiedCall) -> CallResult {
+    async fn send(&self, server: &Origin, call: &mut ProxiedCall) -> CallResult {
         let url = format!("{}{}", server.base, call.path);
         let request = self.0.client.request(call.method.clone(), url).headers(call.headers.clone());
         let request = if call.is_write() { request.body(call.body.clone()) } else { request };
@@ -262,20 +233,6 @@ impl ApiProxy {
 /// created the job.
 fn is_new(response: &Response, was_repeated: bool) -> bool {
     response.status() == StatusCode::CREATED || (was_repeated && response.status() == StatusCode::OK)
-}
-
-fn parse_server(given: &str) -> Result<ApiServer, ServersError> {
-    let bad = || ServersError::Address { given: given.chars().take(200).collect() };
-    let url = reqwest::Url::parse(given.trim()).map_err(|_| bad())?;
-    let (Some(host), Some(port)) = (url.host_str(), url.port_or_known_default()) else { return Err(bad()) };
-    if url.scheme() != "http"
-        || !matches!(url.path(), "" | "/")
-        || url.query().is_some()
-        || !url.username().is_empty()
-    {
-        return Err(bad());
-    }
-    Ok(ApiServer { base: format!("http://{host}:{port}"), port })
 }
 
 #[cfg(test)]

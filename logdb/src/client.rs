@@ -9,7 +9,7 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use futures_util::StreamExt as _;
-use http_service::{Problem, ProblemKind, Token};
+use http_service::{Origin, Problem, ProblemKind, Token, read_body};
 use protocol::JobId;
 use serde::Deserialize;
 use tokio::sync::watch;
@@ -17,20 +17,6 @@ use tokio::time::timeout;
 
 use crate::limits;
 use crate::record::Record;
-
-/// Reasons why the client cannot be created.
-#[derive(Debug, thiserror::Error, PartialEq, Eq)]
-pub enum LogStoreClientError {
-    /// The address is invalid.
-    #[error("log store {given:?} is no address such as http://127.0.0.1:3003")]
-    Address {
-        /// The given address.
-        given: String,
-    },
-    /// The HTTP client could not be created.
-    #[error("making the HTTP client for the log store: {0}")]
-    Client(String),
-}
 
 /// Client of a log store. Clones share their connections.
 #[derive(Clone, Debug)]
@@ -51,23 +37,14 @@ impl LogStoreClient {
     /// Creates a client for the store at `base` (`http://HOST:PORT`). Open responses end when `stopped` becomes true.
     ///
     /// # Errors
-    /// [`LogStoreClientError`] when `base` is no such address or the HTTP client cannot be created.
-    pub fn new(
-        base: &str,
-        token: Option<&Token>,
-        stopped: watch::Receiver<bool>,
-    ) -> Result<Self, LogStoreClientError> {
-        let bad = || LogStoreClientError::Address { given: base.chars().take(200).collect() };
-        let url = reqwest::Url::parse(base.trim()).map_err(|_| bad())?;
-        let is_plain = url.scheme() == "http"
-            && url.username().is_empty()
-            && matches!(url.path(), "" | "/")
-            && url.query().is_none();
-        let (Some(host), Some(port), true) = (url.host_str(), url.port_or_known_default(), is_plain) else {
-            return Err(bad());
-        };
-        let client = http_client(token).map_err(LogStoreClientError::Client)?;
-        Ok(Self { base: format!("http://{host}:{port}"), client, stopped })
+    /// `base` is no such address or the HTTP client cannot be created.
+    pub fn new(base: &str, token: Option<&Token>, stopped: watch::Receiver<bool>) -> Result<Self, String> {
+        let shown = format!("{base:.200}");
+        let invalid = || format!("log store {shown:?} is no address such as http://127.0.0.1:3003");
+        let base = Origin::parse(base).ok_or_else(invalid)?.base;
+        let client =
+            http_client(token).map_err(|why| format!("making the HTTP client for the log store: {why}"))?;
+        Ok(Self { base, client, stopped })
     }
 
     /// Routes `GET /api/v1/logs`, which forwards requests to the store.
@@ -105,7 +82,7 @@ impl LogStoreClient {
 
     async fn page(&self, job: JobId, limit: usize) -> Option<Vec<Record>> {
         let answer = self.send(&format!("job={job}&limit={limit}")).await.ok()?;
-        let bytes = read_body(answer.error_for_status().ok()?, limits::REMOTE_BYTES).await?;
+        let bytes = read_body(answer.error_for_status().ok()?, limits::REMOTE_BYTES).await.ok()??;
         serde_json::from_slice::<RemotePage>(&bytes).ok().map(|page| page.items)
     }
 
@@ -125,25 +102,11 @@ impl LogStoreClient {
 
 /// Creates the client with which log stores and containers ask each other.
 pub(crate) fn http_client(token: Option<&Token>) -> Result<reqwest::Client, String> {
-    let headers = token.map(|token| (header::AUTHORIZATION, token.bearer())).into_iter().collect();
-    http_service::cluster_client()
-        .default_headers(headers)
+    http_service::cluster_client(token)
         .connect_timeout(Duration::from_millis(limits::REMOTE_CONNECT_MS))
         .read_timeout(Duration::from_millis(limits::REMOTE_SILENCE_MS))
         .build()
         .map_err(|error| error.to_string())
-}
-
-/// Returns the body of an answer, unless it breaks off or is longer than `most_bytes`.
-pub(crate) async fn read_body(mut answer: reqwest::Response, most_bytes: usize) -> Option<Vec<u8>> {
-    let mut body = Vec::new();
-    while let Some(part) = answer.chunk().await.ok()? {
-        if body.len() + part.len() > most_bytes {
-            return None;
-        }
-        body.extend_from_slice(&part);
-    }
-    Some(body)
 }
 
 /// Returns the innermost cause, which is the most specific one, such as `connection refused`.

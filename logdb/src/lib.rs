@@ -30,7 +30,7 @@ mod ship;
 pub mod store;
 mod writer;
 
-pub use client::{LogStoreClient, LogStoreClientError};
+pub use client::LogStoreClient;
 pub use line::{LAB_EVENT, Line, LineKind};
 pub use log::{EarlierRun, LOG_FOLDER, Log, LogFollower, OpenError};
 pub use log_file::{LogFile, LogFileSettings};
@@ -38,8 +38,6 @@ pub use logging::{ClusterFactPage, ClusterFacts, FactWording, LogHead, logging_r
 pub use order::in_order;
 pub use rate_limiter::RateLimiter;
 pub use record::{CLUSTER, Level, Record};
-pub use ship::{OtherLogger, ShipError, Shipper};
-pub use store::port::PullError;
-pub use store::tables::StoreError;
-pub use store::{LogStore, LogStoreError, LogStoreSettings};
+pub use ship::{OtherLogger, Shipper};
+pub use store::{LogStore, LogStoreSettings};
 pub use writer::{Console, stdout_console};

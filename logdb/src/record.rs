@@ -3,12 +3,13 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use protocol::JobId;
 use serde::{Deserialize, Serialize};
 
 use crate::limits;
+
+pub use system::clock::{time_text, wall_ms as now_ms};
 
 /// Source of facts of the ledger.
 pub const CLUSTER: &str = "cluster";
@@ -160,31 +161,13 @@ fn is_unsafe(c: char) -> bool {
         || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}')
 }
 
-/// Formats a time as RFC 3339 in UTC with milliseconds.
-#[must_use]
-pub fn time_text(time_ms: u64) -> String {
-    rfc3339_of(time_ms).to_string()
-}
-
-fn rfc3339_of(time_ms: u64) -> impl std::fmt::Display {
-    let year_9999_ms = 253_402_300_799_000;
-    humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(time_ms.min(year_9999_ms)))
-}
-
-/// Returns the wall time in milliseconds since 1970, or 0 if the clock is set to an earlier time.
-#[must_use]
-pub fn now_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
-}
-
 mod rfc3339 {
     use std::time::UNIX_EPOCH;
 
     use serde::{Deserialize, Deserializer, Serializer, de::Error};
 
     pub(super) fn serialize<S: Serializer>(time_ms: &u64, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_str(&super::rfc3339_of(*time_ms))
+        to.serialize_str(&super::time_text(*time_ms))
     }
 
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {

@@ -64,6 +64,6 @@ fn an_address_is_one_of_a_host_and_a_port() {
         |base: &str| LogStoreClient::new(base, None, watch::channel(false).1).map(|client| client.base);
     assert_eq!(made("http://database:3003/").unwrap(), "http://database:3003");
     for bad in ["database:3003", "https://a:1", "http://a:1/x", "http://u@a:1", "", "tcp://a:9995"] {
-        assert!(matches!(made(bad), Err(LogStoreClientError::Address { .. })), "{bad}");
+        assert!(made(bad).is_err_and(|text| text.contains("is no address")), "{bad}");
     }
 }

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use system::StepError;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 use zmq::{DONTWAIT, Socket, SocketEvent};
@@ -51,14 +52,6 @@ const SILENCE_MS: i32 = 3_000;
 /// Address of the socket's connection events.
 const MONITOR: &str = "inproc://connection";
 
-/// The shipper cannot be started.
-#[derive(Debug, thiserror::Error)]
-#[error("shipping the log to {endpoint}: {why}")]
-pub struct ShipError {
-    endpoint: String,
-    why: String,
-}
-
 /// Handle of the running shipper. Dropping the handle ends the shipper without waiting for lines in transit.
 #[derive(Debug)]
 pub struct Shipper {
@@ -71,14 +64,14 @@ impl Shipper {
     /// `stopped` is true, the socket is closed; the line that says so is the last one before.
     ///
     /// # Errors
-    /// [`ShipError`] when the endpoint is invalid or no thread can be started.
+    /// [`StepError`] when the endpoint is invalid or no thread can be started.
     pub fn start(
         log: &Log,
         endpoint: &str,
         other_logger: OtherLogger,
         stopped: watch::Receiver<bool>,
-    ) -> Result<Self, ShipError> {
-        let failed = |why: String| ShipError { endpoint: endpoint.to_string(), why };
+    ) -> Result<Self, StepError> {
+        let failed = |why: String| StepError::new(format!("shipping the log to {endpoint}"), why);
         let connection = ShipConnection::open(endpoint).map_err(|error| failed(error.to_string()))?;
         let (deadline, deadline_receiver) = watch::channel(None);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();

@@ -22,10 +22,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::GuardError;
 use http_service::{AccessRules, StopSwitch};
 use parking_lot::Mutex;
-use tokio::net::TcpListener;
+use system::StepError;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
@@ -34,9 +33,9 @@ use crate::writer::Console;
 use crate::{diagnostics, limits};
 use fetch::{Directory, Fetcher};
 use input::{IncomingRecord, StoreInput};
-use port::{PrivateEndpoint, PullError, PullPort};
+use port::{PrivateEndpoint, PullPort};
 use routes::StoreReader;
-use tables::{LogTables, PartSizes, StoreError};
+use tables::{LogTables, PartSizes};
 use writer::{StoreConsole, StoreHealth, StoreWriter, TextFile};
 
 /// Time limit at shutdown, for the port and for the writer.
@@ -69,57 +68,20 @@ pub struct LogStoreSettings {
     pub sources: Vec<String>,
 }
 
-/// Reasons why a log store cannot start.
-#[derive(Debug, thiserror::Error)]
-pub enum LogStoreError {
-    /// The HTTP port cannot be opened.
-    #[error("listening for HTTP on {address}: {cause}")]
-    Listen {
-        /// The address.
-        address: String,
-        /// The cause.
-        cause: std::io::Error,
-    },
-    /// The runtime cannot be created.
-    #[error("starting the log store: {0}")]
-    Start(std::io::Error),
-    /// The file of text lines cannot be written.
-    #[error("opening the file of lines {}: {cause}", path.display())]
-    File {
-        /// The file.
-        path: PathBuf,
-        /// The cause.
-        cause: std::io::Error,
-    },
-    /// The port for log lines cannot be opened.
-    #[error(transparent)]
-    Pull(#[from] PullError),
-    /// The client for the sources cannot be created.
-    #[error("preparing to ask the sources for lines: {0}")]
-    Fetch(String),
-    /// No folder can hold the private socket behind the port.
-    #[error(transparent)]
-    Private(#[from] GuardError),
-    /// The database cannot be used.
-    #[error(transparent)]
-    Store(#[from] StoreError),
-}
-
 /// Runs a log store until SIGTERM or SIGINT.
 ///
 /// # Errors
-/// [`LogStoreError`], naming the address or file.
-pub fn run(settings: LogStoreSettings) -> Result<(), LogStoreError> {
+/// [`StepError`], naming the address or file.
+pub fn run(settings: LogStoreSettings) -> Result<(), StepError> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
         .build()
-        .map_err(LogStoreError::Start)?;
+        .map_err(|cause| StepError::new("starting the log store", cause))?;
     diagnostics::capture();
     let outcome = runtime.block_on(async {
-        let address = format!("{}:{}", settings.listen_host, settings.http_port);
-        let listener = TcpListener::bind(&address).await;
-        let listener = listener.map_err(|cause| LogStoreError::Listen { address, cause })?;
+        let listener =
+            http_service::listen(&format!("{}:{}", settings.listen_host, settings.http_port)).await?;
         let store = LogStore::open(&settings, Some(crate::stdout_console())).await?;
         store.record_reports();
         http_service::serve(listener, store.router(), http_service::shutdown_signal()).await;
@@ -150,14 +112,15 @@ impl LogStore {
     /// Opens database, file and port, and starts to store lines. Must be called inside a multi-threaded tokio runtime.
     ///
     /// # Errors
-    /// [`LogStoreError`], naming the address or file that cannot be used.
-    pub async fn open(settings: &LogStoreSettings, console: Option<Console>) -> Result<Self, LogStoreError> {
+    /// [`StepError`], naming the address or file that cannot be used.
+    pub async fn open(settings: &LogStoreSettings, console: Option<Console>) -> Result<Self, StepError> {
         let file = settings.file.as_deref().map(text_file).transpose()?;
-        let (tables, appender) = tables::open(&settings.database, PartSizes::default()).await?;
+        let (tables, appender) =
+            tables::open(&settings.database, PartSizes::default()).await.map_err(StepError::of)?;
         let (health, stop_switch) = (Arc::new(StoreHealth::default()), Arc::new(StopSwitch::default()));
         let (lines, inbox) = mpsc::channel(limits::PULL_BATCHES);
         let (last, last_receiver) = watch::channel(appender.last());
-        let private = PrivateEndpoint::beside(&settings.database)?;
+        let private = PrivateEndpoint::beside(&settings.database).map_err(StepError::of)?;
         let pull = PullPort::bind(&settings.pull, &private, lines.clone(), Arc::clone(&health.dropped))?;
         *health.port.lock() = pull.meter();
         let pull_address = pull.address().to_string();
@@ -177,7 +140,8 @@ impl LogStore {
                 let token = settings.token.as_ref();
                 let fetcher =
                     Fetcher::new(&settings.sources, token, tables.clone(), lines, Arc::clone(directory));
-                Some(tokio::spawn(fetcher.map_err(LogStoreError::Fetch)?.serve(stopped)))
+                let failed = |why| StepError::new("preparing to ask the sources for lines", why);
+                Some(tokio::spawn(fetcher.map_err(failed)?.serve(stopped)))
             }
             None => None,
         };
@@ -256,8 +220,9 @@ impl LogStore {
     }
 }
 
-fn text_file(path: &Path) -> Result<TextFile, LogStoreError> {
-    TextFile::open(path).map_err(|cause| LogStoreError::File { path: path.to_path_buf(), cause })
+fn text_file(path: &Path) -> Result<TextFile, StepError> {
+    TextFile::open(path)
+        .map_err(|cause| StepError::new(format!("opening the file of lines {}", path.display()), cause))
 }
 
 /// Adds the store's own lines.

@@ -36,7 +36,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("executor", &["protocol", "system", "worker"]),
     ("http-service", &["api-types", "protocol", "system"]),
     ("lab", &["broker", "logdb", "master", "node-core", "protocol", "system", "worker"]),
-    ("logdb", &["broker", "http-service", "protocol"]),
+    ("logdb", &["broker", "http-service", "protocol", "system"]),
     ("master", &["protocol"]),
     (
         "node",

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use api_types::{Problem, ProblemKind};
-use axum::body::{Body, Bytes};
+use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use axum::response::Response;
 use futures_util::stream;
+use http_service::read_body;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::timeout;
 
@@ -50,9 +51,10 @@ pub(super) async fn evaluate(
         let body = stream_body(answer, call.body_mode(), stopped, call.permit.take());
         return CallResult::Answered(response(status, headers, body));
     }
-    let Ok(bytes) = timeout(call.patience(), read_limited(answer)).await else {
+    let Ok(bytes) = timeout(call.patience(), read_body(answer, PROBLEM_BYTES)).await else {
         return CallResult::Unknown(None);
     };
+    let bytes = bytes.ok().flatten().unwrap_or_default();
     let problem: Problem = serde_json::from_slice(&bytes).unwrap_or_default();
     let is_refused = !call.is_write() || problem.accepted == Some(false);
     match problem.kind() {
@@ -74,17 +76,6 @@ fn response(status: StatusCode, headers: HeaderMap, body: Body) -> Response {
     *response.status_mut() = status;
     *response.headers_mut() = headers;
     response
-}
-
-async fn read_limited(mut answer: reqwest::Response) -> Bytes {
-    let mut bytes = Vec::new();
-    while let Ok(Some(part)) = answer.chunk().await {
-        if bytes.len() + part.len() > PROBLEM_BYTES {
-            break;
-        }
-        bytes.extend_from_slice(&part);
-    }
-    Bytes::from(bytes)
 }
 
 /// How to forward a response body.

@@ -198,8 +198,8 @@ fn a_list_of_servers_is_one_to_many_addresses_without_a_path() {
         ApiProxy::new(&given, None, Log::in_memory("x"), 3001, Arc::new(StopSwitch::default())).map(drop)
     };
     assert_eq!(proxy(&["http://127.0.0.1:3002", "http://server:3002/", "http://[::1]:1"]), Ok(()));
-    assert_eq!(proxy(&[]), Err(ServersError::Count { count: 0 }));
+    assert_eq!(proxy(&[]), Err("0 servers are given, it must be 1 to 64".into()));
     for bad in ["server:3002", "https://a:1", "http://a:1/x", "http://u@a:1", "ftp://a", "", "http://a:1?x"] {
-        assert!(matches!(proxy(&[bad]), Err(ServersError::Address { .. })), "{bad}");
+        assert!(proxy(&[bad]).is_err_and(|text| text.contains("is no address")), "{bad}");
     }
 }

@@ -10,7 +10,7 @@ use http_service::{AccessRules, Problem, ProblemKind};
 use node::webhooks::WebhookClient;
 use node::{
     JobSnapshot, LedgerDigest, NodeContext, NodeEvent, NodeRequest, NodeView, RefusalLog, RequestOutcome,
-    RequestReply, json, membership,
+    RequestReply, json,
 };
 use parking_lot::Mutex;
 use protocol::{Answer, Job, JobId, NodeId, Refusal, Request, limits};
@@ -79,8 +79,7 @@ pub(super) struct CachedView {
 
 impl ApiContext {
     pub(super) fn new(node: NodeContext) -> Self {
-        let client = http_service::cluster_client()
-            .default_headers(membership::auth_headers(&node.settings))
+        let client = http_service::cluster_client(node.settings.token.as_ref())
             .connect_timeout(Duration::from_secs(2))
             .timeout(PEER_PATIENCE)
             .build()

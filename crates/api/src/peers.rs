@@ -34,7 +34,7 @@ pub(super) async fn forward(context: &ApiContext, http: &str, call: &Call) -> Re
             format!("asking the node at {http}: {}", error.without_url()),
         )
     };
-    let mut answer = context
+    let answer = context
         .client
         .request(call.head.method.clone(), format!("http://{http}{path}"))
         .header(FORWARDED, "1")
@@ -43,14 +43,10 @@ pub(super) async fn forward(context: &ApiContext, http: &str, call: &Call) -> Re
         .map_err(failed)?;
     let status = answer.status();
     let kind = answer.headers().get(header::CONTENT_TYPE).cloned();
-    let mut bytes = Vec::new();
-    while let Some(chunk) = answer.chunk().await.map_err(failed)? {
-        if bytes.len() + chunk.len() > PEER_ANSWER_BYTES {
-            let detail = format!("the node at {http} answered more than {PEER_ANSWER_BYTES} bytes");
-            return Err(Problem::new(ProblemKind::OutcomeUnknown, detail));
-        }
-        bytes.extend_from_slice(&chunk);
-    }
+    let Some(bytes) = http_service::read_body(answer, PEER_ANSWER_BYTES).await.map_err(failed)? else {
+        let detail = format!("the node at {http} answered more than {PEER_ANSWER_BYTES} bytes");
+        return Err(Problem::new(ProblemKind::OutcomeUnknown, detail));
+    };
     let mut response = Response::new(Body::from(bytes));
     *response.status_mut() = status;
     let kind = kind.unwrap_or(HeaderValue::from_static("application/octet-stream"));

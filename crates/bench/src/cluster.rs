@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use crate::http1::HttpConnection;
 use crate::limits::{NODES, POLL_INTERVAL, SLOTS, TIMEOUT};
-use crate::{BenchError, Result};
+use crate::{Result, StepError};
 
 /// The nodes. Dropping this value kills them and removes their folder.
 #[derive(Debug)]
@@ -49,7 +49,7 @@ struct NodeStatus {
 impl Cluster {
     /// Starts a cluster with this program and waits until it has three voters.
     pub(crate) async fn start(program: &Path, folder: &Path) -> Result<Self> {
-        let failed = |error: std::io::Error| BenchError::new("starting nodes", error);
+        let failed = |error: std::io::Error| StepError::new("starting nodes", error);
         let _ = fs::remove_dir_all(folder);
         fs::create_dir_all(folder).map_err(failed)?;
         let ports = free_ports(NODES * PORTS_PER_NODE)?;
@@ -77,7 +77,7 @@ impl Cluster {
     /// Returns the number of the node with this HTTP address.
     fn index(&self, address: &str) -> Result<usize> {
         let index = self.nodes.iter().position(|node| node.http == address);
-        index.ok_or_else(|| BenchError::new("looking for a node", format!("{address} is none of ours")))
+        index.ok_or_else(|| StepError::new("looking for a node", format!("{address} is none of ours")))
     }
 
     /// Returns the path of a file in the folder of a node.
@@ -93,7 +93,7 @@ impl Cluster {
                 if let Ok(Some(status)) = self.nodes[index].process.try_wait() {
                     let why =
                         format!("n{index} ended ({status}): {}", self.console(&self.nodes[index].http)?);
-                    return Err(BenchError::new("starting nodes", why));
+                    return Err(StepError::new("starting nodes", why));
                 }
             }
             let mut ready = 0;
@@ -109,7 +109,7 @@ impl Cluster {
             }
             sleep(POLL_INTERVAL).await;
         }
-        Err(BenchError::new("starting nodes", format!("no {NODES} voters within {} s", TIMEOUT.as_secs())))
+        Err(StepError::new("starting nodes", format!("no {NODES} voters within {} s", TIMEOUT.as_secs())))
     }
 
     /// Returns the HTTP addresses, starting with the leader's.
@@ -132,7 +132,7 @@ impl Cluster {
         let index = self.index(address)?;
         let process = &mut self.nodes[index].process;
         // `kill` sends SIGKILL, and `wait` reaps the process.
-        process.kill().and_then(|()| process.wait()).map_err(|e| BenchError::new("killing a node", e))?;
+        process.kill().and_then(|()| process.wait()).map_err(|e| StepError::new("killing a node", e))?;
         Ok(())
     }
 
@@ -203,7 +203,7 @@ fn node_args(role: &str, index: usize, ports: &[u16], folder: &Path) -> Vec<Stri
 }
 
 fn spawn(program: &Path, folder: &Path, index: usize, args: &[String]) -> Result<Child> {
-    let failed = |error: std::io::Error| BenchError::new("starting a node", error);
+    let failed = |error: std::io::Error| StepError::new("starting a node", error);
     let folder = folder.join(format!("n{index}"));
     fs::create_dir_all(&folder).map_err(failed)?;
     let console =
@@ -221,7 +221,7 @@ fn spawn(program: &Path, folder: &Path, index: usize, args: &[String]) -> Result
 
 /// Returns ports that are free now.
 fn free_ports(count: usize) -> Result<Vec<u16>> {
-    let failed = |error: std::io::Error| BenchError::new("looking for free ports", error);
+    let failed = |error: std::io::Error| StepError::new("looking for free ports", error);
     // Holds all ports until the last one is found, so that none is returned twice.
     let listeners = (0..count).map(|_| TcpListener::bind("127.0.0.1:0").map_err(failed));
     let listeners = listeners.collect::<Result<Vec<_>>>()?;
@@ -248,7 +248,7 @@ pub(crate) async fn leader_first(addresses: &[String]) -> Result<Vec<String>> {
         }
         sleep(POLL_INTERVAL).await;
     }
-    Err(BenchError::new("looking for the leader", "nobody leads"))
+    Err(StepError::new("looking for the leader", "nobody leads"))
 }
 
 pub(crate) async fn status(address: &str) -> Result<Status> {
@@ -256,9 +256,9 @@ pub(crate) async fn status(address: &str) -> Result<Status> {
         let mut connection = HttpConnection::connect(address).await?;
         connection.send(Method::GET, "/api/v1/status", None).await
     };
-    let timed_out = |_| BenchError::new("asking for the status", format!("{address}: no answer"));
+    let timed_out = |_| StepError::new("asking for the status", format!("{address}: no answer"));
     let (_, body) = tokio::time::timeout(STATUS_TIMEOUT, request).await.map_err(timed_out)??;
-    serde_json::from_slice(&body).map_err(|error| BenchError::new("reading the status", error))
+    serde_json::from_slice(&body).map_err(|error| StepError::new("reading the status", error))
 }
 
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);

@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::limits::TIMEOUT;
-use crate::{BenchError, Result};
+use crate::{Result, StepError};
 
 /// Maximum number of response headers.
 const HEADERS: usize = 64;
@@ -36,14 +36,14 @@ struct ResponseHead {
     body_end: usize,
 }
 
-fn failed(why: impl std::fmt::Display) -> BenchError {
-    BenchError::new("asking over HTTP", why)
+fn failed(why: impl std::fmt::Display) -> StepError {
+    StepError::new("asking over HTTP", why)
 }
 
 impl HttpConnection {
     /// Connects to `HOST:PORT`.
     pub(crate) async fn connect(address: &str) -> Result<Self> {
-        let failed = |why: String| BenchError::new("connecting", format!("{address}: {why}"));
+        let failed = |why: String| StepError::new("connecting", format!("{address}: {why}"));
         let stream = timeout(TIMEOUT, TcpStream::connect(address)).await;
         let stream =
             stream.map_err(|_| failed("no answer".to_owned()))?.map_err(|e| failed(e.to_string()))?;

@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::limits::{TIMEOUT, WINDOW_BYTES};
-use crate::{BenchError, Result};
+use crate::{Result, StepError};
 
 /// A handle to the connection. Dropping the last handle closes it.
 #[derive(Clone, Debug)]
@@ -21,14 +21,14 @@ pub(crate) struct Http2Connection {
     address: Arc<str>,
 }
 
-fn failed(why: impl std::fmt::Display) -> BenchError {
-    BenchError::new("asking over HTTP/2", why)
+fn failed(why: impl std::fmt::Display) -> StepError {
+    StepError::new("asking over HTTP/2", why)
 }
 
 impl Http2Connection {
     /// Connects to `HOST:PORT` with HTTP/2 from the first byte and without TLS.
     pub(crate) async fn connect(address: &str) -> Result<Self> {
-        let failed = |why: String| BenchError::new("connecting", format!("{address}: {why}"));
+        let failed = |why: String| StepError::new("connecting", format!("{address}: {why}"));
         let connecting = async {
             let stream = TcpStream::connect(address).await.map_err(|error| failed(error.to_string()))?;
             stream.set_nodelay(true).map_err(|error| failed(error.to_string()))?;

@@ -12,7 +12,7 @@ use zmq::{Context, Socket};
 use crate::limits::{POLL_MS, TIMEOUT};
 use crate::load::RunResult;
 use crate::zeromq::{self, Addresses, Round, Threads};
-use crate::{BenchError, Result, report};
+use crate::{Result, StepError, report};
 
 /// The load to generate.
 #[derive(Clone, Copy, Debug)]
@@ -72,14 +72,14 @@ pub(crate) fn measure(addresses: &Addresses, load: Load) -> Result<RunResult> {
         }
         let number = receive_reply(&client)?;
         let twice =
-            || BenchError::new("asking over the lab's wire", format!("two answers to request {number}"));
+            || StepError::new("asking over the lab's wire", format!("two answers to request {number}"));
         latencies_us.push(open.remove(&number).ok_or_else(twice)?.elapsed().as_micros() as u64);
     }
     Ok(RunResult::new(began.elapsed(), latencies_us, 1))
 }
 
-fn failed(error: zmq::Error) -> BenchError {
-    BenchError::new("speaking the lab's wire", error)
+fn failed(error: zmq::Error) -> StepError {
+    StepError::new("speaking the lab's wire", error)
 }
 
 fn socket(context: &Context, kind: zmq::SocketType, name: &str, url: &str) -> zmq::Result<Socket> {
@@ -97,7 +97,7 @@ fn send_request(client: &Socket, number: u64, text: &[u8], class: &str) -> Resul
 /// Receives a reply and returns the number of its request.
 fn receive_reply(client: &Socket) -> Result<u64> {
     let frames = client.recv_multipart(0).map_err(failed)?;
-    let invalid = |why: &str| BenchError::new("hearing an answer over the lab's wire", why);
+    let invalid = |why: &str| StepError::new("hearing an answer over the lab's wire", why);
     let [tag, empty, text] = &frames[..] else { return Err(invalid("it has other frames than asked for")) };
     if !empty.is_empty() || text.starts_with(b"ERROR") {
         return Err(invalid(&String::from_utf8_lossy(text)));
@@ -120,7 +120,7 @@ fn start_workers(context: &Context, url: &str, count: usize) -> Result<Threads> 
             }
             Ok(())
         };
-        threads.repeat("worker", answer).map_err(|error| BenchError::new("starting a worker", error))?;
+        threads.repeat("worker", answer).map_err(|error| StepError::new("starting a worker", error))?;
     }
     Ok(threads)
 }

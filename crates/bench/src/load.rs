@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::{BenchError, Result};
+use crate::{Result, StepError};
 
 /// A source of load with at most one open request.
 pub(crate) trait LoadSlot: Send + 'static {
@@ -84,13 +84,13 @@ pub(crate) async fn run<S: LoadSlot>(slots: Vec<S>, stop_rule: StopRule) -> Resu
                 slot.once().await?;
                 latencies.push(sent_at.elapsed().as_micros() as u64);
             }
-            Ok::<_, BenchError>((latencies, slot))
+            Ok::<_, StepError>((latencies, slot))
         })
     };
     let tasks: Vec<_> = slots.into_iter().map(spawn).collect();
     let (mut latencies, mut slots) = (Vec::new(), Vec::new());
     for task in tasks {
-        let (times, slot) = task.await.map_err(|error| BenchError::new("running a slot", error))??;
+        let (times, slot) = task.await.map_err(|error| StepError::new("running a slot", error))??;
         latencies.extend(times);
         slots.push(slot);
     }
@@ -123,7 +123,7 @@ mod tests {
 
     impl LoadSlot for Fails {
         async fn once(&mut self) -> Result<()> {
-            Err(BenchError::new("asking", "no"))
+            Err(StepError::new("asking", "no"))
         }
     }
 

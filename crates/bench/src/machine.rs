@@ -5,7 +5,7 @@ use std::io::Write as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use crate::{BenchError, Result};
+use crate::{Result, StepError};
 
 /// Duration of the disk measurement.
 const DISK_TEST: Duration = Duration::from_millis(500);
@@ -24,7 +24,7 @@ pub(crate) fn describe() -> String {
 
 /// Measures how often per second 4 KiB can be appended and synced in this folder.
 pub(crate) fn syncs_per_second(folder: &Path) -> Result<u64> {
-    let failed = |error: std::io::Error| BenchError::new("trying the disk", error);
+    let failed = |error: std::io::Error| StepError::new("trying the disk", error);
     let path = folder.join("disk-trial");
     let mut file = File::create(&path).map_err(failed)?;
     let (began, mut syncs) = (Instant::now(), 0_u64);

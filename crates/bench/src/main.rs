@@ -30,12 +30,12 @@ mod steal_time;
 mod workloads;
 mod zeromq;
 
-use std::fmt::Display;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use bench_flags::BenchCommand;
 use clap::{Parser, Subcommand};
+use system::StepError;
 // The allocator of the nodes. The load generator shares their processors, so its time counts too.
 use mimalloc as _;
 
@@ -59,22 +59,7 @@ enum Command {
     Peer(peers::Peer),
 }
 
-/// The measurement has failed.
-#[derive(Debug, thiserror::Error)]
-#[error("{action}: {why}")]
-struct BenchError {
-    action: &'static str,
-    why: String,
-}
-
-impl BenchError {
-    /// Creates an error. `action` is the failed action, and `why` the reason.
-    fn new(action: &'static str, why: impl Display) -> Self {
-        Self { action, why: why.to_string() }
-    }
-}
-
-type Result<T, E = BenchError> = std::result::Result<T, E>;
+type Result<T, E = StepError> = std::result::Result<T, E>;
 
 fn main() -> ExitCode {
     system::name_lookup::use_built_in_sources();
@@ -84,7 +69,7 @@ fn main() -> ExitCode {
         Command::Understudy(BenchCommand::Lab(flags)) => lab::run(&flags),
         Command::Understudy(BenchCommand::Recodex(flags)) => recodex::run(&flags),
         Command::Understudy(BenchCommand::Http(flags)) => block_on(workloads::run_all(&flags, &program))
-            .map_err(|error| BenchError::new("bench http", error)),
+            .map_err(|error| StepError::new("bench http", error)),
         #[cfg(feature = "peers")]
         Command::Peer(peer) => block_on(peers::run_all(&peer)),
     };
@@ -96,7 +81,7 @@ fn main() -> ExitCode {
 /// Runs a measurement on this thread alone.
 fn block_on(work: impl Future<Output = Result<()>>) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.map_err(|error| BenchError::new("starting", error))?.block_on(work)
+    runtime.map_err(|error| StepError::new("starting", error))?.block_on(work)
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use crate::machine::{self, Processors};
 use crate::report::{Report, Row};
 use crate::steal_time::QuietRuns;
 use crate::workloads::measure;
-use crate::{BenchError, Result};
+use crate::{Result, StepError};
 use etcd::PutSlot;
 use rabbitmq::RabbitMq;
 
@@ -79,12 +79,12 @@ async fn failover<S: LoadSlot>(
     connect: impl AsyncFn(&[String]) -> Result<Vec<S>>,
 ) -> Result<u64> {
     let process = peer.processes.get(leader);
-    let process = process.ok_or_else(|| BenchError::new("killing a leader", "its process is not known"))?;
+    let process = process.ok_or_else(|| StepError::new("killing a leader", "its process is not known"))?;
     let mut addresses = peer.addresses.clone();
     addresses.rotate_left(leader);
     let kill = async {
         let killed = tokio::process::Command::new("kill").args(["-9", &process.to_string()]).status().await;
-        killed.map(drop).map_err(|error| BenchError::new("killing a leader", error))
+        killed.map(drop).map_err(|error| StepError::new("killing a leader", error))
     };
     longest_gap_ms(&addresses, peer.run() * 9, connect, kill).await
 }

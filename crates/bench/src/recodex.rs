@@ -14,7 +14,7 @@ use zmq::{Context, Socket};
 use crate::limits::{SETTLE_INTERVAL, TIMEOUT, UNDECIDED};
 use crate::load::per_second;
 use crate::zeromq::{self, Addresses, Round};
-use crate::{BenchError, Result, machine, report};
+use crate::{Result, StepError, machine, report};
 use front_ends::{EvaluationReply, FrontEnds};
 use workers::Workers;
 
@@ -105,7 +105,7 @@ fn run_all(front_ends: &FrontEnds, workers: &Workers, load: &RecodexFlags) -> Re
             match reply {
                 EvaluationReply::Accepted => accepted += 1,
                 EvaluationReply::Rejected(why) => {
-                    return Err(BenchError::new("asking for an evaluation", why));
+                    return Err(StepError::new("asking for an evaluation", why));
                 }
                 EvaluationReply::Nothing | EvaluationReply::Counts(_) => {}
             }
@@ -125,7 +125,7 @@ fn run_all(front_ends: &FrontEnds, workers: &Workers, load: &RecodexFlags) -> Re
         }
         if last.elapsed() > TIMEOUT {
             let open = format!("nothing for {TIMEOUT:?}; {accepted} accepted and {done} done of {requested}");
-            return Err(BenchError::new("waiting for evaluations", open));
+            return Err(StepError::new("waiting for evaluations", open));
         }
     }
     Ok(repeated)
@@ -142,7 +142,7 @@ fn wait(mut condition: impl FnMut() -> Result<bool>, action: &'static str) -> Re
     let mut pause = Duration::from_millis(5);
     while !condition()? {
         if Instant::now() > deadline {
-            return Err(BenchError::new(action, format!("not so for {TIMEOUT:?}")));
+            return Err(StepError::new(action, format!("not so for {TIMEOUT:?}")));
         }
         std::thread::sleep(pause);
         pause = SETTLE_INTERVAL.min(pause * 2);
@@ -150,8 +150,8 @@ fn wait(mut condition: impl FnMut() -> Result<bool>, action: &'static str) -> Re
     Ok(())
 }
 
-fn failed(error: zmq::Error) -> BenchError {
-    BenchError::new("speaking ReCodEx's wire", error)
+fn failed(error: zmq::Error) -> StepError {
+    StepError::new("speaking ReCodEx's wire", error)
 }
 
 /// Creates a socket like those of front ends and workers, which set no identity.

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use crate::{BenchError, Result, machine};
+use crate::{Result, StepError, machine};
 
 /// What Understudy guarantees when it confirms a job.
 pub(crate) const DURABILITY: &str = "fdatasync on a majority";
@@ -153,6 +153,6 @@ pub(crate) fn print_table<const N: usize>(rows: &[[String; N]]) -> Result<()> {
 pub(crate) fn print(line: &str) -> Result<()> {
     match writeln!(std::io::stdout().lock(), "{line}") {
         Err(error) if error.kind() == ErrorKind::BrokenPipe => std::process::exit(0),
-        written => written.map_err(|error| BenchError::new("writing to standard output", error)),
+        written => written.map_err(|error| StepError::new("writing to standard output", error)),
     }
 }

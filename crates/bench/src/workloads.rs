@@ -16,7 +16,7 @@ use crate::load::{LoadSlot, RunResult, StopRule, run};
 use crate::machine::{self, Processors};
 use crate::report::{DURABILITY, Report, Row, median};
 use crate::steal_time::QuietRuns;
-use crate::{BenchError, Result};
+use crate::{Result, StepError};
 use slots::{Submission, idle_fields};
 
 /// Runs `bench http`. Prints each result when it is complete, then a table. Temporary clusters run `program`.
@@ -28,7 +28,7 @@ pub(crate) async fn run_all(plan: &HttpFlags, program: &Path) -> Result<()> {
     } else {
         (plan.at.len(), temporary)
     };
-    std::fs::create_dir_all(&scratch).map_err(|error| BenchError::new("making the scratch folder", error))?;
+    std::fs::create_dir_all(&scratch).map_err(|error| StepError::new("making the scratch folder", error))?;
     let report = &mut Report::new("understudy", DURABILITY, nodes, &scratch)?;
     let folder = scratch.join("cluster");
     let start = async || Cluster::start(program, &folder).await;
@@ -36,7 +36,7 @@ pub(crate) async fn run_all(plan: &HttpFlags, program: &Path) -> Result<()> {
     let all: Vec<Workload> = Workload::ALL.into_iter().filter(is_possible).collect();
     for work in if plan.works.is_empty() { &all } else { &plan.works } {
         if !is_possible(work) {
-            return Err(BenchError::new("measuring", format!("{}: needs a cluster of its own", work.name())));
+            return Err(StepError::new("measuring", format!("{}: needs a cluster of its own", work.name())));
         }
         match work {
             Workload::Submit | Workload::SubmitBrief => submit(*work, plan, start, report).await?,

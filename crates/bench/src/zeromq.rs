@@ -8,7 +8,7 @@ use zmq::{Context, DONTWAIT, Socket, SocketType};
 
 use crate::limits::{HIGH_WATER, ITERATION_MESSAGES, POLL_MS};
 use crate::report::{self, DURABILITY, median};
-use crate::{BenchError, Result};
+use crate::{Result, StepError};
 
 /// A message.
 pub(crate) type Frames = Vec<Vec<u8>>;
@@ -93,7 +93,7 @@ impl BareBroker {
             let url = router.get_last_endpoint()?.map_err(|_| zmq::Error::EINVAL)?;
             Ok((router, vec![url]))
         };
-        let failed = |error: zmq::Error| BenchError::new("binding the bare broker", error);
+        let failed = |error: zmq::Error| StepError::new("binding the bare broker", error);
         let ((clients, clients_at), (workers, workers_at)) =
             (bind().map_err(failed)?, bind().map_err(failed)?);
         let (ports, mut broker, mut thread) = (Ports { clients, workers }, P::default(), Threads::default());
@@ -105,7 +105,7 @@ impl BareBroker {
             broker.dispatch(&ports);
             Ok(())
         };
-        thread.repeat("bare", step).map_err(|error| BenchError::new("starting the bare broker", error))?;
+        thread.repeat("bare", step).map_err(|error| StepError::new("starting the bare broker", error))?;
         Ok(Self { addresses: Addresses { clients: clients_at, workers: workers_at }, _thread: thread })
     }
 }
@@ -139,7 +139,7 @@ pub(crate) fn compare<P: Protocol>(
         for (index, addresses) in [&bare.addresses, cluster].into_iter().enumerate() {
             let (broker, _, durability) = brokers[index];
             let measured = measure(Round { number, broker, durability, addresses });
-            let (line, rate, time) = measured.map_err(|error| BenchError::new(broker, error))?;
+            let (line, rate, time) = measured.map_err(|error| StepError::new(broker, error))?;
             report::print(&line.to_string())?;
             rates[index].push(rate);
             times[index].push(time);

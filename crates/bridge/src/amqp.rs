@@ -33,8 +33,8 @@ use consumer::{AmqpConsumer, ConsumerEnd};
 use keys::ReturnedKeys;
 use message::MessageHandler;
 
-pub use discovery::{DiscoverError, ServiceDiscovery};
-pub use error::{AmqpError, AmqpSettingsError};
+pub use discovery::ServiceDiscovery;
+pub use error::AmqpError;
 pub use settings::AmqpSettings;
 
 /// Serves the queue until `stop` is signalled, then lets open messages finish for up to ten seconds. Returns how many messages

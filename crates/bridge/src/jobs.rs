@@ -5,7 +5,10 @@ use std::time::Duration;
 
 use api_types::{Job, JobFields};
 use http_service::{ApiClient, ApiError, ApiRequest};
+use protocol::limits::CLASS_BYTES;
+use system::StepError;
 
+use crate::limits::CONCURRENCY;
 use crate::notice::RepeatedNotice;
 
 /// Longest wait for a job's end, or for an answer, in one request. After
@@ -25,6 +28,18 @@ pub(crate) struct JobRefused {
     pub(crate) name: String,
     /// The text of the error.
     pub(crate) text: String,
+}
+
+/// Checks the class of a bridge's jobs, and how many of them `flag` allows at once.
+pub(crate) fn check_jobs(class: &str, flag: &str, at_once: usize) -> Result<(), StepError> {
+    if class.is_empty() || class.len() > CLASS_BYTES {
+        let why = format!("a name has 1 to {CLASS_BYTES} bytes, this has {}", class.len());
+        return Err(StepError::new("class", why));
+    }
+    if !(1..=CONCURRENCY).contains(&at_once) {
+        return Err(StepError::new(flag, format!("1 to {CONCURRENCY}, this is {at_once}")));
+    }
+    Ok(())
 }
 
 /// Submits jobs for a bridge and waits for their end.

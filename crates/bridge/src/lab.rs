@@ -30,8 +30,11 @@ mod thread;
 
 use std::time::Duration;
 
-use crate::limits;
-use crate::socket::{AddressError, ZmqAddress};
+use protocol::limits::CLASS_BYTES;
+use system::StepError;
+
+use crate::limits::{CLASSES, DELAY_MS, FORWARDERS};
+use crate::socket::ZmqAddress;
 use crate::stop::StopSignal;
 
 pub use hop_list::BridgeId;
@@ -48,97 +51,36 @@ pub struct LabBridgeSettings {
     host: String,
 }
 
-/// The settings of the bridge are invalid.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum LabBridgeSettingsError {
-    /// An address cannot be read.
-    #[error(transparent)]
-    Address(#[from] AddressError),
-    /// A broker's address has the host `*`, which only the broker itself can bind.
-    #[error("address {address}: a broker binds and a bridge connects to it: name its host")]
-    Binds {
-        /// The address.
-        address: String,
-    },
-    /// No class is named, or too many are.
-    #[error("classes: 1 to {} can be named, these are {count}", limits::CLASSES)]
-    Classes {
-        /// Number of classes.
-        count: usize,
-    },
-    /// The name of a class is too long.
-    #[error("class {class:?}: a name has at most {} bytes", protocol::limits::CLASS_BYTES)]
-    ClassBytes {
-        /// The beginning of the name.
-        class: String,
-    },
-    /// The number of forwarders is zero or too large.
-    #[error(
-        "lanes: 1 to {} in all, these are {forwarders} for each of {classes} classes",
-        limits::FORWARDERS
-    )]
-    Forwarders {
-        /// Forwarders of each class.
-        forwarders: usize,
-        /// Number of classes.
-        classes: usize,
-    },
-    /// The delay is too long.
-    #[error("delay: at most {} ms, this is {delay_ms} ms", limits::DELAY_MS)]
-    Delay {
-        /// The given delay.
-        delay_ms: u128,
-    },
-    /// The patience is zero, so that every request would fail.
-    #[error("patience: must be longer than 0")]
-    Patience,
-}
-
-/// The bridge ended although it was not told to stop.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum LabBridgeError {
-    /// The system lacks something that the start needs.
-    #[error("starting the bridge: {why}")]
-    Start {
-        /// The cause.
-        why: String,
-    },
-    /// ZeroMQ failed for good.
-    #[error("waiting for the brokers: {why}")]
-    Socket {
-        /// The cause.
-        why: String,
-    },
-}
-
 impl LabBridgeSettings {
     /// Settings for the first broker's worker port and the second broker's client port. `forwarders` is the number of concurrent
     /// requests of each class. `host` is the name of this host, which becomes part of the socket names that the brokers see.
     ///
     /// # Errors
-    /// [`LabBridgeSettingsError`] with the invalid value and its limit.
+    /// [`StepError`] with the invalid value and its limit.
     pub fn new(
         workers_url: &str,
         clients_url: &str,
         classes: &[String],
         forwarders: usize,
         host: &str,
-    ) -> Result<Self, LabBridgeSettingsError> {
+    ) -> Result<Self, StepError> {
         let mut distinct: Vec<String> = Vec::new();
         for class in classes {
-            if class.len() > protocol::limits::CLASS_BYTES {
-                return Err(LabBridgeSettingsError::ClassBytes { class: class.chars().take(50).collect() });
+            if class.len() > CLASS_BYTES {
+                let what = format!("class {:?}", class.chars().take(50).collect::<String>());
+                return Err(StepError::new(what, format!("a name has at most {CLASS_BYTES} bytes")));
             }
             if !distinct.contains(class) {
                 distinct.push(class.clone());
             }
         }
         let count = distinct.len();
-        if !(1..=limits::CLASSES).contains(&count) {
-            return Err(LabBridgeSettingsError::Classes { count });
+        if !(1..=CLASSES).contains(&count) {
+            return Err(StepError::new("classes", format!("1 to {CLASSES} can be named, these are {count}")));
         }
-        if forwarders == 0 || forwarders.saturating_mul(count) > limits::FORWARDERS {
-            return Err(LabBridgeSettingsError::Forwarders { forwarders, classes: count });
+        if forwarders == 0 || forwarders.saturating_mul(count) > FORWARDERS {
+            let why = format!("1 to {FORWARDERS} in all, these are {forwarders} for each of {count} classes");
+            return Err(StepError::new("lanes", why));
         }
         Ok(Self {
             workers: broker_address(workers_url)?,
@@ -154,10 +96,11 @@ impl LabBridgeSettings {
     /// Delays each request: half of `delay` on the way there, half on the way back.
     ///
     /// # Errors
-    /// [`LabBridgeSettingsError::Delay`].
-    pub fn with_delay(self, delay: Duration) -> Result<Self, LabBridgeSettingsError> {
-        if delay > Duration::from_millis(limits::DELAY_MS) {
-            return Err(LabBridgeSettingsError::Delay { delay_ms: delay.as_millis() });
+    /// The delay is too long.
+    pub fn with_delay(self, delay: Duration) -> Result<Self, StepError> {
+        if delay > Duration::from_millis(DELAY_MS) {
+            let why = format!("at most {DELAY_MS} ms, this is {} ms", delay.as_millis());
+            return Err(StepError::new("delay", why));
         }
         Ok(Self { delay, ..self })
     }
@@ -165,10 +108,10 @@ impl LabBridgeSettings {
     /// Sets how long the second broker may take to reply before a request fails.
     ///
     /// # Errors
-    /// [`LabBridgeSettingsError::Patience`].
-    pub fn with_patience(self, patience: Duration) -> Result<Self, LabBridgeSettingsError> {
+    /// The patience is zero, so that every request would fail.
+    pub fn with_patience(self, patience: Duration) -> Result<Self, StepError> {
         if patience.is_zero() {
-            return Err(LabBridgeSettingsError::Patience);
+            return Err(StepError::new("patience", "must be longer than 0"));
         }
         Ok(Self { patience, ..self })
     }
@@ -180,25 +123,21 @@ impl LabBridgeSettings {
     }
 }
 
-fn broker_address(url: &str) -> Result<ZmqAddress, LabBridgeSettingsError> {
+fn broker_address(url: &str) -> Result<ZmqAddress, StepError> {
     let address = ZmqAddress::read(url)?;
     if address.binds() {
-        Err(LabBridgeSettingsError::Binds { address: url.to_string() })
-    } else {
-        Ok(address)
+        let why = "a broker binds and a bridge connects to it: name its host";
+        return Err(StepError::new(format!("address {url}"), why));
     }
+    Ok(address)
 }
 
 /// Serves on this thread until `stop` is signalled, then lets open requests
 /// finish for up to ten seconds. `log` gets one log line for operators per call.
 ///
 /// # Errors
-/// [`LabBridgeError`]. An unreachable broker is not an error, however long it stays away.
-pub fn run(
-    settings: &LabBridgeSettings,
-    stop: &StopSignal,
-    log: &dyn Fn(&str),
-) -> Result<(), LabBridgeError> {
+/// [`StepError`]. An unreachable broker is not an error, however long it stays away.
+pub fn run(settings: &LabBridgeSettings, stop: &StopSignal, log: &dyn Fn(&str)) -> Result<(), StepError> {
     let (classes, forwarders) = (settings.classes.len(), settings.forwarders);
     log(&format!(
         "bridge {} from {} to {}: {classes} classes, {forwarders} lanes each",

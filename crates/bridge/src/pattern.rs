@@ -20,11 +20,11 @@ use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 
 use http_service::ApiClient;
+use system::StepError;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use crate::jobs::LogFn;
-use crate::limits;
+use crate::jobs::{LogFn, check_jobs};
 use crate::socket::ZmqAddress;
 use crate::stop::StopSignal;
 use runner::TaskRunner;
@@ -32,7 +32,7 @@ use sockets::Sockets;
 use task_window::TaskWindow;
 use thread::{PatternThread, Task};
 
-pub use template::{Template, TemplateError};
+pub use template::Template;
 
 /// The sockets for tasks and answers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,65 +57,18 @@ pub struct PatternSettings {
     concurrency: usize,
 }
 
-/// The settings of the bridge are invalid.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum PatternSettingsError {
-    /// The name of the class is empty or too long.
-    #[error("class: a name has 1 to {} bytes, this has {bytes}", protocol::limits::CLASS_BYTES)]
-    ClassBytes {
-        /// Length of the given name.
-        bytes: usize,
-    },
-    /// The number of concurrent jobs is zero or too large.
-    #[error("concurrency: 1 to {}, this is {given}", limits::CONCURRENCY)]
-    Concurrency {
-        /// The given number.
-        given: usize,
-    },
-}
-
-/// The bridge could not start, or ended although it was not told to stop.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum PatternError {
-    /// A socket cannot be opened.
-    #[error("address {address}: {why}")]
-    Socket {
-        /// Its address.
-        address: String,
-        /// The cause.
-        why: String,
-    },
-    /// ZeroMQ failed for good.
-    #[error("waiting for tasks: {why}")]
-    Wait {
-        /// The cause.
-        why: String,
-    },
-    /// The bridge's thread could not be started, or it panicked.
-    #[error("running the bridge: {why}")]
-    Thread {
-        /// The cause.
-        why: String,
-    },
-}
-
 impl PatternSettings {
     /// Settings for jobs of `class`, at most `concurrency` at once, whose payload is the template filled with the task.
     ///
     /// # Errors
-    /// [`PatternSettingsError`] with the limit.
+    /// [`StepError`] with the limit.
     pub fn new(
         pattern: SocketPattern,
         class: &str,
         template: Template,
         concurrency: usize,
-    ) -> Result<Self, PatternSettingsError> {
-        if class.is_empty() || class.len() > protocol::limits::CLASS_BYTES {
-            return Err(PatternSettingsError::ClassBytes { bytes: class.len() });
-        }
-        if !(1..=limits::CONCURRENCY).contains(&concurrency) {
-            return Err(PatternSettingsError::Concurrency { given: concurrency });
-        }
+    ) -> Result<Self, StepError> {
+        check_jobs(class, "concurrency", concurrency)?;
         Ok(Self { pattern, class: class.to_string(), template, concurrency })
     }
 }
@@ -124,13 +77,13 @@ impl PatternSettings {
 /// without an answer. Needs a tokio runtime with time and I/O.
 ///
 /// # Errors
-/// [`PatternError`]. An unreachable cluster is not an error, however long it stays so.
+/// [`StepError`]. An unreachable cluster is not an error, however long it stays so.
 pub async fn run(
     settings: &PatternSettings,
     api: ApiClient,
     stop: &StopSignal,
     log: LogFn,
-) -> Result<usize, PatternError> {
+) -> Result<usize, StepError> {
     let sockets = Sockets::open(&settings.pattern, &log)?;
     let (tasks, mut received_tasks) = mpsc::channel(settings.concurrency);
     let (answer_sender, answers) = std::sync::mpsc::sync_channel(settings.concurrency);
@@ -139,7 +92,7 @@ pub async fn run(
     let pattern_thread = PatternThread { sockets, window, tasks, answers, stop: stop.clone() };
     let thread =
         std::thread::Builder::new().name("zmq-sockets".to_string()).spawn(move || pattern_thread.run());
-    let thread = thread.map_err(|cause| PatternError::Thread { why: cause.to_string() })?;
+    let thread = thread.map_err(|cause| StepError::new("running the bridge", cause))?;
     let runner = Arc::new(TaskRunner::new(api, &settings.class, &settings.template, log));
     // Tasks that still run when this function returns are dropped. Their jobs go on, but nobody receives the answers.
     let mut under_way = JoinSet::new();
@@ -156,7 +109,7 @@ pub async fn run(
         }
     }
     let ended = tokio::task::spawn_blocking(move || thread.join()).await;
-    let panicked = || PatternError::Thread { why: "its thread ended by a broken invariant".to_string() };
+    let panicked = || StepError::new("running the bridge", "its thread ended by a broken invariant");
     ended.map_err(|_| panicked())?.map_err(|_| panicked())?
 }
 
@@ -170,7 +123,7 @@ async fn answer(
     let answer = runner.answer(&task).await;
     // The channel has room for all tasks under way, so an error means that the thread has ended.
     let _ = answer_sender.try_send((number, answer));
-    stop.waker().wake();
+    stop.wake();
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use system::StepError;
 use zmq::{Context, DONTWAIT, Socket, SocketEvent};
 
 /// A ZeroMQ address.
@@ -12,21 +13,13 @@ pub struct ZmqAddress {
     binds: bool,
 }
 
-/// The text is not an address that a bridge can use.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("address {text:?}: {why}")]
-pub struct AddressError {
-    text: String,
-    why: &'static str,
-}
-
 impl ZmqAddress {
     /// Reads `tcp://HOST:PORT`. If the host is `*`, the port may be `*` too, which means any free port.
     ///
     /// # Errors
-    /// [`AddressError`] with the text and the reason.
-    pub fn read(text: &str) -> Result<Self, AddressError> {
-        let fault = |why| AddressError { text: text.to_string(), why };
+    /// [`StepError`] with the text and the reason.
+    pub fn read(text: &str) -> Result<Self, StepError> {
+        let fault = |why| StepError::new(format!("address {text:?}"), why);
         let rest = text.strip_prefix("tcp://").ok_or(fault("must be tcp://HOST:PORT"))?;
         let (host, port) = rest.rsplit_once(':').ok_or(fault("must be tcp://HOST:PORT"))?;
         let binds = host == "*";

@@ -208,12 +208,6 @@ pub fn new_key() -> Result<String, RandomKeyError> {
     Ok(random.iter().map(|byte| format!("{byte:02x}")).collect())
 }
 
-/// Starts an HTTP client for requests between the processes of a cluster. They are in the local network, so a proxy set in the
-/// environment is ignored, and none of them redirects.
-pub fn cluster_client() -> reqwest::ClientBuilder {
-    reqwest::Client::builder().no_proxy().redirect(reqwest::redirect::Policy::none())
-}
-
 impl ApiClient {
     /// Creates a client that tries these servers (`http://HOST:PORT`) in this order.
     ///
@@ -224,7 +218,7 @@ impl ApiClient {
         if parsed.is_empty() {
             return Err(ServerListError::None);
         }
-        let http = cluster_client()
+        let http = crate::cluster_client(None)
             .connect_timeout(CONNECT_PATIENCE)
             .user_agent(concat!("understudy/", env!("CARGO_PKG_VERSION")))
             .build();

@@ -15,6 +15,7 @@ mod access;
 mod client;
 mod login;
 mod metrics;
+mod neighbour;
 mod page;
 mod problem;
 mod server;
@@ -29,13 +30,13 @@ pub const CLIENT_PORT_HEADER: &str = "x-understudy-client-port";
 
 pub use access::AccessRules;
 pub use client::{
-    ApiClient, ApiError, ApiRequest, FAILED_CHECK, PATIENCE, RandomKeyError, ServerListError, cluster_client,
-    new_key,
+    ApiClient, ApiError, ApiRequest, FAILED_CHECK, PATIENCE, RandomKeyError, ServerListError, new_key,
 };
 pub use metrics::MetricsText;
+pub use neighbour::{Origin, cluster_client, read_body};
 pub use page::{escape as escape_html, read_in_debug_build, sentence};
 pub use problem::{Problem, ProblemKind};
-pub use server::{serve, shutdown_signal};
+pub use server::{listen, serve, shutdown_signal};
 pub use service::{GuardedService, unknown, wrong_method};
 pub use stop::StopSwitch;
 pub use text::safe;

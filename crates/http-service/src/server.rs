@@ -124,6 +124,15 @@ fn detect_protocol() -> auto::Builder<TokioExecutor> {
     protocols
 }
 
+/// Opens the HTTP port at `HOST:PORT`.
+///
+/// # Errors
+/// The address and the system's reason.
+pub async fn listen(address: &str) -> Result<TcpListener, system::StepError> {
+    let failed = |cause| system::StepError::new(format!("listening for HTTP on {address}"), cause);
+    TcpListener::bind(address).await.map_err(failed)
+}
+
 /// Serves `app` on `listener` until `shutdown` completes. Open responses then have two seconds to finish.
 pub async fn serve(listener: TcpListener, app: GuardedService, shutdown: impl Future<Output = ()> + Send) {
     let connections = http_connections(CONNECTIONS);

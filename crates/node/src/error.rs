@@ -3,8 +3,6 @@
 use broker::{BrokerLinkError, PortError};
 use storage::{DiskError, is_disk_failure};
 
-use crate::membership::JoinError;
-
 /// Why the event loop ended without being told to.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
@@ -17,23 +15,15 @@ pub enum NodeError {
     /// A thread that read the disk panicked.
     #[error("reading the data folder: its thread ended by a broken invariant")]
     Thread,
-    /// The consensus link could not be opened.
-    #[error("listening for the consensus link on {address}: {cause}")]
-    Link {
-        /// The address to listen on.
-        address: String,
-        /// The system's error.
-        cause: std::io::Error,
-    },
     /// The broker link could not be opened.
     #[error(transparent)]
     Broker(#[from] BrokerLinkError),
     /// The ports for other programs could not be opened.
     #[error(transparent)]
     Port(#[from] PortError),
-    /// Pub/sub could not be started.
+    /// A link or pub/sub could not be started, or the cluster refuses this node.
     #[error(transparent)]
-    PubSub(#[from] pubsub::PubSubError),
+    Step(#[from] system::StepError),
     /// The executor could not be started.
     #[error("preparing to run jobs in {folder}: {cause}")]
     Executor {
@@ -48,9 +38,6 @@ pub enum NodeError {
     /// The log contradicts itself.
     #[error(transparent)]
     Consensus(#[from] consensus::Error),
-    /// The cluster refuses this node.
-    #[error(transparent)]
-    Join(#[from] JoinError),
     /// The leader refused this node permanently.
     #[error("joining the cluster: {0}")]
     NotAdmitted(String),

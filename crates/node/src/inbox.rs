@@ -32,7 +32,7 @@ pub(crate) struct EventReceivers {
     pub(crate) executor: mpsc::Receiver<ExecutorEvent>,
     pub(crate) load: watch::Receiver<Load>,
     pub(crate) snapshots: mpsc::Receiver<SnapshotEvent>,
-    pub(crate) joined: mpsc::Receiver<Result<Vec<Member>, crate::membership::JoinError>>,
+    pub(crate) joined: mpsc::Receiver<Result<Vec<Member>, system::StepError>>,
 }
 
 /// Sending ends, for the threads and tasks that report events.
@@ -45,7 +45,7 @@ pub(crate) struct EventSenders {
     pub(crate) executor: mpsc::Sender<ExecutorEvent>,
     pub(crate) load: watch::Sender<Load>,
     pub(crate) snapshots: mpsc::Sender<SnapshotEvent>,
-    pub(crate) joined: mpsc::Sender<Result<Vec<Member>, crate::membership::JoinError>>,
+    pub(crate) joined: mpsc::Sender<Result<Vec<Member>, system::StepError>>,
 }
 
 /// Creates both ends, for a node with `slots` job slots.

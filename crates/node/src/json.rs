@@ -3,7 +3,6 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::time::{Duration, UNIX_EPOCH};
 
 use api_types::{self as api, Reason, ResultFile};
 use base64::Engine as _;
@@ -13,6 +12,7 @@ use protocol::{
 };
 use serde_json::Number;
 use storage::ListedJob;
+pub(crate) use system::clock::time_text as time;
 
 use crate::requests::{JobSnapshot, NodeView};
 
@@ -272,13 +272,6 @@ pub fn amounts(thousandths: &BTreeMap<String, u64>) -> BTreeMap<String, Number> 
 /// The name of a node, or its id if the ledger does not hold the node (any more).
 pub fn node_name(ledger: &Ledger, id: NodeId) -> String {
     ledger.member(id).map_or_else(|| id.to_string(), |member| member.name.clone())
-}
-
-/// Formats a time as RFC 3339 in UTC with milliseconds.
-pub(crate) fn time(wall_ms: u64) -> String {
-    let last_writable_ms = 253_402_300_799_999; // the end of the year 9999
-    humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(wall_ms.min(last_writable_ms)))
-        .to_string()
 }
 
 #[cfg(test)]

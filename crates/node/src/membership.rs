@@ -4,12 +4,11 @@ mod join_order;
 
 use std::time::Duration;
 
-use axum::http::HeaderMap;
-use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
+use axum::http::header::CONTENT_TYPE;
 use protocol::{ClusterId, Member, NodeId};
 use serde::{Deserialize, Serialize};
 use storage::Identity;
-use system::{random_u64, random_u128};
+use system::{StepError, random_u64, random_u128};
 use tokio::time::Instant;
 use transport::{ClusterKey, RefusalLog};
 
@@ -117,78 +116,23 @@ impl ClusterInfo {
     }
 }
 
-/// Why a node cannot join.
-#[derive(Debug, thiserror::Error)]
-pub enum JoinError {
-    /// The data folder belongs to another cluster than the nodes that this node was told to join.
-    #[error(
-        "joining through {address}: it belongs to cluster {theirs}, data folder {folder} to cluster {ours}"
-    )]
-    OtherCluster {
-        /// The address that was asked.
-        address: String,
-        /// The cluster of the asked node.
-        theirs: String,
-        /// The cluster of the data folder.
-        ours: ClusterId,
-        /// The data folder.
-        folder: String,
-    },
-    /// The cluster of the data folder was recovered by hand from another node's disk.
-    #[error(
-        "{address} says that cluster {ours}, which the data folder {folder} belongs to, was recovered by hand and goes on as \
-         cluster {theirs}. This node must not use its memory any more: `understudy repair --data {folder} --yes` sets the folder \
-         aside, and with --join the node then joins as a new one"
-    )]
-    Recovered {
-        /// The address that was asked.
-        address: String,
-        /// The cluster's current id.
-        theirs: String,
-        /// The cluster id of the data folder.
-        ours: ClusterId,
-        /// The data folder.
-        folder: String,
-    },
-    /// The cluster refuses this node permanently.
-    #[error("joining through {address}: {why}")]
-    Refused {
-        /// The address that was asked.
-        address: String,
-        /// The reason that the cluster gives.
-        why: String,
-    },
-    /// No random numbers or no HTTP client are available.
-    #[error("joining a cluster: {0}")]
-    Setup(String),
-}
-
-/// Headers with the token for requests to other nodes. Empty without a token.
-pub fn auth_headers(settings: &Settings) -> HeaderMap {
-    settings.token.iter().map(|token| (AUTHORIZATION, token.bearer())).collect()
-}
-
 /// HTTP client for requests to other nodes: no proxies, no redirects, and a short time limit.
-fn client(settings: &Settings) -> Result<reqwest::Client, JoinError> {
-    http_service::cluster_client()
-        .default_headers(auth_headers(settings))
-        .timeout(ANSWER_TIMEOUT)
-        .build()
-        .map_err(|error| JoinError::Setup(error.to_string()))
+fn client(settings: &Settings) -> Result<reqwest::Client, StepError> {
+    http_service::cluster_client(settings.token.as_ref()).timeout(ANSWER_TIMEOUT).build().map_err(setup_error)
 }
 
-fn no_randomness(error: std::io::Error) -> JoinError {
-    JoinError::Setup(error.to_string())
+fn setup_error(cause: impl std::error::Error) -> StepError {
+    StepError::new("joining a cluster", cause)
 }
 
 /// Finds the cluster of a new node, or founds one. Keeps asking while nobody answers and the node may not found one, and logs why
 /// it waits.
 ///
 /// # Errors
-/// [`JoinError::Setup`].
-pub async fn find(settings: &Settings) -> Result<(Identity, Vec<Member>), JoinError> {
+/// No random numbers or no HTTP client are available.
+pub async fn find(settings: &Settings) -> Result<(Identity, Vec<Member>), StepError> {
     let client = client(settings)?;
-    let node = NodeId(random_u64().map_err(no_randomness)?);
+    let node = NodeId(random_u64().map_err(setup_error)?);
     let began = Instant::now();
     let mut reasons = RefusalLog::default();
     loop {
@@ -214,7 +158,7 @@ pub async fn find(settings: &Settings) -> Result<(Identity, Vec<Member>), JoinEr
             }
         }
         if settings.founds && (settings.join.is_empty() || began.elapsed() >= FOUND_AFTER) {
-            let cluster = ClusterId(random_u128().map_err(no_randomness)?);
+            let cluster = ClusterId(random_u128().map_err(setup_error)?);
             return Ok((Identity { cluster, node, founder: node }, Vec::new()));
         }
         tokio::time::sleep(RETRY_PAUSE).await;
@@ -263,7 +207,7 @@ pub(crate) struct ReturningMember<'a> {
 
 impl ReturningMember<'_> {
     /// Returns an error if the node at `address` belongs to another cluster. Former ids of this cluster are no error.
-    fn cluster_mismatch(&self, address: &str, info: &ClusterInfo) -> Option<JoinError> {
+    fn cluster_mismatch(&self, address: &str, info: &ClusterInfo) -> Option<StepError> {
         let (theirs, _) = info.ids()?;
         if theirs == self.identity.cluster || self.former.contains(&theirs) {
             return None;
@@ -272,14 +216,20 @@ impl ReturningMember<'_> {
     }
 }
 
-fn other_cluster(ours: ClusterId, settings: &Settings, address: &str, info: &ClusterInfo) -> JoinError {
-    let (address, theirs) = (address.to_string(), info.cluster.clone());
-    let folder = settings.data.display().to_string();
+fn other_cluster(ours: ClusterId, settings: &Settings, address: &str, info: &ClusterInfo) -> StepError {
+    let (theirs, folder) = (&info.cluster, settings.data.display());
     if info.had_id(ours) {
-        JoinError::Recovered { address, theirs, ours, folder }
-    } else {
-        JoinError::OtherCluster { address, theirs, ours, folder }
+        let what = format!(
+            "{address} says that cluster {ours}, which the data folder {folder} belongs to, was recovered by hand and goes on \
+             as cluster {theirs}. This node must not use its memory any more"
+        );
+        let advice = format!(
+            "`understudy repair --data {folder} --yes` sets the folder aside, and with --join the node then joins as a new one"
+        );
+        return StepError::new(what, advice);
     }
+    let why = format!("it belongs to cluster {theirs}, data folder {folder} to cluster {ours}");
+    StepError::new(format!("joining through {address}"), why)
 }
 
 /// Asks one address whether this folder's cluster was recovered by hand from another node's disk. Retries for a while.
@@ -287,7 +237,7 @@ pub(crate) async fn recovered_at(
     identity: Identity,
     settings: &Settings,
     address: &str,
-) -> Option<JoinError> {
+) -> Option<StepError> {
     let client = client(settings).ok()?;
     for _ in 0..RECOVERED_ROUNDS {
         if let Ok(info) = fetch_info(&client, address).await {
@@ -305,7 +255,7 @@ async fn recovered_anywhere(
     returning: &ReturningMember<'_>,
     client: &reqwest::Client,
     addresses: &[String],
-) -> Option<JoinError> {
+) -> Option<StepError> {
     let requests =
         addresses.iter().map(|address| async move { (address, fetch_info(client, address).await) });
     let answers = futures_util::future::join_all(requests).await;
@@ -323,7 +273,7 @@ async fn recovered_anywhere(
 pub(crate) async fn join(
     returning: ReturningMember<'_>,
     addresses: &[String],
-) -> Result<Vec<Member>, JoinError> {
+) -> Result<Vec<Member>, StepError> {
     let settings = returning.settings;
     let client = client(settings)?;
     if let Some(recovered) = recovered_anywhere(&returning, &client, addresses).await {
@@ -387,7 +337,7 @@ async fn ask_to_join(
     address: &str,
     member: &Member,
     key: Option<&ClusterKey>,
-) -> Result<JoinResult, JoinError> {
+) -> Result<JoinResult, StepError> {
     let url = format!("http://{address}/internal/v1/join");
     let request = JoinRequest { member: MemberInfo::from(member), level: protocol::LEVEL };
     let Ok(body) = serde_json::to_vec(&request) else { return Ok(JoinResult::NotYet) };
@@ -408,7 +358,7 @@ async fn ask_to_join(
     }
     if matches!(status, reqwest::StatusCode::CONFLICT | reqwest::StatusCode::UNPROCESSABLE_ENTITY) {
         let why = response.text().await.unwrap_or_default();
-        return Err(JoinError::Refused { address: address.to_string(), why: detail(&why) });
+        return Err(StepError::new(format!("joining through {address}"), detail(&why)));
     }
     Ok(JoinResult::NotYet)
 }

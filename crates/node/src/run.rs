@@ -7,7 +7,6 @@ use std::time::Duration;
 use http_service::GuardedService;
 use storage::{DataDir, DiskError};
 use system::{open_files, threads};
-use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::error::NodeError;
@@ -32,23 +31,15 @@ pub enum RunError {
         /// What is missing.
         missing: Vec<&'static str>,
     },
-    /// The HTTP port could not be opened.
-    #[error("listening for HTTP on {address}: {cause}")]
-    Listen {
-        /// The address to listen on.
-        address: String,
-        /// The system's error.
-        cause: std::io::Error,
-    },
+    /// The HTTP port could not be opened, or log lines cannot be sent to the log store.
+    #[error(transparent)]
+    Step(#[from] system::StepError),
     /// The process could not be set up.
     #[error("starting the node: {0}")]
     Start(std::io::Error),
     /// The node's own log could not be opened.
     #[error("opening the node's log: {0}")]
     Log(#[from] logdb::OpenError),
-    /// The node's log lines cannot be sent to the log store.
-    #[error(transparent)]
-    Ship(#[from] logdb::ShipError),
     /// The data folder cannot be used.
     #[error(transparent)]
     Disk(DiskError),
@@ -108,10 +99,7 @@ async fn serve(
     service: impl FnOnce(NodeContext) -> GuardedService,
 ) -> Result<(), RunError> {
     tokio::spawn(keep_a_thread());
-    let address = format!("{}:{}", settings.listen_host, settings.http_port);
-    let listener = TcpListener::bind(&address)
-        .await
-        .map_err(|cause| RunError::Listen { address: address.clone(), cause })?;
+    let listener = http_service::listen(&format!("{}:{}", settings.listen_host, settings.http_port)).await?;
     logdb::diagnostics::capture();
     for missing in settings.missing_beyond_loopback() {
         tracing::warn!(name: "insecure", "--insecure: {missing}");

@@ -2,10 +2,11 @@
 
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::Path;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{Guard, GuardError, GuardEvent, PortRules, PrivateSocket, SocketType};
+use parking_lot::{Condvar, Mutex};
 use system::open_files::guard_connections;
 use tokio::runtime::Handle;
 
@@ -35,8 +36,8 @@ impl GuardedSocket {
         let subscribers = Arc::new(SubscriberCount::default());
         let counted = Arc::clone(&subscribers);
         let guard = Guard::open(handle, &address.to_string(), &upstream, rules(), move |event| match event {
-            GuardEvent::Opened { .. } => counted.add(),
-            GuardEvent::Closed { .. } => counted.remove(),
+            GuardEvent::Opened { .. } => counted.add(1),
+            GuardEvent::Closed { .. } => counted.add(-1),
             GuardEvent::Refused { address, why } => {
                 tracing::warn!(%address, %why, "news: a connection was refused");
             }
@@ -70,29 +71,19 @@ impl GuardedSocket {
 #[derive(Debug, Default)]
 struct SubscriberCount {
     count: Mutex<usize>,
-    fewer: Condvar,
+    changed: Condvar,
 }
 
 impl SubscriberCount {
-    fn count(&self) -> MutexGuard<'_, usize> {
-        // No code can panic while it holds this lock.
-        self.count.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn add(&self) {
-        *self.count() += 1;
-    }
-
-    fn remove(&self) {
-        let mut count = self.count();
-        *count = count.saturating_sub(1);
-        self.fewer.notify_all();
+    fn add(&self, change: isize) {
+        let mut count = self.count.lock();
+        *count = count.saturating_add_signed(change);
+        self.changed.notify_all();
     }
 
     fn wait_until_empty(&self, timeout: Duration) {
-        let waited = self.fewer.wait_timeout_while(self.count(), timeout, |count| *count > 0);
-        let (count, _) = waited.unwrap_or_else(PoisonError::into_inner);
-        if *count > 0 {
+        let mut count = self.count.lock();
+        if self.changed.wait_while_for(&mut count, |count| *count > 0, timeout).timed_out() {
             tracing::debug!(subscribers = *count, "news: some were slow and may have missed the last");
         }
     }
@@ -131,18 +122,18 @@ mod tests {
     fn waiting_ends_with_the_last_one_and_at_the_latest_with_patience() {
         let subscribers = Arc::new(SubscriberCount::default());
         subscribers.wait_until_empty(Duration::MAX);
-        subscribers.add();
-        subscribers.add();
+        subscribers.add(1);
+        subscribers.add(1);
         let start = Instant::now();
         subscribers.wait_until_empty(Duration::from_millis(20));
         assert!(start.elapsed() >= Duration::from_millis(20), "two are inside");
         let other = Arc::clone(&subscribers);
         let leaving = std::thread::spawn(move || {
-            other.remove();
-            other.remove();
+            other.add(-1);
+            other.add(-1);
         });
         subscribers.wait_until_empty(Duration::from_secs(3_600));
-        assert_eq!(*subscribers.count(), 0);
+        assert_eq!(*subscribers.count.lock(), 0);
         leaving.join().unwrap();
     }
 }

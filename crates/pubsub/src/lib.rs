@@ -22,7 +22,6 @@ mod publisher;
 mod queue;
 mod relay;
 mod reporter;
-mod scratch_dir;
 mod state;
 mod subscriber;
 mod topics;
@@ -35,6 +34,7 @@ use std::time::Instant;
 use node_core::NodeCore;
 use protocol::limits::MEMBERS;
 use protocol::{Boot, ClusterId, Job, JobState, Load, Member, NodeId};
+use system::StepError;
 use tokio::runtime::Handle;
 use tokio::sync::{broadcast, watch};
 use tokio::task::JoinHandle;
@@ -42,7 +42,7 @@ use tokio::task::JoinHandle;
 pub use cache::CachedValueJson;
 pub use event::NodeEvent;
 pub use limits::{MESSAGE_VALUE_BYTES, NAME_BYTES, URLS};
-pub use relay::{RelayError, RelaySettings, run as run_station};
+pub use relay::{RelaySettings, run as run_station};
 pub use state::{PubSubState, PublishError};
 pub use topics::{InfoKind, SharedKinds, is_valid_name, share_all};
 
@@ -54,20 +54,6 @@ use queue::PublishQueue;
 use reporter::StatusReporter;
 use state::PublisherHandle;
 use subscriber::Subscriber;
-
-/// Pub/sub could not be started.
-#[derive(Debug, thiserror::Error)]
-#[error("{what}: {why}")]
-pub struct PubSubError {
-    what: String,
-    why: String,
-}
-
-impl PubSubError {
-    fn new(what: &str, why: impl ToString) -> Self {
-        Self { what: what.to_string(), why: why.to_string() }
-    }
-}
 
 /// Converts what is published as the HTTP interface shows it.
 #[derive(Clone, Copy, Debug)]
@@ -124,8 +110,8 @@ impl PubSub {
     /// Binds the port and starts to subscribe.
     ///
     /// # Errors
-    /// [`PubSubError`], which names the step.
-    pub fn open(handle: &Handle, options: PubSubOptions<'_>) -> Result<Self, PubSubError> {
+    /// [`StepError`], which names the step.
+    pub fn open(handle: &Handle, options: PubSubOptions<'_>) -> Result<Self, StepError> {
         let PubSubOptions { state, member, load, events, quiet_index, formats, .. } = options;
         let (queue, repeats) = (Arc::new(PublishQueue::new()?), state.clone());
         let (endpoint, sockets) =

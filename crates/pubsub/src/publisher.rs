@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use system::StepError;
 use system::threads::{self, ThreadEnd};
 use tokio::runtime::Handle;
 use zmq::{Context, DONTWAIT, PollItem, SNDMORE, Socket};
@@ -14,7 +15,6 @@ use zmq::{Context, DONTWAIT, PollItem, SNDMORE, Socket};
 use super::limits::{BODY_BYTES, HIGH_WATER, ITERATION_PUBLICATIONS, ITERATION_SUBSCRIPTIONS};
 use super::queue::{JobSubscriptions, Publication, PublishQueue};
 use super::topics::REPEATED;
-use crate::PubSubError;
 use crate::guarded_socket::GuardedSocket;
 
 /// Longest time for the last messages to leave the socket when the port closes.
@@ -40,8 +40,8 @@ impl Publisher {
         endpoint: &str,
         queue: Arc<PublishQueue>,
         repeats: impl Fn(bool) -> Vec<Publication> + Send + 'static,
-    ) -> Result<Self, PubSubError> {
-        let failed = |why: String| PubSubError::new(&format!("binding the port for news to {endpoint}"), why);
+    ) -> Result<Self, StepError> {
+        let failed = |why: String| StepError::new(format!("binding the port for news to {endpoint}"), why);
         // The public port goes first, because it may be in use. Early subscribers wait at the guard.
         let guarded_socket = GuardedSocket::open(handle, folder, endpoint).map_err(failed)?;
         let context = Context::new();

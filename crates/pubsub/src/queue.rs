@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+use system::StepError;
 use system::Waker;
 
 use super::limits::{JOB_SUBSCRIPTIONS, QUEUE_BYTES, QUEUE_ITEMS};
 use super::topics::JOB;
-use crate::PubSubError;
 
 /// Counted for each message in the limit, in addition to its bytes.
 const OVERHEAD_BYTES: usize = 128;
@@ -40,8 +40,8 @@ struct PublishQueueState {
 }
 
 impl PublishQueue {
-    pub(crate) fn new() -> Result<Self, PubSubError> {
-        let waker = Waker::new().map_err(|error| PubSubError::new("queueing news", error))?;
+    pub(crate) fn new() -> Result<Self, StepError> {
+        let waker = Waker::new().map_err(|error| StepError::new("queueing news", error))?;
         let (dropped, jobs_wanted) = (AtomicU64::new(0), AtomicBool::new(false));
         Ok(Self { state: Mutex::default(), waker, dropped, jobs_wanted })
     }

@@ -6,7 +6,9 @@
 //! ```
 
 use std::collections::{BTreeSet, VecDeque};
+use std::fs::{File, Permissions};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::os::unix::fs::PermissionsExt as _;
 use std::sync::{Arc, OnceLock};
 
 use axum::Router;
@@ -15,17 +17,16 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use http_service::{AccessRules, GuardedService, Problem, ProblemKind, StopSwitch, shutdown_signal};
+use system::StepError;
 use system::threads;
-use tokio::net::TcpListener;
+use tempfile::TempDir;
 use tokio::runtime::Handle;
 
 use super::limits::RELAYED;
 use super::publisher::Publisher;
 use super::queue::PublishQueue;
 use super::topics;
-use crate::PubSubError;
 use crate::cache::UpdateResult;
-use crate::scratch_dir::ScratchDir;
 use crate::state::PubSubState;
 use crate::subscriber::Subscriber;
 
@@ -42,42 +43,18 @@ pub struct RelaySettings {
     pub allowed_hosts: Vec<String>,
 }
 
-/// Why a relay failed.
-#[derive(Debug, thiserror::Error)]
-pub enum RelayError {
-    /// The HTTP port could not be opened.
-    #[error("listening for HTTP on {address}: {cause}")]
-    Listen {
-        /// Address.
-        address: String,
-        /// Cause.
-        cause: std::io::Error,
-    },
-    /// The async runtime could not be started.
-    #[error("starting the listener: {0}")]
-    Start(std::io::Error),
-    /// Pub/sub could not be started.
-    #[error(transparent)]
-    PubSub(#[from] PubSubError),
-    /// A thread that the relay needs has failed.
-    #[error("listening: the thread \"{0}\" ended by a fault")]
-    Thread(&'static str),
-}
-
 /// Runs the relay until SIGTERM or SIGINT.
 ///
 /// # Errors
-/// [`RelayError`], which names the address.
-pub fn run(settings: RelaySettings) -> Result<(), RelayError> {
+/// [`StepError`], which names the address.
+pub fn run(settings: RelaySettings) -> Result<(), StepError> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
         .build()
-        .map_err(RelayError::Start)?;
+        .map_err(|cause| StepError::new("starting the listener", cause))?;
     runtime.block_on(async {
-        let address = settings.listen.clone();
-        let listener = TcpListener::bind(&address).await;
-        let listener = listener.map_err(|cause| RelayError::Listen { address, cause })?;
+        let listener = http_service::listen(&settings.listen).await?;
         let relay = EventRelay::open(&Handle::current(), &settings)?;
         tracing::info!(publish = relay.address(), "news: listening");
         let failed_thread = Arc::new(OnceLock::new());
@@ -89,7 +66,8 @@ pub fn run(settings: RelaySettings) -> Result<(), RelayError> {
             }
         };
         http_service::serve(listener, relay.router(settings.allowed_hosts), end).await;
-        failed_thread.get().map_or(Ok(()), |name| Err(RelayError::Thread(name)))
+        let fault = |name| StepError::new("listening", format!("the thread \"{name}\" ended by a fault"));
+        failed_thread.get().map_or(Ok(()), |name| Err(fault(name)))
     })
 }
 
@@ -107,13 +85,15 @@ struct RelayOutput {
     // Fields are dropped in this order.
     publisher: Publisher,
     #[cfg_attr(not(test), expect(dead_code, reason = "held until the end"))]
-    folder: ScratchDir,
+    folder: TempDir,
+    /// Programs that clean the system's temporary folder skip locked folders.
+    _lock: File,
 }
 
 impl EventRelay {
     /// Starts the relay. `handle` serves its sockets and should have its own threads, because dropping the
     /// relay waits until the last messages are sent.
-    pub(crate) fn open(handle: &Handle, settings: &RelaySettings) -> Result<Self, PubSubError> {
+    pub(crate) fn open(handle: &Handle, settings: &RelaySettings) -> Result<Self, StepError> {
         let state = PubSubState::default();
         let output =
             settings.publish.as_deref().map(|endpoint| open_output(handle, endpoint, &state)).transpose()?;
@@ -147,14 +127,17 @@ fn open_output(
     handle: &Handle,
     endpoint: &str,
     state: &PubSubState,
-) -> Result<(Arc<PublishQueue>, RelayOutput), PubSubError> {
+) -> Result<(Arc<PublishQueue>, RelayOutput), StepError> {
     let queue = Arc::new(PublishQueue::new()?);
+    let failed = |error| StepError::new("making a folder for a private socket", error);
+    let private = Permissions::from_mode(0o700);
     let folder =
-        ScratchDir::new().map_err(|error| PubSubError::new("making a folder for a private socket", error))?;
+        tempfile::Builder::new().prefix("understudy-").permissions(private).tempdir().map_err(failed)?;
+    let lock = File::open(&folder).and_then(|lock| lock.lock_shared().map(|()| lock)).map_err(failed)?;
     let repeats = state.clone();
     let repeats = move |messages| repeats.repeats(messages);
     let publisher = Publisher::start(handle, folder.path(), endpoint, Arc::clone(&queue), repeats)?;
-    Ok((queue, RelayOutput { publisher, folder }))
+    Ok((queue, RelayOutput { publisher, folder, _lock: lock }))
 }
 
 /// Handles received messages. Publishes each new message once, even if it arrives by several routes.

@@ -5,12 +5,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::Arc;
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::Instant;
 
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::value::RawValue;
-use system::clock::wall_ms;
+use system::clock::{time_text, wall_ms};
 
 use super::limits::{KEYS, VALUE_BYTES};
 use super::queue::{Publication, PublishQueue};
@@ -101,7 +101,7 @@ impl PubSubTables {
         };
         publisher.last_info += 1;
         let topic = topics::info(kind, &publisher.source.node);
-        let Some(text) = body(&publisher.source, publisher.last_info, &now(), what) else {
+        let Some(text) = body(&publisher.source, publisher.last_info, &time_text(wall_ms()), what) else {
             return false;
         };
         if text.len() > VALUE_BYTES {
@@ -190,7 +190,7 @@ impl PubSubState {
             return if *known == what { Ok(receipt.clone()) } else { Err(PublishError::KeyReused) };
         }
         let publisher = tables.publisher.as_mut().ok_or(PublishError::NotPublishing)?;
-        let (number, at) = (publisher.last_message + 1, now());
+        let (number, at) = (publisher.last_message + 1, time_text(wall_ms()));
         let receipt =
             PublishReceipt { node: publisher.source.node.clone(), topic: topic.clone(), number, at };
         let message = AgentMessage { kind, name, value };
@@ -244,11 +244,6 @@ impl PubSubState {
         let tables = self.0.lock();
         tables.dropped + tables.publisher.as_ref().map_or(0, |publisher| publisher.queue.dropped())
     }
-}
-
-/// The time as RFC 3339 in UTC with milliseconds.
-fn now() -> String {
-    humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(wall_ms())).to_string()
 }
 
 #[cfg(test)]

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use broker::DialingContext;
 use parking_lot::Mutex;
+use system::StepError;
 use system::Waker;
 use system::threads::{self, ThreadEnd};
 use zmq::{Context, DONTWAIT, PollItem, Socket};
 
 use super::limits::{BODY_BYTES, HIGH_WATER, ITERATION_MESSAGES};
-use crate::PubSubError;
 
 /// First and longest pause between attempts to reconnect.
 const RECONNECT_MS: (i32, i32) = (50, 1_000);
@@ -63,8 +63,8 @@ impl Subscriber {
     pub(crate) fn start(
         prefixes: &[&str],
         on_message: impl FnMut(&str, &str) + Send + 'static,
-    ) -> Result<Self, PubSubError> {
-        let failed = |why: String| PubSubError::new("listening to news", why);
+    ) -> Result<Self, StepError> {
+        let failed = |why: String| StepError::new("listening to news", why);
         // It has no port, so nothing depends on the end of its context.
         let context = DialingContext::new(Duration::ZERO);
         let socket = socket(&context, prefixes).map_err(|error| failed(error.to_string()))?;

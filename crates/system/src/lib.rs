@@ -9,6 +9,7 @@ mod ids;
 pub mod name_lookup;
 pub mod open_files;
 mod random;
+mod step_error;
 pub mod threads;
 mod waker;
 
@@ -16,4 +17,5 @@ pub use backoff::Backoff;
 pub use free_space::{FreeSpace, free_space};
 pub use ids::{IdError, IdGenerator};
 pub use random::{random_u64, random_u128};
+pub use step_error::StepError;
 pub use waker::Waker;

@@ -11,6 +11,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use broker::{Guard, GuardError, PortRules, PrivateSocket, SocketType, StatsReader};
+use system::StepError;
 use tempfile::TempDir;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -25,14 +26,6 @@ pub(crate) const BLOCKS_PROPERTY: &str = "X-Understudy-Log-Blocks";
 const POLL_MS: i64 = 50;
 /// File name of the private socket between guard and PULL socket.
 const SOCKET: &str = "lines.sock";
-
-/// The port cannot be opened.
-#[derive(Debug, thiserror::Error)]
-#[error("binding the log store's port {endpoint}: {why}")]
-pub struct PullError {
-    endpoint: String,
-    why: String,
-}
 
 /// Location of the private socket.
 #[derive(Debug)]
@@ -76,8 +69,8 @@ impl PullPort {
         private: &PrivateEndpoint,
         lines: mpsc::Sender<Vec<StoreInput>>,
         dropped: Arc<AtomicU64>,
-    ) -> Result<Self, PullError> {
-        let failed = |why: String| PullError { endpoint: endpoint.to_string(), why };
+    ) -> Result<Self, StepError> {
+        let failed = |why: String| StepError::new(format!("binding the log store's port {endpoint}"), why);
         let context = Context::new();
         let upstream = &private.upstream;
         let socket = open(&context, &upstream.endpoint()).map_err(|error| failed(error.to_string()))?;

@@ -12,18 +12,20 @@ mod rows;
 mod sources;
 
 use std::borrow::Cow;
+use std::fmt::Display;
 use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use sqlx::migrate::{MigrateError, Migration, MigrationType, Migrator};
+use sqlx::migrate::{Migration, MigrationType, Migrator};
 use sqlx::sqlite::{
     SqliteConnectOptions, SqliteJournalMode, SqlitePool, SqlitePoolOptions, SqliteSynchronous,
 };
 use sqlx::{AssertSqlSafe, ConnectOptions as _, SqlSafeStr as _, SqliteConnection};
+use system::StepError;
 
 use crate::limits;
 use crate::record::now_ms;
@@ -42,31 +44,10 @@ const VERSIONS: [(&str, &str); 3] = [
 
 /// Errors of the database.
 #[derive(Debug, thiserror::Error)]
-pub enum StoreError {
-    /// The folder cannot be created.
-    #[error("making the folder of the log store {}: {cause}", path.display())]
-    Folder {
-        /// The database file.
-        path: PathBuf,
-        /// The cause.
-        cause: std::io::Error,
-    },
-    /// The database cannot be opened.
-    #[error("opening the log store {}: {cause}", path.display())]
-    Open {
-        /// The database file.
-        path: PathBuf,
-        /// The cause.
-        cause: sqlx::Error,
-    },
-    /// The tables cannot be created, or are from a later version.
-    #[error("preparing the tables of the log store {}: {cause}", path.display())]
-    Tables {
-        /// The database file.
-        path: PathBuf,
-        /// The cause.
-        cause: MigrateError,
-    },
+pub(crate) enum StoreError {
+    /// The database cannot be opened, or its tables are from a later version.
+    #[error(transparent)]
+    Open(#[from] StepError),
     /// A read or write failed.
     #[error("using the log store: {0}")]
     Use(#[from] sqlx::Error),
@@ -97,26 +78,28 @@ pub(crate) struct MissingLines {
 
 /// Opens the database at `path` and creates it if it does not exist.
 pub(crate) async fn open(path: &Path, sizes: PartSizes) -> Result<(LogTables, LogAppender), StoreError> {
-    let own = || path.to_path_buf();
+    let failed = |step: &str, cause: &dyn Display| {
+        StepError::new(format!("{step} the log store {}", path.display()), cause)
+    };
     if let Some(folder) = path.parent().filter(|folder| !folder.as_os_str().is_empty()) {
-        std::fs::create_dir_all(folder).map_err(|cause| StoreError::Folder { path: own(), cause })?;
+        std::fs::create_dir_all(folder).map_err(|cause| failed("making the folder of", &cause))?;
     }
     // Creates the file here, because SQLite would make it readable for all users. SQLite gives its other files the same mode.
     let created = OpenOptions::new().create(true).append(true).mode(0o600).open(path);
-    created.map_err(|cause| StoreError::Open { path: own(), cause: cause.into() })?;
+    created.map_err(|cause| failed("opening", &cause))?;
     let options = SqliteConnectOptions::new()
         .filename(path)
         .create_if_missing(true)
         .journal_mode(SqliteJournalMode::Wal)
         .synchronous(SqliteSynchronous::Normal)
         .busy_timeout(Duration::from_millis(limits::STORE_BUSY_MS));
-    let open_error = |cause| StoreError::Open { path: own(), cause };
+    let open_error = |cause: sqlx::Error| failed("opening", &cause);
     let mut connection = options.connect().await.map_err(open_error)?;
     let version = |(number, (name, sql)): (i64, (&'static str, &'static str))| {
         Migration::new(number, Cow::Borrowed(name), MigrationType::Simple, sql.into_sql_str(), false)
     };
     let migrator = Migrator::with_migrations((1..).zip(VERSIONS).map(version).collect());
-    migrator.run(&mut connection).await.map_err(|cause| StoreError::Tables { path: own(), cause })?;
+    migrator.run(&mut connection).await.map_err(|cause| failed("preparing the tables of", &cause))?;
     sqlx::query("INSERT INTO about (id) SELECT ? WHERE NOT EXISTS (SELECT 1 FROM about)")
         .bind(format!("store-{:x}", now_ms()))
         .execute(&mut connection)

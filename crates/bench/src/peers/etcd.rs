@@ -10,7 +10,7 @@ use crate::http1::HttpConnection;
 use crate::http2::Http2Connection;
 use crate::load::LoadSlot;
 use crate::workloads::slots::payload;
-use crate::{BenchError, Result};
+use crate::{Result, StepError};
 
 /// A slot that puts new keys one after the other.
 #[derive(Debug)]
@@ -22,8 +22,8 @@ pub(crate) struct PutSlot {
     put: u64,
 }
 
-fn failed(why: impl std::fmt::Display) -> BenchError {
-    BenchError::new("asking etcd", why)
+fn failed(why: impl std::fmt::Display) -> StepError {
+    StepError::new("asking etcd", why)
 }
 
 impl PutSlot {

@@ -17,7 +17,7 @@ use tokio::task::JoinHandle;
 use crate::limits::{DRAIN_TIMEOUT, POLL_INTERVAL};
 use crate::load::{LoadSlot, per_second};
 use crate::workloads::slots::payload;
-use crate::{BenchError, Result};
+use crate::{Result, StepError};
 
 /// Number of connections. All slots share them, and each slot has its own channel.
 const CONNECTIONS: usize = 4;
@@ -33,8 +33,8 @@ fn queue() -> ShortString {
     format!("bench-{}", QUEUES.load(Ordering::Relaxed)).into()
 }
 
-fn failed(why: impl std::fmt::Display) -> BenchError {
-    BenchError::new("asking RabbitMQ", why)
+fn failed(why: impl std::fmt::Display) -> StepError {
+    StepError::new("asking RabbitMQ", why)
 }
 
 /// Connections to a RabbitMQ cluster.

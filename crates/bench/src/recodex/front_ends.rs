@@ -8,7 +8,7 @@ use zmq::{Context, Socket};
 use super::{GROUP, dealer, failed};
 use crate::limits::TIMEOUT;
 use crate::zeromq::waiting;
-use crate::{BenchError, Result};
+use crate::{Result, StepError};
 
 /// How long to wait for an answer before the other tasks continue.
 const POLL_MS: i64 = 1;
@@ -56,12 +56,12 @@ impl FrontEnds {
             for reply in self.receive()? {
                 match reply {
                     EvaluationReply::Counts(counts) => return Ok(counts.get(name).copied().unwrap_or(0)),
-                    EvaluationReply::Rejected(why) => return Err(BenchError::new("asking for counts", why)),
+                    EvaluationReply::Rejected(why) => return Err(StepError::new("asking for counts", why)),
                     EvaluationReply::Accepted | EvaluationReply::Nothing => {}
                 }
             }
         }
-        Err(BenchError::new("asking for counts", format!("no answer for {TIMEOUT:?}")))
+        Err(StepError::new("asking for counts", format!("no answer for {TIMEOUT:?}")))
     }
 }
 

@@ -10,7 +10,7 @@ use zmq::{Context, Socket};
 use super::{GROUP, dealer, failed};
 use crate::limits::{CONTEXT_WORKERS, DONE_UNREAD, WORKER_THREADS};
 use crate::zeromq::{Threads, waiting};
-use crate::{BenchError, Result};
+use crate::{Result, StepError};
 
 /// Interval of a ReCodEx worker's pings.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
@@ -45,7 +45,7 @@ impl Workers {
             sockets.iter().try_for_each(init).map_err(failed)?;
             let mut thread = WorkerThread::new(sockets, Arc::clone(&workers.counts), done_sender.clone());
             let started = workers.threads.repeat("workers", move || thread.step());
-            started.map_err(|error| BenchError::new("starting workers", error))?;
+            started.map_err(|error| StepError::new("starting workers", error))?;
         }
         Ok(workers)
     }

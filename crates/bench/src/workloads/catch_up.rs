@@ -12,7 +12,7 @@ use crate::cluster::{Cluster, status};
 use crate::limits::{DRAIN_TIMEOUT, POLL_INTERVAL};
 use crate::load::{StopRule, run};
 use crate::report::{Report, Row, median};
-use crate::{BenchError, Result};
+use crate::{Result, StepError};
 
 /// Text in a node's log when a snapshot has replaced its log.
 const BY_SNAPSHOT: &str = "by a snapshot";
@@ -21,13 +21,13 @@ const BY_SNAPSHOT: &str = "by a snapshot";
 /// covers half the length of a run.
 pub(super) async fn comeback(plan: &HttpFlags, cluster: &mut Cluster, report: &mut Report) -> Result<()> {
     let mut addresses = cluster.addresses().await?;
-    let follower = addresses.pop().ok_or_else(|| BenchError::new("choosing a follower", "there is none"))?;
+    let follower = addresses.pop().ok_or_else(|| StepError::new("choosing a follower", "there is none"))?;
     let outstanding = plan.outstanding.iter().copied().max().unwrap_or(1).min(256);
     let mut slots = Submission::one(100).slots(Http::One, &addresses, outstanding).await?;
     let mut rate = async || {
         let (result, returned) = run(std::mem::take(&mut slots), StopRule::after(plan.run / 2)).await?;
         slots = returned;
-        Ok::<u64, BenchError>(result.per_second())
+        Ok::<u64, StepError>(result.per_second())
     };
     // The first run is a warm-up.
     rate().await?;
@@ -48,14 +48,14 @@ pub(super) async fn comeback(plan: &HttpFlags, cluster: &mut Cluster, report: &m
         cluster.restart(&follower).await?;
         wait_for_follower(&addresses[0], &follower).await?;
         is_back.set(true);
-        Ok::<Duration, BenchError>(began.elapsed())
+        Ok::<Duration, StepError>(began.elapsed())
     };
     let submit = async {
         let mut rates = vec![rate().await?];
         while !is_back.get() {
             rates.push(rate().await?);
         }
-        Ok::<Vec<u64>, BenchError>(rates)
+        Ok::<Vec<u64>, StepError>(rates)
     };
     let (catch_up_time, rates_meanwhile) = tokio::try_join!(restart_follower, submit)?;
     let method = if cluster.console(&follower)?.contains(BY_SNAPSHOT) { BY_SNAPSHOT } else { "by the log" };
@@ -82,5 +82,5 @@ async fn wait_for_follower(leader: &str, follower: &str) -> Result<()> {
             return Ok(());
         }
     }
-    Err(BenchError::new("waiting for a follower", format!("not level after {} s", DRAIN_TIMEOUT.as_secs())))
+    Err(StepError::new("waiting for a follower", format!("not level after {} s", DRAIN_TIMEOUT.as_secs())))
 }

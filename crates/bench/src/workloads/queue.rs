@@ -18,7 +18,7 @@ use crate::load::{RunResult, StopRule, per_second, run};
 use crate::machine::{self, Processors};
 use crate::report::{Report, Row};
 use crate::steal_time::QuietRuns;
-use crate::{BenchError, Result};
+use crate::{Result, StepError};
 
 const MIB_KIB: u64 = 1 << 10;
 /// JSON field of jobs that only the worker of [`Cluster::add_worker`] may run.
@@ -85,7 +85,7 @@ pub(super) async fn programs(
 
 /// Returns how many programs `xargs` starts a second.
 async fn xargs_rate(count: u64, at_once: usize) -> Result<u64> {
-    let failed = |error: std::io::Error| BenchError::new("running xargs", error);
+    let failed = |error: std::io::Error| StepError::new("running xargs", error);
     let began = Instant::now();
     let mut xargs = Command::new("xargs")
         .args([format!("-P{at_once}").as_str(), "-n1", "sh", "-c", "true"])
@@ -97,7 +97,7 @@ async fn xargs_rate(count: u64, at_once: usize) -> Result<u64> {
     }
     let status = xargs.wait().await.map_err(failed)?;
     if !status.success() {
-        return Err(BenchError::new("running xargs", status));
+        return Err(StepError::new("running xargs", status));
     }
     Ok(per_second(count, began.elapsed()))
 }
@@ -117,7 +117,7 @@ async fn drain_rate(address: &str, queued: u64) -> Result<u64> {
         }
         sleep(POLL_INTERVAL / 2).await;
     }
-    Err(BenchError::new("draining a queue", format!("not empty after {} s", DRAIN_TIMEOUT.as_secs())))
+    Err(StepError::new("draining a queue", format!("not empty after {} s", DRAIN_TIMEOUT.as_secs())))
 }
 
 /// Measures the leader's memory with queued jobs compared to idle, and submissions before and after.
@@ -132,7 +132,7 @@ pub(super) async fn memory(plan: &HttpFlags, cluster: &Cluster, report: &mut Rep
         let row = Row::of("submit-queued", "jobs/s", vec![result.per_second()]);
         let (p50_us, p99_us) = (Some(result.p50_us), Some(result.p99_us));
         report.add(Row { note, outstanding, bytes: 100, p50_us, p99_us, ..row });
-        Ok::<u64, BenchError>(result.jobs)
+        Ok::<u64, StepError>(result.jobs)
     };
     let idle_kib = machine::memory_kib(&leader);
     let mut queued = rate(report, 0).await?;

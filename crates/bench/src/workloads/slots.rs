@@ -10,7 +10,7 @@ use crate::http1::HttpConnection;
 use crate::http2::Http2Connection;
 use crate::limits::{BATCH_JOBS, SHARED_REQUESTS};
 use crate::load::LoadSlot;
-use crate::{BenchError, Result};
+use crate::{Result, StepError};
 
 /// A class without workers, whose jobs stay in the queue.
 pub(super) const IDLE_CLASS: &str = "bench-idle";
@@ -93,7 +93,7 @@ impl Submission {
                     let target = Uri::try_from(format!("http://{address}{}", self.path));
                     Connection::Shared(
                         node,
-                        target.map_err(|error| BenchError::new("making a request", error))?,
+                        target.map_err(|error| StepError::new("making a request", error))?,
                     )
                 }
             };
@@ -140,7 +140,7 @@ impl LoadSlot for Slot {
             return Ok(());
         }
         let text: String = String::from_utf8_lossy(&answer).chars().take(300).collect();
-        Err(BenchError::new("asking over HTTP", format!("{status}: {text}")))
+        Err(StepError::new("asking over HTTP", format!("{status}: {text}")))
     }
 
     fn jobs(&self) -> u64 {

@@ -15,7 +15,7 @@ pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) async fn connect(settings: &AmqpSettings) -> Result<Connection, AmqpError> {
     let mut url = settings.url.clone();
     if let Some(discover) = &settings.discover {
-        (url.authority.host, url.authority.port) = discover.find().await?;
+        (url.authority.host, url.authority.port) = discover.find().await.map_err(AmqpError::Discover)?;
     }
     let connected = Connection::connect_uri(url, ConnectionProperties::default());
     let connected =

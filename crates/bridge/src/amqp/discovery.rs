@@ -26,33 +26,6 @@ pub enum ServiceDiscovery {
     Command(String),
 }
 
-/// The address of the server could not be looked up.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum DiscoverError {
-    /// The value of the flag cannot be read.
-    #[error("must be marathon://HOST:PORT/APP, is {given:?}")]
-    Format {
-        /// The given value.
-        given: String,
-    },
-    /// The source did not answer, or answered with an error.
-    #[error("{service}: {why}")]
-    Lookup {
-        /// The source that was asked.
-        service: String,
-        /// The cause.
-        why: String,
-    },
-    /// The answer is not an address.
-    #[error("{service} answered {answer:?}, which is no HOST:PORT")]
-    Answer {
-        /// The source that was asked.
-        service: String,
-        /// The beginning of the answer.
-        answer: String,
-    },
-}
-
 #[derive(Deserialize)]
 struct Tasks {
     tasks: Vec<DiscoveredTask>,
@@ -87,9 +60,9 @@ impl ServiceDiscovery {
     /// Reads `marathon://HOST:PORT/APP`.
     ///
     /// # Errors
-    /// [`DiscoverError::Format`].
-    pub fn marathon(text: &str) -> Result<Self, DiscoverError> {
-        let invalid = || DiscoverError::Format { given: text.to_string() };
+    /// The text has another form.
+    pub fn marathon(text: &str) -> Result<Self, String> {
+        let invalid = || format!("must be marathon://HOST:PORT/APP, is {text:?}");
         let rest = text.strip_prefix("marathon://").ok_or_else(invalid)?;
         let (address, app) = rest.split_once('/').ok_or_else(invalid)?;
         host_and_port(address).ok_or_else(invalid)?;
@@ -102,21 +75,19 @@ impl ServiceDiscovery {
     }
 
     /// Looks up the current host and port of the server.
-    pub(super) async fn find(&self) -> Result<(String, u16), DiscoverError> {
+    pub(super) async fn find(&self) -> Result<(String, u16), String> {
         let lookup = async {
             match self {
                 Self::Marathon { address, app } => task_of(address, app).await,
                 Self::Command(command) => line_of(command).await,
             }
         };
-        let timed_out =
-            || DiscoverError::Lookup { service: self.service(), why: "no answer in time".to_string() };
-        let answer = timeout(LOOKUP_TIMEOUT, lookup).await.map_err(|_| timed_out())?;
-        let answer = answer.map_err(|why| DiscoverError::Lookup { service: self.service(), why })?;
-        host_and_port(&answer).ok_or_else(|| DiscoverError::Answer {
-            service: self.service(),
-            answer: answer.chars().take(200).collect(),
-        })
+        let answer =
+            timeout(LOOKUP_TIMEOUT, lookup).await.unwrap_or_else(|_| Err("no answer in time".into()));
+        let answer = answer.map_err(|why| format!("{}: {why}", self.service()))?;
+        let shown: String = answer.chars().take(200).collect();
+        host_and_port(&answer)
+            .ok_or_else(|| format!("{} answered {shown:?}, which is no HOST:PORT", self.service()))
     }
 
     fn service(&self) -> String {
@@ -132,15 +103,9 @@ async fn task_of(address: &str, app: &str) -> Result<String, String> {
     let client = reqwest::Client::builder().no_proxy().build().map_err(error_text)?;
     let request =
         client.get(format!("http://{address}/v2/apps/{app}/tasks")).header("accept", "application/json");
-    let mut response =
-        request.send().await.and_then(reqwest::Response::error_for_status).map_err(error_text)?;
-    let mut body = Vec::new();
-    while let Some(chunk) = response.chunk().await.map_err(error_text)? {
-        if body.len() + chunk.len() > limits::MARATHON_BYTES {
-            return Err(format!("its answer is longer than {} bytes", limits::MARATHON_BYTES));
-        }
-        body.extend_from_slice(&chunk);
-    }
+    let response = request.send().await.and_then(reqwest::Response::error_for_status).map_err(error_text)?;
+    let body = http_service::read_body(response, limits::MARATHON_BYTES).await.map_err(error_text)?;
+    let body = body.ok_or_else(|| format!("its answer is longer than {} bytes", limits::MARATHON_BYTES))?;
     let mut found: Tasks = serde_json::from_slice(&body).map_err(|error| error.to_string())?;
     // A staging task already has ports and no failed health checks, although its program has not started: running tasks come
     // first. Sorting by id as well keeps the choice stable while nothing changes.

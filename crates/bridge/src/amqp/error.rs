@@ -1,45 +1,11 @@
 //! Errors of the AMQP bridge.
 
-use super::DiscoverError;
-use crate::limits;
-
-/// The settings of the bridge are invalid.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum AmqpSettingsError {
-    /// The server's address cannot be read.
-    #[error("url: must be amqp[s]://[USER:PASSWORD@]HOST[:PORT][/VHOST]: {why}")]
-    Url {
-        /// The reason.
-        why: String,
-    },
-    /// The name of a queue is empty or too long.
-    #[error("{flag}: a queue's name has 1 to {} bytes, this has {bytes}", limits::QUEUE_BYTES)]
-    QueueBytes {
-        /// The flag that sets the queue.
-        flag: &'static str,
-        /// Length of the given name.
-        bytes: usize,
-    },
-    /// The name of the class is empty or too long.
-    #[error("class: a name has 1 to {} bytes, this has {bytes}", protocol::limits::CLASS_BYTES)]
-    ClassBytes {
-        /// Length of the given name.
-        bytes: usize,
-    },
-    /// The number of concurrent messages is zero or too large.
-    #[error("prefetch: 1 to {}, this is {given}", limits::CONCURRENCY)]
-    Prefetch {
-        /// The given number.
-        given: usize,
-    },
-}
-
 /// The bridge cannot take messages.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum AmqpError {
     /// The server's address could not be looked up.
     #[error("looking for the server: {0}")]
-    Discover(#[from] DiscoverError),
+    Discover(String),
     /// The server cannot be reached, or the connection ended.
     #[error("speaking with the server: {why}")]
     Server {

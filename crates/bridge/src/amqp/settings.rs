@@ -2,9 +2,13 @@
 
 use lapin::uri::AMQPUri;
 use reqwest::Url;
+use system::StepError;
 
-use super::{AmqpSettingsError, ServiceDiscovery};
-use crate::limits;
+use super::ServiceDiscovery;
+use crate::jobs::check_jobs;
+use crate::limits::QUEUE_BYTES;
+
+const URL_FORM: &str = "amqp[s]://[USER:PASSWORD@]HOST[:PORT][/VHOST]";
 
 /// Settings of one AMQP bridge.
 #[derive(Clone, Debug)]
@@ -26,16 +30,11 @@ impl AmqpSettings {
     /// Settings for turning messages of `queue` on the server at `url` into jobs of `class`.
     ///
     /// # Errors
-    /// [`AmqpSettingsError`] with the flag and its limit.
-    pub fn new(url: &str, queue: &str, class: &str, prefetch: usize) -> Result<Self, AmqpSettingsError> {
-        let url = read_url(url).map_err(|why| AmqpSettingsError::Url { why })?;
+    /// [`StepError`] with the flag and its limit.
+    pub fn new(url: &str, queue: &str, class: &str, prefetch: usize) -> Result<Self, StepError> {
+        let url = read_url(url).map_err(|why| StepError::new(format!("url: must be {URL_FORM}"), why))?;
         check_queue("queue", queue)?;
-        if class.is_empty() || class.len() > protocol::limits::CLASS_BYTES {
-            return Err(AmqpSettingsError::ClassBytes { bytes: class.len() });
-        }
-        if !(1..=limits::CONCURRENCY).contains(&prefetch) {
-            return Err(AmqpSettingsError::Prefetch { given: prefetch });
-        }
+        check_jobs(class, "prefetch", prefetch)?;
         let (queue, class) = (queue.to_string(), class.to_string());
         Ok(Self { url, queue, class, prefetch, dead_letter_queue: None, replies: false, discover: None })
     }
@@ -43,8 +42,8 @@ impl AmqpSettings {
     /// Sends messages whose jobs failed for good to this queue.
     ///
     /// # Errors
-    /// [`AmqpSettingsError`] if the name is empty or too long.
-    pub fn with_dead_letters(self, dead_letter_queue: Option<&str>) -> Result<Self, AmqpSettingsError> {
+    /// [`StepError`] if the name is empty or too long.
+    pub fn with_dead_letters(self, dead_letter_queue: Option<&str>) -> Result<Self, StepError> {
         dead_letter_queue.map_or(Ok(()), |dead_letter_queue| check_queue("dead", dead_letter_queue))?;
         Ok(Self { dead_letter_queue: dead_letter_queue.map(ToString::to_string), ..self })
     }
@@ -72,10 +71,13 @@ fn read_url(text: &str) -> Result<AMQPUri, String> {
     Ok(url)
 }
 
-fn check_queue(flag: &'static str, name: &str) -> Result<(), AmqpSettingsError> {
+fn check_queue(flag: &'static str, name: &str) -> Result<(), StepError> {
     match name.len() {
-        1..=limits::QUEUE_BYTES => Ok(()),
-        bytes => Err(AmqpSettingsError::QueueBytes { flag, bytes }),
+        1..=QUEUE_BYTES => Ok(()),
+        bytes => Err(StepError::new(
+            flag,
+            format!("a queue's name has 1 to {QUEUE_BYTES} bytes, this has {bytes}"),
+        )),
     }
 }
 

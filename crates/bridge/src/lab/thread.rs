@@ -2,13 +2,13 @@
 //! runs an iteration of each. No forwarder blocks the others.
 
 use std::cell::RefCell;
-use std::os::fd::AsRawFd as _;
 use std::time::{Duration, Instant};
 
-use zmq::{Context, PollItem};
+use system::StepError;
+use zmq::Context;
 
+use super::LabBridgeSettings;
 use super::repeats::RequestTable;
-use super::{LabBridgeError, LabBridgeSettings};
 use crate::lab::connection::NameGenerator;
 use crate::lab::forwarder::ForwarderRules;
 use crate::lab::forwarder_sockets::BridgeWorker;
@@ -17,8 +17,6 @@ use crate::limits;
 use crate::socket::ZmqAddress;
 use crate::stop::StopSignal;
 
-/// Longest duration of one poll.
-const MAX_POLL: Duration = Duration::from_secs(60);
 const FINISH_TIMEOUT: Duration = Duration::from_millis(limits::FINISH_MS);
 
 /// What the forwarders share during one iteration.
@@ -40,9 +38,9 @@ pub(super) fn serve(
     settings: &LabBridgeSettings,
     stop: &StopSignal,
     log: &dyn Fn(&str),
-) -> Result<(), LabBridgeError> {
+) -> Result<(), StepError> {
     let mut context = Context::new();
-    let process = getrandom::u32().map_err(|cause| LabBridgeError::Start { why: cause.to_string() })?;
+    let process = getrandom::u32().map_err(|cause| StepError::new("starting the bridge", cause))?;
     let names = NameGenerator::new(&settings.host, process);
     let requests = RefCell::default();
     let rules =
@@ -64,6 +62,7 @@ pub(super) fn serve(
         .map(|(index, class)| BridgeWorker::new(index + 1, class, &rules, &status))
         .collect();
     let mut reported = LastReported::default();
+    let failed = |error| StepError::new("waiting for the brokers", error);
     let mut deadline = None;
     loop {
         status.now = Instant::now();
@@ -82,33 +81,12 @@ pub(super) fn serve(
                 break;
             }
         }
-        wait(&workers, &status, deadline, stop)?;
+        let due = workers.iter().filter_map(|worker| worker.due(&status)).chain(deadline).min();
+        stop.poll(workers.iter().flat_map(BridgeWorker::poll_items), due).map_err(failed)?;
     }
     drop(workers);
     // Returns when the last answers are sent, or their time limit has passed.
-    context.destroy().map_err(|error| LabBridgeError::Socket { why: error.to_string() })
-}
-
-/// Waits until a socket, a time limit or the stop signal needs an iteration.
-fn wait(
-    workers: &[BridgeWorker],
-    status: &BrokerStatus<'_>,
-    deadline: Option<Instant>,
-    stop: &StopSignal,
-) -> Result<(), LabBridgeError> {
-    let due = workers.iter().filter_map(|worker| worker.due(status)).chain(deadline).min();
-    let timeout = due.map_or(MAX_POLL, |due| due.saturating_duration_since(Instant::now()).min(MAX_POLL));
-    // Rounded up, because a poll that ends too early would cause an iteration without work.
-    let timeout_ms = i64::try_from(timeout.as_micros().div_ceil(1_000)).unwrap_or(i64::MAX);
-    let mut items = vec![PollItem::from_fd(stop.waker().as_raw_fd(), zmq::POLLIN)];
-    items.extend(workers.iter().flat_map(BridgeWorker::poll_items));
-    match zmq::poll(&mut items, timeout_ms) {
-        Ok(_) | Err(zmq::Error::EINTR) => {
-            stop.waker().clear();
-            Ok(())
-        }
-        Err(error) => Err(LabBridgeError::Socket { why: error.to_string() }),
-    }
+    context.destroy().map_err(failed)
 }
 
 /// The last logged state of the two brokers, so that each change is logged once and not by every forwarder.

@@ -5,9 +5,10 @@
 
 use std::time::{Duration, Instant};
 
+use system::StepError;
 use zmq::{Context, DONTWAIT, PollEvents, PollItem, Socket};
 
-use super::{LogFn, PatternError, SocketPattern};
+use super::{LogFn, SocketPattern};
 use crate::limits;
 use crate::socket::{Event, Monitor, ZmqAddress};
 
@@ -33,7 +34,7 @@ pub(super) enum ReceivedTask {
 }
 
 impl Sockets {
-    pub(super) fn open(pattern: &SocketPattern, log: &LogFn) -> Result<Self, PatternError> {
+    pub(super) fn open(pattern: &SocketPattern, log: &LogFn) -> Result<Self, StepError> {
         match pattern {
             SocketPattern::Batch { pull, push } => {
                 let context = Context::new();
@@ -52,7 +53,7 @@ impl Sockets {
     }
 
     /// Handles connection events. Returns true if the peer has left, so that its open tasks must be dropped.
-    pub(super) fn check_events(&mut self, now: Instant) -> Result<bool, PatternError> {
+    pub(super) fn check_events(&mut self, now: Instant) -> Result<bool, StepError> {
         match self {
             Self::Batch { .. } => Ok(false),
             Self::Pair(pair) => pair.check_events(now),
@@ -144,7 +145,7 @@ struct OpenSocket {
 }
 
 impl PairSocket {
-    fn open(address: &ZmqAddress, log: &LogFn) -> Result<Self, PatternError> {
+    fn open(address: &ZmqAddress, log: &LogFn) -> Result<Self, StepError> {
         let (open, endpoint) = OpenSocket::open(address).map_err(|error| fault(address, error))?;
         log(&format!("{} {endpoint} and answers one peer", verb(address)));
         // Keeps the port that the system chose for `*`.
@@ -157,7 +158,7 @@ impl PairSocket {
         self.open.as_ref().map(|open| &open.socket)
     }
 
-    fn check_events(&mut self, now: Instant) -> Result<bool, PatternError> {
+    fn check_events(&mut self, now: Instant) -> Result<bool, StepError> {
         if self.open.is_none() && now >= self.reopen_at {
             match OpenSocket::open(&self.address) {
                 Ok((open, _)) => self.open = Some(open),
@@ -224,8 +225,8 @@ fn verb(address: &ZmqAddress) -> &'static str {
     if address.binds() { "listens on" } else { "connects to" }
 }
 
-fn fault(address: &ZmqAddress, error: zmq::Error) -> PatternError {
-    PatternError::Socket { address: address.to_string(), why: error.to_string() }
+fn fault(address: &ZmqAddress, error: zmq::Error) -> StepError {
+    StepError::new(format!("address {address}"), error)
 }
 
 /// What is known about the connections of a PAIR socket.

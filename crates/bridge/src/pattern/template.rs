@@ -1,6 +1,8 @@
 //! Converts a task to the payload of its job.
 
-use crate::limits;
+use system::StepError;
+
+use crate::limits::TEMPLATE_BYTES;
 
 /// A text with `{}` as placeholder for the task.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -9,35 +11,20 @@ pub struct Template {
     parts: Vec<String>,
 }
 
-/// The text is not a valid template.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum TemplateError {
-    /// The text has no placeholder.
-    #[error("template {text:?}: has no {{}}, so every task would be the same job")]
-    NoPlaceholder {
-        /// The given text.
-        text: String,
-    },
-    /// The text is too long.
-    #[error("template: at most {} bytes, this has {bytes}", limits::TEMPLATE_BYTES)]
-    Long {
-        /// Its length in bytes.
-        bytes: usize,
-    },
-}
-
 impl Template {
     /// Reads a template. Each `{}` is replaced by the task.
     ///
     /// # Errors
-    /// [`TemplateError`] if the text has no placeholder or is too long.
-    pub fn read(text: &str) -> Result<Self, TemplateError> {
-        if text.len() > limits::TEMPLATE_BYTES {
-            return Err(TemplateError::Long { bytes: text.len() });
+    /// [`StepError`] if the text has no placeholder or is too long.
+    pub fn read(text: &str) -> Result<Self, StepError> {
+        if text.len() > TEMPLATE_BYTES {
+            let why = format!("at most {TEMPLATE_BYTES} bytes, this has {}", text.len());
+            return Err(StepError::new("template", why));
         }
         let parts: Vec<String> = text.split("{}").map(String::from).collect();
         if parts.len() < 2 {
-            return Err(TemplateError::NoPlaceholder { text: text.to_string() });
+            let why = "has no {}, so every task would be the same job";
+            return Err(StepError::new(format!("template {text:?}"), why));
         }
         Ok(Self { parts })
     }
@@ -70,7 +57,10 @@ mod tests {
         let template = Template::read("{}{}").unwrap();
         assert!(template.fill(&vec![b'x'; limit / 2]).is_some());
         assert_eq!(template.fill(&vec![b'x'; limit / 2 + 1]), None);
-        assert_eq!(Template::read("ms"), Err(TemplateError::NoPlaceholder { text: "ms".into() }));
-        assert!(Template::read(&"{}".repeat(limits::TEMPLATE_BYTES)).is_err());
+        assert_eq!(
+            Template::read("ms").unwrap_err().to_string(),
+            "template \"ms\": has no {}, so every task would be the same job"
+        );
+        assert!(Template::read(&"{}".repeat(TEMPLATE_BYTES)).is_err());
     }
 }

@@ -1,21 +1,17 @@
 //! The thread that owns the sockets: reads tasks while there is room for them and sends answers.
 
-use std::os::fd::AsRawFd as _;
 use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
+use system::StepError;
 use tokio::sync::mpsc::Sender;
 use tokio::sync::mpsc::error::TrySendError;
-use zmq::PollItem;
 
-use super::PatternError;
 use crate::limits;
 use crate::pattern::sockets::{ReceivedTask, Sockets};
 use crate::pattern::task_window::TaskWindow;
 use crate::stop::StopSignal;
 
-/// Longest duration of one poll.
-const MAX_POLL: Duration = Duration::from_secs(60);
 const FINISH_TIMEOUT: Duration = Duration::from_millis(limits::FINISH_MS);
 
 /// A task or an answer with the task's number.
@@ -34,7 +30,8 @@ pub(super) struct PatternThread {
 impl PatternThread {
     /// Runs until `stop` is signalled and all tasks are answered or the time
     /// limit has passed. Returns the number of unanswered tasks.
-    pub(super) fn run(mut self) -> Result<usize, PatternError> {
+    pub(super) fn run(mut self) -> Result<usize, StepError> {
+        let failed = |error| StepError::new("waiting for tasks", error);
         let mut deadline: Option<Instant> = None;
         loop {
             let now = Instant::now();
@@ -56,12 +53,11 @@ impl PatternThread {
             });
             if is_over || is_alone {
                 let unanswered = self.window.unanswered();
-                let closed = self.sockets.close(self.stop.is_urgent());
-                return closed
-                    .map(|()| unanswered)
-                    .map_err(|error| PatternError::Wait { why: error.to_string() });
+                return self.sockets.close(self.stop.is_urgent()).map(|()| unanswered).map_err(failed);
             }
-            self.wait(stopping, deadline)?;
+            let reads = !stopping && self.window.has_room();
+            let sockets = self.sockets.poll_items(reads, self.window.front().is_some());
+            self.stop.poll(sockets, self.sockets.due().into_iter().chain(deadline).min()).map_err(failed)?;
         }
     }
 
@@ -97,24 +93,6 @@ impl PatternThread {
                 Some(answer) if self.sockets.send(answer) => self.window.remove_front(),
                 Some(_) | None => break,
             }
-        }
-    }
-
-    /// Waits until a socket, a time limit or a wake-up needs an iteration.
-    fn wait(&self, stopping: bool, deadline: Option<Instant>) -> Result<(), PatternError> {
-        let due = self.sockets.due().into_iter().chain(deadline).min();
-        let timeout = due.map_or(MAX_POLL, |due| due.saturating_duration_since(Instant::now()).min(MAX_POLL));
-        // Rounded up, because a poll that ends too early would cause an iteration without work.
-        let timeout_ms = i64::try_from(timeout.as_micros().div_ceil(1_000)).unwrap_or(i64::MAX);
-        let mut items = vec![PollItem::from_fd(self.stop.waker().as_raw_fd(), zmq::POLLIN)];
-        let reads = !stopping && self.window.has_room();
-        items.extend(self.sockets.poll_items(reads, self.window.front().is_some()));
-        match zmq::poll(&mut items, timeout_ms) {
-            Ok(_) | Err(zmq::Error::EINTR) => {
-                self.stop.waker().clear();
-                Ok(())
-            }
-            Err(error) => Err(PatternError::Wait { why: error.to_string() }),
         }
     }
 }

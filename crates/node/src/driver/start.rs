@@ -78,7 +78,9 @@ pub(crate) fn open_link(
         services,
         settings.cluster_key.clone(),
     )
-    .map_err(|cause| NodeError::Link { address, cause })
+    .map_err(|cause| {
+        system::StepError::new(format!("listening for the consensus link on {address}"), cause).into()
+    })
 }
 
 fn pubsub_address(settings: &Settings) -> String {

@@ -31,7 +31,7 @@ impl Fixture {
         Self { runtime, folder: tempfile::tempdir().unwrap() }
     }
 
-    fn start(&self, endpoint: &str) -> Result<(Publisher, Arc<PublishQueue>), PubSubError> {
+    fn start(&self, endpoint: &str) -> Result<(Publisher, Arc<PublishQueue>), StepError> {
         let queue = Arc::new(PublishQueue::new().unwrap());
         let (handle, folder) = (self.runtime.handle(), self.folder.path());
         Ok((Publisher::start(handle, folder, endpoint, Arc::clone(&queue), repeats)?, queue))

@@ -154,6 +154,7 @@ fn its_private_folder_goes_with_it() {
     let relay = relay(runtime.handle(), &[]);
     let folder = relay.output.as_ref().unwrap().folder.path().to_path_buf();
     assert!(folder.join("news").exists());
+    assert_eq!(std::fs::metadata(&folder).unwrap().permissions().mode() & 0o777, 0o700);
     drop(relay);
     assert!(!folder.exists());
 }

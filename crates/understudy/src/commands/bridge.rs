@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge::amqp::{self, AmqpSettings, AmqpSettingsError, ServiceDiscovery};
-use bridge::lab::{self, LabBridgeSettings, LabBridgeSettingsError};
+use bridge::amqp::{self, AmqpSettings, ServiceDiscovery};
+use bridge::lab::{self, LabBridgeSettings};
 use bridge::pattern::{self, PatternSettings, SocketPattern, Template};
-use bridge::{StopSignal, ZmqAddress, limits};
+use bridge::{LogFn, StopSignal, ZmqAddress, limits};
 use clap::{ArgGroup, Args, Subcommand};
+use system::StepError;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::client::ClientFlags;
@@ -60,19 +61,19 @@ pub(crate) struct LabFlags {
 )]
 pub(crate) struct ZmqFlags {
     /// Address of the tasks (ZeroMQ PULL); with the host * the bridge listens there
-    #[arg(long, value_name = "URL", requires = "push", value_parser = address)]
+    #[arg(long, value_name = "URL", requires = "push", value_parser = ZmqAddress::read)]
     pull: Option<ZmqAddress>,
     /// Address for the results, one message for each task (ZeroMQ PUSH)
-    #[arg(long, value_name = "URL", requires = "pull", value_parser = address)]
+    #[arg(long, value_name = "URL", requires = "pull", value_parser = ZmqAddress::read)]
     push: Option<ZmqAddress>,
     /// Address of a single peer, which gets the results in order (ZeroMQ PAIR)
-    #[arg(long, value_name = "URL", conflicts_with = "push", value_parser = address)]
+    #[arg(long, value_name = "URL", conflicts_with = "push", value_parser = ZmqAddress::read)]
     pair: Option<ZmqAddress>,
     /// Class of the jobs
     #[arg(long, value_name = "CLASS")]
     class: String,
     /// Payload of the jobs; {} stands for the task
-    #[arg(long, value_name = "TEXT", default_value = "{}", value_parser = template)]
+    #[arg(long, value_name = "TEXT", default_value = "{}", value_parser = Template::read)]
     template: Template,
     /// Open jobs at the same time
     #[arg(long, value_name = "N", default_value_t = limits::CONCURRENCY_DEFAULT)]
@@ -102,23 +103,11 @@ pub(crate) struct AmqpFlags {
     #[arg(long)]
     reply: bool,
     /// Marathon application that runs the server, looked up before each connection
-    #[arg(long, value_name = "marathon://HOST:PORT/APP", conflicts_with = "discover_cmd", value_parser = marathon)]
+    #[arg(long, value_name = "marathon://HOST:PORT/APP", conflicts_with = "discover_cmd", value_parser = ServiceDiscovery::marathon)]
     discover: Option<ServiceDiscovery>,
     /// Command that prints HOST:PORT of the server, run before each connection
     #[arg(long, value_name = "COMMAND")]
     discover_cmd: Option<String>,
-}
-
-fn marathon(text: &str) -> Result<ServiceDiscovery, String> {
-    ServiceDiscovery::marathon(text).map_err(|error| error.to_string())
-}
-
-fn address(text: &str) -> Result<ZmqAddress, String> {
-    ZmqAddress::read(text).map_err(|error| error.to_string())
-}
-
-fn template(text: &str) -> Result<Template, String> {
-    Template::read(text).map_err(|error| error.to_string())
 }
 
 /// Serves until a signal. A second signal stops the bridge at once.
@@ -139,7 +128,7 @@ fn lab(flags: &LabFlags) -> Outcome {
 }
 
 impl LabFlags {
-    fn settings(&self, host: &str) -> Result<LabBridgeSettings, LabBridgeSettingsError> {
+    fn settings(&self, host: &str) -> Result<LabBridgeSettings, StepError> {
         LabBridgeSettings::new(&self.workers, &self.clients, &self.classes, self.lanes, host)?
             .with_delay(Duration::from_millis(self.delay))?
             .with_patience(self.patience)
@@ -150,13 +139,7 @@ fn zmq(flags: &ZmqFlags, common: ClientFlags) -> Outcome {
     let settings =
         PatternSettings::new(flags.pattern()?, &flags.class, flags.template.clone(), flags.concurrency)
             .map_err(|error| Failure::usage(error.to_string()))?;
-    let api = client::create(common.server, common.token_file.as_deref())?;
-    let stop = stop_by_signals()?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(start_error)?;
-    let unanswered =
-        runtime.block_on(pattern::run(&settings, api, &stop, Arc::new(|line: &str| print_line(line))));
-    runtime.shutdown_background();
-    match unanswered.map_err(|error| Failure::error(error.to_string()))? {
+    match serve(common, async |api, stop, log| pattern::run(&settings, api, stop, log).await)? {
         0 => Ok(Exit::Ok),
         unanswered => {
             Err(Failure::error(format!("{unanswered} tasks are left without an answer; their jobs go on")))
@@ -166,20 +149,28 @@ fn zmq(flags: &ZmqFlags, common: ClientFlags) -> Outcome {
 
 fn amqp(flags: &AmqpFlags, common: ClientFlags) -> Outcome {
     let settings = flags.settings().map_err(|error| Failure::usage(error.to_string()))?;
-    let api = client::create(common.server, common.token_file.as_deref())?;
-    let stop = stop_by_signals()?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(start_error)?;
-    let left = runtime.block_on(amqp::run(&settings, api, &stop, Arc::new(|line: &str| print_line(line))));
-    runtime.shutdown_background();
-    let left = left.map_err(|error| Failure::error(error.to_string()))?;
+    let left = serve(common, async |api, stop, log| amqp::run(&settings, api, stop, log).await)?;
     if left > 0 {
         print_line(&format!("{left} messages went back to the queue; their jobs go on"));
     }
     Ok(Exit::Ok)
 }
 
+/// Runs a bridge that submits jobs. Returns how many of its tasks were left open.
+fn serve<E: ToString>(
+    common: ClientFlags,
+    bridge: impl AsyncFnOnce(client::ApiClient, &StopSignal, LogFn) -> Result<usize, E>,
+) -> Result<usize, Failure> {
+    let api = client::create(common.server, common.token_file.as_deref())?;
+    let stop = stop_by_signals()?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(start_error)?;
+    let left = runtime.block_on(bridge(api, &stop, Arc::new(print_line)));
+    runtime.shutdown_background();
+    left.map_err(|error| Failure::error(error.to_string()))
+}
+
 impl AmqpFlags {
-    fn settings(&self) -> Result<AmqpSettings, AmqpSettingsError> {
+    fn settings(&self) -> Result<AmqpSettings, StepError> {
         let settings = AmqpSettings::new(&self.url, &self.queue, &self.class, self.prefetch)?;
         let command = || self.discover_cmd.clone().map(ServiceDiscovery::Command);
         let discover = self.discover.clone().or_else(command);

@@ -6,7 +6,6 @@ use std::time::Duration;
 use client_web::ClientWeb;
 use http_service::{StopSwitch, shutdown_signal};
 use logdb::Log;
-use tokio::net::TcpListener;
 
 use crate::commands::start;
 use crate::exit::{Exit, Failure, Outcome};
@@ -37,8 +36,7 @@ pub(crate) fn run(flags: &ClientWebFlags) -> Outcome {
 async fn serve_until_signal(settings: ClientWebSettings) -> Outcome {
     let ClientWebSettings { service, servers, logdb, logger, data } = settings;
     let address = format!("{}:{}", service.host, service.port);
-    let bind_error = |cause| Failure::error(format!("listening for HTTP on {address}: {cause}"));
-    let listener = TcpListener::bind(&address).await.map_err(bind_error)?;
+    let listener = http_service::listen(&address).await.map_err(|error| Failure::error(error.to_string()))?;
     let console = logdb::stdout_console();
     if let Some(data) = &data {
         // Other users of this machine must not read lines about jobs.

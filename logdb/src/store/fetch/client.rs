@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use http_service::read_body;
 use reqwest::{StatusCode, Url};
 use serde::de::DeserializeOwned;
 
-use crate::client::read_body;
 use crate::line::Line;
 use crate::logging::LogHead;
 use crate::record::Record;
@@ -44,7 +44,7 @@ impl SourceClient {
         if !status.is_success() && !matches!(status, StatusCode::NOT_FOUND | StatusCode::BAD_REQUEST) {
             return None;
         }
-        Some((status, read_body(answer, limits::FETCH_BYTES).await?))
+        Some((status, read_body(answer, limits::FETCH_BYTES).await.ok()??))
     }
 }
 
