@@ -12,6 +12,7 @@ mod check;
 mod flags;
 mod node_rows;
 mod node_settings;
+mod origin;
 mod recodex;
 mod row;
 mod services;
@@ -20,7 +21,8 @@ mod values;
 mod webhooks;
 
 pub(crate) use self::check::{host_and_port, host_name, tcp_host};
-pub(crate) use self::node_settings::{NodeFlags, Role, read, read_to_start, shown};
+pub(crate) use self::node_settings::{NodeFlags, Role, read, read_to_start, shown, shown_with_origins};
+pub(crate) use self::origin::ValueWithOrigin;
 pub(crate) use self::row::{ACCESS_TITLE, invalid};
 pub(crate) use self::services::{ClientWebFlags, ClientWebSettings, LogdbFlags};
 

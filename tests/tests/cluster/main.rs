@@ -23,6 +23,7 @@ mod log_order;
 mod machines;
 mod membership;
 mod order;
+mod origins;
 mod patterns;
 mod placement;
 mod programs;

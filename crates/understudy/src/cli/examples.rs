@@ -72,7 +72,7 @@ pub(super) const EXAMPLES: &[(&str, &[&str])] = &[
     ("bridge zmq", &["understudy bridge zmq --pair tcp://127.0.0.1:5560 --class hash"]),
     ("bridge amqp", &["understudy bridge amqp --queue work --class hash --dead work.failed"]),
     ("config", &["understudy config show"]),
-    ("config show", &["understudy config show worker --slots 8"]),
+    ("config show", &["understudy config show worker --slots 8", "understudy config show --origin"]),
     ("config check", &["understudy config check worker --voters 5"]),
     ("repair", &["understudy repair --data ./b", "understudy repair --data ./b --yes"]),
     ("recover", &["understudy recover --from ./b", "understudy recover --from ./b --yes"]),

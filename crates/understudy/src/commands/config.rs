@@ -4,15 +4,25 @@ use clap::{Args, Subcommand};
 
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output;
-use crate::settings::{self, NodeFlags, Role};
+use crate::settings::{self, NodeFlags, Role, ValueWithOrigin};
 
 /// Subcommands of `config`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConfigCommand {
     /// Print the settings of a node as TOML
-    Show(ConfigFlags),
+    Show(ShowFlags),
     /// Check the settings of a node
     Check(ConfigFlags),
+}
+
+/// What `config show` prints.
+#[derive(Debug, Args)]
+pub(crate) struct ShowFlags {
+    /// Say where each value comes from: default, file, variable or flag
+    #[arg(long)]
+    origin: bool,
+    #[command(flatten)]
+    config: ConfigFlags,
 }
 
 /// The settings of a node, and its role.
@@ -35,7 +45,11 @@ pub(crate) fn run(command: &ConfigCommand, json: bool) -> Outcome {
             }
             output::print_notice("the settings are good");
         }
-        ConfigCommand::Show(config) => {
+        ConfigCommand::Show(ShowFlags { origin: true, config }) => {
+            let values = settings::shown_with_origins(&config.flags, config.role)?;
+            if json { output::json(&values) } else { print_with_origins(&values) }?;
+        }
+        ConfigCommand::Show(ShowFlags { origin: false, config }) => {
             let shown = settings::shown(&config.flags, config.role)?;
             if json {
                 output::json(&serde_json::to_value(&shown).map_err(write_error)?)?;
@@ -45,6 +59,18 @@ pub(crate) fn run(command: &ConfigCommand, json: bool) -> Outcome {
         }
     }
     Ok(Exit::Ok)
+}
+
+/// Prints TOML with a line for each value, and its source in a comment.
+fn print_with_origins(values: &[ValueWithOrigin]) -> Result<(), Failure> {
+    let mut rows = Vec::new();
+    for ValueWithOrigin { key, value, origin } in values {
+        // Texts, numbers and lists of JSON are TOML too, and stay on one line.
+        let value = serde_json::to_string(value).map_err(write_error)?;
+        rows.push(output::row![format!("{key} = {value}"), format!("# {origin}")]);
+    }
+    output::table(&rows)?;
+    output::line("# All other settings have their defaults.")
 }
 
 fn write_error(cause: impl std::fmt::Display) -> Failure {

@@ -29,6 +29,7 @@ use super::types::{Amount, ClassTable, OneOrMany, Shown, TimeoutSetting};
 use super::webhooks;
 
 const HOUR_MS: u64 = 3_600_000;
+pub(super) const LOGGER_URL: &str = "LOGGER_URL";
 
 rows! {
     table NodeRows;
@@ -83,7 +84,7 @@ rows! {
     /// Let other machines connect without cluster key or token
     INSECURE: bool = setting("http.insecure").flag(ACCESS, "insecure", "true|false").default(false);
     // `--token-file` is a flag of every subcommand.
-    TOKEN: Option<Token> = setting::<PathBuf>("http.token_file").flags(HIDDEN, [], |given| given.one("token_file"))
+    TOKEN: Option<Token> = setting::<PathBuf>("http.token_file").global_flag("token_file")
         .check_if_set(|file| crate::client::token("http.token_file", &file));
 
     /// Jobs that run at once [default: 2 for each core, at least 4]
@@ -154,7 +155,7 @@ rows! {
         .check_if_set(check::http_address);
     /// Log store that receives the log lines of this node [default: $LOGGER_URL]
     LOGGER: Option<String> = setting("logs.logger").flags(LOGS, [flag("logger", "tcp://HOST:PORT")], logger_url)
-        .check_if_set(check::tcp_address);
+        .other_variable(LOGGER_URL).check_if_set(check::tcp_address);
 
     RETENTION_DAYS: u64 = setting("retention.days")
         .check_if_set(|days| check::positive(days).map(|days| days.saturating_mul(24 * HOUR_MS)))
@@ -218,6 +219,6 @@ fn script_class(given: &Given) -> Option<BTreeMap<String, ClassTable>> {
 
 /// The log store's port: the flag or its variable, otherwise `LOGGER_URL`. An empty value counts as none.
 pub(super) fn logger_url(given: &Given) -> Option<String> {
-    let url = given.one("logger").or_else(|| (given.variable)("LOGGER_URL")?.into_string().ok());
+    let url = given.one("logger").or_else(|| (given.variable)(LOGGER_URL)?.into_string().ok());
     url.filter(|url| !url.is_empty())
 }

@@ -9,6 +9,7 @@ use protocol::recodex::CLASS;
 use super::check::{duration, host_name};
 use super::flags::Flags;
 use super::node_rows::{self as row, NodeRows};
+use super::origin::ValueWithOrigin;
 use super::recodex;
 use super::row::invalid;
 use super::types::Shown;
@@ -47,6 +48,12 @@ pub(crate) fn shown(flags: &NodeFlags, role: Role) -> Result<Shown, Failure> {
     checked(flags, role, Path::new(recodex::DEFAULT_FILE), |_| Ok(())).map(|(_, values)| values.shown(""))
 }
 
+/// The same values one by one, each with its source.
+pub(crate) fn shown_with_origins(flags: &NodeFlags, role: Role) -> Result<Vec<ValueWithOrigin>, Failure> {
+    checked(flags, role, Path::new(recodex::DEFAULT_FILE), |_| Ok(()))
+        .map(|(_, values)| values.with_origins())
+}
+
 /// The settings and the values they were built from. If no setting mentions ReCodEx, a broker's file at `default_file` is used,
 /// unless it makes the settings invalid or `may_serve` fails. So an unrelated file cannot keep a node from starting.
 pub(super) fn checked(
@@ -60,7 +67,8 @@ pub(super) fn checked(
     let values = flags.values(defaults.clone())?;
     let with_broker_file = |file: &Path, is_required: bool| {
         let broker_yaml = recodex::read(file)?;
-        let values = flags.values([defaults, broker_yaml.values].concat())?;
+        let mut values = flags.values([defaults, broker_yaml.values.clone()].concat())?;
+        values.name_file_of(&broker_yaml.values, file);
         let mut settings = build(&values, role)?;
         if let Some(recodex) = &mut settings.recodex {
             if !is_required {

@@ -87,6 +87,10 @@ pub(crate) struct Row {
     /// The key in the file, with its tables: `worker.slots`.
     pub(super) key: &'static str,
     pub(super) flags: Vec<Arg>,
+    /// A flag of every subcommand that gives the value.
+    pub(super) global_flag: Option<&'static str>,
+    /// A variable that gives the value if no flag does, nor the variable of one.
+    pub(super) other_variable: Option<&'static str>,
     pub(super) heading: Heading,
     pub(super) place: u8,
     /// The value that the flags give, as the file would have it.
@@ -109,6 +113,8 @@ pub(super) fn setting<T: DeserializeOwned + 'static>(key: &'static str) -> Setti
     let row = Row {
         key,
         flags: Vec::new(),
+        global_flag: None,
+        other_variable: None,
         heading: HIDDEN,
         place: 0,
         from_flags: Box::new(|_| Ok(None)),
@@ -145,6 +151,21 @@ impl<T: 'static> Setting<Option<T>> {
                 .map(|value| Value::serialize(value).map_err(|error| error.kind.to_string()))
                 .transpose()
         });
+        self
+    }
+
+    /// Takes the value from a flag that every subcommand has.
+    pub(super) fn global_flag(mut self, id: &'static str) -> Self
+    where
+        T: FlagValue,
+    {
+        self.row.global_flag = Some(id);
+        self.flags(HIDDEN, [], move |given| T::read(given, id))
+    }
+
+    /// Names a further variable that the `read` of [`Setting::flags`] looks at.
+    pub(super) fn other_variable(mut self, name: &'static str) -> Self {
+        self.row.other_variable = Some(name);
         self
     }
 

@@ -8,7 +8,7 @@ use node::settings::is_loopback;
 
 use super::check;
 use super::flags::Flags;
-use super::node_rows::{ALLOWED_HOSTS, TOKEN, logger_url};
+use super::node_rows::{ALLOWED_HOSTS, LOGGER_URL, TOKEN, logger_url};
 use super::row::{ACCESS, OPTIONS};
 use super::row::{FlagValue as _, Given, flag, rows, setting};
 use super::values::Values;
@@ -39,6 +39,7 @@ rows! {
         .check_if_set(check::http_address);
     /// Log store that receives its own log lines [default: $LOGGER_URL]
     LOGGER: Option<String> = setting("logs.logger").flags(OPTIONS, [flag("logger", "tcp://HOST:PORT")], logger_url)
+        .other_variable(LOGGER_URL)
         .check_if_set(check::tcp_address);
     /// Allow /stop, which simulates a crash
     CHAOS: bool = setting("chaos.enabled").flag(ACCESS, "chaos", "true|false").default(false);

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize, Serializer};
 
 /// An amount: `gpu = 2`, `gpu = 0.5` or `gpu = "0.5"`.
 #[derive(Clone, Serialize, Deserialize)]
-#[serde(untagged)]
+#[serde(untagged, expecting = "must be a number, such as 2 or 0.5")]
 pub(super) enum Amount {
     Whole(i64),
     Part(f64),
@@ -16,7 +16,7 @@ pub(super) enum Amount {
 
 /// One or several values: `gpu = "a100"` or `gpu = ["a100", "h100"]`.
 #[derive(Clone, Serialize, Deserialize)]
-#[serde(untagged)]
+#[serde(untagged, expecting = "must be a text in quotes, or a list of such texts")]
 pub(super) enum OneOrMany {
     One(String),
     Many(Vec<String>),
@@ -24,7 +24,10 @@ pub(super) enum OneOrMany {
 
 /// `answer_timeout = "2s"`, or one for each class: `{ default = "2s", B = "5s" }`.
 #[derive(Deserialize)]
-#[serde(untagged)]
+#[serde(
+    untagged,
+    expecting = "must be a duration in quotes, such as \"2s\", or a table with one for each class"
+)]
 pub(super) enum TimeoutSetting {
     One(String),
     ByClass(BTreeMap<String, String>),
@@ -32,7 +35,7 @@ pub(super) enum TimeoutSetting {
 
 /// A class served by a program.
 #[derive(Clone, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "a table with command, env, timeout or memory")]
 pub(crate) struct ClassTable {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) command: Vec<String>,

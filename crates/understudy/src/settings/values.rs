@@ -3,10 +3,11 @@
 use std::path::Path;
 
 use figment::Figment;
-use figment::error::Kind;
+use figment::error::{Actual, Kind};
 use figment::providers::{Format as _, Serialized, Toml};
 use figment::value::{Dict, Value};
 
+use super::origin::{self, Origin, Source, ValueWithOrigin};
 use super::row::{Given, Row, Setting};
 use super::types::Shown;
 use crate::exit::Failure;
@@ -27,15 +28,8 @@ const UNSUPPORTED: [&str; 7] = [
 ];
 
 /// Tables that exist only if a source has them, because an empty one differs from a missing one: `[recodex]` switches that
-/// service on. Each has a name for error texts. All other tables always exist.
-const OPTIONAL_TABLES: [(&str, &str); 6] = [
-    ("recodex", "RecodexTable"),
-    ("recodex.clients", "PlaceTable"),
-    ("recodex.workers", "WorkersTable"),
-    ("recodex.monitor", "PlaceTable"),
-    ("recodex.notifier", "NotifierTable"),
-    ("recodex.logger", "LoggerTable"),
-];
+/// service on. All other tables always exist.
+const OPTIONAL_TABLES: [&str; 1] = ["recodex"];
 
 /// Values by their full keys. Of two with the same key, the later one counts.
 pub(super) type Layer = Vec<(String, Value)>;
@@ -43,8 +37,9 @@ pub(super) type Layer = Vec<(String, Value)>;
 /// The values of all sources together.
 pub(super) struct Values {
     rows: Vec<&'static Row>,
-    /// Each value has the tag of the provider that it came from.
     tree: Value,
+    /// What was merged, in its order.
+    sources: Vec<Source>,
 }
 
 impl Values {
@@ -56,27 +51,59 @@ impl Values {
         file: Option<&Path>,
         given: &Given,
     ) -> Result<Self, Failure> {
-        let with = |below: Figment, key: &str, value: Value| below.merge(Serialized::default(key, value));
-        let of_rows = rows.iter().filter_map(|row| Some((row.key.to_string(), row.shown_default.clone()?)));
-        let mut figment =
-            of_rows.chain(defaults).fold(Figment::new(), |all, (key, value)| with(all, &key, value));
-        if let Some(file) = file {
-            figment = figment.merge(Toml::string(&text_of(file)?));
-        }
-        for row in &rows {
-            if let Some((table, _)) = row.key.split_once('.').filter(|(table, _)| optional(table).is_none()) {
-                figment = with(figment, table, Dict::new().into());
-            }
-            if let Some(value) = (row.from_flags)(given).map_err(Failure::usage)? {
-                figment = with(figment, row.key, value);
-            }
-        }
         // Defaults and flags are typed values, so all errors belong to the file.
         let of_file = |why| Failure::usage(format!("{}: {why}", file.unwrap_or(Path::new("")).display()));
-        let tree = figment.find_value("").map_err(|error| of_file(error.kind.to_string()))?;
-        let values = Self { rows, tree };
+        let tree_of =
+            |figment: Figment| figment.find_value("").map_err(|error| of_file(error.kind.to_string()));
+        let tables = rows.iter().filter_map(|row| Some(row.key.split_once('.')?.0));
+        let tables = tables
+            .filter(|table| !OPTIONAL_TABLES.contains(table))
+            .map(|table| (table.to_string(), Dict::new().into()));
+        let of_rows = rows.iter().filter_map(|row| Some((row.key.to_string(), row.shown_default.clone()?)));
+        let sources = tables.chain(of_rows).chain(defaults).map(|(key, value)| Source {
+            key,
+            value,
+            origin: Origin::Default,
+        });
+        let mut values = Self { sources: sources.collect(), rows, tree: Dict::new().into() };
+        if let Some(file) = file {
+            let value = tree_of(Figment::from(Toml::string(&text_of(file)?)))?;
+            // Before the merge, in which a flag replaces a value that stands in the place of its table.
+            values.check_inner_tables("", &value).map_err(of_file)?;
+            values.sources.push(Source { key: String::new(), value, origin: Origin::File(file.into()) });
+        }
+        for row in &values.rows {
+            if let Some(value) = (row.from_flags)(given).map_err(Failure::usage)? {
+                values.sources.push(Source {
+                    key: row.key.into(),
+                    value,
+                    origin: Origin::of_given(row, given),
+                });
+            }
+        }
+        let merged = values.sources.iter().fold(Figment::new(), |below, Source { key, value, .. }| match key
+            .as_str()
+        {
+            "" => below.merge(Serialized::defaults(value)),
+            key => below.merge(Serialized::default(key, value)),
+        });
+        values.tree = tree_of(merged)?;
         values.check_table("", &values.tree).map_err(of_file)?;
         Ok(values)
+    }
+
+    /// Notes that these defaults were read from a file.
+    pub(super) fn name_file_of(&mut self, defaults: &Layer, file: &Path) {
+        for source in self.sources.iter_mut().filter(|source| source.origin == Origin::Default) {
+            if defaults.iter().any(|(key, _)| *key == source.key) {
+                source.origin = Origin::File(file.into());
+            }
+        }
+    }
+
+    /// What `config show --origin` prints.
+    pub(super) fn with_origins(&self) -> Vec<ValueWithOrigin> {
+        origin::with_origins(self.shown(""), &[], &self.sources)
     }
 
     /// The checked value of a setting.
@@ -114,6 +141,26 @@ impl Values {
         names
     }
 
+    /// Refuses a value in the place of a table, such as `chaos = true`.
+    fn check_inner_tables(&self, prefix: &str, table: &Value) -> Result<(), String> {
+        for (name, value) in table.as_dict().into_iter().flatten() {
+            let (key, inner) = (format!("{prefix}{name}"), format!("{prefix}{name}."));
+            let example = match (self.names(&inner).as_slice(), value.to_bool()) {
+                ([], _) => continue,
+                _ if value.as_dict().is_some() => {
+                    self.check_inner_tables(&inner, value)?;
+                    continue;
+                }
+                (["enabled"], Some(is_on)) => format!("enabled = {is_on}"),
+                (names, _) => format!("its keys: {}", names.join(", ")),
+            };
+            return Err(format!(
+                "setting {key}: must be a table: write the line [{key}], and below it {example}"
+            ));
+        }
+        Ok(())
+    }
+
     fn check_table(&self, prefix: &str, table: &Value) -> Result<(), String> {
         let known = self.names(prefix);
         for (name, value) in table.as_dict().into_iter().flatten() {
@@ -136,20 +183,43 @@ impl Values {
     }
 }
 
-/// The name of an optional table in error texts.
-fn optional(table: &str) -> Option<&'static str> {
-    OPTIONAL_TABLES.iter().find(|(key, _)| *key == table).map(|(_, name)| *name)
-}
-
 /// Formats an error in the value of a key. That value can have keys of its own.
 fn error_text(key: String, error: figment::Error) -> String {
     let key = [vec![key], error.path].concat().join(".");
-    match (error.kind, optional(&key)) {
-        (Kind::UnknownField(name, known), _) => unknown(&key, &name, known),
-        (Kind::InvalidType(found, _), Some(table)) => {
-            format!("setting {key}: invalid type: found {found}, expected struct {table}")
+    match error.kind {
+        Kind::UnknownField(name, known) => unknown(&key, &name, known),
+        Kind::InvalidType(found, expected) | Kind::InvalidValue(found, expected) => {
+            format!("setting {key}: must be {}, this is {}", type_in_words(&expected), value_in_words(found))
         }
-        (kind, _) => format!("setting {key}: {kind}"),
+        kind => format!("setting {key}: {kind}"),
+    }
+}
+
+/// What serde expects, in the words of the manual.
+fn type_in_words(expected: &str) -> &str {
+    match expected {
+        "u8" => "a whole number from 0 to 255",
+        "u16" => "a whole number from 0 to 65535",
+        "u32" => "a whole number from 0 to 4294967295",
+        "u64" | "usize" => "a whole number from 0 on",
+        "a boolean" => "true or false",
+        "a string" | "path string" => "a text in quotes",
+        "a sequence" => "a list in [ ]",
+        "a map" => "a table",
+        other => other,
+    }
+}
+
+fn value_in_words(found: Actual) -> String {
+    match found {
+        Actual::Bool(value) => value.to_string(),
+        Actual::Unsigned(number) => number.to_string(),
+        Actual::Signed(number) => number.to_string(),
+        Actual::Float(number) => format!("{number:?}"),
+        Actual::Str(text) => format!("{text:?}"),
+        Actual::Seq => "a list".to_string(),
+        Actual::Map => "a table".to_string(),
+        other => other.to_string(),
     }
 }
 
