@@ -9,6 +9,7 @@ mod client_fields;
 pub(crate) mod client_web;
 pub(crate) mod completions;
 pub(crate) mod config;
+mod csv;
 mod each;
 pub(crate) mod exec;
 pub(crate) mod files;
@@ -24,6 +25,7 @@ pub(crate) mod nodes;
 mod other_users;
 pub(crate) mod recover;
 pub(crate) mod repair;
+mod results;
 pub(crate) mod run;
 pub(crate) mod say;
 pub(crate) mod schedule;
@@ -65,7 +67,7 @@ pub(crate) enum ClientCommand {
     Retry(jobs::ChangeFlags),
     /// Explain why a job waits, or why it runs on its node
     Why(selection::OneJob),
-    /// Print the output of jobs
+    /// Print the output of jobs, also as a table, or write their files
     Output(job::OutputFlags),
     /// List, show, retry or cancel batches: jobs submitted together
     #[command(subcommand)]

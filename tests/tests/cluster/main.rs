@@ -24,6 +24,7 @@ mod machines;
 mod membership;
 mod order;
 mod origins;
+mod parameters;
 mod patterns;
 mod placement;
 mod programs;

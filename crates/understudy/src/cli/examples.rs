@@ -10,12 +10,20 @@ pub(super) const EXAMPLES: &[(&str, &[&str])] = &[
         &[
             "understudy submit sh 'sleep 60; date' --name nap --timeout 2m",
             "seq 100 | understudy submit sh 'echo {}' --each - --name count",
+            "understudy submit sh './fit {rate} {steps}' --here --each runs.csv --header",
         ],
     ),
     ("jobs", &["understudy jobs --state queued,running", "understudy jobs --name count --since 2h"]),
     ("job", &["understudy job latest"]),
     ("wait", &["understudy wait latest --timeout 1m", "understudy wait --name count"]),
-    ("output", &["understudy output latest --follow"]),
+    (
+        "output",
+        &[
+            "understudy output latest --follow",
+            "understudy output latest --csv > results.csv",
+            "understudy output --name count --files results",
+        ],
+    ),
     ("why", &["understudy why latest"]),
     ("cancel", &["understudy cancel latest", "understudy cancel --name nap --state queued,running"]),
     ("retry", &["understudy retry latest", "understudy retry --state failed --class sh"]),

@@ -124,14 +124,7 @@ impl FileFlags {
     /// Writes the output files of a succeeded job to the current folder.
     pub(super) async fn fetch(&self, client: &Client, id: &str) -> Result<(), Failure> {
         for name in &self.outputs {
-            let path = format!(
-                "/api/v1/jobs/{id}/files/{}",
-                name.split('/').map(encoded).collect::<Vec<_>>().join("/")
-            );
-            let response = client.api.send(ApiRequest::get(&path)).await?;
-            let bytes = response.bytes().await;
-            let bytes =
-                bytes.map_err(|cause| Failure::error(format!("reading the file {name:?}: {cause}")))?;
+            let bytes = download(client, id, name).await?;
             let folder = Path::new(name).parent().filter(|folder| !folder.as_os_str().is_empty());
             let written = folder.map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(name, &bytes));
             written.map_err(|cause| Failure::error(format!("writing {name}: {cause}")))?;
@@ -139,6 +132,14 @@ impl FileFlags {
         }
         Ok(())
     }
+}
+
+/// Reads a file of a job's result.
+pub(super) async fn download(client: &Client, id: &str, name: &str) -> Result<Vec<u8>, Failure> {
+    let path =
+        format!("/api/v1/jobs/{id}/files/{}", name.split('/').map(encoded).collect::<Vec<_>>().join("/"));
+    let bytes = client.api.send(ApiRequest::get(&path)).await?.bytes().await;
+    bytes.map(Vec::from).map_err(|cause| Failure::error(format!("reading the file {name:?}: {cause}")))
 }
 
 /// Returns true for characters that separate file names in a script.

@@ -10,6 +10,7 @@ use protocol::{JobId, plain_text};
 
 use crate::client::Client;
 use crate::commands::batch::{self, JobOrBatch};
+use crate::commands::results::{self, ResultFlags};
 use crate::commands::selection::{OneJob, SomeJobs};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output::{self, cell, local_time, row, safe};
@@ -26,7 +27,9 @@ pub(crate) struct OutputFlags {
     /// Number of the attempt whose output to print [default: the last]
     #[arg(long, value_name = "N")]
     attempt: Option<u32>,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Results of a job or a batch")]
+    results: ResultFlags,
+    #[command(flatten, next_help_heading = None::<&str>)]
     jobs: SomeJobs,
 }
 
@@ -69,6 +72,9 @@ pub(crate) async fn why(client: &Client, job: &OneJob) -> Outcome {
 
 /// Runs `output ID…`.
 pub(crate) async fn output(client: &Client, flags: &OutputFlags) -> Outcome {
+    if flags.results.are_given() {
+        return results::run(client, &flags.results, &flags.jobs, flags.follow).await;
+    }
     let mut query = vec![format!("stream={}", if flags.stderr { "stderr" } else { "stdout" })];
     query.extend(flags.attempt.map(|attempt| format!("attempt={attempt}")));
     query.extend(flags.follow.then(|| "follow=1".to_string()));

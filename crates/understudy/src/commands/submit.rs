@@ -32,6 +32,8 @@ pub(crate) struct SubmitFlags {
     /// Submit a job for each line of this file, or of standard input (`-`); {} stands for the line
     #[arg(long, value_name = "FILE", help_heading = "Work")]
     each: Option<PathBuf>,
+    #[command(flatten)]
+    format: each::FormatFlags,
     /// Print one id for all jobs, not the id of each
     #[arg(long, requires = "each", help_heading = "Work")]
     print_batch: bool,
@@ -71,7 +73,7 @@ pub(crate) async fn run(client: &Client, flags: &SubmitFlags) -> Outcome {
         print_hint();
         return client.print(&job, |job| output::line(&output::safe(&job.id)).map(|()| print_start(job)));
     };
-    let accepted = submit_each(client, flags, &each::lines(file).await?).await?;
+    let accepted = submit_each(client, flags, &each::read(file, &flags.format).await?).await?;
     print_hint();
     client.print(&accepted, |AcceptedBatch { batch, ids, .. }| {
         if flags.print_batch {
@@ -115,18 +117,20 @@ pub(crate) async fn submit(
 async fn submit_each(
     client: &Client,
     submission: &SubmitFlags,
-    lines: &[String],
+    items: &each::Items,
 ) -> Result<Answer<AcceptedBatch>, Failure> {
     let flags = &submission.job;
     let mut job = flags.with_files()?;
-    let differ =
-        job.webhook.as_ref().is_some_and(|field| each::has_placeholder(field, &submission.placeholders));
+    let differ = job
+        .webhook
+        .as_ref()
+        .is_some_and(|field| each::has_placeholder(field, items, &submission.placeholders));
     let called_per = flags.options.webhooks.called_per(submission.webhook_per, differ)?;
     let of_batch = if called_per == Some(CalledPer::Batch) { job.webhook.take() } else { None };
     flags.options.after.add_to(client, &mut job).await?;
     job.payload = flags.payload()?.map(String::from);
     let job = to_json(&job).as_object().cloned().unwrap_or_default();
-    let mut batch = each::batch(&job, lines, &submission.placeholders, flags.script.is_some())?;
+    let mut batch = each::batch(&job, items, &submission.placeholders, flags.script.is_some())?;
     // A script from a file stays as it is, even if it contains `{}`.
     if let Some(script) = &flags.script {
         let (field, text) = match text_or_base64(read_script(script)?) {
@@ -143,7 +147,8 @@ async fn submit_each(
     }
     let response =
         flags.send(client, "/api/v1/jobs/batch", batch, |batch: &AcceptedBatch| &batch.warning).await?;
-    if called_per == Some(CalledPer::Job) && submission.webhook_per.is_none() && !differ && lines.len() > 1 {
+    if called_per == Some(CalledPer::Job) && submission.webhook_per.is_none() && !differ && items.count() > 1
+    {
         output::print_notice("the webhook is called for each job; with --webhook-per batch once for all");
     }
     Ok(response)

@@ -1,16 +1,16 @@
-//! The placeholders for a line and its parts.
+//! The placeholders for a line or the cells of a row, and for their parts.
 
 use clap::Args;
 
 /// What stands for the line.
 #[derive(Debug, Default, Args)]
 pub(crate) struct PlaceholderFlags {
-    /// With --each: use this in place of {}
+    /// With --each: use this in place of {}; with --header, on both sides of a name
     #[arg(long, value_name = "TEXT", requires = "each", help_heading = "Work", value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    replace: Option<String>,
+    pub(super) replace: Option<String>,
     /// With --each, for a path: {.} drops the ending, {/} the folder, {/.} both; {//} is the folder, {#} the number of the line
     #[arg(long, requires = "each", help_heading = "Work")]
-    replace_parts: bool,
+    pub(super) replace_parts: bool,
 }
 
 /// A part of a line: its placeholder, and the variable that holds it in a shell script.
@@ -24,18 +24,30 @@ enum Part {
     Number,
 }
 
-/// The parts with placeholders of their own.
-const PARTS: [(&str, Part); 5] = [
-    ("{.}", Part::WithoutEnding),
-    ("{/}", Part::Name),
-    ("{//}", Part::Folder),
-    ("{/.}", Part::Stem),
-    ("{#}", Part::Number),
-];
+/// The parts of a path, by what stands for them in braces: alone for a line, behind the name for a column.
+const PARTS: [(&str, Part); 4] =
+    [(".", Part::WithoutEnding), ("/", Part::Name), ("//", Part::Folder), ("/.", Part::Stem)];
+
+#[derive(Clone, Debug)]
+struct Placeholder {
+    text: String,
+    /// The index of its column in a table.
+    column: Option<usize>,
+    part: Part,
+}
+
+impl Placeholder {
+    /// Whether it stands between these texts. `${name}` belongs to the shell, `{{name}}` to templates and f-strings.
+    fn is_at(&self, before: &str, text: &str) -> bool {
+        let Some(behind) = text.strip_prefix(&self.text) else { return false };
+        let is_foreign = before.ends_with('$') || (before.ends_with('{') && behind.starts_with('}'));
+        !(is_foreign && self.column.is_some() && self.text.starts_with('{'))
+    }
+}
 
 /// The placeholders of a submission.
 #[derive(Clone, Debug)]
-pub(super) struct Placeholders(Vec<(String, Part)>);
+pub(super) struct Placeholders(Vec<Placeholder>);
 
 impl Default for Placeholders {
     fn default() -> Self {
@@ -46,64 +58,100 @@ impl Default for Placeholders {
 impl Placeholders {
     pub(super) fn of(flags: &PlaceholderFlags) -> Self {
         let line = (flags.replace.clone().unwrap_or_else(|| "{}".to_string()), Part::Line);
-        let parts = PARTS.into_iter().filter(|_| flags.replace_parts);
-        Self([line].into_iter().chain(parts.map(|(text, part)| (text.to_string(), part))).collect())
+        let parts = PARTS.into_iter().chain([("#", Part::Number)]).filter(|_| flags.replace_parts);
+        let all = [line].into_iter().chain(parts.map(|(mark, part)| (format!("{{{mark}}}"), part)));
+        Self(all.map(|(text, part)| Placeholder { text, column: None, part }).collect())
+    }
+
+    /// The placeholders for a table whose columns have these names.
+    pub(super) fn of_columns(flags: &PlaceholderFlags, names: &[String]) -> Self {
+        let (open, close) =
+            flags.replace.as_deref().filter(|text| *text != "{}").map_or(("{", "}"), |text| (text, text));
+        let one =
+            |column, name: &str, part| Placeholder { text: format!("{open}{name}{close}"), column, part };
+        let mut all = Vec::new();
+        // Whole cells come first, so that a column named `No.` is not taken for a part of another.
+        for (mark, part) in
+            [("", Part::Line)].into_iter().chain(PARTS.into_iter().filter(|_| flags.replace_parts))
+        {
+            all.extend(
+                names
+                    .iter()
+                    .enumerate()
+                    .map(|(index, name)| one(Some(index), &format!("{name}{mark}"), part)),
+            );
+        }
+        all.extend(flags.replace_parts.then(|| one(None, "#", Part::Number)));
+        Self(all)
+    }
+
+    pub(super) fn are_columns(&self) -> bool {
+        self.0[0].column.is_some()
+    }
+
+    pub(super) fn has_braces(&self) -> bool {
+        self.line().starts_with('{')
     }
 
     /// The placeholder for the whole line.
     pub(super) fn line(&self) -> &str {
-        &self.0[0].0
+        self.text(0)
     }
 
-    /// The length and the index of a placeholder that `text` begins with.
-    pub(super) fn at(&self, text: &str) -> Option<(usize, usize)> {
-        let index = self.0.iter().position(|(placeholder, _)| text.starts_with(placeholder))?;
-        Some((self.0[index].0.len(), index))
+    pub(super) fn text(&self, index: usize) -> &str {
+        &self.0[index].text
+    }
+
+    /// The placeholders for whole cells, in the order of the columns.
+    pub(super) fn whole(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().filter(|one| one.part == Part::Line).map(|one| one.text.as_str())
+    }
+
+    /// The length and the index of a placeholder that `text` begins with, behind the text `before`.
+    pub(super) fn at(&self, before: &str, text: &str) -> Option<(usize, usize)> {
+        let index = self.0.iter().position(|one| one.is_at(before, text))?;
+        Some((self.text(index).len(), index))
+    }
+
+    /// The placeholders that stand in the text, in their own order.
+    pub(super) fn used_in<'a>(&'a self, text: &'a str) -> impl Iterator<Item = &'a str> {
+        let is_in = |one: &&Placeholder| {
+            text.match_indices(&one.text).any(|(at, _)| one.is_at(&text[..at], &text[at..]))
+        };
+        self.0.iter().filter(is_in).map(|one| one.text.as_str())
     }
 
     /// Returns true if a placeholder stands in the text.
     pub(super) fn are_in(&self, text: &str) -> bool {
-        self.0.iter().any(|(placeholder, _)| text.contains(placeholder))
+        self.used_in(text).next().is_some()
     }
 
     /// The variable that holds a part in a shell script.
-    pub(super) fn variable(&self, index: usize) -> &'static str {
-        match self.0[index].1 {
-            Part::Line => "EACH",
-            Part::WithoutEnding => "EACH_PATH",
-            Part::Name => "EACH_NAME",
-            Part::Folder => "EACH_FOLDER",
-            Part::Stem => "EACH_STEM",
-            Part::Number => "EACH_NUMBER",
+    pub(super) fn variable(&self, index: usize) -> String {
+        let part = match self.0[index].part {
+            Part::Line => "",
+            Part::WithoutEnding => "_PATH",
+            Part::Name => "_NAME",
+            Part::Folder => "_FOLDER",
+            Part::Stem => "_STEM",
+            Part::Number => "_NUMBER",
+        };
+        match self.0[index].column {
+            Some(column) => format!("EACH_{}{part}", column + 1),
+            None => format!("EACH{part}"),
         }
     }
 
-    /// What each placeholder stands for, in their order. Lines are counted from 1.
-    pub(super) fn values(&self, line: &str, number: usize) -> Vec<String> {
-        let (folder, name) =
-            line.rsplit_once('/').map_or((None, line), |(folder, name)| (Some(folder), name));
-        // A leading point belongs to the name, as in `.profile`.
-        let ending = name.rfind('.').filter(|at| *at > 0).map_or(0, |at| name.len() - at);
-        let value = |part: Part| match part {
-            Part::Line => line.to_string(),
-            Part::WithoutEnding => line[..line.len() - ending].to_string(),
-            Part::Name => name.to_string(),
-            Part::Folder => match folder {
-                None => ".".to_string(),
-                Some("") => "/".to_string(),
-                Some(folder) => folder.to_string(),
-            },
-            Part::Stem => name[..name.len() - ending].to_string(),
-            Part::Number => number.to_string(),
-        };
-        self.0.iter().map(|(_, part)| value(*part)).collect()
+    /// What each placeholder stands for, in their order. A line is a row of one cell. Rows are counted from 1.
+    pub(super) fn values(&self, cells: &[impl AsRef<str>], number: usize) -> Vec<String> {
+        self.0.iter().map(|one| one.part.of(cells[one.column.unwrap_or(0)].as_ref(), number)).collect()
     }
 
     /// The text with these values in place of its placeholders.
     pub(super) fn replaced(&self, text: &str, values: &[String]) -> String {
         let (mut filled, mut rest) = (String::with_capacity(text.len()), text);
         while let Some(c) = rest.chars().next() {
-            let length = match self.at(rest) {
+            let length = match self.at(&text[..text.len() - rest.len()], rest) {
                 Some((length, index)) => {
                     filled.push_str(&values[index]);
                     length
@@ -119,6 +167,27 @@ impl Placeholders {
     }
 }
 
+impl Part {
+    fn of(self, line: &str, number: usize) -> String {
+        let (folder, name) =
+            line.rsplit_once('/').map_or((None, line), |(folder, name)| (Some(folder), name));
+        // A leading point belongs to the name, as in `.profile`.
+        let ending = name.rfind('.').filter(|at| *at > 0).map_or(0, |at| name.len() - at);
+        match self {
+            Self::Line => line.to_string(),
+            Self::WithoutEnding => line[..line.len() - ending].to_string(),
+            Self::Name => name.to_string(),
+            Self::Folder => match folder {
+                None => ".".to_string(),
+                Some("") => "/".to_string(),
+                Some(folder) => folder.to_string(),
+            },
+            Self::Stem => name[..name.len() - ending].to_string(),
+            Self::Number => number.to_string(),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -126,7 +195,7 @@ mod tests {
     #[test]
     fn parts_of_a_path_are_those_of_gnu_parallel() {
         let all = Placeholders::of(&PlaceholderFlags { replace: None, replace_parts: true });
-        let values = |line: &str| all.replaced("{}|{.}|{/}|{//}|{/.}|{#}", &all.values(line, 7));
+        let values = |line: &str| all.replaced("{}|{.}|{/}|{//}|{/.}|{#}", &all.values(&[line], 7));
         assert_eq!(values("a b/c.d/pic 0.ppm"), "a b/c.d/pic 0.ppm|a b/c.d/pic 0|pic 0.ppm|a b/c.d|pic 0|7");
         assert_eq!(values("a.b/c"), "a.b/c|a.b/c|c|a.b|c|7");
         assert_eq!(values("/x.tar.gz"), "/x.tar.gz|/x.tar|x.tar.gz|/|x.tar|7");
@@ -136,8 +205,8 @@ mod tests {
     #[test]
     fn only_what_was_asked_for_is_replaced() {
         let plain = Placeholders::default();
-        assert_eq!(plain.replaced("${#} s/{/}/ {}", &plain.values("x", 1)), "${#} s/{/}/ x");
+        assert_eq!(plain.replaced("${#} s/{/}/ {}", &plain.values(&["x"], 1)), "${#} s/{/}/ x");
         let other = Placeholders::of(&PlaceholderFlags { replace: Some("@@".into()), replace_parts: false });
-        assert_eq!(other.replaced("d = {}; open('@@')", &other.values("{}", 1)), "d = {}; open('{}')");
+        assert_eq!(other.replaced("d = {}; open('@@')", &other.values(&["{}"], 1)), "d = {}; open('{}')");
     }
 }

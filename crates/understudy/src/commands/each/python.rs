@@ -6,10 +6,16 @@ use super::placeholders::Placeholders;
 /// characters that end a text or have a meaning in it.
 pub(super) fn with_line(program: &str, placeholders: &Placeholders, values: &[String]) -> Option<String> {
     let (mut filled, mut rest, mut open) = (String::new(), program, None::<&str>);
+    // In an f-string: the number of open braces, between which there is code.
+    let mut fields = None::<usize>;
     while let Some(c) = rest.chars().next() {
-        if let Some((length, index)) = placeholders.at(rest) {
-            let is_text = open.is_some_and(|quotes| quotes != "#") && values[index].chars().all(is_harmless);
-            filled.push_str(Some(&values[index]).filter(|_| is_text || open == Some("#"))?);
+        let before = &program[..program.len() - rest.len()];
+        if let Some((length, index)) = placeholders.at(before, rest) {
+            let is_text = match open? {
+                "#" => !values[index].contains(['\n', '\r']),
+                _ => fields.unwrap_or(0) == 0 && values[index].chars().all(is_harmless),
+            };
+            filled.push_str(Some(&values[index]).filter(|_| is_text)?);
             rest = &rest[length..];
             continue;
         }
@@ -20,8 +26,12 @@ pub(super) fn with_line(program: &str, placeholders: &Placeholders, values: &[St
                     ["\"\"\"", "'''", "\"", "'", "#"].into_iter().find(|quotes| rest.starts_with(quotes));
                 length = opening.map_or(length, str::len);
                 open = opening;
+                let mut prefix = before.chars().rev().take(2).take_while(char::is_ascii_alphabetic);
+                fields = prefix.any(|letter| "fFtT".contains(letter)).then_some(0);
             }
             Some("#") => open = open.filter(|_| c != '\n'),
+            Some(_) if c == '{' => fields = fields.map(|open| open + 1),
+            Some(_) if c == '}' => fields = fields.map(|open| open.saturating_sub(1)),
             Some(_) if c == '\\' => length += rest[1..].chars().next().map_or(0, char::len_utf8),
             Some(quotes) if rest.starts_with(quotes) => {
                 length = quotes.len();
@@ -62,6 +72,8 @@ mod tests {
             ("f'{}'", "{x}"),
             ("'a' {} 'b'", "x y"),
             ("'{}'", "\\"),
+            ("f'{len({})}'", "exit()"),
+            ("# {}", "a\nexit()"),
         ] {
             assert_eq!(filled(program, line), None, "{program} {line}");
         }

@@ -3,7 +3,9 @@
 use super::placeholders::Placeholders;
 use super::shell::Refusal;
 use super::{python, shell};
+use crate::commands::csv;
 use crate::exit::Failure;
+use crate::output;
 
 /// The script for one line. A word that means nothing to a shell or to Python stands in the script itself, other text in a variable.
 pub(super) fn fill(
@@ -12,21 +14,50 @@ pub(super) fn fill(
     placeholders: &Placeholders,
     values: &[String],
 ) -> Result<String, Failure> {
-    if !placeholders.are_in(script) || values.iter().all(|value| value.chars().all(is_plain)) {
+    let language = language(class, script);
+    if placeholders.are_columns() {
+        // Each cell by itself, so that a number can stand in code beside a name with blanks.
+        let plain = |(index, cell): (usize, &String)| match is_plain_cell(cell, language) {
+            true => cell.clone(),
+            false => placeholders.text(index).to_string(),
+        };
+        let script = placeholders.replaced(script, &values.iter().enumerate().map(plain).collect::<Vec<_>>());
+        return as_text(language, &script, placeholders, values);
+    }
+    if values.iter().all(|value| value.chars().all(is_plain)) {
         return Ok(placeholders.replaced(script, values));
     }
-    match language(class, script) {
-        Language::Shell => {
-            let filled = shell::with_references(script, placeholders)
-                .map_err(|refusal| refused(&refusal, placeholders))?;
-            Ok(with_variables(&filled, placeholders, values))
-        }
+    as_text(language, script, placeholders, values)
+}
+
+/// The script with values that can be nothing but text in it.
+fn as_text(
+    language: Language,
+    script: &str,
+    placeholders: &Placeholders,
+    values: &[String],
+) -> Result<String, Failure> {
+    if !placeholders.are_in(script) {
+        return Ok(script.to_string());
+    }
+    let filled = match language {
+        Language::Shell => shell::with_references(script, placeholders)
+            .map(|filled| with_variables(&filled, placeholders, values))
+            .map_err(refused),
         Language::Python => python::with_line(script, placeholders, values).ok_or_else(|| {
-            usage(placeholders, "would be code of Python for some lines", "`import sys` and sys.argv[1]")
+            ("would be code of Python for some lines".to_string(), "`import sys` and sys.argv[1]")
         }),
-        Language::Other => {
-            Err(usage(placeholders, "stands in code that this program cannot check", "\"$1\""))
-        }
+        Language::Other => Err(("stands in code that this program cannot check".to_string(), "\"$1\"")),
+    };
+    filled.map_err(|(why, instead)| usage(placeholders, script, &why, instead))
+}
+
+/// Whether a cell can stand in a script as it is. An empty one would be no word, and `0,5` would be two numbers in code.
+fn is_plain_cell(cell: &str, language: Language) -> bool {
+    match language {
+        Language::Shell => !cell.is_empty() && cell.chars().all(|c| is_plain(c) && c != ','),
+        Language::Python => csv::is_number(cell) || ["True", "False", "None"].contains(&cell),
+        Language::Other => csv::is_number(cell),
     }
 }
 
@@ -70,21 +101,25 @@ fn with_variables(script: &str, placeholders: &Placeholders, values: &[String]) 
     format!("{}{variables}{}", &script[..begin], &script[begin..])
 }
 
-fn refused(refusal: &Refusal, placeholders: &Placeholders) -> Failure {
+/// Why a placeholder cannot stand in a shell script, and what can.
+fn refused(refusal: Refusal) -> (String, &'static str) {
     match refusal {
-        Refusal::Code(program) => {
-            usage(placeholders, &format!("would be code for {program}"), "an argument, \"$1\"")
+        Refusal::Code(program) => (format!("would be code for {program}"), "an argument, \"$1\""),
+        Refusal::Arithmetic => ("stands where the shell computes".to_string(), "\"$1\""),
+        Refusal::QuotedDocument => {
+            ("stands in a here-document with a quoted end".to_string(), "\"$1\" and an end without quotes")
         }
-        Refusal::Arithmetic => usage(placeholders, "stands where the shell computes", "\"$1\""),
-        Refusal::QuotedDocument => usage(
-            placeholders,
-            "stands in a here-document with a quoted end",
-            "\"$1\" and an end without quotes",
-        ),
     }
 }
 
-fn usage(placeholders: &Placeholders, why: &str, instead: &str) -> Failure {
+fn usage(placeholders: &Placeholders, script: &str, why: &str, instead: &str) -> Failure {
+    if placeholders.are_columns() {
+        let used: Vec<&str> = placeholders.used_in(script).collect();
+        let (used, first) = (used.join(" or "), output::quoted(used.first().unwrap_or(&"")));
+        return Failure::usage(output::safe(&format!(
+            "--each: {used} {why}, and the cell could run as a command; end the command line with -- {first} and use {instead}"
+        )));
+    }
     let placeholder = placeholders.line();
     Failure::usage(format!(
         "--each: {placeholder} {why}, and a line of the file could run as a command; use {instead}. Without {placeholder} in the job, \

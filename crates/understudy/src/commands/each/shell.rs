@@ -84,8 +84,8 @@ impl Filler<'_> {
     }
 
     /// The variable of a placeholder that stands here. Skips the placeholder.
-    fn placeholder(&mut self) -> Option<&'static str> {
-        let (length, index) = self.placeholders.at(self.rest)?;
+    fn placeholder(&mut self) -> Option<String> {
+        let (length, index) = self.placeholders.at(&self.filled, self.rest)?;
         self.rest = &self.rest[length..];
         Some(self.placeholders.variable(index))
     }

@@ -13,7 +13,7 @@ const CANARY: &str = "canary";
 
 fn filled(script: &str, line: &str) -> Result<String, Failure> {
     let placeholders = Placeholders::default();
-    fill("sh", script, &placeholders, &placeholders.values(line, 1))
+    fill("sh", script, &placeholders, &placeholders.values(&[line], 1))
 }
 
 struct Desk(tempfile::TempDir);
