@@ -1,6 +1,7 @@
 //! Client of the HTTP API for bridges and the command line. Fails over between nodes. Repeats of a write carry the same key, so
 //! they never create a second job.
 
+use std::net::IpAddr;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -27,6 +28,8 @@ const WAIT_SLICE: Duration = Duration::from_secs(20);
 const WAIT_PAUSE: Duration = Duration::from_millis(100);
 /// Most characters that are kept of an answer that is no problem document.
 const PLAIN_CHARS: usize = 600;
+/// Beginning of the system's error for a port at which nothing listens.
+const REFUSED: &str = "Connection refused";
 /// Beginning of the line of a failed check in the answer of `/readyz?verbose`.
 pub const FAILED_CHECK: &str = "[-] ";
 /// How long writes (with the same key) and waiting reads are retried while no node can answer.
@@ -107,6 +110,8 @@ pub struct ApiClient {
     preferred: AtomicUsize,
     /// Called when no server accepts a request while a retry is still possible.
     notice: Option<fn(&str)>,
+    /// Added to the notice if nothing listens on this machine.
+    advice_if_absent: &'static str,
 }
 
 /// The notices that a request has not given yet. Each is given once.
@@ -147,6 +152,18 @@ impl ApiError {
     #[must_use]
     pub fn kind(&self) -> Option<ProblemKind> {
         if let Self::Refused(problem) = self { problem.kind() } else { None }
+    }
+
+    /// Returns true if all servers are on this machine, and nothing listens at any of them.
+    #[must_use]
+    pub fn is_absent_here(&self) -> bool {
+        let is_local = |host: &str| {
+            let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
+            host == "localhost" || address.is_ok_and(|address| address.is_loopback())
+        };
+        let is_absent =
+            |(url, why): &(Url, String)| url.host_str().is_some_and(is_local) && why.starts_with(REFUSED);
+        matches!(self, Self::NoAnswer { tried } if tried.iter().all(is_absent))
     }
 
     /// Returns true if repeating the request with the same key may succeed.
@@ -223,7 +240,14 @@ impl ApiClient {
             .user_agent(concat!("understudy/", env!("CARGO_PKG_VERSION")))
             .build();
         let http = http.map_err(|cause| ServerListError::Client { why: root_cause(&cause) })?;
-        Ok(Self { servers: parsed, http, token: None, preferred: AtomicUsize::new(0), notice: None })
+        Ok(Self {
+            servers: parsed,
+            http,
+            token: None,
+            preferred: AtomicUsize::new(0),
+            notice: None,
+            advice_if_absent: "",
+        })
     }
 
     /// Sends this value as `Authorization` header with every request.
@@ -236,6 +260,12 @@ impl ApiClient {
     #[must_use]
     pub fn with_notice(self, notice: fn(&str)) -> Self {
         Self { notice: Some(notice), ..self }
+    }
+
+    /// Sets what is added to the notice if no server runs on this machine: see [`ApiError::is_absent_here`].
+    #[must_use]
+    pub fn with_advice_if_absent(self, advice_if_absent: &'static str) -> Self {
+        Self { advice_if_absent, ..self }
     }
 
     /// The server that is tried first.
@@ -299,7 +329,7 @@ impl ApiClient {
             let result = match tokio::time::timeout(NOTICE_AFTER, &mut round).await {
                 Ok(result) => result,
                 Err(_) => {
-                    self.notify(&mut notices, first_answer.get(), request.patience);
+                    self.notify(&mut notices, first_answer.get(), request.patience, "");
                     round.await
                 }
             };
@@ -316,14 +346,15 @@ impl ApiClient {
                 return Err(failure);
             }
             if matches!(failure, ApiError::NoAnswer { .. }) || began.elapsed() >= NOTICE_AFTER {
-                self.notify(&mut notices, first_answer.get(), request.patience);
+                let advice = if failure.is_absent_here() { self.advice_if_absent } else { "" };
+                self.notify(&mut notices, first_answer.get(), request.patience, advice);
             }
             tokio::time::sleep(ROUND_PAUSE).await;
         }
     }
 
     /// Says why the request takes long: what a server has answered, or else that none has.
-    fn notify(&self, notices: &mut Notices, answer: Option<&String>, patience: Duration) {
+    fn notify(&self, notices: &mut Notices, answer: Option<&String>, patience: Duration, advice: &str) {
         let servers: Vec<&str> =
             self.servers.iter().map(|server| server.as_str().trim_end_matches('/')).collect();
         let suffix = match patience.as_secs() {
@@ -337,7 +368,7 @@ impl ApiClient {
             }
         };
         if let Some(notice) = notice {
-            notice(&format!("{text}{suffix}"));
+            notice(&format!("{text}{suffix}{advice}"));
         }
     }
 

@@ -10,7 +10,7 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use crate::client::ClientFlags;
 use crate::commands::{
-    ClientCommand, bridge, cache, completions, config, keygen, listen, recover, repair, simulate,
+    ClientCommand, bridge, cache, completions, config, keygen, listen, recover, repair, script_name, simulate,
 };
 use crate::demo::DemoFlags;
 use crate::exit::Failure;
@@ -50,6 +50,14 @@ impl Cli {
         }
         let mut cli = Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
         cli.common.server_is_given = source.is_some_and(|source| source != ValueSource::DefaultValue);
+        let typed = [("server", "--server"), ("token_file", "--token-file")]
+            .into_iter()
+            .filter(|(id, _)| matches.value_source(id) == Some(ValueSource::CommandLine))
+            .flat_map(|(id, flag)| {
+                let values = matches.get_raw(id).into_iter().flatten().map(|value| value.to_string_lossy());
+                [flag.to_string(), values.collect::<Vec<_>>().join(",")]
+            });
+        crate::interrupt::set_connection_flags(&typed.collect::<Vec<_>>());
         cli
     }
 
@@ -69,11 +77,15 @@ impl Cli {
     }
 }
 
-/// The hint for users who typed a whole command after `run sh`.
+/// The hint for users who typed a whole command after `run sh` or `run python`.
 fn command_hint(error: &clap::Error, typed: &[String]) -> Option<String> {
     let [verb, class, rest @ ..] = typed else { return None };
-    let is_command = matches!(verb.as_str(), "run" | "submit") && class == "sh" && !rest.is_empty();
-    let words = rest.iter().map(|word| http_service::safe(word)).collect::<Vec<_>>().join(" ");
+    let is_python = class == "python" && rest.first().is_some_and(|file| file.ends_with(".py"));
+    let is_command =
+        matches!(verb.as_str(), "run" | "submit") && (class == "sh" || is_python) && !rest.is_empty();
+    let interpreter = is_python.then(|| script_name::interpreter(class));
+    let words = interpreter.into_iter().chain(rest.iter().map(String::as_str));
+    let words = http_service::safe(&words.map(crate::output::quoted).collect::<Vec<_>>().join(" "));
     (is_command && error.kind() == ErrorKind::UnknownArgument)
         .then(|| format!("\nto run the command as typed: understudy exec {words}"))
 }

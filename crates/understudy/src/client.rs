@@ -4,18 +4,27 @@ pub(crate) use http_service::{ApiClient, PATIENCE, new_key};
 
 use std::path::{Path, PathBuf};
 
-use api_types::{Answer, Page};
+use api_types::{Answer, FieldError, Page, ProblemKind};
 use clap::Args;
 use http_service::{ApiError, ApiRequest, RandomKeyError, ServerListError, Token};
 use serde::de::DeserializeOwned;
 
 use crate::exit::{Exit, Failure, Outcome};
-use crate::output;
+use crate::{notes, output};
 
 /// Items in one page of a list that is looked through.
 pub(crate) const PAGE_ITEMS: usize = 500;
 /// Most jobs or batches that one command shows or looks through.
 pub(crate) const MAX_ITEMS: usize = 10_000;
+/// What helps if nothing listens at the addresses of this machine.
+const NO_CLUSTER: &str =
+    "\nif no cluster runs on this machine, start one: understudy up. --server URL names one elsewhere";
+/// What helps if the token is missing or wrong.
+const NO_TOKEN: &str =
+    "\nname the file with the cluster's token: --token-file FILE, or UNDERSTUDY_TOKEN_FILE";
+/// What helps if the files of a job are over a limit.
+pub(crate) const LARGE_FILES: &str =
+    "\ninstead of --input, --here runs the job in the current folder, with files of any size";
 
 /// Flags that every command accepts.
 #[derive(Clone, Debug, Args)]
@@ -37,6 +46,12 @@ pub(crate) struct ClientFlags {
     /// Print JSON instead of text
     #[arg(long, global = true)]
     pub(crate) json: bool,
+    /// Print ids and hints only after a failure [default without a terminal]
+    #[arg(short, long, global = true, overrides_with = "verbose")]
+    pub(crate) quiet: bool,
+    /// Print ids and hints at once [default on a terminal]
+    #[arg(long, global = true)]
+    pub(crate) verbose: bool,
     /// The servers were named, not taken by default.
     #[arg(skip)]
     pub(crate) server_is_given: bool,
@@ -118,7 +133,7 @@ pub(crate) fn encoded(name: &str) -> String {
 pub(crate) fn create(servers: Vec<String>, token_file: Option<&Path>) -> Result<ApiClient, Failure> {
     let token = token_file.map(|file| token("--token-file", file)).transpose()?;
     let client = ApiClient::new(servers)?.with_authorization(token.map(|token| token.bearer()));
-    Ok(client.with_notice(output::print_notice))
+    Ok(client.with_notice(notes::print).with_advice_if_absent(NO_CLUSTER))
 }
 
 /// Reads a token file. `setting` names the flag in the error.
@@ -133,7 +148,14 @@ impl From<ApiError> for Failure {
             ApiError::Refused(problem) if problem.is_invalid_request() => Exit::Usage,
             _ => Exit::Error,
         };
-        Self { exit, message: error.to_string() }
+        let is_large_file = |fault: &FieldError| fault.field.contains("files") && fault.limit.is_some();
+        let advice = match &error {
+            _ if error.kind() == Some(ProblemKind::Unauthorized) => NO_TOKEN,
+            ApiError::Refused(problem) if problem.errors.iter().any(is_large_file) => LARGE_FILES,
+            _ if error.is_absent_here() => NO_CLUSTER,
+            _ => "",
+        };
+        Self { exit, message: format!("{error}{advice}") }
     }
 }
 

@@ -29,6 +29,7 @@ mod results;
 pub(crate) mod run;
 pub(crate) mod say;
 pub(crate) mod schedule;
+pub(crate) mod script_name;
 pub(crate) mod selection;
 pub(crate) mod simulate;
 pub(crate) mod start;
@@ -36,6 +37,7 @@ mod start_times;
 pub(crate) mod status;
 mod stdin;
 pub(crate) mod submit;
+mod top;
 mod verify;
 pub(crate) mod wait;
 pub(crate) mod webhook;
@@ -80,6 +82,8 @@ pub(crate) enum ClientCommand {
     Webhook(webhook::WebhookCommand),
     /// Show the leader, the nodes and the number of jobs by state
     Status(StatusFlags),
+    /// Show the cluster and its jobs live; q ends it
+    Top(top::TopFlags),
     /// List the nodes
     Nodes,
     /// Search the log lines of all nodes, or print the log of one
@@ -119,7 +123,7 @@ pub(crate) struct NodeName {
 
 /// Runs a client subcommand.
 pub(crate) async fn client(command: ClientCommand, common: ClientFlags) -> Outcome {
-    let client = Client::new(common.server, common.token_file, common.json)?;
+    let client = Client::new(common.server.clone(), common.token_file, common.json)?;
     match command {
         ClientCommand::Run(flags) => run::run(&client, &flags).await,
         ClientCommand::Exec(flags) => exec::run(&client, flags).await,
@@ -136,6 +140,7 @@ pub(crate) async fn client(command: ClientCommand, common: ClientFlags) -> Outco
         ClientCommand::Webhook(command) => webhook::run(&client, command).await,
         ClientCommand::Status(flags) if flags.verify => verify::run(&client).await,
         ClientCommand::Status(_) => status::run(&client).await,
+        ClientCommand::Top(flags) => top::run(&client, common.server, &flags).await,
         ClientCommand::Nodes => nodes::list(&client).await,
         ClientCommand::Logs(flags) => logs::run(&client, &flags).await,
         ClientCommand::Stop(name) => nodes::change(&client, &name.node, "stop", "stopped").await,

@@ -22,7 +22,9 @@ mod client;
 mod commands;
 mod demo;
 mod exit;
+mod interrupt;
 mod local_disk;
+mod notes;
 mod output;
 mod settings;
 mod similar_names;
@@ -33,6 +35,7 @@ use std::process::ExitCode;
 use crate::exit::{Exit, Failure, Outcome};
 use cli::{Cli, Command};
 use client::ClientFlags;
+use commands::ClientCommand;
 
 // mimalloc replaces `malloc` in the whole program, including SQLite and libzmq. Many threads allocate and free batches of many
 // sizes, for which the system's allocator uses much processor time: it asks the kernel again for each large one. As a
@@ -46,7 +49,11 @@ fn main() -> ExitCode {
     }
     system::name_lookup::use_built_in_sources();
     let cli = Cli::read();
-    match run_command(cli) {
+    let outcome = run_command(cli);
+    if outcome.as_ref().map_or_else(|failure| failure.exit, |exit| *exit) != Exit::Ok {
+        notes::print_kept();
+    }
+    match outcome {
         Ok(exit) => exit.into(),
         Err(failure) => {
             if !failure.message.is_empty() {
@@ -70,9 +77,9 @@ fn run_command(cli: Cli) -> Outcome {
             block_on(up::run(&flags, cli.common.json))
         }
         Command::Demo(flags) => {
-            let ClientFlags { server, token_file, json, server_is_given } = cli.common;
+            let ClientFlags { server, token_file, json, server_is_given, .. } = cli.common;
             let servers = server_is_given.then_some(server);
-            block_on(interruptible(demo::run(&flags, servers, token_file, json)))
+            block_on(interrupt::until_ctrl_c(demo::run(&flags, servers, token_file, json)))
         }
         Command::Bridge(command) => commands::bridge::run(&command, cli.common),
         Command::Bench(_) => commands::bench::run(),
@@ -84,7 +91,13 @@ fn run_command(cli: Cli) -> Outcome {
         Command::Man(flags) => commands::completions::man(&flags),
         Command::Keygen(flags) => commands::keygen::run(&flags),
         Command::Keeper => Err(Failure::usage("keeper is started by a node, not by people")),
-        Command::Client(command) => block_on(interruptible(commands::client(command, cli.common))),
+        Command::Client(command) => {
+            notes::configure(&cli.common);
+            if matches!(command, ClientCommand::Run(_) | ClientCommand::Exec(_)) {
+                interrupt::report_termination();
+            }
+            block_on(interrupt::until_ctrl_c(commands::client(command, cli.common)))
+        }
     }
 }
 
@@ -96,15 +109,6 @@ fn block_on(work: impl Future<Output = Outcome>) -> Outcome {
     // A thread that reads standard input may still be blocked in the kernel. The program does not wait for it.
     runtime.shutdown_background();
     outcome
-}
-
-async fn interruptible(work: impl Future<Output = Outcome>) -> Outcome {
-    tokio::select! {
-        outcome = work => outcome,
-        _ = tokio::signal::ctrl_c() => {
-            Err(Failure { exit: Exit::Interrupted, message: "interrupted; what was submitted goes on".to_string() })
-        }
-    }
 }
 
 #[cfg(test)]

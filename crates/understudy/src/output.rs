@@ -50,7 +50,7 @@ pub(crate) fn json(value: &impl Serialize) -> Result<(), Failure> {
     line(&format!("{:#}", api_types::to_json(value)))
 }
 
-/// Prints a message for the user to standard error. Write errors are ignored.
+/// Prints an error or a warning to standard error. What a success can do without belongs to [`crate::notes`]. Write errors are ignored.
 pub(crate) fn print_notice(text: &str) {
     let _ = writeln!(io::stderr().lock(), "{text}");
 }
@@ -74,7 +74,7 @@ pub(crate) fn table_with_states(rows: &[Vec<String>], column: usize) -> Result<(
 }
 
 /// Returns true if standard output is a terminal and `NO_COLOR` is not set.
-fn has_colours() -> bool {
+pub(crate) fn has_colours() -> bool {
     io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
 }
 

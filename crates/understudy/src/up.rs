@@ -9,6 +9,7 @@
 
 mod console;
 mod first_job;
+mod left_out;
 mod plan;
 mod process;
 
@@ -24,6 +25,8 @@ use crate::{local_disk, output};
 use plan::Plan;
 use process::Child;
 
+/// Most workers beside the master.
+const MAX_WORKERS: u16 = 50;
 /// Interval between two checks of the children.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Time between SIGTERM and SIGKILL.
@@ -33,7 +36,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(12);
 #[derive(Clone, Debug, Args)]
 pub(crate) struct UpFlags {
     /// Number of workers beside the master, 0 to 50
-    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u16).range(0..=50))]
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u16).range(0..=i64::from(MAX_WORKERS)))]
     pub(crate) workers: u16,
     /// Folder for the data of all nodes [default: a temporary one]
     #[arg(long, value_name = "DIR")]
@@ -142,6 +145,7 @@ pub(crate) async fn with_cluster(
     local_disk::warn_if_remote("the folder", cluster_dir.path());
     let plan = Plan::of(flags, cluster_dir.path())?;
     plan.check_ports()?;
+    left_out::check(cluster_dir.path(), flags.workers)?;
     let key = plan::key_file(cluster_dir.path());
     ClusterKey::create_file(&key)
         .map_err(|error| Failure::error(format!("creating the cluster key {}: {error}", key.display())))?;

@@ -7,7 +7,7 @@ use alloc::format;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 
-use protocol::limits::MEMBERS;
+use protocol::limits::{LIVENESS_MS, MEMBERS};
 use protocol::{Answer, ClusterChange, Command, Member, NodeId, Refusal};
 
 use crate::leader::{Master, RequestOrigin};
@@ -79,10 +79,16 @@ impl Master {
             return;
         };
         let refusal = match self.name_holder(node) {
-            NameHolder::Alive => Refusal::Impossible(format!("{} is alive: stop it first", member.name)),
-            NameHolder::MayReturn => {
-                Refusal::NotNow(format!("{} has not been silent for long enough yet", member.name))
-            }
+            NameHolder::Alive => Refusal::Impossible(format!(
+                "{} is alive: stop it first, and wait {} s until it is silent",
+                member.name,
+                LIVENESS_MS.div_ceil(1_000)
+            )),
+            NameHolder::MayReturn => Refusal::NotNow(format!(
+                "{} has not been silent for long enough yet: wait about {} s",
+                member.name,
+                self.time_until_lost_ms(node).div_ceil(1_000).max(1)
+            )),
             NameHolder::Lost => {
                 if !self.removals.iter().any(|(_, other)| *other == node) {
                     self.push(Command::Configure(ClusterChange::Leave(node)));
@@ -118,6 +124,15 @@ impl Master {
         let silent_ms = self.voter_planner.silence_ms(holder, self.now_ms);
         let may_return = self.voter_planner.is_voter(holder) && silent_ms < self.settings.replace_after_ms;
         if may_return || !self.voter_planner.is_known() { NameHolder::MayReturn } else { NameHolder::Lost }
+    }
+
+    /// How much longer a member that may return has to stay silent until it counts as lost.
+    fn time_until_lost_ms(&self, node: NodeId) -> u64 {
+        let alive = self.peers.get(&node).filter(|peer| peer.status.alive);
+        let until_silent_ms =
+            alive.map_or(0, |peer| LIVENESS_MS.saturating_sub(peer.silence_ms(self.now_ms)));
+        let vote_kept_ms = if self.voter_planner.is_voter(node) { self.settings.replace_after_ms } else { 0 };
+        until_silent_ms.max(vote_kept_ms.saturating_sub(self.voter_planner.silence_ms(node, self.now_ms)))
     }
 
     /// Answers open join requests, or tries them again. `joined` is the new member, or `None` after a change without effect.

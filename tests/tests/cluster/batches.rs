@@ -106,7 +106,8 @@ async fn lines_become_a_batch_that_is_typed_as_one() {
     let lines = folder.path().join("lines.txt");
     fs::write(&lines, "600\n0.01\n700\n").expect("a file");
     let each = lines.to_str().expect("text");
-    let (code, ids, notice) = typed(&server, &["submit", "sleep", "--each", each, "--name", "naps"]);
+    let (code, ids, notice) =
+        typed(&server, &["submit", "sleep", "--each", each, "--name", "naps", "--verbose"]);
     assert_eq!((code, ids.lines().count()), (Some(0), 3), "{notice}");
     let id = notice.strip_prefix("batch ").and_then(|rest| rest.strip_suffix(", 3 jobs")).expect("a batch");
     let (code, _, error) = typed(&server, &["wait", id, "--timeout", "200ms"]);

@@ -52,7 +52,8 @@ async fn the_command_line_says_whose_result_it_prints() {
     let server = cluster.node(1).url();
     let script = format!("echo ran >> {}; echo done", runs.display());
     let run = |words: &[&str]| {
-        let ran = understudy().args(["--server", &server]).args(words).output().expect("it runs");
+        let ran =
+            understudy().args(["--verbose", "--server", &server]).args(words).output().expect("it runs");
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         assert!(ran.status.success(), "{words:?}: {}", text(&ran.stderr));
         (text(&ran.stdout), text(&ran.stderr))

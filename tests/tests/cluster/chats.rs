@@ -30,7 +30,7 @@ async fn run(cluster: &Cluster, words: &[&str]) -> (String, String) {
 async fn submit_each(cluster: &Cluster, lines: usize, url: &str, flags: &[&str]) -> String {
     let list: String = (0..lines).map(|line| format!("{line}\n")).collect();
     std::fs::write(cluster.folder().join("list"), list).expect("a file");
-    let words = ["submit", "echo", "--each=list", "--name=convert", "--webhook", url];
+    let words = ["submit", "echo", "--each=list", "--name=convert", "--verbose", "--webhook", url];
     run(cluster, &[&words, flags].concat()).await.1
 }
 

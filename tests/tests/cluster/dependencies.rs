@@ -60,7 +60,7 @@ async fn a_job_is_typed_after_open_and_ended_ones_and_says_what_it_waits_for() {
     let client = cluster.client(1);
     let server = cluster.node(1).url();
     let submit = |words: &[&str]| {
-        let typed = [&["--server", &server, "submit"], words].concat();
+        let typed = [&["--verbose", "--server", &server, "submit"], words].concat();
         let told = understudy().args(typed).output().expect("it runs");
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_string();
         (told.status.code(), text(&told.stdout), text(&told.stderr))

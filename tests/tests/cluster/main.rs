@@ -1,5 +1,6 @@
 //! Tests of clusters of real processes, as users see them.
 
+mod advice;
 mod as_typed;
 mod bad_input;
 mod batches;
@@ -28,6 +29,7 @@ mod parameters;
 mod patterns;
 mod placement;
 mod programs;
+mod quiet;
 mod recover;
 mod released;
 mod restart;
@@ -42,7 +44,9 @@ mod static_program;
 mod stop;
 mod story;
 mod surroundings;
+mod terminal;
 mod tokens;
+mod top;
 mod typed;
 mod upgrade;
 mod views;

@@ -74,7 +74,7 @@ async fn an_expired_job_has_failed_and_never_ran() {
     assert!(ended["finished_at"].as_str() >= ended["expires"].as_str(), "{ended}");
     assert_eq!(client.get_job(id(&running)).await["state"], "running", "it began in time");
     let server = cluster.node(1).url();
-    let typed = ["--server", &server, "submit", "echo", "x", "--in", "1h", "--expires", "2h"];
+    let typed = ["--verbose", "--server", &server, "submit", "echo", "x", "--in", "1h", "--expires", "2h"];
     let told = understudy().args(typed).output().expect("it runs");
     let notice = String::from_utf8_lossy(&told.stderr).into_owned();
     assert!(told.status.success() && notice.starts_with("scheduled, starts "), "{notice}");

@@ -45,9 +45,9 @@ async fn whoever_misses_a_file_is_told_where_it_is() {
     let (code, _, said) = typed(&cluster, folder.path(), &words);
     assert!(code == Some(1) && said.contains("--input data.txt"), "{said}");
     let (code, _, said) =
-        typed(&cluster, folder.path(), &["run", "sh", "echo 42 > result.txt; touch .cache"]);
+        typed(&cluster, folder.path(), &["run", "sh", "echo 42 > result.txt; touch .cache", "--verbose"]);
     assert!(code == Some(0) && said.contains("--output result.txt") && !said.contains(".cache"), "{said}");
-    let (_, id, said) = typed(&cluster, folder.path(), &["submit", "sh", "wc -l <data.txt"]);
+    let (_, id, said) = typed(&cluster, folder.path(), &["submit", "sh", "wc -l <data.txt", "--verbose"]);
     assert!(said.contains("--input data.txt"), "{said}");
     cluster.client(1).ended(id.trim()).await;
     fs::write(folder.path().join("tool"), "echo made of $1").expect("a file");

@@ -61,7 +61,7 @@ async fn standard_input_stays_with_whoever_reads_it() {
     // Flags override the decision.
     assert_eq!(said("echo x | \"$U\" run sh cat --no-stdin"), "");
     assert_eq!(said(&format!("cat {list} | bash -c 'read a; \"$U\" run sh cat --stdin; true'")), "b\nc\n");
-    let left = script(&cluster, "echo x | \"$U\" run echo hi");
+    let left = script(&cluster, "echo x | \"$U\" run echo hi --verbose");
     assert!(
         left.out == "hi" && left.err.contains("standard input was not passed to the job"),
         "{}",
@@ -157,7 +157,10 @@ async fn a_slip_of_the_pen_is_told_what_was_meant() {
     // If no node answers, the user is told soon, not only after the time limit.
     let mut alone = understudy();
     let server = "http://127.0.0.1:1";
-    alone.args(["submit", "echo", "hi", "--server", server]).stdin(Stdio::null()).stderr(Stdio::piped());
+    alone
+        .args(["submit", "echo", "hi", "--verbose", "--server", server])
+        .stdin(Stdio::null())
+        .stderr(Stdio::piped());
     let mut alone = alone.stdout(Stdio::null()).spawn().expect("the program runs");
     let mut said = String::new();
     let began = Instant::now();

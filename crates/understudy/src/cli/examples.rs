@@ -50,6 +50,7 @@ pub(super) const EXAMPLES: &[(&str, &[&str])] = &[
     ("webhook test", &["understudy webhook test https://hooks.example.org/x --webhook-form slack"]),
     ("up", &["understudy up", "understudy up --workers 2 --dir ./cluster"]),
     ("status", &["understudy status", "understudy status --verify"]),
+    ("top", &["understudy top", "understudy top --interval 5s"]),
     ("nodes", &["understudy nodes"]),
     (
         "logs",

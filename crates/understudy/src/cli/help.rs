@@ -19,8 +19,8 @@ const COMMANDS: [(&str, &[&str]); 4] = [
     (
         "Cluster",
         &[
-            "up", "status", "nodes", "logs", "health", "drain", "undrain", "transfer", "forget", "stop",
-            "resume", "say",
+            "up", "status", "top", "nodes", "logs", "health", "drain", "undrain", "transfer", "forget",
+            "stop", "resume", "say",
         ],
     ),
     ("Servers", &["master", "worker", "client-web", "logdb", "listen", "bridge"]),
@@ -140,7 +140,9 @@ fn with_local_flags(command: Command, used: &[&str], globals: &[Arg]) -> Command
     // Flags without a heading come first, where `--help` shall not stand alone.
     let last = (!headings.is_empty() && headings.iter().all(Option::is_some)).then_some("General");
     let has_access = headings.contains(&Some(ACCESS_TITLE));
-    let flags = globals.iter().cloned().zip(GLOBAL_ORDER..).map(|(flag, order)| {
+    // `simulate` has a `--verbose` of its own.
+    let is_new = |flag: &&Arg| command.get_arguments().all(|own| own.get_id() != flag.get_id());
+    let flags = globals.iter().filter(is_new).cloned().zip(GLOBAL_ORDER..).map(|(flag, order)| {
         let is_shown = flag.get_id() == "help" || used.iter().any(|id| flag.get_id() == id);
         let flag = flag.hide(!is_shown).help_heading(last).display_order(order);
         match flag.get_id() == "token_file" {

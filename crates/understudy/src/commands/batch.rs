@@ -14,6 +14,7 @@ use serde::de::DeserializeOwned;
 use crate::client::{self, Client, MAX_ITEMS, with_query};
 use crate::commands::selection::{JobRef, short_id};
 use crate::exit::{Failure, Outcome};
+use crate::notes;
 use crate::output::{self, cell, local_time, row, safe};
 
 /// Path of all batches.
@@ -160,7 +161,7 @@ pub(super) async fn wait_for_end(
     id: JobId,
     is_shown: bool,
 ) -> Result<Option<Box<Answer<Batch>>>, Failure> {
-    let is_shown = is_shown && !client.json && std::io::stderr().is_terminal();
+    let is_shown = is_shown && !client.json && notes::shows_progress();
     let slice = if is_shown { SHOWN_SLICE } else { SLICE };
     loop {
         let path = format!("{BATCHES}/{id}?wait={}ms", slice.as_millis());
@@ -213,10 +214,7 @@ pub(super) fn show(batch: &Batch) -> Result<(), Failure> {
         ("duration", elapsed(batch)),
     ])?;
     if batch.count("failed") > 0 {
-        output::print_notice(&format!(
-            "failed jobs: understudy jobs --batch {} --state failed",
-            safe(&batch.id)
-        ));
+        notes::print(&format!("failed jobs: understudy jobs --batch {} --state failed", safe(&batch.id)));
     }
     Ok(())
 }

@@ -13,9 +13,9 @@ use protocol::limits::PAYLOAD_BYTES;
 use protocol::submit::is_file_name;
 use protocol::text_file;
 
-use crate::client::{Client, encoded};
+use crate::client::{Client, LARGE_FILES, encoded};
 use crate::exit::Failure;
-use crate::output;
+use crate::notes;
 
 /// Number of words in a script that are checked for file names.
 const MAX_WORDS: usize = 1_000;
@@ -62,7 +62,7 @@ impl FileFlags {
                 .and_then(|length| bytes_left.checked_sub(length))
                 .ok_or_else(|| {
                     Failure::usage(format!(
-                        "--input {path}: the files of a job have at most {PAYLOAD_BYTES} bytes together"
+                        "--input {path}: the files of a job have at most {PAYLOAD_BYTES} bytes together{LARGE_FILES}"
                     ))
                 })?;
             let bytes = fs::read(path).map_err(read_error)?;
@@ -128,7 +128,7 @@ impl FileFlags {
             let folder = Path::new(name).parent().filter(|folder| !folder.as_os_str().is_empty());
             let written = folder.map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(name, &bytes));
             written.map_err(|cause| Failure::error(format!("writing {name}: {cause}")))?;
-            output::print_notice(&format!("wrote {name}, {} bytes", bytes.len()));
+            notes::print(&format!("wrote {name}, {} bytes", bytes.len()));
         }
         Ok(())
     }

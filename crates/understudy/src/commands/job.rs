@@ -91,6 +91,7 @@ pub(crate) async fn output(client: &Client, flags: &OutputFlags) -> Outcome {
 
 /// Prints a running job's output until the job has ended, with standard output and standard error kept apart.
 pub(crate) async fn follow(client: &Client, id: JobId) -> Result<(), Failure> {
+    crate::interrupt::waits_for(&[id]);
     let path = format!("/api/v1/jobs/{id}/output?follow=1");
     let errors = format!("{path}&stream=stderr");
     let printed = tokio::join!(

@@ -173,7 +173,7 @@ async fn change_all(client: &Client, filters: &Filters, verb: &str) -> Outcome {
     if client.json {
         output::json(&json!({ "ids": ids }))?;
     } else if ids.is_empty() {
-        output::print_notice("no job matches");
+        crate::notes::print("no job matches");
     }
     Ok(Exit::Ok)
 }

@@ -44,7 +44,8 @@ pub(crate) fn print(nodes: &[Node]) -> Result<(), Failure> {
     output::table_with_states(&rows, 3)
 }
 
-fn state(node: &Node) -> String {
+/// The state of a node in words.
+pub(super) fn state(node: &Node) -> String {
     match node {
         Node { stopped: true, .. } => "stopped".into(),
         Node { alive: false, silent_since: Some(since), .. } => format!("silent since {since}"),
@@ -99,7 +100,7 @@ pub(crate) async fn health(client: &Client) -> Outcome {
             }
             checks.into_iter().map(explained).collect::<Vec<_>>().join("; ")
         }
-        Err(error) => error.to_string(),
+        Err(error) => Failure::from(error).message,
     };
     Err(Failure::error(format!("{server} is not ready: {why}")))
 }

@@ -12,7 +12,7 @@ use crate::client::Client;
 use crate::commands::submit::{JobFlags, StdinNotice, print_start, submit};
 use crate::commands::{job, selection, whole_output};
 use crate::exit::{Exit, Outcome};
-use crate::output;
+use crate::{interrupt, notes, output};
 
 /// Time after which the user is told why a job has not started.
 const WAIT_REASON_AFTER: Duration = Duration::from_secs(2);
@@ -21,16 +21,14 @@ const WAIT_REASON_AFTER: Duration = Duration::from_secs(2);
 pub(crate) async fn run(client: &Client, flags: &JobFlags) -> Outcome {
     let submitted = submit(client, flags, StdinNotice::Print).await?;
     let id = selection::parse_id(&submitted.id)?;
-    output::print_notice(&format!("job {id}"));
+    interrupt::waits_for(&[id]);
+    notes::print(&format!("job {id}"));
     print_start(&submitted);
     let follows_output = !client.json && std::io::stdout().is_terminal();
     let ending = async {
         let followed = if follows_output { Some(job::follow(client, id).await) } else { None };
         if let Some(Err(failure)) = &followed {
-            output::print_notice(&format!(
-                "{}; the whole output follows when the job has ended",
-                failure.message
-            ));
+            notes::print(&format!("{}; the whole output follows when the job has ended", failure.message));
         }
         (followed, client.api.wait_for_end(id, None).await)
     };
@@ -39,6 +37,11 @@ pub(crate) async fn run(client: &Client, flags: &JobFlags) -> Outcome {
         never = print_wait_reason(client, id) => match never {},
     };
     let ended = ended?.unwrap_or(submitted);
+    interrupt::has_ended(id);
+    if !ended.has_succeeded() {
+        // The id comes before what the job has printed.
+        notes::print_kept();
+    }
     if client.json {
         output::json(&ended)?;
     } else {
@@ -57,7 +60,7 @@ pub(crate) async fn run(client: &Client, flags: &JobFlags) -> Outcome {
         flags.options.files.fetch(client, &id.to_string()).await?;
         print_removed_files(&ended);
     } else if let Some(hint) = flags.unsent_files() {
-        output::print_notice(&hint);
+        notes::print(&hint);
     }
     Ok(exit_of(&ended))
 }
@@ -68,7 +71,7 @@ async fn print_wait_reason(client: &Client, id: JobId) -> Infallible {
     if let Ok(why) = client.get::<Why>(&format!("/api/v1/jobs/{id}/why")).await
         && why.text.starts_with("waits")
     {
-        output::print_notice(&format!("the job {}", output::safe(&why.text)));
+        notes::print(&format!("the job {}", output::safe(&why.text)));
     }
     std::future::pending().await
 }
@@ -78,7 +81,7 @@ fn print_removed_files(job: &Job) {
     let names: Vec<String> =
         job.result.iter().flat_map(|result| &result.left_behind).map(|name| output::safe(name)).collect();
     if let Some(first) = names.first() {
-        output::print_notice(&format!(
+        notes::print(&format!(
             "removed with the job's folder: {}; --output {first} keeps it, --here runs the job in the current folder",
             names.join(", ")
         ));
@@ -94,10 +97,7 @@ fn print_problems(job: &Job) {
         .filter(|attempt| attempt.reason.is_some() || attempt.state == "succeeded")
         .count();
     if times > 1 {
-        output::print_notice(&format!(
-            "the job had {times} attempts; see: understudy job {}",
-            output::safe(&job.id)
-        ));
+        notes::print(&format!("the job had {times} attempts; see: understudy job {}", output::safe(&job.id)));
     }
     if !job.has_succeeded() {
         let error =

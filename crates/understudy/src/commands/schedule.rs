@@ -301,7 +301,7 @@ async fn list(client: &Client) -> Outcome {
     }
     output::table_with_states(&rows, 4)?;
     if all.is_empty() {
-        output::print_notice("no schedules; try: understudy schedule add '30 2 * * *' -- ./backup");
+        crate::notes::print("no schedules; try: understudy schedule add '30 2 * * *' -- ./backup");
     }
     Ok(Exit::Ok)
 }

@@ -20,12 +20,12 @@ pub(crate) async fn run(client: &Client) -> Outcome {
     Ok(if has_leader(&status) { Exit::Ok } else { Exit::NoQuorum })
 }
 
-fn has_leader(status: &Status) -> bool {
+pub(super) fn has_leader(status: &Status) -> bool {
     status.leader.is_some() && status.quorum
 }
 
 /// Who leads, and what keeps jobs from being accepted or run, or may soon.
-fn lines(status: &Status) -> Vec<String> {
+pub(super) fn lines(status: &Status) -> Vec<String> {
     let mut lines = vec![format!("cluster {}, answered by {}", status.cluster, status.node)];
     if has_leader(status) {
         let ((alive, voters), leader) = (status.voters_alive(), cell(status.leader.as_ref()));

@@ -12,7 +12,7 @@ use nix::sys::stat::{SFlag, fstat};
 use protocol::limits::PAYLOAD_BYTES;
 
 use crate::exit::Failure;
-use crate::output;
+use crate::{notes, output};
 
 /// Time without input after which the user is told what the command waits for.
 const HINT_AFTER: Duration = Duration::from_secs(2);
@@ -88,9 +88,7 @@ pub(super) async fn read(what: &str) -> Result<Vec<u8>, Failure> {
     let read = match tokio::time::timeout(HINT_AFTER, &mut reading).await {
         Ok(read) => read,
         Err(_) => {
-            output::print_notice(&format!(
-                "reading {what} from standard input until it ends (</dev/null for none)"
-            ));
+            notes::print(&format!("reading {what} from standard input until it ends (</dev/null for none)"));
             reading.await
         }
     };

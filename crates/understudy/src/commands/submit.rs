@@ -17,9 +17,9 @@ use crate::commands::job_options::JobOptions;
 use crate::commands::start_times::start_notice;
 use crate::commands::stdin::{self, Source};
 use crate::commands::webhook::CalledPer;
-use crate::commands::{client_fields, each};
+use crate::commands::{client_fields, each, script_name};
 use crate::exit::{Failure, Outcome};
-use crate::{client, output};
+use crate::{client, notes, output};
 
 /// Classes whose programs read the job's standard input.
 const STDIN_CLASSES: [&str; 2] = ["sh", "python"];
@@ -67,7 +67,7 @@ pub(crate) struct JobFlags {
 
 /// Submits the job or jobs and prints their ids.
 pub(crate) async fn run(client: &Client, flags: &SubmitFlags) -> Outcome {
-    let print_hint = || flags.job.unsent_files().inspect(|hint| output::print_notice(hint));
+    let print_hint = || flags.job.unsent_files().inspect(|hint| notes::print(hint));
     let Some(file) = &flags.each else {
         let job = submit(client, &flags.job, StdinNotice::Silent).await?;
         print_hint();
@@ -80,9 +80,9 @@ pub(crate) async fn run(client: &Client, flags: &SubmitFlags) -> Outcome {
             return output::line(&output::cell(batch.as_ref()));
         }
         ids.iter().try_for_each(|id| output::line(id))?;
-        batch.as_ref().inspect(|batch| {
-            output::print_notice(&format!("batch {}, {} jobs", output::safe(batch), ids.len()))
-        });
+        batch
+            .as_ref()
+            .inspect(|batch| notes::print(&format!("batch {}, {} jobs", output::safe(batch), ids.len())));
         Ok(())
     })
 }
@@ -90,7 +90,7 @@ pub(crate) async fn run(client: &Client, flags: &SubmitFlags) -> Outcome {
 /// Tells when the job starts or for how many others it waits, if it does not start at once, and whose result it has, if it never runs.
 pub(super) fn print_start(job: &Job) {
     if let Some(notice) = start_notice(job).or_else(|| blocked_notice(job)).or_else(|| answer_notice(job)) {
-        output::print_notice(&notice);
+        notes::print(&notice);
     }
 }
 
@@ -149,7 +149,7 @@ async fn submit_each(
         flags.send(client, "/api/v1/jobs/batch", batch, |batch: &AcceptedBatch| &batch.warning).await?;
     if called_per == Some(CalledPer::Job) && submission.webhook_per.is_none() && !differ && items.count() > 1
     {
-        output::print_notice("the webhook is called for each job; with --webhook-per batch once for all");
+        notes::print("the webhook is called for each job; with --webhook-per batch once for all");
     }
     Ok(response)
 }
@@ -173,6 +173,7 @@ impl JobFlags {
         body: Value,
         warning: fn(&T) -> &Option<String>,
     ) -> Result<Answer<T>, Failure> {
+        self.script_advice().inspect(|advice| output::print_notice(advice));
         let key = match &self.options.work.key {
             Some(key) => key.clone(),
             None => client::new_key()?,
@@ -232,10 +233,7 @@ impl JobFlags {
             Source::Shared => "the calling program reads it too; --stdin passes it anyway".to_string(),
         };
         if notice == StdinNotice::Print {
-            output::print_notice(&format!(
-                "standard input was not passed to the job: {}",
-                output::safe(&why)
-            ));
+            notes::print(&format!("standard input was not passed to the job: {}", output::safe(&why)));
         }
         false
     }
@@ -246,9 +244,9 @@ impl JobFlags {
             (Some(_), _) | (None, []) => Ok(None),
             (None, [payload]) => Ok(Some(payload)),
             (None, [_, second, ..]) => {
-                let class = Some(&self.class).filter(|class| *class != "sh");
-                let typed: Vec<String> =
-                    class.into_iter().chain(&self.words).map(|word| output::safe(word)).collect();
+                let class = Some(script_name::interpreter(&self.class)).filter(|class| *class != "sh");
+                let typed = class.into_iter().chain(self.words.iter().map(String::as_str));
+                let typed: Vec<String> = typed.map(|word| output::safe(&output::quoted(word))).collect();
                 Err(Failure::usage(format!(
                     "unexpected argument {}: put the payload in quotes, and its arguments after `--`. To run the command as \
                      typed: understudy exec {}",
@@ -266,8 +264,17 @@ impl JobFlags {
         format!("to run the command {}: understudy exec {}", words[0], words.join(" "))
     }
 
+    /// The advice for users who typed the name of a script as its text.
+    fn script_advice(&self) -> Option<String> {
+        script_name::advice(&self.class, self.payload().ok()??, &self.arguments)
+    }
+
     /// A hint about local files that the script seems to name but does not get. Returns `None` if there are none.
     pub(super) fn unsent_files(&self) -> Option<String> {
+        if self.script_advice().is_some() {
+            // Sending the file along would not help.
+            return None;
+        }
         let is_script = matches!(self.class.as_str(), "sh" | "python");
         let texts =
             self.words.iter().filter(|_| is_script).chain(&self.arguments).chain(&self.options.work.args);
@@ -291,12 +298,11 @@ fn put_stdin(job: &mut JobFields, bytes: Vec<u8>) {
 
 /// Returns true if a program of this name exists in `PATH` and no built-in class has the name: the user probably meant a command.
 pub(super) fn is_program(name: &str) -> bool {
-    let folders = std::env::var_os("PATH").unwrap_or_default();
     // Somebody may have put a whole command in quotes.
     let name = name.split_whitespace().next().unwrap_or_default();
     let is_word =
         !name.contains('/') && !matches!(name, "echo" | "sleep" | "burn" | "hash" | "sh" | "python");
-    is_word && std::env::split_paths(&folders).any(|folder| folder.join(name).is_file())
+    is_word && script_name::is_in_path(name)
 }
 
 #[cfg(test)]

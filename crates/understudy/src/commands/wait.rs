@@ -1,7 +1,7 @@
 //! `wait`: waits until jobs or batches have ended. For a batch or several jobs, a terminal shows the progress.
 
 use std::collections::BTreeSet;
-use std::io::{IsTerminal as _, Write as _};
+use std::io::Write as _;
 use std::time::Duration;
 
 use clap::Args;
@@ -14,6 +14,7 @@ use crate::commands::job;
 use crate::commands::selection::{MAX_WAITED_JOBS, SomeJobs};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output::{self, cell, safe};
+use crate::{interrupt, notes};
 
 /// Most jobs that are waited for at the same time.
 const CONCURRENCY: usize = 64;
@@ -36,6 +37,10 @@ pub(crate) async fn run(client: &Client, flags: &WaitFlags) -> Outcome {
         true => flags.jobs.ids(client).await?,
         false => flags.jobs.matching(client, MAX_WAITED_JOBS).await?,
     };
+    match flags.jobs.are_named() {
+        true => interrupt::waits_for(&ids),
+        false => interrupt::waits_for_matching(),
+    }
     let waiting = wait_for_all(client, &ids);
     let ended = match flags.timeout {
         None => waiting.await?,
@@ -109,7 +114,7 @@ async fn wait_for_all(client: &Client, ids: &[JobId]) -> Result<Vec<JobOrBatch>,
         }
     };
     let mut results = stream::iter(ids.iter().copied().enumerate().map(wait)).buffer_unordered(CONCURRENCY);
-    let is_shown = ids.len() > 1 && !client.json && std::io::stderr().is_terminal();
+    let is_shown = ids.len() > 1 && !client.json && notes::shows_progress();
     let (mut ended, mut failed) = (Vec::new(), 0);
     while let Some(result) = results.next().await {
         let (index, job) = result?;

@@ -160,7 +160,7 @@ impl Folder<'_> {
             more => format!(" and {more} more"),
         };
         let first = safe(&first.display().to_string());
-        output::print_notice(&match self.owners.len() - self.written {
+        crate::notes::print(&match self.owners.len() - self.written {
             0 => format!("wrote {first}{more}"),
             same => format!("{first}{more}: {} written, {same} there already", self.written),
         });
