@@ -46,6 +46,9 @@ parameters! {
     SUBMITTER "submitter" Text, "Jobs of this submitter"
     USER "user" Text, "Jobs of this user"
     TEXT "q" Text, "Jobs with this text in id, class, submitter or labels. Can be repeated"
+    PRINTED "text" Text, "Jobs with this text in output, standard error or error, in any case. Can be repeated"
+    REASON "reason" Text, "Jobs that failed for one of these reasons, separated by commas"
+    UNTIL "until" Text, "When the schedule resumes by itself: RFC 3339, or a duration such as `2h`"
     FROM "from" Text, "From this time on: RFC 3339, or counted back from now, such as `-15m`"
     TO "to" Text, "Before this time"
     LIMIT "limit" Number(1, PAGE_JOBS as u64), "Items on the page; 50 if it is not given"
@@ -124,13 +127,13 @@ operations! {
     SubmitJob: POST "/api/v1/jobs" "Submit a job"
         [RAW_CLASS, WAIT] JobFields => 201 200: Job;
     ListJobs: GET "/api/v1/jobs" "List jobs, newest first"
-        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, FROM, TO, LIMIT, AFTER] => 200: Page<Job>;
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, FROM, TO, LIMIT, AFTER] => 200: Page<Job>;
     SubmitBatch: POST "/api/v1/jobs/batch" "Submit several jobs, all or none"
         [NAME] BatchFields => 201 200: AcceptedBatch;
     RetryJobs: POST "/api/v1/jobs/retry" "Run the failed and cancelled jobs again that match a filter"
-        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, FROM, TO, BULK_LIMIT, AFTER] RetryChanges => 200: ChangedJobs;
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, FROM, TO, BULK_LIMIT, AFTER] RetryChanges => 200: ChangedJobs;
     CancelJobs: POST "/api/v1/jobs/cancel" "Cancel the jobs that match a filter"
-        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, FROM, TO, BULK_LIMIT, AFTER] => 200: ChangedJobs;
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, FROM, TO, BULK_LIMIT, AFTER] => 200: ChangedJobs;
     GetJob: GET "/api/v1/jobs/{id}" "Read a job, or wait for its end"
         [STALE, WAIT] => 200: Job, or [Forgotten];
     GetOutput: GET "/api/v1/jobs/{id}/output" "Read what a job has printed"
@@ -165,14 +168,14 @@ operations! {
         [SCHEDULE_LIMIT, AFTER] => 200: Page<Schedule>;
     GetSchedule: GET "/api/v1/schedules/{name}" "Read a schedule"
         [] => 200: Schedule;
-    PutSchedule: PUT "/api/v1/schedules/{name}" "Make or change a schedule"
+    PutSchedule: PUT "/api/v1/schedules/{name}" "Make or change a schedule; also takes one as it was read"
         [] ScheduleFields => 200 201: Schedule;
     RemoveSchedule: DELETE "/api/v1/schedules/{name}" "Remove a schedule; its jobs stay"
         [] => 200: RemovedSchedule;
     RunSchedule: POST "/api/v1/schedules/{name}/run" "Make the job of a schedule now"
         [WAIT] => 201 200: Job;
     PauseSchedule: POST "/api/v1/schedules/{name}/pause" "Pause a schedule"
-        [] => 200: Schedule;
+        [UNTIL] => 200: Schedule;
     ResumeSchedule: POST "/api/v1/schedules/{name}/resume" "Resume a schedule"
         [] => 200: Schedule;
     TestWebhook: POST "/api/v1/webhooks/test" "Call an address once, as if a job had failed"

@@ -13,7 +13,7 @@ objects! {
         pub overlap: String,
         pub catch_up: String,
         pub paused: bool,
-        /// The next times. None while it is paused.
+        /// The next times. None during a pause without an end.
         pub next: Vec<NextSlot>,
         pub last_job: Option<LastJob>,
         /// Number of times that passed without a job because none could be made.
@@ -25,6 +25,9 @@ objects! {
         #[serde(skip_serializing_if = "is_default")]
         #[cfg_attr(test, schemars(with = "Option<crate::JobFields>"))]
         pub job: Option<Map<String, Value>>,
+        /// When the pause ends by itself. Absent if it does not.
+        #[serde(skip_serializing_if = "is_default")]
+        pub paused_until: Option<String>,
     }
 
     /// A time at which a schedule will make a job.

@@ -27,7 +27,8 @@ use crate::call::Call;
 use crate::context::ApiContext;
 use crate::response::Reply;
 
-const FILTERS: [&str; 9] = ["state", "class", "batch", "label", "submitter", "user", "q", "from", "to"];
+const FILTERS: [&str; 11] =
+    ["state", "class", "batch", "label", "submitter", "user", "q", "text", "reason", "from", "to"];
 /// States of jobs that can be cancelled: all that have not ended.
 const OPEN: [JobState; 4] = [JobState::Scheduled, JobState::Blocked, JobState::Queued, JobState::Running];
 

@@ -4,10 +4,10 @@ use api_types::Page;
 use axum::http::HeaderValue;
 use http_service::{Problem, ProblemKind};
 use node::json;
-use protocol::{JobId, JobState, limits, submit};
+use protocol::{FailureReason, JobId, JobState, limits, submit};
 use storage::{History, JobFilter};
 
-use super::limits::PAGE_JOBS_DEFAULT;
+use super::limits::{PAGE_JOBS_DEFAULT, SEARCH_TEXT_BYTES, SEARCH_TEXTS};
 use super::{problem, response};
 use crate::call::Call;
 use crate::context::ApiContext;
@@ -68,6 +68,8 @@ pub(super) fn read_filter(call: &Call) -> Result<JobFilter, Problem> {
         submitter: call.get("submitter").map(str::to_string),
         user: call.get("user").map(str::to_string),
         texts: texts(call)?,
+        printed: printed(call)?,
+        reasons: reasons(call)?,
         from_ms: time(call, "from")?,
         to_ms: time(call, "to")?,
     })
@@ -86,6 +88,36 @@ fn texts(call: &Call) -> Result<Vec<String>, Problem> {
         return Err(Problem::field(ProblemKind::Invalid, "q", "comes too often", Some(most)));
     }
     Ok(texts)
+}
+
+/// Texts of which a job must have printed all. An empty one, as from an unset variable, must not select every job.
+fn printed(call: &Call) -> Result<Vec<String>, Problem> {
+    let refuse = |detail: String, limit: usize| {
+        Problem::field(ProblemKind::Invalid, "text", detail, Some(limit as u64))
+    };
+    if call.all("text").count() > SEARCH_TEXTS {
+        return Err(refuse(format!("may come at most {SEARCH_TEXTS} times"), SEARCH_TEXTS));
+    }
+    if call.all("text").any(|text| !(1..=SEARCH_TEXT_BYTES).contains(&text.len())) {
+        return Err(refuse(format!("must have 1 to {SEARCH_TEXT_BYTES} bytes"), SEARCH_TEXT_BYTES));
+    }
+    Ok(call.all("text").map(str::to_lowercase).collect())
+}
+
+/// Reasons for one of which a job must have failed.
+fn reasons(call: &Call) -> Result<Vec<FailureReason>, Problem> {
+    let words = FailureReason::ALL.map(FailureReason::name);
+    let mut reasons = Vec::new();
+    for word in call.all("reason").flat_map(|list| list.split(',')) {
+        let Some(reason) = FailureReason::ALL.into_iter().find(|reason| reason.name() == word) else {
+            let detail = format!("must be one of {}{}", words.join(", "), submit::suggestion(word, words));
+            return Err(Problem::invalid("reason", detail));
+        };
+        reasons.push(reason);
+    }
+    reasons.sort_unstable();
+    reasons.dedup();
+    Ok(reasons)
 }
 
 /// Reads a time, or how long ago it was: `2027-03-01T02:30:00Z` or `-15m`.

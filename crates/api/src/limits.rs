@@ -34,6 +34,9 @@ pub(super) const DIGEST_PATIENCE: Duration = Duration::from_secs(5);
 pub(super) const DIGEST_PAUSE: Duration = Duration::from_millis(20);
 /// Jobs per page when the request names no limit.
 pub(super) const PAGE_JOBS_DEFAULT: usize = 50;
+/// Most texts in one search of what jobs printed, and the longest one.
+pub(super) const SEARCH_TEXTS: usize = 8;
+pub(super) const SEARCH_TEXT_BYTES: usize = 1_000;
 /// Most jobs of such a call that are sent to the leader at once.
 pub(super) const BULK_AT_ONCE: usize = 500;
 /// Most payload bytes of the jobs that are sent at once. A single larger job is sent alone.

@@ -3,6 +3,7 @@
 
 mod definition;
 mod schedule_json;
+mod sent_back;
 
 use std::sync::Arc;
 
@@ -12,9 +13,10 @@ use axum::http::HeaderMap;
 use axum::response::Response;
 use http_service::{Problem, ProblemKind};
 use node::NodeView;
+use protocol::schedule::PAUSE_END_LEVEL;
 use protocol::submit::fingerprint;
 use protocol::{Refusal, Request, Schedule, ScheduleOrder, ScheduleSpec, limits};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use system::clock::wall_ms;
 
 use super::limits::APPLY_PATIENCE;
@@ -46,9 +48,9 @@ pub(super) async fn list(context: ApiContext, call: Call) -> Reply {
 /// `POST /schedules`: makes a schedule, whose name must be free.
 pub(super) async fn create(context: ApiContext, call: Call, body: Body) -> Reply {
     let key = call.key().map_err(Problem::not_accepted)?;
-    let (schedule, mut value) =
-        read(&context, call.headers(), body, None).await.map_err(Problem::not_accepted)?;
-    let name = schedule.name.clone();
+    let fields = read(call.headers(), body).await.map_err(Problem::not_accepted)?;
+    let schedule = parse(&context, &fields, None).map_err(Problem::not_accepted)?;
+    let (name, mut value) = (schedule.name.clone(), Value::Object(fields));
     value.get_mut("job").into_iter().for_each(protocol::submit::remove_client_fields);
     let request = key.map(|key| fingerprint(&key, &value));
     send(&context, ScheduleOrder::Put { schedule: Arc::new(schedule), is_new: true, request }).await?;
@@ -56,15 +58,26 @@ pub(super) async fn create(context: ApiContext, call: Call, body: Body) -> Reply
     Ok(created(response, &name))
 }
 
-/// `PUT /schedules/{name}`: makes a schedule, or changes it.
+/// `PUT /schedules/{name}`: makes a schedule, or changes it. Also takes what `GET` gives.
 pub(super) async fn put(context: ApiContext, call: Call, body: Body) -> Reply {
     let name = call.name().to_string();
-    let read = read(&context, call.headers(), body, Some(&name)).await;
-    let (schedule, _) = read.map_err(Problem::not_accepted)?;
-    let is_known = context.view().await?.ledger.schedule(&name).is_some();
+    let mut fields = read(call.headers(), body).await.map_err(Problem::not_accepted)?;
+    // An address that was just changed through another node must not come back.
+    let stored = context.newest_view(APPLY_PATIENCE).await?.ledger.schedule(&name).cloned();
+    let pause = sent_back::take_state(&mut fields, &name, wall_ms()).map_err(Problem::not_accepted)?;
+    let addresses = stored.as_ref().map_or(&[][..], |stored| &stored.spec.job.extensions.webhooks);
+    sent_back::complete_addresses(&mut fields, addresses).map_err(Problem::not_accepted)?;
+    let schedule = parse(&context, &fields, Some(&name)).map_err(Problem::not_accepted)?;
+    if matches!(pause, Some(ScheduleOrder::PauseUntil { .. })) {
+        check_pause_end(&context, "paused_until").await?;
+    }
     send(&context, ScheduleOrder::Put { schedule: Arc::new(schedule), is_new: false, request: None }).await?;
+    if let Some(order) = pause {
+        let sent = send(&context, order).await;
+        sent.map_err(|problem| problem.in_part("the definition is stored; repeat the request for `paused`"))?;
+    }
     let response = shown(&context, &name).await?;
-    Ok(if is_known { response } else { created(response, &name) })
+    Ok(if stored.is_some() { response } else { created(response, &name) })
 }
 
 /// `GET /schedules/{name}`.
@@ -87,9 +100,38 @@ pub(super) async fn remove(context: ApiContext, call: Call) -> Reply {
 pub(super) async fn set_paused(context: ApiContext, call: Call, paused: bool) -> Reply {
     call.key()?;
     let name = call.name().to_string();
-    send(&context, if paused { ScheduleOrder::Pause { name } } else { ScheduleOrder::Resume { name } })
-        .await?;
+    let order = match call.get("until") {
+        Some(text) => {
+            let until_ms = pause_end(text, wall_ms())?;
+            check_pause_end(&context, "until").await?;
+            ScheduleOrder::PauseUntil { name, until_ms }
+        }
+        None if paused => ScheduleOrder::Pause { name },
+        None => ScheduleOrder::Resume { name },
+    };
+    send(&context, order).await?;
     shown(&context, call.name()).await
+}
+
+/// Reads the parameter `until`: a time that is still to come, or a duration. Rounds up to a second, as times are shown.
+fn pause_end(text: &str, now_ms: u64) -> Result<u64, Problem> {
+    let after = protocol::parse_ms(text).ok().map(|duration_ms| now_ms.saturating_add(duration_ms));
+    match after.or_else(|| protocol::parse_time(text)) {
+        Some(until_ms) if until_ms > now_ms => Ok(until_ms.next_multiple_of(1_000)),
+        Some(_) => Err(Problem::invalid("until", "is over: it must be in the future")),
+        None => Err(Problem::invalid(
+            "until",
+            "must be a time such as 2027-03-01T02:30:00Z, or a duration such as 2h",
+        )),
+    }
+}
+
+/// Refuses the end of a pause while some node may not know it.
+async fn check_pause_end(context: &ApiContext, field: &str) -> Result<(), Problem> {
+    if context.allows(PAUSE_END_LEVEL).await {
+        return Ok(());
+    }
+    Err(Problem::invalid(field, "works only after all nodes are updated").not_accepted())
 }
 
 /// `POST /schedules/{name}/run`: makes a job now. The answer is that of a submission.
@@ -107,21 +149,24 @@ pub(super) async fn run(context: ApiContext, call: Call) -> Reply {
     reply.map_err(|problem| about_schedule(problem, &view, &name))
 }
 
-/// Reads a definition. `name` is that of the path, if it has one.
-async fn read(
-    context: &ApiContext,
-    headers: &HeaderMap,
-    body: Body,
-    name: Option<&str>,
-) -> Result<(ScheduleSpec, Value), Problem> {
+/// Reads the fields of a body.
+async fn read(headers: &HeaderMap, body: Body) -> Result<Map<String, Value>, Problem> {
     let bytes = body::read(headers, body, "body", limits::JSON_BODY_BYTES).await?;
-    let value = body::json(&bytes)?;
-    let Value::Object(fields) = &value else {
-        return Err(Problem::invalid("body", "must be a JSON object"));
-    };
+    match body::json(&bytes)? {
+        Value::Object(fields) => Ok(fields),
+        _ => Err(Problem::invalid("body", "must be a JSON object")),
+    }
+}
+
+/// Parses a definition. `name` is that of the path, if it has one.
+fn parse(
+    context: &ApiContext,
+    fields: &Map<String, Value>,
+    name: Option<&str>,
+) -> Result<ScheduleSpec, Problem> {
     let schedule = definition::parse(fields, name, wall_ms()).map_err(problem::submission)?;
     webhooks::check(context, std::iter::once(("job.".to_string(), &*schedule.job.extensions.webhooks)))?;
-    Ok((schedule, value))
+    Ok(schedule)
 }
 
 /// Sends a change to the leader.

@@ -22,5 +22,5 @@ mod zone;
 
 pub use cron::{Cron, CronError, split_zone};
 pub use slot::{Note, Slot};
-pub use typed::{TimeError, parse_typed_time};
+pub use typed::{TimeError, parse_past_time, parse_typed_time};
 pub use zone::{Zone, ZoneError};

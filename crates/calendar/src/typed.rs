@@ -62,6 +62,40 @@ pub fn parse_typed_time(text: &str, zone: &Zone, now_ms: u64) -> Result<Slot, Ti
     slot.ok_or(TimeError::Malformed)
 }
 
+/// Reads a moment of the past as people type it: a wall-clock time, a day, or both (`06:00`, `today`, `yesterday 18:00`, `mon`,
+/// `2027-03-01`), or RFC 3339. `None` if the text is none of these.
+///
+/// A day alone means its beginning. A time alone or with a weekday is the last such one up to `now_ms`.
+#[must_use]
+pub fn parse_past_time(text: &str, zone: &Zone, now_ms: u64) -> Option<u64> {
+    let text = text.trim();
+    if let Some(at_ms) = protocol::parse_time(text) {
+        return Some(at_ms);
+    }
+    let text = text.to_ascii_lowercase();
+    let (day, time) = text.rsplit_once([' ', 't']).unwrap_or(("", &text));
+    let (day, time) = parse_clock(time).map_or((text.as_str(), Time::midnight()), |time| (day.trim(), time));
+    let today = zone.rules().to_datetime(timestamp(now_ms)).date();
+    let on = |date: Date, now| resolve(date.to_datetime(time), zone, now).map(|slot| slot.at_ms);
+    let first_on = |date: Date| on(date, Timestamp::MIN);
+    let last = |is_meant: &dyn Fn(Date) -> bool| {
+        let days = (0..SEARCHED_DAYS).filter_map(|days| today.checked_sub(days.days()).ok());
+        // Clocks may show the time twice.
+        let both = |date| [first_on(date).and_then(|first_ms| on(date, timestamp(first_ms))), first_on(date)];
+        days.filter(|date| is_meant(*date)).flat_map(both).flatten().find(|at_ms| *at_ms <= now_ms)
+    };
+    match day {
+        "" if text.is_empty() => None,
+        "" => last(&|_| true),
+        "today" => first_on(today),
+        "yesterday" => first_on(today.yesterday().ok()?),
+        // The time library also reads a date that more follows, and would drop that.
+        day if day.len() == "2027-03-01".len() => first_on(day.parse().ok()?),
+        day if day.len() < 3 => None,
+        day => last(&|date| date.strftime("%A").to_string().to_lowercase().starts_with(day)),
+    }
+}
+
 /// Reads `2:30`, `02:30` or `18:00:30`.
 fn parse_clock(text: &str) -> Option<Time> {
     let is_whole = text.split(':').skip(1).all(|part| part.len() == 2);

@@ -68,6 +68,12 @@ impl<'a> ApiRequest<'a> {
         Self { method: Method::POST, key: Some(key), ..Self::get(path) }
     }
 
+    /// A PUT request. Repeating it has no further effect.
+    #[must_use]
+    pub fn put(path: &'a str) -> Self {
+        Self { method: Method::PUT, ..Self::get(path) }
+    }
+
     /// A DELETE request. Repeating it has no further effect.
     #[must_use]
     pub fn delete(path: &'a str) -> Self {

@@ -204,6 +204,7 @@ pub enum Command {
     },
     /// Settles a span of time for a schedule. Expects that the schedule has not changed since `change`, is not paused and is
     /// settled up to `after_ms`, and that the span has passed. If the queue has no room for a job, it does nothing.
+    /// A span without slots up to [`crate::Schedule::settled_by_pause_ms`] ends a pause whose time is over.
     Fire(Fire),
     /// Accepts all jobs that begin a round of a batch, or none. For a retry, expects that the round before has ended and is the
     /// last one. Repetitions are recognised and answered as for `Submit`.
@@ -345,6 +346,9 @@ impl Command {
             | Self::Recodex { .. } => 0,
             Self::Schedule { order: ScheduleOrder::Put { schedule, .. }, .. } => {
                 schedule.job.extensions.level().max(1)
+            }
+            Self::Schedule { order: ScheduleOrder::PauseUntil { .. }, .. } => {
+                crate::schedule::PAUSE_END_LEVEL
             }
             Self::Ready { .. }
             | Self::Schedule { .. }

@@ -14,6 +14,7 @@
 //! | 2 | `user`, `client_env`, `home`, `whole_output` and `nice` of a job |
 //! | 2 | [`crate::lasting_failure`]: [`crate::Command::FinishFinal`] |
 //! | 2 | [`crate::schedule`]: the retry of a job takes its place; [`crate::ScheduleChange::Corrected`] |
+//! | 2 | [`crate::ScheduleOrder::PauseUntil`], and the [`crate::Command::Fire`] that ends such a pause |
 //! | 2 | [`CORRECTION_LEVEL`]: [`crate::Command::CorrectTime`], [`crate::FactKind::TimeCorrected`] |
 //!
 //! The ledger holds the level of its cluster. The leader raises it when all members know the next one. **Whatever is new is

@@ -24,6 +24,9 @@ pub const TIME_VARIABLE: &str = "UNDERSTUDY_TIME";
 /// The level of the cluster from which on the retry of a schedule's job takes the place of that job ([`crate::level`]).
 pub const RETRY_LEVEL: u16 = 2;
 
+/// The level of the cluster from which on a pause can have an end ([`ScheduleOrder::PauseUntil`]).
+pub const PAUSE_END_LEVEL: u16 = 2;
+
 /// A schedule as a user defines it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScheduleSpec {
@@ -134,6 +137,13 @@ pub enum ScheduleOrder {
         /// SHA-256 of the request.
         fingerprint: [u8; 32],
     },
+    /// Like `Pause`, but the pause ends by itself. Also changes the end of a pause that has begun.
+    PauseUntil {
+        /// The schedule.
+        name: String,
+        /// The end, in milliseconds since 1970. A slot at this moment gets its job.
+        until_ms: u64,
+    },
 }
 
 impl ScheduleOrder {
@@ -142,9 +152,11 @@ impl ScheduleOrder {
     pub fn name(&self) -> &str {
         match self {
             Self::Put { schedule, .. } => &schedule.name,
-            Self::Pause { name } | Self::Resume { name } | Self::Remove { name } | Self::Run { name, .. } => {
-                name
-            }
+            Self::Pause { name }
+            | Self::PauseUntil { name, .. }
+            | Self::Resume { name }
+            | Self::Remove { name }
+            | Self::Run { name, .. } => name,
         }
     }
 
@@ -163,7 +175,10 @@ impl ScheduleOrder {
         match self {
             Self::Put { schedule, .. } => schedule.weight_bytes(),
             Self::Run { name, key, .. } => 256 + (name.len() + key.as_ref().map_or(0, String::len)) as u64,
-            Self::Pause { name } | Self::Resume { name } | Self::Remove { name } => 256 + name.len() as u64,
+            Self::Pause { name }
+            | Self::PauseUntil { name, .. }
+            | Self::Resume { name }
+            | Self::Remove { name } => 256 + name.len() as u64,
         }
     }
 }
@@ -217,6 +232,9 @@ pub struct Schedule {
     pub missed: u64,
     /// The newest slots, oldest first. At most [`RECENT_SLOTS`].
     pub recent: Vec<RecentSlot>,
+    /// When the pause ends by itself. Snapshots have it in a piece of its own, so that a schedule keeps the bytes of level 1.
+    #[serde(skip)]
+    pub paused_until_ms: Option<u64>,
 }
 
 /// A slot, and what became of it.
@@ -271,7 +289,14 @@ impl Schedule {
             last_job: None,
             missed: 0,
             recent: Vec::new(),
+            paused_until_ms: None,
         }
+    }
+
+    /// The time up to which slots are settled when the pause has ended by itself. `None` if there is no such pause.
+    #[must_use]
+    pub fn settled_by_pause_ms(&self) -> Option<u64> {
+        self.paused_until_ms.map(|until_ms| until_ms.saturating_sub(1).max(self.settled_ms))
     }
 
     /// The id of a slot's job. It starts with the slot's time, like any other id with its time.

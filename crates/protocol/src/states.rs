@@ -80,6 +80,19 @@ pub enum FailureReason {
 }
 
 impl FailureReason {
+    /// All reasons.
+    pub const ALL: [Self; 9] = [
+        Self::Exit,
+        Self::Signal,
+        Self::Timeout,
+        Self::Quiet,
+        Self::Memory,
+        Self::Lost,
+        Self::Expired,
+        Self::Dependency,
+        Self::Unsatisfiable,
+    ];
+
     /// The name in the public interfaces.
     #[must_use]
     pub fn name(self) -> &'static str {

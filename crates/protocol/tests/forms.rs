@@ -64,6 +64,9 @@ fn schedules_and_their_commands_keep_their_bytes() {
     let origin = ForwardId { gateway: NodeId(3), boot: Boot(2), number: 9, floor: 4 };
     let order = ScheduleOrder::Pause { name: "a".into() };
     assert_eq!(codec::encode(&Command::Schedule { order, origin }), [15, 1, 1, b'a', 3, 2, 9, 4]);
+    let order = ScheduleOrder::PauseUntil { name: "a".into(), until_ms: 7 };
+    let timed = Command::Schedule { order, origin };
+    assert_eq!((codec::encode(&timed), timed.level()), (vec![15, 5, 1, b'a', 7, 3, 2, 9, 4], 2));
     let fire = Fire { name: "a".into(), change: 5, after_ms: 6, upto_ms: 7, slots: vec![7], missed: 0 };
     assert_eq!(codec::encode(&Command::Fire(fire)), [16, 1, b'a', 5, 6, 7, 1, 7, 0]);
 

@@ -25,6 +25,9 @@ const NO_TOKEN: &str =
 /// What helps if the files of a job are over a limit.
 pub(crate) const LARGE_FILES: &str =
     "\ninstead of --input, --here runs the job in the current folder, with files of any size";
+/// Follows the refusal of a parameter that a node does not know.
+const OLDER_NODE: &str =
+    "\nnothing was done: the node has an older version than this command; update it first";
 
 /// Flags that every command accepts.
 #[derive(Clone, Debug, Args)]
@@ -101,10 +104,12 @@ impl Client {
         mut is_enough: impl FnMut(T) -> bool,
     ) -> Result<bool, ApiError> {
         let (limit, mut after) = (most.min(PAGE_ITEMS).to_string(), None);
-        for _ in 0..most.div_ceil(PAGE_ITEMS) {
+        let mut seen = 0;
+        // A page can be short or empty: a node searches only for a limited time.
+        while seen < most {
             let page: Page<T> =
                 self.get(&with_query(path, [("limit", Some(&*limit)), ("after", after.as_deref())])).await?;
-            after = page.next;
+            (after, seen) = (page.next, seen + page.items.len());
             if page.items.into_iter().any(&mut is_enough) || after.is_none() {
                 return Ok(true);
             }
@@ -149,9 +154,11 @@ impl From<ApiError> for Failure {
             _ => Exit::Error,
         };
         let is_large_file = |fault: &FieldError| fault.field.contains("files") && fault.limit.is_some();
+        let is_unknown = |fault: &FieldError| fault.detail.starts_with("is no parameter");
         let advice = match &error {
             _ if error.kind() == Some(ProblemKind::Unauthorized) => NO_TOKEN,
             ApiError::Refused(problem) if problem.errors.iter().any(is_large_file) => LARGE_FILES,
+            ApiError::Refused(problem) if problem.errors.iter().any(is_unknown) => OLDER_NODE,
             _ if error.is_absent_here() => NO_CLUSTER,
             _ => "",
         };
@@ -188,6 +195,15 @@ mod tests {
         let response = async move || (StatusCode::from_u16(status).unwrap(), body);
         tokio::spawn(async move { axum::serve(listener, Router::new().fallback(any(response))).await });
         url
+    }
+
+    #[tokio::test]
+    async fn a_filter_that_a_node_does_not_know_is_blamed_on_its_version() {
+        let refusal = r#"{"type":"/problems/invalid","status":422,
+            "errors":[{"field":"text","detail":"is no parameter of this call; it takes state, class"}]}"#;
+        let client = Client::new(vec![server(422, refusal).await], None, false).unwrap();
+        let failure = client.post::<()>("/api/v1/jobs/cancel?text=a").await.unwrap_err();
+        assert!(failure.message.contains("older version"), "{}", failure.message);
     }
 
     #[tokio::test]

@@ -88,7 +88,8 @@ fn colour_of(state: &str) -> Option<u8> {
     }
 }
 
-fn widths(rows: &[Vec<String>]) -> Vec<usize> {
+/// The width of each column, in characters.
+pub(crate) fn widths(rows: &[Vec<String>]) -> Vec<usize> {
     let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
     let width_of = |column: usize| {
         rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max().unwrap_or(0)

@@ -65,8 +65,7 @@ impl Master {
             steps = steps.saturating_sub(SCHEDULE_STEPS);
             // A pause ends with a fact, which wakes the schedule.
             let Some(schedule) = ledger.schedule(&name).filter(|schedule| !schedule.paused) else {
-                self.due_slots.slots.set(name.clone(), None);
-                self.due_slots.checks.set(name, None);
+                self.propose_pause_end(ledger, name, wall_ms);
                 continue;
             };
             let is_ahead_of = |wall_ms: u64| schedule.settled_ms > wall_ms.saturating_add(SCHEDULE_AHEAD_MS);
@@ -93,6 +92,19 @@ impl Master {
             self.due_slots.checks.set(name, Some(now_ms + pause_ms));
             command.into_iter().for_each(|fire| self.push(Command::Fire(fire)));
         }
+    }
+
+    /// Proposes the end of a pause whose time is over, or looks at it again then. Forgets other paused schedules, and removed ones.
+    fn propose_pause_end(&mut self, ledger: &Ledger, name: String, wall_ms: u64) {
+        let schedule = ledger.schedule(&name);
+        let until_ms = schedule.and_then(|schedule| schedule.paused_until_ms);
+        let over = schedule.filter(|_| until_ms.is_some_and(|until_ms| until_ms <= wall_ms));
+        let end =
+            over.and_then(|schedule| Some(fire(schedule, schedule.settled_by_pause_ms()?, Vec::new(), 0)));
+        self.due_slots.slots.set(name.clone(), until_ms.filter(|_| end.is_none()));
+        // If the command does nothing, the leader asks again.
+        self.due_slots.checks.set(name, end.is_some().then_some(self.now_ms + REPEAT_MS));
+        end.into_iter().for_each(|fire| self.push(Command::Fire(fire)));
     }
 
     /// Looks at the schedule of an ended job in the next tick, if a slot waits for that job.

@@ -42,6 +42,21 @@ impl Schedules {
         self.by_name.get_mut(&String::from(name)).map(Arc::make_mut)
     }
 
+    /// Adds a schedule from a snapshot. Returns false if its name is taken.
+    pub(crate) fn restore(&mut self, schedule: Arc<Schedule>) -> bool {
+        let is_new = self.get(&schedule.spec.name).is_none();
+        self.insert(Arc::unwrap_or_clone(schedule));
+        is_new
+    }
+
+    /// Adds the ends of pauses from a snapshot. Returns false if one names no paused schedule, or comes twice.
+    pub(crate) fn restore_pause_ends(&mut self, ends: Vec<(String, u64)>) -> bool {
+        ends.into_iter().all(|(name, until_ms)| {
+            let paused = self.get_mut(&name).filter(|schedule| schedule.paused);
+            paused.is_some_and(|schedule| schedule.paused_until_ms.replace(until_ms).is_none())
+        })
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.by_name.len()
     }
@@ -58,6 +73,10 @@ impl Schedules {
             assert!(*name == schedule.spec.name, "a schedule is found by its name");
             assert!(schedule.waiting.len() <= WAITING_SLOTS, "{name} has too many waiting slots");
             assert!(schedule.waiting.is_sorted(), "the slots of {name} wait in order");
+            assert!(
+                schedule.paused || schedule.paused_until_ms.is_none(),
+                "only a pause of {name} has an end"
+            );
         }
     }
 }
@@ -75,6 +94,12 @@ impl Ledger {
         let mut all: Vec<_> = self.schedules.by_name.iter().map(|(_, schedule)| schedule).collect();
         all.sort_unstable_by(|one, other| one.spec.name.cmp(&other.spec.name));
         all
+    }
+
+    /// The pauses that end by themselves, with the names of their schedules, sorted by name.
+    pub(crate) fn pause_ends(&self) -> impl Iterator<Item = (String, u64)> + '_ {
+        let end = |schedule: &Arc<Schedule>| Some((schedule.spec.name.clone(), schedule.paused_until_ms?));
+        self.schedules().into_iter().filter_map(end)
     }
 
     /// The newest job of a schedule that later slots must not overlap, unless it has ended.

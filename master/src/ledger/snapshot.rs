@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   Head │ Former │ Members │ [Draining] │ Gateway… │ Facts… │ Jobs… │ Keys… │ EndedKeys… │ Started… │ [Recodex] │
-//!   [Parents…] │ [Schedules…] │ [Leaders] │ [Batches…] │ [LastBatches] │
+//!   [Parents…] │ [Schedules…] │ [PauseEnds…] │ [Leaders] │ [Batches…] │ [LastBatches] │
 //!   [OwedCalls…] │ [LastCall] │ End
 //! ```
 //!
@@ -13,6 +13,7 @@
 
 mod jobs;
 
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -83,6 +84,8 @@ enum SnapshotPart {
     LastCall(u64),
     /// Calendar time, if it is earlier than the latest one in the header. From level 2 on.
     CorrectedTime(u64),
+    /// When the pauses of schedules end, by name. From level 2 on, if there are any.
+    PauseEnds(Vec<(String, u64)>),
 }
 
 /// The first piece.
@@ -170,6 +173,8 @@ impl Ledger {
         let schedules = self.schedules().into_iter().cloned();
         let weight = |schedule: &Arc<Schedule>| schedule.spec.weight_bytes() as usize;
         let schedules = batches(schedules, weight, SnapshotPart::Schedules);
+        let schedules =
+            schedules.chain(batches(self.pause_ends(), |(name, _)| name.len(), SnapshotPart::PauseEnds));
         let leaders = (!self.leaders.is_empty()).then(|| SnapshotPart::Leaders(self.leaders.to_vec()));
         let weight = |record: &Arc<BatchRecord>| record.weight_bytes() as usize;
         let all_batches = batches(self.batches.in_order().cloned(), weight, SnapshotPart::Batches);
@@ -306,11 +311,8 @@ impl LedgerBuilder {
             SnapshotPart::Parents(ends) => {
                 ends.into_iter().all(|(id, end)| self.ledger.restore_parent(id, end))
             }
-            SnapshotPart::Schedules(schedules) => schedules.into_iter().all(|schedule| {
-                let is_new = self.ledger.schedules.get(&schedule.spec.name).is_none();
-                self.ledger.schedules.insert(Arc::unwrap_or_clone(schedule));
-                is_new
-            }),
+            SnapshotPart::Schedules(all) => all.into_iter().all(|one| self.ledger.schedules.restore(one)),
+            SnapshotPart::PauseEnds(ends) => self.ledger.schedules.restore_pause_ends(ends),
             SnapshotPart::Leaders(leaders) => self.ledger.restore_leaders(leaders),
             SnapshotPart::Batches(records) => {
                 records.into_iter().all(|record| self.ledger.batches.restore(record))

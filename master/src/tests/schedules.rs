@@ -110,6 +110,33 @@ fn a_span_is_settled_once_and_only_as_the_schedule_is_now() {
 }
 
 #[test]
+fn a_pause_ends_at_its_time_as_it_was_last_given() {
+    let mut book = book(Overlap::Skip);
+    raise_level(&mut book);
+    let name = || "backup".to_string();
+    let until = |ms| ScheduleOrder::PauseUntil { name: name(), until_ms: WALL_MS + ms };
+    let end = |book: &Book, ms| Command::Fire(Fire { upto_ms: WALL_MS + ms - 1, ..fire(book, &[]) });
+    order(&mut book, until(10));
+    let early = end(&book, 10);
+    assert!(is_void(&book.apply(early.clone())), "its time has not come");
+    order(&mut book, until(20));
+    order(&mut book, put(Overlap::Queue, CatchUp::Last));
+    book.ledger = through_snapshot(&book.ledger, Ledger::new());
+    assert_eq!(backup(&book.ledger).paused_until_ms, Some(WALL_MS + 20));
+    book.clock_ms = 50;
+    for wrong in [early, end(&book, 10), Command::Fire(fire(&book, &[19]))] {
+        assert!(is_void(&book.apply(wrong.clone())), "{wrong:?}");
+    }
+    book.apply(end(&book, 20));
+    book.apply(Command::Fire(fire(&book, &[20])));
+    assert_eq!(outcomes(&book.ledger), [(20, SlotOutcome::Job(open_job(&book.ledger)))]);
+    order(&mut book, until(60));
+    order(&mut book, ScheduleOrder::Pause { name: name() });
+    book.clock_ms = 70;
+    assert!(is_void(&book.apply(end(&book, 60))), "this pause has no end");
+}
+
+#[test]
 fn a_slot_is_skipped_while_the_job_before_it_is_open() {
     let mut book = book(Overlap::Skip);
     book.clock_ms = 10;

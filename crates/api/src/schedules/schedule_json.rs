@@ -34,11 +34,12 @@ pub(super) async fn listed(context: &ApiContext, view: &NodeView, schedule: &Sch
         overlap: spec.overlap.name().into(),
         catch_up: spec.catch_up.name().into(),
         paused: schedule.paused,
-        next: if schedule.paused { Vec::new() } else { next_slots(schedule, wall_ms()) },
+        next: next_slots(schedule, wall_ms()),
         last_job,
         missed: schedule.missed,
         recent: None,
         job: None,
+        paused_until: schedule.paused_until_ms.map(text_of_time),
     }
 }
 
@@ -59,8 +60,10 @@ fn zone_of(schedule: &Schedule) -> Zone {
 
 fn next_slots(schedule: &Schedule, now_ms: u64) -> Vec<api::NextSlot> {
     let Ok(cron) = schedule.spec.cron.parse::<Cron>() else { return Vec::new() };
+    let settled_ms = if schedule.paused { schedule.settled_by_pause_ms() } else { Some(schedule.settled_ms) };
+    let Some(settled_ms) = settled_ms else { return Vec::new() };
     let zone = zone_of(schedule);
-    let slots = cron.slots(&zone, now_ms.max(schedule.settled_ms)).take(NEXT_SLOTS);
+    let slots = cron.slots(&zone, now_ms.max(settled_ms)).take(NEXT_SLOTS);
     let shown = slots.map(|slot| api::NextSlot {
         time: text_of_time(slot.at_ms),
         local: zone.format(slot.at_ms),

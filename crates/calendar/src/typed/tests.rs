@@ -1,6 +1,6 @@
 use proptest::prelude::*;
 
-use super::{TimeError, parse_typed_time};
+use super::{TimeError, parse_past_time, parse_typed_time};
 use crate::Zone;
 
 const PRAGUE: &str = "Europe/Prague";
@@ -11,6 +11,38 @@ fn read(text: &str, zone: &str, now: &str) -> Result<String, TimeError> {
     let slot = parse_typed_time(text, &zone, protocol::parse_time(now).expect("a time"))?;
     let note = slot.note.map_or(String::new(), |note| format!(", {note}"));
     Ok(format!("{}{note}", zone.format(slot.at_ms)))
+}
+
+#[test]
+fn past_times_are_the_last_such_ones() {
+    let zone: Zone = PRAGUE.parse().expect("a zone");
+    let past = |text, now| {
+        parse_past_time(text, &zone, protocol::parse_time(now).expect("a time"))
+            .map(|at_ms| zone.format(at_ms))
+    };
+    let wednesday = "2027-03-03T12:00:00+01:00";
+    for (text, meant) in [
+        ("06:00", "Wed 2027-03-03 06:00 +01:00"),
+        ("12:00", "Wed 2027-03-03 12:00 +01:00"),
+        ("12:01", "Tue 2027-03-02 12:01 +01:00"),
+        ("today", "Wed 2027-03-03 00:00 +01:00"),
+        ("Yesterday", "Tue 2027-03-02 00:00 +01:00"),
+        ("yesterday 6:00", "Tue 2027-03-02 06:00 +01:00"),
+        ("sat", "Sat 2027-02-27 00:00 +01:00"),
+        ("wednesday", "Wed 2027-03-03 00:00 +01:00"),
+        ("wed 13:00", "Wed 2027-02-24 13:00 +01:00"),
+        ("2026-07-01", "Wed 2026-07-01 00:00 +02:00"),
+        ("2026-07-01T06:00", "Wed 2026-07-01 06:00 +02:00"),
+        ("2026-07-01T06:00:00Z", "Wed 2026-07-01 08:00 +02:00"),
+    ] {
+        assert_eq!(past(text, wednesday).as_deref(), Some(meant), "{text}");
+    }
+    for text in ["", "6", "25:00", "tomorrow", "yesterday 6", "2026-07-01 06", "2026-02-30", "1/3/2027"] {
+        assert_eq!(past(text, wednesday), None, "{text}");
+    }
+    // Clocks show 02:30 twice in this night.
+    assert_eq!(past("02:30", "2027-10-31T02:10:00+01:00").as_deref(), Some("Sun 2027-10-31 02:30 +02:00"));
+    assert_eq!(past("02:30", "2027-10-31T02:40:00+01:00").as_deref(), Some("Sun 2027-10-31 02:30 +01:00"));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use protocol::{Job, JobId, JobState};
+use protocol::{FailureReason, Job, JobId, JobState};
 use sqlx::{QueryBuilder, Sqlite};
 
 /// All fields that are set must match. Of several states, one must match.
@@ -22,29 +22,38 @@ pub struct JobFilter {
     pub user: Option<String>,
     /// Texts that the job contains, in lower case.
     pub texts: Vec<String>,
+    /// Texts that the job's output, standard error or error contains, in lower case.
+    pub printed: Vec<String>,
+    /// Reasons for one of which the job has failed. Empty for all jobs.
+    pub reasons: Vec<FailureReason>,
     /// The job was accepted at this time or later, in milliseconds since 1970.
     pub from_ms: Option<u64>,
     /// The job was accepted before this time.
     pub to_ms: Option<u64>,
 }
 
-/// Written as by 0.2.0 if `user` is not set: this text is a part of the fingerprint of bulk calls, which can be repeated through
+/// Written as by 0.2.0 if `user`, `printed` and `reasons` are not set: this text is a part of the fingerprint of bulk calls, which can be repeated through
 /// nodes of both versions.
 impl fmt::Debug for JobFilter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // Destructured, so that a new field cannot be forgotten here.
-        let Self { states, class, labels, batch, submitter, user, texts, from_ms, to_ms } = self;
+        let Self { states, class, labels, batch, submitter, user, texts, printed, reasons, from_ms, to_ms } =
+            self;
         let mut fields = f.debug_struct("JobFilter");
         fields.field("states", states).field("class", class).field("labels", labels).field("batch", batch);
         fields.field("submitter", submitter);
         if let Some(user) = user {
             fields.field("user", user);
         }
+        if self.reads_results() {
+            fields.field("printed", printed).field("reasons", reasons);
+        }
         fields.field("texts", texts).field("from_ms", from_ms).field("to_ms", to_ms).finish()
     }
 }
 
 impl JobFilter {
+    /// Whether the job matches, except for what it printed: see [`Self::fits_printed`].
     pub(crate) fn matches(&self, job: &Job) -> bool {
         let spec = &job.spec;
         (self.states.is_empty() || self.states.contains(&job.state))
@@ -54,10 +63,36 @@ impl JobFilter {
             && self.user.as_ref().is_none_or(|user| *user == spec.extensions.user)
             && self.labels.iter().all(|(name, value)| spec.labels.get(name) == Some(value))
             && self.fits_time(job)
+            && self.fits_reason(job)
             && (self.texts.is_empty() || {
                 let search = search_text(job);
                 self.texts.iter().all(|text| search.contains(text))
             })
+    }
+
+    /// Whether the filter asks for something that is no column of the tables.
+    pub(super) fn reads_results(&self) -> bool {
+        !self.printed.is_empty() || !self.reasons.is_empty()
+    }
+
+    pub(super) fn fits_reason(&self, job: &Job) -> bool {
+        self.reasons.is_empty() || job.reason.is_some_and(|reason| self.reasons.contains(&reason))
+    }
+
+    /// Whether the job's result has all wanted texts. The job must be complete, not cut for a list.
+    pub(super) fn fits_printed(&self, job: &Job) -> bool {
+        self.printed.is_empty()
+            || job.result.as_ref().is_some_and(|result| {
+                let error = result.error.as_deref().unwrap_or_default();
+                let parts = [error.as_bytes(), &result.stderr, &result.output].map(searched_text);
+                self.printed.iter().all(|text| parts.iter().any(|part| part.contains(text)))
+            })
+    }
+
+    /// The bytes that [`Self::fits_printed`] searches.
+    pub(super) fn printed_bytes(&self, job: &Job) -> usize {
+        let result = job.result.as_ref();
+        result.map_or(0, |result| result.output.len() + result.stderr.len()) * self.printed.len()
     }
 
     /// Whether the job was accepted in the wanted time.
@@ -103,6 +138,17 @@ impl JobFilter {
             query.push(" AND instr(search, ").push_bind(text.clone()).push(") > 0");
         }
     }
+}
+
+/// Printed bytes in lower case. Colours may stand between words, so a text with them also follows as people see it.
+fn searched_text(printed: &[u8]) -> String {
+    let text = String::from_utf8_lossy(printed);
+    let mut searched = text.to_lowercase();
+    if text.contains('\u{1b}') {
+        searched.push('\n');
+        searched.push_str(&protocol::plain_text(&text).to_lowercase());
+    }
+    searched
 }
 
 /// The row of the table `labels` that stands for the batch of a job. Names of labels have no `=`.

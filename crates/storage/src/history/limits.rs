@@ -49,6 +49,10 @@ pub(super) const SCAN_JOBS: usize = 200_000;
 pub(super) const SCAN_ORDERS: u64 = 250_000;
 /// The search for a page stops after this time.
 pub(super) const SCAN_TIME: Duration = Duration::from_millis(500);
+/// Bytes of output in memory that are searched for one page, in the ledger and again in the backlog.
+pub(super) const SCAN_PRINTED_BYTES: usize = 16 << 20;
+/// Rows that are read at once for a filter that the tables cannot answer.
+pub(super) const SCAN_ROWS: usize = 500;
 /// Bytes of a payload that a list shows.
 pub(super) const EXCERPT_BYTES: usize = 1 << 10;
 /// Bytes of an output that a list shows. One more than the limit, so that a longer output can be recognised.

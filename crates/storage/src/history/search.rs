@@ -11,7 +11,7 @@ use sqlx::{QueryBuilder, Sqlite};
 
 use super::backlog::find;
 use super::filter::{CORRECTED_LABEL, JobFilter};
-use super::limits::{SCAN_JOBS, SCAN_ORDERS, SCAN_TIME};
+use super::limits::{SCAN_JOBS, SCAN_ORDERS, SCAN_PRINTED_BYTES, SCAN_ROWS, SCAN_TIME};
 use super::{History, facts, locked};
 use crate::error::HistoryError;
 use crate::history::rows::{JobRow, ListedJob, listed};
@@ -113,19 +113,41 @@ impl History {
                 break;
             }
             let first = floor.max(oldest).max(page.floor.saturating_sub(SCAN_ORDERS));
-            let found = self.window(query.filter, first, page.floor, query.limit).await?;
-            let is_exhausted = found.len() < query.limit;
+            let most = if query.filter.reads_results() { SCAN_ROWS } else { query.limit };
+            let found = self.window(query.filter, first, page.floor, most).await?;
+            let is_exhausted = found.len() < most;
             page.floor = match found.last() {
-                Some(last) if !is_exhausted => last.job.order,
+                Some((last, _)) if !is_exhausted => last.job.order,
                 _ => first,
             };
-            let fits = |found: &ListedJob| query.is_history(&found.job) && query.filter.fits_time(&found.job);
-            page.jobs.extend(found.into_iter().filter(fits));
+            for (listed, is_cut) in found {
+                let order = listed.job.order;
+                if query.is_history(&listed.job) && self.fits(query.filter, &listed.job, is_cut).await? {
+                    page.jobs.push(listed);
+                }
+                if query.filter.reads_results()
+                    && (page.jobs.len() >= query.limit || began.elapsed() > SCAN_TIME)
+                {
+                    page.floor = order;
+                    break;
+                }
+            }
             if page.jobs.len() >= query.limit || began.elapsed() > SCAN_TIME {
                 break;
             }
         }
         Ok(page)
+    }
+
+    /// Checks what the statement could not. Of the long data of jobs, only that of one is in memory at a time.
+    async fn fits(&self, filter: &JobFilter, listed: &Job, is_cut: bool) -> Result<bool, HistoryError> {
+        if !filter.fits_time(listed) || !filter.fits_reason(listed) {
+            return Ok(false);
+        }
+        if !is_cut {
+            return Ok(filter.fits_printed(listed));
+        }
+        Ok(self.job(listed.id).await?.is_some_and(|job| filter.fits_printed(&job)))
     }
 
     /// Returns the acceptance numbers between which the wanted time lies.
@@ -169,21 +191,26 @@ impl History {
         Ok(low)
     }
 
-    /// Returns the newest matching rows with acceptance numbers from `first` to below `end`.
+    /// Returns the newest matching rows with acceptance numbers from `first` to below `end`, and for each whether its head lacks data that
+    /// the filter searches.
     async fn window(
         &self,
         filter: &JobFilter,
         first: u64,
         end: u64,
         limit: usize,
-    ) -> Result<Vec<ListedJob>, HistoryError> {
+    ) -> Result<Vec<(ListedJob, bool)>, HistoryError> {
         let range = (signed(first), signed(end));
-        let mut query = QueryBuilder::<Sqlite>::new("SELECT ord, head FROM jobs WHERE ord >= ");
+        let mut query = QueryBuilder::<Sqlite>::new("SELECT ord, head, ");
+        let has_body = "EXISTS (SELECT 1 FROM bodies WHERE bodies.ord = jobs.ord)";
+        query
+            .push(if filter.printed.is_empty() { "FALSE" } else { has_body })
+            .push(" FROM jobs WHERE ord >= ");
         query.push_bind(range.0).push(" AND ord < ").push_bind(range.1);
         filter.push(&mut query, range);
         query.push(" ORDER BY ord DESC LIMIT ").push_bind(signed(limit as u64));
         let rows = query.build_query_as().persistent(false).fetch_all(&self.0.pool).await?;
-        rows.into_iter().map(listed_job).collect()
+        rows.into_iter().map(|(order, head, is_cut)| Ok((listed_job((order, head))?, is_cut))).collect()
     }
 }
 
@@ -217,10 +244,11 @@ impl PageQuery<'_> {
             && self.ledger.order_of(job.id).is_none_or(|order| order != job.order)
     }
 
-    fn in_memory(&self) -> PartialPage {
-        let mut page = PartialPage { jobs: Vec::new(), floor: 1 };
-        for (scanned, job) in self.ledger.newest(Some(self.below)).enumerate() {
-            if page.jobs.len() == self.limit || scanned == SCAN_JOBS {
+    /// Searches jobs in memory, which come newest first.
+    fn in_memory(&self, jobs: impl Iterator<Item = Arc<Job>>) -> PartialPage {
+        let (mut page, mut printed_bytes) = (PartialPage { jobs: Vec::new(), floor: 1 }, 0);
+        for (scanned, job) in jobs.enumerate() {
+            if page.jobs.len() == self.limit || scanned == SCAN_JOBS || printed_bytes >= SCAN_PRINTED_BYTES {
                 page.floor = job.order + 1;
                 break;
             }
@@ -228,7 +256,10 @@ impl PageQuery<'_> {
                 break;
             }
             if self.filter.matches(&job) && !self.ledger.has_forgotten(&job) {
-                page.jobs.push(ListedJob::from(job));
+                printed_bytes += self.filter.printed_bytes(&job);
+                if self.filter.fits_printed(&job) {
+                    page.jobs.push(ListedJob::from(job));
+                }
             }
         }
         page
@@ -250,7 +281,7 @@ pub async fn list_jobs(
     let below = below.unwrap_or(u64::MAX).min(ledger.last_order() + 1);
     let scan = move || {
         let query = PageQuery { ledger: &ledger, filter: &filter, below, limit: limit + 1 };
-        let page = query.in_memory();
+        let page = query.in_memory(ledger.newest(Some(below)));
         (ledger, filter, page)
     };
     // The scan may cover hundreds of thousands of jobs, so it runs on a thread for blocking work.
@@ -265,14 +296,17 @@ pub async fn list_jobs(
     if let Some(history) = history {
         let backlog = locked(&history.0.backlog).all();
         let rows = history.rows(&query, floor).await?;
-        floor = floor.max(rows.floor);
-        put(rows.jobs);
+        let mut unwritten = BTreeMap::new();
         // A later batch replaces an earlier one.
         for job in backlog.iter().flat_map(|batch| &batch.jobs) {
             if job.order < below && query.is_history(job) && filter.matches(job) {
-                put(vec![ListedJob::from(Arc::clone(job))]);
+                unwritten.insert(job.order, job);
             }
         }
+        let unwritten = query.in_memory(unwritten.into_values().rev().cloned());
+        floor = floor.max(rows.floor).max(unwritten.floor);
+        put(rows.jobs);
+        put(unwritten.jobs);
     }
     put(in_memory.jobs);
     let mut jobs: Vec<ListedJob> =

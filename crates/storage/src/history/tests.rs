@@ -5,6 +5,7 @@ mod answers;
 mod batches;
 mod corrected;
 mod filling;
+mod printed;
 mod released;
 mod stories;
 
@@ -395,13 +396,13 @@ fn filters() -> impl Strategy<Value = JobFilter> {
         JobFilter {
             states,
             class: class.map(str::to_string),
-            batch: None,
             labels: label.map(|value| ("k".to_string(), value.to_string())).into_iter().collect(),
             submitter: submitter.map(str::to_string),
             user: user.map(str::to_string),
             texts: text.map(str::to_lowercase).into_iter().collect(),
             from_ms,
             to_ms,
+            ..JobFilter::default()
         }
     })
 }

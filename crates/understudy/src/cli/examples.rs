@@ -13,7 +13,14 @@ pub(super) const EXAMPLES: &[(&str, &[&str])] = &[
             "understudy submit sh './fit {rate} {steps}' --here --each runs.csv --header",
         ],
     ),
-    ("jobs", &["understudy jobs --state queued,running", "understudy jobs --name count --since 2h"]),
+    (
+        "jobs",
+        &[
+            "understudy jobs --state queued,running",
+            "understudy jobs --name count --since 2h",
+            "understudy jobs --text timeout --since yesterday",
+        ],
+    ),
     ("job", &["understudy job latest"]),
     ("wait", &["understudy wait latest --timeout 1m", "understudy wait --name count"]),
     (
@@ -40,10 +47,20 @@ pub(super) const EXAMPLES: &[(&str, &[&str])] = &[
             "understudy schedule add @hourly sh 'df -h > /tmp/disks' --name disks",
         ],
     ),
+    (
+        "schedule edit",
+        &[
+            "understudy schedule edit disks --cron '0 6 * * mon-fri' --timeout 5m",
+            "understudy schedule edit disks --unset timeout -- df -h /",
+        ],
+    ),
     ("schedule list", &["understudy schedule list"]),
     ("schedule show", &["understudy schedule show disks"]),
     ("schedule run", &["understudy schedule run disks"]),
-    ("schedule pause", &["understudy schedule pause disks"]),
+    (
+        "schedule pause",
+        &["understudy schedule pause disks", "understudy schedule pause disks --until 'mon 08:00'"],
+    ),
     ("schedule resume", &["understudy schedule resume disks"]),
     ("schedule remove", &["understudy schedule remove disks"]),
     ("webhook", &["understudy webhook test https://hooks.example.org/x"]),

@@ -61,10 +61,11 @@ const VARIABLES: &str = "Each flag has an environment variable: UNDERSTUDY_LISTE
 const SERVER_TOKEN: &str = "File with the HTTP token that clients must send";
 
 /// Texts of flags that mean something special in one command: the command, the flag and its text.
-const SPECIAL_TEXTS: [(&str, &str, &str); 9] = [
+const SPECIAL_TEXTS: [(&str, &str, &str); 10] = [
     ("exec", "workdir", "Run in this folder, on a node that has it [default: the current folder]"),
     ("exec", "here", "Run in the current folder, on a node that has it (the default)"),
     ("schedule add", "workdir", "Run in this folder, on a node that has it"),
+    ("schedule edit", "workdir", "Run in this folder, on a node that has it"),
     ("demo", "server", "Running cluster to use, whose nodes have --chaos [default: start a new one]"),
     ("schedule add", "name", "Name of the schedule [default: that of the command]"),
     ("master", "listen", "Address for HTTP; all ports use its host [default: 127.0.0.1:3002]"),
@@ -74,8 +75,11 @@ const SPECIAL_TEXTS: [(&str, &str, &str); 9] = [
 ];
 
 /// Flags of a job that make no sense in one command: a schedule decides itself when its jobs start, and `exec` has all arguments.
-const MEANINGLESS: [(&str, &[&str]); 2] =
-    [("schedule add", &["delay", "at", "after", "cache"]), ("exec", &["args"])];
+const MEANINGLESS: [(&str, &[&str]); 3] = [
+    ("schedule add", &["delay", "at", "after", "cache"]),
+    ("schedule edit", &["delay", "at", "after", "cache", "name", "key"]),
+    ("exec", &["args"]),
+];
 
 /// Returns true if a command sends requests to the nodes of `--server`.
 pub(super) fn uses_server(command: &str) -> bool {

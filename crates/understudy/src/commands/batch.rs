@@ -4,14 +4,15 @@
 use std::io::{IsTerminal as _, Write as _};
 use std::time::Duration;
 
-use api_types::{AcceptedBatch, Answer, Batch, Job, Page, ProblemKind};
+use api_types::{AcceptedBatch, Answer, Batch, Job, ProblemKind};
 use clap::{Args, Subcommand};
 use http_service::{ApiError, ApiRequest};
 use protocol::JobId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::client::{self, Client, MAX_ITEMS, with_query};
+use crate::client::{self, Client, MAX_ITEMS};
+use crate::commands::list::{self, PageFlags};
 use crate::commands::selection::{JobRef, short_id};
 use crate::exit::{Failure, Outcome};
 use crate::notes;
@@ -27,24 +28,13 @@ const SHOWN_SLICE: Duration = Duration::from_secs(1);
 #[derive(Debug, Subcommand)]
 pub(crate) enum BatchCommand {
     /// List batches with their counts, newest first
-    List(ListFlags),
+    List(PageFlags),
     /// Show a batch with its counts and times
     Show(BatchName),
     /// Run the failed and cancelled jobs of a batch again
     Retry(BatchName),
     /// Cancel all jobs of a batch that have not ended
     Cancel(BatchName),
-}
-
-/// How many batches.
-#[derive(Debug, Args)]
-pub(crate) struct ListFlags {
-    /// Number of batches to list
-    #[arg(long, value_name = "N", default_value_t = 50)]
-    limit: u32,
-    /// Next page: the value that the previous one ends with
-    #[arg(long, value_name = "NEXT")]
-    after: Option<String>,
 }
 
 /// Names a batch.
@@ -61,13 +51,9 @@ pub(crate) async fn run(client: &Client, command: BatchCommand) -> Outcome {
         resolve(client, &batch.id).await.map(|id| format!("{BATCHES}/{id}{verb}"))
     };
     match command {
-        BatchCommand::List(ListFlags { limit, after }) => {
-            let path =
-                with_query(BATCHES, [("limit", Some(&*limit.to_string())), ("after", after.as_deref())]);
-            client.print(&client.get(&path).await?, |page: &Page<Batch>| {
-                output::table_with_states(&rows(&page.items, std::io::stdout().is_terminal()), 2)?;
-                output::next_page(page.next.as_ref())
-            })
+        BatchCommand::List(page) => {
+            let table = |batches: &[Batch], _| rows(batches, std::io::stdout().is_terminal());
+            list::print(client, BATCHES, &page, 2, table).await
         }
         BatchCommand::Show(batch) => client.print(&client.get(&path(batch, "").await?).await?, show),
         BatchCommand::Retry(batch) => client

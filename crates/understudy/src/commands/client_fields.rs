@@ -34,10 +34,19 @@ pub(super) async fn send<T: DeserializeOwned>(
     client: &Client,
     path: &str,
     key: &str,
+    body: Value,
+) -> Result<T, ApiError> {
+    send_as(client, || ApiRequest::post(path, key), body).await
+}
+
+/// Like [`send`], with any method.
+pub(super) async fn send_as<'a, T: DeserializeOwned>(
+    client: &Client,
+    request: impl Fn() -> ApiRequest<'a>,
     mut body: Value,
 ) -> Result<T, ApiError> {
     let post = async |body: &Value| {
-        client.api.json(ApiRequest::post(path, key).body(body).with_patience(crate::client::PATIENCE)).await
+        client.api.json(request().body(body).with_patience(crate::client::PATIENCE)).await
     };
     match post(&body).await {
         Err(ApiError::Refused(problem))

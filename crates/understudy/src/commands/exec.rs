@@ -10,7 +10,7 @@ use crate::exit::{Exit, Failure, Outcome};
 use crate::output;
 
 /// Replaces the shell by the command, so that signals reach the command and its exit code is the job's.
-const SCRIPT: &str = "exec \"$@\"\n";
+pub(super) const SCRIPT: &str = "exec \"$@\"\n";
 
 /// A command to run as a job.
 #[derive(Debug, Args)]

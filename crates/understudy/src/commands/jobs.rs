@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
-use std::time::Duration;
 
-use api_types::{ChangedJobs, Job, Page};
+use api_types::{ChangedJobs, Job};
 use clap::Args;
 use http_service::ApiRequest;
 use jiff::Timestamp;
@@ -13,8 +12,9 @@ use serde_json::json;
 
 use crate::client::{self, Client, with_query};
 use crate::commands::batch::{self, JobOrBatch};
+use crate::commands::list::{self, PageFlags};
+use crate::commands::other_users;
 use crate::commands::selection::{Filters, SomeJobs, short_id};
-use crate::commands::{job, other_users};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output::{self, cell, row, safe};
 
@@ -28,15 +28,8 @@ const COMMAND_CHARS: usize = 40;
 pub(crate) struct JobsFlags {
     #[command(flatten, next_help_heading = "Filters")]
     filters: Filters,
-    /// Jobs submitted within this time, such as 2h
-    #[arg(long, value_name = "DURATION", value_parser = job::parse_duration)]
-    since: Option<Duration>,
-    /// Number of jobs to list
-    #[arg(long, value_name = "N", default_value_t = 50, help_heading = "List")]
-    limit: u32,
-    /// Next page: the value that the previous one ends with
-    #[arg(long, value_name = "NEXT", help_heading = "List")]
-    after: Option<String>,
+    #[command(flatten, next_help_heading = "List")]
+    page: PageFlags,
 }
 
 /// Jobs to change.
@@ -52,26 +45,17 @@ pub(crate) struct ChangeFlags {
 /// Lists jobs.
 pub(crate) async fn run(client: &Client, flags: &JobsFlags) -> Outcome {
     let path = flags.filters.with_batch_id(client).await?.path("/api/v1/jobs");
-    let (limit, from) =
-        (flags.limit.to_string(), flags.since.map(|since| format!("-{}ms", since.as_millis())));
-    let path = with_query(
-        &path,
-        [("limit", Some(&*limit)), ("from", from.as_deref()), ("after", flags.after.as_deref())],
-    );
-    client.print(&client.get(&path).await?, |page: &Page<Job>| {
-        output::table_with_states(
-            &rows(&page.items, Timestamp::now(), std::io::stdout().is_terminal()),
-            STATE_COLUMN,
-        )?;
-        output::next_page(page.next.as_ref())
-    })
+    let is_terminal = std::io::stdout().is_terminal();
+    let table = |jobs: &[Job], is_whole| rows(jobs, Timestamp::now(), is_terminal, is_whole);
+    list::print(client, &path, &flags.page, STATE_COLUMN, table).await
 }
 
 /// Index of the state column.
 const STATE_COLUMN: usize = 4;
 
-/// The rows of the table. Ids are shortened only for a terminal, so that programs get whole ones.
-fn rows(jobs: &[Job], now: Timestamp, is_terminal: bool) -> Vec<Vec<String>> {
+/// The rows of the table. Ids are shortened only for a terminal, so that programs get whole ones. The user is left out if these are all
+/// jobs of the table, and it is the same for all.
+fn rows(jobs: &[Job], now: Timestamp, is_terminal: bool, is_whole: bool) -> Vec<Vec<String>> {
     let mut rows = vec![row!["ID", "NAME", "CLASS", "COMMAND", "STATE", "NODE", "DURATION", "AGE", "USER"]];
     let time = |text: Option<&String>| text?.parse::<Timestamp>().ok();
     let since = |begin, end: Timestamp| {
@@ -91,7 +75,7 @@ fn rows(jobs: &[Job], now: Timestamp, is_terminal: bool) -> Vec<Vec<String>> {
         ]);
     }
     let users: BTreeSet<&String> = jobs.iter().map(|job| &job.user).filter(|user| !user.is_empty()).collect();
-    if users.len() < 2 {
+    if is_whole && users.len() < 2 {
         rows.iter_mut().for_each(|row| drop(row.pop()));
     }
     rows
@@ -192,11 +176,11 @@ mod tests {
             "submitted_at": "2026-12-22T14:59:59Z", "attempts": [], "result": null});
         let response: Vec<Job> = serde_json::from_value(json!([job, waits])).unwrap();
         let now = "2026-12-22T15:00:00Z".parse().unwrap();
-        insta::assert_snapshot!(output::aligned(&rows(&response, now, true)), @r"
+        insta::assert_snapshot!(output::aligned(&rows(&response, now, true, true)), @r"
         ID        NAME      CLASS  COMMAND               STATE       NODE  DURATION  AGE
         Q3GE9ZV5  frame 17  sh     ./render 17\u{1b}[2J  failed (3)  b     1m 5s     1h
         Q3GE9ZV6  -         echo   -                     queued      -     -         1s
         ");
-        assert_eq!(rows(&response, now, false)[1][0], "01MAF0VFY5VSTZSYG6Q3GE9ZV5");
+        assert_eq!(rows(&response, now, false, true)[1][0], "01MAF0VFY5VSTZSYG6Q3GE9ZV5");
     }
 }

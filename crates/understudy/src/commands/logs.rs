@@ -10,6 +10,7 @@ use futures_util::StreamExt as _;
 use http_service::ApiRequest;
 
 use crate::client::Client;
+use crate::commands::since::parse_since;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::{client, output};
 
@@ -31,10 +32,13 @@ pub(crate) struct LogsFlags {
     /// Number of lines, the newest ones
     #[arg(long, value_name = "N", default_value_t = 200)]
     limit: u32,
+    /// Lines since then, such as 15m, 06:00, yesterday, mon or 2027-03-01
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = parse_since, conflicts_with_all = ["cluster", "from"])]
+    since: Option<String>,
     /// Lines from this time on, such as -15m or 2026-01-31T12:00:00Z
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, conflicts_with = "cluster")]
     from: Option<String>,
-    /// Lines before this time
+    /// Lines before this time, written as for --since
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, conflicts_with = "cluster")]
     to: Option<String>,
 }
@@ -45,7 +49,10 @@ pub(crate) async fn run(client: &Client, flags: &LogsFlags) -> Outcome {
         Some(query) => Some(short_ids::expand(client, query).await?),
         None => None,
     };
-    let flags = &LogsFlags { query, ..flags.clone() };
+    // The log store knows further forms, and says what is wrong with others.
+    let time = |text: &String| parse_since(text).unwrap_or_else(|_| text.clone());
+    let (from, to) = (flags.since.clone().or(flags.from.as_ref().map(time)), flags.to.as_ref().map(time));
+    let flags = &LogsFlags { query, from, to, ..flags.clone() };
     let is_search = !flags.cluster && (flags.query.is_some() || flags.from.is_some() || flags.to.is_some());
     if is_search && search::run(client, flags).await? {
         return Ok(Exit::Ok);

@@ -1,5 +1,8 @@
 //! `schedule`: jobs at the times of a cron text.
 
+mod add_command;
+mod edit;
+
 use std::path::{Path, PathBuf};
 
 use api_types::{Answer, Job, Page, ProblemKind, RemovedSchedule, Schedule, ScheduleFields};
@@ -12,6 +15,7 @@ use system::clock::wall_ms;
 
 use crate::client::{self, Client, encoded, with_query};
 use crate::commands::job_options::JobOptions;
+use crate::commands::start_times::parse_until;
 use crate::commands::submit::{JobFlags, StdinNotice, is_program};
 use crate::commands::{client_fields, exec};
 use crate::exit::{Exit, Failure, Outcome};
@@ -25,14 +29,16 @@ const SCHEDULES: &str = "/api/v1/schedules";
 pub(crate) enum ScheduleCommand {
     /// Run a command, or a job of a class, at these times
     Add(Box<AddFlags>),
+    /// Change times, command or flags of a schedule; what is not named stays
+    Edit(Box<edit::EditFlags>),
     /// List schedules with their next time and last job
     List,
-    /// Show the next times of a schedule and its last 20 jobs
+    /// Show the next times of a schedule, its last 20 jobs, and the command that makes it again
     Show(ScheduleName),
     /// Run the job of a schedule now and print its id
     Run(ScheduleName),
     /// Pause a schedule: it creates no jobs until it is resumed
-    Pause(ScheduleName),
+    Pause(PauseFlags),
     /// Resume a paused schedule
     Resume(ScheduleName),
     /// Remove a schedule; its jobs stay
@@ -44,6 +50,16 @@ pub(crate) enum ScheduleCommand {
 pub(crate) struct ScheduleName {
     /// Name of the schedule
     name: String,
+}
+
+/// A schedule to pause.
+#[derive(Debug, Args)]
+pub(crate) struct PauseFlags {
+    /// Name of the schedule
+    name: String,
+    /// Resume by itself then, such as 18:00, 'mon 08:00', 2027-03-01, or after a duration such as 2h
+    #[arg(long, value_name = "TIME", value_parser = parse_until)]
+    until: Option<String>,
 }
 
 /// A schedule and its job.
@@ -81,6 +97,7 @@ pub(crate) async fn run(client: &Client, command: ScheduleCommand) -> Outcome {
     let path = |name: &str, verb: &str| format!("{SCHEDULES}/{}{verb}", encoded(name));
     match command {
         ScheduleCommand::Add(flags) => add(client, *flags).await,
+        ScheduleCommand::Edit(flags) => edit::run(client, *flags).await,
         ScheduleCommand::List => list(client).await,
         ScheduleCommand::Show(ScheduleName { name }) => {
             client.print(&client.get(&path(&name, "")).await?, show)
@@ -88,8 +105,9 @@ pub(crate) async fn run(client: &Client, command: ScheduleCommand) -> Outcome {
         ScheduleCommand::Run(ScheduleName { name }) => {
             client.print(&client.post(&path(&name, "/run")).await?, |job: &Job| output::line(&safe(&job.id)))
         }
-        ScheduleCommand::Pause(ScheduleName { name }) => {
-            client.print(&client.post(&path(&name, "/pause")).await?, print_times)
+        ScheduleCommand::Pause(PauseFlags { name, until }) => {
+            let path = with_query(&path(&name, "/pause"), [("until", until.as_deref())]);
+            client.print(&client.post(&path).await?, print_times)
         }
         ScheduleCommand::Resume(ScheduleName { name }) => {
             client.print(&client.post(&path(&name, "/resume")).await?, print_times)
@@ -127,9 +145,10 @@ async fn add(client: &Client, mut flags: AddFlags) -> Outcome {
     let schedule = sent.map_err(|error| match error.kind() {
         Some(ProblemKind::NameTaken) => {
             let name = output::safe(&name);
+            let quoted = output::quoted(&name);
             Failure::error(format!(
-                "a schedule {name} exists: choose another --name, or remove it first: understudy schedule remove {}",
-                output::quoted(&name)
+                "a schedule {name} exists: choose another --name, change it with understudy schedule edit {quoted}, or remove it \
+                 first: understudy schedule remove {quoted}"
             ))
         }
         _ => error.into(),
@@ -240,9 +259,7 @@ impl AddFlags {
 
 /// The next times: `backup: next Wed 2027-03-03 02:30 +01:00 (Europe/Prague)`, and each further one in a line.
 fn next_times(schedule: &Schedule) -> String {
-    if schedule.paused {
-        return format!("{}: paused", safe(&schedule.name));
-    }
+    let pause = pause_text(schedule).map(|pause| safe(&format!("{}: {pause}", schedule.name)));
     let lines = schedule.next.iter().enumerate().map(|(index, slot)| {
         let note = slot.note.as_ref().map(|note| format!(": {note}")).unwrap_or_default();
         safe(&match index {
@@ -250,7 +267,15 @@ fn next_times(schedule: &Schedule) -> String {
             _ => format!("  then {}{note}", slot.local),
         })
     });
-    lines.collect::<Vec<_>>().join("\n")
+    pause.into_iter().chain(lines).collect::<Vec<_>>().join("\n")
+}
+
+/// `paused`, with the end of the pause in the schedule's zone if it has one. `None` if the schedule is not paused.
+fn pause_text(schedule: &Schedule) -> Option<String> {
+    let zone = schedule.timezone.parse().unwrap_or_else(|_| Zone::utc());
+    let until_ms = schedule.paused_until.as_deref().and_then(protocol::parse_time);
+    let until = until_ms.map(|until_ms| format!(" until {}", zone.format(until_ms))).unwrap_or_default();
+    schedule.paused.then(|| format!("paused{until}"))
 }
 
 fn print_times(schedule: &Schedule) -> Result<(), Failure> {
@@ -270,7 +295,10 @@ fn show(schedule: &Schedule) -> Result<(), Failure> {
             .flatten()
             .map(|slot| row![slot.local, cell(slot.job.as_ref()), slot.text.as_deref().unwrap_or_default()]),
     );
-    if rows.len() > 1 { output::table(&rows) } else { Ok(()) }
+    if rows.len() > 1 {
+        output::table(&rows)?;
+    }
+    add_command::print(schedule)
 }
 
 async fn list(client: &Client) -> Outcome {
@@ -290,11 +318,8 @@ async fn list(client: &Client) -> Outcome {
     }
     let mut rows = vec![row!["NAME", "NEXT", "ZONE", "LAST JOB", "STATE", "MISSED"]];
     for schedule in &all {
-        let next = if schedule.paused {
-            "paused".to_string()
-        } else {
-            cell(schedule.next.first().map(|slot| &slot.local))
-        };
+        let next =
+            pause_text(schedule).unwrap_or_else(|| cell(schedule.next.first().map(|slot| &slot.local)));
         let last = schedule.last_job.as_ref();
         let (job, state) = (cell(last.map(|job| &job.id)), cell(last.and_then(|job| job.state.as_ref())));
         rows.push(row![schedule.name, next, schedule.timezone, job, state, schedule.missed]);

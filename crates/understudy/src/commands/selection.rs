@@ -8,6 +8,7 @@ use protocol::JobId;
 use protocol::schedule::LABEL;
 
 use crate::client::{Client, MAX_ITEMS, with_query};
+use crate::commands::since::parse_since;
 use crate::commands::{batch, client_fields};
 use crate::exit::Failure;
 
@@ -43,6 +44,15 @@ pub(crate) struct Filters {
     /// Jobs with this text in id, class, labels or submitter
     #[arg(long, value_name = "TEXT")]
     q: Option<String>,
+    /// Jobs with this text in their output, standard error or error, in any case (repeatable)
+    #[arg(long, value_name = "TEXT")]
+    text: Vec<String>,
+    /// Jobs that failed for one of these reasons: exit, signal, timeout, quiet, memory, lost, expired, dependency, unsatisfiable
+    #[arg(long, value_name = "REASON,…")]
+    reason: Option<String>,
+    /// Jobs submitted since then, such as 2h, 06:00, yesterday, mon or 2027-03-01
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = parse_since)]
+    since: Option<String>,
 }
 
 /// A reference to a job, as users type it.
@@ -251,10 +261,13 @@ impl Filters {
             ("user", self.user.as_deref()),
             ("submitter", self.submitter.as_deref()),
             ("q", self.q.as_deref()),
+            ("reason", self.reason.as_deref()),
+            ("from", self.since.as_deref()),
         ];
         let name = self.name.as_ref().map(|name| format!("name={name}"));
         let labels = self.label.iter().chain(&name).map(|label| ("label", Some(label.as_str())));
-        with_query(path, filters.into_iter().chain(labels))
+        let texts = self.text.iter().map(|text| ("text", Some(text.as_str())));
+        with_query(path, filters.into_iter().chain(labels).chain(texts))
     }
 }
 

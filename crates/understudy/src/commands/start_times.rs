@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 
 use api_types::Job;
-use calendar::{Zone, parse_typed_time};
+use calendar::{TimeError, Zone, parse_typed_time};
 use clap::Args;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
@@ -44,6 +44,19 @@ fn time_after(text: &str, zone: &Zone, now_ms: u64) -> Result<String, String> {
 /// Converts a time as `--at` does. Anything else is a duration, which the cluster checks.
 fn parse_expiry(text: &str) -> Result<String, Infallible> {
     Ok(parse_at(text).unwrap_or_else(|_| text.to_string()))
+}
+
+/// Converts the value of `--until`: a time as for `--at`, or a day, which means its beginning. A duration is left to the cluster.
+pub(super) fn parse_until(text: &str) -> Result<String, String> {
+    if protocol::parse_ms(text).is_ok() {
+        return Ok(text.to_string());
+    }
+    let now_ms = wall_ms();
+    let (zone, midnight) = (Zone::of_machine(now_ms), format!("{text} 00:00"));
+    let is_time = |text: &&str| parse_typed_time(text, &zone, now_ms) != Err(TimeError::Malformed);
+    let time = [text, &midnight].into_iter().find(is_time).filter(|_| !text.trim().is_empty());
+    let forms = "must be a duration such as 2h or 7d, or a time: 18:00, tomorrow, 'mon 08:00', 2027-03-01, '2027-03-01 08:00'";
+    time_after(time.ok_or(forms)?, &zone, now_ms)
 }
 
 /// Says when a job that was just submitted starts, in the user's time zone. `None` if it may start at once.

@@ -118,6 +118,12 @@ impl Chat {
     }
 }
 
+/// The value of `--webhook-form` that gives this template.
+pub(super) fn form_name(template: &Value) -> Option<String> {
+    let is_it = |chat: &&Chat| serde_json::from_str::<Value>(chat.form()).is_ok_and(|form| form == *template);
+    Some(Chat::value_variants().iter().find(is_it)?.to_possible_value()?.get_name().to_string())
+}
+
 impl WebhookFlags {
     /// Adds the field `webhook` to a submission.
     pub(super) fn add_to(&self, job: &mut JobFields) -> Result<(), Failure> {

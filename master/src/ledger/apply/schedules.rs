@@ -32,8 +32,9 @@ impl EntryApplier<'_> {
             ScheduleOrder::Put { schedule, is_new, request } => {
                 self.put_schedule(schedule, *is_new, *request)?;
             }
-            ScheduleOrder::Pause { .. } => self.pause_schedule(name, true)?,
-            ScheduleOrder::Resume { .. } => self.pause_schedule(name, false)?,
+            ScheduleOrder::Pause { .. } => self.pause_schedule(name, true, None)?,
+            ScheduleOrder::PauseUntil { until_ms, .. } => self.pause_schedule(name, true, Some(*until_ms))?,
+            ScheduleOrder::Resume { .. } => self.pause_schedule(name, false, None)?,
             ScheduleOrder::Remove { .. } => {
                 if !self.ledger.schedules.remove(name) {
                     return Err(Refusal::NotFound);
@@ -97,19 +98,34 @@ impl EntryApplier<'_> {
     }
 
     /// Begins or ends a pause. Slots within it are settled without a job and do not count as missed.
-    fn pause_schedule(&mut self, name: &str, paused: bool) -> Result<(), Refusal> {
+    fn pause_schedule(&mut self, name: &str, paused: bool, until_ms: Option<u64>) -> Result<(), Refusal> {
         let schedule = self.ledger.schedules.get(name).ok_or(Refusal::NotFound)?;
-        if schedule.paused == paused {
+        if (schedule.paused, schedule.paused_until_ms) == (paused, until_ms) {
             return Ok(());
         }
         self.drop_waiting(name);
         let (change, settled_ms) = (self.ledger.applied, self.wall_ms);
         if let Some(schedule) = self.ledger.schedules.get_mut(name) {
             (schedule.paused, schedule.change, schedule.settled_ms) = (paused, change, settled_ms);
+            schedule.paused_until_ms = until_ms;
         }
         let what = if paused { ScheduleChange::Paused } else { ScheduleChange::Resumed };
         self.schedule_changed(name, what);
         Ok(())
+    }
+
+    /// Ends a pause whose time is over. Slots from then on are due as usual, however late this entry is.
+    fn end_pause(&mut self, schedule: &Schedule, fire: &Fire) -> Option<()> {
+        let Fire { name, upto_ms, slots, missed, .. } = fire;
+        let is_over = schedule.paused_until_ms? <= self.wall_ms;
+        let is_pause = schedule.settled_by_pause_ms() == Some(*upto_ms) && slots.is_empty() && *missed == 0;
+        (is_over && is_pause).then_some(())?;
+        let change = self.ledger.applied;
+        let schedule = self.ledger.schedules.get_mut(name)?;
+        (schedule.paused, schedule.paused_until_ms) = (false, None);
+        (schedule.settled_ms, schedule.change) = (*upto_ms, change);
+        self.schedule_changed(name, ScheduleChange::Resumed);
+        Some(())
     }
 
     /// Makes a job by hand. It does not care for pause and overlap, but later slots care for it.
@@ -155,13 +171,16 @@ impl EntryApplier<'_> {
         }
     }
 
-    /// Settles a span of time, or gives the first waiting slot its job.
+    /// Settles a span of time, gives the first waiting slot its job, or ends a pause.
     pub(super) fn fire(&mut self, fire: &Fire) -> Option<()> {
         let Fire { name, change, after_ms, upto_ms, slots, missed } = fire;
         let schedule = Arc::clone(self.ledger.schedules.get(name)?);
         let is_next = schedule.settled_ms == *after_ms;
         let is_next = is_next || self.ledger.breaks(Mutant::FiresAgain);
-        (!schedule.paused && schedule.change == *change && is_next).then_some(())?;
+        (schedule.change == *change && is_next).then_some(())?;
+        if schedule.paused {
+            return self.end_pause(&schedule, fire);
+        }
         if upto_ms < after_ms {
             return self.correct_schedule(fire);
         }

@@ -1,0 +1,127 @@
+//! Turns a schedule that was read with `GET` into a definition again.
+
+use std::sync::Arc;
+
+use http_service::Problem;
+use protocol::limits::WEBHOOKS;
+use protocol::webhook::HIDDEN_PATH;
+use protocol::{ScheduleOrder, Webhook};
+use serde_json::{Map, Value};
+
+/// Fields that only the cluster sets.
+const IGNORED: [&str; 4] = ["next", "last_job", "missed", "recent"];
+
+/// Removes what is no part of the definition. Returns the order that `paused` asks for, if it is given.
+pub(super) fn take_state(
+    fields: &mut Map<String, Value>,
+    name: &str,
+    now_ms: u64,
+) -> Result<Option<ScheduleOrder>, Problem> {
+    fields.retain(|field, _| !IGNORED.contains(&field.as_str()));
+    let mut take = |field: &str| fields.remove(field).filter(|value| !value.is_null());
+    let paused = take("paused")
+        .map(|paused| paused.as_bool().ok_or_else(|| Problem::invalid("paused", "must be true or false")));
+    let until_ms = take("paused_until").map(|until| {
+        let detail = "must be a time such as 2027-03-01T02:30:00Z";
+        until.as_str().and_then(protocol::parse_time).ok_or_else(|| Problem::invalid("paused_until", detail))
+    });
+    let name = name.to_string();
+    Ok(match (paused.transpose()?, until_ms.transpose()?) {
+        (None, None) => None,
+        (Some(true), None) => Some(ScheduleOrder::Pause { name }),
+        (None | Some(true), Some(until_ms)) if until_ms > now_ms => {
+            Some(ScheduleOrder::PauseUntil { name, until_ms })
+        }
+        // Also a pause that has ended since it was read.
+        _ => Some(ScheduleOrder::Resume { name }),
+    })
+}
+
+/// Replaces each address that is shortened as it is shown by the stored one. Several of one host count in their order.
+pub(super) fn complete_addresses(
+    fields: &mut Map<String, Value>,
+    stored: &[Arc<Webhook>],
+) -> Result<(), Problem> {
+    let webhooks = match fields.get_mut("job").and_then(|job| job.get_mut("webhook")) {
+        Some(Value::Array(webhooks)) => webhooks.as_mut_slice(),
+        Some(webhook) => std::slice::from_mut(webhook),
+        None => return Ok(()),
+    };
+    // The definition refuses more than these.
+    let urls = webhooks.iter_mut().take(WEBHOOKS).filter_map(url_of);
+    let urls: Vec<&mut String> = urls.filter(|url| url.ends_with(HIDDEN_PATH)).collect();
+    let shown: Vec<String> = urls.iter().map(|url| url.to_string()).collect();
+    for (index, url) in urls.into_iter().enumerate() {
+        let count = |urls: &[String]| urls.iter().filter(|other| *other == url).count();
+        let same: Vec<_> = stored.iter().filter(|webhook| webhook.shown_url() == *url).collect();
+        let meant = match same.as_slice() {
+            // The definition refuses it as shortened.
+            [] => continue,
+            [only] => only,
+            same if same.len() == count(&shown) => &same[count(&shown[..index])],
+            same => {
+                let detail = format!(
+                    "has {url}, which stands for {} stored addresses: give the whole one",
+                    same.len()
+                );
+                return Err(Problem::invalid("job.webhook", detail));
+            }
+        };
+        url.clone_from(&meant.url);
+    }
+    Ok(())
+}
+
+fn url_of(webhook: &mut Value) -> Option<&mut String> {
+    let url = if webhook.is_object() { webhook.get_mut("url")? } else { webhook };
+    if let Value::String(url) = url { Some(url) } else { None }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn completed(webhook: Value) -> Option<Value> {
+        let stored = ["https://a.test/1", "https://b.test/2", "https://a.test/3"]
+            .map(|url| Arc::new(Webhook { url: url.into(), on: Vec::new(), body: None }));
+        let mut fields = json!({"job": {"webhook": webhook}});
+        complete_addresses(fields.as_object_mut().unwrap(), &stored).ok()?;
+        Some(fields["job"]["webhook"].take())
+    }
+
+    #[test]
+    fn a_shortened_address_is_the_stored_one_unless_that_is_in_doubt() {
+        assert_eq!(completed(json!("https://b.test/…")), Some(json!("https://b.test/2")));
+        let sent =
+            json!([{"url": "https://a.test/…", "on": ["failed"]}, "https://b.test/new", "https://a.test/…"]);
+        let whole =
+            json!([{"url": "https://a.test/1", "on": ["failed"]}, "https://b.test/new", "https://a.test/3"]);
+        assert_eq!(completed(sent), Some(whole));
+        assert_eq!(completed(json!(["https://a.test/…"])), None);
+        for other in ["https://c.test/…", "http://b.test/…"] {
+            assert_eq!(completed(json!(other)), Some(json!(other)), "a stored path goes to no other host");
+        }
+    }
+
+    #[test]
+    fn paused_is_an_order_and_the_other_state_is_dropped() {
+        let order = |mut sent: Value| {
+            let order = take_state(sent.as_object_mut().unwrap(), "a", 1_000).map_err(drop);
+            assert!(order.is_err() || sent == json!({}), "{sent}");
+            order
+        };
+        let name = || "a".to_string();
+        assert_eq!(order(json!({"next": [], "last_job": null, "missed": 2, "recent": []})), Ok(None));
+        assert_eq!(order(json!({"paused": true})), Ok(Some(ScheduleOrder::Pause { name: name() })));
+        let until = |paused, second| {
+            order(json!({"paused": paused, "paused_until": format!("1970-01-01T00:00:0{second}Z")}))
+        };
+        assert_eq!(until(true, 2), Ok(Some(ScheduleOrder::PauseUntil { name: name(), until_ms: 2_000 })));
+        for resumed in [until(true, 1), until(false, 2)] {
+            assert_eq!(resumed, Ok(Some(ScheduleOrder::Resume { name: name() })));
+        }
+        assert!(order(json!({"paused": "yes"})).is_err() && order(json!({"paused_until": "soon"})).is_err());
+    }
+}
