@@ -84,7 +84,7 @@ pub(crate) async fn page(State(api): State<Api>, Query(address): Query<ListAddre
     let form = match address.copy.parse::<protocol::JobId>() {
         Ok(id) => {
             let fields = api.get::<JobFields>(&format!("/api/v1/jobs/{id}/fields?stale=1")).await;
-            fields.map(JobForm::of).unwrap_or_default()
+            fields.map(|fields| JobForm { copy: id.to_string(), ..JobForm::of(fields) }).unwrap_or_default()
         }
         Err(_) => JobForm { class: "echo".to_string(), ..JobForm::default() },
     };

@@ -131,6 +131,11 @@ pub(crate) async fn page(State(api): State<Api>, Path(id): Path<String>, headers
 }
 
 impl JobPage {
+    /// Whether the job waits, so that it can be held.
+    fn is_waiting(&self) -> bool {
+        self.is_open && self.job.state != "running"
+    }
+
     /// The labels without the name, which is the title.
     fn labels(&self) -> impl Iterator<Item = (&String, &String)> {
         self.job.labels.iter().filter(|(name, _)| *name != "name")
@@ -198,10 +203,14 @@ async fn printed(api: &Api, path: &str, job: &Job) -> (Printed, Printed) {
     (Printed { html, size: text::bytes(result.output_bytes), is_cut: result.truncated }, errors)
 }
 
-/// `POST /jobs/{id}/cancel` and `/retry`: leads to the job in the answer.
+/// `POST /jobs/{id}/cancel`, `/retry`, `/hold` and `/release`: leads to the job in the answer.
 pub(crate) async fn act(State(api): State<Api>, Path((id, action)): Path<(String, String)>) -> Shown {
-    if !matches!(action.as_str(), "cancel" | "retry") {
-        return Err(PageError::new(404, "There is no such page", "A job can be cancelled and retried."));
+    if !matches!(action.as_str(), "cancel" | "retry" | "hold" | "release") {
+        return Err(PageError::new(
+            404,
+            "There is no such page",
+            "A job can be cancelled, retried, held and released.",
+        ));
     }
     let job: Job = api.post(&format!("{}/{action}", path_of(&id)?), None, &json!({})).await?;
     redirect(&format!("/jobs/{}", job.id))

@@ -33,6 +33,8 @@ pub(crate) struct JobForm {
     pub(crate) priority: String,
     /// `header=condition`, separated by commas.
     pub(crate) requires: String,
+    /// Id of the job that is edited. Its other fields stay.
+    pub(crate) copy: String,
     /// The button that was pressed.
     pub(crate) act: String,
 }
@@ -62,6 +64,43 @@ impl JobForm {
         let options =
             [&self.name, &self.labels, &self.delay, &self.timeout, &self.max_attempts, &self.priority];
         options.into_iter().chain([&self.requires]).any(|option| !option.is_empty())
+    }
+
+    /// Returns what the user has changed of a job, as a merge patch. A field that is not touched is not sent, because the form
+    /// cannot show every value as it is.
+    fn changes(&self, old: &JobFields) -> Result<Value, String> {
+        let shown = Self::of(old.clone());
+        let lines = |text: &str| text.replace("\r\n", "\n");
+        let if_changed =
+            |now: &String, before: &String| if now == before { String::new() } else { now.clone() };
+        let (labels, requires) =
+            (if_changed(&self.labels, &shown.labels), if_changed(&self.requires, &shown.requires));
+        let now = Self { labels, requires, ..self.clone() }.fields()?;
+        let mut changes = json!({});
+        for (name, is_changed) in [
+            ("class", self.class != shown.class),
+            ("payload", lines(&self.payload) != lines(&shown.payload)),
+            // A job that runs again starts at once unless it is told otherwise.
+            ("delay", !self.delay.trim().is_empty()),
+            ("timeout", self.timeout != shown.timeout),
+            ("max_attempts", self.max_attempts != shown.max_attempts),
+            ("priority", self.priority != shown.priority),
+        ] {
+            if is_changed {
+                changes[name] = now[name].clone();
+            }
+        }
+        if self.name != shown.name {
+            changes["labels"]["name"] = now["labels"]["name"].clone();
+        }
+        for (field, before, is_changed) in [
+            ("labels", &old.labels, self.labels != shown.labels),
+            ("requires", &old.requires, self.requires != shown.requires),
+        ] {
+            let names = before.keys().chain(now[field].as_object().into_iter().flat_map(Map::keys));
+            names.filter(|_| is_changed).for_each(|name| changes[field][name] = now[field][name].clone());
+        }
+        Ok(changes)
     }
 
     /// Returns the submission for the API, which checks the values.
@@ -135,8 +174,15 @@ pub(crate) async fn submit(State(api): State<Api>, request: Request) -> Response
 
 /// Submits the job. An error says what the user can do.
 async fn send(api: &Api, form: &JobForm) -> Result<Job, PageError> {
-    let fields = form.fields().map_err(|message| PageError::new(422, "", &message))?;
-    api.post("/api/v1/jobs", form::key(&form.key), &fields).await.map_err(|PageError(mut problem)| {
+    let (path, fields) = match form.copy.parse::<protocol::JobId>() {
+        Ok(id) => {
+            let old = api.get(&format!("/api/v1/jobs/{id}/fields?stale=1")).await?;
+            (format!("/api/v1/jobs/{id}/resubmit?copy=1"), form.changes(&old))
+        }
+        Err(_) => ("/api/v1/jobs".to_string(), form.fields()),
+    };
+    let fields = fields.map_err(|message| PageError::new(422, "", &message))?;
+    api.post(&path, form::key(&form.key), &fields).await.map_err(|PageError(mut problem)| {
         problem.detail = match problem.kind() {
             Some(ProblemKind::KeyReused) => {
                 let id = problem.id.as_deref().unwrap_or("another one");
@@ -144,6 +190,9 @@ async fn send(api: &Api, form: &JobForm) -> Result<Job, PageError> {
             }
             Some(ProblemKind::OutcomeUnknown) => {
                 "No answer came in time. The job may have been accepted; submitting this form again makes no second one.".to_string()
+            }
+            Some(ProblemKind::NotFound) if problem.detail.starts_with("there is no POST") => {
+                "The job was not accepted: the node runs an earlier version, which cannot edit jobs.".to_string()
             }
             _ if problem.detail.is_empty() => format!("The job was not accepted ({}).", problem.status),
             _ => format!("The job was not accepted: {}.", problem.detail),
@@ -182,5 +231,19 @@ mod tests {
                 .unwrap_err()
                 .contains("\"run\" is not name=value")
         );
+    }
+
+    #[test]
+    fn only_what_the_user_has_changed_is_sent() {
+        let old = json!({"class": "sh", "payload_base64": "//4=", "args": ["a"], "timeout": "30s", "priority": 7,
+            "labels": {"name": "first", "list": "a,b"}, "requires": {"gpu": "a", "os": "linux"}});
+        let old: JobFields = serde_json::from_value(old).unwrap();
+        let form = JobForm::of(old.clone());
+        assert_eq!(form.changes(&old), Ok(json!({})));
+        let edited =
+            JobForm { name: "second".into(), timeout: String::new(), requires: "gpu=b".into(), ..form };
+        let changes =
+            json!({"labels": {"name": "second"}, "timeout": null, "requires": {"gpu": "b", "os": null}});
+        assert_eq!(edited.changes(&old), Ok(changes));
     }
 }

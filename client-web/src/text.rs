@@ -116,7 +116,9 @@ pub(crate) fn name(job: &Job) -> String {
 /// What a table says about a job: why it failed or waits, how far it is, or what it printed.
 pub(crate) fn said(job: &Job, now_ms: u64) -> String {
     let Some(outcome) = &job.result else {
-        if let Some(start) = job.not_before.as_deref().and_then(|start| When::new(start, now_ms)) {
+        if let Some(start) =
+            job.not_before.as_deref().filter(|_| !job.held).and_then(|start| When::new(start, now_ms))
+        {
             return format!("starts {}", start.relative);
         }
         return excerpt(job.progress.text.as_deref().or(job.text.as_deref()).unwrap_or_default());

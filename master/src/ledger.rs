@@ -130,6 +130,13 @@ pub enum Effect {
         /// The job that the command names, if any.
         job: Option<JobId>,
     },
+    /// An assignment had no effect because its job is held. [`Effect::NoEffect`] follows.
+    NotAssigned {
+        /// The attempt that was not made.
+        attempt: AttemptRef,
+        /// The node that was to run it.
+        node: NodeId,
+    },
 }
 
 impl Ledger {
@@ -290,7 +297,7 @@ impl Ledger {
         self.running.keys().copied()
     }
 
-    /// Queued jobs: highest priority first, then in order of acceptance.
+    /// Queued jobs, held ones too: highest priority first, then in order of acceptance.
     pub fn queued(&self) -> impl Iterator<Item = JobId> + '_ {
         let orders = self.queued.iter().rev().flat_map(JobBitmap::iter);
         orders.filter_map(|order| self.order.get(order))

@@ -229,6 +229,7 @@ fn weight_bytes(request: &Request) -> usize {
         Request::Schedule(order) => usize::try_from(order.weight_bytes()).unwrap_or(usize::MAX),
         Request::Cancel { .. }
         | Request::CancelBatch { .. }
+        | Request::Adjust { .. }
         | Request::Join { .. }
         | Request::Transfer { .. }
         | Request::Drain { .. }

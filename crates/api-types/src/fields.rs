@@ -132,6 +132,12 @@ requests! {
         whole_output: Option<bool>,
     }
 
+    /// The new priority of waiting jobs.
+    pub struct PriorityFields {
+        /// 0 to 9, 9 first.
+        priority: u8;
+    }
+
     /// A schedule to make or change.
     pub struct ScheduleFields {
         /// Times as in a crontab: `30 2 * * *`, `@hourly`.
@@ -180,6 +186,12 @@ objects! {
         pub rate: Option<String>,
     }
 }
+
+/// Fields of a job that differ from the old one, as a JSON merge patch (RFC 7396): objects such as `env` are merged, and null removes
+/// a field or a member. All fields of a job but `after`, `ref` and `webhook`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct ChangedFields(pub serde_json::Map<String, Value>);
 
 /// A number, or a text that has one.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

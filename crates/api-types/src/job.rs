@@ -65,6 +65,12 @@ objects! {
         /// In the answer to a submission: why no present node could ever run the job.
         #[serde(skip_serializing_if = "is_default")]
         pub warning: Option<String>,
+        /// Whether the job is held: whatever its state, it does not start until it is released.
+        #[serde(skip_serializing_if = "is_default")]
+        pub held: bool,
+        /// In the answer to a resubmission: the jobs that had failed because of the old one, each with its new job.
+        #[serde(skip_serializing_if = "is_default")]
+        pub dependents: BTreeMap<String, String>,
     }
 
     /// A job or batch that must end before another job starts.
@@ -156,7 +162,7 @@ objects! {
         pub score: u64,
     }
 
-    /// The jobs that a call has cancelled, or made as retries.
+    /// The jobs that a call has changed, or made as retries.
     pub struct ChangedJobs {
         pub ids: Vec<String>,
         /// The parameter `after` of the next call, if jobs are left.

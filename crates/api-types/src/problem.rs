@@ -34,6 +34,7 @@ kinds! {
     NotFound "not-found" 404 "Not found"
     MethodNotAllowed "method-not-allowed" 405 "Method not supported"
     Ended "ended" 409 "The job has ended"
+    Running "running" 409 "The job is running"
     BatchOpen "batch-open" 409 "The batch has open jobs"
     NameTaken "name-taken" 409 "The name is taken"
     Forgotten "forgotten" 410 "Deleted after its retention time"

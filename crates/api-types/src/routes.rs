@@ -22,7 +22,7 @@ pub struct Parameter {
 
 /// Most schedules on a page, and the default.
 pub const PAGE_SCHEDULES: u64 = 100;
-/// Most jobs that one call retries or cancels by a filter, and the default.
+/// Most jobs that one call changes by a filter, and the default.
 pub const BULK_JOBS: u64 = 10_000;
 /// Most log lines of a job in one answer, and the default.
 pub const JOB_LOG_LINES: u64 = 1_000;
@@ -39,6 +39,8 @@ parameters! {
     WAIT "wait" Text, "Answer at the end, or after this duration, such as `10s`; at most `5m`"
     STALE "stale" Flag, "Answer without asking a majority whether the node is up to date"
     NAME "name" Text, "Name of the batch"
+    DEPENDENTS "dependents" Flag, "Also run the jobs again that failed because of these; on if it is not given"
+    COPY "copy" Flag, "Copy a job that has not failed or been cancelled, instead of refusing it"
     STATE "state" Text, "Jobs in one of these states, separated by commas"
     CLASS "class" Text, "Jobs of this class"
     BATCH "batch" Text, "Jobs of the batch with this id"
@@ -134,6 +136,14 @@ operations! {
         [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, FROM, TO, BULK_LIMIT, AFTER] RetryChanges => 200: ChangedJobs;
     CancelJobs: POST "/api/v1/jobs/cancel" "Cancel the jobs that match a filter"
         [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, FROM, TO, BULK_LIMIT, AFTER] => 200: ChangedJobs;
+    ResubmitJobs: POST "/api/v1/jobs/resubmit" "Run the failed and cancelled jobs that match a filter again, with changes"
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, FROM, TO, BULK_LIMIT, AFTER, DEPENDENTS] ChangedFields => 200: ChangedJobs;
+    HoldJobs: POST "/api/v1/jobs/hold" "Hold the waiting jobs that match a filter"
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, FROM, TO, BULK_LIMIT, AFTER] => 200: ChangedJobs;
+    ReleaseJobs: POST "/api/v1/jobs/release" "Release the held jobs that match a filter"
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, FROM, TO, BULK_LIMIT, AFTER] => 200: ChangedJobs;
+    SetPriorities: POST "/api/v1/jobs/priority" "Change the priority of the waiting jobs that match a filter"
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, FROM, TO, BULK_LIMIT, AFTER] PriorityFields => 200: ChangedJobs;
     GetJob: GET "/api/v1/jobs/{id}" "Read a job, or wait for its end"
         [STALE, WAIT] => 200: Job, or [Forgotten];
     GetOutput: GET "/api/v1/jobs/{id}/output" "Read what a job has printed"
@@ -154,6 +164,14 @@ operations! {
         [] => 200: Job, or [Ended, Forgotten];
     RetryJob: POST "/api/v1/jobs/{id}/retry" "Run a failed or cancelled job again, as a new job"
         [WAIT] RetryChanges => 201 200: Job, or [Ended, Forgotten];
+    ResubmitJob: POST "/api/v1/jobs/{id}/resubmit" "Run a failed or cancelled job again, with changes"
+        [WAIT, DEPENDENTS, COPY] ChangedFields => 201 200: Job, or [Ended, Forgotten];
+    HoldJob: POST "/api/v1/jobs/{id}/hold" "Keep a waiting job from starting"
+        [] => 200: Job, or [Ended, Running, Forgotten];
+    ReleaseJob: POST "/api/v1/jobs/{id}/release" "Let a held job start"
+        [] => 200: Job, or [Ended, Forgotten];
+    SetPriority: POST "/api/v1/jobs/{id}/priority" "Change the priority of a waiting job"
+        [] PriorityFields => 200: Job, or [Ended, Running, Forgotten];
     ListBatches: GET "/api/v1/batches" "List batches, newest first"
         [LIMIT, AFTER] => 200: Page<Batch>;
     GetBatch: GET "/api/v1/batches/{id}" "Read a batch, or wait for its end"
@@ -162,6 +180,8 @@ operations! {
         [] => 200: Batch, or [Ended, Forgotten];
     RetryBatch: POST "/api/v1/batches/{id}/retry" "Run the failed and cancelled jobs of a batch again"
         [] RetryChanges => 201 200: AcceptedBatch, or [Ended, BatchOpen, Forgotten];
+    ResubmitBatch: POST "/api/v1/batches/{id}/resubmit" "Run the failed and cancelled jobs of a batch again, with changes"
+        [] ChangedFields => 201 200: AcceptedBatch, or [Ended, BatchOpen, Forgotten];
     CreateSchedule: POST "/api/v1/schedules" "Make a schedule"
         [] ScheduleFields => 201: Schedule, or [NameTaken];
     ListSchedules: GET "/api/v1/schedules" "List schedules by name"

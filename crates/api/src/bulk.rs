@@ -1,4 +1,4 @@
-//! `POST /jobs/retry` and `POST /jobs/cancel`: retry or cancel the jobs that match a filter, newest acceptance first.
+//! `POST /jobs/retry`, `/resubmit` and `/cancel`: retry or cancel the jobs that match a filter, newest acceptance first.
 //!
 //! This node selects the jobs, up to a limit, from its own state after a majority confirmed it. It then sends the leader one
 //! request per job. So a call is not atomic: after an error some of the jobs may be done, and the client repeats the call.
@@ -15,14 +15,15 @@ use futures_util::future::join_all;
 use http_service::{Problem, ProblemKind};
 use master::Ledger;
 use node::NodeView;
-use protocol::submit::{ClientFields, fingerprint};
-use protocol::{Answer, Job, JobId, JobState, Request};
+use protocol::submit::fingerprint;
+use protocol::{Answer, FailureReason, Job, JobId, JobSpec, JobState, Request};
 use serde_json::json;
 use storage::{History, JobFilter, ListedJob};
 
 use super::jobs::{cursor, read_cursor, read_filter};
 use super::limits::{APPLY_PATIENCE, BULK_AT_ONCE, BULK_AT_ONCE_BYTES, BULK_TIME, CONFIRM_PATIENCE};
-use super::{problem, response, retry};
+use super::retry::{self, RetryOptions};
+use super::{dependents, parents, problem, response};
 use crate::call::Call;
 use crate::context::ApiContext;
 use crate::response::Reply;
@@ -33,7 +34,7 @@ const FILTERS: [&str; 11] =
 const OPEN: [JobState; 4] = [JobState::Scheduled, JobState::Blocked, JobState::Queued, JobState::Running];
 
 /// The jobs that a call selects.
-struct JobSelection {
+pub(super) struct JobSelection {
     filter: JobFilter,
     below: Option<u64>,
     limit: usize,
@@ -43,6 +44,7 @@ struct JobSelection {
 
 /// Result of retrying one job.
 struct RetryResult {
+    old: JobId,
     id: JobId,
     is_new: bool,
 }
@@ -51,7 +53,7 @@ pub(super) async fn retry(context: ApiContext, call: Call, body: Body) -> Reply 
     let deadline = Instant::now() + BULK_TIME;
     let selection = JobSelection::read(&call, &retry::STATES)?;
     let key = call.key()?;
-    let fields = retry::client_fields(call.headers(), body).await?;
+    let options = RetryOptions::read(&call, body).await?;
     let view = confirmed_view(&context, CONFIRM_PATIENCE).await?;
     let history = context.node.handle.history.now();
     if history.as_ref().is_some_and(|history| !history.is_complete()) {
@@ -59,13 +61,18 @@ pub(super) async fn retry(context: ApiContext, call: Call, body: Body) -> Reply 
     }
     let (jobs, mut next) = selection.jobs(&view, history, deadline).await?;
     // Without an `Idempotency-Key` no call can be a repetition of this one, so it gets a unique key.
-    let call = CallMark::new(&key.unwrap_or(context.generate_id()?.to_string()), &selection.text);
-    let jobs = jobs.into_iter().filter(|listed| !call.is_of(&view.ledger, &listed.job));
+    let text = format!("{}{}", selection.text, options.text);
+    let call = CallMark::new(&key.unwrap_or(context.generate_id()?.to_string()), &text);
+    // Such a job must not start before its parents, so it runs again only after them.
+    let only_follows = |job: &Job| options.with_dependents && job.reason == Some(FailureReason::Dependency);
+    let jobs = jobs
+        .into_iter()
+        .filter(|listed| !call.is_of(&view.ledger, &listed.job) && !only_follows(&listed.job));
     let jobs: Vec<ListedJob> = jobs.collect();
     let mut done: Vec<RetryResult> = Vec::new();
     let mut remaining = jobs.as_slice();
     while let Some(chunk) = next_chunk(&mut remaining) {
-        let one = |listed: &ListedJob| retry_one(&context, &view, listed.job.id, (call, &fields));
+        let one = |listed: &ListedJob| retry_one(&context, &view, listed.job.id, (call, &options));
         for retried in join_all(chunk.iter().map(one)).await {
             done.extend(retried.map_err(|problem| in_part(problem, done.len()))?);
         }
@@ -75,7 +82,12 @@ pub(super) async fn retry(context: ApiContext, call: Call, body: Body) -> Reply 
         }
     }
     let is_new = done.iter().any(|retried| retried.is_new);
-    let response = answer(&context, done.iter().map(|retried| retried.id), next).await?;
+    let mut pairs: Vec<(JobId, JobId)> = done.iter().map(|retried| (retried.old, retried.id)).collect();
+    if options.with_dependents {
+        let followed = dependents::follow(&context, &pairs, (call, &options)).await;
+        pairs.extend(followed.map_err(|problem| in_part(problem, done.len()))?);
+    }
+    let response = answer(&context, pairs.into_iter().map(|(_, new)| new), next).await?;
     Ok(if done.is_empty() || is_new { response } else { response::created(response, true) })
 }
 
@@ -103,7 +115,7 @@ pub(super) async fn cancel(context: ApiContext, call: Call) -> Reply {
 
 impl JobSelection {
     /// Parses the query. At least one filter is required, and only the given `states` are allowed.
-    fn read(call: &Call, states: &[JobState]) -> Result<Self, Problem> {
+    pub(super) fn read(call: &Call, states: &[JobState]) -> Result<Self, Problem> {
         let allowed = || states.iter().map(|state| state.name()).collect::<Vec<_>>().join(", ");
         if FILTERS.iter().all(|name| call.get(name).is_none_or(str::is_empty)) {
             let detail = format!("or another filter is required: one of {}", FILTERS.join(", "));
@@ -127,7 +139,7 @@ impl JobSelection {
 
     /// Returns the selected jobs and where to continue, or `None` if no jobs are left. Reads page after page until `limit` jobs
     /// are found or the time is over.
-    async fn jobs(
+    pub(super) async fn jobs(
         &self,
         view: &NodeView,
         history: Option<History>,
@@ -161,7 +173,7 @@ fn next_chunk<'a>(remaining: &mut &'a [ListedJob]) -> Option<&'a [ListedJob]> {
     (count > 0).then_some(chunk)
 }
 
-async fn confirmed_view(context: &ApiContext, patience: Duration) -> Result<NodeView, Problem> {
+pub(super) async fn confirmed_view(context: &ApiContext, patience: Duration) -> Result<NodeView, Problem> {
     match context.confirmed_view(patience).await {
         Some(view) => Ok(view),
         None if context.is_stopped() => Err(problem::stopped()),
@@ -173,7 +185,11 @@ async fn confirmed_view(context: &ApiContext, patience: Duration) -> Result<Node
 }
 
 /// Answers once this node has applied the changes, or after [`APPLY_PATIENCE`], so that the next read here shows them.
-async fn answer(context: &ApiContext, ids: impl Iterator<Item = JobId>, next: Option<u64>) -> Reply {
+pub(super) async fn answer(
+    context: &ApiContext,
+    ids: impl Iterator<Item = JobId>,
+    next: Option<u64>,
+) -> Reply {
     let ids: Vec<String> = ids.map(|id| id.to_string()).collect();
     if !ids.is_empty() {
         context.confirmed_view(APPLY_PATIENCE).await;
@@ -191,10 +207,10 @@ fn key_of(of: JobId) -> String {
 
 /// Identifies a call: the first half stands for its idempotency key, the second for its filter.
 #[derive(Clone, Copy)]
-struct CallMark([u8; 32]);
+pub(super) struct CallMark([u8; 32]);
 
 impl CallMark {
-    fn new(key: &str, text: &str) -> Self {
+    pub(super) fn new(key: &str, text: &str) -> Self {
         let mut mark = fingerprint("retry", &json!(key));
         mark[16..].copy_from_slice(&fingerprint("retry", &json!(text))[..16]);
         Self(mark)
@@ -206,7 +222,7 @@ impl CallMark {
     }
 
     /// Whether a call with this idempotency key created the job. Then the same call must not retry it again.
-    fn is_of(self, ledger: &Ledger, job: &Job) -> bool {
+    pub(super) fn is_of(self, ledger: &Ledger, job: &Job) -> bool {
         let made = job.spec.extensions.retry_of.and_then(|of| ledger.job_of_key(&key_of(of)));
         made.is_some_and(|(made, mark)| made == job.id && self.has_key_of(mark))
     }
@@ -217,8 +233,20 @@ async fn retry_one(
     context: &ApiContext,
     view: &NodeView,
     id: JobId,
-    (call, fields): (CallMark, &ClientFields),
+    (call, options): (CallMark, &RetryOptions),
 ) -> Result<Option<RetryResult>, Problem> {
+    let retried = retry_once(context, view, id, call, |old| options.changed(old)).await?;
+    Ok(retried.map(|(new, is_new)| RetryResult { old: id, id: new, is_new }))
+}
+
+/// Submits the job that `spec` makes of the old one. Returns its id, and whether this call made it now.
+pub(super) async fn retry_once(
+    context: &ApiContext,
+    view: &NodeView,
+    id: JobId,
+    call: CallMark,
+    spec: impl FnOnce(&Job) -> Result<JobSpec, Problem>,
+) -> Result<Option<(JobId, bool)>, Problem> {
     let key = key_of(id);
     let known = view.ledger.job_of_key(&key);
     if known.is_some_and(|(_, mark)| !call.has_key_of(mark)) {
@@ -226,9 +254,10 @@ async fn retry_one(
     }
     let Some(old_job) = context.job(view, id).await? else { return Ok(None) };
     let job = context.generate_id()?;
-    let (spec, fingerprint) = (Arc::new(retry::retry_spec(&old_job, fields)), call.0);
-    match context.request(Request::Submit { job, spec, key: Some(key), fingerprint }).await {
-        Ok(Answer::Accepted { job, replayed }) => Ok(Some(RetryResult { id: job, is_new: !replayed })),
+    let request =
+        Request::Submit { job, spec: Arc::new(spec(&old_job)?), key: Some(key), fingerprint: call.0 };
+    match parents::submit(context, request, false).await {
+        Ok((Answer::Accepted { job, replayed }, _)) => Ok(Some((job, !replayed))),
         Ok(_) => Err(problem::outcome_unknown(Some(job))),
         // Another call retried the job first.
         Err(problem) if problem.kind == ProblemKind::KeyReused && known.is_none() => Ok(None),
@@ -246,7 +275,7 @@ async fn cancel_one(context: &ApiContext, id: JobId) -> Result<Option<JobId>, Pr
 }
 
 /// Marks an error of a call that may have done a part. The error then no longer claims that nothing was accepted.
-fn in_part(problem: Problem, done: usize) -> Problem {
+pub(super) fn in_part(problem: Problem, done: usize) -> Problem {
     problem.in_part(&format!(
         "at least {done} jobs of this call were done; repeat it with the same Idempotency-Key"
     ))

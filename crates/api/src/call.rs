@@ -47,6 +47,10 @@ impl Call {
         Err(if makes { problem.not_accepted() } else { problem })
     }
 
+    pub(super) fn operation(&self) -> Operation {
+        self.route.operation
+    }
+
     pub(super) fn headers(&self) -> &HeaderMap {
         &self.head.headers
     }

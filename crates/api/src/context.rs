@@ -395,10 +395,10 @@ impl ApiContext {
     }
 }
 
-/// The job that a request creates or cancels, for error answers. For a batch, its first job.
+/// The job that a request creates or changes, for error answers. For a batch, its first job.
 fn job_of(request: &Request) -> Option<JobId> {
     match request {
-        Request::Submit { job, .. } | Request::Cancel { job } => Some(*job),
+        Request::Submit { job, .. } | Request::Cancel { job } | Request::Adjust { job, .. } => Some(*job),
         Request::SubmitAll(batch) => Some(batch.first),
         Request::SubmitBatch(round) => Some(round.jobs.first),
         Request::CancelBatch { batch } => Some(*batch),

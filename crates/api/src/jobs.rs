@@ -132,7 +132,8 @@ fn time(call: &Call, name: &str) -> Result<Option<u64>, Problem> {
 }
 
 /// Names that other queues use for these states, for suggestions in errors.
-const OTHER_WORDS: [(&str, JobState); 13] = [
+const OTHER_WORDS: [(&str, JobState); 14] = [
+    ("held", JobState::Queued),
     ("waiting", JobState::Queued),
     ("pending", JobState::Queued),
     ("active", JobState::Running),

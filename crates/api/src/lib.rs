@@ -12,6 +12,7 @@
 //! **Routes:** [`api_types::ROUTES`] lists them, and `router.rs` names their handlers.
 
 mod access;
+mod adjust;
 mod batch;
 mod batches;
 mod body;
@@ -20,6 +21,7 @@ mod cache;
 mod call;
 mod contacts;
 mod context;
+mod dependents;
 mod digest;
 mod events;
 mod feasibility;

@@ -93,6 +93,10 @@ pub(super) fn refused(refusal: Refusal, id: Option<JobId>) -> Problem {
         }
         Refusal::NotFound => problem(ProblemKind::NotFound, "there is no such job").about(id),
         Refusal::Ended { job } => problem(ProblemKind::Ended, "the job has ended already").about(Some(job)),
+        Refusal::Running { job } => {
+            let detail = "the job is running: only a job that waits can be held or given another priority";
+            problem(ProblemKind::Running, detail).about(Some(job))
+        }
         Refusal::Impossible(why) => Problem::new(ProblemKind::Invalid, why),
         // An earlier evaluation that was submitted again by hand.
         Refusal::NoWorker => {

@@ -13,8 +13,8 @@ use crate::call::Call;
 use crate::context::ApiContext;
 use crate::response::Reply;
 use crate::{
-    batch, batches, bulk, digest, events, health, job, jobs, logs, membership, messages, nodes, retry,
-    schedules, submit, transfer, webhooks,
+    adjust, batch, batches, bulk, digest, events, health, job, jobs, logs, membership, messages, nodes,
+    retry, schedules, submit, transfer, webhooks,
 };
 
 type Handler = fn(ApiContext, Call, Body) -> BoxFuture<'static, Reply>;
@@ -26,8 +26,12 @@ fn handler(operation: Operation) -> Option<Handler> {
         SubmitJob => |context, call, body| submit::submit(context, call, body).boxed(),
         ListJobs => |context, call, _| jobs::list(context, call).boxed(),
         SubmitBatch => |context, call, body| batch::submit(context, call, body).boxed(),
-        RetryJobs => |context, call, body| bulk::retry(context, call, body).boxed(),
+        RetryJobs | ResubmitJobs => |context, call, body| bulk::retry(context, call, body).boxed(),
         CancelJobs => |context, call, _| bulk::cancel(context, call).boxed(),
+        HoldJobs | ReleaseJobs | SetPriorities => {
+            |context, call, body| adjust::all(context, call, body).boxed()
+        }
+        HoldJob | ReleaseJob | SetPriority => |context, call, body| adjust::one(context, call, body).boxed(),
         GetJob => |context, call, _| job::get(context, call).boxed(),
         GetOutput => |context, call, _| job::output(context, call).boxed(),
         GetPayload => |context, call, _| job::payload(context, call).boxed(),
@@ -37,11 +41,11 @@ fn handler(operation: Operation) -> Option<Handler> {
         ExplainJob => |context, call, _| job::why(context, call).boxed(),
         ListJobLogs => |context, call, _| logs::of_job(context, call).boxed(),
         CancelJob => |context, call, _| submit::cancel(context, call).boxed(),
-        RetryJob => |context, call, body| retry::one(context, call, body).boxed(),
+        RetryJob | ResubmitJob => |context, call, body| retry::one(context, call, body).boxed(),
         ListBatches => |context, call, _| batches::list(context, call).boxed(),
         GetBatch => |context, call, _| batches::get(context, call).boxed(),
         CancelBatch => |context, call, _| batches::cancel(context, call).boxed(),
-        RetryBatch => |context, call, body| batches::retry(context, call, body).boxed(),
+        RetryBatch | ResubmitBatch => |context, call, body| batches::retry(context, call, body).boxed(),
         CreateSchedule => |context, call, body| schedules::create(context, call, body).boxed(),
         ListSchedules => |context, call, _| schedules::list(context, call).boxed(),
         GetSchedule => |context, call, _| schedules::get(context, call).boxed(),

@@ -61,7 +61,7 @@ pub(super) async fn submit(context: ApiContext, call: Call, body: Body) -> Reply
 }
 
 /// Submits a job and answers in this `mode`. `key` has the idempotency key and the fingerprint of the request.
-pub(super) async fn submit_job(
+async fn submit_job(
     context: &ApiContext,
     job: JobId,
     spec: Arc<JobSpec>,
@@ -80,11 +80,41 @@ pub(super) async fn request_job(
     (job, spec): (JobId, Arc<JobSpec>),
     mode: ReplyMode,
 ) -> Reply {
+    reply(context, accept(context, request, job, mode).await?, spec, mode).await
+}
+
+/// A job that the leader has accepted.
+pub(super) struct AcceptedJob {
+    pub(super) id: JobId,
+    replayed: bool,
+    snapshot: Option<JobSnapshot>,
+    /// Jobs that run again after this one: the old id and the new one.
+    pub(super) dependents: Vec<(JobId, JobId)>,
+}
+
+/// Sends a request that makes this job.
+pub(super) async fn accept(
+    context: &ApiContext,
+    request: Request,
+    job: JobId,
+    mode: ReplyMode,
+) -> Result<AcceptedJob, Problem> {
     let (Answer::Accepted { job: id, replayed }, snapshot) =
         parents::submit(context, request, mode != ReplyMode::Location).await?
     else {
         return Err(problem::outcome_unknown(Some(job)));
     };
+    Ok(AcceptedJob { id, replayed, snapshot, dependents: Vec::new() })
+}
+
+/// Answers with an accepted job in this `mode`.
+pub(super) async fn reply(
+    context: &ApiContext,
+    accepted: AcceptedJob,
+    spec: Arc<JobSpec>,
+    mode: ReplyMode,
+) -> Reply {
+    let AcceptedJob { id, replayed, snapshot, dependents } = accepted;
     let unknown = || problem::outcome_unknown(Some(id));
     if mode == ReplyMode::Location {
         let reply = || with_location(Response::new(Body::empty()), id, replayed);
@@ -114,8 +144,9 @@ pub(super) async fn request_job(
         JobState::Queued => feasibility::of_one(context, &snapshot.job.spec).await,
         _ => None,
     };
+    let dependents = dependents.iter().map(|(old, new)| (old.to_string(), new.to_string())).collect();
     Ok(with_location(
-        response::json(&api_types::Job { warning, ..json::job_snapshot(&snapshot) }),
+        response::json(&api_types::Job { warning, dependents, ..json::job_snapshot(&snapshot) }),
         snapshot.job.id,
         replayed,
     ))

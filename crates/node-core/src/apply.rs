@@ -126,7 +126,7 @@ impl NodeCore {
                         self.gateway.on_answer(origin.number, answer.clone());
                     }
                 }
-                Effect::NoEffect { .. } => {}
+                Effect::NoEffect { .. } | Effect::NotAssigned { .. } => {}
             }
         }
         if let Some(master) = &mut self.master {
@@ -321,6 +321,7 @@ fn awaited_commands(entry: &CommandBatch) -> usize {
                 | Command::SubmitBatch { .. }
                 | Command::CancelBatch { .. }
                 | Command::Cancel { .. }
+                | Command::Adjust { .. }
                 | Command::Finish { .. }
                 | Command::FinishByRule { .. }
                 | Command::FinishFinal { .. }

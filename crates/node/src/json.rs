@@ -120,12 +120,15 @@ pub(crate) fn job_named(job: &Job, name: &dyn Fn(NodeId) -> String, detail: JobD
         result: job.state.is_terminal().then(|| result(job, detail)),
         rev: job.rev.to_string(),
         warning: None,
+        held: spec.extensions.held,
+        dependents: BTreeMap::new(),
     }
 }
 
 /// Describes the state of a job in one sentence. `None` if the job succeeded.
 pub(crate) fn text<'a>(job: &'a Job, name: &dyn Fn(NodeId) -> String) -> Option<Cow<'a, str>> {
     let text = match job.state {
+        _ if job.spec.extensions.held => "is held until it is released".into(),
         JobState::Scheduled if job.attempts.is_empty() => {
             format!("starts at {}", text_of_time(job.not_before_wall_ms.unwrap_or(0))).into()
         }

@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::adjustment::Adjustment;
 use crate::attempt_details::PlacementReason;
 use crate::batch::{Batch, BatchRound};
 use crate::codec::{self, DecodeError};
@@ -155,8 +156,8 @@ pub enum Command {
         /// The previous id of the cluster. Nodes that still use it are refused.
         previous: ClusterId,
     },
-    /// Assigns attempt `attempt` to a node. Expects the job to be `queued` with `attempt - 1` attempts. A job with
-    /// `at_most_once` must not have had any.
+    /// Assigns attempt `attempt` to a node. Expects the job to be `queued` and not held, with `attempt - 1` attempts. A job
+    /// with `at_most_once` must not have had any.
     AssignWithReason {
         /// The job.
         job: JobId,
@@ -245,6 +246,16 @@ pub enum Command {
         /// The latest of those clocks, in milliseconds since 1970.
         wall_ms: u64,
     },
+    /// Holds or releases a job, or changes its priority. Expects that the job waits. Repetitions are recognised and answered as for
+    /// `Submit`, so a late one does not undo a later change.
+    Adjust {
+        /// The job.
+        job: JobId,
+        /// The change.
+        adjustment: Adjustment,
+        /// The forwarded request.
+        origin: ForwardId,
+    },
     /// Changes nothing.
     #[cfg(feature = "next-level")]
     Note {
@@ -289,6 +300,7 @@ impl Command {
             | Self::Cancel { job }
             | Self::Expire { job, .. }
             | Self::Release { job }
+            | Self::Adjust { job, .. }
             | Self::Ready { job } => Some(*job),
             Self::SubmitAll { batch, .. } => Some(batch.first),
             Self::SubmitBatch { round, .. } => Some(round.jobs.first),
@@ -357,6 +369,7 @@ impl Command {
             | Self::SettleCalls { .. } => 1,
             Self::FinishFinal { .. } => crate::lasting_failure::LEVEL,
             Self::CorrectTime { .. } => crate::level::CORRECTION_LEVEL,
+            Self::Adjust { .. } => crate::adjustment::LEVEL,
             #[cfg(feature = "next-level")]
             Self::Note { .. } => 3,
         }

@@ -3,6 +3,7 @@
 use alloc::string::String;
 use serde::{Deserialize, Serialize};
 
+use crate::adjustment::Adjustment;
 use crate::command::LossCause;
 use crate::ids::{AttemptRef, JobId, NodeId, Revision};
 use crate::member::LeaderTerm;
@@ -206,6 +207,15 @@ pub enum FactKind {
         /// How far.
         back_ms: u64,
     },
+    /// A user held or released a waiting job, or changed its priority.
+    Adjusted {
+        /// The job.
+        job: JobId,
+        /// The change.
+        adjustment: Adjustment,
+        /// The priority that the job had until then.
+        priority_before: u8,
+    },
 }
 
 impl FactKind {
@@ -217,6 +227,7 @@ impl FactKind {
             | Self::Cancelled { job }
             | Self::Expired { job, .. }
             | Self::Released { job }
+            | Self::Adjusted { job, .. }
             | Self::Answered { job, .. } => Some(*job),
             Self::Assigned { attempt, .. }
             | Self::Finished { attempt, .. }

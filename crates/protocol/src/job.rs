@@ -30,7 +30,8 @@ use crate::outcome::Outcome;
 use crate::states::{AttemptState, FailureReason, JobState};
 
 /// The specification of a job, checked against the limits and with all defaults filled in. After the job is accepted, only the
-/// ends of its parents are added. (During decoding, the payload borrows from the input.)
+/// ends of its parents are added, and it can be [adjusted](crate::adjustment) while it waits.
+/// (During decoding, the payload borrows from the input.)
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobSpec<Payload = Bytes> {
     /// The class of the job. Each worker reports which classes it serves.

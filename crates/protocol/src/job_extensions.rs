@@ -87,6 +87,8 @@ extensions! {
     ClockLead clock_lead_ms: u64, level CORRECTION_LEVEL, cached false, as "clock_lead";
     /// How much lower than usual the priority of the program is, in the steps of `nice`.
     Nice nice: u8, level 2, cached false;
+    /// Whether the job gets no attempt until it is released ([`crate::adjustment`]). Set by the ledger, and only while the job waits.
+    Held held: bool, level crate::adjustment::LEVEL, cached false;
     /// Any text.
     [feature "next-level"]
     Note note: Option<String>, level 3, cached false;

@@ -17,6 +17,7 @@
 
 extern crate alloc;
 
+pub mod adjustment;
 pub mod attempt_details;
 pub mod batch;
 pub mod cache;
@@ -49,6 +50,7 @@ pub mod text_file;
 pub mod text_values;
 pub mod webhook;
 
+pub use adjustment::Adjustment;
 pub use attempt_details::{AttemptDetails, PlacementReason, ResultRejection};
 pub use batch::{Batch, BatchRecord, BatchRound, FinalJob, RoundStart};
 pub use cache_rule::{CacheKey, CacheRule, EarlierResult};

@@ -70,6 +70,8 @@ mutants! {
     FiresAgain,
     /// The retry of a job counts for its batch as one more item.
     CountsRetries,
+    /// An assignment that was proposed before a hold takes effect after it.
+    AssignsHeld,
     /// A leader raises the level of the cluster before all nodes are updated.
     LevelTooEarly,
     /// A leader records a call to a webhook as delivered before it is made.

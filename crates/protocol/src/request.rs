@@ -4,6 +4,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use serde::{Deserialize, Serialize};
 
+use crate::adjustment::Adjustment;
 use crate::batch::{Batch, BatchRound};
 use crate::ids::{JobId, NodeId};
 use crate::job::JobSpec;
@@ -66,6 +67,13 @@ pub enum Request {
     CancelBatch {
         /// The batch.
         batch: JobId,
+    },
+    /// Hold or release a waiting job, or change its priority. Needs level 2 of the cluster.
+    Adjust {
+        /// The job.
+        job: JobId,
+        /// The change.
+        adjustment: Adjustment,
     },
 }
 
@@ -143,5 +151,10 @@ pub enum Refusal {
     BatchOpen {
         /// The batch.
         batch: JobId,
+    },
+    /// The job does not wait: a node has its attempt.
+    Running {
+        /// The job.
+        job: JobId,
     },
 }

@@ -16,6 +16,7 @@ use reader::FieldReader;
 
 mod batch;
 mod cache;
+mod changes;
 mod client_fields;
 mod fields;
 mod files;
@@ -31,6 +32,7 @@ mod tests;
 mod webhooks;
 
 pub use batch::parse_batch;
+pub use changes::JobChanges;
 pub use client_fields::{CLIENT_FIELDS, ClientFields, remove_client_fields};
 pub use fields::{field_names, fields_of};
 pub use files::is_file_name;

@@ -245,3 +245,17 @@ fn a_correction_of_time_keeps_its_bytes() {
     let command = Command::CorrectTime { wall_ms: 5 };
     assert_eq!((codec::encode(&command), command.level()), (vec![21, 5], 2));
 }
+
+#[test]
+fn an_adjustment_keeps_its_bytes() {
+    use protocol::{Adjustment, FactKind, Request};
+    let (job, origin) = (JobId(5), ForwardId { gateway: NodeId(1), boot: Boot(2), number: 4, floor: 3 });
+    let all = [Adjustment::Hold, Adjustment::Release, Adjustment::Priority(7)];
+    assert_eq!(codec::encode(&all), [0, 1, 2, 7]);
+    let adjustment = Adjustment::Release;
+    let command = Command::Adjust { job, adjustment, origin };
+    assert_eq!((codec::encode(&command), command.level()), (vec![22, 5, 1, 1, 2, 4, 3], 2));
+    assert_eq!(codec::encode(&Request::Adjust { job, adjustment }), [11, 5, 1]);
+    assert_eq!(codec::encode(&FactKind::Adjusted { job, adjustment, priority_before: 4 }), [26, 5, 1, 4]);
+    assert_eq!(codec::encode(&Refusal::Running { job }), [16, 5]);
+}

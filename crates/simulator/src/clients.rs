@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use node_core::Input;
-use protocol::{Answer, Boot, JobId, NodeId, Refusal, Request, ScheduleOrder};
+use protocol::{Adjustment, Answer, Boot, JobId, NodeId, Refusal, Request, ScheduleOrder};
 use worker::RequestOutcome;
 
 use crate::executor::SimProgram;
@@ -49,6 +49,7 @@ pub(crate) enum ClientOperation {
     Graph(JobId, usize),
     Cancel(JobId),
     CancelBatch,
+    Adjust(JobId, Adjustment),
     /// Withdrawal of a job whose front end was told that it is rejected.
     Withdrawn(JobId),
     Transfer,
@@ -154,6 +155,7 @@ impl World<'_> {
         if !full && self.rng.below(1_000) < BATCH_CHANGE_PERMILLE {
             self.change_batch();
         }
+        self.adjust_jobs();
     }
 
     /// Creates an evaluation for ReCodEx workers, sometimes the same one as before.
@@ -246,6 +248,9 @@ impl World<'_> {
                 self.ask(host, op, Request::Transfer { to });
             }
             ClientOperation::Drain(node, draining) => self.ask(host, op, Request::Drain { node, draining }),
+            ClientOperation::Adjust(job, adjustment) => {
+                self.ask(host, op, Request::Adjust { job, adjustment })
+            }
             ClientOperation::Schedule(ref order) => {
                 self.ask(host, op.clone(), Request::Schedule(order.clone()))
             }

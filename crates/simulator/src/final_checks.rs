@@ -26,6 +26,7 @@ impl World<'_> {
         let until_us = self.now_us + within_us;
         loop {
             self.run(self.now_us + CHECK_US)?;
+            self.release_held_jobs();
             let schedule = self.remove_schedules().map(|name| format!("{name} is not removed"));
             let Some(missing) = schedule.or_else(|| self.missing()) else { return Ok(()) };
             must(self.now_us < until_us, "queue_moves", || {

@@ -114,6 +114,7 @@ impl InvariantChecker {
                 self.set_state(id, JobState::Failed, after)
             }
             FactKind::Answered { by, .. } => self.answered(*by, after),
+            FactKind::Adjusted { adjustment, .. } => self.adjusted(id, *adjustment),
             FactKind::Released { .. } => {
                 self.released_in_batch(id);
                 self.set_state(id, JobState::Queued, after)
@@ -214,6 +215,7 @@ impl InvariantChecker {
             format!("{attempt:?} is given to {node:?}, which is drained")
         })?;
         self.parents_have_ended(attempt.job)?;
+        self.is_not_held(attempt.job)?;
         let Some(known) = self.jobs.get_mut(&attempt.job) else { return Ok(()) };
         let free = known.state == JobState::Queued && known.attempts.len() + 1 == attempt.attempt as usize;
         must(free, "no_run_while_held", || format!("{attempt:?} is given to {node:?} while {known:?}"))?;

@@ -91,6 +91,8 @@ pub(crate) struct InvariantChecker {
     pub(crate) schedules: ScheduleHistory,
     pub(crate) webhooks: WebhookHistory,
     pub(crate) batches: BTreeMap<JobId, BatchHistory>,
+    /// Jobs that were held, and not released since.
+    pub(crate) held: BTreeSet<JobId>,
     /// Nodes that are drained.
     pub(crate) draining: BTreeSet<NodeId>,
     /// Runs of nodes that ended their attempts because they were told to exit.

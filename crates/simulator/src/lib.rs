@@ -29,6 +29,7 @@ mod final_checks;
 mod graphs;
 mod history;
 mod history_digest;
+mod holds;
 mod invariants;
 mod job_history;
 mod job_specs;
@@ -138,7 +139,7 @@ pub struct Violation {
 }
 
 /// All invariants, by the names that code, tests and documents use.
-pub const INVARIANTS: [&str; 20] = [
+pub const INVARIANTS: [&str; 21] = [
     "acked_survives",
     "one_result",
     "result_is_of_its_payload",
@@ -153,6 +154,7 @@ pub const INVARIANTS: [&str; 20] = [
     "shares_hold",
     "not_too_early",
     "after_parents",
+    "held_never_starts",
     "nobody_forgotten",
     "fires_once",
     "batch_counts",

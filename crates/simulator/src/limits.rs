@@ -108,3 +108,5 @@ pub(crate) const BURST_PERMILLE: u64 = 3;
 pub(crate) const BURST_JOBS: usize = 60;
 /// Maximum number of pending events. More indicate a message storm, which is a fault.
 pub(crate) const EVENTS_MAX: usize = 200_000;
+/// From this seed on, clients also hold and release jobs and change their priority.
+pub const FIRST_SEED_WITH_HOLDS: u64 = 1_000_000;

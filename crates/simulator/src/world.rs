@@ -370,7 +370,7 @@ impl<'a> World<'a> {
         let needs_slot = |id: &protocol::JobId| {
             ledger.spec(*id).is_some_and(|t| t.extensions.resources.is_empty()) && !lacked_command(id)
         };
-        let queued = ledger.queued().filter(|id| !ledger.is_held_back(*id));
+        let queued = ledger.queued().filter(|id| !ledger.is_held(*id) && !ledger.is_held_back(*id));
         let waiting = queued.chain(prefetched).filter(needs_slot);
         let (evaluations, waiting): (Vec<_>, Vec<_>) = waiting.partition(|id| ledger.is_evaluation(*id));
         // True if a free worker on a node that is not drained fulfils the requirements.

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use simulator::limits::FIRST_SEED_WITH_HOLDS;
 use simulator::{INVARIANTS, Mutant, Plan, Violation, run};
 
 /// Maximum number of seeds that are tried to find a broken rule.
@@ -45,12 +46,14 @@ const EXPECTED: &[(Mutant, &[&str])] = &[
     (Mutant::EndsWithLead, &["no_repeat_in_calm"]),
     (Mutant::SwapsResults, &["result_is_of_its_payload"]),
     (Mutant::FloorTooHigh, &["acked_survives"]),
+    (Mutant::AssignsHeld, &["held_never_starts"]),
 ];
 
 /// Returns the first violation found, or `None`.
 fn find(mutant: Mutant) -> Option<Violation> {
     let simulate = |seed| run(&Plan { mutant: Some(mutant), ..Plan::of_seed(seed) }, &mut |_| {});
-    (1..=SEEDS).find_map(|seed| simulate(seed).err())
+    let first = if mutant == Mutant::AssignsHeld { FIRST_SEED_WITH_HOLDS } else { 1 };
+    (first..first + SEEDS).find_map(|seed| simulate(seed).err())
 }
 
 /// Formats a row of the result table.

@@ -3,10 +3,13 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use simulator::limits::FIRST_SEED_WITH_HOLDS;
 use simulator::{Fault, Plan, Summary, Violation, run};
 
 /// Number of simulations by default. `UNDERSTUDY_SEEDS` overrides it.
 const SEEDS: u64 = 500;
+/// For so many of these simulations there is another one in which jobs are held.
+const SEEDS_PER_SEED_WITH_HOLDS: u64 = 4;
 /// Time limit in minutes, whatever the number of simulations. `UNDERSTUDY_SIMULATION_MINUTES` overrides it.
 const MINUTES: u64 = 10;
 /// Number of violations after which no further simulation starts.
@@ -19,9 +22,19 @@ fn setting(name: &str, usual: u64) -> Result<u64, String> {
 
 #[test]
 fn every_history_keeps_every_promise() {
-    let seeds = setting("UNDERSTUDY_SEEDS", SEEDS).expect("a number");
-    let first = setting("UNDERSTUDY_FIRST_SEED", 1).expect("a number");
-    let minutes = setting("UNDERSTUDY_SIMULATION_MINUTES", MINUTES).expect("a number");
+    simulate_all(0, 1).expect("numbers");
+}
+
+#[test]
+fn every_history_with_holds_keeps_every_promise() {
+    simulate_all(FIRST_SEED_WITH_HOLDS, SEEDS_PER_SEED_WITH_HOLDS).expect("numbers");
+}
+
+/// Runs one part in `parts` of the seeds, each raised by `offset`.
+fn simulate_all(offset: u64, parts: u64) -> Result<(), String> {
+    let seeds = setting("UNDERSTUDY_SEEDS", SEEDS)?.div_ceil(parts);
+    let first = offset + setting("UNDERSTUDY_FIRST_SEED", 1)?;
+    let minutes = setting("UNDERSTUDY_SIMULATION_MINUTES", MINUTES)?;
     let time = Duration::from_secs(60 * minutes);
     let (next, is_over) = (AtomicU64::new(0), AtomicBool::new(false));
     let began = Instant::now();
@@ -46,7 +59,7 @@ fn every_history_keeps_every_promise() {
     std::thread::scope(|scope| {
         let threads: Vec<_> = (0..cores).map(|_| scope.spawn(simulate)).collect();
         for thread in threads {
-            let part = thread.join().expect("a history never panics");
+            let part = thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
             sum.seeds += part.seeds;
             sum.add(&part.all);
             sum.broken.extend(part.broken);
@@ -54,6 +67,7 @@ fn every_history_keeps_every_promise() {
     });
     println!("{}", sum.report(began.elapsed(), cores));
     sum.check();
+    Ok(())
 }
 
 #[derive(Default)]

@@ -146,6 +146,22 @@ pub(crate) fn token(setting: &str, file: &Path) -> Result<Token, Failure> {
     Token::read(file).map_err(|error| Failure::usage(format!("{setting}: {}: {error}", file.display())))
 }
 
+/// Returns true if the node does not know the route of a request.
+pub(crate) fn lacks_route(error: &ApiError) -> bool {
+    let ApiError::Refused(problem) = error else { return false };
+    problem.status == 405 || (problem.status == 404 && problem.detail.starts_with("there is no POST"))
+}
+
+/// Converts the error of a POST request that nodes of earlier versions do not know.
+pub(crate) fn of_newer_route(error: ApiError) -> Failure {
+    if lacks_route(&error) {
+        return Failure::error(
+            "nothing was done: the node runs an earlier version, which cannot do this; update the cluster",
+        );
+    }
+    error.into()
+}
+
 impl From<ApiError> for Failure {
     fn from(error: ApiError) -> Self {
         let exit = match &error {

@@ -1,5 +1,6 @@
 //! The subcommands, mostly one in each file.
 
+mod adjust;
 mod after;
 pub(crate) mod batch;
 pub(crate) mod bench;
@@ -27,6 +28,7 @@ mod other_users;
 pub(crate) mod recover;
 pub(crate) mod repair;
 mod results;
+mod retry;
 pub(crate) mod run;
 pub(crate) mod say;
 pub(crate) mod schedule;
@@ -67,8 +69,14 @@ pub(crate) enum ClientCommand {
     Wait(wait::WaitFlags),
     /// Cancel jobs
     Cancel(jobs::ChangeFlags),
-    /// Run failed or cancelled jobs again, as new jobs
-    Retry(jobs::ChangeFlags),
+    /// Run failed or cancelled jobs again, also with changes
+    Retry(Box<retry::RetryCommand>),
+    /// Keep waiting jobs from starting
+    Hold(jobs::ChangeFlags),
+    /// Let held jobs start
+    Release(jobs::ChangeFlags),
+    /// Change the priority of waiting jobs
+    Priority(adjust::PriorityFlags),
     /// Explain why a job waits, or why it runs on its node
     Why(selection::OneJob),
     /// Print the output of jobs, also as a table, or write their files
@@ -134,7 +142,10 @@ pub(crate) async fn client(command: ClientCommand, common: ClientFlags) -> Outco
         ClientCommand::Job(jobs) => job::show(&client, &jobs).await,
         ClientCommand::Wait(flags) => wait::run(&client, &flags).await,
         ClientCommand::Cancel(jobs) => jobs::cancel(&client, &jobs).await,
-        ClientCommand::Retry(jobs) => jobs::retry(&client, &jobs).await,
+        ClientCommand::Retry(flags) => retry::run(&client, *flags).await,
+        ClientCommand::Hold(jobs) => adjust::hold(&client, &jobs).await,
+        ClientCommand::Release(jobs) => adjust::release(&client, &jobs).await,
+        ClientCommand::Priority(flags) => adjust::priority(&client, &flags).await,
         ClientCommand::Why(job) => job::why(&client, &job).await,
         ClientCommand::Output(flags) => job::output(&client, &flags).await,
         ClientCommand::Batch(command) => batch::run(&client, command).await,

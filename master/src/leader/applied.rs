@@ -31,6 +31,7 @@ impl Master {
                         self.sync_job(ledger, job);
                     }
                 }
+                Effect::NotAssigned { attempt, node } => self.on_not_assigned(ledger, *attempt, *node),
                 Effect::NoEffect { job: Some(job), .. } => {
                     self.sync_job(ledger, *job);
                     self.notify_waiters(ledger, *job);
@@ -78,6 +79,9 @@ impl Master {
                 if ledger.changed_job(*job).is_some_and(|job| must_be_decided(job)) =>
             {
                 self.undecided.insert(*job);
+            }
+            FactKind::Adjusted { job, priority_before, .. } => {
+                self.on_adjusted(ledger, *job, *priority_before)
             }
             // A job of a schedule did not come as a request, where this is decided.
             FactKind::Accepted { job, .. }
@@ -136,6 +140,27 @@ impl Master {
         self.dispatch(ledger, node, attempt);
     }
 
+    /// Takes a job from its earlier place in the queue. [`Master::sync_job`] then puts it where it belongs now.
+    fn on_adjusted(&mut self, ledger: &Ledger, id: JobId, priority_before: u8) {
+        self.queue.remove_from_priority(ledger, id, priority_before);
+        // While the job was held, it did not matter whether any node could run it.
+        if ledger.changed_job(id).is_some_and(|job| must_be_decided(job)) {
+            self.undecided.insert(id);
+        }
+    }
+
+    /// Frees the slot of an assignment that a hold has overtaken. The hold itself must not free it: a release can come before the
+    /// assignment is applied, and then that one takes effect.
+    fn on_not_assigned(&mut self, ledger: &Ledger, attempt: AttemptRef, node: NodeId) {
+        let planned = self.planned.get(&attempt.job);
+        if planned.is_some_and(|planned| (planned.attempt, planned.node) == (attempt.attempt, node)) {
+            self.planned.remove(&attempt.job);
+            let freed = self.key_limiter.remove(attempt.job);
+            self.free_planned(node, attempt);
+            self.recheck_key(ledger, freed.as_ref());
+        }
+    }
+
     /// Brings the leader's state of a job in line with the ledger.
     pub(crate) fn sync_job(&mut self, ledger: &Ledger, id: JobId) {
         let stored = ledger.jobs.get(&id);
@@ -159,7 +184,7 @@ impl Master {
             self.delayed_jobs.add_ended_parent(id);
         }
         match state {
-            Some(JobState::Queued) => {
+            Some(JobState::Queued) if !stored.is_some_and(|stored| stored.spec().extensions.held) => {
                 if !self.planned.contains_key(&id) {
                     self.queue.insert(ledger, id);
                 }

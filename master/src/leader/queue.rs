@@ -115,7 +115,11 @@ struct QueuePosition {
 
 impl QueuePosition {
     fn of(spec: &JobSpec, accepted_ms: u64, order: u64) -> Self {
-        let levels = (LEVELS - 1 - level_of(spec)) as u64;
+        Self::at_level(level_of(spec), accepted_ms, order)
+    }
+
+    fn at_level(level: usize, accepted_ms: u64, order: u64) -> Self {
+        let levels = (LEVELS - 1 - level) as u64;
         Self { due_ms: accepted_ms.saturating_add(levels * AGEING_MS), order }
     }
 }
@@ -281,6 +285,16 @@ impl JobQueue {
         }
     }
 
+    /// Removes a job from the place that it had with this priority.
+    pub(crate) fn remove_from_priority(&mut self, ledger: &Ledger, job: JobId, priority: u8) {
+        let (Some(mut entry), Some(stored)) = (self.entry_of(ledger, job), ledger.jobs.get(&job)) else {
+            return;
+        };
+        entry.group.level = usize::from(priority).min(LEVELS - 1);
+        entry.position = QueuePosition::at_level(entry.group.level, stored.accepted_ms, stored.order());
+        self.remove_entry(&entry);
+    }
+
     /// Removes a job that starts. This ends its submitter's turn in the round.
     pub(crate) fn start_job(&mut self, entry: &QueueEntry) {
         self.remove_job(entry, true);
@@ -417,8 +431,8 @@ impl JobQueue {
         }
     }
 
-    /// The position that a job of the ledger has if it is in the queue. It can be computed because a waiting job does
-    /// not change.
+    /// The position that a job of the ledger has if it is in the queue. It can be computed because a waiting job changes
+    /// only in its priority ([`JobQueue::remove_from_priority`]).
     fn entry_of(&self, ledger: &Ledger, job: JobId) -> Option<QueueEntry> {
         let (WaitingJob { spec, failed_on }, position) = position_of(ledger, job)?;
         let requirements_id = *self.requirements_ids.get(&Requirements::of(spec, failed_on))?;

@@ -54,6 +54,7 @@ impl Master {
             Request::SubmitAll(batch) => Command::SubmitAll { batch: Arc::new(batch), origin },
             Request::SubmitBatch(round) => Command::SubmitBatch { round: Arc::new(round), origin },
             Request::CancelBatch { batch } => Command::CancelBatch { batch, origin },
+            Request::Adjust { job, adjustment } => Command::Adjust { job, adjustment, origin },
             Request::Schedule(order) => Command::Schedule { order, origin },
             Request::Recodex(command) => Command::Recodex { command, origin },
             Request::Cancel { job } => return self.cancel(ledger, requester, job),
@@ -316,7 +317,7 @@ fn adds_data(command: &Command) -> bool {
         Command::Schedule { order, .. } => {
             matches!(order, ScheduleOrder::Put { .. } | ScheduleOrder::Run { .. })
         }
-        Command::CancelBatch { .. } | Command::Recodex { .. } => false,
+        Command::CancelBatch { .. } | Command::Recodex { .. } | Command::Adjust { .. } => false,
         _ => true,
     }
 }

@@ -2,6 +2,7 @@
 //! does nothing and yields [`Effect::NoEffect`]. Only integers are used: the same entries give the same ledger and the same
 //! effects on every node.
 
+mod adjust;
 mod batch;
 mod batch_ends;
 mod cache;
@@ -102,6 +103,7 @@ impl EntryApplier<'_> {
             Command::CancelBatch { batch, origin } => self.cancel_batch(*batch, origin),
             Command::SettleCalls { delivered, lost } => self.settle_calls(delivered, lost)?,
             Command::CorrectTime { wall_ms } => self.correct_time(*wall_ms)?,
+            Command::Adjust { job, adjustment, origin } => self.adjust(*job, *adjustment, origin),
             #[cfg(feature = "next-level")]
             Command::Note { .. } => {}
         }
@@ -252,6 +254,7 @@ impl EntryApplier<'_> {
         placement: Option<PlacementReason>,
     ) -> Option<()> {
         let number = self.reuse_number(id, number);
+        self.refuse_held(AttemptRef { job: id, attempt: number }, node)?;
         let state = self.ledger.state(id)?;
         let attempts = self.changed_job(id).map_or(0, |job| job.attempts.len());
         let was_tried = number > 1 && self.ledger.spec(id).is_some_and(|spec| self.is_spent(spec));
@@ -462,6 +465,9 @@ fn end_job(job: &mut Job, state: JobState, reason: Option<FailureReason>, wall_m
     job.not_before_ms = None;
     job.not_before_wall_ms = None;
     job.finished_wall_ms = Some(wall_ms);
+    if job.spec.extensions.held {
+        Arc::make_mut(&mut job.spec).extensions.held = false;
+    }
 }
 
 fn schedule(job: &mut Job, clock_ms: u64, wall_ms: u64, pause_ms: u64) {

@@ -117,6 +117,11 @@ fn check_job(job: &Job) {
         cfg!(feature = "mutants") || !job.spec.extensions.at_most_once || job.attempts.len() <= 1,
         "at_most_once: {id} has one attempt at most"
     );
+    let waits = !job.state.is_terminal() && job.state != JobState::Running;
+    assert!(
+        cfg!(feature = "mutants") || waits || !job.spec.extensions.held,
+        "held_never_starts: {id} is held only while it waits"
+    );
     let count = |state: AttemptState| job.attempts.iter().filter(|a| a.state == state).count();
     for (index, attempt) in job.attempts.iter().enumerate() {
         assert!(attempt.number as usize == index + 1, "attempts of {id} are numbered from 1");

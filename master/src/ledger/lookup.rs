@@ -41,6 +41,12 @@ impl Ledger {
         self.jobs.get(&id).map(StoredJob::state)
     }
 
+    /// Returns true if a user holds the job, so that it gets no attempt.
+    #[must_use]
+    pub fn is_held(&self, id: JobId) -> bool {
+        self.spec(id).is_some_and(|spec| spec.extensions.held)
+    }
+
     /// The specification of a job, for placement. Its payload may be missing.
     #[must_use]
     pub fn spec(&self, id: JobId) -> Option<&Arc<JobSpec>> {

@@ -15,6 +15,7 @@ mod electing;
 mod ended_jobs;
 mod explaining;
 mod faults;
+mod holds;
 mod joining;
 mod key_limits;
 mod lab_workers;

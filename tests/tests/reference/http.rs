@@ -87,13 +87,17 @@ fn the_page_names_every_parameter_of_a_request() {
             .map(String::from)
             .collect()
     };
-    let of_table = |head: &str| table(API, &page, head).iter().flat_map(|row| names(row[0])).collect();
+    let of_table = |head: &str| -> BTreeSet<String> {
+        table(API, &page, head).iter().flat_map(|row| names(row[0])).collect()
+    };
     for (request, parameters) in operations() {
         let row = page.lines().find(|line| line.starts_with("| `") && line.contains(&format!("`{request}`")));
         let cell =
             row.and_then(|row| row.split('|').nth(2)).unwrap_or_else(|| panic!("{API} lacks {request}"));
         let listed = match request.as_str() {
-            _ if cell.contains("those of") && cell.contains("list") => of_table("| parameter | selects |"),
+            _ if cell.contains("those of") && cell.contains("list") => {
+                &of_table("| parameter | selects |") | &names(cell)
+            }
             "GET /api/v1/logs" => of_table("| Parameter | Meaning |"),
             "GET /logging" => of_table("| Parameter of `GET /logging` |"),
             "GET /stop" | "GET /livez" => BTreeSet::new(),

@@ -1,5 +1,5 @@
 //! `POST /batches/{id}/retry`: submits again what did not succeed, as the next round of the batch. This node reads the old jobs,
-//! also from history, and the leader decides.
+//! also from history, and the leader decides. `/resubmit` does the same with changes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,9 +9,10 @@ use axum::body::Body;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use http_service::{Problem, ProblemKind};
 use node::NodeView;
-use protocol::submit::{ClientFields, fingerprint};
+use protocol::submit::fingerprint;
 use protocol::{
-    Answer, Batch, BatchRecord, BatchRound, JobId, JobSpec, JobState, Parent, Refusal, Request, RoundStart,
+    Answer, Batch, BatchRecord, BatchRound, FailureReason, JobId, JobSpec, JobState, Parent, Refusal,
+    Request, RoundStart,
 };
 use serde_json::json;
 
@@ -21,13 +22,13 @@ use crate::call::Call;
 use crate::context::ApiContext;
 use crate::limits::{BATCH_READS, CONFIRM_PATIENCE};
 use crate::response::Reply;
-use crate::retry::{client_fields, retry_spec};
+use crate::retry::RetryOptions;
 use crate::{parents, problem, response};
 
 pub(crate) async fn retry(context: ApiContext, call: Call, body: Body) -> Reply {
     let id = call.id()?;
     let key = call.key()?;
-    let fields = client_fields(call.headers(), body).await?;
+    let options = RetryOptions::read(&call, body).await?;
     check_level(&context).await?;
     let Some(view) = context.confirmed_view(CONFIRM_PATIENCE).await else {
         let detail =
@@ -35,7 +36,7 @@ pub(crate) async fn retry(context: ApiContext, call: Call, body: Body) -> Reply 
         return Err(Problem::new(ProblemKind::NoQuorum, detail).not_accepted());
     };
     let (view, record) = known(&context, view, id).await?;
-    let hash = fingerprint("retry batch", &json!(id.to_string()));
+    let hash = fingerprint("retry batch", &json!(format!("{id}{}", options.text)));
     if let Some((first, known_hash)) = key.as_ref().and_then(|key| view.ledger.job_of_key(key)) {
         return repeated(&record, first, known_hash == hash);
     }
@@ -49,7 +50,7 @@ pub(crate) async fn retry(context: ApiContext, call: Call, body: Body) -> Reply 
         return Err(Problem::new(ProblemKind::Ended, detail).about(Some(id)).not_accepted());
     }
     let first = context.generate_ids(old.len())?;
-    let specs = specs(&context, &view, &record, (&old, first), &fields).await?;
+    let specs = specs(&context, &view, &record, (&old, first), &options).await?;
     drop(view);
     let jobs = Batch { first, specs, key, fingerprint: hash };
     let start = RoundStart::Retry { ended: record.round };
@@ -89,7 +90,7 @@ async fn specs(
     view: &NodeView,
     record: &BatchRecord,
     (old, first): (&[JobId], JobId),
-    fields: &ClientFields,
+    options: &RetryOptions,
 ) -> Result<Vec<Arc<JobSpec>>, Problem> {
     let graph = BatchGraph::new(record, old.iter().copied().zip(first.following(old.len())).collect());
     let graph = &graph;
@@ -105,8 +106,13 @@ async fn specs(
         };
         let after = &original.as_ref().unwrap_or(&job).spec.extensions.after;
         let is_batch = |id: JobId| view.ledger.batch(id).is_some();
-        let mut spec = retry_spec(&job, fields);
-        spec.extensions.after = after.iter().map(|parent| graph.parent(parent, is_batch)).collect();
+        let after: Vec<Parent> = after.iter().map(|parent| graph.parent(parent, is_batch)).collect();
+        // Changes are meant for the jobs that went wrong, not for those that only follow them.
+        let is_final = record.final_job.is_some_and(|last| last.job == id) && old.len() > 1;
+        let is_new = |parent: &Parent| parent.job.0.wrapping_sub(first.0) < old.len() as u128;
+        let follows = job.reason == Some(FailureReason::Dependency) && after.iter().any(is_new);
+        let mut spec = if is_final || follows { options.unchanged(&job) } else { options.changed(&job)? };
+        spec.extensions.after = after;
         Ok(Arc::new(spec))
     };
     stream::iter(old.iter().copied().map(read)).buffered(BATCH_READS).try_collect().await

@@ -244,6 +244,11 @@ impl FakeNode {
                 let origin = ForwardId { gateway: ME, boot: Boot(1), number, floor: number };
                 decided(self.apply(vec![Command::CancelBatch { batch, origin }]))
             }
+            Request::Adjust { job, adjustment } => {
+                let number = self.next_number();
+                let origin = ForwardId { gateway: ME, boot: Boot(1), number, floor: number };
+                decided(self.apply(vec![Command::Adjust { job, adjustment, origin }]))
+            }
             Request::SubmitAll(batch) => {
                 let number = self.next_number();
                 let origin = ForwardId { gateway: ME, boot: Boot(1), number, floor: number };

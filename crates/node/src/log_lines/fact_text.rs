@@ -2,8 +2,8 @@
 
 use logdb::Level;
 use protocol::{
-    AttemptRef, BatchCounts, FactKind, FailureReason, JobId, JobState, LeaderTerm, LossCause, NodeId,
-    RecentSlot, ScheduleChange, SlotOutcome, text_of_time,
+    Adjustment, AttemptRef, BatchCounts, FactKind, FailureReason, JobId, JobState, LeaderTerm, LossCause,
+    NodeId, RecentSlot, ScheduleChange, SlotOutcome, text_of_time,
 };
 
 use super::name_of;
@@ -86,12 +86,21 @@ pub(super) fn line_of(what: &FactKind, members: &Members) -> LogLine {
             warn("left", Some(*node), format!("{} is no member any more", name_of(*node, members)))
         }
         FactKind::Answered { job, by } => info("cached", None, answered_by(*job, *by)),
+        FactKind::Adjusted { job, adjustment, .. } => info("adjusted", None, adjusted(*job, *adjustment)),
     }
 }
 
 fn step_text(step: Step, job: JobId, members: &Members) -> String {
     let (before, after) = step.text(members);
     format!("{before}{job}{after}")
+}
+
+fn adjusted(job: JobId, adjustment: Adjustment) -> String {
+    match adjustment {
+        Adjustment::Hold => format!("Held {job}: it does not start until it is released"),
+        Adjustment::Release => format!("Released {job}: it is not held any more"),
+        Adjustment::Priority(priority) => format!("Gave {job} the priority {priority}"),
+    }
 }
 
 fn failed(attempt: AttemptRef, name: &str, reason: FailureReason) -> String {

@@ -44,6 +44,7 @@ fn all(retry_of: Option<JobId>) -> JobExtensions {
         whole_output: true,
         clock_lead_ms: 11,
         nice: 5,
+        held: true,
         #[cfg(feature = "next-level")]
         note: Some("x".to_string()),
     }
@@ -184,4 +185,10 @@ fn what_programs_add_keeps_its_bytes() {
     assert_eq!((codec::encode(&output), output.level()), (vec![2, 1, 20], 2));
     let corrected = JobExtensions { clock_lead_ms: 5, ..JobExtensions::default() };
     assert_eq!((codec::encode(&corrected), corrected.level()), (vec![2, 1, 21, 5], 2));
+}
+
+#[test]
+fn a_hold_keeps_its_bytes() {
+    let held = JobExtensions { held: true, ..JobExtensions::default() };
+    assert_eq!((codec::encode(&held), held.level()), (vec![2, 1, 23], 2));
 }

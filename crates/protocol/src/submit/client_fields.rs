@@ -45,7 +45,10 @@ impl ClientFields {
     pub fn parse(fields: &Map<String, Value>) -> Result<Self, Vec<FieldError>> {
         let mut reader = FieldReader { fields, now_ms: 0, batch: None, errors: Vec::new() };
         for name in fields.keys().filter(|name| !CLIENT_FIELDS.contains(&name.as_str())) {
-            let detail = format!("cannot be changed by a retry, only {}", CLIENT_FIELDS.join(", "));
+            let detail = format!(
+                "cannot be changed by /retry, only {}; /resubmit changes it",
+                CLIENT_FIELDS.join(", ")
+            );
             reader.add_error(name, detail, None);
         }
         let is_given = |name: &str| fields.get(name).is_some_and(|value| !value.is_null());

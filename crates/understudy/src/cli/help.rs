@@ -12,8 +12,8 @@ const COMMANDS: [(&str, &[&str]); 4] = [
     (
         "Jobs",
         &[
-            "run", "exec", "submit", "jobs", "job", "wait", "output", "why", "cancel", "retry", "batch",
-            "schedule", "webhook",
+            "run", "exec", "submit", "jobs", "job", "wait", "output", "why", "cancel", "retry", "hold",
+            "release", "priority", "batch", "schedule", "webhook",
         ],
     ),
     (

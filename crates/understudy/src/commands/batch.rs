@@ -13,6 +13,7 @@ use serde::de::DeserializeOwned;
 
 use crate::client::{self, Client, MAX_ITEMS};
 use crate::commands::list::{self, PageFlags};
+use crate::commands::retry::{self, JobChangeFlags};
 use crate::commands::selection::{JobRef, short_id};
 use crate::exit::{Failure, Outcome};
 use crate::notes;
@@ -31,8 +32,13 @@ pub(crate) enum BatchCommand {
     List(PageFlags),
     /// Show a batch with its counts and times
     Show(BatchName),
-    /// Run the failed and cancelled jobs of a batch again
-    Retry(BatchName),
+    /// Run the failed and cancelled jobs of a batch again, also with changes
+    Retry {
+        #[command(flatten)]
+        batch: BatchName,
+        #[command(flatten)]
+        changes: Box<JobChangeFlags>,
+    },
     /// Cancel all jobs of a batch that have not ended
     Cancel(BatchName),
 }
@@ -56,10 +62,9 @@ pub(crate) async fn run(client: &Client, command: BatchCommand) -> Outcome {
             list::print(client, BATCHES, &page, 2, table).await
         }
         BatchCommand::Show(batch) => client.print(&client.get(&path(batch, "").await?).await?, show),
-        BatchCommand::Retry(batch) => client
-            .print(&client.post(&path(batch, "/retry").await?).await?, |answer| {
-                output::line(&retried(answer))
-            }),
+        BatchCommand::Retry { batch, changes } => {
+            retry::of_batch(client, &path(batch, "").await?, *changes).await
+        }
         BatchCommand::Cancel(batch) => client
             .print(&client.post(&path(batch, "/cancel").await?).await?, |batch| {
                 output::line(&summary(batch))

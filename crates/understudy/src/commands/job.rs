@@ -120,6 +120,8 @@ async fn print_stream(
     Ok(())
 }
 
+/// A job with this priority does not show it.
+const DEFAULT_PRIORITY: u8 = 4;
 /// Number of output lines shown with a job.
 const OUTPUT_LINES: usize = 10;
 
@@ -133,7 +135,8 @@ fn print(job: &Job) -> Result<(), Failure> {
         ("class", job.class.clone()),
         ("command", cell(job.command.as_ref())),
         ("runs in", cell(job.workdir.as_ref())),
-        ("state", job.state.clone()),
+        ("state", format!("{}{}", job.state, if job.held { " (held)" } else { "" })),
+        ("priority", cell(Some(job.priority).filter(|priority| *priority != DEFAULT_PRIORITY))),
         ("reason", cell(job.reason.as_ref())),
         ("why", cell(job.text.as_ref())),
         ("progress", cell(job.progress.text.as_ref())),

@@ -34,6 +34,33 @@ pub(crate) struct JobOptions {
     pub(super) webhooks: WebhookFlags,
 }
 
+/// The options that a job can get when it runs again, of those whose names no filter has.
+#[derive(Debug, Args)]
+pub(crate) struct ChangeableOptions {
+    #[command(flatten, next_help_heading = "Changes of files and folders")]
+    files: FileFlags,
+    #[command(flatten, next_help_heading = "Changes of where it runs")]
+    placement: Box<PlacementFlags>,
+    #[command(flatten, next_help_heading = "Changes of when it starts")]
+    start: Box<StartFlags>,
+    /// Priority from 0 to 9, 9 first
+    #[arg(long, value_name = "N", help_heading = "Changes of when it starts")]
+    priority: Option<u8>,
+    #[command(flatten, next_help_heading = "Changes of limits")]
+    limits: LimitFlags,
+    #[command(flatten, next_help_heading = "Changes of retries")]
+    retries: Box<RetryFlags>,
+}
+
+impl From<ChangeableOptions> for JobOptions {
+    fn from(
+        ChangeableOptions { files, placement, start, priority, limits, retries }: ChangeableOptions,
+    ) -> Self {
+        let turn = TurnFlags { priority, submitter: None };
+        Self { files, placement, start, turn, limits, retries, ..Self::default() }
+    }
+}
+
 /// What the program gets, and how people find the job.
 #[derive(Debug, Default, Args)]
 pub(crate) struct WorkFlags {
@@ -140,7 +167,7 @@ struct RetryFlags {
     at_most_once: bool,
 }
 
-fn pair(text: &str) -> Result<(String, String), String> {
+pub(super) fn pair(text: &str) -> Result<(String, String), String> {
     let (name, value) = text.split_once('=').ok_or("must be NAME=VALUE")?;
     Ok((name.to_string(), value.to_string()))
 }

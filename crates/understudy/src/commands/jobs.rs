@@ -8,7 +8,7 @@ use clap::Args;
 use http_service::ApiRequest;
 use jiff::Timestamp;
 use serde::de::DeserializeOwned;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::client::{self, Client, with_query};
 use crate::commands::batch::{self, JobOrBatch};
@@ -37,9 +37,9 @@ pub(crate) struct JobsFlags {
 pub(crate) struct ChangeFlags {
     /// Do not ask before changing jobs of other users
     #[arg(short, long)]
-    yes: bool,
+    pub(super) yes: bool,
     #[command(flatten)]
-    jobs: SomeJobs,
+    pub(super) jobs: SomeJobs,
 }
 
 /// Lists jobs.
@@ -81,14 +81,14 @@ fn rows(jobs: &[Job], now: Timestamp, is_terminal: bool, is_whole: bool) -> Vec<
     rows
 }
 
-/// The state, with the exit code or the reason of a failure.
+/// The state, with a hold, or the exit code or the reason of a failure.
 fn state(job: &Job) -> String {
     let code = job
         .result
         .as_ref()
         .and_then(|result| result.exit_code)
         .filter(|code| *code != 0 && job.state == "failed");
-    match code.map(|code| code.to_string()).or(job.reason.clone()) {
+    match code.map(|code| code.to_string()).or(job.reason.clone()).or(job.held.then(|| "held".to_string())) {
         Some(cause) => format!("{} ({cause})", job.state),
         None => job.state.clone(),
     }
@@ -103,13 +103,9 @@ pub(crate) async fn cancel(client: &Client, flags: &ChangeFlags) -> Outcome {
     change_jobs(client, &flags.jobs, "cancel", |job| &job.state, batch::summary).await
 }
 
-/// Runs `retry`.
-pub(crate) async fn retry(client: &Client, flags: &ChangeFlags) -> Outcome {
-    let states = "failed,cancelled";
-    if !flags.yes && !other_users::may_change(client, &flags.jobs, "retry", states).await? {
-        return Err(Failure::error("nothing was retried"));
-    }
-    change_jobs(client, &flags.jobs, "retry", |job| &job.id, batch::retried).await
+/// Runs `retry` without changes.
+pub(super) async fn retry(client: &Client, jobs: &SomeJobs) -> Outcome {
+    change_jobs(client, jobs, "retry", |job| &job.id, batch::retried).await
 }
 
 /// Changes the named jobs and batches, and prints a line for each. Without names, changes all jobs that match the filters.
@@ -121,7 +117,7 @@ async fn change_jobs<B: DeserializeOwned>(
     of_batch: fn(&B) -> String,
 ) -> Outcome {
     if !jobs.are_named() {
-        return change_all(client, &jobs.filters, verb).await;
+        return change_all(client, &jobs.filters, verb, None).await;
     }
     let mut answers = Vec::new();
     for id in jobs.ids(client).await? {
@@ -137,29 +133,44 @@ async fn change_jobs<B: DeserializeOwned>(
     Ok(Exit::Ok)
 }
 
-/// Repeats the request until all matching jobs are changed. All requests have the same idempotency key.
-async fn change_all(client: &Client, filters: &Filters, verb: &str) -> Outcome {
-    let path = filters.with_batch_id(client).await?.path(&format!("/api/v1/jobs/{verb}"));
-    let (key, mut ids, mut after) = (client::new_key()?, Vec::new(), None);
-    loop {
-        let path = with_query(&path, [("limit", Some(BATCH_JOBS)), ("after", after.as_deref())]);
-        let changed: ChangedJobs =
-            client.api.json(ApiRequest::post(&path, &key).with_patience(client::PATIENCE)).await?;
-        if !client.json {
-            changed.ids.iter().try_for_each(|id| output::line(id))?;
-        }
-        ids.extend(changed.ids);
-        after = changed.next;
-        if after.is_none() {
-            break;
-        }
-    }
+/// Changes all matching jobs and prints the ids in the answers. `route` is the last part of the path.
+pub(super) async fn change_all(
+    client: &Client,
+    filters: &Filters,
+    route: &str,
+    body: Option<&Value>,
+) -> Outcome {
+    let path = filters.with_batch_id(client).await?.path(&format!("/api/v1/jobs/{route}"));
+    let ids = change_matching(client, &with_query(&path, [("limit", Some(BATCH_JOBS))]), body).await?;
     if client.json {
         output::json(&json!({ "ids": ids }))?;
     } else if ids.is_empty() {
         crate::notes::print("no job matches");
     }
     Ok(Exit::Ok)
+}
+
+/// Repeats the request until all matching jobs are changed. All requests have the same idempotency key.
+pub(super) async fn change_matching(
+    client: &Client,
+    path: &str,
+    body: Option<&Value>,
+) -> Result<Vec<String>, Failure> {
+    let (key, mut ids, mut after) = (client::new_key()?, Vec::new(), None);
+    loop {
+        let path = with_query(path, [("after", after.as_deref())]);
+        let request = body.into_iter().fold(ApiRequest::post(&path, &key), ApiRequest::body);
+        let changed: ChangedJobs =
+            client.api.json(request.with_patience(client::PATIENCE)).await.map_err(client::of_newer_route)?;
+        if !client.json {
+            changed.ids.iter().try_for_each(|id| output::line(id))?;
+        }
+        ids.extend(changed.ids);
+        after = changed.next;
+        if after.is_none() {
+            return Ok(ids);
+        }
+    }
 }
 
 #[cfg(test)]

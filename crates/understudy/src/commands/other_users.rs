@@ -1,4 +1,4 @@
-//! Asks on a terminal before jobs of other people are cancelled or retried.
+//! Asks on a terminal before jobs of other people are changed.
 
 use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Write as _};

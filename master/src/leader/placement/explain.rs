@@ -104,7 +104,7 @@ pub fn explain(job: &Job, ledger: &Ledger, cluster: &ClusterView<'_>, wall_ms: u
         .collect();
     let held_back = held_back_text(ledger, job);
     let chosen = match job.state {
-        _ if held_back.is_some() => None,
+        _ if held_back.is_some() || spec.extensions.held => None,
         JobState::Running => job.current().map(|attempt| attempt.node),
         JobState::Queued if cluster.leader.is_some() => {
             let rules = (cluster.runs_jobs, cluster.policy);
@@ -114,6 +114,7 @@ pub fn explain(job: &Job, ledger: &Ledger, cluster: &ClusterView<'_>, wall_ms: u
         _ => None,
     };
     let text = match (job.state, chosen) {
+        _ if spec.extensions.held => explain_text::held_text(job, ledger, wall_ms),
         (JobState::Queued, _) if let Some(text) = held_back => text,
         (JobState::Running, Some(node)) => explain_text::running_text(job, node, &assessments, cluster),
         (JobState::Queued, Some(node)) => {

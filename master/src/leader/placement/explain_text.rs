@@ -7,8 +7,8 @@ use alloc::vec::Vec;
 
 use protocol::recodex::{CLASS, Evaluation};
 use protocol::{
-    AttemptState, FailureReason, Job, JobSpec, NodeId, NodeLoad, Outcome, PlacementReason, RetryRule,
-    text_of_milli, text_of_time,
+    AttemptState, FailureReason, Job, JobSpec, JobState, NodeId, NodeLoad, Outcome, PlacementReason,
+    RetryRule, text_of_milli, text_of_time,
 };
 
 use super::explain::{ClusterView, NodeAssessment};
@@ -284,6 +284,16 @@ fn headers(evaluation: &Evaluation) -> String {
     let headers: Vec<String> =
         evaluation.headers.iter().map(|(name, value)| format!("{name}={value}")).collect();
     listed(&headers)
+}
+
+/// Explains that a job is held, and what else it waits for.
+pub(super) fn held_text(job: &Job, ledger: &Ledger, wall_ms: u64) -> String {
+    let held = format!("is held, and does not start before `understudy release {}`", job.id);
+    match job.state {
+        JobState::Scheduled => format!("{held}; apart from that: {}", delayed_text(job, wall_ms)),
+        JobState::Blocked => format!("{held}; apart from that: {}", blocked_text(job, ledger)),
+        _ => held,
+    }
 }
 
 /// Explains what a scheduled job waits for, and for how long.

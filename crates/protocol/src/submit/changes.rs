@@ -1,0 +1,160 @@
+//! Changes the fields of a job that is submitted again. The changes are a JSON merge patch (RFC 7396) of its
+//! [fields](super::fields_of), and the result is checked like any submission.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use serde_json::{Map, Value};
+
+use super::{FieldError, defaults, fields_of, parse};
+use crate::job::JobSpec;
+
+/// Fields that stay as they are.
+const FIXED: [&str; 3] = ["after", "ref", "webhook"];
+/// Fields that the worker of an evaluation gets as they came.
+const FIXED_OF_EVALUATION: [&str; 3] = ["class", "payload", "payload_base64"];
+
+/// Fields whose old value gives way to a change of another one: the changed field, and the old one.
+const REPLACED: [(&str, &str); 6] = [
+    ("payload", "payload_base64"),
+    ("payload_base64", "payload"),
+    ("stdin", "stdin_base64"),
+    ("stdin_base64", "stdin"),
+    ("delay", "run_at"),
+    ("run_at", "delay"),
+];
+
+/// Changes of the fields of jobs.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct JobChanges(Map<String, Value>);
+
+impl JobChanges {
+    /// Checks changes as far as that is possible without the job. `now_ms` is the time since 1970.
+    ///
+    /// # Errors
+    /// All errors found, each with its field.
+    pub fn parse(fields: Map<String, Value>, now_ms: u64) -> Result<Self, Vec<FieldError>> {
+        let changes = Self(fields);
+        changes.refuse(&FIXED, "cannot be changed; submit a new job")?;
+        // Members of `limits` may rely on the key that the job has.
+        let mut alone = changes.clone();
+        alone.0.remove("limits");
+        alone.apply(&defaults("echo"), now_ms)?;
+        Ok(changes)
+    }
+
+    /// Returns true if nothing changes.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns the job with these changes.
+    ///
+    /// # Errors
+    /// All errors found, each with its field: the changes do not fit this job.
+    pub fn apply(&self, old: &JobSpec, now_ms: u64) -> Result<JobSpec, Vec<FieldError>> {
+        if old.extensions.recodex.is_some() {
+            self.refuse(&FIXED_OF_EVALUATION, "cannot be changed in an evaluation of ReCodEx")?;
+        }
+        let mut fields = fields_of(old);
+        fields.retain(|name, _| !FIXED.contains(&name.as_str()));
+        for (_, replaced) in REPLACED.iter().filter(|(changed, _)| self.0.contains_key(*changed)) {
+            fields.remove(*replaced);
+        }
+        if self.0.get("at_most_once") == Some(&Value::Bool(true)) {
+            fields.retain(|name, _| !["max_attempts", "max_lost", "cache"].contains(&name.as_str()));
+        }
+        merge(&mut fields, &self.0);
+        let mut new = parse(&fields, now_ms)?;
+        // No submission has these as the job has them.
+        let (kept, extensions) = (&old.extensions, &mut new.extensions);
+        (extensions.retry_of, extensions.batch) = (kept.retry_of, kept.batch);
+        extensions.after.clone_from(&kept.after);
+        extensions.webhooks.clone_from(&kept.webhooks);
+        extensions.recodex.clone_from(&kept.recodex);
+        Ok(new)
+    }
+
+    fn refuse(&self, names: &[&str], detail: &str) -> Result<(), Vec<FieldError>> {
+        let named = names.iter().filter(|name| self.0.contains_key(**name));
+        let errors: Vec<FieldError> = named.map(|name| FieldError::new(*name, detail)).collect();
+        if errors.is_empty() { Ok(()) } else { Err(errors) }
+    }
+}
+
+/// Applies a merge patch. The depth of the patch is limited where it is read.
+fn merge(fields: &mut Map<String, Value>, patch: &Map<String, Value>) {
+    for (name, change) in patch {
+        let value = match (fields.remove(name), change) {
+            (_, Value::Null) => continue,
+            (old, Value::Object(change)) => {
+                let mut members = if let Some(Value::Object(members)) = old { members } else { Map::new() };
+                merge(&mut members, change);
+                Value::Object(members)
+            }
+            (_, change) => change.clone(),
+        };
+        fields.insert(name.clone(), value);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::ids::JobId;
+
+    fn job(fields: Value) -> JobSpec {
+        parse(fields.as_object().unwrap(), 0).unwrap()
+    }
+
+    fn changed(old: &JobSpec, changes: Value) -> Result<JobSpec, Vec<String>> {
+        let changes = JobChanges::parse(changes.as_object().unwrap().clone(), 0);
+        let new = changes.and_then(|changes| changes.apply(old, 0));
+        new.map_err(|errors| errors.into_iter().map(|error| error.field).collect())
+    }
+
+    #[test]
+    fn what_is_named_changes_and_all_else_stays() {
+        let mut fields = json!({"class": "sh", "payload_base64": "//4=", "args": ["a b"], "timeout": "1s", "quiet_limit": "1m",
+            "env": {"A": "a", "B": "b"}, "files": {"in": "aGk="}, "limits": {"key": "k", "concurrency": 1},
+            "webhook": "https://example.org/secret", "after": ["01ARZ3NDEKTSV4RRFFQ69G5FAV"]});
+        let mut old = job(fields.clone());
+        (old.extensions.retry_of, old.extensions.batch) = (Some(JobId(1)), Some(JobId(2)));
+        assert_eq!(changed(&old, json!({})), Ok(old.clone()));
+        let changes = json!({"payload": "ls", "timeout": "10m", "quiet_limit": null, "env": {"A": null, "C": "é"},
+            "limits": {"concurrency": 2}});
+        let new = changed(&old, changes).unwrap();
+        let wanted = json!({"payload": "ls", "payload_base64": null, "timeout": "10m", "quiet_limit": null,
+            "env": {"B": "b", "C": "é"}, "limits": {"key": "k", "concurrency": 2}});
+        fields.as_object_mut().unwrap().extend(wanted.as_object().unwrap().clone());
+        let mut wanted = job(fields);
+        (wanted.extensions.retry_of, wanted.extensions.batch) = (Some(JobId(1)), Some(JobId(2)));
+        assert_eq!(new, wanted);
+    }
+
+    #[test]
+    fn another_program_has_another_key_in_the_cache() {
+        let old = job(json!({"class": "sh", "payload": "ls", "cache": true}));
+        let key = |job: JobSpec| job.extensions.cache.unwrap().key;
+        let other = job(json!({"class": "sh", "payload": "pwd", "cache": true}));
+        assert_eq!(key(changed(&old, json!({"payload": "pwd"})).unwrap()), key(other));
+    }
+
+    #[test]
+    fn a_change_that_does_not_fit_names_its_field() {
+        let old = job(json!({"class": "sh", "files": {"in": "aGk="}, "max_attempts": 5}));
+        for (changes, field) in [
+            (json!({"timeout": "soon"}), "timeout"),
+            (json!({"timout": "1s"}), "timout"),
+            (json!({"webhook": "https://example.org"}), "webhook"),
+            (json!({"class": null}), "class"),
+            (json!({"workdir": "/srv"}), "workdir"),
+        ] {
+            assert_eq!(changed(&old, changes), Err([field.into()].into()));
+        }
+        assert!(changed(&old, json!({"workdir": "/srv", "files": null, "at_most_once": true})).is_ok());
+    }
+}
