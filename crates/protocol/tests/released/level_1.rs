@@ -206,6 +206,7 @@ fn schedules_in_snapshots_are_read() {
         request: Some([3; 32]),
         change: 70_000,
         paused: true,
+        paused_until_ms: None,
         settled_ms: WALL_MS,
         waiting: vec![WALL_MS - 2_000, WALL_MS - 1_000],
         last_job: Some(JOB),
