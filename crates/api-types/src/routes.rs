@@ -80,6 +80,7 @@ parameters! {
     ORDER "order" Text, "`time` sorts the lines by their time"
     INCARNATION "incarnation" Text, "Lines of this run of the process"
     SOURCE "source" Text, "`cluster`: what has happened to jobs and members"
+    PARTIAL "partial" Flag, "Answer although the node lacks some finished jobs"
     VERBOSE "verbose" Flag, "List the checks"
 }
 
@@ -218,6 +219,8 @@ operations! {
         [] => 200: NodeChange, or [ChaosOff];
     GetDigest: GET "/api/v1/nodes/{name}/digest" "Read the digest of a node's ledger"
         [INDEX] => 200: Digest;
+    GetBackup: GET "/api/v1/backup" "Make a backup of jobs, history and schedules"
+        [PARTIAL] => 200: Bytes;
     TransferLeadership: POST "/api/v1/leader/transfer" "Make another node the leader"
         [] TransferFields => 200: NewLeader, or [NotFound];
     FollowEvents: GET "/api/v1/events" "Follow changes as server-sent events"

@@ -19,8 +19,8 @@ use tokio::time::{sleep, timeout};
 
 use super::cache::CacheCounters;
 use super::limits::{
-    APPLY_PATIENCE, CONFIRM_PAUSE, EVENT_STREAMS, PEER_PATIENCE, VIEW_MAX_AGE, VIEW_PATIENCE, WEBHOOK_TESTS,
-    WRITE_GRACE,
+    APPLY_PATIENCE, BACKUPS, CONFIRM_PAUSE, EVENT_STREAMS, PEER_PATIENCE, VIEW_MAX_AGE, VIEW_PATIENCE,
+    WEBHOOK_TESTS, WRITE_GRACE,
 };
 use super::{level, node_json, problem};
 use crate::access;
@@ -54,6 +54,8 @@ pub(super) struct ApiState {
     pub(super) webhook_client: OnceCell<WebhookClient>,
     /// Tests of webhooks that may run at once.
     pub(super) webhook_tests: Semaphore,
+    /// Backups that may be made at once.
+    pub(super) backups: Arc<Semaphore>,
     /// What was seen in the last minutes.
     pub(super) recent: Mutex<Recent>,
 }
@@ -105,6 +107,7 @@ impl ApiContext {
             cache: CacheCounters::default(),
             webhook_client: OnceCell::new(),
             webhook_tests: Semaphore::new(WEBHOOK_TESTS),
+            backups: Arc::new(Semaphore::new(BACKUPS)),
             recent: Mutex::default(),
         }))
     }

@@ -13,6 +13,7 @@
 
 mod access;
 mod adjust;
+mod backup;
 mod batch;
 mod batches;
 mod body;

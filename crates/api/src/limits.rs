@@ -73,6 +73,12 @@ pub(super) const CONTACT_MAX_AGE: Duration = Duration::from_secs(5);
 pub(super) const PROBE_TEXT_CHARS: usize = 500;
 /// Most bytes that are read of another node's answer.
 pub(super) const PEER_ANSWER_BYTES: usize = 2 << 20;
+/// Most backups that a node makes at once.
+pub(super) const BACKUPS: usize = 2;
+/// Pieces and pages of a backup, of about 1 MiB each, that are queued for its client.
+pub(super) const BACKUP_BACKLOG: usize = 2;
+/// Priority (`nice`) of the thread that makes a backup, so that jobs come first.
+pub(super) const BACKUP_NICE: i32 = 5;
 /// Most webhooks that are tested at once.
 pub(super) const WEBHOOK_TESTS: usize = 4;
 /// Most bytes that are read and discarded of a body over its limit, so that the client gets to read the error.

@@ -13,8 +13,8 @@ use crate::call::Call;
 use crate::context::ApiContext;
 use crate::response::Reply;
 use crate::{
-    adjust, batch, batches, bulk, digest, events, health, job, jobs, logs, membership, messages, nodes,
-    retry, schedules, submit, transfer, webhooks,
+    adjust, backup, batch, batches, bulk, digest, events, health, job, jobs, logs, membership, messages,
+    nodes, retry, schedules, submit, transfer, webhooks,
 };
 
 type Handler = fn(ApiContext, Call, Body) -> BoxFuture<'static, Reply>;
@@ -64,6 +64,7 @@ fn handler(operation: Operation) -> Option<Handler> {
         StopNode => |context, call, _| nodes::set_stopped(context, call, true).boxed(),
         ResumeNode => |context, call, _| nodes::set_stopped(context, call, false).boxed(),
         GetDigest => |context, call, _| digest::digest(context, call).boxed(),
+        GetBackup => |context, call, _| backup::get(context, call).boxed(),
         TransferLeadership => |context, call, body| transfer::transfer(context, call, body).boxed(),
         FollowEvents => |context, call, _| events::events(context, call).boxed(),
         ListViews => |context, _, _| messages::all(context).boxed(),

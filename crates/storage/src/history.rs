@@ -20,6 +20,7 @@ pub(crate) mod filter;
 mod limits;
 pub(crate) mod missing_ranges;
 pub(crate) mod offline;
+mod pages;
 pub(crate) mod rows;
 pub(crate) mod search;
 pub(crate) mod sync;
@@ -129,10 +130,7 @@ impl History {
 
     /// Queues the ended jobs and facts of a ledger that replaces the previous one. All earlier ones are missing from now on.
     pub fn restored(&self, ledger: &Ledger) {
-        let forgotten = ledger.retention_floor().upto;
-        let mut batch = HistoryBatch { forgotten, is_whole: true, ..HistoryBatch::up_to(ledger) };
-        ledger.facts_after(0).for_each(|fact| batch.add_fact(fact, None));
-        ledger.newest(None).filter(|job| job.state.is_terminal()).for_each(|job| batch.put(job));
+        let batch = HistoryBatch::of_ledger(ledger);
         locked(&self.0.backlog).push(batch);
         self.0.wake.notify_one();
     }

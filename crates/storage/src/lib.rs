@@ -6,11 +6,13 @@
 //!   DATA/archive     ended jobs and facts in SQLite  ─ History
 //! ```
 //!
-//! [`recover`] continues a cluster from one node's disk, [`set_aside`] makes place for a new start.
+//! [`recover`] continues a cluster from one node's disk, [`set_aside`] makes place for a new start. [`write_backup`] and [`restore`]
+//! carry the state of a running cluster into a new one.
 //!
 //! **Decides:** when data counts as durable, and whether the disk has failed.
 //! **May not touch:** the bytes of the log and of snapshots; `consensus` makes and checks them.
 
+mod backup;
 mod data_dir;
 mod error;
 mod health;
@@ -21,6 +23,10 @@ mod small_files;
 mod snapshot_files;
 mod wal;
 
+pub use backup::{
+    BackupError, BackupHead, BackupReader, BackupSource, BackupSummary, BackupTotals, check_backup, restore,
+    write_backup,
+};
 pub use data_dir::{DataDir, Identity, LoadedState};
 pub use error::{DiskError, HistoryError, is_disk_failure};
 pub use health::{DiskHealth, DiskHealthState, Watchdog};

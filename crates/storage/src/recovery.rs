@@ -236,7 +236,8 @@ fn apply_all(
     Ok(batches)
 }
 
-fn apply(ledger: &mut Ledger, index: u64, entry: &CommandBatch) -> HistoryBatch {
+/// Applies one entry. Returns what the job history needs of it.
+pub(crate) fn apply(ledger: &mut Ledger, index: u64, entry: &CommandBatch) -> HistoryBatch {
     let effects = ledger.apply(index, entry);
     let mut batch = HistoryBatch::up_to(ledger);
     for effect in effects {

@@ -73,7 +73,8 @@ pub(crate) fn begin(data: &Path, state: &ReplacementState<'_>) -> Result<(), Dis
     sync_folder(data)
 }
 
-fn write(new: &Path, state: &ReplacementState<'_>) -> Result<(), DiskError> {
+/// Writes a state into an empty folder. Durable on return.
+pub(crate) fn write(new: &Path, state: &ReplacementState<'_>) -> Result<(), DiskError> {
     let ReplacementState { identity, boot, base, ledger } = state;
     let log = segments::folder(new);
     fs::create_dir_all(&log).map_err(DiskError::system("creating the folder", &log))?;
@@ -151,6 +152,11 @@ const ASIDE_PREFIX: &str = "set-aside-";
 /// Moved last, in this order. After a crash half-way, a start still finds them and refuses the incomplete state.
 const MOVED_LAST: [&str; 2] = ["boot", "identity"];
 
+/// Whether an entry of a data directory may be part of a node's current state.
+pub(crate) fn is_state(name: &str) -> bool {
+    !NOT_STATE.contains(&name) && !name.starts_with(ASIDE_PREFIX)
+}
+
 /// The result of [`set_aside`], or its plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SetAside {
@@ -169,7 +175,7 @@ pub fn would_set_aside(data: &Path) -> Result<SetAside, DiskError> {
     for entry in fs::read_dir(data).map_err(DiskError::system("listing the folder", data))? {
         let name = entry.map_err(DiskError::system("listing the folder", data))?.file_name();
         let name = name.to_string_lossy().into_owned();
-        if !NOT_STATE.contains(&name.as_str()) && !name.starts_with(ASIDE_PREFIX) {
+        if is_state(&name) {
             names.push(name);
         }
     }

@@ -10,7 +10,8 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use crate::client::ClientFlags;
 use crate::commands::{
-    ClientCommand, bridge, cache, completions, config, keygen, listen, recover, repair, script_name, simulate,
+    ClientCommand, bridge, cache, completions, config, keygen, listen, recover, repair, restore, script_name,
+    simulate,
 };
 use crate::demo::DemoFlags;
 use crate::exit::Failure;
@@ -121,6 +122,8 @@ pub(crate) enum Command {
     /// Print or check the settings of a node
     #[command(subcommand)]
     Config(config::ConfigCommand),
+    /// Check a backup, or make a data folder of it
+    Restore(restore::RestoreFlags),
     /// Set damaged data aside, so that its node can join as a new one
     Repair(repair::RepairFlags),
     /// Continue from one data folder after the loss of a majority

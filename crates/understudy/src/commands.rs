@@ -2,6 +2,7 @@
 
 mod adjust;
 mod after;
+pub(crate) mod backup;
 pub(crate) mod batch;
 pub(crate) mod bench;
 pub(crate) mod bridge;
@@ -27,6 +28,7 @@ pub(crate) mod nodes;
 mod other_users;
 pub(crate) mod recover;
 pub(crate) mod repair;
+pub(crate) mod restore;
 mod results;
 mod retry;
 pub(crate) mod run;
@@ -110,6 +112,8 @@ pub(crate) enum ClientCommand {
     Forget(NodeName),
     /// Transfer leadership to another node
     Transfer(nodes::TransferFlags),
+    /// Write a backup of the running cluster: jobs, results, schedules
+    Backup(backup::BackupFlags),
     /// Publish a message to the subscribers of a node
     Say(say::SayFlags),
     /// Exit with 0 if the first node of --server is ready
@@ -166,6 +170,7 @@ pub(crate) async fn client(command: ClientCommand, common: ClientFlags) -> Outco
         }
         ClientCommand::Forget(name) => nodes::forget(&client, &name.node).await,
         ClientCommand::Transfer(flags) => nodes::transfer(&client, &flags).await,
+        ClientCommand::Backup(flags) => backup::run(&client, &flags).await,
         ClientCommand::Say(flags) => say::run(&client, &flags).await,
         ClientCommand::Health => nodes::health(&client).await,
     }

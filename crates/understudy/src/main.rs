@@ -85,6 +85,7 @@ fn run_command(cli: Cli) -> Outcome {
         Command::Bench(_) => commands::bench::run(),
         Command::Simulate(flags) => commands::simulate::run(&flags, cli.common.json),
         Command::Config(command) => commands::config::run(&command, cli.common.json),
+        Command::Restore(flags) => commands::restore::run(&flags, cli.common.json),
         Command::Repair(flags) => commands::repair::run(&flags),
         Command::Recover(flags) => commands::recover::run(&flags),
         Command::Completions(flags) => commands::completions::completions(&flags),

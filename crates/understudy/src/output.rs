@@ -132,6 +132,15 @@ pub(crate) fn duration(time: Duration) -> String {
     }
 }
 
+/// Formats a number of bytes with one decimal of its largest unit.
+pub(crate) fn size(bytes: u64) -> String {
+    let units = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
+    match units.into_iter().find(|(_, bits)| bytes >> bits > 0) {
+        Some((unit, bits)) => format!("{}.{} {unit}", bytes >> bits, ((bytes % (1 << bits)) * 10) >> bits),
+        None => format!("{bytes} B"),
+    }
+}
+
 /// A time of an answer in the local time zone, or `-`.
 pub(crate) fn local_time(time: Option<&String>) -> String {
     match time.and_then(|text| text.parse::<Timestamp>().ok()) {

@@ -12,6 +12,7 @@ mod first_job;
 mod left_out;
 mod plan;
 mod process;
+mod restore;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -41,6 +42,9 @@ pub(crate) struct UpFlags {
     /// Folder for the data of all nodes [default: a temporary one]
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: Option<PathBuf>,
+    /// Begin with the jobs and schedules of this backup; --dir must be new
+    #[arg(long, value_name = "FILE")]
+    pub(crate) restore: Option<PathBuf>,
     /// Port of the web pages; the nodes use the ports after it
     #[arg(long, value_name = "PORT", default_value_t = plan::PORT)]
     pub(crate) port: u16,
@@ -72,6 +76,7 @@ impl UpFlags {
     pub(crate) fn for_demo(port: Option<u16>) -> Self {
         let of = |port| Self {
             dir: None,
+            restore: None,
             workers: 3,
             chaos: true,
             no_chaos: false,
@@ -146,6 +151,10 @@ pub(crate) async fn with_cluster(
     let plan = Plan::of(flags, cluster_dir.path())?;
     plan.check_ports()?;
     left_out::check(cluster_dir.path(), flags.workers)?;
+    // A restore has a runtime of its own, which cannot run inside this one.
+    let prepare = || restore::prepare(flags.restore.as_deref(), cluster_dir.path(), &plan);
+    let prepared = std::thread::scope(|scope| scope.spawn(prepare).join());
+    prepared.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
     let key = plan::key_file(cluster_dir.path());
     ClusterKey::create_file(&key)
         .map_err(|error| Failure::error(format!("creating the cluster key {}: {error}", key.display())))?;

@@ -2,6 +2,7 @@
 
 mod advice;
 mod as_typed;
+mod backup;
 mod bad_input;
 mod batches;
 mod cached;

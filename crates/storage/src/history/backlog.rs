@@ -43,6 +43,15 @@ impl HistoryBatch {
         Self { applied, last_end, last_fact, ..Self::default() }
     }
 
+    /// All ended jobs and facts that this ledger holds.
+    pub(crate) fn of_ledger(ledger: &Ledger) -> Self {
+        let forgotten = ledger.retention_floor().upto;
+        let mut batch = Self { forgotten, is_whole: true, ..Self::up_to(ledger) };
+        ledger.facts_after(0).for_each(|fact| batch.add_fact(fact, None));
+        ledger.newest(None).filter(|job| job.state.is_terminal()).for_each(|job| batch.put(job));
+        batch
+    }
+
     /// Adds a fact, and its job if the job has ended.
     pub fn add_fact(&mut self, fact: &Arc<Fact>, job: Option<&Arc<Job>>) {
         self.bytes += FACT_BYTES;

@@ -1,4 +1,5 @@
-//! Changes the job history in `understudy recover`: adds what only the log holds, and assigns it to the new cluster.
+//! Changes the job history in `understudy recover`: adds what only the log holds, and assigns it to the new cluster. `understudy restore`
+//! makes a new one.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -8,6 +9,7 @@ use sqlx::sqlite::SqlitePool;
 
 use super::DATABASE_FILE;
 use super::backlog::HistoryBacklog;
+use super::limits::CHECKPOINT_BYTES;
 use crate::error::HistoryError;
 use crate::history::backlog::HistoryBatch;
 use crate::history::tables::{self, HistoryTables};
@@ -16,6 +18,8 @@ use crate::history::tables::{self, HistoryTables};
 pub(crate) struct OfflineHistory {
     tables: HistoryTables,
     pool: SqlitePool,
+    /// Bytes written since the last checkpoint.
+    unsynced_bytes: u64,
 }
 
 impl OfflineHistory {
@@ -31,12 +35,29 @@ impl OfflineHistory {
         let mut other_cluster = HistoryError::OtherCluster { path: path.clone() };
         for cluster in clusters {
             match tables::open(&path, *cluster).await {
-                Ok((tables, pool)) => return Ok(Some(Self { tables, pool })),
+                Ok((tables, pool)) => return Ok(Some(Self { tables, pool, unsynced_bytes: 0 })),
                 Err(error @ HistoryError::OtherCluster { .. }) => other_cluster = error,
                 Err(error) => return Err(error),
             }
         }
         Err(other_cluster)
+    }
+
+    /// Creates an empty job history in a data directory.
+    pub(crate) async fn create(data: &Path, cluster: ClusterId) -> Result<Self, HistoryError> {
+        let (tables, pool) = tables::open(&data.join(DATABASE_FILE), cluster).await?;
+        Ok(Self { tables, pool, unsynced_bytes: 0 })
+    }
+
+    /// Writes a batch that does not come from log entries.
+    pub(crate) async fn add(&mut self, batch: HistoryBatch) -> Result<(), HistoryError> {
+        self.unsynced_bytes += batch.bytes;
+        self.tables.write(&[Arc::new(batch)], 0).await?;
+        if self.unsynced_bytes >= CHECKPOINT_BYTES {
+            self.tables.checkpoint().await?;
+            self.unsynced_bytes = 0;
+        }
+        Ok(())
     }
 
     /// Writes what the history lacks of these batches, and assigns it to a cluster. Durable on return.

@@ -111,6 +111,22 @@ pub(super) const EXAMPLES: &[(&str, &[&str])] = &[
     ("config", &["understudy config show"]),
     ("config show", &["understudy config show worker --slots 8", "understudy config show --origin"]),
     ("config check", &["understudy config check worker --voters 5"]),
+    (
+        "backup",
+        &[
+            "understudy backup monday.backup",
+            "understudy backup backups/ --keep 14",
+            "understudy backup - | gzip > monday.backup.gz",
+        ],
+    ),
+    (
+        "restore",
+        &[
+            "understudy restore monday.backup",
+            "understudy restore monday.backup --data ./a",
+            "understudy up --restore monday.backup --dir ./restored",
+        ],
+    ),
     ("repair", &["understudy repair --data ./b", "understudy repair --data ./b --yes"]),
     ("recover", &["understudy recover --from ./b", "understudy recover --from ./b --yes"]),
     ("demo", &["understudy demo"]),

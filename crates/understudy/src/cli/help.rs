@@ -26,7 +26,18 @@ const COMMANDS: [(&str, &[&str]); 4] = [
     ("Servers", &["master", "worker", "client-web", "logdb", "listen", "bridge"]),
     (
         "Maintenance and tools",
-        &["config", "repair", "recover", "demo", "simulate", "bench", "completions", "man"],
+        &[
+            "backup",
+            "restore",
+            "config",
+            "repair",
+            "recover",
+            "demo",
+            "simulate",
+            "bench",
+            "completions",
+            "man",
+        ],
     ),
 ];
 
@@ -34,7 +45,7 @@ const COMMANDS: [(&str, &[&str]); 4] = [
 const CONNECTION: &str = "Connection";
 
 /// Commands that send no requests to a running cluster, and what they use of the flags for that.
-const LOCAL_COMMANDS: [(&str, &[&str]); 15] = [
+const LOCAL_COMMANDS: [(&str, &[&str]); 16] = [
     ("up", &["token_file", "json"]),
     ("master", &["token_file"]),
     ("worker", &["token_file"]),
@@ -43,6 +54,7 @@ const LOCAL_COMMANDS: [(&str, &[&str]); 15] = [
     ("listen", &[]),
     ("bridge lab", &[]),
     ("config", &["token_file", "json"]),
+    ("restore", &["json"]),
     ("repair", &[]),
     ("recover", &[]),
     ("simulate", &["json"]),

@@ -1,0 +1,110 @@
+//! Reads a backup: to check it, or to make the data folder of a new cluster of it.
+//!
+//! The new cluster has none of the old members. So its node calls none of their addresses, and a cluster that still runs does not
+//! take a trial of its backup for its own recovery.
+
+use std::io::{ErrorKind, Read};
+use std::path::Path;
+
+use consensus::{PeerId, SnapshotMeta};
+use master::{Ledger, LedgerBuilder};
+use protocol::limits::FORGET_JOBS;
+use protocol::{Boot, ClusterChange, ClusterId, Command, CommandBatch, NodeId};
+use system::clock::wall_ms;
+use system::{random_u64, random_u128};
+
+use super::archive::{BackupReader, MemberKind};
+use super::folder::RestoreFolder;
+use super::{BackupError, BackupSummary};
+use crate::data_dir::Identity;
+use crate::history::backlog::HistoryBatch;
+use crate::history::offline::OfflineHistory;
+use crate::recovery::apply;
+use crate::replace::{self, ReplacementState};
+
+/// Bytes read at a time.
+const STEP_BYTES: usize = 256 << 10;
+
+/// Reads a whole backup and decodes all of it. Writes nothing.
+///
+/// # Errors
+/// [`BackupError`] if it could not be restored.
+pub fn check_backup(backup: impl Read) -> Result<BackupSummary, BackupError> {
+    read(backup, |_| Ok(())).map(|(summary, _)| summary)
+}
+
+/// Makes `data` the folder of the only voter of a new cluster, which has everything of the backup and its level.
+///
+/// # Errors
+/// [`BackupError`]. The folder is as it was before.
+pub fn restore(backup: impl Read, data: &Path) -> Result<BackupSummary, BackupError> {
+    let folder = RestoreFolder::prepare(data)?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let (cluster, node) = (ClusterId(random_u128()?), NodeId(random_u64()?));
+    let mut history = runtime.block_on(OfflineHistory::create(&folder.draft(), cluster))?;
+    let (summary, mut ledger) = match read(backup, |batch| Ok(runtime.block_on(history.add(batch))?)) {
+        Ok(read) => read,
+        Err(error) => {
+            // An open database would create files in the folder while that is removed.
+            runtime.block_on(history.close());
+            return Err(error);
+        }
+    };
+    let BackupSummary { head, totals, .. } = &summary;
+    let held = HistoryBatch { forgotten_facts: totals.forgotten_facts, ..HistoryBatch::of_ledger(&ledger) };
+    let (index, term, epoch) = (head.index + 1, head.term + 1, ledger.epoch() + 1);
+    let commands = first_commands(&ledger, &summary, epoch);
+    let entry = CommandBatch { clock_ms: ledger.clock_ms(), wall_ms: wall_ms(), term, commands };
+    let last = apply(&mut ledger, index, &entry);
+    runtime.block_on(history.complete(vec![held, last], cluster))?;
+    if ledger.epoch() != epoch {
+        return Err(BackupError::TooOften);
+    }
+    let base = SnapshotMeta::recovered(index, term, PeerId(node.0));
+    let identity = Identity { cluster, node, founder: node };
+    let state = ReplacementState { identity, boot: Boot::default(), base: &base, ledger: &ledger };
+    replace::write(&folder.draft(), &state)?;
+    folder.publish()?;
+    Ok(summary)
+}
+
+/// The commands that begin the new cluster. Every level has them.
+fn first_commands(ledger: &Ledger, summary: &BackupSummary, epoch: u32) -> Vec<Command> {
+    let node = ledger.member_named(&summary.head.node).map_or(NodeId(0), |member| member.id);
+    let previous = ClusterId(u128::from_str_radix(&summary.head.cluster, 16).unwrap_or_default());
+    let leaving = ledger.members().map(|member| Command::Configure(ClusterChange::Leave(member.id)));
+    // What retention deleted while the backup was made.
+    let forgotten = summary.totals.forgotten;
+    let forgetting = (ledger.retention_floor().upto..forgotten)
+        .step_by(FORGET_JOBS as usize)
+        .map(|after| Command::Forget { after, upto: forgotten.min(after + FORGET_JOBS) });
+    std::iter::once(Command::Recover { epoch, node, previous }).chain(leaving).chain(forgetting).collect()
+}
+
+/// Reads a backup to its end, and hands the pages of its job history to `keep`.
+fn read(
+    mut backup: impl Read,
+    mut keep: impl FnMut(HistoryBatch) -> Result<(), BackupError>,
+) -> Result<(BackupSummary, Ledger), BackupError> {
+    let (mut reader, mut builder) = (BackupReader::default(), LedgerBuilder::new(Ledger::new()));
+    let mut buffer = vec![0; STEP_BYTES];
+    loop {
+        match backup.read(&mut buffer) {
+            Ok(0) => break,
+            Ok(count) => reader.feed(&buffer[..count]),
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            Err(error) => return Err(error.into()),
+        }
+        while let Some((kind, content)) = reader.take()? {
+            match kind {
+                MemberKind::Ledger => builder.add_piece(&content)?,
+                MemberKind::Jobs | MemberKind::Facts => {
+                    let batch = HistoryBatch::of_page(&content);
+                    keep(batch.ok_or_else(|| reader.damaged("a page of the history cannot be read"))?)?;
+                }
+            }
+        }
+    }
+    let summary = reader.finish()?;
+    Ok((summary, builder.finish()?))
+}

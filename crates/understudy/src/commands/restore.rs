@@ -1,0 +1,216 @@
+//! `restore`: checks a backup and says what it holds, or makes the data folder of a new cluster of it.
+
+use std::fs::File;
+use std::io::{self, IsTerminal as _, Read};
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use storage::{BackupError, BackupSummary, DiskError, RecoveryError, RecoveryPlan};
+
+use super::folder_owner::FolderOwner;
+use crate::exit::{Exit, Failure, Outcome};
+use crate::output::{self, quoted};
+
+/// The backup, and where it goes.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct RestoreFlags {
+    /// File that `understudy backup` has written, or - for standard input
+    #[arg(value_name = "FILE")]
+    backup: PathBuf,
+    /// New or empty data folder to restore into; without this flag, only check the backup
+    #[arg(long, value_name = "DIR")]
+    data: Option<PathBuf>,
+}
+
+pub(crate) fn run(flags: &RestoreFlags, json: bool) -> Outcome {
+    let backup = &flags.backup;
+    let Some(data) = &flags.data else {
+        let summary = storage::check_backup(open(backup)?).map_err(|error| unusable(backup, &error))?;
+        if json {
+            return print_json(&summary, "file", backup).map(|()| Exit::Ok);
+        }
+        output::line(&format!("{} is whole: {}", shown(backup), describe(&summary)))?;
+        if io::stderr().is_terminal() {
+            output::print_notice(&format!(
+                "nothing was changed. To restore it for a node: understudy restore {0} --data DIR\n\
+                 To start a cluster on this machine from it: understudy up --restore {0} --dir DIR",
+                word(backup)
+            ));
+        }
+        return Ok(Exit::Ok);
+    };
+    let summary = into_folder(backup, data)?;
+    if json {
+        return print_json(&summary, "data", data).map(|()| Exit::Ok);
+    }
+    output::line(&format!("restored into {}: {}", data.display(), describe(&summary)))?;
+    output::print_notice(&next_steps(&summary, data));
+    Ok(Exit::Ok)
+}
+
+/// Restores a backup into a data folder.
+pub(crate) fn into_folder(backup: &Path, data: &Path) -> Result<BackupSummary, Failure> {
+    let (source, owner) = (open(backup)?, FolderOwner::of(data));
+    let restored = storage::restore(source, data).map_err(|error| match error {
+        BackupError::HoldsNode(_) => Failure::error(holds_node(data, &owner)),
+        BackupError::NotEmpty { .. } if data.join("master/data").exists() => Failure::error(format!(
+            "{} holds a cluster of `understudy up`, and a backup is never merged into a cluster. Stop that one, and start \
+             from the backup in a new folder: understudy up --restore {} --dir NEW",
+            data.display(),
+            word(backup)
+        )),
+        BackupError::NotEmpty { .. } => Failure::error(format!("{error}; a restore needs a new or empty folder")),
+        BackupError::Disk(_) | BackupError::History(_) => {
+            Failure::error(format!("restoring into {}: {error}", data.display()))
+        }
+        _ => unusable(backup, &error),
+    })?;
+    owner.restore_after_writing()?;
+    // The folder has the payloads and passwords of jobs now, whatever its mode was.
+    let private = system::folders::keep_private(data);
+    private.map_err(|error| Failure::error(format!("closing {} to other users: {error}", data.display())))?;
+    Ok(restored)
+}
+
+fn open(backup: &Path) -> Result<Box<dyn Read>, Failure> {
+    if backup == Path::new("-") {
+        return match io::stdin().is_terminal() {
+            true => {
+                Err(Failure::usage("standard input is a terminal; name the file: understudy restore FILE"))
+            }
+            false => Ok(Box::new(io::stdin())),
+        };
+    }
+    if backup.is_dir() {
+        let text = format!("{0} is a folder; name one backup in it: ls {1}", backup.display(), word(backup));
+        return Err(Failure::usage(text));
+    }
+    match File::open(backup) {
+        Ok(file) => Ok(Box::new(file)),
+        Err(error) => Err(Failure::error(format!("reading {}: {error}", backup.display()))),
+    }
+}
+
+fn unusable(backup: &Path, error: &BackupError) -> Failure {
+    Failure::error(format!("{} cannot be restored: {error}", shown(backup)))
+}
+
+/// Says whose folder it is, and what to do instead.
+fn holds_node(data: &Path, owner: &FolderOwner) -> String {
+    let holds = match storage::would_recover(data) {
+        Ok(RecoveryPlan::Begin(node)) => {
+            let (name, jobs) = (output::safe(&node.name), counted(node.open_jobs, "open job"));
+            format!("holds node {name} of cluster {} with {jobs}", node.identity.cluster)
+        }
+        Err(RecoveryError::Disk(DiskError::Locked { .. })) => "belongs to a node that is running".to_string(),
+        _ => "holds the data of a node".to_string(),
+    };
+    // The refusal matters more than the owner of a lock file.
+    let _ = owner.restore_after_reading();
+    format!(
+        "{} {holds}; a restore needs an empty folder, because a backup is never merged into a cluster. To go back to this backup, \
+         stop all nodes, set the folder of each aside, and restore again:\n  understudy repair --data {} --yes",
+        data.display(),
+        word(data)
+    )
+}
+
+fn next_steps(summary: &BackupSummary, data: &Path) -> String {
+    let head = &summary.head;
+    let mut text = format!(
+        "start a node on it, with your usual settings: understudy master --data {}\n\
+         It is the only member of a new cluster. Other nodes join it with empty folders",
+        word(data)
+    );
+    if head.open_jobs + head.schedules > 0 {
+        text += &format!(
+            "\nwhen it starts, {} and {} go on; to look around only, start it with --slots 0 and without webhooks.allow",
+            counted(head.open_jobs, "open job"),
+            counted(head.schedules, "schedule")
+        );
+    }
+    if head.level < protocol::LEVEL {
+        text += &format!(
+            "\nthe folder has level {}. To go back to the version of that level, start that one: this program raises the level",
+            head.level
+        );
+    }
+    text
+}
+
+/// What a backup holds, in one line.
+pub(crate) fn describe(summary: &BackupSummary) -> String {
+    let BackupSummary { head, totals, bytes } = summary;
+    let missing = match totals.missing_jobs {
+        0 => String::new(),
+        count => format!(" ({count} more are missing)"),
+    };
+    format!(
+        "{}, {}{missing} and {} of cluster {} at {}, level {}, {}",
+        counted(head.open_jobs, "open job"),
+        counted(totals.ended_jobs, "finished job"),
+        counted(head.schedules, "schedule"),
+        output::safe(&head.cluster),
+        output::local_time(Some(&protocol::text_of_time(head.made_ms))),
+        head.level,
+        output::size(*bytes)
+    )
+}
+
+/// Prints what a backup holds, and a path under this name.
+pub(super) fn print_json(summary: &BackupSummary, name: &str, path: &Path) -> Result<(), Failure> {
+    let mut json = api_types::to_json(summary);
+    json[name] = path.to_string_lossy().into();
+    output::json(&json)
+}
+
+pub(super) fn counted(count: u64, thing: &str) -> String {
+    format!("{count} {thing}{}", if count == 1 { "" } else { "s" })
+}
+
+fn shown(backup: &Path) -> String {
+    if backup == Path::new("-") { "standard input".to_string() } else { backup.display().to_string() }
+}
+
+fn word(path: &Path) -> String {
+    quoted(&path.to_string_lossy())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A backup of format 1, which every later version must read.
+    const FORMAT_1: &[u8] = include_bytes!("../../../../tests/fixtures/backup-1.tar");
+
+    #[test]
+    fn a_backup_of_format_1_is_restored_also_after_an_interrupted_restore() {
+        let folder = tempfile::tempdir().unwrap();
+        for left in ["restoring.part/archive", "log", "snap"] {
+            std::fs::create_dir_all(folder.path().join(left)).unwrap();
+            std::fs::write(folder.path().join(left).join("half"), "written").unwrap();
+        }
+        let summary = storage::restore(FORMAT_1, folder.path()).unwrap();
+        assert!(describe(&summary).starts_with("1 open job, 4 finished jobs and 1 schedule of cluster"));
+        let Ok(RecoveryPlan::Begin(node)) = storage::would_recover(folder.path()) else { panic!("no node") };
+        assert_eq!((node.open_jobs, node.members.len(), node.epoch), (1, 0, 2));
+        assert!(!folder.path().join("restoring.part").exists() && !folder.path().join("snap/half").exists());
+    }
+
+    #[test]
+    fn a_backup_that_is_cut_or_changed_anywhere_is_refused() {
+        // The step meets every place of a block in some member, and the ends of all blocks are added.
+        for at in (0..FORMAT_1.len()).filter(|at| at % 7 == 0 || at % 512 == 0) {
+            let cut = storage::check_backup(&FORMAT_1[..at]).unwrap_err();
+            assert!(matches!(cut, BackupError::Incomplete(_) | BackupError::Empty), "at {at}: {cut}");
+            let mut changed = FORMAT_1.to_vec();
+            changed[at] ^= 1 << (at % 8);
+            let changed = storage::check_backup(changed.as_slice()).unwrap_err();
+            assert!(
+                matches!(changed, BackupError::Damaged { .. } | BackupError::NoBackup),
+                "at {at}: {changed}"
+            );
+        }
+        assert!(storage::check_backup([FORMAT_1, FORMAT_1].concat().as_slice()).is_err());
+    }
+}
