@@ -234,6 +234,7 @@ fn weight_bytes(request: &Request) -> usize {
         | Request::Transfer { .. }
         | Request::Drain { .. }
         | Request::Forget { .. }
+        | Request::ForgetJobs { .. }
         | Request::Recodex(_) => 256 + RECODEX_MESSAGE_BYTES,
     }
 }

@@ -21,6 +21,7 @@ macro_rules! objects {
 
 mod batch;
 mod cluster;
+mod disk;
 mod fields;
 mod job;
 mod logs;
@@ -35,6 +36,7 @@ use serde_json::Value;
 
 pub use batch::*;
 pub use cluster::*;
+pub use disk::*;
 pub use fields::*;
 pub use job::*;
 pub use logs::*;

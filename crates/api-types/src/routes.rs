@@ -80,6 +80,8 @@ parameters! {
     ORDER "order" Text, "`time` sorts the lines by their time"
     INCARNATION "incarnation" Text, "Lines of this run of the process"
     SOURCE "source" Text, "`cluster`: what has happened to jobs and members"
+    BEFORE "before" Text, "Jobs that finished before this time: RFC 3339, or counted back from now, such as `-7d`"
+    DRY_RUN "dry_run" Flag, "Only say what would be deleted"
     PARTIAL "partial" Flag, "Answer although the node lacks some finished jobs"
     VERBOSE "verbose" Flag, "List the checks"
 }
@@ -219,6 +221,14 @@ operations! {
         [] => 200: NodeChange, or [ChaosOff];
     GetDigest: GET "/api/v1/nodes/{name}/digest" "Read the digest of a node's ledger"
         [INDEX] => 200: Digest;
+    ListDisks: GET "/api/v1/disk" "Read what takes room on the disk of each node"
+        [] => 200: Disks;
+    CleanDisks: POST "/api/v1/disk/clean" "Delete finished jobs by age, and give their room back"
+        [BEFORE, DRY_RUN] => 200: DiskCleaning;
+    GetDisk: GET "/api/v1/nodes/{name}/disk" "Read what takes room on the disk of a node"
+        [] => 200: NodeDisk;
+    ShrinkDisk: POST "/api/v1/nodes/{name}/disk/shrink" "Let a node give the room of deleted jobs back"
+        [] => 200: NodeDisk;
     GetBackup: GET "/api/v1/backup" "Make a backup of jobs, history and schedules"
         [PARTIAL] => 200: Bytes;
     TransferLeadership: POST "/api/v1/leader/transfer" "Make another node the leader"

@@ -25,6 +25,7 @@ use super::limits::{
 use super::{level, node_json, problem};
 use crate::access;
 use crate::contacts::Contact;
+use crate::disk::ShrinkState;
 use crate::feasibility::KnownNodes;
 use crate::recent::Recent;
 
@@ -56,6 +57,8 @@ pub(super) struct ApiState {
     pub(super) webhook_tests: Semaphore,
     /// Backups that may be made at once.
     pub(super) backups: Arc<Semaphore>,
+    /// Whether room is being given back to the disk.
+    pub(super) shrink: Mutex<ShrinkState>,
     /// What was seen in the last minutes.
     pub(super) recent: Mutex<Recent>,
 }
@@ -108,6 +111,7 @@ impl ApiContext {
             webhook_client: OnceCell::new(),
             webhook_tests: Semaphore::new(WEBHOOK_TESTS),
             backups: Arc::new(Semaphore::new(BACKUPS)),
+            shrink: Mutex::default(),
             recent: Mutex::default(),
         }))
     }
@@ -410,6 +414,7 @@ fn job_of(request: &Request) -> Option<JobId> {
         | Request::Transfer { .. }
         | Request::Drain { .. }
         | Request::Forget { .. }
+        | Request::ForgetJobs { .. }
         | Request::Recodex(_) => None,
     }
 }

@@ -121,7 +121,7 @@ fn reasons(call: &Call) -> Result<Vec<FailureReason>, Problem> {
 }
 
 /// Reads a time, or how long ago it was: `2027-03-01T02:30:00Z` or `-15m`.
-fn time(call: &Call, name: &str) -> Result<Option<u64>, Problem> {
+pub(super) fn time(call: &Call, name: &str) -> Result<Option<u64>, Problem> {
     let Some(text) = call.get(name) else { return Ok(None) };
     let ago = text.strip_prefix('-').and_then(|ago| protocol::parse_ms(ago).ok());
     let time = ago

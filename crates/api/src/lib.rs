@@ -24,6 +24,7 @@ mod contacts;
 mod context;
 mod dependents;
 mod digest;
+mod disk;
 mod events;
 mod feasibility;
 mod health;

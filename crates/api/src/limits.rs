@@ -73,6 +73,18 @@ pub(super) const CONTACT_MAX_AGE: Duration = Duration::from_secs(5);
 pub(super) const PROBE_TEXT_CHARS: usize = 500;
 /// Most bytes that are read of another node's answer.
 pub(super) const PEER_ANSWER_BYTES: usize = 2 << 20;
+/// How long another node may take to say what is on its disk.
+pub(super) const DISK_PATIENCE: Duration = Duration::from_secs(4);
+/// How long the files of a data folder are counted.
+pub(super) const MEASURE_TIME: Duration = Duration::from_secs(2);
+/// After this time a call that deletes old jobs ends, and its answer says how many remain.
+pub(super) const CLEAN_TIME: Duration = Duration::from_secs(6);
+/// Most finished jobs that are looked up because open ones come after them. For further ones the time in their id counts.
+pub(super) const NEEDED_JOBS: usize = 256;
+/// How long the history may take to catch up, and a snapshot to be made, when room is given back.
+pub(super) const SHRINK_STEP_PATIENCE: Duration = Duration::from_secs(300);
+/// Pause between two checkpoints of the history while such a snapshot is awaited.
+pub(super) const SHRINK_PAUSE: Duration = Duration::from_millis(500);
 /// Most backups that a node makes at once.
 pub(super) const BACKUPS: usize = 2;
 /// Pieces and pages of a backup, of about 1 MiB each, that are queued for its client.

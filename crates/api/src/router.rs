@@ -11,10 +11,11 @@ use http_service::{unknown, wrong_method};
 
 use crate::call::Call;
 use crate::context::ApiContext;
+use crate::disk::DiskRequest;
 use crate::response::Reply;
 use crate::{
-    adjust, backup, batch, batches, bulk, digest, events, health, job, jobs, logs, membership, messages,
-    nodes, retry, schedules, submit, transfer, webhooks,
+    adjust, backup, batch, batches, bulk, digest, disk, events, health, job, jobs, logs, membership,
+    messages, nodes, retry, schedules, submit, transfer, webhooks,
 };
 
 type Handler = fn(ApiContext, Call, Body) -> BoxFuture<'static, Reply>;
@@ -64,6 +65,10 @@ fn handler(operation: Operation) -> Option<Handler> {
         StopNode => |context, call, _| nodes::set_stopped(context, call, true).boxed(),
         ResumeNode => |context, call, _| nodes::set_stopped(context, call, false).boxed(),
         GetDigest => |context, call, _| digest::digest(context, call).boxed(),
+        ListDisks => |context, _, _| disk::list(context).boxed(),
+        CleanDisks => |context, call, _| disk::clean(context, call).boxed(),
+        GetDisk => |context, call, _| disk::one(context, call, DiskRequest::Show).boxed(),
+        ShrinkDisk => |context, call, _| disk::one(context, call, DiskRequest::Shrink).boxed(),
         GetBackup => |context, call, _| backup::get(context, call).boxed(),
         TransferLeadership => |context, call, body| transfer::transfer(context, call, body).boxed(),
         FollowEvents => |context, call, _| events::events(context, call).boxed(),

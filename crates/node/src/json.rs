@@ -12,7 +12,7 @@ use protocol::{
 };
 use serde_json::Number;
 use storage::ListedJob;
-pub(crate) use system::clock::time_text as time;
+pub use system::clock::time_text as time;
 
 use crate::requests::{JobSnapshot, NodeView};
 

@@ -42,6 +42,11 @@ pub enum NodeRequest {
         /// Channel for the digest.
         reply: oneshot::Sender<LedgerDigest>,
     },
+    /// Makes a snapshot now, and deletes the files of the log that are not needed then.
+    Shrink {
+        /// Told when that is done. Dropped without a reply when the snapshot fails or the node stops.
+        reply: oneshot::Sender<()>,
+    },
     /// Reports what became of calls to webhooks. There is no reply.
     CallsSettled {
         /// Numbers of the calls that the receiver has settled: it took them, or their address is gone.

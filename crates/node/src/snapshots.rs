@@ -29,7 +29,7 @@ use protocol::NodeId;
 use storage::{DiskError, PendingSnapshot, SnapshotDir, WalWriter};
 use system::clock::thread_cpu_time;
 use tokio::runtime::Handle;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
 use transport::BulkClient;
 
@@ -92,6 +92,9 @@ pub(crate) struct SnapshotManager {
     /// Index of the newest snapshot. The log is kept from the snapshot before it on.
     newest: u64,
     fetching: Option<AbortHandle>,
+    /// Who waits for the log to shrink: after the next snapshot, and after the current one.
+    shrink_next: Option<oneshot::Sender<()>>,
+    shrink_current: Option<oneshot::Sender<()>>,
 }
 
 impl SnapshotManager {
@@ -121,6 +124,8 @@ impl SnapshotManager {
             began: Instant::now(),
             newest: 0,
             fetching: None,
+            shrink_next: None,
+            shrink_current: None,
         }
     }
 
@@ -130,6 +135,7 @@ impl SnapshotManager {
         // Requests during a snapshot are not remembered: a member that needs a newer one asks again.
         let is_requested = core.newer_snapshot_wanted();
         self.wanted |= is_requested && !self.busy;
+        self.wanted |= self.shrink_next.is_some() && !self.busy;
         self.urgent = is_requested || self.wanted || (self.busy && self.urgent);
         if let Some(draft) = self.draft.take_if(|_| self.last_command <= durable_upto) {
             self.publish(draft);
@@ -150,8 +156,19 @@ impl SnapshotManager {
         self.newest = self.newest.max(core.snapshot().index);
         let (base, ledger) = core.begin_snapshot();
         if base.index > self.newest {
+            self.shrink_current = self.shrink_next.take();
             self.make(base, ledger);
+        } else if let Some(reply) = self.shrink_next.take() {
+            // The newest snapshot holds everything. An error means that nobody waits any more.
+            let _ = reply.send(());
         }
+    }
+
+    /// Makes the next snapshot due, and has the spare files of the log deleted after it. Those that exist go at once, because the
+    /// snapshot needs room.
+    pub(crate) fn shrink(&mut self, reply: oneshot::Sender<()>, disk: Option<&WalWriter>) {
+        self.shrink_next = Some(reply);
+        disk.inspect(|disk| disk.delete_spares(None));
     }
 
     /// Writes the snapshot on its own thread. The cloned ledger shares its memory with the current one.
@@ -222,6 +239,9 @@ impl SnapshotManager {
                     disk.inspect(|disk| disk.forget(self.newest));
                     self.newest = base.index;
                 }
+                if let (Some(reply), Some(disk)) = (self.shrink_current.take(), disk) {
+                    disk.delete_spares(Some(reply));
+                }
                 inputs.push(Input::SnapshotSafe { base, margin_bytes: limits::margin_bytes(self.due_bytes) });
             }
             SnapshotEvent::Fetched { index, ledger } => {
@@ -241,7 +261,7 @@ impl SnapshotManager {
     }
 
     fn failed(&mut self, why: &str) {
-        self.busy = false;
+        (self.busy, self.shrink_current) = (false, None);
         self.not_before = Some(Instant::now() + limits::FAILED_PAUSE);
         tracing::warn!(name: "snapshot", "no snapshot could be made: {why}");
     }

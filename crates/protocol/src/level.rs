@@ -17,6 +17,7 @@
 //! | 2 | [`crate::ScheduleOrder::PauseUntil`], and the [`crate::Command::Fire`] that ends such a pause |
 //! | 2 | [`CORRECTION_LEVEL`]: [`crate::Command::CorrectTime`], [`crate::FactKind::TimeCorrected`] |
 //! | 2 | [`crate::adjustment`]: [`crate::Command::Adjust`], [`crate::FactKind::Adjusted`], [`crate::Refusal::Running`]; `held` of a job |
+//! | 2 | [`CLEANING_LEVEL`]: [`crate::Request::ForgetJobs`] |
 //!
 //! The ledger holds the level of its cluster. The leader raises it when all members know the next one. **Whatever is new is
 //! used only after that:** a command, a field of a job, a kind of fact, a piece of a snapshot, a message or a request. So
@@ -36,6 +37,9 @@ pub const CORRECTION_LEVEL: u16 = 2;
 
 /// From this level on, jobs can have the fields that programs add by themselves ([`crate::submit::CLIENT_FIELDS`]).
 pub const CLIENT_FIELDS_LEVEL: u16 = 2;
+
+/// From this level on, a person can delete finished jobs before their retention ends.
+pub const CLEANING_LEVEL: u16 = 2;
 
 /// The data or the cluster has a higher level than a program knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

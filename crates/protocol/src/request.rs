@@ -75,6 +75,14 @@ pub enum Request {
         /// The change.
         adjustment: Adjustment,
     },
+    /// Propose a [`crate::Command::Forget`], whatever the retention is. The answer does not wait for its effect. Needs level 2 of
+    /// the cluster.
+    ForgetJobs {
+        /// The last end that is forgotten already.
+        after: u64,
+        /// The last end to forget. Equal to `after`, it makes a log entry without effect.
+        upto: u64,
+    },
 }
 
 /// The answer to a request.

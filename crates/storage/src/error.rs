@@ -141,6 +141,12 @@ pub enum HistoryError {
     /// The database cannot be read or written at the moment.
     #[error("using the archive: {0}")]
     Use(#[from] sqlx::Error),
+    /// The file is of an earlier version, and there is no room to rewrite it.
+    #[error("the archive is of an earlier version and must be rewritten once, for which {} MiB must be free", (needed_bytes >> 20) + 1)]
+    NoRoomToShrink {
+        /// Twice its content.
+        needed_bytes: u64,
+    },
     /// A row cannot be decoded.
     #[error("reading the archive: row {order} is damaged")]
     Damaged {
@@ -162,6 +168,7 @@ impl HistoryError {
             Self::Tables { .. }
             | Self::OtherCluster { .. }
             | Self::InUse
+            | Self::NoRoomToShrink { .. }
             | Self::Thread(_)
             | Self::Damaged { .. } => false,
         }

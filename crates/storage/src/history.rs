@@ -21,6 +21,7 @@ mod limits;
 pub(crate) mod missing_ranges;
 pub(crate) mod offline;
 mod pages;
+mod room;
 pub(crate) mod rows;
 pub(crate) mod search;
 pub(crate) mod sync;
@@ -33,7 +34,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use master::Ledger;
 use protocol::ClusterId;
 use sqlx::sqlite::SqlitePool;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, oneshot, watch};
 
 use crate::error::HistoryError;
 use backlog::{HistoryBacklog, HistoryBatch};
@@ -73,6 +74,8 @@ struct HistoryState {
     pool: SqlitePool,
     progress: watch::Sender<HistoryProgress>,
     last_error: Mutex<Option<String>>,
+    /// Who waits for a step of shrinking the file.
+    shrink_request: Mutex<Option<oneshot::Sender<Result<bool, HistoryError>>>>,
     closed: watch::Sender<bool>,
 }
 
@@ -105,6 +108,7 @@ impl History {
             pool,
             progress: watch::Sender::new(progress),
             last_error: Mutex::default(),
+            shrink_request: Mutex::default(),
             closed: watch::Sender::new(false),
         });
         HistoryWriter::start(tables, Arc::clone(&state))?;

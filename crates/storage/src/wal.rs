@@ -27,7 +27,7 @@ use std::time::{Duration, Instant};
 
 use consensus::{FileWrite, LogEncoder, LogPosition, LogWrite};
 use system::threads::{self, ThreadEnd};
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
 use crate::data_dir::DataDir;
 use crate::error::DiskError;
@@ -105,6 +105,8 @@ struct WriteQueue {
     bytes: usize,
     /// The segments of entries up to this index may be recycled, because snapshots hold these entries.
     forget: Option<u64>,
+    /// The spare files are to be deleted, and who is told afterwards.
+    delete_spares: Option<Option<oneshot::Sender<()>>>,
     /// Number of the first write of the current batch.
     writing: Option<u64>,
     closing: bool,
@@ -113,7 +115,7 @@ struct WriteQueue {
 
 impl WriteQueue {
     fn is_idle(&self) -> bool {
-        self.writes.is_empty() && self.forget.is_none() && !self.closing
+        self.writes.is_empty() && self.forget.is_none() && self.delete_spares.is_none() && !self.closing
     }
 }
 
@@ -203,6 +205,12 @@ impl WalWriter {
     /// Allows recycling of segments that only hold entries up to this index, which durable snapshots must cover. Never blocks.
     pub fn forget(&self, upto: u64) {
         self.shared.0.queue().forget = Some(upto);
+        self.shared.0.changed.notify_one();
+    }
+
+    /// Deletes the files that are kept for later segments, after what [`Self::forget`] has allowed. Never blocks.
+    pub fn delete_spares(&self, done: Option<oneshot::Sender<()>>) {
+        self.shared.0.queue().delete_spares = Some(done);
         self.shared.0.changed.notify_one();
     }
 
@@ -340,6 +348,15 @@ impl WalThread {
             if let Some(upto) = queue.forget.take() {
                 drop(queue);
                 self.forget(upto);
+                continue;
+            }
+            if let Some(done) = queue.delete_spares.take() {
+                drop(queue);
+                match self.segments.pool_mut().clear() {
+                    // An error means that nobody waits any more.
+                    Ok(()) => _ = done.map(|done| done.send(())),
+                    Err(error) => tracing::warn!(%error, "a spare file of the log could not be deleted"),
+                }
                 continue;
             }
             if let Some(first) = queue.writes.front() {

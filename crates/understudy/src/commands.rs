@@ -12,6 +12,7 @@ pub(crate) mod client_web;
 pub(crate) mod completions;
 pub(crate) mod config;
 mod csv;
+pub(crate) mod disk;
 mod each;
 pub(crate) mod exec;
 pub(crate) mod files;
@@ -112,6 +113,8 @@ pub(crate) enum ClientCommand {
     Forget(NodeName),
     /// Transfer leadership to another node
     Transfer(nodes::TransferFlags),
+    /// Show what takes room on each node, or delete old jobs
+    Disk(disk::DiskFlags),
     /// Write a backup of the running cluster: jobs, results, schedules
     Backup(backup::BackupFlags),
     /// Publish a message to the subscribers of a node
@@ -170,6 +173,7 @@ pub(crate) async fn client(command: ClientCommand, common: ClientFlags) -> Outco
         }
         ClientCommand::Forget(name) => nodes::forget(&client, &name.node).await,
         ClientCommand::Transfer(flags) => nodes::transfer(&client, &flags).await,
+        ClientCommand::Disk(flags) => disk::run(&client, &flags).await,
         ClientCommand::Backup(flags) => backup::run(&client, &flags).await,
         ClientCommand::Say(flags) => say::run(&client, &flags).await,
         ClientCommand::Health => nodes::health(&client).await,

@@ -66,6 +66,10 @@ impl Master {
             }
             Request::Transfer { to } => return self.transfer(requester, to),
             Request::Drain { node, draining } => return self.drain_node(ledger, requester, node, draining),
+            Request::ForgetJobs { after, upto } => {
+                self.push(Command::Forget { after, upto });
+                return self.answer(requester, Answer::Done);
+            }
             Request::Forget { node } => return self.forget_node(ledger, requester, node),
         };
         self.submit(ledger, requester, command, &origin);

@@ -38,6 +38,7 @@ mod restart;
 mod resubmit;
 mod retries;
 mod rolling;
+mod room;
 mod schedule_changes;
 mod schedules;
 mod sealed;

@@ -191,7 +191,8 @@ impl FakeNode {
                 let digest = index.is_none_or(|index| index <= applied).then_some(0xd1);
                 let _ = reply.send(LedgerDigest { applied, digest });
             }
-            (NodeRequest::Request { .. }, Plan::Drop) | (NodeRequest::CallsSettled { .. }, _) => {}
+            (NodeRequest::Request { .. }, Plan::Drop)
+            | (NodeRequest::CallsSettled { .. } | NodeRequest::Shrink { .. }, _) => {}
             (NodeRequest::Request { reply, .. }, Plan::Reply(outcome)) => {
                 let _ = reply.send(RequestReply { outcome, snapshot: None });
             }
@@ -228,6 +229,7 @@ impl FakeNode {
             Request::Transfer { .. }
             | Request::Drain { .. }
             | Request::Forget { .. }
+            | Request::ForgetJobs { .. }
             | Request::Recodex(_) => Answer::Done,
             Request::Schedule(order) => {
                 let number = self.next_number();

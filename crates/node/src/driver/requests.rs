@@ -30,6 +30,7 @@ impl Driver {
             NodeRequest::CallsSettled { delivered, lost } => {
                 inputs.push(Input::CallsSettled { delivered, lost });
             }
+            NodeRequest::Shrink { reply } => self.snapshots.shrink(reply, self.disk.as_ref()),
             NodeRequest::Digest { index, reply } => self.replies.add_digest(index, reply),
             NodeRequest::Ended { job, reply } => {
                 self.replies.add_end(job, reply, core.ledger(), self.observer.members())

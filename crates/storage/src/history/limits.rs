@@ -69,3 +69,9 @@ pub(super) const SYNC_BACKLOG_BYTES: u64 = 32 << 20;
 pub(super) const SYNC_RETRY: Duration = Duration::from_secs(2);
 /// Approximate size of a fact in memory.
 pub(super) const FACT_BYTES: u64 = 150;
+/// Most jobs whose size is read to say how much room a cleaning gives back.
+pub(super) const MEASURED_ROWS: u64 = 50_000;
+/// Pages of 4 KiB that one step gives back to the disk.
+pub(super) const SHRINK_PAGES: u64 = 4_096;
+/// A file of an earlier version is rewritten only if so much of it is unused.
+pub(super) const REWRITE_FREE_BYTES: u64 = 1 << 20;

@@ -8,7 +8,8 @@ use std::sync::{Arc, LazyLock};
 use protocol::{ClusterId, Fact, FactKind, Job, JobId};
 use sqlx::migrate::{Migration, MigrationType, Migrator};
 use sqlx::sqlite::{
-    SqliteConnectOptions, SqliteJournalMode, SqlitePool, SqlitePoolOptions, SqliteSynchronous,
+    SqliteAutoVacuum, SqliteConnectOptions, SqliteJournalMode, SqlitePool, SqlitePoolOptions,
+    SqliteSynchronous,
 };
 use sqlx::{
     AssertSqlSafe, ConnectOptions as _, Connection as _, QueryBuilder, Row as _, SqlSafeStr as _, Sqlite,
@@ -18,7 +19,7 @@ use sqlx::{
 use super::backlog::HistoryBatch;
 use super::filter::{CORRECTED_LABEL, batch_label, search_text, state_number, user_label};
 use super::limits::{BUSY_TIMEOUT, INSERT_ROWS, READERS};
-use super::{answers, facts};
+use super::{answers, facts, room};
 use crate::error::HistoryError;
 use crate::history::missing_ranges::{MissingRange, MissingRanges, SequenceKind};
 use crate::history::rows::JobRow;
@@ -79,8 +80,13 @@ pub(super) async fn open(
         .busy_timeout(BUSY_TIMEOUT);
     // The writer starts the checkpoints itself, because only a checkpoint makes data durable.
     let connect_options = options.clone().pragma("wal_autocheckpoint", "0");
+    // Only a new file takes this setting, with which it can give pages back. For any other it would be a write.
+    let first_options = match path.exists() {
+        true => connect_options.clone(),
+        false => connect_options.clone().auto_vacuum(SqliteAutoVacuum::Incremental),
+    };
     let mut connection =
-        connect_options.connect().await.map_err(|cause| HistoryError::Open { path: own(), cause })?;
+        first_options.connect().await.map_err(|cause| HistoryError::Open { path: own(), cause })?;
     let version = |(number, (name, sql)): (i64, (&'static str, &'static str))| {
         Migration::new(number, Cow::Borrowed(name), MigrationType::Simple, sql.into_sql_str(), false)
     };
@@ -221,6 +227,11 @@ impl HistoryTables {
             .execute(&mut self.connection)
             .await
             .map(drop)
+    }
+
+    /// Gives some unused pages back, which leave the file at the next checkpoint. Returns true if more are left.
+    pub(super) async fn shrink(&mut self) -> Result<bool, HistoryError> {
+        room::shrink(&mut self.connection, self.connect_options.get_filename()).await
     }
 
     /// Makes everything written so far durable. Returns false if a reader prevented it.

@@ -45,6 +45,11 @@ impl HistoryWriter {
             if is_closing {
                 break;
             }
+            let shrink_request = locked(&self.state.shrink_request).take();
+            if let Some(reply) = shrink_request {
+                // An error means that nobody waits any more.
+                let _ = reply.send(self.shrink(batches.is_empty().then_some(applied)).await);
+            }
             if batches.is_empty() {
                 self.idle(applied).await;
                 continue;
@@ -100,6 +105,16 @@ impl HistoryWriter {
                 tokio::time::sleep(WRITE_RETRY).await;
             }
         }
+    }
+
+    /// Does a step of shrinking and a checkpoint. `applied`: how far the log is applied, if the backlog is empty.
+    async fn shrink(&mut self, applied: Option<u64>) -> Result<bool, HistoryError> {
+        if let Some(applied) = applied.filter(|applied| *applied > self.tables.state().applied) {
+            self.tables.write(&[], applied).await?;
+        }
+        let has_more = self.tables.shrink().await;
+        self.checkpoint().await;
+        has_more
     }
 
     /// Pauses before the next transaction, so that more data is collected. Readers also see the backlog.

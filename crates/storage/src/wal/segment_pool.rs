@@ -139,11 +139,21 @@ impl SegmentPool {
     pub(super) fn resize(&mut self) -> Result<usize, DiskError> {
         let is_ample = free_space(&self.log).is_some_and(|space| space.free_bytes >= AMPLE_BYTES);
         let length = if is_ample { POOL_FILES_AMPLE } else { POOL_FILES };
+        self.truncate(length).map(|()| length)
+    }
+
+    /// Deletes all files but that of the next segment, and prepares none in their place.
+    pub(super) fn clear(&mut self) -> Result<(), DiskError> {
+        self.lacking = 0;
+        self.truncate(0)
+    }
+
+    fn truncate(&mut self, length: usize) -> Result<(), DiskError> {
         while self.pool.len() > length {
             let Some(RetiredSegment { path, .. }) = self.pool.pop() else { break };
             fs::remove_file(&path).map_err(DiskError::system("removing", &path))?;
         }
-        Ok(length)
+        Ok(())
     }
 
     /// Puts the file of an unneeded segment into the pool. Returns false and leaves the file unchanged if it has another length,

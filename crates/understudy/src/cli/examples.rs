@@ -111,6 +111,9 @@ pub(super) const EXAMPLES: &[(&str, &[&str])] = &[
     ("config", &["understudy config show"]),
     ("config show", &["understudy config show worker --slots 8", "understudy config show --origin"]),
     ("config check", &["understudy config check worker --voters 5"]),
+    ("disk", &["understudy disk", "understudy disk clean --before 2d"]),
+    ("disk show", &["understudy disk show"]),
+    ("disk clean", &["understudy disk clean --before 2d", "understudy disk clean --before yesterday --yes"]),
     (
         "backup",
         &[

@@ -27,6 +27,7 @@ const COMMANDS: [(&str, &[&str]); 4] = [
     (
         "Maintenance and tools",
         &[
+            "disk",
             "backup",
             "restore",
             "config",

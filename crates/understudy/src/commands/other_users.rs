@@ -34,12 +34,17 @@ pub(super) async fn may_change(
     }
     let Some(question) = owners.question(action) else { return Ok(true) };
     let _ = write!(std::io::stderr(), "{question} [y/N] ");
+    Ok(answers_yes().await)
+}
+
+/// Reads the answer to a question.
+pub(super) async fn answers_yes() -> bool {
     let answer = tokio::task::spawn_blocking(|| {
         let mut answer = String::new();
         std::io::stdin().read_line(&mut answer).map(|_| answer)
     });
     let answer = answer.await.ok().and_then(Result::ok).unwrap_or_default();
-    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
+    matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
 }
 
 /// Whose jobs they are.

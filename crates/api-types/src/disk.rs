@@ -1,0 +1,65 @@
+//! What takes room on the disks of the nodes, and the cleaning of it.
+
+objects! {
+    /// What takes room in the data folder of a node, in bytes.
+    pub struct DiskUsage {
+        /// The write-ahead log, with its spare files.
+        pub log_bytes: u64,
+        pub snapshots_bytes: u64,
+        /// Finished jobs with their payloads, results and recorded output.
+        pub history_bytes: u64,
+        /// Folders of running jobs.
+        pub job_folders_bytes: u64,
+        /// Whole outputs of jobs, which are kept for ten minutes.
+        pub job_output_bytes: u64,
+        /// The node's own log lines.
+        pub log_lines_bytes: u64,
+        /// Old data that `repair` or `recover` has set aside.
+        pub set_aside_bytes: u64,
+        pub other_bytes: u64,
+        /// All of these.
+        pub used_bytes: u64,
+        /// There were too many files to count them all in time.
+        pub incomplete: bool,
+    }
+
+    /// The disk of a node.
+    pub struct NodeDisk {
+        pub node: String,
+        /// Null if the node cannot be asked.
+        pub usage: Option<DiskUsage>,
+        /// Why it cannot be asked: it is silent, or older.
+        pub error: Option<String>,
+        pub free_bytes: Option<u64>,
+        pub total_bytes: Option<u64>,
+        /// The node is giving room back to its disk.
+        pub shrinking: bool,
+        /// Why it has failed to do so the last time.
+        pub shrink_error: Option<String>,
+    }
+
+    /// The disks of all nodes, in the order of joining.
+    pub struct Disks {
+        pub items: Vec<NodeDisk>,
+        /// Finished jobs that are kept.
+        pub finished_jobs: u64,
+    }
+
+    /// What a cleaning deletes.
+    pub struct DiskCleaning {
+        /// The parameter `before` as a time. A call that continues this one names it.
+        pub before: String,
+        /// Finished jobs that were deleted, or with `dry_run` would be.
+        pub jobs: u64,
+        /// Their approximate size on each node.
+        pub bytes: u64,
+        /// Further ones that the next call deletes.
+        pub remaining_jobs: u64,
+        /// Jobs that finished before that time, and stay.
+        pub kept_jobs: u64,
+        /// Why they stay.
+        pub kept_because: Option<String>,
+        /// The disks when their nodes began to give room back. Empty with `dry_run` and while jobs remain.
+        pub nodes: Vec<NodeDisk>,
+    }
+}
