@@ -31,6 +31,7 @@ fn every_history_with_holds_keeps_every_promise() {
 }
 
 /// Runs one part in `parts` of the seeds, each raised by `offset`.
+#[expect(clippy::print_stdout, reason = "the report of both tests")]
 fn simulate_all(offset: u64, parts: u64) -> Result<(), String> {
     let seeds = setting("UNDERSTUDY_SEEDS", SEEDS)?.div_ceil(parts);
     let first = offset + setting("UNDERSTUDY_FIRST_SEED", 1)?;

@@ -40,7 +40,8 @@ pub(super) fn jobs(
         check_braces(&job, &table.names, is_passed)?;
     }
     if !is_passed {
-        if !has_script && !(is_script(&job) && job.contains_key("payload")) {
+        let has_code = has_script || (is_script(&job) && job.contains_key("payload"));
+        if !has_code {
             let all = safe(&placeholders.whole().collect::<Vec<_>>().join(", "));
             return Err(Failure::usage(format!(
                 "--each: neither payload nor arguments of the job have one of {all}"
