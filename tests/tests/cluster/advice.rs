@@ -121,6 +121,8 @@ async fn an_input_over_the_limit_names_here() {
         assert!(told.status.code() == Some(2) && told.err.contains("instead of --input, --here"), "{told:?}");
         assert_eq!(type_in("--here").out, format!("{bytes}\n"));
     }
+    let told = type_in("< large.bin");
+    assert!(told.status.code() == Some(2) && told.err.contains("in a file: --here"), "{told:?}");
 }
 
 #[tokio::test]

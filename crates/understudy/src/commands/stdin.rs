@@ -96,7 +96,10 @@ pub(super) async fn read(what: &str) -> Result<Vec<u8>, Failure> {
     let bytes =
         read.map_err(|cause| failure(cause.to_string()))?.map_err(|cause| failure(cause.to_string()))?;
     if bytes.len() as u64 > max {
-        return Err(Failure::usage(format!("{what} from standard input is over the limit of {max} bytes")));
+        return Err(Failure::usage(format!(
+            "reading {what}: standard input is over the limit of {max} bytes\n\
+             keep larger data in a file: --here runs the job in the current folder, with files of any size"
+        )));
     }
     Ok(bytes)
 }

@@ -204,7 +204,7 @@ impl JobFlags {
             (None, Some(payload)) => body.payload = Some(payload.to_string()),
         }
         if self.takes_stdin(notice) {
-            put_stdin(&mut body, stdin::read("the job's standard input").await?);
+            put_stdin(&mut body, stdin::read("the job's input").await?);
         }
         Ok(body)
     }

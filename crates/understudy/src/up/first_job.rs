@@ -73,7 +73,11 @@ pub(super) async fn wait_until_ready(
     token_file: Option<&Path>,
     json: bool,
 ) -> Result<Client, Failure> {
-    let client_for = |servers| Client::new(servers, token_file.map(Path::to_path_buf), json);
+    let client_for = |servers| {
+        let client = Client::new(servers, token_file.map(Path::to_path_buf), json);
+        // Nodes that start are expected to answer late, so that is no news.
+        client.map(|client| Client { api: client.api.with_notice(|_| {}), ..client })
+    };
     wait_for_voters(&client_for(plan.urls())?, plan).await?;
     let client = client_for(vec![plan.user_url()])?;
     wait_for_client_web(&client).await?;
