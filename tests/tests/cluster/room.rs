@@ -120,6 +120,15 @@ async fn cleaning_waits_for_all_updates_and_keeps_jobs_that_a_webhook_has_not_be
     cluster.whole().await;
     let clean = "understudy disk clean --before 0s --yes";
     fails(&cluster, clean, 2, "only after all nodes are updated").await;
+    succeeds(&cluster, "understudy schedule add @yearly echo hi --name rare").await;
+    succeeds(&cluster, "understudy submit echo later --in 1h").await;
+    for newer in ["schedule pause rare --until 2h", "hold latest", "priority 9 latest"] {
+        let ended = crate::backup::typed(&cluster, &format!("understudy {newer}")).await;
+        assert!(
+            !ended.status.success() && ended.err.contains("only after all nodes are updated"),
+            "{ended:?}"
+        );
+    }
     succeeds(&cluster, "understudy forget worker1").await;
     succeeds(&cluster, "understudy cancel --state queued,running,scheduled,blocked").await;
     eventually("the level has risen", async || (cluster.status(1).await?["level"] != 1).then_some(())).await;
