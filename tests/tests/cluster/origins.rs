@@ -65,11 +65,6 @@ fn each_value_of_the_settings_is_shown_with_its_source() {
 fn a_setting_of_the_wrong_kind_is_refused_in_the_words_of_the_manual() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     for (text, message) in [
-        (
-            "chaos = true",
-            "setting chaos: must be a table: write the line [chaos], and below it enabled = true",
-        ),
-        ("worker = 4", "write the line [worker], and below it its keys: slots,"),
         ("[recodex]\nworkers = 3", "setting recodex.workers: must be a table"),
         (
             "[class]\nwords = 'wc'",
@@ -88,4 +83,16 @@ fn a_setting_of_the_wrong_kind_is_refused_in_the_words_of_the_manual() {
         let said = String::from_utf8_lossy(&ran.stderr);
         assert!(ran.status.code() == Some(2) && said.contains(message), "{text}: {said}");
     }
+}
+
+#[test]
+fn a_value_in_the_place_of_a_table_is_ignored_as_released_but_with_a_warning() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(file.path(), "chaos = true\nworker = 4\n").expect("it is written");
+    let ran =
+        understudy().args(["config", "show", "-c"]).arg(file.path()).output().expect("the program runs");
+    let (shown, said) = (String::from_utf8_lossy(&ran.stdout), String::from_utf8_lossy(&ran.stderr));
+    assert!(ran.status.success() && !shown.contains("enabled = true"), "{shown}{said}");
+    assert!(said.contains("write the line [chaos], and below it enabled = true"), "{said}");
+    assert!(said.contains("write the line [worker], and below it its keys: slots,"), "{said}");
 }

@@ -11,6 +11,7 @@ use super::origin::{self, Origin, Source, ValueWithOrigin};
 use super::row::{Given, Row, Setting};
 use super::types::Shown;
 use crate::exit::Failure;
+use crate::output;
 use crate::similar_names::hint;
 
 /// Longest settings file in bytes.
@@ -67,7 +68,8 @@ impl Values {
         });
         let mut values = Self { sources: sources.collect(), rows, tree: Dict::new().into() };
         if let Some(file) = file {
-            let value = tree_of(Figment::from(Toml::string(&text_of(file)?)))?;
+            let mut value = tree_of(Figment::from(Toml::string(&text_of(file)?)))?;
+            values.drop_misplaced(&mut value, file);
             // Before the merge, in which a flag replaces a value that stands in the place of its table.
             values.check_inner_tables("", &value).map_err(of_file)?;
             values.sources.push(Source { key: String::new(), value, origin: Origin::File(file.into()) });
@@ -141,24 +143,38 @@ impl Values {
         names
     }
 
-    /// Refuses a value in the place of a table, such as `chaos = true`.
+    /// Warns of values such as `chaos = true`, and removes them. Released versions start with such a file, so it is not refused.
+    fn drop_misplaced(&self, of_file: &mut Value, file: &Path) {
+        let Value::Dict(_, entries) = of_file else { return };
+        entries.retain(|name, value| {
+            let advice = self.table_advice(name, value).filter(|_| !OPTIONAL_TABLES.contains(&name.as_str()));
+            let Some(advice) = advice else { return true };
+            output::print_notice(&format!(
+                "understudy: warning: {}: a line has no effect: {advice}",
+                file.display()
+            ));
+            false
+        });
+    }
+
+    /// Refuses any other value in the place of a table.
     fn check_inner_tables(&self, prefix: &str, table: &Value) -> Result<(), String> {
         for (name, value) in table.as_dict().into_iter().flatten() {
-            let (key, inner) = (format!("{prefix}{name}"), format!("{prefix}{name}."));
-            let example = match (self.names(&inner).as_slice(), value.to_bool()) {
-                ([], _) => continue,
-                _ if value.as_dict().is_some() => {
-                    self.check_inner_tables(&inner, value)?;
-                    continue;
-                }
-                (["enabled"], Some(is_on)) => format!("enabled = {is_on}"),
-                (names, _) => format!("its keys: {}", names.join(", ")),
-            };
-            return Err(format!(
-                "setting {key}: must be a table: write the line [{key}], and below it {example}"
-            ));
+            let key = format!("{prefix}{name}");
+            self.table_advice(&key, value).map_or(Ok(()), Err)?;
+            self.check_inner_tables(&format!("{key}."), value)?;
         }
         Ok(())
+    }
+
+    /// What to write instead, if the key names a table and the value is none.
+    fn table_advice(&self, key: &str, value: &Value) -> Option<String> {
+        let example = match (self.names(&format!("{key}.")).as_slice(), value) {
+            ([], _) | (_, Value::Dict(..)) => return None,
+            (["enabled"], Value::Bool(_, is_on)) => format!("enabled = {is_on}"),
+            (names, _) => format!("its keys: {}", names.join(", ")),
+        };
+        Some(format!("setting {key}: must be a table: write the line [{key}], and below it {example}"))
     }
 
     fn check_table(&self, prefix: &str, table: &Value) -> Result<(), String> {
