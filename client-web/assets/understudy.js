@@ -1,110 +1,171 @@
 // Keeps a page up to date without a reload: when there is news, it loads the page again and changes only what differs. So the
 // server alone decides how things look, and focus, selection and place stay. Foreign text never becomes markup here.
+//
+//   <main>   data-page     is live                       data-ended         is not loaded again
+//            data-every    also loaded every so many ms  data-news="false"  only so
+//   inside   data-live     is updated (needs an id)      data-keep          is never touched
+//            data-list     holds still under the reader  data-still         holds still together with the lists
+//   <form>   data-act      is sent without leaving       data-ask           the same after a question
 "use strict";
 (() => {
-  const PAUSE_MS = 250; // between two refreshes, so that a burst of news is one
+  const PAUSE_MS = 500; // between two loads, so that a burst of news is one
+  const PAUSE_FACTOR = 3; // the pause is also this many times as long as the last load took
   const RETRY_MS = 1000;
-  const MOVING_MS = 900; // progress, output and load change without news
-  const IDLE_MS = 5000; // so do times
-  const SLOW_MS = 3000;
+  const MOVING_MS = 1000; // progress, output and load change without news
+  const IDLE_MS = 30000;
+  const BEAT_SLACK_MS = 200; // loads begin at beats, which are not exactly a second apart
+  const NOTE_MS = 8000;
+  const HELD_ROWS = 100;
   const by = (id) => document.getElementById(id);
   const put = (node, text) => { if (node && node.textContent !== text) node.textContent = text; };
-  const each = (root, selector, work) => root.querySelectorAll(selector).forEach(work);
+  const set = (node, name, value) => { if (node.getAttribute(name) !== value) node.setAttribute(name, value); };
+  const all = (root, selector) => [...root.querySelectorAll(selector)];
   const sleep = (ms) => new Promise((wake) => setTimeout(wake, ms));
-  const main = by("main"), conn = by("conn"), list = by("jobs"), more = by("more");
-  const isLive = Boolean(main.dataset.page);
-  // 128 random bits; crypto.randomUUID is not there on plain http.
-  const random = () => [...crypto.getRandomValues(new Uint8Array(16))].map((b) => b.toString(16).padStart(2, "0")).join("");
+  const tell = (name, detail) => document.dispatchEvent(new CustomEvent("understudy:" + name, { detail }));
+  const main = by("main"), conn = by("conn"), pause = by("pause");
 
-  // Times are the reader's own, and links lead to nodes as the reader reaches them.
+  // Times are the reader's own and are counted on here, by the clock of the server and in the words of text.rs.
   const full = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "medium", hourCycle: "h23" });
-  const clock = (date) => date.toLocaleTimeString(undefined, { hourCycle: "h23" });
+  const pad = (number, digits = 2) => String(number).padStart(digits, "0");
+  const minutes = (date) => pad(date.getHours()) + ":" + pad(date.getMinutes());
+  const clock = (date) => minutes(date) + ":" + pad(date.getSeconds());
+  let aheadMs = Number(document.body.dataset.now) - Date.now();
+  const whole = (seconds, unit) => Math.floor(seconds / unit);
+  const distance = (s) => (s < 60 ? s + " s" : s < 3600 ? whole(s, 60) + " min" : s < 86400 ? whole(s, 3600) + " h" : whole(s, 86400) + " d");
+  const duration = (s) => {
+    const [rest, unit] = s < 60 ? [0] : s < 300 ? [s % 60, "s"] : s < 3600 ? [0] : s < 86400 ? [whole(s, 60) % 60, "min"] : [whole(s, 3600) % 24, "h"];
+    return distance(s) + (rest ? " " + rest + " " + unit : "");
+  };
+  const count = (root) => all(root, "time[data-ago], time[data-since]").forEach((time) => {
+    const pastMs = Date.now() + aheadMs - Date.parse(time.dateTime), seconds = whole(Math.abs(pastMs), 1000);
+    if (Number.isNaN(pastMs)) return;
+    if (time.hasAttribute("data-since")) put(time, duration(pastMs < 0 ? 0 : seconds));
+    else if (pastMs > -1000 && pastMs < 5000) put(time, "now");
+    else put(time, pastMs < 0 ? "in " + distance(seconds) : distance(seconds) + (time.dataset.ago ? "" : " ago"));
+  });
   const isLoopback = /^(localhost|127\..*|\[::1\])$/.test(location.hostname);
   const localize = (root) => {
-    each(root, "time[datetime]", (time) => {
-      const date = new Date(time.dateTime);
-      if (Number.isNaN(date.getTime())) return;
+    for (const time of all(root, "time[datetime]")) {
+      const date = new Date(time.dateTime), isToday = date.toDateString() === new Date().toDateString();
+      if (Number.isNaN(date.getTime())) continue;
       time.title = full.format(date);
-      if (time.hasAttribute("data-exact")) put(time, full.format(date));
-      if (time.hasAttribute("data-clock")) put(time, clock(date) + "." + String(date.getMilliseconds()).padStart(3, "0"));
-    });
+      if (time.hasAttribute("data-exact")) put(time, time.title);
+      if (time.dataset.clock === "") put(time, clock(date) + "." + pad(date.getMilliseconds(), 3));
+      if (time.dataset.clock) put(time, (isToday ? "" : date.toLocaleDateString(undefined, { month: "short", day: "numeric" }) + " ") + minutes(date));
+    }
+    count(root);
+    all(root, "[data-script]").forEach((part) => { part.hidden = false; });
     // The names of containers are known among themselves only; their ports are published here.
-    if (isLoopback) each(root, "#others a, a[data-node-link]", (link) => { link.hostname = location.hostname; });
+    if (isLoopback) all(root, "#others a, a[data-node-link]").forEach((link) => { link.hostname = location.hostname; });
   };
+
+  // What the reader holds stays as it is. All lists hold together, because one that changes moves those below it.
+  const hasSelection = (node) => { const now = getSelection(); return !now.isCollapsed && now.containsNode(node, true); };
+  const lists = () => all(main, "[data-list]");
+  const boxOf = (list) => list.closest(".panel") || list;
+  const isTouched = (list) => list.children.length > 0 && (list.contains(document.activeElement) || hasSelection(list)
+    || list.querySelector(":checked") || list.getBoundingClientRect().top < 0 || list.scrollTop > 0
+    || (matchMedia("(hover: hover)").matches && boxOf(list).matches(":hover")));
+  let held = null; // while lists hold during a merge: the fresh page, its rows by key, and the new rows of each panel
+  let isBehind = false; // the lists differ from what they would be
 
   // Makes `to` equal to `from`. Elements with a key or id stay the same elements.
   const keyOf = (node) => (node.nodeType === Node.ELEMENT_NODE ? node.dataset.key || node.id : "");
   const isAlike = (a, b) => a && a.nodeName === b.nodeName && keyOf(a) === keyOf(b);
+  const OWN_ATTRIBUTES = ["open", "style", "data-tight"];
+  const copyAttributes = (to, from) => {
+    for (const { name } of [...to.attributes]) if (!from.hasAttribute(name) && !OWN_ATTRIBUTES.includes(name)) to.removeAttribute(name);
+    for (const { name, value } of from.attributes) if (name !== "open") set(to, name, value);
+  };
+  const regions = (root) => all(root, "[data-live]").filter((region) => !root.contains(region.parentElement.closest("[data-live]")) || region.parentElement.closest("[data-live]") === root);
   const morph = (to, from) => {
     if (to.nodeType !== Node.ELEMENT_NODE) { if (to.data !== from.data) to.data = from.data; return; }
-    if (to.dataset.busy) return;
-    for (const { name } of [...to.attributes]) if (!from.hasAttribute(name) && name !== "open" && name !== "class") to.removeAttribute(name);
-    for (const { name, value } of [...from.attributes]) if (to.getAttribute(name) !== value && name !== "open") to.setAttribute(name, value);
+    if (to.matches("[data-keep], [data-busy], .news")) return;
+    if (held && to.hasAttribute("data-list")) { holdList(to, from); return; }
+    if (held && to.hasAttribute("data-still")) { isBehind ||= !to.isEqualNode(from); regions(to).forEach(mergeRegion); return; }
+    const isChanged = to.nodeName === "TR" && to.dataset.state !== from.dataset.state;
+    copyAttributes(to, from);
+    if (isChanged) to.classList.add("changed");
     const wanted = new Set([...from.childNodes].map(keyOf));
     for (const child of [...to.childNodes]) if (keyOf(child) && !wanted.has(keyOf(child))) child.remove();
     const known = new Map([...to.childNodes].filter(keyOf).map((child) => [keyOf(child), child]));
     let at = to.firstChild;
     for (const want of [...from.childNodes]) {
       const have = keyOf(want) ? known.get(keyOf(want)) : isAlike(at, want) ? at : null;
-      if (!have || have.nodeName !== want.nodeName) { to.insertBefore(document.adoptNode(want), at); continue; }
+      if (!have || have.nodeName !== want.nodeName) { to.insertBefore(document.importNode(want, true), at); continue; }
       if (have === at) at = at.nextSibling; else to.insertBefore(have, at);
       morph(have, want);
     }
     while (at) { const next = at.nextSibling; at.remove(); at = next; }
   };
 
-  // What the reader holds stays as it is.
-  let isPaused = false;
-  const hasSelection = (node) => { const now = getSelection(); return !now.isCollapsed && now.containsNode(node, true); };
-  const isTouched = () => isPaused || list.contains(document.activeElement) || hasSelection(list)
-    || (matchMedia("(hover: hover)").matches && list.matches(":hover")) || list.getBoundingClientRect().top < 0;
-  const mergeRow = (row, fresh) => {
-    const before = row.dataset.state;
-    morph(row, fresh);
-    if (before !== row.dataset.state) row.classList.add("changed");
+  // Known rows change in place, wherever the fresh page has them. New rows are only counted.
+  const holdList = (list, fresh) => {
+    const rows = [...list.children], wanted = fresh ? [...fresh.children] : [];
+    const own = new Map(wanted.map((row) => [keyOf(row), row]));
+    isBehind ||= rows.map(keyOf).join() !== wanted.map(keyOf).join();
+    for (const row of rows.filter(keyOf)) {
+      const now = own.get(keyOf(row)) || held.rows.get(row.dataset.look + keyOf(row));
+      if (now && !hasSelection(row)) morph(row, now);
+      else if (!now && list.dataset.list !== "log" && !row.matches(".group") && !isFinal(row)) row.dataset.gone = "true";
+    }
+    const known = new Set(all(boxOf(list), "[data-list] > *").concat(rows).map(keyOf));
+    const unknown = wanted.filter((row) => !known.has(keyOf(row)) && !row.matches(".group"));
+    held.news.set(boxOf(list), [...held.news.get(boxOf(list)) || [], ...unknown]);
   };
-  // New rows go on top only while nobody reads the list. Until then known rows change in place, and those that no longer fit are faint.
-  const mergeList = (fresh, isWanted) => {
-    const rows = [...fresh.rows], known = new Map([...list.rows].map((row) => [row.dataset.key, row]));
-    const holds = !isWanted && known.size > 0 && isTouched();
-    if (!holds) {
-      const states = new Map([...known].map(([key, row]) => [key, row.dataset.state]));
-      morph(list, fresh);
-      for (const row of list.rows) {
-        if (states.has(row.dataset.key) && states.get(row.dataset.key) !== row.dataset.state) row.classList.add("changed");
-      }
-      more.hidden = true;
-      return false;
+  const isFinal = (row) => row.dataset.look && (row.dataset.state === "succeeded" || row.hasAttribute("data-retried"));
+  const hasEnded = (row) => ["succeeded", "failed", "cancelled"].includes(row.dataset.state);
+  const showNews = (list) => {
+    const button = boxOf(list).querySelector(".news"), rows = (held && held.news.get(boxOf(list))) || [];
+    if (!button) return;
+    const noun = (plural) => (rows.length === 1 ? plural.replace(/e?s$/, (end) => (plural.endsWith("ches") ? "" : end.slice(0, -1))) : plural);
+    const areJobs = rows.every((row) => row.dataset.jobId);
+    const words = list.dataset.noun ? "new " + noun(list.dataset.noun) : !areJobs ? "new" : rows.every(hasEnded) ? noun("jobs") + " ended meanwhile" : "new " + noun("jobs");
+    put(button, rows.length + " " + words + ": show");
+    button.hidden = rows.length === 0;
+  };
+  // Jobs that have left their list stay on the page while it holds, so their state is asked for by id.
+  const loadHeldRows = async (fresh) => {
+    const rows = new Map(all(fresh, "tr[data-look]").map((row) => [row.dataset.look + keyOf(row), row]));
+    const left = all(main, "[data-list] > tr[data-look]").filter((row) => !rows.has(row.dataset.look + keyOf(row)) && !isFinal(row));
+    for (const look of new Set(left.map((row) => row.dataset.look))) {
+      const ids = left.filter((row) => row.dataset.look === look).slice(0, HELD_ROWS).map((row) => ["id", row.dataset.jobId]);
+      const answer = await fetch("/jobs/rows?" + new URLSearchParams([["look", look], ...ids]));
+      const table = parse(answer.ok ? await answer.text() : "");
+      localize(table);
+      all(table, "tr").forEach((row) => rows.set(look + keyOf(row), row));
     }
-    const wanted = new Map(rows.map((row) => [row.dataset.key, row]));
-    const first = rows.findIndex((row) => known.has(row.dataset.key));
-    const count = first < 0 ? rows.length : first;
-    let isOnPage = false; // rows below the last one that is still listed were only pushed off the page
-    for (const row of [...list.rows].reverse()) {
-      const now = wanted.get(row.dataset.key);
-      if (now) { isOnPage = true; mergeRow(row, now); } else if (isOnPage) row.dataset.gone = "true";
-    }
-    put(more, count + " new: show");
-    more.hidden = count === 0;
-    return true;
+    return rows;
   };
 
   const isAtEnd = (box) => box.scrollTop + box.clientHeight >= box.scrollHeight - 8;
   const toEnd = (box) => { box.scrollTop = box.scrollHeight; };
-  const merge = (fresh, isWanted) => {
-    const isHeld = list && mergeList(fresh.getElementById("jobs"), isWanted);
+  let freshPage = null;
+  const mergeRegion = (region) => {
+    const now = freshPage.getElementById(region.id), isList = region.hasAttribute("data-list");
+    if (held && isList) holdList(region, now);
+    else if (now && !(region.id === "alert" && loss) && (isList || held && region.querySelector("[data-list]") || !hasSelection(region))) morph(region, now);
+  };
+  const merge = (fresh, heldRows) => {
     const follows = !by("follow") || by("follow").checked;
-    each(document, "[data-live]", (region) => {
-      const now = fresh.getElementById(region.id);
-      const isFrame = !main.contains(region);
-      if (!now || region === list || (isHeld && region.id === "below")) return;
-      if ((region.id === "alert" && loss) || (!isFrame && (isPaused || hasSelection(region)))) return;
-      const ends = [...region.querySelectorAll("[data-end]")].filter((box) => follows && isAtEnd(box)).map((box) => box.id);
-      morph(region, now);
-      ends.forEach((id) => by(id) && toEnd(by(id)));
-    });
-    Object.assign(main.dataset, fresh.getElementById("main").dataset);
-    document.title = fresh.title;
+    const ends = all(main, "[data-end]").filter((box) => follows && isAtEnd(box)).map((box) => box.id);
+    const rows = all(main, "[data-list] > tr"), height = (row) => row.getBoundingClientRect().height;
+    const heights = heldRows ? rows.map(height) : [];
+    [freshPage, held, isBehind] = [fresh, heldRows && { rows: heldRows, news: new Map() }, false];
+    regions(document.body).forEach(mergeRegion);
+    lists().forEach(showNews);
+    if (held) {
+      const changed = rows.map((row, at) => [row, heights[at], height(row)]).filter(([, before, now]) => Math.abs(now - before) > 0.1);
+      for (const [row, before, now] of changed) { row.style.height = before + "px"; if (now > before) row.dataset.tight = "true"; }
+      isBehind ||= changed.length > 0;
+    } else {
+      rows.forEach((row) => { row.removeAttribute("style"); row.removeAttribute("data-tight"); });
+    }
+    [freshPage, held] = [null, null];
+    copyAttributes(main, fresh.getElementById("main"));
+    if (document.title !== fresh.title) document.title = fresh.title;
+    ends.forEach((id) => by(id) && toEnd(by(id)));
+    tell("merged");
   };
 
   // Revisions are epoch.index.n. A node that is behind the one asked before must not turn the page back.
@@ -115,44 +176,54 @@
   };
   const toLogin = () => location.assign("/login?to=" + encodeURIComponent(location.pathname + location.search));
   const parse = (text) => new DOMParser().parseFromString(text, "text/html");
+  let pausedAt = null, loadedAt = Date.now();
   // Loads the page again. True: it shows at least the revision `since`.
-  const load = async (isWanted, since) => {
+  const load = async (showsNew, since) => {
     const address = new URL(location.href);
     address.hash = "";
+    loadedAt = Date.now();
     const answer = await fetch(address, { headers: { accept: "text/html" }, cache: "no-store" });
     if (answer.redirected && new URL(answer.url).pathname === "/login") return toLogin();
     if (!answer.ok) return false;
     const fresh = parse(await answer.text()), now = fresh.getElementById("main");
     if (!now || now.dataset.page !== main.dataset.page) return false;
     if ((!now.dataset.rev && main.dataset.rev) || isOlder(now.dataset.rev, main.dataset.rev) || isOlder(now.dataset.rev, since)) return false;
+    // A slow answer makes the server's clock seem behind, so small differences do not move the times.
+    const ahead = Number(fresh.body.dataset.now) - Date.now();
+    if (ahead > aheadMs || aheadMs - ahead > IDLE_MS) aheadMs = ahead;
     localize(fresh);
-    merge(fresh, isWanted);
+    tell("fresh", fresh);
+    const heldRows = !showsNew && lists().some(isTouched) ? await loadHeldRows(fresh) : null;
+    if (pausedAt) return true;
+    merge(fresh, heldRows);
     doNext();
     return true;
   };
   let turn = Promise.resolve();
-  const refresh = (isWanted = false, since = "") => {
-    turn = turn.then(() => load(isWanted, since)).catch(() => false);
+  const refresh = (showsNew = false, since = "") => {
+    if (!main.dataset.page) return Promise.resolve(true);
+    turn = turn.then(() => load(showsNew, since)).catch(() => false);
     return turn;
   };
 
   // News. The page is loaded again when something has changed, and now and then for what changes without news.
-  let isStale = false, isBusy = false, seen = "", refreshed = Date.now();
-  const isMoving = () => ["cluster", "demo"].includes(main.dataset.page) || main.querySelector("[data-state=running]");
+  let isStale = false, isBusy = false, seen = "", loss = "", isLost = false;
   const work = async () => {
-    if (isBusy || !isLive) return;
+    if (isBusy) return;
     isBusy = true;
-    while (isStale && !document.hidden) {
+    while (isStale && !document.hidden && !pausedAt && !isLost && !main.hasAttribute("data-ended")) {
       isStale = false;
-      const isDone = await refresh();
-      refreshed = Date.now();
+      const began = performance.now(), isDone = await refresh();
       if (!isDone) isStale = true;
-      await sleep(isDone ? PAUSE_MS : RETRY_MS);
+      await sleep(Math.max(isDone ? PAUSE_MS : RETRY_MS, Math.min(IDLE_MS / 6, PAUSE_FACTOR * (performance.now() - began))));
     }
     isBusy = false;
   };
-  let loss = "";
-  const others = () => [...by("others").querySelectorAll("a")].filter((link) => link.host !== location.host);
+  const showConnection = () => {
+    put(conn, isLost ? "reconnecting" : pausedAt ? "paused at " + minutes(pausedAt) : "live");
+    set(conn, "data-on", isLost ? "false" : pausedAt ? "held" : "true");
+  };
+  const others = () => all(by("others"), "a").filter((link) => link.host !== location.host);
   const setLoss = (kind, text) => {
     if (loss === kind) return;
     loss = kind;
@@ -165,25 +236,27 @@
     others().forEach((link, i) => alert.append(i ? " · " : " Go on at ", link.cloneNode(true)));
   };
   const onLost = async (at) => {
-    put(conn, "reconnecting");
-    conn.dataset.on = "false";
+    isLost = true;
+    showConnection();
     if (loss === "silent") return;
-    const since = clock(new Date(at));
-    setLoss("silent", "No answer from " + location.host + " since " + since + ". This is how it was then.");
+    setLoss("silent", "No answer from " + location.host + " since " + clock(new Date(at)) + ". This is how it was then.");
     const answer = await fetch("/api/v1/status", { cache: "no-store" }).catch(() => null);
     if (answer && answer.status === 401) toLogin();
   };
   const onNews = ({ beat, at, lost }) => {
     if (lost) { onLost(lost); return; }
-    put(conn, "live");
-    conn.dataset.on = "true";
-    conn.title = "Last news at " + clock(new Date(at));
+    isLost = false;
+    showConnection();
     if (beat.quorum) setLoss("", "");
     else setLoss("quorum", "No majority of the voters can be reached since " + clock(new Date(at))
       + ": new jobs wait, reading works, and what is shown may be old.");
-    const now = [beat.rev, beat.leader, beat.term].join(" ");
-    if (now !== seen || Date.now() - refreshed > (isMoving() ? MOVING_MS : IDLE_MS)) isStale = true;
+    const now = [beat.rev, beat.leader, beat.term, beat.nodes].join(" ");
+    if (now !== seen && main.dataset.news !== "false") isStale = true;
     seen = now;
+    if (document.hidden || pausedAt) return;
+    const every = Number(main.dataset.every) || (main.querySelector("[data-state=running]:not(.tabs a)") ? MOVING_MS : IDLE_MS);
+    if (Date.now() - loadedAt > every - BEAT_SLACK_MS || (isBehind && !lists().some(isTouched))) isStale = true;
+    count(document);
     work();
   };
   const follow = () => {
@@ -195,111 +268,92 @@
     window.addEventListener("pageshow", (event) => { if (event.persisted) location.reload(); });
   };
   document.addEventListener("visibilitychange", work);
+  const setPaused = (isPaused) => {
+    pausedAt = isPaused ? new Date() : null;
+    pause.setAttribute("aria-pressed", String(isPaused));
+    pause.title = isPaused ? "Resume updates" : "Pause updates";
+    pause.setAttribute("aria-label", pause.title);
+    showConnection();
+  };
+  // Whoever changes something wants to see the result.
+  const resume = () => { if (pausedAt) setPaused(false); };
+  pause.addEventListener("click", () => { setPaused(!pausedAt); if (!pausedAt) refresh(true); });
 
-  // A form stays as it is while its job goes out; the key makes a second try the same job.
-  const say = (message, error = "") => {
-    put(by("told") || by("note"), message || (by("error") ? "" : error));
-    put(by("error"), error);
+  let noteTimer = 0;
+  const say = (text, isError = false) => {
+    put(by("note"), text);
+    by("note").dataset.bad = String(isError);
+    clearTimeout(noteTimer);
+    noteTimer = setTimeout(() => put(by("note"), ""), isError ? 3 * NOTE_MS : NOTE_MS);
   };
-  const form = by("submit");
-  const fields = () => [...form.elements].filter((field) => field.name && field.name !== "act");
-  const keep = () => sessionStorage.setItem("form", JSON.stringify(fields().map((field) => [field.name, field.value])));
-  // The same example as the server's: Python that sleeps 10 to 60 s and prints a sum.
-  const upTo = (most) => crypto.getRandomValues(new Uint16Array(1))[0] % (most + 1);
-  const fill = () => {
-    form.elements.class.value = "python";
-    form.elements.payload.value = "import time\n\ntime.sleep(" + (10 + upTo(50)) + ")\nprint(" + upTo(999) + " + " + upTo(999) + ")\n";
-    form.elements.key.value = random();
-    keep();
-    say("A payload is filled in: look at it, then send it.");
+  // Fields can hide the properties of their form, so its attributes are read.
+  const actionOf = (form, button) => (button && button.getAttribute("formaction")) || form.getAttribute("action") || location.href;
+  const nameOf = (button) => (button ? button.getAttribute("aria-label") || button.textContent : "").replace(/\s*…\s*$/, "").trim();
+  const request = (form, button) => ({ form, button, action: actionOf(form, button), body: new URLSearchParams(new FormData(form, button)) });
+  const act = async ({ form, button, action, body }) => {
+    if (button.dataset.busy) return;
+    button.dataset.busy = "true";
+    button.setAttribute("aria-disabled", "true");
+    say(nameOf(button) + " …");
+    const answer = await fetch(action, { method: "POST", headers: { accept: "text/html" }, body }).catch(() => null);
+    if (answer && answer.redirected && new URL(answer.url).pathname === "/login") { toLogin(); return; }
+    const page = parse(answer ? await answer.text().catch(() => "") : ""), isDone = Boolean(answer && answer.ok);
+    const said = page.querySelector(isDone ? "[data-said]" : "main .error");
+    if (isDone) say(said ? said.textContent : "");
+    else say("That did not work: " + (said ? said.textContent : "no answer came."), true);
+    ["data-busy", "aria-disabled"].forEach((name) => button.removeAttribute(name));
+    if (isDone) tell("acted", form);
+    if (isDone && !main.dataset.page) location.reload();
+    resume();
+    await refresh();
   };
-  const send = async () => {
-    const body = new URLSearchParams(new FormData(form));
-    const buttons = form.querySelectorAll("button");
-    buttons.forEach((one) => { one.disabled = true; });
-    say("Sending …");
-    const slow = setTimeout(() => say("Still no answer. Trying again makes no second job."), SLOW_MS);
-    try {
-      const answer = await fetch("/submit", { method: "POST", headers: { accept: "application/json" }, body });
-      if (answer.redirected || answer.status === 401) { toLogin(); return; }
-      const job = await answer.json();
-      if (answer.ok || job.is_key_used) form.elements.key.value = random();
-      if (!answer.ok) { say("", job.detail); return; }
-      for (let i = 0; i < 20 && !(await refresh(true, job.rev)); i += 1) await sleep(100);
-      say("Job " + job.id + " is accepted.");
-    } catch {
-      say("", "No answer came. The job may have been accepted; submitting it again makes no second one.");
-    } finally {
-      clearTimeout(slow);
-      buttons.forEach((one) => { one.disabled = false; });
-      keep();
-    }
-  };
-  if (form) {
-    // Back, and a reload, give the form as it was. A job to copy, or a refused one, comes from the server.
-    const isGiven = new URLSearchParams(location.search).has("copy") || by("error").textContent;
-    const kept = isGiven ? [] : JSON.parse(sessionStorage.getItem("form") || "[]");
-    for (const [name, value] of kept) if (form.elements[name]) form.elements[name].value = value;
-    const options = form.querySelector("details");
-    if (kept.some(([name, value]) => value && options.querySelector("[name=" + CSS.escape(name) + "]"))) options.open = true;
-    form.addEventListener("input", keep);
-    form.addEventListener("submit", (event) => {
-      event.preventDefault();
-      if (event.submitter && event.submitter.value === "generate") fill(); else send();
-    });
-  }
-
   // What cannot be undone is asked once more, as the page behind the button does without a script.
   let asked = null;
-  const ask = (target, button) => {
-    asked = { action: target.action, button };
-    put(by("confirm-title"), (button.getAttribute("aria-label") || button.textContent) + "?");
-    put(by("confirm-text"), target.dataset.ask);
+  const ask = (wanted, title, text) => {
+    asked = wanted;
+    put(by("confirm-title"), title);
+    put(by("confirm-text"), text);
     by("confirm").returnValue = "";
     by("confirm").showModal();
   };
-  const act = async ({ action, button }) => {
-    Object.assign(button, { disabled: true }).dataset.busy = "true";
-    say((button.getAttribute("aria-label") || "") + " …");
-    const answer = await fetch(action, { method: "POST", headers: { accept: "text/html" }, body: new URLSearchParams() }).catch(() => null);
-    const error = answer && !answer.ok && parse(await answer.text()).querySelector(".error");
-    say("", answer && answer.ok ? "" : "That did not work: " + (error ? error.textContent : "no answer came."));
-    Object.assign(button, { disabled: false }).removeAttribute("data-busy");
-    if (!isLive) location.reload();
-    await refresh();
-  };
+  by("confirm").addEventListener("close", () => { if (by("confirm").returnValue === "confirm" && asked) act(asked); });
+  document.addEventListener("submit", (event) => {
+    const form = event.target, button = event.submitter || form.querySelector("button");
+    const { ask: text, title, act: isAct } = { ...form.dataset, ...(button ? button.dataset : {}) };
+    if (text === undefined && isAct === undefined) return;
+    event.preventDefault();
+    if (text) ask(request(form, button), title || nameOf(button) + "?", text); else act(request(form, button));
+  });
   // The demo presses its next button by itself, once.
   const pressed = new Set();
   const doNext = () => {
     const next = main.querySelector("form[data-now]");
-    if (!next || pressed.has(next.action)) return;
-    pressed.add(next.action);
-    act({ action: next.action, button: next.querySelector("button") });
+    if (!next || pressed.has(actionOf(next))) return;
+    pressed.add(actionOf(next));
+    act(request(next, next.querySelector("button")));
   };
-  document.addEventListener("submit", (event) => {
-    if (!event.target.dataset.ask) return;
-    event.preventDefault();
-    ask(event.target, event.submitter);
-  });
-  by("confirm").addEventListener("close", () => { if (by("confirm").returnValue === "confirm" && asked) act(asked); });
 
-  // Buttons that need a script are shown by it.
-  each(document, "[data-script]", (part) => { part.hidden = false; });
-  by("pause").addEventListener("click", () => {
-    isPaused = !isPaused;
-    by("pause").setAttribute("aria-pressed", String(isPaused));
-    if (!isPaused) refresh(true);
-  });
-  if (more) more.addEventListener("click", () => { more.blur(); refresh(true).then(() => scrollTo(0, 0)); });
-  if (by("wrap")) by("wrap").addEventListener("change", () => each(document, "pre[data-end]", (box) => { box.dataset.wrap = String(by("wrap").checked); }));
-  each(document, "[data-copy]", (button) => button.addEventListener("click", async () => {
+  document.addEventListener("click", async (event) => {
+    const button = event.target.closest(".news, [data-copy]");
+    if (!button) return;
+    if (button.matches(".news")) {
+      const box = button.closest(".panel") || main;
+      resume();
+      await refresh(true);
+      if (box.getBoundingClientRect().top < 0) box.scrollIntoView();
+      return;
+    }
     const text = by(button.dataset.copy);
     getSelection().selectAllChildren(text);
     // Without https there is no clipboard: the text is selected, ready to be copied by hand.
-    if (navigator.clipboard) await navigator.clipboard.writeText(text.textContent).then(() => put(button, "Copied"), () => {});
-  }));
-  each(document, "input[data-zone]", (zone) => { zone.value = zone.value || Intl.DateTimeFormat().resolvedOptions().timeZone; });
-  each(document, "[data-end]", toEnd);
+    if (navigator.clipboard) await navigator.clipboard.writeText(text.textContent).then(() => say("Copied"), () => {});
+  });
+  by("theme").addEventListener("change", () => {
+    fetch("/theme", { method: "POST", body: new URLSearchParams(new FormData(by("theme"))), redirect: "manual", keepalive: true }).catch(() => {});
+  });
+  all(document, "input[data-zone]").forEach((zone) => { zone.value = zone.value || Intl.DateTimeFormat().resolvedOptions().timeZone; });
+  all(document, "[data-end]").forEach(toEnd);
+  window.understudy = { refresh, resume, say, localize, morph, toLogin };
   localize(document);
   follow();
 })();

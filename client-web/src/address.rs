@@ -1,5 +1,8 @@
 //! The address of the list of jobs says what is shown, so it can be kept and sent.
 
+use axum::extract::Request;
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Redirect, Response};
 use form_urlencoded::Serializer;
 use serde::Deserialize;
 
@@ -27,8 +30,6 @@ pub(crate) struct ListAddress {
     pub(crate) after: String,
     /// Number of rows, for the script.
     pub(crate) rows: String,
-    /// Id of a job whose fields the form gets.
-    pub(crate) copy: String,
 }
 
 /// The ways to narrow the time, and their words.
@@ -67,12 +68,12 @@ impl ListAddress {
     /// The address of the first page with another value for one filter.
     pub(crate) fn with(&self, name: &str, value: &str) -> String {
         let others = self.filters().into_iter().filter(|one| one.0 != name).map(|one| (one.0, one.2));
-        link("/", others.chain(Some((name, value)).filter(|_| !value.is_empty())))
+        link("/jobs", others.chain(Some((name, value)).filter(|_| !value.is_empty())))
     }
 
     /// The address of the next older page.
     pub(crate) fn older(&self, next: &str) -> String {
-        link("/", self.filters().into_iter().map(|one| (one.0, one.2)).chain([("after", next)]))
+        link("/jobs", self.filters().into_iter().map(|one| (one.0, one.2)).chain([("after", next)]))
     }
 
     /// The address of a page about the jobs that fit.
@@ -101,6 +102,22 @@ impl ListAddress {
     }
 }
 
+/// Up to 0.2.0 the list was the start page. Its addresses lead to where it is now. `time` alone belongs to the charts.
+pub(crate) async fn lead_to_list(request: Request, next: Next) -> Response {
+    const OF_LIST: [&str; 9] =
+        ["state", "class", "batch", "label", "submitter", "name", "q", "after", "rows"];
+    let query = request.uri().query().unwrap_or_default();
+    let pairs: Vec<_> = form_urlencoded::parse(query.as_bytes()).into_owned().collect();
+    let moved = match pairs.iter().find(|(name, _)| name == "copy") {
+        Some((_, id)) => link("/jobs/new", [("from", id.as_str())].into_iter()),
+        None if pairs.iter().any(|(name, _)| OF_LIST.contains(&name.as_str())) => {
+            link("/jobs", pairs.iter().map(|(name, value)| (name.as_str(), value.as_str())))
+        }
+        None => return next.run(request).await,
+    };
+    Redirect::to(&moved).into_response()
+}
+
 fn link<'a>(path: &str, pairs: impl Iterator<Item = (&'a str, &'a str)>) -> String {
     let query = Serializer::new(String::new()).extend_pairs(pairs).finish();
     if query.is_empty() { path.to_string() } else { format!("{path}?{query}") }
@@ -118,13 +135,13 @@ mod tests {
             after: "o1f".into(),
             ..ListAddress::default()
         };
-        assert_eq!(address.with("state", ""), "/?label=run%3Da%26b");
-        assert_eq!(address.with("state", "queued"), "/?label=run%3Da%26b&state=queued");
-        assert_eq!(address.older("o9"), "/?state=failed&label=run%3Da%26b&after=o9");
+        assert_eq!(address.with("state", ""), "/jobs?label=run%3Da%26b");
+        assert_eq!(address.with("state", "queued"), "/jobs?label=run%3Da%26b&state=queued");
+        assert_eq!(address.older("o9"), "/jobs?state=failed&label=run%3Da%26b&after=o9");
         assert_eq!(address.bulk("retry"), "/jobs/retry?state=failed&label=run%3Da%26b");
         assert_eq!(address.list(), "/api/v1/jobs?state=failed&label=run%3Da%26b&after=o1f&limit=50");
         assert!(address.is_narrow());
-        assert_eq!(ListAddress::default().with("state", ""), "/");
+        assert_eq!(ListAddress::default().with("state", ""), "/jobs");
     }
 
     #[test]

@@ -1,13 +1,37 @@
-//! Scripts of the pages. Style and icon come with the access rules.
+//! Styles and scripts of the pages. The basic style and the icon come with the access rules.
 
-use axum::http::header;
-use axum::response::IntoResponse;
-use http_service::source_file;
+use axum::Router;
+use axum::http::HeaderMap;
+use axum::routing::get;
+use http_service::{asset, source_file};
 
-pub(crate) async fn js() -> impl IntoResponse {
-    ([(header::CONTENT_TYPE, "text/javascript; charset=utf-8")], source_file!("understudy.js"))
+use crate::api::Api;
+
+macro_rules! routes {
+    ($($name:literal,)*) => {
+        Router::new()$(.route(
+            concat!("/assets/", $name),
+            get(async |request: HeaderMap| asset(&request, $name, source_file!($name))),
+        ))*
+    };
 }
 
-pub(crate) async fn live() -> impl IntoResponse {
-    ([(header::CONTENT_TYPE, "text/javascript; charset=utf-8")], source_file!("live.js"))
+pub(crate) fn routes() -> Router<Api> {
+    routes![
+        "components.css",
+        "live.js",
+        "understudy.js",
+        // The list of jobs and the form
+        "job-form.js",
+        "jobs.css",
+        // The start page
+        "overview.css",
+        "overview.js",
+        // One job
+        "job.css",
+        "job.js",
+        // All others
+        "views.css",
+        "views.js",
+    ]
 }

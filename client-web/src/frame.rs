@@ -6,9 +6,23 @@ use axum::extract::State;
 use axum::http::{Method, StatusCode};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use http_service::sentence;
+use logdb::record::now_ms;
 
 use crate::api::Api;
 use crate::hidden_characters;
+use crate::text::When;
+use crate::theme::Visit;
+
+/// The navigation: section, address, word.
+pub(crate) const SECTIONS: [(&str, &str, &str); 6] = [
+    ("overview", "/", "Overview"),
+    ("jobs", "/jobs", "Jobs"),
+    ("batches", "/batches", "Batches"),
+    ("schedules", "/schedules", "Schedules"),
+    ("cluster", "/cluster", "Cluster"),
+    ("logs", "/logs", "Logs"),
+];
+pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The frame of a page.
 pub(crate) struct Frame {
@@ -17,6 +31,9 @@ pub(crate) struct Frame {
     pub(crate) status: Status,
     /// Why the cluster takes no jobs, if it does not.
     pub(crate) alert: Option<String>,
+    /// The script counts times on from this one, whatever the clock of the browser says.
+    pub(crate) now_ms: u64,
+    pub(crate) visit: Visit,
 }
 
 impl Frame {
@@ -34,7 +51,16 @@ impl Frame {
         if status.node.is_empty() {
             status.node = answer.node;
         }
-        Self { section, status, alert }
+        Self { section, status, alert, now_ms: now_ms(), visit: Visit::current() }
+    }
+
+    pub(crate) fn is_in(&self, section: &str) -> bool {
+        self.section == section
+    }
+
+    pub(crate) fn leader_since(&self) -> Option<When> {
+        let last = self.status.leaders.first().filter(|last| Some(&last.name) == self.status.leader.as_ref());
+        When::new(&last?.since, self.now_ms)
     }
 
     /// Name of the leader, or `none`.
@@ -114,8 +140,21 @@ pub(crate) async fn show_errors(State(api): State<Api>, mut response: Response) 
 pub(crate) struct ConfirmPage {
     pub(crate) frame: Frame,
     pub(crate) title: String,
-    pub(crate) text: &'static str,
-    pub(crate) back: &'static str,
+    pub(crate) text: String,
+    pub(crate) back: String,
+}
+
+#[derive(Template)]
+#[template(path = "done.html")]
+struct DonePage<'a> {
+    frame: Frame,
+    said: &'a str,
+    back: &'a str,
+}
+
+/// Says what a button has done. The script shows the sentence on the page that has the button.
+pub(crate) async fn done(api: &Api, section: &'static str, said: &str, back: &str) -> Shown {
+    Ok(rendered(&DonePage { frame: Frame::load(api, section).await, said, back }))
 }
 
 pub(crate) fn rendered(page: &impl Template) -> Response {

@@ -28,6 +28,7 @@ mod frame;
 mod hidden_characters;
 mod home;
 mod job;
+mod jobs;
 mod limits;
 mod logs;
 mod nodes;
@@ -37,13 +38,14 @@ mod schedules;
 mod screen;
 mod submit;
 mod text;
+mod theme;
 
 use std::convert::Infallible;
 
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
-use axum::middleware::map_response_with_state;
+use axum::middleware::{from_fn, map_response_with_state};
 use axum::response::Response;
 use axum::routing::{get, post};
 use tower::Service;
@@ -62,7 +64,11 @@ where
 {
     let api = Api::new(api);
     Router::new()
-        .route("/", get(home::page))
+        .route("/", get(home::page).layer(from_fn(address::lead_to_list)))
+        .route("/theme", post(theme::choose))
+        .route("/jobs", get(jobs::page))
+        .route("/jobs/new", get(submit::page))
+        .route("/jobs/rows", get(rows::held))
         .route("/submit", post(submit::submit))
         .route("/jobs/retry", get(bulk::confirm::<true>).post(bulk::act::<true>))
         .route("/jobs/cancel", get(bulk::confirm::<false>).post(bulk::act::<false>))
@@ -78,12 +84,12 @@ where
         .route("/logs", get(logs::page))
         .route("/cluster", get(cluster::page))
         .route("/nodes/{name}/{action}", get(nodes::confirm).post(nodes::submit))
-        .route("/assets/live.js", get(assets::live))
-        .route("/assets/understudy.js", get(assets::js))
+        .merge(assets::routes())
         .route("/openapi.json", get(docs::description))
         .route("/docs", get(docs::page))
         .route("/docs/{operation}", get(docs::send))
         .layer(map_response_with_state(api.clone(), frame::show_errors))
+        .layer(from_fn(theme::note_visit))
         .with_state(api)
 }
 

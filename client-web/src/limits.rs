@@ -12,6 +12,12 @@ pub(crate) const SHOWN_CHARS: usize = 49_152;
 pub(crate) const HEAD_CHARS: usize = 8_192;
 /// Maximum characters of a text in a table row.
 pub(crate) const EXCERPT_CHARS: usize = 160;
+/// Maximum characters of a name that a row repeats, and of a class.
+pub(crate) const LABEL_CHARS: usize = 40;
+/// Maximum number of rows that a page asks for by their ids.
+pub(crate) const HELD_ROWS: usize = 100;
+/// Largest standard input that the form shows. A larger one is kept as it is.
+pub(crate) const FORM_INPUT_BYTES: usize = 16 << 10;
 /// Maximum length of the name of a node or schedule.
 pub(crate) const NAME_BYTES: usize = 100;
 /// Jobs on a page of the list.

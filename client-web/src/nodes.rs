@@ -92,8 +92,8 @@ pub(crate) async fn confirm(State(api): State<Api>, Path((name, action)): Path<(
     let frame = Frame::load(&api, "cluster").await;
     let page = ConfirmPage {
         title: format!("{} {name}?", action.label()),
-        text: action.text(),
-        back: "/cluster",
+        text: action.text().into(),
+        back: "/cluster".into(),
         frame,
     };
     Ok(rendered(&page))

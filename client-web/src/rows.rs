@@ -1,50 +1,117 @@
 //! Rows of lists of jobs.
 
 use api_types::Job;
+use askama::Template;
+use axum::extract::{RawQuery, State};
+use futures_util::future::join_all;
+use logdb::record::now_ms;
 
+use crate::api::Api;
+use crate::frame::{Shown, rendered};
+use crate::limits::{HELD_ROWS, LABEL_CHARS};
 use crate::text::{self, When};
 
 /// A job in a list.
 pub(crate) struct JobRow {
     pub(crate) id: String,
-    /// The end of the id, which tells jobs with one name apart.
-    pub(crate) short: String,
     pub(crate) class: String,
     pub(crate) state: String,
+    /// The state for people.
+    pub(crate) word: String,
     pub(crate) name: String,
     /// Why it failed or waits, how far it is, or what it printed.
     pub(crate) said: String,
+    /// How it failed, if `said` is a line of its own.
+    pub(crate) detail: String,
     /// From 0 to 100, while it runs.
     pub(crate) percent: Option<u64>,
     pub(crate) node: String,
     pub(crate) took: String,
-    pub(crate) began: Option<When>,
+    /// Its start, while it runs.
+    pub(crate) runs_since: Option<String>,
+    /// When it ended, started or was accepted.
+    pub(crate) changed: Option<When>,
+}
+
+#[derive(Template)]
+#[template(path = "row.html")]
+pub(crate) struct ShownRow<'a> {
+    row: &'a JobRow,
+    look: &'a str,
 }
 
 impl JobRow {
     pub(crate) fn new(job: &Job, now_ms: u64) -> Self {
-        let began = job.started_at.as_deref().unwrap_or(&job.submitted_at);
+        let last_start = job.attempts.last().map(|attempt| &attempt.started_at);
+        let changed = job.finished_at.as_ref().or(last_start).unwrap_or(&job.submitted_at);
+        let (said, detail) = match job.result.as_ref().and_then(text::failure) {
+            Some((error, Some(last_line))) if job.attempts.len() > 1 => {
+                (last_line, format!("{error} after {} attempts", job.attempts.len()))
+            }
+            Some((error, Some(last_line))) => (last_line, error),
+            _ => (text::said(job, now_ms), String::new()),
+        };
+        let is_running = job.state == "running";
+        let took = text::between(job.started_at.as_deref(), job.finished_at.as_deref(), now_ms);
         Self {
-            short: job.id.get(job.id.len().saturating_sub(5)..).unwrap_or_default().to_string(),
             id: job.id.clone(),
-            class: job.class.clone(),
+            class: text::cut(&job.class, LABEL_CHARS),
             state: job.state.clone(),
+            word: if job.held && !job.has_ended() { "held" } else { &job.state }.to_string(),
             name: text::name(job),
-            said: text::said(job, now_ms),
+            said,
+            detail: text::cut(&detail, 2 * LABEL_CHARS),
             percent: percent(job),
             node: job.attempts.last().map(|attempt| attempt.node.clone()).unwrap_or_default(),
-            took: text::between(job.started_at.as_deref(), job.finished_at.as_deref(), now_ms),
-            began: When::new(began, now_ms),
+            took: if is_running || job.has_ended() { took } else { String::new() },
+            runs_since: job.started_at.clone().filter(|_| is_running),
+            changed: When::new(changed, now_ms),
         }
     }
 
     pub(crate) fn shape(&self) -> &'static str {
         text::shape(&self.state)
     }
+
+    /// The row as HTML. `look` is `brief`, `full`, or `pick` for a full one with a tick box.
+    pub(crate) fn shown<'a>(&'a self, look: &'a str) -> ShownRow<'a> {
+        ShownRow { row: self, look }
+    }
+
+    fn short_name(&self) -> String {
+        text::cut(&self.name, LABEL_CHARS)
+    }
+}
+
+pub(crate) fn is_brief(look: &str) -> bool {
+    look == "brief"
 }
 
 /// How far a running job is.
 #[expect(clippy::float_arithmetic, reason = "only shown")]
 pub(crate) fn percent(job: &Job) -> Option<u64> {
     job.progress.value.filter(|_| job.state == "running").map(|value| (value * 100.0) as u64)
+}
+
+#[derive(Template)]
+#[template(
+    ext = "html",
+    source = "<table>{% for row in rows %}{{ row.shown(look)|safe }}{% endfor %}</table>"
+)]
+struct HeldRows {
+    rows: Vec<JobRow>,
+    look: String,
+}
+
+/// `GET /jobs/rows?look=&id=&id=`: rows that a page still shows although they have left its list.
+pub(crate) async fn held(State(api): State<Api>, RawQuery(query): RawQuery) -> Shown {
+    let query = query.unwrap_or_default();
+    let values = |wanted: &'static str| {
+        form_urlencoded::parse(query.as_bytes()).filter(move |(name, _)| name == wanted).map(|pair| pair.1)
+    };
+    let ids = values("id").filter_map(|id| id.parse::<protocol::JobId>().ok()).take(HELD_ROWS);
+    let paths: Vec<String> = ids.map(|id| format!("/api/v1/jobs/{id}?stale=1")).collect();
+    let jobs = join_all(paths.iter().map(|path| api.get::<Job>(path))).await;
+    let rows = jobs.iter().flatten().map(|job| JobRow::new(job, now_ms())).collect();
+    Ok(rendered(&HeldRows { rows, look: values("look").next().unwrap_or_default().into_owned() }))
 }

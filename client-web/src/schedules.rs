@@ -144,7 +144,12 @@ pub(crate) async fn confirm(State(api): State<Api>, Path((name, action)): Path<(
         return Err(unknown());
     }
     let frame = Frame::load(&api, "schedules").await;
-    let page = ConfirmPage { title: format!("Remove {name}?"), text: REMOVAL, back: "/schedules", frame };
+    let page = ConfirmPage {
+        title: format!("Remove {name}?"),
+        text: REMOVAL.into(),
+        back: "/schedules".into(),
+        frame,
+    };
     Ok(rendered(&page))
 }
 

@@ -163,7 +163,8 @@ async fn foreign_text_stays_text_on_every_page() {
         assert_eq!(page.status, StatusCode::OK);
         assert!(page.text.contains("window.__x=1"), "it is shown: {path}");
         assert!(!page.text.contains("<script>window") && !page.text.contains("<img"), "{}", page.text);
-        assert_eq!(page.text.matches("<script").count(), 2, "our own scripts alone");
+        let scripts = |begin| page.text.matches(begin).count();
+        assert_eq!(scripts("<script"), scripts("<script src=\"/assets/"), "our own scripts alone");
         assert!(
             page.text.contains("⟨U+202E⟩") && !page.text.contains('\u{202e}'),
             "{path}: it turns nothing round"

@@ -1,5 +1,7 @@
 //! Formats values for people.
 
+use std::borrow::Borrow;
+
 use api_types::{Job, LogLine, Outcome};
 use protocol::{parse_time, plain_text};
 
@@ -32,6 +34,11 @@ impl When {
         let short = relative.trim_end_matches(" ago").to_string();
         Some(Self { exact: exact.to_string(), relative, short })
     }
+
+    /// Hour and minute.
+    pub(crate) fn clock(&self) -> String {
+        format!("{} UTC", self.exact.get(11..16).unwrap_or_default())
+    }
 }
 
 /// Formats a distance in its largest unit.
@@ -44,14 +51,45 @@ fn distance(ms: u64) -> String {
     }
 }
 
-/// Formats how long something took.
+/// Formats how long something took. The script of the pages counts on in the same way.
 pub(crate) fn duration(ms: u64) -> String {
-    let seconds = ms / 1_000;
-    match seconds {
+    let two = |large: u64, unit: &str, small: u64, small_unit: &str| match small {
+        0 => format!("{large} {unit}"),
+        _ => format!("{large} {unit} {small} {small_unit}"),
+    };
+    match ms / 1_000 {
         0 => format!("{ms} ms"),
-        1..60 => format!("{seconds}.{} s", ms % 1_000 / 100),
-        60..3_600 => format!("{}:{:02}", seconds / 60, seconds % 60),
-        _ => format!("{}:{:02}:{:02}", seconds / 3_600, seconds / 60 % 60, seconds % 60),
+        seconds @ 1..10 => format!("{seconds}.{} s", ms % 1_000 / 100),
+        seconds @ 10..60 => format!("{seconds} s"),
+        seconds @ 60..300 => two(seconds / 60, "min", seconds % 60, "s"),
+        seconds @ 300..3_600 => format!("{} min", seconds / 60),
+        seconds @ 3_600..86_400 => two(seconds / 3_600, "h", seconds / 60 % 60, "min"),
+        seconds => two(seconds / 86_400, "d", seconds / 3_600 % 24, "h"),
+    }
+}
+
+/// Formats a number with commas between thousands.
+pub(crate) fn count(number: impl Borrow<u64>) -> String {
+    match *number.borrow() {
+        small @ 0..1_000 => small.to_string(),
+        large => format!("{},{:03}", count(large / 1_000), large % 1_000),
+    }
+}
+
+/// `1 job`, `2 jobs`.
+pub(crate) fn counted(number: impl Borrow<u64>, noun: &str) -> String {
+    let number = *number.borrow();
+    format!("{} {noun}{}", count(number), if number == 1 { "" } else { "s" })
+}
+
+/// The name of the icon of a state.
+pub(crate) fn icon(state: &str) -> &str {
+    match state {
+        "scheduled" | "blocked" | "queued" | "running" | "succeeded" | "failed" | "cancelled" | "lost" => {
+            state
+        }
+        "held" | "paused" => "pause",
+        _ => "skipped",
     }
 }
 
@@ -123,15 +161,8 @@ pub(crate) fn said(job: &Job, now_ms: u64) -> String {
         }
         return excerpt(job.progress.text.as_deref().or(job.text.as_deref()).unwrap_or_default());
     };
-    if let Some(error) = outcome.error.as_deref().map(plain_text) {
-        let last_line = |printed: Option<&str>| {
-            let text = plain_text(printed?);
-            text.lines().rev().find(|line| !line.trim().is_empty()).map(String::from)
-        };
-        return match last_line(outcome.stderr_tail.as_deref()).or_else(|| last_line(outcome.text())) {
-            Some(last) => excerpt(&format!("{error}: {last}")),
-            None => excerpt(&error),
-        };
+    if let Some((error, last_line)) = failure(outcome) {
+        return last_line.map(|last| excerpt(&format!("{error}: {last}"))).unwrap_or(error);
     }
     // Lists leave out long outputs.
     let is_listed = outcome.text().is_some() || outcome.output_base64.as_ref().is_some_and(Option::is_some);
@@ -139,6 +170,15 @@ pub(crate) fn said(job: &Job, now_ms: u64) -> String {
         Some(output) => excerpt(&plain_text(&output)),
         None => format!("({})", bytes(outcome.output_bytes)),
     }
+}
+
+/// The error of a job that has one, and the last line that it printed.
+pub(crate) fn failure(outcome: &Outcome) -> Option<(String, Option<String>)> {
+    let error = excerpt(&plain_text(outcome.error.as_deref()?));
+    let last_line = |printed: Option<&str>| {
+        plain_text(printed?).lines().rev().find(|line| !line.trim().is_empty()).map(excerpt)
+    };
+    Some((error, last_line(outcome.stderr_tail.as_deref()).or_else(|| last_line(outcome.text()))))
 }
 
 /// Returns what a job printed. A few bytes may be no UTF-8, such as file names in an old encoding. `None` if it is not text.
@@ -205,9 +245,11 @@ mod tests {
     fn sizes_times_and_excerpts_read_well() {
         assert_eq!((bytes(0), bytes(1023), bytes(1 << 20)), ("0 B".into(), "1023 B".into(), "1 MiB".into()));
         assert_eq!((cut("äöü", 2), cut("äöü", 3)), ("äö…".into(), "äöü".into()));
-        for (ms, text) in [(27, "27 ms"), (1_450, "1.4 s"), (84_000, "1:24"), (7_384_000, "2:03:04")] {
+        for (ms, text) in [(27, "27 ms"), (1_450, "1.4 s"), (84_000, "1 min 24 s"), (7_384_000, "2 h 3 min")]
+        {
             assert_eq!(duration(ms), text);
         }
+        assert_eq!((count(1_002_030), counted(1, "job")), ("1,002,030".into(), "1 job".into()));
         let now_ms = parse_time("2026-12-22T12:00:00Z").unwrap();
         for (time, relative) in [
             ("2026-12-22T11:59:57Z", "now"),

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 use api_types::Node;
 use axum::response::IntoResponse;
@@ -22,7 +23,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::limits::{
     BEAT_EVERY, BEAT_PAUSE, CATCH_UP_PATIENCE, EVENT_BACKLOG, EVENT_KEEP_ALIVE, EVENT_STREAMS,
 };
-use super::nodes;
+use super::{contacts, nodes};
 use crate::call::{Call, job_id};
 use crate::context::ApiContext;
 use crate::response::Reply;
@@ -245,12 +246,14 @@ impl EventStream {
         let leader = view.leader.map(|id| json::node_name(&view.ledger, id));
         let (node, rev) = (&self.context.node.settings.name, view.ledger.rev().to_string());
         let quorum = view.has_quorum();
-        self.send(
-            "beat",
-            None,
-            &json!({"node": node, "leader": leader, "term": view.term, "quorum": quorum, "rev": rev}),
-        )
-        .await
+        let mut nodes = DefaultHasher::new();
+        for member in view.ledger.members() {
+            let state = contacts::state(&self.context, &view, member.id);
+            (&member.name, state.alive, state.stopped, view.ledger.is_draining(member.id)).hash(&mut nodes);
+        }
+        let nodes = format!("{:x}", nodes.finish());
+        let beat = json!({"node": node, "leader": leader, "term": view.term, "quorum": quorum, "rev": rev, "nodes": nodes});
+        self.send("beat", None, &beat).await
     }
 
     /// Sends the progress of running attempts that has changed since it was last sent.

@@ -34,7 +34,7 @@ pub use client::{
 };
 pub use metrics::MetricsText;
 pub use neighbour::{Origin, cluster_client, read_body};
-pub use page::{escape as escape_html, read_in_debug_build, sentence};
+pub use page::{asset, escape as escape_html, read_in_debug_build, sentence};
 pub use problem::{Problem, ProblemKind};
 pub use server::{listen, serve, shutdown_signal};
 pub use service::{GuardedService, unknown, wrong_method};

@@ -1,10 +1,11 @@
 //! Pages that need neither the cluster nor a script: login, `/stop` and errors. They share their style with all other pages.
 
 use std::borrow::Cow;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use axum::Router;
-use axum::http::header;
 use axum::http::request::Parts;
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
 
@@ -24,16 +25,28 @@ pub(crate) fn is_public_file(path: &str) -> bool {
 
 /// Routes the style and the icon. Part of [`crate::AccessRules::guard`].
 pub(crate) fn routes() -> Router {
-    let style = async || asset("text/css; charset=utf-8", &source_file!("understudy.css"));
-    let icon = async || asset("image/svg+xml", &source_file!("icon.svg"));
+    let style = async |request: HeaderMap| asset(&request, STYLE_PATH, source_file!("understudy.css"));
+    let icon = async |request: HeaderMap| asset(&request, ICON_PATH, source_file!("icon.svg"));
     Router::new()
         .route(STYLE_PATH, get(style))
         .route(ICON_PATH, get(icon))
         .route(DEFAULT_ICON_PATH, get(icon))
 }
 
-fn asset(kind: &'static str, text: &str) -> Response {
-    ([(header::CONTENT_TYPE, kind)], text.to_string()).into_response()
+/// Answers with a style, script or icon of the program, or with 304 if the browser has it. The end of `name` says which it is.
+#[must_use]
+pub fn asset(request: &HeaderMap, name: &str, text: Cow<'static, str>) -> Response {
+    let kind = match name.rsplit('.').next() {
+        Some("css") => "text/css; charset=utf-8",
+        Some("svg") => "image/svg+xml",
+        _ => "text/javascript; charset=utf-8",
+    };
+    let tag = format!("\"{:x}\"", BuildHasherDefault::<DefaultHasher>::default().hash_one(&text));
+    let headers = [(header::CONTENT_TYPE, kind), (header::CACHE_CONTROL, "no-cache"), (header::ETAG, &tag)];
+    if request.get(header::IF_NONE_MATCH).is_some_and(|known| *known == *tag) {
+        return (StatusCode::NOT_MODIFIED, headers).into_response();
+    }
+    (headers, text).into_response()
 }
 
 /// Returns a file from the folder `assets` of the calling package, which is embedded in the program. A debug build reads it anew,
@@ -64,7 +77,7 @@ pub(crate) fn page(title: &str, body: &str) -> Html<String> {
          <title>{title} · Understudy</title><link rel=\"stylesheet\" href=\"{STYLE_PATH}\">\
          <link rel=\"icon\" href=\"{ICON_PATH}\" type=\"image/svg+xml\"></head>\n<body>\
          <header class=\"bar\"><p class=\"brand\"><a href=\"/\">Understudy</a></p>\
-         <nav aria-label=\"Pages\"><a href=\"/\">Jobs</a> <a href=\"/logging\">Log</a></nav></header>\n\
+         <nav aria-label=\"Pages\"><a href=\"/\">Overview</a> <a href=\"/jobs\">Jobs</a> <a href=\"/logging\">Log</a></nav></header>\n\
          <main class=\"text\"><h1>{title}</h1>\n{body}\n</main></body></html>\n"
     ))
 }
@@ -102,7 +115,7 @@ pub(crate) fn problem_page(response: Response) -> Response {
              <a href=\"/logging\">What it did last</a></form>"
         }
         ProblemKind::RateLimited => "<p class=\"row\"><a class=\"button\" href=\"/login\">Log in</a></p>",
-        _ => "<p class=\"row\"><a class=\"button\" href=\"/\">Go to the jobs</a></p>",
+        _ => "<p class=\"row\"><a class=\"button\" href=\"/jobs\">Go to the jobs</a></p>",
     };
     let body = format!("<p class=\"error\">{}</p>\n{next}", escape(&sentence(problem.detail())));
     let shown = page(problem.title(), &body).into_response();
@@ -122,8 +135,6 @@ pub fn sentence(detail: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use axum::http::StatusCode;
-
     use super::*;
 
     #[test]

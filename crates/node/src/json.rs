@@ -247,10 +247,31 @@ fn command(spec: &JobSpec) -> Option<String> {
         spec.args.iter().map(|arg| if arg.contains([' ', '\n']) { format!("{arg:?}") } else { arg.clone() });
     let head = excerpt(&spec.payload);
     let line = head.lines().map(str::trim).find(|line| !line.is_empty() && !line.starts_with('#'));
-    let line = line.filter(|_| *spec.payload != *EXEC).map(str::to_owned);
+    let line = line.filter(|_| *spec.payload != *EXEC).map(with_values);
     let words: Vec<String> = line.into_iter().chain(args).collect();
     let text: String = words.join(" ").chars().take(EXCERPT_CHARS).collect();
     Some(text).filter(|text| !text.is_empty())
+}
+
+/// `submit --each` puts lines with special characters into variables before the script: `EACH='a b'; wc "${EACH}"`. People know the
+/// job as `wc "a b"`.
+fn with_values(line: &str) -> String {
+    let (mut rest, mut values) = (line, Vec::new());
+    while let Some((name, quoted)) = rest.split_once("='")
+        && name.starts_with("EACH")
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+    {
+        // A quote in the value is written '\'', so the first one before `; ` that follows no such beginning ends it.
+        let is_end = |(at, _): &(usize, &str)| !quoted[..*at].ends_with(r"'\'");
+        let Some((end, mark)) = quoted.match_indices("';").find(is_end) else { break };
+        values.push((format!("${{{name}}}"), quoted[..end].replace(r"'\''", "'")));
+        rest = quoted[end + mark.len()..].trim_start();
+    }
+    let shown = values.iter().fold(rest.to_string(), |shown, (name, value)| shown.replace(name, value));
+    // The script may use the line only further down. Then it is what tells the jobs apart.
+    let unused =
+        values.iter().filter(|(name, _)| !rest.contains(name)).map(|(_, value)| format!(" ({value})"));
+    unused.fold(shown, |shown, value| shown + &value).trim_start().to_string()
 }
 
 /// The first characters of a payload.
@@ -280,6 +301,18 @@ pub fn node_name(ledger: &Ledger, id: NodeId) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_command_shows_lines_of_a_list_where_they_are_used() {
+        for (line, shown) in [
+            (r#"EACH='a b.txt'; wc "${EACH}""#, r#"wc "a b.txt""#),
+            (r#"EACH_1='it'\''; s'; EACH_2='x y'; cp "${EACH_1}" "${EACH_2}""#, r#"cp "it'; s" "x y""#),
+            ("EACH='a b'; set -e", "set -e (a b)"),
+            ("X='a b'; wc", "X='a b'; wc"),
+        ] {
+            assert_eq!(with_values(line), shown);
+        }
+    }
 
     #[test]
     fn a_command_is_the_first_line_that_does_something_with_its_arguments() {

@@ -1,0 +1,88 @@
+// The form for a job. It stays as it is while its job goes out; the key makes a second try the same job.
+"use strict";
+(() => {
+  const SLOW_MS = 3000;
+  const LOOKS = 20; // until the node that answers shows the new job
+  const LOOK_MS = 100;
+  const by = (id) => document.getElementById(id);
+  const form = document.querySelector('form[action="/submit"]');
+  if (!form) return;
+  const isEdit = Boolean(form.elements.copy);
+  // 128 random bits; crypto.randomUUID is not there on plain http.
+  const random = () => [...crypto.getRandomValues(new Uint8Array(16))].map((b) => b.toString(16).padStart(2, "0")).join("");
+  const say = (parts, error = "") => { by("told").replaceChildren(...parts); by("error").textContent = error; };
+  const fields = () => [...form.elements].filter((field) => field.name && field.name !== "act");
+  // An edited job is no draft of the next new one.
+  const keep = () => isEdit || sessionStorage.setItem("form", JSON.stringify(fields().map((field) => [field.name, field.value])));
+  // The same example as the server's: Python that sleeps 10 to 60 s and prints a sum.
+  const upTo = (most) => crypto.getRandomValues(new Uint16Array(1))[0] % (most + 1);
+  const fill = () => {
+    form.elements.class.value = "python";
+    form.elements.payload.value = "import time\n\ntime.sleep(" + (10 + upTo(50)) + ")\nprint(" + upTo(999) + " + " + upTo(999) + ")\n";
+    form.elements.key.value = random();
+    keep();
+    say(["A payload is filled in: look at it, then send it."]);
+  };
+  // Says beside the field that is the cause why no node can run the job.
+  const warn = (text) => {
+    form.querySelectorAll("[data-warning]").forEach((place) => { place.hidden = true; place.textContent = ""; });
+    if (!text) return;
+    const isServed = [...by("classes").options].some((option) => option.value === form.elements.class.value.trim());
+    const place = by(isServed && form.elements.requires && form.elements.requires.value ? "requires-warning" : "class-warning");
+    Object.assign(place, { hidden: false, textContent: text });
+    if (place.closest("details")) place.closest("details").open = true;
+  };
+  const accepted = async (job) => {
+    if (!job.warning && !by("main").dataset.page) { keep(); location.assign("/jobs/" + job.id); return; }
+    understudy.resume();
+    for (let i = 0; i < LOOKS && !(await understudy.refresh(true, job.rev)); i += 1) await new Promise((wake) => setTimeout(wake, LOOK_MS));
+    const link = Object.assign(document.createElement("a"), { href: "/jobs/" + job.id, textContent: job.id });
+    warn(job.warning);
+    say(["Job ", link, job.warning ? " is accepted, but waits until a node can run it." : " is accepted."]);
+  };
+  let isSending = false;
+  const send = async () => {
+    if (isSending) return;
+    isSending = true;
+    warn("");
+    say(["Sending …"]);
+    const slow = setTimeout(() => say(["Still no answer. Trying again makes no second job."]), SLOW_MS);
+    try {
+      const answer = await fetch("/submit", { method: "POST", headers: { accept: "application/json" }, body: new URLSearchParams(new FormData(form)) });
+      if (answer.redirected || answer.status === 401) { understudy.toLogin(); return; }
+      const job = await answer.json();
+      clearTimeout(slow);
+      if (answer.ok || job.is_key_used) form.elements.key.value = random();
+      if (answer.ok) await accepted(job); else say([], job.detail);
+    } catch {
+      say([], "No answer came. The job may have been accepted; submitting it again makes no second one.");
+    } finally {
+      clearTimeout(slow);
+      isSending = false;
+      keep();
+    }
+  };
+
+  // Back, a reload and More options give the form as it was. A job to edit, or a refused one, comes from the server.
+  const draft = form.hasAttribute("data-given") ? [] : JSON.parse(sessionStorage.getItem("form") || "[]");
+  for (const [name, value] of draft) {
+    const field = form.elements[name];
+    if (field) field.value = value;
+    if (field && value && field.closest("details")) field.closest("details").open = true;
+  }
+  form.addEventListener("input", keep);
+  form.addEventListener("submit", (event) => {
+    event.preventDefault();
+    if (event.submitter && event.submitter.value === "generate") fill(); else send();
+  });
+
+  // Without a script the sheet is opened by its address. As a modal dialog it keeps the focus, and Escape closes it.
+  const sheet = form.closest("dialog");
+  if (!sheet) return;
+  const open = () => { sheet.showModal(); form.elements.class.focus(); };
+  sheet.dataset.modal = "true";
+  document.querySelectorAll('a[href="#new"]').forEach((link) => link.addEventListener("click", (event) => { event.preventDefault(); open(); }));
+  sheet.querySelector('a[href="#main"]').addEventListener("click", (event) => { event.preventDefault(); sheet.close(); });
+  sheet.addEventListener("close", () => { if (location.hash === "#new") history.replaceState(null, "", location.pathname + location.search); });
+  if (location.hash === "#new") open();
+})();

@@ -1,0 +1,2 @@
+// Batches, schedules, cluster, logs and the other views.
+"use strict";

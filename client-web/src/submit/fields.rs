@@ -1,0 +1,264 @@
+//! The fields of the form for a job, and how they become those of the API.
+
+use std::collections::BTreeMap;
+
+use api_types::JobFields;
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+
+use crate::limits::{EXCERPT_CHARS, FORM_INPUT_BYTES};
+use crate::text;
+
+/// The fields of the form. All but class and payload may be empty.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct JobForm {
+    /// Idempotency key of the submission.
+    pub(crate) key: String,
+    pub(crate) class: String,
+    pub(crate) payload: String,
+    /// The label `name`.
+    pub(crate) name: String,
+    /// `name=value`, separated by commas.
+    pub(crate) labels: String,
+    /// One a line.
+    pub(crate) args: String,
+    pub(crate) stdin: String,
+    /// Separated by commas.
+    pub(crate) outputs: String,
+    pub(crate) delay: String,
+    pub(crate) timeout: String,
+    pub(crate) max_attempts: String,
+    pub(crate) priority: String,
+    /// `header=condition`, separated by commas.
+    pub(crate) requires: String,
+    /// Id of the job that is edited. Its other fields stay.
+    pub(crate) copy: String,
+    /// The button that was pressed.
+    pub(crate) act: String,
+}
+
+/// Fields that the form always shows, and those that a job which runs again does not inherit.
+const NOT_NAMED: [&str; 11] = [
+    "class",
+    "payload",
+    "labels",
+    "timeout",
+    "max_attempts",
+    "priority",
+    "requires",
+    "delay",
+    "run_at",
+    "user",
+    "ref",
+];
+
+impl JobForm {
+    /// Fills the form like a job that exists. What a field cannot hold as it is stays out, and is kept.
+    pub(crate) fn of(mut job: JobFields) -> Self {
+        let pairs = |map: BTreeMap<String, String>| {
+            map.into_iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(", ")
+        };
+        let joined = |parts: &[String], between: &str, unfit: &[char]| {
+            let fits = parts.iter().all(|part| !part.is_empty() && !part.contains(unfit));
+            if fits { parts.join(between) } else { String::new() }
+        };
+        let fits = |input: &String| input.len() <= FORM_INPUT_BYTES && !input.contains(['\r', '\0']);
+        Self {
+            class: job.class,
+            payload: job.payload.unwrap_or_default(),
+            name: job.labels.remove("name").unwrap_or_default(),
+            labels: pairs(job.labels),
+            args: joined(&job.args, "\n", &['\n', '\r']),
+            stdin: job.stdin.filter(fits).unwrap_or_default(),
+            outputs: joined(&job.outputs, ", ", &[',', '\n', '\r']),
+            timeout: job.timeout.unwrap_or_default(),
+            max_attempts: job.max_attempts.map(|number| number.to_string()).unwrap_or_default(),
+            priority: job.priority.map(|number| number.to_string()).unwrap_or_default(),
+            requires: pairs(job.requires),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn has_input(&self) -> bool {
+        [&self.args, &self.stdin, &self.outputs].iter().any(|field| !field.is_empty())
+    }
+
+    pub(crate) fn has_limits(&self) -> bool {
+        [&self.delay, &self.timeout, &self.max_attempts, &self.priority].iter().any(|field| !field.is_empty())
+    }
+
+    /// Returns what the user has changed of a job, as a merge patch. A field that is not touched is not sent, because the form
+    /// cannot show every value as it is.
+    pub(super) fn changes(&self, old: &JobFields) -> Result<Value, String> {
+        let shown = Self::of(old.clone());
+        let if_changed =
+            |now: &String, before: &String| if now == before { String::new() } else { now.clone() };
+        let (labels, requires) =
+            (if_changed(&self.labels, &shown.labels), if_changed(&self.requires, &shown.requires));
+        let now = Self { labels, requires, ..self.clone() }.fields()?;
+        let mut changes = json!({});
+        for (name, is_changed) in [
+            ("class", self.class != shown.class),
+            ("payload", lines(&self.payload) != lines(&shown.payload)),
+            ("args", lines(&self.args) != shown.args),
+            ("stdin", lines(&self.stdin) != shown.stdin),
+            ("outputs", self.outputs != shown.outputs),
+            // A job that runs again starts at once unless it is told otherwise.
+            ("delay", !self.delay.trim().is_empty()),
+            ("timeout", self.timeout != shown.timeout),
+            ("max_attempts", self.max_attempts != shown.max_attempts),
+            ("priority", self.priority != shown.priority),
+        ] {
+            if is_changed {
+                changes[name] = now[name].clone();
+            }
+        }
+        if self.name != shown.name {
+            changes["labels"]["name"] = now["labels"]["name"].clone();
+        }
+        for (field, before, is_changed) in [
+            ("labels", &old.labels, self.labels != shown.labels),
+            ("requires", &old.requires, self.requires != shown.requires),
+        ] {
+            let names = before.keys().chain(now[field].as_object().into_iter().flat_map(Map::keys));
+            names.filter(|_| is_changed).for_each(|name| changes[field][name] = now[field][name].clone());
+        }
+        Ok(changes)
+    }
+
+    /// Returns the submission for the API, which checks the values.
+    pub(super) fn fields(&self) -> Result<Value, String> {
+        let mut labels = pairs("Labels", &self.labels)?;
+        if !self.name.trim().is_empty() {
+            labels.insert("name".to_string(), json!(self.name.trim()));
+        }
+        let mut fields = json!({"class": self.class.trim(), "payload": lines(&self.payload)});
+        for (name, map) in [("labels", labels), ("requires", pairs("Headers", &self.requires)?)] {
+            if !map.is_empty() {
+                fields[name] = Value::Object(map);
+            }
+        }
+        let args: Vec<&str> = self.args.lines().filter(|arg| !arg.is_empty()).collect();
+        let outputs = self.outputs.split(',').map(str::trim).filter(|name| !name.is_empty()).collect();
+        for (name, list) in [("args", args), ("outputs", outputs)] {
+            if !list.is_empty() {
+                fields[name] = json!(list);
+            }
+        }
+        if !self.stdin.is_empty() {
+            fields["stdin"] = json!(lines(&self.stdin));
+        }
+        for (name, text) in [("delay", &self.delay), ("timeout", &self.timeout)] {
+            if !text.trim().is_empty() {
+                fields[name] = json!(text.trim());
+            }
+        }
+        for (name, text) in [("max_attempts", &self.max_attempts), ("priority", &self.priority)] {
+            let text = text.trim();
+            if !text.is_empty() {
+                fields[name] = text.parse::<u64>().map_or_else(|_| json!(text), |number| json!(number));
+            }
+        }
+        Ok(fields)
+    }
+}
+
+/// Names the fields of a job that the form does not show. Values that may be secret or long are left out.
+pub(super) fn kept(job: &JobFields) -> Vec<String> {
+    let shown = JobForm::of(job.clone());
+    let Value::Object(fields) = api_types::to_json(job) else { return Vec::new() };
+    let names = |value: &Value| {
+        value.as_object().into_iter().flat_map(Map::keys).cloned().collect::<Vec<_>>().join(", ")
+    };
+    let named = fields.iter().filter(|(name, _)| !NOT_NAMED.contains(&name.as_str()));
+    let words = named.filter_map(|(name, value)| match (name.as_str(), value) {
+        ("args", _) => shown.args.is_empty().then(|| "arguments".to_string()),
+        ("outputs", _) => shown.outputs.is_empty().then(|| "result files".to_string()),
+        ("stdin" | "stdin_base64", _) => shown.stdin.is_empty().then(|| "standard input".to_string()),
+        ("payload_base64", _) => Some("the payload, which is not text".to_string()),
+        ("env" | "client_env", _) => Some(format!("variables {}", names(value))),
+        ("files", _) => Some(format!("files {}", names(value))),
+        ("webhook" | "after", _) | (_, Value::Bool(_)) => Some(name.clone()),
+        (_, Value::String(text)) => Some(format!("{name} {text}")),
+        _ => Some(format!("{name} {}", value.to_string().replace(['"', '{', '}'], "").replace(':', " "))),
+    });
+    words.map(|words| text::cut(&words, EXCERPT_CHARS)).collect()
+}
+
+/// Browsers send line ends as CR LF. Scripts need LF.
+fn lines(text: &str) -> String {
+    text.replace("\r\n", "\n")
+}
+
+/// Reads `name=value, name=value`.
+fn pairs(field: &str, text: &str) -> Result<Map<String, Value>, String> {
+    let parts = text.split([',', '\n']).map(str::trim).filter(|part| !part.is_empty());
+    let pair = |part: &str| {
+        let (name, value) =
+            part.split_once('=').ok_or_else(|| format!("{field}: {part:?} is not name=value."))?;
+        Ok((name.trim().to_string(), json!(value.trim())))
+    };
+    parts.map(pair).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_form_becomes_the_fields_of_a_job_and_back() {
+        let form = JobForm {
+            class: "sh".into(),
+            payload: "a\r\nb".into(),
+            name: "nightly import".into(),
+            labels: "run=17,\n project = x=y".into(),
+            timeout: "30s".into(),
+            priority: "7".into(),
+            max_attempts: "many".into(),
+            ..JobForm::default()
+        };
+        let fields = form.fields().unwrap();
+        let labels = json!({"name": "nightly import", "run": "17", "project": "x=y"});
+        let expected = json!({"class": "sh", "payload": "a\nb", "labels": labels, "timeout": "30s", "priority": 7, "max_attempts": "many"});
+        assert_eq!(fields, expected);
+        let valid = JobForm { max_attempts: "2".into(), ..form.clone() }.fields().unwrap();
+        let back = JobForm::of(serde_json::from_value(valid).unwrap());
+        assert_eq!((back.name.as_str(), back.labels.as_str()), ("nightly import", "project=x=y, run=17"));
+        assert_eq!((back.priority.as_str(), back.has_limits()), ("7", true));
+        assert!(
+            JobForm { labels: "run".into(), ..form }
+                .fields()
+                .unwrap_err()
+                .contains("\"run\" is not name=value")
+        );
+    }
+
+    #[test]
+    fn only_what_the_user_has_changed_is_sent() {
+        let old = json!({"class": "sh", "payload_base64": "//4=", "args": ["a"], "timeout": "30s", "priority": 7,
+            "labels": {"name": "first", "list": "a,b"}, "requires": {"gpu": "a", "os": "linux"}});
+        let old: JobFields = serde_json::from_value(old).unwrap();
+        let form = JobForm::of(old.clone());
+        assert_eq!(form.changes(&old), Ok(json!({})));
+        let edited =
+            JobForm { name: "second".into(), timeout: String::new(), requires: "gpu=b".into(), ..form };
+        let changes =
+            json!({"labels": {"name": "second"}, "timeout": null, "requires": {"gpu": "b", "os": null}});
+        assert_eq!(edited.changes(&old), Ok(changes));
+    }
+
+    #[test]
+    fn what_the_form_cannot_show_is_named_without_its_secrets() {
+        let old = json!({"class": "sh", "args": ["two\nlines"], "stdin": "shown", "env": {"PGPASSWORD": "secret"},
+            "workdir": "/srv", "retry": {"base": "300ms"}, "webhook": "https://example.org/secret"});
+        let old: JobFields = serde_json::from_value(old).unwrap();
+        let mut named = kept(&old);
+        named.sort();
+        assert_eq!(
+            named,
+            ["arguments", "retry base 300ms", "variables PGPASSWORD", "webhook", "workdir /srv"]
+        );
+        assert_eq!(JobForm::of(old.clone()).changes(&old), Ok(json!({})));
+    }
+}

@@ -1,0 +1,70 @@
+//! The choice of colours, which a cookie keeps.
+
+use axum::extract::Request;
+use axum::http::{Method, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Redirect, Response};
+use serde::Deserialize;
+
+use crate::form;
+use crate::frame::Shown;
+
+/// The choices and their words. The first is the default.
+pub(crate) const THEMES: [(&str, &str); 3] =
+    [("system", "as the system"), ("light", "light"), ("dark", "dark")];
+const COOKIE: &str = "understudy-theme=";
+const COOKIE_SECONDS: u32 = 365 * 86_400;
+
+/// What the frame of a page shows of the request.
+#[derive(Clone, Debug)]
+pub(crate) struct Visit {
+    theme: &'static str,
+    /// Where the form of the colours leads back to.
+    pub(crate) address: String,
+}
+
+tokio::task_local! {
+    /// Saves every handler from passing the request on to its frame.
+    static VISIT: Visit;
+}
+
+impl Visit {
+    pub(crate) fn current() -> Self {
+        VISIT.try_with(Self::clone).unwrap_or_else(|_| Self { theme: known(""), address: "/".to_string() })
+    }
+
+    pub(crate) fn has(&self, theme: &str) -> bool {
+        self.theme == theme
+    }
+}
+
+fn known(word: &str) -> &'static str {
+    THEMES.iter().find(|(theme, _)| *theme == word).unwrap_or(&THEMES[0]).0
+}
+
+/// Makes the request known to [`Visit::current`].
+pub(crate) async fn note_visit(request: Request, next: Next) -> Response {
+    let cookies = request.headers().get_all(header::COOKIE).iter().filter_map(|line| line.to_str().ok());
+    let chosen = cookies.flat_map(|line| line.split(';')).find_map(|one| one.trim().strip_prefix(COOKIE));
+    let theme = known(chosen.unwrap_or_default());
+    let address = request.uri().path_and_query().filter(|_| request.method() == Method::GET);
+    let address = address.map_or("/", |address| address.as_str()).to_string();
+    VISIT.scope(Visit { theme, address }, next.run(request)).await
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Choice {
+    theme: String,
+    back: String,
+}
+
+/// `POST /theme`
+pub(crate) async fn choose(request: Request) -> Shown {
+    let Choice { theme, back } = form::read(request).await?;
+    let cookie = format!("{COOKIE}{}; Path=/; Max-Age={COOKIE_SECONDS}; SameSite=Lax", known(&theme));
+    let is_own = back.starts_with('/')
+        && !back.starts_with("//")
+        && back.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
+    Ok(([(header::SET_COOKIE, cookie)], Redirect::to(if is_own { &back } else { "/" })).into_response())
+}
