@@ -71,6 +71,9 @@ objects! {
         /// In the answer to a resubmission: the jobs that had failed because of the old one, each with its new job.
         #[serde(skip_serializing_if = "is_default")]
         pub dependents: BTreeMap<String, String>,
+        /// Why it failed, in one line. Not in events.
+        #[serde(skip_serializing_if = "is_default")]
+        pub cause: Option<crate::Cause>,
     }
 
     /// A job or batch that must end before another job starts.
@@ -167,6 +170,9 @@ objects! {
         pub ids: Vec<String>,
         /// The parameter `after` of the next call, if jobs are left.
         pub next: Option<String>,
+        /// How many of the last `ids` run again only because they had failed with one of the others.
+        #[serde(skip_serializing_if = "is_default")]
+        pub dependents: usize,
     }
 
     /// The jobs that repeat one, newest first.

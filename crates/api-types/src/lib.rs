@@ -22,6 +22,7 @@ macro_rules! objects {
 mod batch;
 mod cluster;
 mod disk;
+mod failures;
 mod fields;
 mod job;
 mod logs;
@@ -29,6 +30,7 @@ mod problem;
 mod receipt;
 mod routes;
 mod schedule;
+mod series;
 
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -37,6 +39,7 @@ use serde_json::Value;
 pub use batch::*;
 pub use cluster::*;
 pub use disk::*;
+pub use failures::*;
 pub use fields::*;
 pub use job::*;
 pub use logs::*;
@@ -44,6 +47,7 @@ pub use problem::*;
 pub use receipt::*;
 pub use routes::*;
 pub use schedule::*;
+pub use series::*;
 
 /// The description of the API in OpenAPI 3.1.
 pub const OPENAPI: &str = include_str!("../openapi.json");

@@ -50,6 +50,11 @@ parameters! {
     TEXT "q" Text, "Jobs with this text in id, class, submitter or labels. Can be repeated"
     PRINTED "text" Text, "Jobs with this text in output, standard error or error, in any case. Can be repeated"
     REASON "reason" Text, "Jobs that failed for one of these reasons, separated by commas"
+    CAUSE "cause" Text, "Jobs that failed with the cause that has this key"
+    RETRIED "retried" Flag, "Jobs that have been retried, or that have not"
+    ENDED_FROM "ended_from" Text, "Jobs that ended at this time or later: RFC 3339, or counted back from now, such as `-24h`"
+    AS_OF "as_of" Number(0, u64::MAX), "Jobs that had ended when the answer with this `as_of` was made"
+    RANGE "range" Text, "How far back from now, from `1m` to `7d`; `1h` if it is not given"
     UNTIL "until" Text, "When the schedule resumes by itself: RFC 3339, or a duration such as `2h`"
     FROM "from" Text, "From this time on: RFC 3339, or counted back from now, such as `-15m`"
     TO "to" Text, "Before this time"
@@ -132,21 +137,21 @@ operations! {
     SubmitJob: POST "/api/v1/jobs" "Submit a job"
         [RAW_CLASS, WAIT] JobFields => 201 200: Job;
     ListJobs: GET "/api/v1/jobs" "List jobs, newest first"
-        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, FROM, TO, LIMIT, AFTER] => 200: Page<Job>;
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, FROM, TO, LIMIT, AFTER] => 200: Page<Job>;
     SubmitBatch: POST "/api/v1/jobs/batch" "Submit several jobs, all or none"
         [NAME] BatchFields => 201 200: AcceptedBatch;
     RetryJobs: POST "/api/v1/jobs/retry" "Run the failed and cancelled jobs again that match a filter"
-        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, FROM, TO, BULK_LIMIT, AFTER] RetryChanges => 200: ChangedJobs;
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, FROM, TO, BULK_LIMIT, AFTER] RetryChanges => 200: ChangedJobs;
     CancelJobs: POST "/api/v1/jobs/cancel" "Cancel the jobs that match a filter"
-        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, FROM, TO, BULK_LIMIT, AFTER] => 200: ChangedJobs;
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, FROM, TO, BULK_LIMIT, AFTER] => 200: ChangedJobs;
     ResubmitJobs: POST "/api/v1/jobs/resubmit" "Run the failed and cancelled jobs that match a filter again, with changes"
-        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, FROM, TO, BULK_LIMIT, AFTER, DEPENDENTS] ChangedFields => 200: ChangedJobs;
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, FROM, TO, BULK_LIMIT, AFTER, DEPENDENTS] ChangedFields => 200: ChangedJobs;
     HoldJobs: POST "/api/v1/jobs/hold" "Hold the waiting jobs that match a filter"
-        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, FROM, TO, BULK_LIMIT, AFTER] => 200: ChangedJobs;
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, FROM, TO, BULK_LIMIT, AFTER] => 200: ChangedJobs;
     ReleaseJobs: POST "/api/v1/jobs/release" "Release the held jobs that match a filter"
-        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, FROM, TO, BULK_LIMIT, AFTER] => 200: ChangedJobs;
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, FROM, TO, BULK_LIMIT, AFTER] => 200: ChangedJobs;
     SetPriorities: POST "/api/v1/jobs/priority" "Change the priority of the waiting jobs that match a filter"
-        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, FROM, TO, BULK_LIMIT, AFTER] PriorityFields => 200: ChangedJobs;
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, FROM, TO, BULK_LIMIT, AFTER] PriorityFields => 200: ChangedJobs;
     GetJob: GET "/api/v1/jobs/{id}" "Read a job, or wait for its end"
         [STALE, WAIT] => 200: Job, or [Forgotten];
     GetOutput: GET "/api/v1/jobs/{id}/output" "Read what a job has printed"
@@ -175,6 +180,10 @@ operations! {
         [] => 200: Job, or [Ended, Forgotten];
     SetPriority: POST "/api/v1/jobs/{id}/priority" "Change the priority of a waiting job"
         [] PriorityFields => 200: Job, or [Ended, Running, Forgotten];
+    ListFailures: GET "/api/v1/failures" "Group the failed jobs that have not been retried by their cause"
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, FROM, TO, LIMIT] => 200: Failures;
+    GetSeries: GET "/api/v1/series" "Read throughput, queue, waiting time and slots in use over time"
+        [RANGE] => 200: Series;
     ListBatches: GET "/api/v1/batches" "List batches, newest first"
         [LIMIT, AFTER] => 200: Page<Batch>;
     GetBatch: GET "/api/v1/batches/{id}" "Read a batch, or wait for its end"

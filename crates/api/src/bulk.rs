@@ -18,7 +18,7 @@ use node::NodeView;
 use protocol::submit::fingerprint;
 use protocol::{Answer, FailureReason, Job, JobId, JobSpec, JobState, Request};
 use serde_json::json;
-use storage::{History, JobFilter, ListedJob};
+use storage::{History, JobFilter, ListedJob, retry_key};
 
 use super::jobs::{cursor, read_cursor, read_filter};
 use super::limits::{APPLY_PATIENCE, BULK_AT_ONCE, BULK_AT_ONCE_BYTES, BULK_TIME, CONFIRM_PATIENCE};
@@ -28,8 +28,21 @@ use crate::call::Call;
 use crate::context::ApiContext;
 use crate::response::Reply;
 
-const FILTERS: [&str; 11] =
-    ["state", "class", "batch", "label", "submitter", "user", "q", "text", "reason", "from", "to"];
+const FILTERS: [&str; 13] = [
+    "state",
+    "class",
+    "batch",
+    "label",
+    "submitter",
+    "user",
+    "q",
+    "text",
+    "reason",
+    "cause",
+    "ended_from",
+    "from",
+    "to",
+];
 /// States of jobs that can be cancelled: all that have not ended.
 const OPEN: [JobState; 4] = [JobState::Scheduled, JobState::Blocked, JobState::Queued, JobState::Running];
 
@@ -51,7 +64,7 @@ struct RetryResult {
 
 pub(super) async fn retry(context: ApiContext, call: Call, body: Body) -> Reply {
     let deadline = Instant::now() + BULK_TIME;
-    let selection = JobSelection::read(&call, &retry::STATES)?;
+    let mut selection = JobSelection::read(&call, &retry::STATES)?;
     let key = call.key()?;
     let options = RetryOptions::read(&call, body).await?;
     let view = confirmed_view(&context, CONFIRM_PATIENCE).await?;
@@ -59,10 +72,11 @@ pub(super) async fn retry(context: ApiContext, call: Call, body: Body) -> Reply 
     if history.as_ref().is_some_and(|history| !history.is_complete()) {
         return Err(problem::incomplete());
     }
-    let (jobs, mut next) = selection.jobs(&view, history, deadline).await?;
     // Without an `Idempotency-Key` no call can be a repetition of this one, so it gets a unique key.
     let text = format!("{}{}", selection.text, options.text);
     let call = CallMark::new(&key.unwrap_or(context.generate_id()?.to_string()), &text);
+    selection.filter.end.own_retries = call.0.first_chunk().copied();
+    let (jobs, mut next) = selection.jobs(&view, history, deadline).await?;
     // Such a job must not start before its parents, so it runs again only after them.
     let only_follows = |job: &Job| options.with_dependents && job.reason == Some(FailureReason::Dependency);
     let jobs = jobs
@@ -87,7 +101,9 @@ pub(super) async fn retry(context: ApiContext, call: Call, body: Body) -> Reply 
         let followed = dependents::follow(&context, &pairs, (call, &options)).await;
         pairs.extend(followed.map_err(|problem| in_part(problem, done.len()))?);
     }
-    let response = answer(&context, pairs.into_iter().map(|(_, new)| new), next).await?;
+    let dependents = pairs.len() - done.len();
+    let changed = applied(&context, pairs.into_iter().map(|(_, new)| new), next).await?;
+    let response = response::json(&ChangedJobs { dependents, ..changed });
     Ok(if done.is_empty() || is_new { response } else { response::created(response, true) })
 }
 
@@ -133,7 +149,9 @@ impl JobSelection {
         let below = call.get("after").map(read_cursor).transpose()?;
         // A call that is repeated later still has the same text, also if its times are counted from now.
         let times = [call.get("from"), call.get("to")];
-        let text = format!("{:?} {times:?}", JobFilter { from_ms: None, to_ms: None, ..filter.clone() });
+        let mut timeless = JobFilter { from_ms: None, to_ms: None, ..filter.clone() };
+        timeless.end.from_ms = None;
+        let text = format!("{timeless:?} {times:?}{}", call.get("ended_from").unwrap_or_default());
         Ok(Self { filter, below, limit, text })
     }
 
@@ -190,6 +208,14 @@ pub(super) async fn answer(
     ids: impl Iterator<Item = JobId>,
     next: Option<u64>,
 ) -> Reply {
+    Ok(response::json(&applied(context, ids, next).await?))
+}
+
+async fn applied(
+    context: &ApiContext,
+    ids: impl Iterator<Item = JobId>,
+    next: Option<u64>,
+) -> Result<ChangedJobs, Problem> {
     let ids: Vec<String> = ids.map(|id| id.to_string()).collect();
     if !ids.is_empty() {
         context.confirmed_view(APPLY_PATIENCE).await;
@@ -197,12 +223,7 @@ pub(super) async fn answer(
     if context.is_stopped() {
         return Err(problem::outcome_unknown(None));
     }
-    Ok(response::json(&ChangedJobs { ids, next: next.map(cursor) }))
-}
-
-/// Idempotency key for the retry of a job. Contains a control character, which keys of users cannot contain.
-fn key_of(of: JobId) -> String {
-    format!("\u{1}retry {of}")
+    Ok(ChangedJobs { ids, next: next.map(cursor), dependents: 0 })
 }
 
 /// Identifies a call: the first half stands for its idempotency key, the second for its filter.
@@ -223,7 +244,7 @@ impl CallMark {
 
     /// Whether a call with this idempotency key created the job. Then the same call must not retry it again.
     pub(super) fn is_of(self, ledger: &Ledger, job: &Job) -> bool {
-        let made = job.spec.extensions.retry_of.and_then(|of| ledger.job_of_key(&key_of(of)));
+        let made = job.spec.extensions.retry_of.and_then(|of| ledger.job_of_key(&retry_key(of)));
         made.is_some_and(|(made, mark)| made == job.id && self.has_key_of(mark))
     }
 }
@@ -247,7 +268,7 @@ pub(super) async fn retry_once(
     call: CallMark,
     spec: impl FnOnce(&Job) -> Result<JobSpec, Problem>,
 ) -> Result<Option<(JobId, bool)>, Problem> {
-    let key = key_of(id);
+    let key = retry_key(id);
     let known = view.ledger.job_of_key(&key);
     if known.is_some_and(|(_, mark)| !call.has_key_of(mark)) {
         return Ok(None);

@@ -26,8 +26,10 @@ use super::{level, node_json, problem};
 use crate::access;
 use crate::contacts::Contact;
 use crate::disk::ShrinkState;
+use crate::failures::FailureAnswers;
 use crate::feasibility::KnownNodes;
 use crate::recent::Recent;
+use crate::series::SeriesSums;
 
 /// State that all handlers share.
 #[derive(Clone)]
@@ -52,6 +54,8 @@ pub(super) struct ApiState {
     pub(super) level: AtomicU16,
     id_generator: Mutex<system::IdGenerator>,
     pub(super) cache: CacheCounters,
+    pub(super) failures: tokio::sync::Mutex<FailureAnswers>,
+    pub(super) series: tokio::sync::Mutex<SeriesSums>,
     pub(super) webhook_client: OnceCell<WebhookClient>,
     /// Tests of webhooks that may run at once.
     pub(super) webhook_tests: Semaphore,
@@ -108,6 +112,8 @@ impl ApiContext {
             level: AtomicU16::new(0),
             id_generator: Mutex::default(),
             cache: CacheCounters::default(),
+            failures: tokio::sync::Mutex::default(),
+            series: tokio::sync::Mutex::default(),
             webhook_client: OnceCell::new(),
             webhook_tests: Semaphore::new(WEBHOOK_TESTS),
             backups: Arc::new(Semaphore::new(BACKUPS)),

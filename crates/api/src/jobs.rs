@@ -5,7 +5,7 @@ use axum::http::HeaderValue;
 use http_service::{Problem, ProblemKind};
 use node::json;
 use protocol::{FailureReason, JobId, JobState, limits, submit};
-use storage::{History, JobFilter};
+use storage::{EndFilter, History, JobFilter};
 
 use super::limits::{PAGE_JOBS_DEFAULT, SEARCH_TEXT_BYTES, SEARCH_TEXTS};
 use super::{problem, response};
@@ -72,6 +72,18 @@ pub(super) fn read_filter(call: &Call) -> Result<JobFilter, Problem> {
         reasons: reasons(call)?,
         from_ms: time(call, "from")?,
         to_ms: time(call, "to")?,
+        end: read_end(call)?,
+    })
+}
+
+fn read_end(call: &Call) -> Result<EndFilter, Problem> {
+    let no_key = |()| Problem::invalid("cause", "must be the key of a cause, as /api/v1/failures gives it");
+    Ok(EndFilter {
+        cause: call.get("cause").map(str::parse).transpose().map_err(no_key)?,
+        retried: call.get("retried").map(|_| call.flag("retried")).transpose()?,
+        from_ms: time(call, "ended_from")?,
+        as_of: call.number("as_of")?,
+        own_retries: None,
     })
 }
 

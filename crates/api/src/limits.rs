@@ -103,3 +103,22 @@ pub(super) const FOLLOW_RETRY_PAUSE: Duration = Duration::from_millis(500);
 pub(super) const FOLLOW_REST: Duration = Duration::from_secs(2);
 /// Longest wait for an event, and longest request to another node, while an output is followed.
 pub(super) const FOLLOW_LIMIT: Duration = Duration::from_secs(24 * 3600);
+/// Most failed jobs that are grouped for one answer, and how many are read at once.
+pub(super) const FAILURE_JOBS: u64 = 100_000;
+pub(super) const FAILURE_PAGE_JOBS: usize = 5_000;
+/// Most causes that are told apart.
+pub(super) const FAILURE_CAUSES: usize = 2_000;
+/// Answers about failures that are kept for the same question.
+pub(super) const FAILURE_ANSWERS: usize = 8;
+/// Longest range of a series, and its most steps.
+pub(super) const SERIES_RANGE_MS: u64 = 7 * 24 * 3_600_000;
+pub(super) const SERIES_STEPS: u64 = 90;
+/// Ended jobs that are read at once for a series.
+pub(super) const SERIES_READ_JOBS: u64 = 2_000;
+/// After this time one request reads no older jobs. The next one continues.
+pub(super) const SERIES_READ_TIME: Duration = Duration::from_secs(1);
+/// If more jobs have ended since the last request, counting begins anew with the newest.
+pub(super) const SERIES_CATCH_UP_JOBS: u64 = 200_000;
+/// If counting the open jobs takes longer than this, the result is used for so many times as long as it took.
+pub(super) const SERIES_QUICK: Duration = Duration::from_millis(100);
+pub(super) const SERIES_REUSE_FACTOR: u32 = 20;

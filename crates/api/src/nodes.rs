@@ -13,7 +13,7 @@ use crate::call::Call;
 use crate::context::ApiContext;
 use crate::response::{Reply, with_age};
 
-fn leaders(view: &NodeView) -> Vec<Leader> {
+pub(super) fn leaders(view: &NodeView) -> Vec<Leader> {
     let shown = |LeaderTerm { name, term, since_ms, silent_ms, .. }: &LeaderTerm| Leader {
         name: name.clone(),
         term: *term,

@@ -43,6 +43,8 @@ fn handler(operation: Operation) -> Option<Handler> {
         ListJobLogs => |context, call, _| logs::of_job(context, call).boxed(),
         CancelJob => |context, call, _| submit::cancel(context, call).boxed(),
         RetryJob | ResubmitJob => |context, call, body| retry::one(context, call, body).boxed(),
+        ListFailures => |context, call, _| crate::failures::list(context, call).boxed(),
+        GetSeries => |context, call, _| crate::series::get(context, call).boxed(),
         ListBatches => |context, call, _| batches::list(context, call).boxed(),
         GetBatch => |context, call, _| batches::get(context, call).boxed(),
         CancelBatch => |context, call, _| batches::cancel(context, call).boxed(),

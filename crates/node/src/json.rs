@@ -11,7 +11,7 @@ use protocol::{
     Attempt, AttemptEnd, AttemptRef, Job, JobSpec, JobState, NodeId, NodeLoad, Outcome, Parent, text_of_time,
 };
 use serde_json::Number;
-use storage::ListedJob;
+use storage::{Cause, ListedJob};
 pub use system::clock::time_text as time;
 
 use crate::requests::{JobSnapshot, NodeView};
@@ -74,7 +74,12 @@ fn parent(parent: Parent) -> api::Parent {
 /// Converts a job for a list. Its payload may be cut short, so the true size comes from `listed`.
 pub fn listed_job(listed: &ListedJob, view: &NodeView) -> api::Job {
     let shown = job(&listed.job, &view.ledger, JobDetail::Listed);
-    api::Job { payload_bytes: listed.payload_bytes, progress: progress(&listed.job, &view.roster), ..shown }
+    let (progress, cause) = (progress(&listed.job, &view.roster), listed.cause().as_deref().map(cause));
+    api::Job { payload_bytes: listed.payload_bytes, progress, cause, ..shown }
+}
+
+fn cause(cause: &Cause) -> api::Cause {
+    api::Cause { key: cause.key.to_string(), text: cause.text.clone() }
 }
 
 /// Converts a job that came with the members of its time.
@@ -122,6 +127,8 @@ pub(crate) fn job_named(job: &Job, name: &dyn Fn(NodeId) -> String, detail: JobD
         warning: None,
         held: spec.extensions.held,
         dependents: BTreeMap::new(),
+        // A listed job may lack the data for it.
+        cause: (detail == JobDetail::Whole).then(|| Cause::of(job)).flatten().as_ref().map(cause),
     }
 }
 

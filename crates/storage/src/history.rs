@@ -15,12 +15,16 @@
 
 mod answers;
 pub(crate) mod backlog;
+pub(crate) mod cause;
+pub(crate) mod ends;
+mod error_pattern;
 mod facts;
 pub(crate) mod filter;
 mod limits;
 pub(crate) mod missing_ranges;
 pub(crate) mod offline;
 mod pages;
+pub(crate) mod retries;
 mod room;
 pub(crate) mod rows;
 pub(crate) mod search;
@@ -77,6 +81,8 @@ struct HistoryState {
     /// Who waits for a step of shrinking the file.
     shrink_request: Mutex<Option<oneshot::Sender<Result<bool, HistoryError>>>>,
     closed: watch::Sender<bool>,
+    retries: tokio::sync::Mutex<retries::RetryIndex>,
+    causes: Mutex<ends::KnownCauses>,
 }
 
 impl std::fmt::Debug for History {
@@ -110,6 +116,8 @@ impl History {
             last_error: Mutex::default(),
             shrink_request: Mutex::default(),
             closed: watch::Sender::new(false),
+            retries: tokio::sync::Mutex::default(),
+            causes: Mutex::default(),
         });
         HistoryWriter::start(tables, Arc::clone(&state))?;
         Ok(Self(state))

@@ -6,7 +6,7 @@ use tests::client::{answer, id, job, problem};
 use tests::{Cluster, Plan, eventually};
 
 /// The ledger holds so few ended jobs that nearly all are read from the history.
-const HELD: &str = "--ended-jobs=5";
+pub(crate) const HELD: &str = "--ended-jobs=5";
 
 /// All jobs of a list on one node, read in small pages.
 async fn list(cluster: &Cluster, k: usize, query: &str) -> Vec<Value> {

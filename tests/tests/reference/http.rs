@@ -95,6 +95,7 @@ fn the_page_names_every_parameter_of_a_request() {
         let cell =
             row.and_then(|row| row.split('|').nth(2)).unwrap_or_else(|| panic!("{API} lacks {request}"));
         let listed = match request.as_str() {
+            _ if cell.contains("no cursor") => &of_table("| parameter | selects |") - &names("`after`"),
             _ if cell.contains("those of") && cell.contains("list") => {
                 &of_table("| parameter | selects |") | &names(cell)
             }

@@ -5,6 +5,8 @@ use std::fmt;
 use protocol::{FailureReason, Job, JobId, JobState};
 use sqlx::{QueryBuilder, Sqlite};
 
+use super::ends::EndFilter;
+
 /// All fields that are set must match. Of several states, one must match.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct JobFilter {
@@ -30,6 +32,8 @@ pub struct JobFilter {
     pub from_ms: Option<u64>,
     /// The job was accepted before this time.
     pub to_ms: Option<u64>,
+    /// How and when the job ended.
+    pub end: EndFilter,
 }
 
 /// Written as by 0.2.0 if `user`, `printed` and `reasons` are not set: this text is a part of the fingerprint of bulk calls, which can be repeated through
@@ -37,16 +41,31 @@ pub struct JobFilter {
 impl fmt::Debug for JobFilter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // Destructured, so that a new field cannot be forgotten here.
-        let Self { states, class, labels, batch, submitter, user, texts, printed, reasons, from_ms, to_ms } =
-            self;
+        let Self {
+            states,
+            class,
+            labels,
+            batch,
+            submitter,
+            user,
+            texts,
+            printed,
+            reasons,
+            from_ms,
+            to_ms,
+            end,
+        } = self;
         let mut fields = f.debug_struct("JobFilter");
         fields.field("states", states).field("class", class).field("labels", labels).field("batch", batch);
         fields.field("submitter", submitter);
         if let Some(user) = user {
             fields.field("user", user);
         }
-        if self.reads_results() {
+        if !printed.is_empty() || !reasons.is_empty() {
             fields.field("printed", printed).field("reasons", reasons);
+        }
+        if end.is_set() {
+            fields.field("end", end);
         }
         fields.field("texts", texts).field("from_ms", from_ms).field("to_ms", to_ms).finish()
     }
@@ -72,7 +91,7 @@ impl JobFilter {
 
     /// Whether the filter asks for something that is no column of the tables.
     pub(super) fn reads_results(&self) -> bool {
-        !self.printed.is_empty() || !self.reasons.is_empty()
+        !self.printed.is_empty() || !self.reasons.is_empty() || self.end.is_set()
     }
 
     pub(super) fn fits_reason(&self, job: &Job) -> bool {

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use protocol::{Job, codec};
 use serde::{Deserialize, Serialize};
 
+use super::cause::Cause;
 use super::limits::{EXCERPT_BYTES, SHOWN_OUTPUT_BYTES};
 
 /// The format version of jobs that every level of the cluster may have ([`protocol::level`]). Other jobs have that of their
@@ -52,12 +53,22 @@ pub struct ListedJob {
     pub job: Arc<Job>,
     /// Full size of the payload.
     pub payload_bytes: u64,
+    /// The cause of a failure, if the data that tells it is cut.
+    pub(super) whole_cause: Option<Arc<Cause>>,
+}
+
+impl ListedJob {
+    /// Why the job failed, if it has.
+    #[must_use]
+    pub fn cause(&self) -> Option<Arc<Cause>> {
+        self.whole_cause.clone().or_else(|| Cause::of(&self.job).map(Arc::new))
+    }
 }
 
 impl From<Arc<Job>> for ListedJob {
     fn from(job: Arc<Job>) -> Self {
         let payload_bytes = job.spec.payload.len() as u64;
-        Self { job, payload_bytes }
+        Self { job, payload_bytes, whole_cause: None }
     }
 }
 
@@ -111,7 +122,7 @@ impl JobRow {
 /// Decodes a job for a list. Returns `None` if the bytes are invalid.
 pub(crate) fn listed(head: &[u8]) -> Option<ListedJob> {
     let RowHead { job, payload_bytes } = decode(head)?;
-    Some(ListedJob { job: Arc::new(job.into_owned()), payload_bytes })
+    Some(ListedJob { job: Arc::new(job.into_owned()), payload_bytes, whole_cause: None })
 }
 
 /// The long data of a job. `None` if everything fits into the head.

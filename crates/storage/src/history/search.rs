@@ -12,6 +12,7 @@ use sqlx::{QueryBuilder, Sqlite};
 use super::backlog::find;
 use super::filter::{CORRECTED_LABEL, JobFilter};
 use super::limits::{SCAN_JOBS, SCAN_ORDERS, SCAN_PRINTED_BYTES, SCAN_ROWS, SCAN_TIME};
+use super::retries::Retries;
 use super::{History, facts, locked};
 use crate::error::HistoryError;
 use crate::history::rows::{JobRow, ListedJob, listed};
@@ -120,9 +121,12 @@ impl History {
                 Some((last, _)) if !is_exhausted => last.job.order,
                 _ => first,
             };
-            for (listed, is_cut) in found {
+            for (mut listed, is_cut) in found {
                 let order = listed.job.order;
-                if query.is_history(&listed.job) && self.fits(query.filter, &listed.job, is_cut).await? {
+                if query.is_history(&listed.job)
+                    && query.fits_end(&listed.job)
+                    && self.fits(query.filter, &mut listed, is_cut).await?
+                {
                     page.jobs.push(listed);
                 }
                 if query.filter.reads_results()
@@ -140,14 +144,25 @@ impl History {
     }
 
     /// Checks what the statement could not. Of the long data of jobs, only that of one is in memory at a time.
-    async fn fits(&self, filter: &JobFilter, listed: &Job, is_cut: bool) -> Result<bool, HistoryError> {
-        if !filter.fits_time(listed) || !filter.fits_reason(listed) {
+    async fn fits(
+        &self,
+        filter: &JobFilter,
+        listed: &mut ListedJob,
+        is_cut: bool,
+    ) -> Result<bool, HistoryError> {
+        if !filter.fits_time(&listed.job) || !filter.fits_reason(&listed.job) {
             return Ok(false);
         }
-        if !is_cut {
-            return Ok(filter.fits_printed(listed));
+        if is_cut {
+            self.restore_cause(listed).await?;
         }
-        Ok(self.job(listed.id).await?.is_some_and(|job| filter.fits_printed(&job)))
+        if !filter.end.fits_cause(listed) {
+            return Ok(false);
+        }
+        if !is_cut || filter.printed.is_empty() {
+            return Ok(filter.fits_printed(&listed.job));
+        }
+        Ok(self.job(listed.job.id).await?.is_some_and(|job| filter.fits_printed(&job)))
     }
 
     /// Returns the acceptance numbers between which the wanted time lies.
@@ -155,6 +170,10 @@ impl History {
         let first = match filter.from_ms {
             Some(from_ms) => self.first_order(from_ms).await?,
             None => 0,
+        };
+        let first = match filter.end.from_ms {
+            Some(from_ms) => first.max(self.first_order_ended_from(from_ms).await?),
+            None => first,
         };
         let end = match filter.to_ms {
             // Later jobs may be earlier than this time if a clock was corrected.
@@ -191,8 +210,7 @@ impl History {
         Ok(low)
     }
 
-    /// Returns the newest matching rows with acceptance numbers from `first` to below `end`, and for each whether its head lacks data that
-    /// the filter searches.
+    /// Returns the newest matching rows with acceptance numbers from `first` to below `end`, and for each whether its head lacks long data.
     async fn window(
         &self,
         filter: &JobFilter,
@@ -202,10 +220,7 @@ impl History {
     ) -> Result<Vec<(ListedJob, bool)>, HistoryError> {
         let range = (signed(first), signed(end));
         let mut query = QueryBuilder::<Sqlite>::new("SELECT ord, head, ");
-        let has_body = "EXISTS (SELECT 1 FROM bodies WHERE bodies.ord = jobs.ord)";
-        query
-            .push(if filter.printed.is_empty() { "FALSE" } else { has_body })
-            .push(" FROM jobs WHERE ord >= ");
+        query.push("EXISTS (SELECT 1 FROM bodies WHERE bodies.ord = jobs.ord) FROM jobs WHERE ord >= ");
         query.push_bind(range.0).push(" AND ord < ").push_bind(range.1);
         filter.push(&mut query, range);
         query.push(" ORDER BY ord DESC LIMIT ").push_bind(signed(limit as u64));
@@ -230,6 +245,8 @@ fn listed_job((order, head): (u64, Vec<u8>)) -> Result<ListedJob, HistoryError> 
 struct PageQuery<'a> {
     ledger: &'a Ledger,
     filter: &'a JobFilter,
+    /// Empty unless the filter asks about them.
+    retries: &'a Retries,
     below: u64,
     /// One more than the page size, to find out whether there is a next page.
     limit: usize,
@@ -244,6 +261,10 @@ impl PageQuery<'_> {
             && self.ledger.order_of(job.id).is_none_or(|order| order != job.order)
     }
 
+    fn fits_end(&self, job: &Job) -> bool {
+        self.filter.end.fits(job, self.ledger, self.retries)
+    }
+
     /// Searches jobs in memory, which come newest first.
     fn in_memory(&self, jobs: impl Iterator<Item = Arc<Job>>) -> PartialPage {
         let (mut page, mut printed_bytes) = (PartialPage { jobs: Vec::new(), floor: 1 }, 0);
@@ -255,10 +276,11 @@ impl PageQuery<'_> {
             if self.filter.is_past(&job) {
                 break;
             }
-            if self.filter.matches(&job) && !self.ledger.has_forgotten(&job) {
+            if self.filter.matches(&job) && !self.ledger.has_forgotten(&job) && self.fits_end(&job) {
                 printed_bytes += self.filter.printed_bytes(&job);
-                if self.filter.fits_printed(&job) {
-                    page.jobs.push(ListedJob::from(job));
+                let listed = ListedJob::from(job);
+                if self.filter.fits_printed(&listed.job) && self.filter.end.fits_cause(&listed) {
+                    page.jobs.push(listed);
                 }
             }
         }
@@ -279,16 +301,21 @@ pub async fn list_jobs(
     limit: usize,
 ) -> Result<JobPage, HistoryError> {
     let below = below.unwrap_or(u64::MAX).min(ledger.last_order() + 1);
+    let retries = match history.as_ref().filter(|_| filter.end.retried.is_some()) {
+        Some(history) => history.retries(&ledger, history.orders(&filter).await?.0).await?,
+        None => Arc::default(),
+    };
     let scan = move || {
-        let query = PageQuery { ledger: &ledger, filter: &filter, below, limit: limit + 1 };
+        let query =
+            PageQuery { ledger: &ledger, filter: &filter, retries: &retries, below, limit: limit + 1 };
         let page = query.in_memory(ledger.newest(Some(below)));
-        (ledger, filter, page)
+        (ledger, filter, retries, page)
     };
     // The scan may cover hundreds of thousands of jobs, so it runs on a thread for blocking work.
-    let Ok((ledger, filter, in_memory)) = tokio::task::spawn_blocking(scan).await else {
+    let Ok((ledger, filter, retries, in_memory)) = tokio::task::spawn_blocking(scan).await else {
         return Ok(JobPage::default());
     };
-    let query = PageQuery { ledger: &ledger, filter: &filter, below, limit: limit + 1 };
+    let query = PageQuery { ledger: &ledger, filter: &filter, retries: &retries, below, limit: limit + 1 };
     let mut floor = in_memory.floor;
     let mut found: BTreeMap<u64, ListedJob> = BTreeMap::new();
     let mut put =

@@ -4,6 +4,7 @@
 mod answers;
 mod batches;
 mod corrected;
+mod ends;
 mod filling;
 mod printed;
 mod released;

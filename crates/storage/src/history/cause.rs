@@ -1,0 +1,142 @@
+//! The cause of a failure: the line that says why a job failed, and a key that is equal for lines that differ only in numbers, ids,
+//! paths and other values.
+
+use std::fmt;
+use std::str::FromStr;
+
+use protocol::{FailureReason, Job, JobState, Outcome, plain_text};
+use sha2::{Digest as _, Sha256};
+
+use super::error_pattern::pattern;
+use super::limits::{CAUSE_CHARS, CAUSE_TAIL_BYTES};
+
+/// Lines that programs print after their error, by how they begin.
+const TRAILERS: [&str; 14] = [
+    "Node.js v",
+    "note: run with `RUST_BACKTRACE",
+    "note: Some details are omitted",
+    "stack backtrace:",
+    "Stack trace:",
+    "exit status ",
+    "Execution halted",
+    "Calls: ",
+    "Conversion failed!",
+    "make: ***",
+    "make[",
+    "goroutine ",
+    "Aborted",
+    "Try '",
+];
+/// Standard output is mostly about progress. Its last line counts only with one of these texts.
+const ERROR_WORDS: [&str; 12] = [
+    "error",
+    "fail",
+    "fatal",
+    "exception",
+    "cannot",
+    "could not",
+    "unable",
+    "not found",
+    "no such",
+    "refused",
+    "denied",
+    "invalid",
+];
+/// The signal with which a program ends itself, after it has said why.
+const SIGABRT: i32 = 6;
+
+/// Identifies a cause. Equal on all nodes of one version. Written as 16 hexadecimal digits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct CauseKey(u64);
+
+impl fmt::Display for CauseKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+impl FromStr for CauseKey {
+    type Err = ();
+
+    fn from_str(text: &str) -> Result<Self, ()> {
+        let is_key = text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+        u64::from_str_radix(text, 16).ok().filter(|_| is_key).map(Self).ok_or(())
+    }
+}
+
+/// Why a job failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Cause {
+    /// Equal for jobs that failed in the same way.
+    pub key: CauseKey,
+    /// One line, with the values of this job.
+    pub text: String,
+}
+
+impl Cause {
+    /// The cause of a job that has failed. The job must be complete, not cut for a list.
+    #[must_use]
+    pub fn of(job: &Job) -> Option<Self> {
+        if job.state != JobState::Failed {
+            return None;
+        }
+        let reason = job.reason.unwrap_or(FailureReason::Exit);
+        let result = job.result.as_deref().filter(|_| reason != FailureReason::Lost);
+        let error = result.and_then(|result| result.error.as_deref());
+        let error = error.and_then(|error| error_line(error.as_bytes())).or_else(|| job.command_error());
+        let text = result.and_then(|result| printed_error(reason, result)).or(error);
+        let text = text.unwrap_or_else(|| reason_text(reason).to_string());
+        let digest = Sha256::digest(format!("{}\n{}", reason.name(), pattern(&text, &job.spec.args)));
+        let key = digest.iter().take(8).fold(0, |key, byte| key << 8 | u64::from(*byte));
+        Some(Self { key: CauseKey(key), text })
+    }
+}
+
+/// What a program said before it gave up. One that was stopped from outside was in the middle of something else.
+fn printed_error(reason: FailureReason, result: &Outcome) -> Option<String> {
+    let gave_up = match reason {
+        FailureReason::Exit => result.exit_code.is_some_and(|code| code != 0),
+        FailureReason::Signal => result.signal == Some(SIGABRT),
+        _ => false,
+    };
+    let is_error = |line: &String| {
+        let line = line.to_lowercase();
+        ERROR_WORDS.iter().any(|word| line.contains(word))
+    };
+    gave_up.then(|| error_line(&result.stderr).or_else(|| error_line(&result.output).filter(is_error)))?
+}
+
+/// The last line that is neither a part of a stack trace nor one of the [`TRAILERS`]. If all are, the last one.
+fn error_line(printed: &[u8]) -> Option<String> {
+    let tail = &printed[printed.len().saturating_sub(CAUSE_TAIL_BYTES)..];
+    let text = plain_text(&String::from_utf8_lossy(tail));
+    let lines: Vec<&str> = text.lines().filter(|line| line.contains(char::is_alphanumeric)).collect();
+    let is_telling = |at: &usize| {
+        let line = lines[*at];
+        // Go writes the function of a frame without indentation, and its file below it.
+        let is_go_frame =
+            lines.get(at + 1).is_some_and(|next| next.starts_with('\t') && next.contains(".go:"));
+        !line.starts_with([' ', '\t']) && !is_go_frame && !TRAILERS.iter().any(|text| line.starts_with(text))
+    };
+    // The first line of a part may lack its beginning.
+    let first = usize::from(tail.len() < printed.len());
+    let line = (first..lines.len()).rev().find(is_telling).map(|at| lines[at]).or(lines.last().copied())?;
+    Some(line.trim().chars().take(CAUSE_CHARS).collect())
+}
+
+/// For jobs without an error of their own.
+fn reason_text(reason: FailureReason) -> &'static str {
+    match reason {
+        FailureReason::Exit | FailureReason::Signal => "ended without a message",
+        FailureReason::Timeout => "ran longer than its time limit",
+        FailureReason::Quiet => "printed nothing for too long",
+        FailureReason::Memory => "used too much memory",
+        FailureReason::Lost => "too many nodes were lost while they ran it",
+        FailureReason::Expired => "did not start before it expired",
+        FailureReason::Dependency => "did not start: a job that it waited for did not end as required",
+        FailureReason::Unsatisfiable => "did not start: no node can run it",
+    }
+}
+
+#[cfg(test)]
+mod tests;
