@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::is_default;
+use crate::{Job, is_default};
 
 objects! {
     /// Jobs that were submitted together.
@@ -27,6 +27,72 @@ objects! {
         pub finished_at: Option<String>,
         /// Duration of the current round so far.
         pub elapsed_ms: u64,
+    }
+
+    /// A part of the list of batches.
+    pub struct BatchPage {
+        pub items: Vec<Batch>,
+        /// The parameter `after` of the next page. Null on the last one.
+        pub next: Option<String>,
+        /// The revision of the cluster that the list shows.
+        pub rev: String,
+        /// All batches by state, whatever the parameters.
+        #[serde(skip_serializing_if = "is_default")]
+        pub counts: BTreeMap<String, u64>,
+    }
+
+    /// All jobs of a batch at one moment, with the final one. Of a job that was retried, only the newest retry counts.
+    pub struct BatchSummary {
+        pub batch: Batch,
+        /// The revision of the cluster at that moment.
+        pub rev: String,
+        /// The parameter `as_of` of lists and bulk calls that selects the jobs that had ended then.
+        pub as_of: String,
+        /// The jobs by state. Those past their retention are missing.
+        pub counts: BTreeMap<String, u32>,
+        /// Failed jobs that did not start, because a job before them did not end as wanted.
+        pub not_started: u32,
+        /// Open jobs over the rate of the last 15 minutes. Null unless 10 have ended in that time, and some run or are queued.
+        pub remaining_ms: Option<u64>,
+        /// Number of jobs that a part stands for. The last part may have fewer.
+        pub jobs_per_part: u32,
+        /// In the order of submission.
+        pub parts: Vec<BatchPart>,
+        /// The nodes on which jobs have ended, by name.
+        pub nodes: Vec<BatchNode>,
+        /// The 5 jobs that have run longest and still run.
+        pub running: Vec<Job>,
+        /// If jobs wait for others of the batch: 50 jobs in the order of submission.
+        pub steps: Vec<BatchStep>,
+        /// The parameter `skip` of the next steps. Null if there are none.
+        pub next_steps: Option<u32>,
+    }
+
+    /// Jobs of a batch that follow each other.
+    pub struct BatchPart {
+        /// The first of these that a job has: `failed`, `running`, `queued`, `scheduled`, `blocked`, `cancelled`, `succeeded`.
+        pub state: String,
+        /// The first job in that state.
+        pub job: String,
+    }
+
+    /// The jobs of a batch whose last attempt ran on one node.
+    pub struct BatchNode {
+        pub name: String,
+        pub succeeded: u32,
+        pub failed: u32,
+        /// Half of the successful attempts took at most so long.
+        pub median_ms: Option<u64>,
+    }
+
+    /// A job of a batch with dependencies.
+    pub struct BatchStep {
+        /// Its place in the order of submission, from 0.
+        pub position: u32,
+        /// As in lists.
+        pub job: Job,
+        /// The places of the jobs of the batch that it waits for. Empty for the final job.
+        pub after: Vec<u32>,
     }
 
     /// The job that starts when all others of its batch have ended.

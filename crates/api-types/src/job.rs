@@ -155,6 +155,54 @@ objects! {
         pub text: String,
         pub chosen: Option<String>,
         pub nodes: Vec<Candidate>,
+        /// Why attempts were lost.
+        #[serde(skip_serializing_if = "is_default")]
+        pub losses: Vec<AttemptLoss>,
+    }
+
+    /// Why an attempt was lost.
+    pub struct AttemptLoss {
+        pub attempt: u32,
+        /// `silent`, `restarted`, `late`, `worker-gone`, `not-started`, `abandoned`, `out-of-memory` or `unsupervised`.
+        pub code: String,
+        pub text: String,
+    }
+
+    /// Standard output and standard error of one attempt, as far as they are kept.
+    pub struct Streams {
+        /// Null if the job has no attempt.
+        pub attempt: Option<u32>,
+        /// False if the order of the two streams was not recorded. Then standard output comes first.
+        pub ordered: bool,
+        /// All bytes of standard output, even if fewer are kept.
+        pub output_bytes: u64,
+        /// Whether the middle of standard output is missing.
+        pub truncated: bool,
+        /// Whether the beginning of standard error may be missing.
+        pub stderr_truncated: bool,
+        pub parts: Vec<StreamPart>,
+    }
+
+    /// Lines of one stream that follow each other.
+    pub struct StreamPart {
+        /// `stdout` or `stderr`.
+        pub stream: String,
+        /// Bytes that are not UTF-8 are replaced by U+FFFD.
+        pub text: String,
+    }
+
+    /// What a job waits for, and what waits for it. Jobs are as in lists.
+    pub struct Dependencies {
+        /// The first 50 of `after` that are jobs, unless they are past their retention.
+        pub parents: Vec<Job>,
+        /// Those of them that are batches.
+        pub parent_batches: Vec<crate::Batch>,
+        /// The first 50 jobs that name this one in `after`. While it has not ended: those that are blocked.
+        pub dependents: Vec<Job>,
+        /// How many were found.
+        pub dependents_found: u64,
+        /// False if there may be further dependents that are not blocked: those are searched among the next 10,000 jobs.
+        pub complete: bool,
     }
 
     /// Whether a node can run a job, and why not.

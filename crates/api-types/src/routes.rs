@@ -24,6 +24,8 @@ pub struct Parameter {
 pub const PAGE_SCHEDULES: u64 = 100;
 /// Most jobs that one call changes by a filter, and the default.
 pub const BULK_JOBS: u64 = 10_000;
+/// Most parts in the summary of a batch, and the default.
+pub const BATCH_PARTS: u64 = 1_000;
 /// Most log lines of a job in one answer, and the default.
 pub const JOB_LOG_LINES: u64 = 1_000;
 
@@ -63,6 +65,9 @@ parameters! {
     SCHEDULE_LIMIT "limit" Number(1, PAGE_SCHEDULES), "Schedules on the page"
     JOB_LINES "limit" Number(1, JOB_LOG_LINES), "Most lines"
     AFTER "after" Text, "The `next` of the answer before"
+    BATCH_STATE "state" Text, "Batches in this state: `running`, `succeeded`, `failed` or `cancelled`"
+    PARTS "parts" Number(1, BATCH_PARTS), "Most parts"
+    SKIP_STEPS "skip" Number(0, u32::MAX as u64), "Steps to leave out"
     STREAM "stream" Text, "`stdout` or `stderr`"
     ATTEMPT "attempt" Number(1, u32::MAX as u64), "Number of an attempt; the last one if it is not given"
     FOLLOW "follow" Flag, "Go on with what comes later"
@@ -156,6 +161,10 @@ operations! {
         [STALE, WAIT] => 200: Job, or [Forgotten];
     GetOutput: GET "/api/v1/jobs/{id}/output" "Read what a job has printed"
         [STREAM, ATTEMPT, STALE, FOLLOW, SKIP, TAIL, WHOLE] => 200: Bytes, or [Forgotten];
+    GetStreams: GET "/api/v1/jobs/{id}/streams" "Read standard output and standard error in the order in which they were printed"
+        [ATTEMPT, STALE] => 200: Streams, or [Forgotten];
+    GetDependencies: GET "/api/v1/jobs/{id}/dependencies" "List what a job waits for, and the jobs that wait for it"
+        [STALE] => 200: Dependencies, or [Forgotten];
     GetPayload: GET "/api/v1/jobs/{id}/payload" "Read the payload of a job"
         [STALE] => 200: Bytes, or [Forgotten];
     GetFields: GET "/api/v1/jobs/{id}/fields" "Read a job as it was submitted, ready to be sent again"
@@ -185,9 +194,11 @@ operations! {
     GetSeries: GET "/api/v1/series" "Read throughput, queue, waiting time and slots in use over time"
         [RANGE] => 200: Series;
     ListBatches: GET "/api/v1/batches" "List batches, newest first"
-        [LIMIT, AFTER] => 200: Page<Batch>;
+        [BATCH_STATE, LIMIT, AFTER] => 200: BatchPage;
     GetBatch: GET "/api/v1/batches/{id}" "Read a batch, or wait for its end"
         [WAIT] => 200: Batch, or [Forgotten];
+    GetBatchSummary: GET "/api/v1/batches/{id}/summary" "Read the states of all jobs of a batch, its nodes, its steps and the time left"
+        [PARTS, SKIP_STEPS, STALE] => 200: BatchSummary, or [Forgotten];
     CancelBatch: POST "/api/v1/batches/{id}/cancel" "Cancel the jobs of a batch that have not ended"
         [] => 200: Batch, or [Ended, Forgotten];
     RetryBatch: POST "/api/v1/batches/{id}/retry" "Run the failed and cancelled jobs of a batch again"

@@ -1,15 +1,18 @@
 //! `/batches`: jobs that were submitted together, read, cancelled and retried as one.
 
-mod batch_json;
+pub(super) mod batch_json;
+mod items;
 mod retry;
+mod summary;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_types::Page;
+use api_types::BatchPage;
 use http_service::{Problem, ProblemKind};
 use node::{NodeEvent, NodeView};
-use protocol::{BatchRecord, JobId, Refusal, Request, limits};
+use protocol::{BatchRecord, JobId, JobState, Refusal, Request, limits};
 use tokio::sync::broadcast::{self, error::RecvError};
 use tokio::time::{Instant, timeout_at};
 
@@ -21,19 +24,41 @@ use crate::context::ApiContext;
 use crate::response::{Reply, with_age};
 
 pub(super) use retry::retry;
+pub(super) use summary::summary;
+
+/// The states of batches.
+const STATES: [JobState; 4] = [JobState::Running, JobState::Succeeded, JobState::Failed, JobState::Cancelled];
 
 /// `GET /batches`: from this node's own state in pages, newest first.
 pub(super) async fn list(context: ApiContext, call: Call) -> Reply {
     let limit = call.number("limit")?.map_or(PAGE_JOBS_DEFAULT, |limit| limit as usize);
     let below = call.get("after").map(read_cursor).transpose()?;
+    let state = |word| {
+        let state = STATES.into_iter().find(|state| state.name() == word);
+        state.ok_or_else(|| Problem::invalid("state", "must be running, succeeded, failed or cancelled"))
+    };
+    let wanted = call.get("state").map(state).transpose()?;
     let view = context.view().await?;
-    let mut page: Vec<Arc<BatchRecord>> =
-        view.ledger.newest_batches(below).take(limit + 1).cloned().collect();
+    let ledger = view.ledger.clone();
+    let scan = move || {
+        let (mut page, mut counts) = (Vec::new(), BTreeMap::from(STATES.map(|state| (state, 0))));
+        for record in ledger.newest_batches(None) {
+            let state = record.end().unwrap_or(JobState::Running);
+            *counts.entry(state).or_default() += 1;
+            let fits = wanted.is_none_or(|wanted| wanted == state);
+            if fits && page.len() <= limit && below.is_none_or(|below| record.order < below) {
+                page.push(Arc::clone(record));
+            }
+        }
+        (page, counts)
+    };
+    let (mut page, counts) = tokio::task::spawn_blocking(scan).await.unwrap_or_default();
+    let counts = counts.into_iter().map(|(state, batches)| (state.name().to_string(), batches)).collect();
     let next = if page.len() > limit { page.pop().and(page.last()) } else { None };
     let next = next.map(|record| cursor(record.order));
     let (rev, age_ms) = (view.ledger.rev().to_string(), view.leaderless_ms);
     let items = batch_json::of_all(view, page).await;
-    let response = response::sorted_json(&Page { items, next, rev });
+    let response = response::sorted_json(&BatchPage { items, next, rev, counts });
     Ok(with_age(response, Some(age_ms).filter(|age_ms| *age_ms > 0)))
 }
 

@@ -1,5 +1,9 @@
 //! Reads one job: its state, payload, files and output, and the reason for its placement.
 
+pub(super) mod dependencies;
+mod losses;
+pub(super) mod streams;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -193,18 +197,19 @@ pub(super) async fn output(context: ApiContext, call: Call) -> Reply {
     }
     let attempt_ref = AttemptRef { job: id, attempt: attempt.number };
     if let Some(so_far) = context.node.handle.outputs.read(attempt_ref) {
-        return Ok(found.answer(pick(so_far)));
-    }
-    if wanted.is_some() && Some(attempt.number) != found.job.current().map(|current| current.number) {
-        return Err(Problem::new(ProblemKind::NotFound, "the output of this attempt was not kept"));
+        return Ok(found.answer(pick((so_far.output, so_far.stderr))));
     }
     let elsewhere = found.view.ledger.member(attempt.node).filter(|_| attempt.node != found.view.node);
     let relayed = match elsewhere {
         Some(member) => peers::forward(&context, &member.http, &call).await.ok(),
         None => None,
     };
-    let response = relayed.filter(|response| response.status().is_success());
-    Ok(response.unwrap_or_else(|| found.answer(raw(Bytes::new()))))
+    let is_running = found.job.current().is_some_and(|current| current.number == attempt.number);
+    match relayed.filter(|response| response.status().is_success()) {
+        Some(response) => Ok(response),
+        None if wanted.is_some() && !is_running => Err(streams::not_kept()),
+        None => Ok(found.answer(raw(Bytes::new()))),
+    }
 }
 
 /// Whether this attempt produced the job's result.
@@ -241,6 +246,7 @@ pub(super) async fn why(context: ApiContext, call: Call) -> Reply {
         text: why.text,
         chosen: why.chosen.map(name),
         nodes: nodes.collect(),
+        losses: losses::of(&context, &found).await,
     };
     Ok(found.answer(response::json(&placement)))
 }

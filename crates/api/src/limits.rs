@@ -122,3 +122,19 @@ pub(super) const SERIES_CATCH_UP_JOBS: u64 = 200_000;
 /// If counting the open jobs takes longer than this, the result is used for so many times as long as it took.
 pub(super) const SERIES_QUICK: Duration = Duration::from_millis(100);
 pub(super) const SERIES_REUSE_FACTOR: u32 = 20;
+/// How long another node may take to send both streams of an attempt.
+pub(super) const STREAMS_PATIENCE: Duration = Duration::from_secs(3);
+/// Most bytes of that answer. JSON needs up to six for a byte of output.
+pub(super) const STREAMS_ANSWER_BYTES: usize = 7 * protocol::limits::OUTPUT_BYTES;
+/// Most parents, and most dependents, of a job in one answer.
+pub(super) const DEPENDENCIES_LISTED: usize = 50;
+/// How many of the jobs after an ended one are searched for its dependents.
+pub(super) const DEPENDENTS_SCANNED: u64 = 10_000;
+/// Jobs that are in memory at once while a batch is summarised, or dependents are searched.
+pub(super) const SCAN_PAGE_JOBS: usize = 1_000;
+/// Steps, and running jobs, in the summary of a batch.
+pub(super) const SUMMARY_STEPS: usize = 50;
+pub(super) const SUMMARY_RUNNING: usize = 5;
+/// The time over which the rate of a batch is measured, and the fewest ends that give a rate.
+pub(super) const RATE_WINDOW_MS: u64 = 15 * 60 * 1_000;
+pub(super) const RATE_ENDS: u64 = 10;

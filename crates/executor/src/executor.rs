@@ -216,7 +216,8 @@ impl Executor {
                 let text = format!("the attempt's task did not end: {error}");
                 Ok(Outcome::failure(FailureReason::Exit, text))
             });
-            shared.outputs.close(attempt);
+            let has_succeeded = ended.as_ref().is_ok_and(|outcome| outcome.end == AttemptEnd::Success);
+            shared.outputs.close(attempt, has_succeeded);
             let event = match ended {
                 Ok(outcome) => ExecutorEvent::Ended(attempt, outcome),
                 Err(NoOutcome::NotStarted(_)) => ExecutorEvent::NotStarted(attempt),

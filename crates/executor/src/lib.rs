@@ -9,6 +9,7 @@
 mod attempt;
 mod attempt_cgroup;
 mod builtin;
+mod captured;
 mod command;
 mod control;
 mod descriptors;
@@ -25,9 +26,11 @@ mod processes;
 mod program;
 mod progress;
 mod resource_units;
+mod stream_order;
 pub mod supervisor;
 mod whole_stream;
 
+pub use captured::CapturedOutput;
 pub use executor::{Executor, ExecutorEvent, ExecutorSettings, ProgramClass};
 pub use lacks::{DISK_SPACE, MIN_FREE_BYTES};
 pub use load::LoadMeter;

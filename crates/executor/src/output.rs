@@ -14,8 +14,10 @@ use protocol::{AttemptRef, Progress};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
+use super::captured::{CapturedOutput, UnsuccessfulOutputs};
 use super::head_and_tail::{HeadAndTail, Output, Overflow};
 use super::progress::ReportedProgress;
+use super::stream_order::StreamOrder;
 use super::whole_stream::StreamFile;
 
 /// Time after its end, or after it was last read, for which the whole output of an attempt is kept.
@@ -28,18 +30,18 @@ pub struct AttemptOutputs {
     open: Arc<Mutex<BTreeMap<AttemptRef, Arc<OutputCapture>>>>,
     /// Ended attempts with a longer output that is kept as a whole.
     ended: Arc<Mutex<BTreeMap<AttemptRef, Arc<OutputCapture>>>>,
+    unsuccessful: Arc<Mutex<UnsuccessfulOutputs>>,
     /// Number of attempts started here.
     started: Arc<watch::Sender<u64>>,
 }
 
 impl AttemptOutputs {
-    /// Returns the first and last part of standard output so far, and the end of standard error. Returns `None` if
-    /// the attempt is not a program running here.
+    /// Returns what an attempt has printed so far. Returns `None` if it is not a program running here, nor one of the last that
+    /// ended here without success.
     #[must_use]
-    pub fn read(&self, attempt: AttemptRef) -> Option<(Bytes, Bytes)> {
-        let capture = self.open.lock().get(&attempt).cloned()?;
-        let output = capture.output().output;
-        Some((output, capture.stderr()))
+    pub fn read(&self, attempt: AttemptRef) -> Option<CapturedOutput> {
+        let running = self.open.lock().get(&attempt).cloned();
+        running.map(|capture| capture.read()).or_else(|| self.unsuccessful.lock().get(attempt))
     }
 
     /// Follows a stream of a running attempt from byte `from` on. Returns `None` if the attempt is not a program running here, and its
@@ -78,8 +80,14 @@ impl AttemptOutputs {
     }
 
     /// Removes the output of an attempt that has ended. A longer one that is kept as a whole stays for [`WHOLE_OUTPUT_KEPT`].
-    pub(super) fn close(&self, attempt: AttemptRef) {
-        let Some(capture) = self.open.lock().remove(&attempt) else { return };
+    /// Without success the job may go on, and then its result lacks this output, so it stays among the [`UnsuccessfulOutputs`].
+    pub(super) fn close(&self, attempt: AttemptRef, has_succeeded: bool) {
+        let Some(capture) = self.open.lock().get(&attempt).cloned() else { return };
+        if !has_succeeded {
+            let output = capture.read();
+            self.unsuccessful.lock().add(attempt, output);
+        }
+        self.open.lock().remove(&attempt);
         if capture.is_kept() {
             self.ended.lock().insert(attempt, Arc::clone(&capture));
             tokio::spawn(remove_when_unused(Arc::clone(&self.ended), attempt));
@@ -164,6 +172,7 @@ impl OutputFollower {
 pub(super) struct OutputCapture {
     stdout: Stream,
     stderr: Stream,
+    order: Mutex<StreamOrder>,
     last_output: Mutex<Instant>,
     progress: Mutex<Option<ReportedProgress>>,
     /// Notifies followers of new output. True when no more output will come.
@@ -207,6 +216,7 @@ impl OutputCapture {
         Self {
             stdout: Stream::new(OUTPUT_HEAD_BYTES, OUTPUT_TAIL_BYTES, whole.clone()),
             stderr: Stream::new(0, STDERR_TAIL_BYTES, whole),
+            order: Mutex::default(),
             last_output: Mutex::new(Instant::now()),
             progress: Mutex::new(None),
             updates: watch::Sender::new(false),
@@ -216,7 +226,7 @@ impl OutputCapture {
     /// Adds a piece of standard output, or of standard error.
     pub(super) async fn append(&self, piece: &[u8], is_stderr: bool) {
         let stream = if is_stderr { &self.stderr } else { &self.stdout };
-        let (overflow, reported) = stream.memory.lock().push(piece);
+        let (overflow, reported) = self.change(is_stderr, |memory| memory.push(piece));
         *self.last_output.lock() = Instant::now();
         if reported.is_some() {
             *self.progress.lock() = reported;
@@ -241,19 +251,32 @@ impl OutputCapture {
 
     /// Ends the capture and adds text that was held back as a possible progress line.
     pub(super) async fn end(&self) {
-        for stream in [&self.stdout, &self.stderr] {
-            let overflow = stream.memory.lock().end();
+        for (stream, is_stderr) in [(&self.stdout, false), (&self.stderr, true)] {
+            let overflow = self.change(is_stderr, HeadAndTail::end);
             stream.write(overflow).await;
         }
         self.updates.send_replace(true);
     }
 
-    pub(super) fn output(&self) -> Output {
-        self.stdout.memory.lock().read()
+    /// Changes the memory of a stream, and notes where new bytes of standard error stand in standard output.
+    fn change<T>(&self, is_stderr: bool, change: impl FnOnce(&mut HeadAndTail) -> T) -> T {
+        if !is_stderr {
+            return change(&mut self.stdout.memory.lock());
+        }
+        let mut order = self.order.lock();
+        let mut memory = self.stderr.memory.lock();
+        let changed = change(&mut memory);
+        order.note(self.stdout.memory.lock().total_bytes(), memory.total_bytes());
+        changed
     }
 
-    pub(super) fn stderr(&self) -> Bytes {
-        self.stderr.memory.lock().read().output
+    pub(super) fn read(&self) -> CapturedOutput {
+        // Held throughout, so that the runs end where standard error ends.
+        let order = self.order.lock();
+        let stderr = self.stderr.memory.lock().read().output;
+        let Output { output, output_bytes, truncated } = self.stdout.memory.lock().read();
+        let stderr_runs = if output.is_empty() { Vec::new() } else { order.runs(stderr.len() as u64) };
+        CapturedOutput { output, output_bytes, truncated, stderr, stderr_runs }
     }
 }
 
@@ -289,8 +312,24 @@ mod tests {
             outputs.follow(attempt, true, 4).unwrap().next().await,
             Some((9, Bytes::from_static(b"where")))
         );
-        outputs.close(attempt);
+        outputs.close(attempt, true);
         assert_eq!(follower.next().await, None);
+    }
+
+    #[tokio::test]
+    async fn the_output_of_an_attempt_without_success_stays_with_the_order_of_its_streams() {
+        let outputs = AttemptOutputs::default();
+        for has_succeeded in [true, false] {
+            let attempt = AttemptRef { job: protocol::JobId(1), attempt: 1 };
+            let capture = outputs.open(attempt, None);
+            for (piece, is_stderr) in [("one\n", false), ("::progress 0.5\noh\n", true), ("two\n", false)] {
+                capture.append(piece.as_bytes(), is_stderr).await;
+            }
+            let running = outputs.read(attempt).unwrap();
+            assert_eq!(running.stderr_runs, [protocol::StderrRun { after_output_bytes: 4, bytes: 3 }]);
+            outputs.close(attempt, has_succeeded);
+            assert_eq!(outputs.read(attempt), Some(running).filter(|_| !has_succeeded));
+        }
     }
 
     #[tokio::test(start_paused = true)]
@@ -304,7 +343,7 @@ mod tests {
             capture.append(piece, false).await;
         }
         capture.end().await;
-        outputs.close(attempt);
+        outputs.close(attempt, true);
         drop(capture);
         let mut follower = outputs.follow(attempt, false, 5).unwrap();
         let mut read = Vec::new();

@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::builtin::{silence_error, timeout_text};
 use super::lacks::{NoOutcome, NotStarted, without_supervisor};
 use crate::attempt::{CANCELLED, RunningAttempt, StopLevel};
+use crate::captured::CapturedOutput;
 use crate::control::{self, AttemptReport, ExitReport, MemoryKill, StartOptions, StartRequest};
 use crate::output::OutputCapture;
 use crate::output_files;
@@ -142,7 +143,8 @@ async fn read_while_running(
     watch: impl Future<Output = AttemptUsage>,
 ) -> AttemptUsage {
     let reading = async {
-        tokio::join!(read_pipe(pipes.stdout, capture, false), read_pipe(pipes.stderr, capture, true),)
+        // If both pipes have something, their order is unknown. Errors mostly come last.
+        tokio::join!(biased; read_pipe(pipes.stdout, capture, false), read_pipe(pipes.stderr, capture, true))
     };
     tokio::pin!(reading, watch);
     let usage = tokio::select! {
@@ -243,13 +245,8 @@ fn outcome(
     limits: ProgramLimits,
     capture: &OutputCapture,
 ) -> Outcome {
-    let output = capture.output();
-    let mut outcome = Outcome {
-        output_bytes: output.output_bytes,
-        truncated: output.truncated,
-        stderr: capture.stderr(),
-        ..Outcome::success(output.output)
-    };
+    let CapturedOutput { output, output_bytes, truncated, stderr, stderr_runs } = capture.read();
+    let mut outcome = Outcome { output_bytes, truncated, stderr, stderr_runs, ..Outcome::success(output) };
     let (end, error) = match exit {
         Some(ExitReport::NotStarted { error } | ExitReport::Lacks { what: error }) => {
             (AttemptEnd::Failure(FailureReason::Exit), Some(error))

@@ -182,7 +182,7 @@ impl EventLoop {
                 Some(event) = receivers.peers.recv() => self.driver.on_link_event(event, inputs),
                 Ok(()) = receivers.disk.changed() => {}
                 Some(batch) = receivers.broker.recv(), if !has_enough => on_broker_messages(batch, inputs),
-                Some(event) = receivers.executor.recv() => self.driver.on_executor_event(event, inputs),
+                Some(event) = receivers.executor.recv() => self.driver.on_executor_event(event, &self.core, inputs),
                 Some(request) = signals.requests.recv(), if !has_enough => self.driver.on_request(request, &self.core, inputs),
                 Some(batch) = receivers.lab.recv() => self.driver.on_lab_events(batch, inputs),
                 Some(batch) = receivers.recodex.recv() => self.driver.on_recodex_events(batch, &self.core, inputs),
@@ -235,7 +235,7 @@ impl EventLoop {
         }
         for _ in 0..ITERATION_EVENTS {
             let Ok(event) = receivers.executor.try_recv() else { break };
-            self.driver.on_executor_event(event, inputs);
+            self.driver.on_executor_event(event, &self.core, inputs);
         }
         while began.elapsed() <= ITERATION_TIME {
             let Ok(batch) = receivers.lab.try_recv() else { break };

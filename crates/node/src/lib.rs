@@ -35,7 +35,7 @@ pub mod webhooks;
 pub use broker::DropReason;
 pub use error::NodeError;
 pub use executor::supervisor::lower_thread_priority;
-pub use executor::{DISK_SPACE, OutputFollower};
+pub use executor::{CapturedOutput, DISK_SPACE, OutputFollower};
 pub use handle::{NodeContext, NodeHandle};
 pub use pubsub;
 pub use recodex::callbacks;

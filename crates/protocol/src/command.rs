@@ -345,8 +345,8 @@ impl Command {
             Self::SubmitAll { batch, .. } => level_of(batch),
             Self::SubmitBatch { round, .. } => level_of(&round.jobs).max(1),
             Self::Configure(change) => change.level(),
+            Self::Finish { outcome, .. } | Self::FinishByRule { outcome, .. } => outcome.level(),
             Self::Assign { .. }
-            | Self::Finish { .. }
             | Self::Requeue { .. }
             | Self::Cancel { .. }
             | Self::Expire { .. }
@@ -354,7 +354,6 @@ impl Command {
             | Self::Forget { .. }
             | Self::Recover { .. }
             | Self::AssignWithReason { .. }
-            | Self::FinishByRule { .. }
             | Self::Recodex { .. } => 0,
             Self::Schedule { order: ScheduleOrder::Put { schedule, .. }, .. } => {
                 schedule.job.extensions.level().max(1)

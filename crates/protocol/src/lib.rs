@@ -69,7 +69,7 @@ pub use message::{
     WorkerReport,
 };
 pub use mutant::Mutant;
-pub use outcome::Outcome;
+pub use outcome::{Outcome, StderrRun};
 pub use parents::{Parent, ParentsVerdict, WantedEnd};
 pub use plain_text::plain_text;
 pub use request::{Answer, Refusal, Request};

@@ -12,6 +12,8 @@ pub const OUTPUT_HEAD_BYTES: usize = 768 << 10;
 pub const OUTPUT_TAIL_BYTES: usize = 256 << 10;
 /// The part of standard error that is kept from its end.
 pub const STDERR_TAIL_BYTES: usize = 16 << 10;
+/// Maximum number of changes from standard output to standard error whose place is kept, the last ones.
+pub const STDERR_RUNS: usize = 512;
 /// Maximum total size of `requires`, `labels`, `env` and `args` of a job.
 pub const HEADERS_BYTES: usize = 16 << 10;
 /// Maximum length of a class name.

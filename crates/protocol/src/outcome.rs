@@ -16,6 +16,18 @@ use crate::states::{AttemptEnd, FailureReason};
 /// outputs. The slash makes it an invalid file name, so it cannot collide. Earlier versions treat it as a file.
 const LEFT_BEHIND: &str = "/left-behind";
 
+/// From this level of the cluster on, an outcome may have [`Outcome::stderr_runs`].
+const STDERR_RUNS_LEVEL: u16 = 2;
+
+/// Bytes of standard error that came without standard output between them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StderrRun {
+    /// Bytes of standard output since the run before, or since the start.
+    pub after_output_bytes: u64,
+    /// The length of the run.
+    pub bytes: u64,
+}
+
 /// The result of one attempt from its worker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome {
@@ -41,6 +53,9 @@ pub struct Outcome {
     pub memory_peak_bytes: Option<u64>,
     /// The output files that the job had named. May also hold the list for [`Outcome::left_behind`].
     pub files: BTreeMap<String, Bytes>,
+    /// The order of the two streams: the last runs of standard error, at most [`crate::limits::STDERR_RUNS`]. The last one ends
+    /// where `stderr` ends. Empty if the program used only one stream, or if the order is unknown.
+    pub stderr_runs: Vec<StderrRun>,
 }
 
 impl Outcome {
@@ -48,7 +63,20 @@ impl Outcome {
     #[must_use]
     pub fn weight_bytes(&self) -> usize {
         let files: usize = self.files.iter().map(|(name, bytes)| name.len() + bytes.len() + 64).sum();
-        self.output.len() + self.stderr.len() + self.error.as_ref().map_or(0, String::len) + files
+        let runs = size_of_val(self.stderr_runs.as_slice());
+        self.output.len() + self.stderr.len() + self.error.as_ref().map_or(0, String::len) + files + runs
+    }
+
+    /// The lowest level of a cluster at which this outcome may be written or sent ([`crate::level`]).
+    #[must_use]
+    pub fn level(&self) -> u16 {
+        if self.stderr_runs.is_empty() { 0 } else { STDERR_RUNS_LEVEL }
+    }
+
+    /// Leaves out what a cluster of this level does not know.
+    #[must_use]
+    pub fn for_level(self, level: u16) -> Self {
+        if self.level() <= level { self } else { Self { stderr_runs: Vec::new(), ..self } }
     }
 
     /// A success with this output, for the built-in classes.
@@ -77,6 +105,7 @@ impl Outcome {
             cpu_ms: None,
             memory_peak_bytes: None,
             files: BTreeMap::new(),
+            stderr_runs: Vec::new(),
         }
     }
 
@@ -116,6 +145,7 @@ enum OutcomeTail {
 enum OutcomeExtension {
     MemoryPeak(u64),
     Files(BTreeMap<String, Bytes>),
+    StderrRuns(Vec<StderrRun>),
 }
 
 impl Serialize for Outcome {
@@ -133,15 +163,18 @@ impl Serialize for Outcome {
             cpu_ms,
             memory_peak_bytes,
             files,
+            stderr_runs,
         } = self;
         // Postcard encodes a tuple like a structure.
         let first = (end, output, output_bytes, truncated, stderr, exit_code, signal, error, cpu_ms);
-        if files.is_empty() {
+        if files.is_empty() && stderr_runs.is_empty() {
             // Encoded as an option, not as the variant with the same bytes: the ledger's digest distinguishes them.
             return (first, memory_peak_bytes).serialize(serializer);
         }
         let peak = memory_peak_bytes.map(OutcomeExtension::MemoryPeak);
-        let extensions = peak.into_iter().chain([OutcomeExtension::Files(files.clone())]).collect();
+        let files = (!files.is_empty()).then(|| OutcomeExtension::Files(files.clone()));
+        let runs = (!stderr_runs.is_empty()).then(|| OutcomeExtension::StderrRuns(stderr_runs.clone()));
+        let extensions = [peak, files, runs].into_iter().flatten().collect();
         (first, OutcomeTail::Extensions(extensions)).serialize(serializer)
     }
 }
@@ -150,18 +183,20 @@ impl<'de> Deserialize<'de> for Outcome {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let (end, output, output_bytes, truncated, stderr, exit_code, signal, error, cpu_ms, last) =
             Deserialize::deserialize(deserializer)?;
-        let (memory_peak_bytes, files) = match last {
-            OutcomeTail::Nothing => (None, BTreeMap::new()),
-            OutcomeTail::MemoryPeak(peak) => (Some(peak), BTreeMap::new()),
+        let (mut memory_peak_bytes, mut files, mut stderr_runs) = (None, BTreeMap::new(), Vec::new());
+        match last {
+            OutcomeTail::Nothing => {}
+            OutcomeTail::MemoryPeak(peak) => memory_peak_bytes = Some(peak),
             OutcomeTail::Extensions(extensions) => {
-                extensions.into_iter().fold((None, BTreeMap::new()), |(peak, files), extension| {
+                for extension in extensions {
                     match extension {
-                        OutcomeExtension::MemoryPeak(peak) => (Some(peak), files),
-                        OutcomeExtension::Files(files) => (peak, files),
+                        OutcomeExtension::MemoryPeak(peak) => memory_peak_bytes = Some(peak),
+                        OutcomeExtension::Files(read) => files = read,
+                        OutcomeExtension::StderrRuns(runs) => stderr_runs = runs,
                     }
-                })
+                }
             }
-        };
+        }
         Ok(Self {
             end,
             output,
@@ -174,6 +209,7 @@ impl<'de> Deserialize<'de> for Outcome {
             cpu_ms,
             memory_peak_bytes,
             files,
+            stderr_runs,
         })
     }
 }
@@ -251,5 +287,17 @@ mod tests {
         let bytes = vec![0, 1, b'x', 1, 0, 0, 0, 0, 0, 0, 2, 2, 0, 5, 1, 1, 1, b'a', 1, b'b'];
         assert_eq!(codec::encode(&given), bytes);
         assert_eq!(codec::decode(&bytes), Ok(given));
+    }
+
+    #[test]
+    fn the_order_of_the_streams_has_bytes_that_never_change_and_is_left_out_below_its_level() {
+        let plain = Outcome::success(Bytes::from_static(b"x"));
+        let stderr_runs = vec![StderrRun { after_output_bytes: 1, bytes: 300 }];
+        let given = Outcome { stderr_runs, ..plain.clone() };
+        let bytes = vec![0, 1, b'x', 1, 0, 0, 0, 0, 0, 0, 2, 1, 2, 1, 1, 172, 2];
+        assert_eq!(codec::encode(&given), bytes);
+        assert_eq!(codec::decode(&bytes), Ok(given.clone()));
+        assert_eq!((plain.level(), given.level()), (0, 2));
+        assert_eq!((given.clone().for_level(1), given.clone().for_level(2)), (plain, given));
     }
 }

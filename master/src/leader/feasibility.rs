@@ -91,6 +91,11 @@ impl Master {
         node: NodeId,
         outcome: alloc::sync::Arc<Outcome>,
     ) -> Command {
+        // The worker's ledger may be ahead of this one.
+        let outcome = match outcome.level() <= ledger.level() {
+            true => outcome,
+            false => Outcome::clone(&outcome).for_level(ledger.level()).into(),
+        };
         if self.is_lasting(ledger, job, node, &outcome) {
             Command::FinishFinal { job, attempt, node, outcome }
         } else {

@@ -62,7 +62,7 @@ impl Ledger {
     }
 
     /// Blocked jobs that wait for this one with their order of acceptance, from the order `from` on.
-    pub(crate) fn children(&self, id: JobId, from: u64) -> impl Iterator<Item = (u64, JobId)> + '_ {
+    pub fn children(&self, id: JobId, from: u64) -> impl Iterator<Item = (u64, JobId)> + '_ {
         let orders =
             self.awaited.get(&id).into_iter().flat_map(move |awaited| awaited.children.iter_from(from));
         orders.filter_map(|order| Some((order, self.order.get(order)?)))

@@ -130,6 +130,44 @@ async fn a_stream_is_opened_before_the_job_begins_and_follows_it_to_the_node_tha
     stream.until(&format!("{both} done\n")).await;
     stream.ends().await;
     assert_eq!(client.ended(&id).await["result"]["output"], "first of 2\nhalf done\n");
+    let why = cluster.get(door, &format!("/api/v1/jobs/{id}/why")).await.expect("an answer").1;
+    assert_eq!(json!([&why["losses"][0]["attempt"], &why["losses"][0]["code"]]), json!([1, "silent"]));
+    let gone = cluster.get(door, &format!("/api/v1/jobs/{id}/streams?attempt=1")).await.expect("an answer");
+    assert_eq!(gone.0, StatusCode::SERVICE_UNAVAILABLE, "{}", gone.1);
+}
+
+#[tokio::test]
+async fn every_node_has_both_streams_in_their_order_also_of_an_earlier_attempt() {
+    let cluster = Cluster::start(Plan::of(2)).await;
+    let client = cluster.client(1);
+    let folder = cluster.folder().display();
+    // Each line is printed only when the one before it has been seen.
+    let script = format!(
+        "if [ $UNDERSTUDY_ATTEMPT = 1 ]; then echo refused >&2; exit 1; fi; \
+         after() {{ while [ ! -e {folder}/$1 ]; do sleep 0.05; done; }}; \
+         echo one >&2; after 1; echo two; after 2; echo three >&2; after 3"
+    );
+    let submitted = client.submit(&job("sh", &script)).await;
+    let path = format!("/api/v1/jobs/{}/streams", id(&submitted));
+    let read = async |k: usize, query: &str| Some(cluster.get(k, &format!("{path}{query}")).await?.1);
+    let parts = [("stderr", "one\n"), ("stdout", "two\n"), ("stderr", "three\n")];
+    let parts = parts.map(|(stream, text)| json!({"stream": stream, "text": text}));
+    for seen in 1..=parts.len() {
+        for k in cluster.all() {
+            let has_lines = async || (read(k, "").await?["parts"] == json!(parts[..seen])).then_some(());
+            eventually("the next line", has_lines).await;
+        }
+        fs::write(cluster.folder().join(seen.to_string()), "").expect("a word");
+    }
+    client.ended(id(&submitted)).await;
+    for k in cluster.all() {
+        let (last, first) = (read(k, "").await.expect("JSON"), read(k, "?attempt=1").await.expect("JSON"));
+        assert_eq!(json!([&last["attempt"], &last["ordered"], &last["parts"]]), json!([2, true, parts]));
+        assert_eq!(first["parts"], json!([{"stream": "stderr", "text": "refused\n"}]));
+        let raw = path.replace("/streams", "/output?attempt=1&stream=stderr");
+        let raw = cluster.request(Method::GET, k, &raw).send().await.expect("an answer");
+        assert_eq!(raw.text().await.expect("text"), "refused\n");
+    }
 }
 
 #[tokio::test]

@@ -44,7 +44,7 @@ fn answers_of_every_release_are_read_with_all_their_values() {
                 "ChangedJobs" => read::<ChangedJobs>(sent),
                 "AcceptedBatch" => read::<AcceptedBatch>(sent),
                 "Batch" => read::<Batch>(sent),
-                "BatchPage" => read::<Page<Batch>>(sent),
+                "BatchPage" => read::<BatchPage>(sent),
                 "Schedule" => read::<Schedule>(sent),
                 "SchedulePage" => read::<Page<Schedule>>(sent),
                 "RemovedSchedule" => read::<RemovedSchedule>(sent),

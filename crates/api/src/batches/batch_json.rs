@@ -10,7 +10,7 @@ use protocol::{BatchRecord, JobState, text_of_time};
 use system::clock::wall_ms;
 
 /// Converts batches. Open jobs are counted one by one, which can take long, so it runs on a thread for blocking work.
-pub(super) async fn of_all(view: NodeView, records: Vec<Arc<BatchRecord>>) -> Vec<Batch> {
+pub(crate) async fn of_all(view: NodeView, records: Vec<Arc<BatchRecord>>) -> Vec<Batch> {
     let convert = move || records.iter().map(|record| of(&view.ledger, record, wall_ms())).collect();
     tokio::task::spawn_blocking(convert).await.unwrap_or_default()
 }

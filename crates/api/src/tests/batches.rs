@@ -7,7 +7,7 @@ use protocol::{FailureReason, JobId, Outcome, Refusal};
 use serde_json::{Value, json};
 
 use super::{Answer, JSON, call, get};
-use crate::tests::fake_node::{FakeNode, start};
+use crate::tests::fake_node::{FakeNode, start, start_with_history};
 
 const LINES: (&str, &str) = ("content-type", "application/x-ndjson");
 const TWO: &str = "{\"class\":\"echo\",\"payload\":\"a\"}\n\n{\"class\":\"hash\",\"payload\":\"b\"}\n";
@@ -205,4 +205,78 @@ async fn a_wait_for_a_batch_ends_with_it() {
     node.refuse(Refusal::BatchOpen { batch: id(&made["batch"]) });
     let retry = format!("{}/retry", made["batch"].as_str().unwrap());
     assert_eq!(post(&app, &retry).await.problem(), (409, "ended".into()), "nothing is left to retry");
+}
+
+/// One member of each object in a list.
+fn each(list: &Value, name: &str) -> Value {
+    list.as_array().unwrap().iter().map(|item| item[name].clone()).collect()
+}
+
+#[tokio::test]
+async fn a_summary_has_the_newest_job_of_each_item_in_its_place_also_from_history() {
+    let folder = tempfile::tempdir().unwrap();
+    let (app, node) = start_with_history(folder.path(), 1).await;
+    let made = batch(&app, JSON, GRAPH).await.json();
+    let name = made["batch"].as_str().unwrap();
+    let summary =
+        async |query: &str| get(&app, &format!("/api/v1/batches/{name}/summary{query}")).await.json();
+    end(&node, &made["ids"][0], false);
+    end(&node, &made["ids"][2], true);
+    node.apply(vec![protocol::Command::Ready { job: id(&made["ids"][1]) }]);
+    let ended = summary("").await;
+    assert_eq!(each(&ended["parts"], "state"), json!(["failed", "failed", "succeeded", "failed"]), "{ended}");
+    assert_eq!(json!([&ended["counts"]["failed"], &ended["not_started"]]), json!([3, 2]));
+    assert_eq!(
+        json!([each(&ended["nodes"], "succeeded"), each(&ended["nodes"], "failed")]),
+        json!([[1], [1]])
+    );
+
+    let next = post(&app, &format!("{name}/retry")).await.json();
+    node.assign(id(&next["ids"][0]));
+    let again = summary("?stale=1").await;
+    let jobs = json!([&next["ids"][0], &next["ids"][1], &made["ids"][2], &next["final"]]);
+    assert_eq!((each(&again["parts"], "job"), &again["counts"]["failed"]), (jobs, &json!(0)));
+    assert_eq!(each(&again["steps"], "after"), json!([[], [0], [], []]));
+    assert_eq!(each(&again["running"], "id"), json!([&next["ids"][0]]));
+    let coarse = summary("?parts=2&skip=3").await;
+    assert_eq!(
+        (each(&coarse["parts"], "state"), &coarse["jobs_per_part"]),
+        (json!(["running", "blocked"]), &json!(2))
+    );
+    assert_eq!(each(&coarse["steps"], "position"), json!([3]));
+}
+
+#[tokio::test]
+async fn batches_are_listed_and_counted_by_state() {
+    let (app, _node) = start();
+    let (cancelled, open) = (batch(&app, LINES, TWO).await.json(), batch(&app, LINES, TWO).await.json());
+    post(&app, &format!("{}/cancel", cancelled["batch"].as_str().unwrap())).await;
+    for (state, made) in [("cancelled", cancelled), ("running", open)] {
+        let page = get(&app, &format!("/api/v1/batches?state={state}&limit=1")).await.json();
+        assert_eq!((each(&page["items"], "id"), &page["next"]), (json!([made["batch"]]), &Value::Null));
+        assert_eq!(page["counts"], json!({"running": 1, "succeeded": 0, "failed": 0, "cancelled": 1}));
+    }
+    assert_eq!(get(&app, "/api/v1/batches?state=queued").await.problem(), (422, "invalid".into()));
+}
+
+#[tokio::test]
+async fn dependents_are_found_while_they_are_blocked_and_in_history() {
+    let folder = tempfile::tempdir().unwrap();
+    let (app, node) = start_with_history(folder.path(), 1).await;
+    let jobs =
+        r##"[{"class":"echo","after":["#b"]},{"class":"echo","ref":"b","max_attempts":1},{"class":"echo"}]"##;
+    let made = batch(&app, JSON, jobs).await.json();
+    let [child, parent, other] = [0, 1, 2].map(|at| &made["ids"][at]);
+    let of = async |job: &Value| get(&app, &format!("/api/v1/jobs/{}/dependencies", id(job))).await.json();
+    assert_eq!(each(&of(parent).await["dependents"], "state"), json!(["blocked"]));
+    end(&node, parent, false);
+    node.apply(vec![protocol::Command::Ready { job: id(child) }]);
+    end(&node, other, true);
+    let found = of(parent).await;
+    assert_eq!(
+        json!([each(&found["dependents"], "id"), found["dependents_found"], found["complete"]]),
+        json!([[child], 1, true])
+    );
+    assert_eq!(each(&of(child).await["parents"], "id"), json!([parent]));
+    assert_eq!(of(other).await["dependents"], json!([]));
 }

@@ -140,7 +140,7 @@ impl Fixture {
     /// Waits until the attempt has printed whole lines with at least `lines` pids, and returns the pids.
     fn printed_pids(&self, attempt: AttemptRef, lines: usize) -> Vec<i32> {
         eventually(|| {
-            let (stdout, _) = self.outputs.read(attempt)?;
+            let stdout = self.outputs.read(attempt)?.output;
             let text = String::from_utf8(stdout.to_vec()).unwrap();
             let whole = &text[..=text.rfind('\n')?];
             let pids: Vec<i32> = whole.split_whitespace().map(|pid| pid.parse().unwrap()).collect();
@@ -352,7 +352,7 @@ fn output_can_be_read_while_it_runs_and_no_longer() {
         (AttemptEnd::Failure(FailureReason::Signal), Some("cancelled"))
     );
     assert_eq!(outcome.signal, Some(Signal::SIGTERM as i32));
-    assert!(fixture.outputs.read(attempt(1)).is_none());
+    assert_eq!(fixture.outputs.read(attempt(1)).unwrap().output, outcome.output, "it did not succeed");
     assert!(!is_running(pids[0]));
     assert_eq!(fixture.outcomes.recv_timeout(Duration::from_millis(100)), Err(RecvTimeoutError::Timeout));
 }

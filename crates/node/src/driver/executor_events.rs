@@ -1,18 +1,23 @@
 //! What this node can do at the moment: its load, its free disk space, and what it lacks to start programs.
 
 use executor::{ExecutorEvent, MIN_FREE_BYTES};
-use node_core::{Input, MissingResources};
+use node_core::{Input, MissingResources, NodeCore};
 use protocol::{Load, LossCause};
 
 use super::Driver;
 
 impl Driver {
     /// Handles an event of the executor: an attempt ended or did not start, or this node lacks something that programs need.
-    pub(crate) fn on_executor_event(&mut self, event: ExecutorEvent, inputs: &mut Vec<Input>) {
+    pub(crate) fn on_executor_event(
+        &mut self,
+        event: ExecutorEvent,
+        core: &NodeCore,
+        inputs: &mut Vec<Input>,
+    ) {
         match event {
             ExecutorEvent::Ended(attempt, outcome) => {
                 self.observer.finished(attempt.job);
-                inputs.push(Input::Ended { attempt, outcome });
+                inputs.push(Input::Ended { attempt, outcome: outcome.for_level(core.ledger().level()) });
             }
             ExecutorEvent::NotStarted(attempt) => {
                 inputs.push(Input::Returned { attempt, cause: LossCause::NotStarted })

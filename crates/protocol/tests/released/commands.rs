@@ -85,6 +85,7 @@ pub(crate) fn full_outcome() -> Outcome {
         cpu_ms: Some(1_234),
         memory_peak_bytes: Some(77 << 20),
         files: files("out.txt"),
+        stderr_runs: Vec::new(),
         ..Outcome::success(Bytes::from_static(&[0xff, 0xfe, b'o']))
     }
 }

@@ -83,7 +83,8 @@ pub(crate) struct JobRow {
 impl JobRow {
     pub(crate) fn of(job: &Job) -> Self {
         // Lossless: no job has a level above that of this program.
-        let format = LEVEL_0_FORMAT + job.spec.extensions.level() as u8;
+        let level = job.spec.extensions.level().max(job.result.as_ref().map_or(0, |result| result.level()));
+        let format = LEVEL_0_FORMAT + level as u8;
         let files = files_of(job);
         let body = body_of(job, files.is_some());
         let job = if body.is_some() { Cow::Owned(shortened(job)) } else { Cow::Borrowed(job) };
@@ -289,6 +290,15 @@ pub(super) mod tests {
             "written the same but for the number of its form"
         );
         assert_eq!(JobRow::read(&head, None), Some(job));
+    }
+
+    #[test]
+    fn a_row_with_the_order_of_the_streams_has_the_format_of_its_level() {
+        let mut job = ended(9, 4);
+        let run = protocol::StderrRun { after_output_bytes: 1, bytes: 2 };
+        Arc::make_mut(job.result.as_mut().unwrap()).stderr_runs.push(run);
+        let head = JobRow::of(&job).head;
+        assert_eq!((head[0], JobRow::read(&head, None)), (LEVEL_0_FORMAT + 2, Some(job)));
     }
 
     fn bytes_of(hex: &str) -> Vec<u8> {

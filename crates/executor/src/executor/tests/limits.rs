@@ -116,7 +116,7 @@ fn progress_is_told_while_a_program_runs_and_is_no_output() {
     fixture.executor.run(&dispatch(1, sh(script)));
     let progress = eventually(|| fixture.outputs.progress().pop());
     assert_eq!((progress.attempt, progress.permille, progress.text.as_str()), (attempt(1), 250, "a quarter"));
-    eventually(|| (fixture.outputs.read(attempt(1))?.0 == "one\ntwo\n").then_some(()));
+    eventually(|| (fixture.outputs.read(attempt(1))?.output == "one\ntwo\n").then_some(()));
     fixture.executor.kill(attempt(1));
     let outcome = fixture.wait_for_end(attempt(1));
     assert_eq!((&outcome.output[..], outcome.output_bytes), (&b"one\ntwo\n::prog"[..], 14));

@@ -1,0 +1,103 @@
+//! The newest job of each item of a batch, in the order of submission. The record of a batch has only counts, so its jobs are read
+//! from ledger and history, and a few numbers of each are kept.
+
+use std::collections::BTreeMap;
+
+use http_service::Problem;
+use node::NodeView;
+use protocol::{BatchRecord, FailureReason, Job, JobId, JobState, NodeId};
+use storage::JobFilter;
+
+use crate::context::ApiContext;
+use crate::limits::SCAN_PAGE_JOBS;
+use crate::problem;
+
+/// What a summary needs of a job.
+#[derive(Clone, Debug)]
+pub(super) struct Item {
+    pub(super) id: JobId,
+    /// The oldest known job of the same item.
+    pub(super) first: JobId,
+    pub(super) state: JobState,
+    pub(super) has_not_started: bool,
+    pub(super) finished_ms: Option<u64>,
+    /// The node of the last attempt, and when that began.
+    pub(super) attempt: Option<(NodeId, u64)>,
+}
+
+/// The items of a batch with its final job.
+#[derive(Debug, Default)]
+pub(super) struct Items {
+    pub(super) all: Vec<Item>,
+    /// Whether a job waits for another one, beside the final job.
+    pub(super) has_parents: bool,
+    /// Jobs that were retried, each with its retry.
+    retries: BTreeMap<JobId, JobId>,
+    /// Places of the newest jobs in `all`.
+    positions: BTreeMap<JobId, u32>,
+}
+
+impl Items {
+    pub(super) async fn read(
+        context: &ApiContext,
+        view: &NodeView,
+        record: &BatchRecord,
+    ) -> Result<Self, Problem> {
+        let history = context.node.handle.history.now();
+        let filter = JobFilter { batch: Some(record.id), ..JobFilter::default() };
+        let (mut scan, mut below) = (Scan::default(), None);
+        loop {
+            let (ledger, filter) = (view.ledger.clone(), filter.clone());
+            let page = storage::list_jobs(ledger, history.clone(), filter, below, SCAN_PAGE_JOBS).await;
+            let page = page.map_err(|error| problem::history(&error))?;
+            page.jobs.iter().for_each(|listed| scan.add(&listed.job, record.id));
+            // The id of the first job follows that of the batch.
+            let has_first = page.jobs.last().is_some_and(|last| last.job.id.0 == record.id.0.wrapping_add(1));
+            below = page.next.filter(|_| !has_first);
+            if below.is_none() {
+                return Ok(scan.finish());
+            }
+        }
+    }
+
+    /// The place of the item that a job is or was the job of.
+    pub(super) fn position(&self, id: JobId) -> Option<u32> {
+        // A retry is younger than the job that it repeats, so this ends.
+        let newest = std::iter::successors(Some(id), |id| self.retries.get(id).copied()).last()?;
+        self.positions.get(&newest).copied()
+    }
+}
+
+/// Collects the jobs of a batch, which come newest first.
+#[derive(Default)]
+struct Scan {
+    /// The newest job of each item, by the oldest that is known of it. Ids of the first round rise in the order of submission.
+    by_first: BTreeMap<JobId, Item>,
+    items: Items,
+}
+
+impl Scan {
+    fn add(&mut self, job: &Job, batch: JobId) {
+        let extensions = &job.spec.extensions;
+        let newest = self.by_first.remove(&job.id).unwrap_or_else(|| Item {
+            id: job.id,
+            first: job.id,
+            state: job.state,
+            has_not_started: job.reason == Some(FailureReason::Dependency),
+            finished_ms: job.finished_wall_ms,
+            attempt: job.attempts.last().map(|attempt| (attempt.node, attempt.started_wall_ms)),
+        });
+        self.by_first.insert(extensions.retry_of.unwrap_or(job.id), newest);
+        self.items.retries.extend(extensions.retry_of.map(|old| (old, job.id)));
+        // Jobs of the first round have the ids that follow that of the batch.
+        let is_sibling =
+            |id: JobId| (1..=protocol::limits::BATCH_JOBS as u128).contains(&id.0.wrapping_sub(batch.0));
+        self.items.has_parents |= extensions.after.iter().any(|parent| is_sibling(parent.job));
+    }
+
+    fn finish(self) -> Items {
+        let all: Vec<Item> = self.by_first.into_iter().map(|(first, item)| Item { first, ..item }).collect();
+        let positions = all.iter().map(|item| item.id).zip(0..).collect();
+        Items { all, positions, ..self.items }
+    }
+}

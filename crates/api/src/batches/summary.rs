@@ -1,0 +1,169 @@
+//! `GET /batches/{id}/summary`: all jobs of a batch at a glance.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use api_types::{BATCH_PARTS, BatchNode, BatchPart, BatchStep, BatchSummary};
+use http_service::Problem;
+use node::{NodeView, json};
+use protocol::{JobState, NodeId};
+use system::clock::wall_ms;
+
+use super::items::{Item, Items};
+use super::{batch_json, find};
+use crate::call::Call;
+use crate::context::ApiContext;
+use crate::limits::{RATE_ENDS, RATE_WINDOW_MS, SUMMARY_RUNNING, SUMMARY_STEPS};
+use crate::response::{self, Reply, with_age};
+
+/// A part has the first of these states that one of its jobs has.
+const WORST_FIRST: [JobState; 7] = {
+    use JobState::*;
+    [Failed, Running, Queued, Scheduled, Blocked, Cancelled, Succeeded]
+};
+
+pub(crate) async fn summary(context: ApiContext, call: Call) -> Reply {
+    let id = call.id()?;
+    let most_parts = call.number("parts")?.unwrap_or(BATCH_PARTS) as usize;
+    let skip = call.number("skip")?.unwrap_or(0) as usize;
+    let own = if call.flag("stale")? { Some(context.view().await?) } else { None };
+    let (view, record) = match own.and_then(|view| Some((view.ledger.batch(id).cloned()?, view))) {
+        Some((record, view)) => (view, record),
+        None => find(&context, id).await?,
+    };
+    let items = Items::read(&context, &view, &record).await?;
+    let all = &items.all;
+    let count = |state: JobState| all.iter().filter(|item| item.state == state).count() as u32;
+    let jobs_per_part = all.len().div_ceil(most_parts).max(1);
+    let steps_end = skip.saturating_add(SUMMARY_STEPS);
+    let body = BatchSummary {
+        batch: batch_json::of_all(view.clone(), vec![Arc::clone(&record)]).await.pop().unwrap_or_default(),
+        rev: view.ledger.rev().to_string(),
+        as_of: view.ledger.last_end().to_string(),
+        counts: JobState::ALL.into_iter().map(|state| (state.name().to_string(), count(state))).collect(),
+        not_started: all.iter().filter(|item| item.has_not_started).count() as u32,
+        remaining_ms: remaining_ms(all, record.started_wall_ms, wall_ms()),
+        jobs_per_part: jobs_per_part as u32,
+        parts: all.chunks(jobs_per_part).filter_map(part).collect(),
+        nodes: nodes(all, &view),
+        running: running(all, &view),
+        steps: if items.has_parents { steps(&context, &view, &items, skip).await? } else { Vec::new() },
+        next_steps: (items.has_parents && steps_end < all.len()).then_some(steps_end as u32),
+    };
+    Ok(with_age(response::json(&body), Some(view.leaderless_ms).filter(|age_ms| *age_ms > 0)))
+}
+
+fn part(items: &[Item]) -> Option<BatchPart> {
+    let worst = WORST_FIRST.into_iter().find_map(|state| items.iter().find(|item| item.state == state))?;
+    Some(BatchPart { state: worst.state.name().into(), job: worst.id.to_string() })
+}
+
+/// The open jobs over the rate at which jobs have ended after an attempt. `started_ms` is the start of the round.
+fn remaining_ms(items: &[Item], started_ms: u64, now_ms: u64) -> Option<u64> {
+    let attempts_ms = items.iter().filter_map(|item| item.attempt).map(|(_, began_ms)| began_ms);
+    // The time for which the whole batch was waiting says nothing about its rate.
+    let first_ms = attempts_ms.filter(|began_ms| *began_ms >= started_ms).min()?;
+    let from_ms = first_ms.max(now_ms.saturating_sub(RATE_WINDOW_MS));
+    let has_run = |item: &&Item| item.attempt.is_some() && item.state != JobState::Cancelled;
+    let ends = items.iter().filter(has_run).filter(|item| item.finished_ms >= Some(from_ms)).count() as u64;
+    let open = items.iter().filter(|item| !item.state.is_terminal()).count() as u64;
+    let goes_on = items.iter().any(|item| matches!(item.state, JobState::Running | JobState::Queued));
+    (goes_on && ends >= RATE_ENDS).then(|| open * now_ms.saturating_sub(from_ms) / ends)
+}
+
+fn nodes(items: &[Item], view: &NodeView) -> Vec<BatchNode> {
+    let mut by_node: BTreeMap<NodeId, (Vec<u64>, u32)> = BTreeMap::new();
+    for item in items {
+        let Some(((node, began_ms), finished_ms)) = item.attempt.zip(item.finished_ms) else { continue };
+        match item.state {
+            JobState::Succeeded => {
+                by_node.entry(node).or_default().0.push(finished_ms.saturating_sub(began_ms))
+            }
+            JobState::Failed => by_node.entry(node).or_default().1 += 1,
+            _ => {}
+        }
+    }
+    let node = |(id, (mut durations_ms, failed)): (NodeId, (Vec<u64>, u32))| {
+        durations_ms.sort_unstable();
+        BatchNode {
+            name: json::node_name(&view.ledger, id),
+            succeeded: durations_ms.len() as u32,
+            failed,
+            median_ms: durations_ms.get(durations_ms.len().saturating_sub(1) / 2).copied(),
+        }
+    };
+    let mut nodes: Vec<BatchNode> = by_node.into_iter().map(node).collect();
+    nodes.sort_by(|a, b| a.name.cmp(&b.name));
+    nodes
+}
+
+fn running(items: &[Item], view: &NodeView) -> Vec<api_types::Job> {
+    let mut running: Vec<&Item> = items.iter().filter(|item| item.state == JobState::Running).collect();
+    running.sort_by_key(|item| item.attempt.map(|(_, began_ms)| began_ms));
+    let jobs = running.into_iter().take(SUMMARY_RUNNING).filter_map(|item| view.ledger.job(item.id));
+    jobs.map(|job| json::listed_job(&job.into(), view)).collect()
+}
+
+async fn steps(
+    context: &ApiContext,
+    view: &NodeView,
+    items: &Items,
+    skip: usize,
+) -> Result<Vec<BatchStep>, Problem> {
+    let mut steps = Vec::new();
+    for (item, position) in items.all.iter().zip(0..).skip(skip).take(SUMMARY_STEPS) {
+        let Some(job) = context.job(view, item.id).await? else { continue };
+        let mut after = job.spec.extensions.after.clone();
+        // A job that is retried by itself waits for no other one, but keeps its place among them.
+        if after.is_empty()
+            && job.spec.extensions.retry_of.is_some()
+            && let Some(first) = context.job(view, item.first).await?
+        {
+            after.clone_from(&first.spec.extensions.after);
+        }
+        let after = after.iter().filter_map(|parent| items.position(parent.job)).collect();
+        steps.push(BatchStep { position, job: json::listed_job(&job.into(), view), after });
+    }
+    Ok(steps)
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::JobId;
+
+    use super::*;
+
+    fn item(state: JobState, times_ms: Option<(u64, u64)>) -> Item {
+        Item {
+            id: JobId(1),
+            first: JobId(1),
+            state,
+            has_not_started: false,
+            finished_ms: times_ms.map(|(_, finished_ms)| finished_ms),
+            attempt: times_ms.map(|(began_ms, _)| (NodeId(1), began_ms)),
+        }
+    }
+
+    #[test]
+    fn the_time_left_follows_the_rate_of_the_last_minutes() {
+        let ended = |jobs, at_ms| vec![item(JobState::Succeeded, Some((at_ms - 1_000, at_ms))); jobs];
+        let queued = vec![item(JobState::Queued, None); 30];
+        let left = |groups: &[&[Item]], now_ms| remaining_ms(&groups.concat(), 0, now_ms);
+        assert_eq!(left(&[&ended(9, 61_000), &queued], 70_000), None);
+        assert_eq!(left(&[&ended(10, 61_000), &queued], 70_000), Some(30_000), "the wait does not count");
+        let now_ms = 10 * RATE_WINDOW_MS;
+        assert_eq!(
+            left(&[&ended(500, 5_000), &ended(15, now_ms), &queued], now_ms),
+            Some(2 * RATE_WINDOW_MS)
+        );
+        assert_eq!(left(&[&ended(10, 61_000), &[item(JobState::Scheduled, None)]], 70_000), None);
+    }
+
+    #[test]
+    fn a_part_has_the_worst_state_of_its_jobs() {
+        use JobState::*;
+        for (states, worst) in [([Succeeded, Queued], "queued"), ([Running, Failed], "failed")] {
+            assert_eq!(part(&states.map(|state| item(state, None))).unwrap().state, worst);
+        }
+    }
+}
