@@ -25,6 +25,8 @@ pub(crate) fn routes() -> Router<Api> {
         "job-form.js",
         "jobs.css",
         // The start page
+        "chart.css",
+        "chart.js",
         "overview.css",
         "overview.js",
         // One job

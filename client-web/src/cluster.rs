@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use api_types::{Job, Nodes, Page, Status, Why};
+use api_types::{Job, Node, Nodes, Page, Status, Why};
 use askama::Template;
 use axum::extract::State;
 use futures_util::future::join_all;
@@ -10,10 +10,22 @@ use logdb::record::now_ms;
 
 use crate::api::Api;
 use crate::frame::{Frame, Shown, rendered};
-use crate::home::NodeCard;
 use crate::limits::EXPLAINED_JOBS;
 use crate::nodes::NodeAction;
 use crate::text::{self, When};
+
+/// A node with its memory in words.
+struct NodeCard {
+    node: Node,
+    memory: String,
+}
+
+impl From<Node> for NodeCard {
+    fn from(node: Node) -> Self {
+        let (used, total) = (text::bytes(node.memory_used_bytes), text::bytes(node.memory_total_bytes));
+        Self { memory: format!("{used} of {total}"), node }
+    }
+}
 
 #[derive(Template)]
 #[template(path = "cluster.html")]

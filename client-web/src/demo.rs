@@ -91,7 +91,7 @@ fn address(batch: &str, leader: &str) -> String {
 }
 
 /// Why the leader of this cluster cannot be stopped for show.
-fn refusal(status: &Status) -> Option<&'static str> {
+pub(crate) fn refusal(status: &Status) -> Option<&'static str> {
     let leader = status.nodes.iter().find(|node| Some(&node.name) == status.leader.as_ref());
     match leader {
         None => Some("There is no leader now."),

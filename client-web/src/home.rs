@@ -1,61 +1,179 @@
-//! The start page.
+//! The start page: what failed and why, what runs, the work over time, nodes, the next schedules, and a form for a job.
 
-use api_types::{Job, Node, Page};
+mod cards;
+mod now;
+mod stats;
+
+use api_types::{Nodes, Page, Schedule, Series, Status};
 use askama::Template;
-use axum::extract::State;
+use axum::extract::{Query, State};
 use axum::response::Response;
+use protocol::{parse_time, text_of_time};
+use serde::Deserialize;
 
 use crate::api::Api;
+use crate::causes::Causes;
+use crate::demo;
 use crate::frame::{Frame, rendered};
-use crate::nodes::NodeAction;
-use crate::rows::JobRow;
+use crate::limits::{NEXT_SCHEDULES, NODE_CARDS};
 use crate::submit::FormPart;
-use crate::text;
+use crate::text::When;
+use cards::NodeCard;
+use now::JobsNow;
+use stats::Stats;
+
+const HOUR_MS: u64 = 3_600_000;
+/// The time from which failures are shown moves in such steps, so that a node can answer with what it has counted before.
+const FAILURES_STEP_MS: u64 = 600_000;
+const FIRST_SCRIPT: &str = "echo \"Hello from $(hostname)\"";
+
+/// A range of the charts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct TimeRange {
+    /// In the address, and for the API.
+    name: &'static str,
+    tab: &'static str,
+    /// After "in the last".
+    words: &'static str,
+    hours: u64,
+}
+
+const RANGES: [TimeRange; 4] = [
+    TimeRange { name: "1h", tab: "1 h", words: "hour", hours: 1 },
+    TimeRange { name: "6h", tab: "6 h", words: "6 hours", hours: 6 },
+    TimeRange { name: "24h", tab: "24 h", words: "24 hours", hours: 24 },
+    TimeRange { name: "7d", tab: "7 days", words: "7 days", hours: 168 },
+];
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct HomeAddress {
+    time: String,
+    /// `table` adds the numbers of the charts.
+    view: String,
+}
 
 #[derive(Template)]
 #[template(path = "home.html")]
 struct HomePage {
     frame: Frame,
-    rows: Vec<JobRow>,
-    rev: String,
-    form: FormPart,
+    /// Whether the cluster has never had a job.
+    is_new: bool,
+    range: TimeRange,
+    has_table: bool,
+    /// Or why there are none.
+    stats: Result<Stats, String>,
+    causes: Causes,
+    /// For how long back failures are shown.
+    failures_range: TimeRange,
+    jobs: JobsNow,
     nodes: Vec<NodeCard>,
+    /// The schedules that run next.
+    next: Vec<(When, Schedule)>,
+    demo_refusal: Option<&'static str>,
+    form: FormPart,
 }
 
-/// A node on the first page.
-pub(crate) struct NodeCard {
-    pub(crate) node: Node,
-    pub(crate) memory: String,
-    pub(crate) ram_percent: u64,
-}
-
-impl From<Node> for NodeCard {
-    fn from(node: Node) -> Self {
-        let (used, total) = (text::bytes(node.memory_used_bytes), text::bytes(node.memory_total_bytes));
-        let ram_percent = node.memory_used_bytes.saturating_mul(100) / node.memory_total_bytes.max(1);
-        Self { memory: format!("{used} of {total}"), ram_percent, node }
-    }
-}
-
-impl NodeCard {
-    /// What its button does. `None`: it cannot be stopped.
-    fn action(&self) -> Option<NodeAction> {
-        match self.node {
-            Node { stopped: true, .. } => Some(NodeAction::Resume),
-            Node { chaos: true, alive: true, .. } => Some(NodeAction::Stop),
-            _ => None,
-        }
-    }
-}
-
-pub(crate) async fn page(State(api): State<Api>) -> Response {
+pub(crate) async fn page(State(api): State<Api>, Query(address): Query<HomeAddress>) -> Response {
     let frame = Frame::load(&api, "overview").await;
-    let jobs: Page<Job> = api.get_or_default("/api/v1/jobs").await;
+    let (status, now_ms) = (&frame.status, frame.now_ms);
+    let range = RANGES.into_iter().find(|range| range.name == address.time);
+    let range = range.unwrap_or_else(|| usual_range(status, now_ms));
+    let failures_range = if range.hours > RANGES[2].hours { range } else { RANGES[2] };
+    let from_ms = now_ms.saturating_sub(failures_range.hours * HOUR_MS) / FAILURES_STEP_MS * FAILURES_STEP_MS;
+    let (from, series) = (text_of_time(from_ms), format!("/api/v1/series?range={}", range.name));
+    let failed = [("ended_from", from.as_str())];
+    let (series, causes, jobs, nodes, next) = tokio::join!(
+        api.get::<Series>(&series),
+        Causes::read(&api, &failed, "/"),
+        JobsNow::read(&api, status, now_ms),
+        api.get::<Nodes>("/api/v1/nodes"),
+        next_schedules(&api, now_ms),
+    );
+    let is_new = !status.jobs.is_empty() && status.jobs.values().all(|jobs| *jobs == 0) && jobs.is_empty();
+    let has_shell = status.nodes.iter().any(|node| node.classes.contains("sh"));
+    let (class, payload) = match (is_new, has_shell) {
+        (true, true) => ("sh", FIRST_SCRIPT),
+        (true, false) => ("echo", "Hello"),
+        (false, _) => ("echo", ""),
+    };
+    let nodes = nodes.map_or_else(|_| status.nodes.clone(), |nodes| nodes.items);
     rendered(&HomePage {
-        rows: jobs.items.iter().map(|job| JobRow::new(job, frame.now_ms)).collect(),
-        rev: jobs.rev,
-        form: FormPart::short(&frame, "echo", ""),
-        nodes: frame.status.nodes.iter().cloned().map(NodeCard::from).collect(),
+        is_new,
+        range,
+        has_table: address.view == "table",
+        stats: series
+            .map(|series| Stats::new(series, status, range.words, &jobs))
+            .map_err(|error| error.sentence()),
+        causes,
+        failures_range,
+        jobs,
+        nodes: NodeCard::all(nodes),
+        next,
+        demo_refusal: demo::refusal(status),
+        form: FormPart::short(&frame, class, payload),
         frame,
     })
+}
+
+fn address(range: &TimeRange, has_table: bool) -> String {
+    format!("/?time={}{}", range.name, if has_table { "&view=table" } else { "" })
+}
+
+/// Six hours, or one while the cluster is younger than that one.
+fn usual_range(status: &Status, now_ms: u64) -> TimeRange {
+    let first_ms = status.leaders.last().and_then(|first| parse_time(&first.since));
+    RANGES[usize::from(first_ms.is_none_or(|first_ms| first_ms + HOUR_MS < now_ms))]
+}
+
+async fn next_schedules(api: &Api, now_ms: u64) -> Vec<(When, Schedule)> {
+    let (mut next, mut path) = (Vec::new(), "/api/v1/schedules".to_string());
+    loop {
+        let page: Page<Schedule> = api.get_or_default(&path).await;
+        let timed = |schedule: Schedule| Some((When::new(&schedule.next.first()?.time, now_ms)?, schedule));
+        next.extend(page.items.into_iter().filter_map(timed));
+        next.sort_by_key(|(when, _)| parse_time(&when.exact));
+        next.truncate(NEXT_SCHEDULES);
+        let Some(after) = page.next else { return next };
+        path = form_urlencoded::Serializer::for_suffix(
+            "/api/v1/schedules?".to_string(),
+            "/api/v1/schedules?".len(),
+        )
+        .append_pair("after", &after)
+        .finish();
+    }
+}
+
+impl HomePage {
+    fn with_range(&self, range: &TimeRange) -> String {
+        address(range, self.has_table)
+    }
+
+    fn with_other_view(&self) -> String {
+        address(&self.range, !self.has_table)
+    }
+
+    /// How many nodes answer, and how many voters may fail.
+    fn health(&self) -> String {
+        let status = &self.frame.status;
+        let answer = match (status.nodes.iter().filter(|node| node.alive).count(), status.nodes.len()) {
+            _ if !status.quorum => return "no majority".to_string(),
+            (1, 1) => "1 answers".to_string(),
+            (alive, all) if alive == all => format!("all {all} answer"),
+            (alive, all) => format!("{alive} of {all} answer"),
+        };
+        match status.losses_survived {
+            0 => format!("{answer}; no voter may fail"),
+            1 => format!("{answer}; one may fail"),
+            losses => format!("{answer}; {losses} may fail"),
+        }
+    }
+
+    fn nodes_left_out(&self) -> usize {
+        self.frame.status.nodes.len().saturating_sub(NODE_CARDS)
+    }
+
+    fn has_failed(schedule: &Schedule) -> bool {
+        schedule.last_job.as_ref().is_some_and(|last| last.state.as_deref() == Some("failed"))
+    }
 }

@@ -18,6 +18,8 @@ mod api;
 mod assets;
 mod batches;
 mod bulk;
+mod causes;
+mod chart;
 mod cluster;
 mod container;
 mod demo;
@@ -65,6 +67,7 @@ where
     let api = Api::new(api);
     Router::new()
         .route("/", get(home::page).layer(from_fn(address::lead_to_list)))
+        .route("/failures/retry", post(causes::retry))
         .route("/theme", post(theme::choose))
         .route("/jobs", get(jobs::page))
         .route("/jobs/new", get(submit::page))

@@ -39,3 +39,17 @@ pub(crate) const NODE_PATIENCE: Duration = Duration::from_secs(6);
 pub(crate) const NODE_PAUSE: Duration = Duration::from_millis(100);
 /// Waiting jobs whose reason is looked up for the page of the cluster.
 pub(crate) const EXPLAINED_JOBS: u64 = 20;
+/// Most causes of failures in a table.
+pub(crate) const CAUSE_ROWS: usize = 8;
+/// Most rows on the start page: of running and of ended jobs each, of waiting jobs, of batches, and of schedules.
+pub(crate) const NOW_ROWS: usize = 10;
+pub(crate) const NOW_WAITING_ROWS: usize = 4;
+pub(crate) const NOW_BATCHES: usize = 4;
+pub(crate) const NEXT_SCHEDULES: usize = 5;
+/// Most running jobs that are read for those rows.
+pub(crate) const NOW_RUNNING_JOBS: usize = 200;
+/// A batch of which more jobs run takes one row there.
+pub(crate) const BATCH_ROW_JOBS: usize = 5;
+/// Most nodes on the start page, and up to how many have their slots and load drawn.
+pub(crate) const NODE_CARDS: usize = 16;
+pub(crate) const DRAWN_NODES: usize = 10;

@@ -1,0 +1,125 @@
+//! The list of the start page: the jobs that run, the newest that wait, and the last that ended.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use api_types::{Batch, Job, Page, Status};
+use protocol::parse_time;
+
+use crate::api::Api;
+use crate::limits::{BATCH_ROW_JOBS, NOW_BATCHES, NOW_ROWS, NOW_RUNNING_JOBS, NOW_WAITING_ROWS};
+use crate::rows::JobRow;
+use crate::text;
+
+#[derive(Default, serde::Deserialize)]
+#[serde(default)]
+struct JobSummary {
+    counts: BTreeMap<String, u64>,
+    groups: Vec<Page<Job>>,
+    rev: String,
+}
+
+#[derive(Default)]
+pub(super) struct JobsNow {
+    pub(super) rev: String,
+    /// All jobs by state, at the moment of the rows.
+    counts: BTreeMap<String, u64>,
+    pub(super) batches: Vec<BatchRow>,
+    pub(super) running: Vec<JobRow>,
+    pub(super) waiting: Vec<JobRow>,
+    pub(super) ended: Vec<JobRow>,
+}
+
+/// A batch of which many jobs run.
+pub(super) struct BatchRow {
+    pub(super) batch: Batch,
+    pub(super) name: String,
+    pub(super) running: u64,
+    pub(super) nodes: u64,
+    pub(super) ended: u64,
+    pub(super) total: u64,
+    pub(super) took: String,
+}
+
+impl JobsNow {
+    pub(super) async fn read(api: &Api, status: &Status, now_ms: u64) -> Self {
+        let (mut jobs, rev, counts) =
+            match api.get::<JobSummary>(&format!("/api/v1/jobs/summary?limit={NOW_ROWS}")).await {
+                Ok(summary) => (
+                    summary.groups.into_iter().flat_map(|group| group.items).collect(),
+                    summary.rev,
+                    summary.counts,
+                ),
+                // Nodes before 0.3.0 have only the list.
+                Err(_) => {
+                    let page: Page<Job> = api.get_or_default("/api/v1/jobs").await;
+                    (page.items, page.rev, status.jobs.clone())
+                }
+            };
+        if counts.get("running").is_some_and(|running| *running > NOW_ROWS as u64) {
+            let path = format!("/api/v1/jobs/summary?state=running&limit={NOW_RUNNING_JOBS}");
+            let more = api
+                .get_or_default::<JobSummary>(&path)
+                .await
+                .groups
+                .into_iter()
+                .flat_map(|group| group.items);
+            let more: Vec<Job> = more.collect();
+            jobs.retain(|job| more.iter().all(|newer| newer.id != job.id));
+            jobs.extend(more);
+        }
+        let (mut ended, open): (Vec<Job>, Vec<Job>) = jobs.into_iter().partition(Job::has_ended);
+        let (mut running, waiting): (Vec<Job>, Vec<Job>) =
+            open.into_iter().partition(|job| job.state == "running");
+        ended.sort_by_key(|job| Reverse(job.finished_at.as_deref().and_then(parse_time)));
+        running.sort_by_cached_key(|job| (job.started_at.as_deref().and_then(parse_time), job.id.clone()));
+        let batches = batch_rows(api, &running).await;
+        running.retain(|job| batches.iter().all(|row| job.batch.as_ref() != Some(&row.batch.id)));
+        let rows = |jobs: &[Job], most| jobs.iter().take(most).map(|job| JobRow::new(job, now_ms)).collect();
+        Self {
+            rev,
+            counts,
+            batches,
+            running: rows(&running, NOW_ROWS),
+            waiting: rows(&waiting, NOW_WAITING_ROWS),
+            ended: rows(&ended, NOW_ROWS),
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.batches.is_empty() && self.running.is_empty() && self.waiting.is_empty() && self.ended.is_empty()
+    }
+
+    /// Number of jobs in these states, which are separated by commas. `None` if the node does not tell.
+    pub(super) fn count(&self, states: &str) -> Option<u64> {
+        let counts = states.split(',').filter_map(|state| self.counts.get(state));
+        (!self.counts.is_empty()).then(|| counts.sum())
+    }
+}
+
+/// One row for each of the first batches of which more than [`BATCH_ROW_JOBS`] run.
+async fn batch_rows(api: &Api, running: &[Job]) -> Vec<BatchRow> {
+    let mut by_batch: BTreeMap<&str, Vec<&Job>> = BTreeMap::new();
+    for job in running {
+        job.batch.iter().for_each(|id| by_batch.entry(id).or_default().push(job));
+    }
+    let mut rows = Vec::new();
+    for (id, jobs) in by_batch.into_iter().filter(|(_, jobs)| jobs.len() > BATCH_ROW_JOBS).take(NOW_BATCHES) {
+        let Ok(batch) = api.get::<Batch>(&format!("/api/v1/batches/{id}")).await else { continue };
+        let nodes: BTreeSet<&str> =
+            jobs.iter().filter_map(|job| Some(job.attempts.last()?.node.as_str())).collect();
+        rows.push(BatchRow {
+            name: text::excerpt(if batch.name.is_empty() { id } else { &batch.name }),
+            running: batch.count("running").into(),
+            nodes: nodes.len() as u64,
+            ended: ["succeeded", "failed", "cancelled"]
+                .map(|state| u64::from(batch.count(state)))
+                .iter()
+                .sum(),
+            total: batch.total.into(),
+            took: text::duration(batch.elapsed_ms),
+            batch,
+        });
+    }
+    rows
+}
