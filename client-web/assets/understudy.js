@@ -106,6 +106,7 @@
     isBehind ||= rows.map(keyOf).join() !== wanted.map(keyOf).join();
     for (const row of rows.filter(keyOf)) {
       const now = own.get(keyOf(row)) || held.rows.get(row.dataset.look + keyOf(row));
+      if (now && row.matches(".group")) now.hidden = row.hidden;
       if (now && !hasSelection(row)) morph(row, now);
       else if (!now && list.dataset.list !== "log" && !row.matches(".group") && !isFinal(row)) row.dataset.gone = "true";
     }
@@ -254,6 +255,7 @@
     if (now !== seen && main.dataset.news !== "false") isStale = true;
     seen = now;
     if (document.hidden || pausedAt) return;
+    tell("beat", beat);
     const every = Number(main.dataset.every) || (main.querySelector("[data-state=running]:not(.tabs a)") ? MOVING_MS : IDLE_MS);
     if (Date.now() - loadedAt > every - BEAT_SLACK_MS || (isBehind && !lists().some(isTouched))) isStale = true;
     count(document);

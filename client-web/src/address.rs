@@ -4,33 +4,30 @@ use axum::extract::Request;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Redirect, Response};
 use form_urlencoded::Serializer;
-use serde::Deserialize;
 
-use crate::limits::ROWS;
-
-/// The query of the address. Empty values are left out of links.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default)]
-pub(crate) struct ListAddress {
-    /// States, separated by commas.
-    pub(crate) state: String,
-    pub(crate) class: String,
-    /// Id of a batch.
-    pub(crate) batch: String,
-    /// `name=value`.
-    pub(crate) label: String,
-    pub(crate) submitter: String,
-    /// Beginning of the label `name`.
-    pub(crate) name: String,
-    /// How far back, such as `1h`.
-    pub(crate) time: String,
-    /// Text in id, class, submitter or labels.
-    pub(crate) q: String,
-    /// Where an older page begins.
-    pub(crate) after: String,
-    /// Number of rows, for the script.
-    pub(crate) rows: String,
-}
+/// The filters: name in the address, and the words before the value. All but `q`, `name` and `time` are the API's as they stand.
+const FILTERS: [(&str, &str); 20] = [
+    ("state", "state"),
+    ("q", "search"),
+    ("name", "name begins with"),
+    ("class", "class"),
+    ("submitter", "by"),
+    ("user", "user"),
+    ("label", "label"),
+    ("batch", "batch"),
+    ("node", "on"),
+    ("text", "printed"),
+    ("reason", "reason"),
+    ("cause", "cause"),
+    ("retried", "retried"),
+    ("held", "held"),
+    ("time", "submitted in the last"),
+    ("from", "submitted from"),
+    ("to", "submitted before"),
+    ("ended_from", "ended from"),
+    ("as_of", "ended up to number"),
+    ("id", "id"),
+];
 
 /// The ways to narrow the time, and their words.
 pub(crate) const TIMES: [(&str, &str); 5] = [
@@ -41,51 +38,101 @@ pub(crate) const TIMES: [(&str, &str); 5] = [
     ("30d", "last 30 days"),
 ];
 
+/// The query of the address. Empty values and unknown names are left out.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ListAddress {
+    filters: Vec<(&'static str, String)>,
+    /// Where an older page begins.
+    pub(crate) after: String,
+    /// Number of rows, if not the usual one.
+    pub(crate) rows: Option<usize>,
+}
+
 impl ListAddress {
-    /// The filters that are set: name in the address, word for people, value.
-    pub(crate) fn filters(&self) -> Vec<(&'static str, &'static str, &str)> {
-        let all = [
-            ("state", "state", &self.state),
-            ("class", "class", &self.class),
-            ("batch", "batch", &self.batch),
-            ("label", "label", &self.label),
-            ("submitter", "by", &self.submitter),
-            ("name", "name", &self.name),
-            ("time", "last", &self.time),
-            ("q", "text", &self.q),
-        ];
-        all.into_iter()
-            .map(|(name, word, value)| (name, word, value.trim()))
-            .filter(|one| !one.2.is_empty())
-            .collect()
+    pub(crate) fn read(query: Option<&str>) -> Self {
+        let mut address = Self::default();
+        for (name, value) in form_urlencoded::parse(query.unwrap_or_default().as_bytes()) {
+            match (&*name, value.trim()) {
+                (_, "") => {}
+                ("after", after) => address.after = after.to_string(),
+                ("rows", rows) => address.rows = rows.parse().ok(),
+                (name, value) => {
+                    let known = FILTERS.iter().find(|(known, _)| *known == name);
+                    address.filters.extend(known.map(|(name, _)| (*name, value.to_string())));
+                }
+            }
+        }
+        address
     }
 
-    /// True if jobs are filtered by something else than their state.
-    pub(crate) fn is_narrow(&self) -> bool {
-        self.filters().iter().any(|(name, _, _)| *name != "state")
+    /// The first value of a filter, or nothing.
+    pub(crate) fn get(&self, name: &str) -> &str {
+        self.filters.iter().find(|(known, _)| *known == name).map_or("", |(_, value)| value)
     }
 
-    /// The address of the first page with another value for one filter.
-    pub(crate) fn with(&self, name: &str, value: &str) -> String {
-        let others = self.filters().into_iter().filter(|one| one.0 != name).map(|one| (one.0, one.2));
-        link("/jobs", others.chain(Some((name, value)).filter(|_| !value.is_empty())))
+    pub(crate) fn filters(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        self.filters.iter().map(|(name, value)| (*name, value.as_str()))
+    }
+
+    pub(crate) fn is_filtered(&self) -> bool {
+        !self.filters.is_empty()
+    }
+
+    pub(crate) fn states(&self) -> Vec<&str> {
+        self.filters().filter(|(name, _)| *name == "state").flat_map(|(_, list)| list.split(',')).collect()
+    }
+
+    /// The first page with another value for one filter, or without it if the value is empty.
+    pub(crate) fn with(&self, name: &'static str, value: &str) -> Self {
+        let mut filters = self.filters.clone();
+        filters.retain(|(known, _)| *known != name);
+        filters.extend(Some((name, value.to_string())).filter(|_| !value.is_empty()));
+        Self { filters, ..Self::default() }
+    }
+
+    /// The filters at this path.
+    pub(crate) fn at(&self, path: &str) -> String {
+        link(path, self.filters())
     }
 
     /// The address of the next older page.
     pub(crate) fn older(&self, next: &str) -> String {
-        link("/jobs", self.filters().into_iter().map(|one| (one.0, one.2)).chain([("after", next)]))
+        link("/jobs", self.filters().chain([("after", next)]))
     }
 
-    /// The address of a page about the jobs that fit.
-    pub(crate) fn bulk(&self, action: &str) -> String {
-        link(&format!("/jobs/{action}"), self.filters().into_iter().map(|one| (one.0, one.2)))
+    /// Each filter in words, and the address of the list without it. `cause` is the text of that filter, if it is known.
+    pub(crate) fn chips(&self, cause: Option<&str>) -> Vec<(String, String)> {
+        let chip = |(name, value): (&'static str, &str)| {
+            let words = FILTERS.iter().find(|(known, _)| *known == name).map_or(name, |(_, words)| words);
+            let is_off = matches!(value, "false" | "0");
+            let text = match name {
+                "retried" | "held" => format!("{}{words}", if is_off { "not " } else { "" }),
+                "state" => format!("{words} {}", value.replace(',', ", ")),
+                "cause" => format!("{words} {}", cause.unwrap_or(value)),
+                "as_of" => "as counted, without later ones".to_string(),
+                "ended_from" if let Some(ago) = value.strip_prefix('-') => format!("ended in the last {ago}"),
+                _ => format!("{words} {value}"),
+            };
+            (text, link("/jobs", self.filters().filter(|other| *other != (name, value))))
+        };
+        self.filters().map(chip).collect()
     }
 
     /// The same filters as a query of the API, with further parameters of which empty ones are left out.
     pub(crate) fn query(&self, more: &[(&str, &str)]) -> String {
+        self.query_with("search", more)
+    }
+
+    /// The same for nodes up to 0.2.0, which search no commands and errors.
+    pub(crate) fn earlier_query(&self, more: &[(&str, &str)]) -> String {
+        self.query_with("q", more)
+    }
+
+    fn query_with(&self, search: &str, more: &[(&str, &str)]) -> String {
         let mut query = Serializer::new(String::new());
-        for (name, _, value) in self.filters() {
+        for (name, value) in self.filters() {
             match name {
+                "q" => query.append_pair(search, value),
                 // The API searches lines, of which each begins with the name of a label.
                 "name" => query.append_pair("q", &format!("\nname={value}")),
                 "time" => query.append_pair("from", &format!("-{value}")),
@@ -95,10 +142,20 @@ impl ListAddress {
         query.extend_pairs(more.iter().filter(|(_, value)| !value.is_empty())).finish()
     }
 
-    /// The call that lists the jobs of this page.
-    pub(crate) fn list(&self) -> String {
-        let rows = self.rows.parse().unwrap_or(ROWS).clamp(1, protocol::limits::PAGE_JOBS).to_string();
-        format!("/api/v1/jobs?{}", self.query(&[("after", &self.after), ("limit", &rows)]))
+    /// The same with moments for times that count back from now, so that it selects the same jobs later.
+    pub(crate) fn fixed(&self, now_ms: u64) -> Self {
+        let fixed = |(name, value): (&'static str, &str)| {
+            let (moment, ago) = match name {
+                "time" => ("from", Some(value)),
+                "from" | "to" | "ended_from" => (name, value.strip_prefix('-')),
+                _ => (name, None),
+            };
+            match ago.and_then(|ago| protocol::parse_ms(ago).ok()) {
+                Some(ago_ms) => (moment, protocol::text_of_time(now_ms.saturating_sub(ago_ms))),
+                None => (name, value.to_string()),
+            }
+        };
+        Self { filters: self.filters().map(fixed).collect(), ..Self::default() }
     }
 }
 
@@ -118,7 +175,7 @@ pub(crate) async fn lead_to_list(request: Request, next: Next) -> Response {
     Redirect::to(&moved).into_response()
 }
 
-fn link<'a>(path: &str, pairs: impl Iterator<Item = (&'a str, &'a str)>) -> String {
+fn link<'a, 'b>(path: &str, pairs: impl Iterator<Item = (&'a str, &'b str)>) -> String {
     let query = Serializer::new(String::new()).extend_pairs(pairs).finish();
     if query.is_empty() { path.to_string() } else { format!("{path}?{query}") }
 }
@@ -129,29 +186,19 @@ mod tests {
 
     #[test]
     fn links_keep_the_other_filters_and_begin_at_the_newest_job() {
-        let address = ListAddress {
-            state: "failed".into(),
-            label: "run=a&b".into(),
-            after: "o1f".into(),
-            ..ListAddress::default()
-        };
-        assert_eq!(address.with("state", ""), "/jobs?label=run%3Da%26b");
-        assert_eq!(address.with("state", "queued"), "/jobs?label=run%3Da%26b&state=queued");
+        let address = ListAddress::read(Some("state=failed&label=run%3Da%26b&class=&after=o1f&x=y"));
+        assert_eq!(address.with("state", "").at("/jobs"), "/jobs?label=run%3Da%26b");
+        assert_eq!(address.with("state", "queued").at("/jobs"), "/jobs?label=run%3Da%26b&state=queued");
         assert_eq!(address.older("o9"), "/jobs?state=failed&label=run%3Da%26b&after=o9");
-        assert_eq!(address.bulk("retry"), "/jobs/retry?state=failed&label=run%3Da%26b");
-        assert_eq!(address.list(), "/api/v1/jobs?state=failed&label=run%3Da%26b&after=o1f&limit=50");
-        assert!(address.is_narrow());
-        assert_eq!(ListAddress::default().with("state", ""), "/jobs");
+        assert_eq!(address.chips(None)[1], ("label run=a&b".into(), "/jobs?state=failed".into()));
+        assert_eq!(ListAddress::default().at("/jobs"), "/jobs");
     }
 
     #[test]
-    fn name_and_time_become_parameters_of_the_api() {
-        let address = ListAddress {
-            name: "night".into(),
-            time: "1h".into(),
-            rows: "9999".into(),
-            ..ListAddress::default()
-        };
-        assert_eq!(address.list(), "/api/v1/jobs?q=%0Aname%3Dnight&from=-1h&limit=500");
+    fn name_search_and_time_become_parameters_of_the_api() {
+        let address = ListAddress::read(Some("name=night&q=refused&time=1h"));
+        assert_eq!(address.query(&[("after", "")]), "q=%0Aname%3Dnight&search=refused&from=-1h");
+        let from = address.fixed(7_200_000).get("from").to_string();
+        assert_eq!(protocol::parse_time(&from), Some(3_600_000));
     }
 }

@@ -24,6 +24,7 @@ pub(crate) fn routes() -> Router<Api> {
         // The list of jobs and the form
         "job-form.js",
         "jobs.css",
+        "jobs.js",
         // The start page
         "chart.css",
         "chart.js",

@@ -96,12 +96,12 @@ pub(crate) async fn list(State(api): State<Api>, Query(older): Query<Older>) -> 
 pub(crate) async fn one(State(api): State<Api>, Path(id): Path<String>) -> Shown {
     let batch: Batch = api.get(&path_of(&id)?).await?;
     let now_ms = now_ms();
-    let list = ListAddress { batch: batch.id.clone(), ..ListAddress::default() };
+    let list = ListAddress::default().with("batch", &batch.id);
     let counts = batch.states().map(|(state, count)| Count {
         state,
         shape: text::shape(state),
         count,
-        link: list.with("state", state),
+        link: list.with("state", state).at("/jobs"),
     });
     let times = [
         ("Submitted", Some(&batch.submitted_at)),

@@ -1,7 +1,7 @@
 //! Reads forms. The access rules have refused those that a page of another site sent.
 
 use axum::Form;
-use axum::body::{Body, to_bytes};
+use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::{FromRequest, Request};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -12,13 +12,22 @@ use crate::limits::FORM_BYTES;
 /// Reads a form of at most [`FORM_BYTES`].
 pub(crate) async fn read<T: DeserializeOwned>(request: Request) -> Result<T, PageError> {
     let (parts, body) = request.into_parts();
-    let bytes = to_bytes(body, FORM_BYTES).await.map_err(|_| {
-        let most = protocol::limits::PAYLOAD_BYTES;
-        PageError::new(413, "", &format!("The form is too large: a payload has at most {most} bytes."))
-    })?;
+    let bytes = bytes(body).await?;
     let form = Form::from_request(Request::from_parts(parts, Body::from(bytes)), &()).await;
     let unreadable = |error| PageError::new(400, "", &format!("The form could not be read: {error}."));
     form.map(|Form(form)| form).map_err(unreadable)
+}
+
+/// Reads a form as it was sent, for those that can have a field several times.
+pub(crate) async fn text(request: Request) -> Result<String, PageError> {
+    Ok(String::from_utf8_lossy(&bytes(request.into_body()).await?).into_owned())
+}
+
+async fn bytes(body: Body) -> Result<Bytes, PageError> {
+    to_bytes(body, FORM_BYTES).await.map_err(|_| {
+        let most = protocol::limits::PAYLOAD_BYTES;
+        PageError::new(413, "", &format!("The form is too large: a payload has at most {most} bytes."))
+    })
 }
 
 /// A form with only a button.

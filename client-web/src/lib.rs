@@ -53,6 +53,7 @@ use axum::routing::{get, post};
 use tower::Service;
 
 use api::Api;
+use bulk::BulkAction;
 
 pub use container::{ClientWeb, app};
 pub use proxy::ApiProxy;
@@ -73,8 +74,10 @@ where
         .route("/jobs/new", get(submit::page))
         .route("/jobs/rows", get(rows::held))
         .route("/submit", post(submit::submit))
-        .route("/jobs/retry", get(bulk::confirm::<true>).post(bulk::act::<true>))
-        .route("/jobs/cancel", get(bulk::confirm::<false>).post(bulk::act::<false>))
+        .route("/jobs/retry", BulkAction::Retry.route())
+        .route("/jobs/cancel", BulkAction::Cancel.route())
+        .route("/jobs/hold", BulkAction::Hold.route())
+        .route("/jobs/release", BulkAction::Release.route())
         .route("/jobs/{id}", get(job::page))
         .route("/jobs/{id}/{action}", post(job::act))
         .route("/batches", get(batches::list))

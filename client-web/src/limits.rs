@@ -22,8 +22,9 @@ pub(crate) const FORM_INPUT_BYTES: usize = 16 << 10;
 pub(crate) const NAME_BYTES: usize = 100;
 /// Jobs on a page of the list.
 pub(crate) const ROWS: usize = 50;
-/// Maximum number of jobs that are counted before a filter retries or cancels them.
-pub(crate) const COUNTED_JOBS: usize = protocol::limits::PAGE_JOBS;
+/// Ended jobs on a page that has other groups too, and the jobs of each of those.
+pub(crate) const MIXED_ROWS: usize = 25;
+pub(crate) const GROUP_ROWS: usize = 8;
 /// How long retrying or cancelling by a filter may take. What is left then is told.
 pub(crate) const BULK_TIME: Duration = Duration::from_secs(40);
 /// Largest job that is shown as a command to copy.

@@ -1,9 +1,8 @@
 //! Rows of lists of jobs.
 
-use api_types::Job;
+use api_types::{Job, JobSummary};
 use askama::Template;
 use axum::extract::{RawQuery, State};
-use futures_util::future::join_all;
 use logdb::record::now_ms;
 
 use crate::api::Api;
@@ -18,6 +17,8 @@ pub(crate) struct JobRow {
     pub(crate) state: String,
     /// The state for people.
     pub(crate) word: String,
+    is_held: bool,
+    retried_as: Option<String>,
     pub(crate) name: String,
     /// Why it failed or waits, how far it is, or what it printed.
     pub(crate) said: String,
@@ -44,20 +45,22 @@ impl JobRow {
     pub(crate) fn new(job: &Job, now_ms: u64) -> Self {
         let last_start = job.attempts.last().map(|attempt| &attempt.started_at);
         let changed = job.finished_at.as_ref().or(last_start).unwrap_or(&job.submitted_at);
-        let (said, detail) = match job.result.as_ref().and_then(text::failure) {
-            Some((error, Some(last_line))) if job.attempts.len() > 1 => {
-                (last_line, format!("{error} after {} attempts", job.attempts.len()))
-            }
-            Some((error, Some(last_line))) => (last_line, error),
-            _ => (text::said(job, now_ms), String::new()),
-        };
+        let (said, detail) = said(job, now_ms);
+        let is_held = job.held && !job.has_ended();
         let is_running = job.state == "running";
         let took = text::between(job.started_at.as_deref(), job.finished_at.as_deref(), now_ms);
         Self {
             id: job.id.clone(),
             class: text::cut(&job.class, LABEL_CHARS),
             state: job.state.clone(),
-            word: if job.held && !job.has_ended() { "held" } else { &job.state }.to_string(),
+            word: match job.reason.as_deref() {
+                Some("dependency") => "did not start",
+                _ if is_held => "held",
+                _ => &job.state,
+            }
+            .to_string(),
+            is_held,
+            retried_as: job.retried_as.clone(),
             name: text::name(job),
             said,
             detail: text::cut(&detail, 2 * LABEL_CHARS),
@@ -78,8 +81,29 @@ impl JobRow {
         ShownRow { row: self, look }
     }
 
-    fn short_name(&self) -> String {
-        text::cut(&self.name, LABEL_CHARS)
+    /// The name in so many times [`LABEL_CHARS`].
+    fn short_name(&self, lengths: usize) -> String {
+        text::cut(&self.name, lengths * LABEL_CHARS)
+    }
+}
+
+/// What a row says about a job, and for a failed one how it ended.
+fn said(job: &Job, now_ms: u64) -> (String, String) {
+    match (&job.cause, job.result.as_ref().and_then(|result| result.error.as_deref())) {
+        (Some(cause), Some(error)) => {
+            let (cause, error) = (text::excerpt(&cause.text), text::excerpt(error));
+            let detail = match job.attempts.len() {
+                0 | 1 if error == cause => String::new(),
+                0 | 1 => error,
+                attempts if error == cause => format!("after {attempts} attempts"),
+                attempts => format!("{error} after {attempts} attempts"),
+            };
+            (cause, detail)
+        }
+        _ if job.state == "cancelled" => (job.text.clone().unwrap_or_default(), String::new()),
+        // The node has a column of its own.
+        _ if job.state == "running" && job.progress.text.is_none() => Default::default(),
+        _ => (text::said(job, now_ms), String::new()),
     }
 }
 
@@ -110,8 +134,9 @@ pub(crate) async fn held(State(api): State<Api>, RawQuery(query): RawQuery) -> S
         form_urlencoded::parse(query.as_bytes()).filter(move |(name, _)| name == wanted).map(|pair| pair.1)
     };
     let ids = values("id").filter_map(|id| id.parse::<protocol::JobId>().ok()).take(HELD_ROWS);
-    let paths: Vec<String> = ids.map(|id| format!("/api/v1/jobs/{id}?stale=1")).collect();
-    let jobs = join_all(paths.iter().map(|path| api.get::<Job>(path))).await;
-    let rows = jobs.iter().flatten().map(|job| JobRow::new(job, now_ms())).collect();
+    let ids = ids.map(|id| id.to_string()).collect::<Vec<_>>().join(",");
+    let summary: JobSummary = api.get(&format!("/api/v1/jobs/summary?limit={HELD_ROWS}&id={ids}")).await?;
+    let groups = summary.groups.iter().filter(|group| group.name != "failed");
+    let rows = groups.flat_map(|group| &group.items).map(|job| JobRow::new(job, now_ms())).collect();
     Ok(rendered(&HeldRows { rows, look: values("look").next().unwrap_or_default().into_owned() }))
 }

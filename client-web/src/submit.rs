@@ -43,6 +43,11 @@ impl FormPart {
         Self { is_short: true, ..Self::of(frame, form) }
     }
 
+    /// An empty form with all fields.
+    pub(crate) fn sheet(frame: &Frame) -> Self {
+        Self::of(frame, JobForm::default())
+    }
+
     fn of(frame: &Frame, form: JobForm) -> Self {
         let key = form::key(&form.key).map_or_else(form::new_key, String::from);
         Self {

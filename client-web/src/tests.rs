@@ -19,6 +19,8 @@ const TIME: &str = "2026-01-01T00:00:00.000Z";
 #[derive(Clone, Default)]
 struct MockApi {
     quorum: bool,
+    /// Whether it lacks the routes that came after 0.2.0.
+    is_earlier: bool,
     refusal: Option<(u16, Value)>,
     /// Fields of the job that differ from the default.
     job: Vec<(&'static str, Value)>,
@@ -79,6 +81,14 @@ async fn api(State(mock): State<MockApi>, request: Request) -> Response {
                 .into_response()
         }
         ("GET", "/api/v1/jobs") => Json(json!({"items": [job(EVIL)], "rev": "0.1.0"})).into_response(),
+        ("GET", "/api/v1/jobs/summary") if mock.is_earlier => {
+            (StatusCode::NOT_FOUND, Json(json!({"type": "/problems/not-found"}))).into_response()
+        }
+        ("GET", "/api/v1/jobs/summary") => {
+            let groups = json!([{"name": "ended", "count": 1, "items": [job(EVIL)]}]);
+            Json(json!({"counts": {"failed": 1}, "total": 1, "unretried": 1, "groups": groups, "complete": true}))
+                .into_response()
+        }
         ("GET", path) if path.ends_with("/payload") => EVIL.into_response(),
         ("GET", path) if path.ends_with("/why") => {
             let verdict = json!({"name": "n2", "fits": false, "reasons": [{"code": "class", "text": EVIL}]});
@@ -158,7 +168,7 @@ async fn the_loss_of_a_majority_is_an_alert() {
 #[tokio::test]
 async fn foreign_text_stays_text_on_every_page() {
     let (job, batch) = (format!("/jobs/{ID}"), format!("/batches/{ID}"));
-    for path in ["/", &job, "/cluster", "/logs", "/schedules", "/schedules/x", "/batches", &batch] {
+    for path in ["/", "/jobs", &job, "/cluster", "/logs", "/schedules", "/schedules/x", "/batches", &batch] {
         let page = get(&healthy(), path).await;
         assert_eq!(page.status, StatusCode::OK);
         assert!(page.text.contains("window.__x=1"), "it is shown: {path}");
@@ -298,11 +308,11 @@ async fn scripts_come_from_here() {
 #[tokio::test]
 async fn a_failed_job_tells_its_reason_and_the_address_keeps_the_filter() {
     let mock = healthy();
-    let page = get(&mock, "/?state=failed&name=night&after=o1f").await.text;
-    let list = "GET /api/v1/jobs?state=failed&q=%0Aname%3Dnight&after=o1f&limit=50";
+    let page = get(&mock, "/jobs?state=failed&name=night&after=c1-0").await.text;
+    let list = "GET /api/v1/jobs/summary?state=failed&q=%0Aname%3Dnight&after=c1-0&limit=50";
     assert!(mock.received.lock().unwrap().iter().any(|(line, _, _)| line == list));
     assert!(
-        page.contains("value=\"night\"") && page.contains("href=\"/jobs/retry?state=failed&#38;name=night\""),
+        page.contains("value=\"night\"") && page.contains("href=\"/jobs/retry?name=night&#38;state=failed\""),
         "{page}"
     );
     let result = json!({"output": "reading", "error": "exit code 3", "stderr_tail": "Traceback\nValueError: \u{1b}[31mno"});
@@ -313,6 +323,26 @@ async fn a_failed_job_tells_its_reason_and_the_address_keeps_the_filter() {
         told.contains("exit code 3") && told.contains("ValueError: <span class=\"t1 \">no</span>"),
         "{told}"
     );
+}
+
+#[tokio::test]
+async fn addresses_and_nodes_of_earlier_versions_still_give_the_list() {
+    for (old, new) in
+        [("/?state=failed&time=1h", "/jobs?state=failed&time=1h"), ("/?copy=X", "/jobs/new?from=X")]
+    {
+        assert_eq!(get(&healthy(), old).await.headers[header::LOCATION], new);
+    }
+    let page = get(&MockApi { is_earlier: true, ..healthy() }, "/jobs?state=failed").await.text;
+    assert!(page.contains(&format!("data-job-id=\"{ID}\"")), "{page}");
+}
+
+#[tokio::test]
+async fn a_style_that_the_browser_has_is_not_sent_again() {
+    let tag = get(&healthy(), "/assets/components.css").await.headers[header::ETAG].clone();
+    for (path, status) in [("/assets/components.css", 304), ("/assets/understudy.css", 200)] {
+        let request = Request::get(path).header(header::IF_NONE_MATCH, &tag).body(Body::empty());
+        assert_eq!(load(&healthy(), request.unwrap()).await.status, status);
+    }
 }
 
 #[tokio::test]

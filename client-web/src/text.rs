@@ -167,7 +167,7 @@ pub(crate) fn said(job: &Job, now_ms: u64) -> String {
     // Lists leave out long outputs.
     let is_listed = outcome.text().is_some() || outcome.output_base64.as_ref().is_some_and(Option::is_some);
     match output(outcome).filter(|_| is_listed) {
-        Some(output) => excerpt(&plain_text(&output)),
+        Some(output) => excerpt(&last_lines(&plain_text(&output), 1)),
         None => format!("({})", bytes(outcome.output_bytes)),
     }
 }

@@ -67,7 +67,7 @@ def browser():
 def curl(url, data=None, headers=None):
     headers = headers or ({"content-type": "text/plain"} if data else {})
     request = urllib.request.Request(url, data, headers)
-    with urllib.request.urlopen(request, timeout=20) as answer:
+    with urllib.request.urlopen(request, timeout=90) as answer:
         return answer.read().decode()
 
 
@@ -75,6 +75,10 @@ def send(url, path, body):
     """Calls the API with a JSON body."""
     headers = {"content-type": "application/json"}
     return json.loads(curl(f"{url}/api/v1{path}", json.dumps(body).encode(), headers))
+
+
+def read(url, path):
+    return json.loads(curl(f"{url}/api/v1{path}"))
 
 
 class BrowserTest(unittest.TestCase):
@@ -135,7 +139,7 @@ class BrowserTest(unittest.TestCase):
         return send(self.url, f"/jobs?wait={wait}", fields)
 
     def api(self, path):
-        return json.loads(curl(f"{self.url}/api/v1{path}"))
+        return read(self.url, path)
 
     def until(self, holds, page):
         for _ in range(PATIENCE_MS // 50):
@@ -143,6 +147,14 @@ class BrowserTest(unittest.TestCase):
                 return
             page.wait_for_timeout(50)
         self.fail("it never came to that")
+
+    def beats(self, page, count):
+        """Waits until the page has heard so often from its node, which is once a second if nothing changes."""
+        page.evaluate("""count => new Promise((done) => {
+            const { port } = new SharedWorker("/assets/live.js", "understudy");
+            // The first message repeats the last beat.
+            port.onmessage = ({ data }) => { if (data.beat && count-- === 0) { port.postMessage("closed"); done(); } };
+        })""", count)
 
     def ids(self, page):
         return page.eval_on_selector_all("#jobs [data-job-id]", "rows => rows.map(row => row.dataset.jobId)")

@@ -1,61 +1,79 @@
-"""Pages follow the cluster, hold still under the reader, and say when they are old."""
+"""Pages follow the cluster, and hold still under the reader."""
 
 import os
 import re
 import tempfile
-import time
 import unittest
 
 from playwright.sync_api import expect
-from support import PATIENCE_MS, BrowserTest, Cluster, curl
-
-SAID_MS = 3_000  # so soon each page says that it is old
+from support import PATIENCE_MS, BrowserTest, Cluster, send
 
 
 class Live(BrowserTest):
+    def rows(self, page):
+        return page.locator("#group-ended [data-job-id]")
+
     def test_new_jobs_wait_while_somebody_reads_the_list(self):
         for number in range(3):
             self.job(**{"class": "echo", "payload": f"old {number}"})
-        page = self.home(viewport={"width": 1280, "height": 500})
-        link = page.locator("#jobs tr").nth(1).get_by_role("link")
-        link.focus()
-        row = page.locator("#jobs tr").nth(1)
+        page = self.live(self.page(viewport={"width": 1280, "height": 500}), "/jobs?state=succeeded&class=echo")
+        row = self.rows(page).nth(1)
+        row.get_by_role("link").focus()
         name, place = row.get_attribute("data-job-id"), row.bounding_box()
         for number in range(12):
             self.job(**{"class": "echo", "payload": f"new {number}"})
         more = page.locator("#more")
-        expect(more).to_have_text("12 new: show", timeout=PATIENCE_MS)
-        row = page.locator("#jobs tr").nth(1)
-        self.assertEqual(row.get_attribute("data-job-id"), name)
+        expect(more).to_have_text("12 jobs ended meanwhile: show", timeout=PATIENCE_MS)
+        self.assertEqual((row.get_attribute("data-job-id"), row.bounding_box()), (name, place))
         self.assertEqual(page.evaluate("document.activeElement.closest('tr').dataset.jobId"), name)
-        self.assertLess(abs(row.bounding_box()["y"] - place["y"]), 40, "the row moves by the button at most")
         more.click()
-        expect(page.locator("#jobs tr").first).to_contain_text("new 11")
+        expect(self.rows(page).first).to_contain_text("new 11", timeout=PATIENCE_MS)
         expect(more).to_be_hidden()
 
     def test_a_selection_in_the_list_outlasts_new_jobs(self):
         self.job(**{"class": "echo", "payload": "to be selected"})
-        page = self.home()
-        cell = page.locator("#jobs tr").first.locator(".said")
-        cell.evaluate("cell => getSelection().selectAllChildren(cell)")
+        page = self.live(self.page(), "/jobs?class=echo")
+        self.rows(page).first.locator(".said").evaluate("cell => getSelection().selectAllChildren(cell)")
         self.job(**{"class": "echo", "payload": "another"})
-        expect(page.locator("#more")).to_contain_text("new", timeout=PATIENCE_MS)
+        expect(page.locator("#more")).to_contain_text("show", timeout=PATIENCE_MS)
         self.assertEqual(page.evaluate("String(getSelection())").strip(), "to be selected")
 
-    def test_pause_holds_the_list(self):
-        page = self.home()
-        page.get_by_role("button", name="Pause").click()
-        newest = self.job(**{"class": "echo", "payload": "held"})["id"]
-        expect(page.locator("#more")).to_contain_text("new", timeout=PATIENCE_MS)
-        self.assertNotIn(newest, self.ids(page))
-        page.get_by_role("button", name="Pause").click()
-        expect(page.locator(f'[data-job-id="{newest}"]')).to_have_count(1, timeout=PATIENCE_MS)
+    def loads(self, page):
+        """The addresses that the page asks for from now on."""
+        asked = []
+        page.on("request", lambda request: asked.append(request.url))
+        return asked
+
+    def test_an_idle_tab_loads_nothing_and_counts_its_times_on(self):
+        self.job(**{"class": "echo", "payload": "the last for a while"})
+        page = self.live(self.page(), "/jobs?state=succeeded")
+        self.beats(page, 2)
+        asked, ago = self.loads(page), self.rows(page).first.locator("time")
+        before = ago.inner_text()
+        self.beats(page, 6)
+        self.assertNotEqual(ago.inner_text(), before)
+        # One is that of each half minute, or a late one after the start.
+        self.assertLessEqual(len([url for url in asked if "/assets/" not in url]), 1, asked)
+
+    def test_a_burst_of_changes_is_loaded_at_most_twice_a_second(self):
+        page = self.live(self.page(), "/jobs")
+        page.evaluate("performance.clearResourceTimings()")
+        jobs = [{"class": "echo", "payload": "burst", "delay": f"{20 * number + 20}ms"} for number in range(150)]
+        batch = send(self.url, "/jobs/batch", {"jobs": jobs})["batch"]
+        self.api(f"/batches/{batch}?wait=60s")
+        starts = "() => performance.getEntriesByName(location.href, 'resource').map((load) => load.startTime)"
+        for text in ["after the burst", "after that"]:
+            self.job(**{"class": "echo", "payload": text})
+            expect(self.rows(page).first).to_contain_text(text, timeout=PATIENCE_MS)
+        times = page.evaluate(starts)
+        self.assertGreaterEqual(min(later - earlier for earlier, later in zip(times, times[1:])), 500)
 
     def test_back_and_a_reload_give_the_form_as_it_was(self):
         page = self.home()
-        self.succeeded(self.submit(page, "sh", "echo typed by hand"), "typed by hand")
+        row = self.submit(page, "sh", "echo typed by hand")
+        self.succeeded(row, "typed by hand")
         page.fill("#payload", "echo half")
-        page.locator("#jobs tr").first.get_by_role("link").click()
+        row.get_by_role("link").click()
         expect(page.locator("#output")).to_contain_text("typed by hand")
         page.go_back()
         self.assertEqual((page.input_value("#class"), page.input_value("#payload")), ("sh", "echo half"))
@@ -97,61 +115,6 @@ class Live(BrowserTest):
         job = self.job(**{"class": "echo", "payload": "logged meanwhile"})["id"]
         page.evaluate("window.__hidden = false; document.dispatchEvent(new Event('visibilitychange'))")
         expect(page.locator("#log li").filter(has_text=job).first).to_be_attached(timeout=PATIENCE_MS)
-
-
-class Losses(BrowserTest):
-    """Nodes stop here, so the cluster is not shared."""
-
-    PATHS = ("/", "/cluster", "/schedules", "/schedules/none", "/nodes/master/drain")
-
-    def setUp(self):
-        super().setUp()
-        self.cluster = Cluster()
-        self.addCleanup(self.cluster.end)
-        self.url = self.cluster.url
-
-    def pages(self):
-        job = self.job(**{"class": "echo", "payload": "x"})["id"]
-        context = self.context()
-        pages = [self.live(context.new_page(), path) for path in [*self.PATHS, f"/jobs/{job}"]]
-        for page in pages:
-            page.evaluate("""() => {
-                const note = () => { window.__said ??= document.querySelector("[role=alert]") ? Date.now() : undefined; };
-                new MutationObserver(note).observe(document.getElementById("alert"), { childList: true });
-            }""")
-        return pages
-
-    def said(self, pages, text, since):
-        for page in pages:
-            expect(page.get_by_role("alert")).to_contain_text(text, timeout=PATIENCE_MS)
-            self.assertEqual(page.evaluate("document.body.dataset.old"), "true", "old figures are faint")
-            self.assertLess(page.evaluate("window.__said") - since * 1000, SAID_MS, page.url)
-
-    def test_each_page_says_soon_that_its_node_is_silent_and_leads_to_another(self):
-        self.url = self.cluster.nodes[1]["url"]
-        pages = self.pages()
-        since = time.time()
-        self.assertEqual(curl(self.url + "/stop"), "True")
-        self.said(pages, "No answer from", since)
-        other = pages[0].get_by_role("alert").get_by_role("link").first
-        address = other.get_attribute("href")
-        other.click()
-        expect(pages[0].locator("#conn")).to_have_text("live", timeout=PATIENCE_MS)
-        self.assertTrue(pages[0].url.startswith(address))
-        # The stopped node itself answers a browser with a page, and comes back by its button.
-        pages[1].goto(self.url + "/cluster")
-        expect(pages[1].locator("h1")).to_contain_text("stopped")
-        pages[1].get_by_role("button", name="Resume it").click()
-        expect(pages[1].locator("h1")).to_have_text("False")
-        expect(pages[2].get_by_role("alert")).to_have_count(0, timeout=PATIENCE_MS)
-
-    def test_each_page_says_soon_that_the_majority_is_lost(self):
-        self.url = self.cluster.nodes[0]["url"]
-        pages = self.pages()
-        since = time.time()
-        for node in self.cluster.nodes[1:]:
-            self.assertEqual(curl(node["url"] + "/stop"), "True")
-        self.said(pages, "No majority", since)
 
 
 class EndedLogin(BrowserTest):

@@ -21,11 +21,11 @@ pub(crate) struct JobForm {
     pub(crate) name: String,
     /// `name=value`, separated by commas.
     pub(crate) labels: String,
-    /// One a line.
-    pub(crate) args: String,
-    pub(crate) stdin: String,
+    /// One a line. A form that lacks this field or the next two leaves them as they are.
+    pub(crate) args: Option<String>,
+    pub(crate) stdin: Option<String>,
     /// Separated by commas.
-    pub(crate) outputs: String,
+    pub(crate) outputs: Option<String>,
     pub(crate) delay: String,
     pub(crate) timeout: String,
     pub(crate) max_attempts: String,
@@ -61,7 +61,7 @@ impl JobForm {
         };
         let joined = |parts: &[String], between: &str, unfit: &[char]| {
             let fits = parts.iter().all(|part| !part.is_empty() && !part.contains(unfit));
-            if fits { parts.join(between) } else { String::new() }
+            (fits && !parts.is_empty()).then(|| parts.join(between))
         };
         let fits = |input: &String| input.len() <= FORM_INPUT_BYTES && !input.contains(['\r', '\0']);
         Self {
@@ -70,7 +70,7 @@ impl JobForm {
             name: job.labels.remove("name").unwrap_or_default(),
             labels: pairs(job.labels),
             args: joined(&job.args, "\n", &['\n', '\r']),
-            stdin: job.stdin.filter(fits).unwrap_or_default(),
+            stdin: job.stdin.filter(fits),
             outputs: joined(&job.outputs, ", ", &[',', '\n', '\r']),
             timeout: job.timeout.unwrap_or_default(),
             max_attempts: job.max_attempts.map(|number| number.to_string()).unwrap_or_default(),
@@ -81,7 +81,7 @@ impl JobForm {
     }
 
     pub(crate) fn has_input(&self) -> bool {
-        [&self.args, &self.stdin, &self.outputs].iter().any(|field| !field.is_empty())
+        [&self.args, &self.stdin, &self.outputs].into_iter().flatten().any(|field| !field.is_empty())
     }
 
     pub(crate) fn has_limits(&self) -> bool {
@@ -97,13 +97,16 @@ impl JobForm {
         let (labels, requires) =
             (if_changed(&self.labels, &shown.labels), if_changed(&self.requires, &shown.requires));
         let now = Self { labels, requires, ..self.clone() }.fields()?;
+        let differs = |now: &Option<String>, before: &Option<String>| {
+            now.as_deref().is_some_and(|now| lines(now) != before.as_deref().unwrap_or_default())
+        };
         let mut changes = json!({});
         for (name, is_changed) in [
             ("class", self.class != shown.class),
             ("payload", lines(&self.payload) != lines(&shown.payload)),
-            ("args", lines(&self.args) != shown.args),
-            ("stdin", lines(&self.stdin) != shown.stdin),
-            ("outputs", self.outputs != shown.outputs),
+            ("args", differs(&self.args, &shown.args)),
+            ("stdin", differs(&self.stdin, &shown.stdin)),
+            ("outputs", differs(&self.outputs, &shown.outputs)),
             // A job that runs again starts at once unless it is told otherwise.
             ("delay", !self.delay.trim().is_empty()),
             ("timeout", self.timeout != shown.timeout),
@@ -139,15 +142,23 @@ impl JobForm {
                 fields[name] = Value::Object(map);
             }
         }
-        let args: Vec<&str> = self.args.lines().filter(|arg| !arg.is_empty()).collect();
-        let outputs = self.outputs.split(',').map(str::trim).filter(|name| !name.is_empty()).collect();
+        let args: Vec<&str> =
+            self.args.as_deref().unwrap_or_default().lines().filter(|arg| !arg.is_empty()).collect();
+        let outputs = self
+            .outputs
+            .as_deref()
+            .unwrap_or_default()
+            .split(',')
+            .map(str::trim)
+            .filter(|name| !name.is_empty())
+            .collect();
         for (name, list) in [("args", args), ("outputs", outputs)] {
             if !list.is_empty() {
                 fields[name] = json!(list);
             }
         }
-        if !self.stdin.is_empty() {
-            fields["stdin"] = json!(lines(&self.stdin));
+        if let Some(stdin) = self.stdin.as_deref().filter(|stdin| !stdin.is_empty()) {
+            fields["stdin"] = json!(lines(stdin));
         }
         for (name, text) in [("delay", &self.delay), ("timeout", &self.timeout)] {
             if !text.trim().is_empty() {
@@ -173,9 +184,9 @@ pub(super) fn kept(job: &JobFields) -> Vec<String> {
     };
     let named = fields.iter().filter(|(name, _)| !NOT_NAMED.contains(&name.as_str()));
     let words = named.filter_map(|(name, value)| match (name.as_str(), value) {
-        ("args", _) => shown.args.is_empty().then(|| "arguments".to_string()),
-        ("outputs", _) => shown.outputs.is_empty().then(|| "result files".to_string()),
-        ("stdin" | "stdin_base64", _) => shown.stdin.is_empty().then(|| "standard input".to_string()),
+        ("args", _) => shown.args.is_none().then(|| "arguments".to_string()),
+        ("outputs", _) => shown.outputs.is_none().then(|| "result files".to_string()),
+        ("stdin" | "stdin_base64", _) => shown.stdin.is_none().then(|| "standard input".to_string()),
         ("payload_base64", _) => Some("the payload, which is not text".to_string()),
         ("env" | "client_env", _) => Some(format!("variables {}", names(value))),
         ("files", _) => Some(format!("files {}", names(value))),

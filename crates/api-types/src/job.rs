@@ -74,6 +74,9 @@ objects! {
         /// Why it failed, in one line. Not in events.
         #[serde(skip_serializing_if = "is_default")]
         pub cause: Option<crate::Cause>,
+        /// In a summary: the newest job that repeats this one.
+        #[serde(skip_serializing_if = "is_default")]
+        pub retried_as: Option<String>,
     }
 
     /// A job or batch that must end before another job starts.

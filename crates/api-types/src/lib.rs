@@ -31,6 +31,7 @@ mod receipt;
 mod routes;
 mod schedule;
 mod series;
+mod summary;
 
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -48,6 +49,7 @@ pub use receipt::*;
 pub use routes::*;
 pub use schedule::*;
 pub use series::*;
+pub use summary::*;
 
 /// The description of the API in OpenAPI 3.1.
 pub const OPENAPI: &str = include_str!("../openapi.json");

@@ -55,6 +55,11 @@ parameters! {
     CAUSE "cause" Text, "Jobs that failed with the cause that has this key"
     RETRIED "retried" Flag, "Jobs that have been retried, or that have not"
     ENDED_FROM "ended_from" Text, "Jobs that ended at this time or later: RFC 3339, or counted back from now, such as `-24h`"
+    ID "id" Text, "Jobs with one of these ids, separated by commas. Can be repeated"
+    ON_NODE "node" Text, "Jobs whose last attempt is or was on the node with this name"
+    HELD "held" Flag, "Jobs that are held, or that are not"
+    FIND "search" Text, "Jobs with this text where `q` looks, in their command, or in what they printed when they failed. Can be repeated"
+    UNCHANGED "unchanged_since" Text, "Jobs that have not changed after this `rev`"
     AS_OF "as_of" Number(0, u64::MAX), "Jobs that had ended when the answer with this `as_of` was made"
     RANGE "range" Text, "How far back from now, from `1m` to `7d`; `1h` if it is not given"
     UNTIL "until" Text, "When the schedule resumes by itself: RFC 3339, or a duration such as `2h`"
@@ -142,21 +147,23 @@ operations! {
     SubmitJob: POST "/api/v1/jobs" "Submit a job"
         [RAW_CLASS, WAIT] JobFields => 201 200: Job;
     ListJobs: GET "/api/v1/jobs" "List jobs, newest first"
-        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, FROM, TO, LIMIT, AFTER] => 200: Page<Job>;
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, LIMIT, AFTER] => 200: Page<Job>;
+    SummarizeJobs: GET "/api/v1/jobs/summary" "Count the jobs of a filter by state, and list those that changed last"
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, LIMIT, AFTER] => 200: JobSummary;
     SubmitBatch: POST "/api/v1/jobs/batch" "Submit several jobs, all or none"
         [NAME] BatchFields => 201 200: AcceptedBatch;
     RetryJobs: POST "/api/v1/jobs/retry" "Run the failed and cancelled jobs again that match a filter"
-        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, FROM, TO, BULK_LIMIT, AFTER] RetryChanges => 200: ChangedJobs;
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, BULK_LIMIT, AFTER] RetryChanges => 200: ChangedJobs;
     CancelJobs: POST "/api/v1/jobs/cancel" "Cancel the jobs that match a filter"
-        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, FROM, TO, BULK_LIMIT, AFTER] => 200: ChangedJobs;
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, BULK_LIMIT, AFTER] => 200: ChangedJobs;
     ResubmitJobs: POST "/api/v1/jobs/resubmit" "Run the failed and cancelled jobs that match a filter again, with changes"
-        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, FROM, TO, BULK_LIMIT, AFTER, DEPENDENTS] ChangedFields => 200: ChangedJobs;
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, BULK_LIMIT, AFTER, DEPENDENTS] ChangedFields => 200: ChangedJobs;
     HoldJobs: POST "/api/v1/jobs/hold" "Hold the waiting jobs that match a filter"
-        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, FROM, TO, BULK_LIMIT, AFTER] => 200: ChangedJobs;
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, BULK_LIMIT, AFTER] => 200: ChangedJobs;
     ReleaseJobs: POST "/api/v1/jobs/release" "Release the held jobs that match a filter"
-        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, FROM, TO, BULK_LIMIT, AFTER] => 200: ChangedJobs;
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, BULK_LIMIT, AFTER] => 200: ChangedJobs;
     SetPriorities: POST "/api/v1/jobs/priority" "Change the priority of the waiting jobs that match a filter"
-        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, FROM, TO, BULK_LIMIT, AFTER] PriorityFields => 200: ChangedJobs;
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, BULK_LIMIT, AFTER] PriorityFields => 200: ChangedJobs;
     GetJob: GET "/api/v1/jobs/{id}" "Read a job, or wait for its end"
         [STALE, WAIT] => 200: Job, or [Forgotten];
     GetOutput: GET "/api/v1/jobs/{id}/output" "Read what a job has printed"
@@ -190,7 +197,7 @@ operations! {
     SetPriority: POST "/api/v1/jobs/{id}/priority" "Change the priority of a waiting job"
         [] PriorityFields => 200: Job, or [Ended, Running, Forgotten];
     ListFailures: GET "/api/v1/failures" "Group the failed jobs that have not been retried by their cause"
-        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, FROM, TO, LIMIT] => 200: Failures;
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, LIMIT] => 200: Failures;
     GetSeries: GET "/api/v1/series" "Read throughput, queue, waiting time and slots in use over time"
         [RANGE] => 200: Series;
     ListBatches: GET "/api/v1/batches" "List batches, newest first"

@@ -20,7 +20,7 @@ use protocol::{Answer, FailureReason, Job, JobId, JobSpec, JobState, Request};
 use serde_json::json;
 use storage::{History, JobFilter, ListedJob, retry_key};
 
-use super::jobs::{cursor, read_cursor, read_filter};
+use super::jobs::{cursor, node_named, read_cursor, read_filter};
 use super::limits::{APPLY_PATIENCE, BULK_AT_ONCE, BULK_AT_ONCE_BYTES, BULK_TIME, CONFIRM_PATIENCE};
 use super::retry::{self, RetryOptions};
 use super::{dependents, parents, problem, response};
@@ -28,7 +28,7 @@ use crate::call::Call;
 use crate::context::ApiContext;
 use crate::response::Reply;
 
-const FILTERS: [&str; 13] = [
+const FILTERS: [&str; 17] = [
     "state",
     "class",
     "batch",
@@ -40,6 +40,10 @@ const FILTERS: [&str; 13] = [
     "reason",
     "cause",
     "ended_from",
+    "id",
+    "node",
+    "held",
+    "search",
     "from",
     "to",
 ];
@@ -49,6 +53,8 @@ const OPEN: [JobState; 4] = [JobState::Scheduled, JobState::Blocked, JobState::Q
 /// The jobs that a call selects.
 pub(super) struct JobSelection {
     filter: JobFilter,
+    /// The name of the node that the filter is still to get.
+    node: Option<String>,
     below: Option<u64>,
     limit: usize,
     /// The filter as text. Tells different filters with the same idempotency key apart.
@@ -152,7 +158,9 @@ impl JobSelection {
         let mut timeless = JobFilter { from_ms: None, to_ms: None, ..filter.clone() };
         timeless.end.from_ms = None;
         let text = format!("{timeless:?} {times:?}{}", call.get("ended_from").unwrap_or_default());
-        Ok(Self { filter, below, limit, text })
+        let node = call.get("node").map(str::to_string);
+        let text = text + node.as_deref().unwrap_or_default();
+        Ok(Self { filter, node, below, limit, text })
     }
 
     /// Returns the selected jobs and where to continue, or `None` if no jobs are left. Reads page after page until `limit` jobs
@@ -164,8 +172,10 @@ impl JobSelection {
         deadline: Instant,
     ) -> Result<(Vec<ListedJob>, Option<u64>), Problem> {
         let (mut jobs, mut below) = (Vec::new(), self.below);
+        let mut filter = self.filter.clone();
+        filter.details.node = node_named(self.node.as_deref(), &view.ledger)?;
         loop {
-            let (ledger, filter) = (view.ledger.clone(), self.filter.clone());
+            let (ledger, filter) = (view.ledger.clone(), filter.clone());
             let wanted = self.limit - jobs.len();
             let page = storage::list_jobs(ledger, history.clone(), filter, below, wanted).await;
             let page = page.map_err(|error| problem::history(&error))?;

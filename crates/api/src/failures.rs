@@ -13,7 +13,7 @@ use system::clock::wall_ms;
 
 use crate::call::Call;
 use crate::context::ApiContext;
-use crate::jobs::read_filter;
+use crate::jobs::{node_named, read_filter};
 use crate::limits::{FAILURE_ANSWERS, FAILURE_CAUSES, FAILURE_JOBS, FAILURE_PAGE_JOBS, PAGE_JOBS_DEFAULT};
 use crate::response::{Reply, with_age};
 use crate::{problem, response};
@@ -49,6 +49,7 @@ pub(super) async fn list(context: ApiContext, call: Call) -> Reply {
     // Held until the answer is made: those who ask the same meanwhile get that one.
     let mut answers = context.failures.lock().await;
     let view = context.view().await?;
+    filter.details.node = node_named(call.get("node"), &view.ledger)?;
     let history = context.node.handle.history.now();
     let retries = match &history {
         Some(history) => Some(history.retries(&view.ledger, u64::MAX).await),

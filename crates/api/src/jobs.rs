@@ -3,9 +3,10 @@
 use api_types::Page;
 use axum::http::HeaderValue;
 use http_service::{Problem, ProblemKind};
+use master::Ledger;
 use node::json;
-use protocol::{FailureReason, JobId, JobState, limits, submit};
-use storage::{EndFilter, History, JobFilter};
+use protocol::{FailureReason, JobId, JobState, NodeId, limits, submit};
+use storage::{DetailFilter, EndFilter, History, JobFilter};
 
 use super::limits::{PAGE_JOBS_DEFAULT, SEARCH_TEXT_BYTES, SEARCH_TEXTS};
 use super::{problem, response};
@@ -14,10 +15,11 @@ use crate::context::ApiContext;
 use crate::response::{Reply, with_age};
 
 pub(super) async fn list(context: ApiContext, call: Call) -> Reply {
-    let filter = read_filter(&call)?;
+    let mut filter = read_filter(&call)?;
     let limit = call.number("limit")?.map_or(PAGE_JOBS_DEFAULT, |limit| limit as usize);
     let below = call.get("after").map(read_cursor).transpose()?;
     let view = context.view().await?;
+    filter.details.node = node_named(call.get("node"), &view.ledger)?;
     let history = context.node.handle.history.now();
     let is_complete = history.as_ref().is_none_or(History::is_complete);
     let page = storage::list_jobs(view.ledger.clone(), history, filter, below, limit).await;
@@ -73,7 +75,53 @@ pub(super) fn read_filter(call: &Call) -> Result<JobFilter, Problem> {
         from_ms: time(call, "from")?,
         to_ms: time(call, "to")?,
         end: read_end(call)?,
+        details: read_details(call)?,
     })
+}
+
+/// Leaves out the node, which only a ledger can name: see [`node_named`].
+fn read_details(call: &Call) -> Result<DetailFilter, Problem> {
+    let too_many = |name, most: usize| {
+        Problem::field(
+            ProblemKind::Invalid,
+            name,
+            format!("may have at most {most} values"),
+            Some(most as u64),
+        )
+    };
+    let ids = || call.all("id").flat_map(|list| list.split(','));
+    if ids().count() > limits::PAGE_JOBS {
+        return Err(too_many("id", limits::PAGE_JOBS));
+    }
+    if call.all("search").count() > SEARCH_TEXTS {
+        return Err(too_many("search", SEARCH_TEXTS));
+    }
+    if call.all("search").any(|text| !(1..=SEARCH_TEXT_BYTES).contains(&text.len())) {
+        let detail = format!("must have 1 to {SEARCH_TEXT_BYTES} bytes");
+        return Err(Problem::field(ProblemKind::Invalid, "search", detail, Some(SEARCH_TEXT_BYTES as u64)));
+    }
+    let id = |text: &str| {
+        text.parse().map_err(|_| Problem::invalid("id", "must be ids of jobs, separated by commas"))
+    };
+    let rev = |text: &str| {
+        text.parse().map_err(|_| Problem::invalid("unchanged_since", "must be the `rev` of an answer"))
+    };
+    Ok(DetailFilter {
+        ids: ids().map(id).collect::<Result<_, _>>()?,
+        node: None,
+        held: call.get("held").map(|_| call.flag("held")).transpose()?,
+        search: call.all("search").map(str::to_lowercase).collect(),
+        unchanged_since: call.get("unchanged_since").map(rev).transpose()?,
+    })
+}
+
+/// Reads the parameter `node`.
+pub(super) fn node_named(name: Option<&str>, ledger: &Ledger) -> Result<Option<NodeId>, Problem> {
+    let Some(name) = name else { return Ok(None) };
+    let meant =
+        || submit::suggestion(name, ledger.members().map(|member| member.name.as_str()).collect::<Vec<_>>());
+    let unknown = || Problem::invalid("node", format!("must be the name of a node{}", meant()));
+    ledger.member_named(name).map(|member| Some(member.id)).ok_or_else(unknown)
 }
 
 fn read_end(call: &Call) -> Result<EndFilter, Problem> {

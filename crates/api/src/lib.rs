@@ -50,6 +50,7 @@ mod router;
 mod schedules;
 mod series;
 mod submit;
+mod summary;
 mod transfer;
 mod webhooks;
 mod whole_output;

@@ -15,7 +15,7 @@ use crate::disk::DiskRequest;
 use crate::response::Reply;
 use crate::{
     adjust, backup, batch, batches, bulk, digest, disk, events, health, job, jobs, logs, membership,
-    messages, nodes, retry, schedules, submit, transfer, webhooks,
+    messages, nodes, retry, schedules, submit, summary, transfer, webhooks,
 };
 
 type Handler = fn(ApiContext, Call, Body) -> BoxFuture<'static, Reply>;
@@ -27,6 +27,7 @@ fn handler(operation: Operation) -> Option<Handler> {
         SubmitJob => |context, call, body| submit::submit(context, call, body).boxed(),
         ListJobs => |context, call, _| jobs::list(context, call).boxed(),
         SubmitBatch => |context, call, body| batch::submit(context, call, body).boxed(),
+        SummarizeJobs => |context, call, _| summary::get(context, call).boxed(),
         RetryJobs | ResubmitJobs => |context, call, body| bulk::retry(context, call, body).boxed(),
         CancelJobs => |context, call, _| bulk::cancel(context, call).boxed(),
         HoldJobs | ReleaseJobs | SetPriorities => {

@@ -13,6 +13,7 @@ mod logs;
 mod parents;
 mod retries;
 mod schedules;
+mod summary;
 mod views;
 mod webhooks;
 mod writes;

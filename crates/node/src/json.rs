@@ -127,6 +127,7 @@ pub(crate) fn job_named(job: &Job, name: &dyn Fn(NodeId) -> String, detail: JobD
         warning: None,
         held: spec.extensions.held,
         dependents: BTreeMap::new(),
+        retried_as: None,
         // A listed job may lack the data for it.
         cause: (detail == JobDetail::Whole).then(|| Cause::of(job)).flatten().as_ref().map(cause),
     }

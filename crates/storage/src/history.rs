@@ -16,6 +16,7 @@
 mod answers;
 pub(crate) mod backlog;
 pub(crate) mod cause;
+pub(crate) mod details;
 pub(crate) mod ends;
 mod error_pattern;
 mod facts;
@@ -28,6 +29,7 @@ pub(crate) mod retries;
 mod room;
 pub(crate) mod rows;
 pub(crate) mod search;
+pub(crate) mod summary;
 pub(crate) mod sync;
 mod tables;
 mod writer;

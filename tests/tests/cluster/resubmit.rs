@@ -112,7 +112,7 @@ async fn a_job_that_is_edited_on_its_page_keeps_what_the_form_does_not_show() {
         json!({"class": "sh", "payload": "true", "args": ["a"], "env": {"B": "b"}, "files": {"in": "Yw=="}});
     let old = client.run(&old).await;
     let page = cluster
-        .request(reqwest::Method::GET, 1, &format!("/?copy={}", id(&old)))
+        .request(reqwest::Method::GET, 1, &format!("/jobs/new?from={}", id(&old)))
         .header("Accept", "text/html");
     let page = page.send().await.expect("a page").text().await.expect("text");
     assert!(page.contains(&format!("name=\"copy\" value=\"{}\"", id(&old))), "{page}");

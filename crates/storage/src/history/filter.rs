@@ -5,6 +5,7 @@ use std::fmt;
 use protocol::{FailureReason, Job, JobId, JobState};
 use sqlx::{QueryBuilder, Sqlite};
 
+use super::details::DetailFilter;
 use super::ends::EndFilter;
 
 /// All fields that are set must match. Of several states, one must match.
@@ -34,6 +35,8 @@ pub struct JobFilter {
     pub to_ms: Option<u64>,
     /// How and when the job ended.
     pub end: EndFilter,
+    /// What else it must have.
+    pub details: DetailFilter,
 }
 
 /// Written as by 0.2.0 if `user`, `printed` and `reasons` are not set: this text is a part of the fingerprint of bulk calls, which can be repeated through
@@ -54,6 +57,7 @@ impl fmt::Debug for JobFilter {
             from_ms,
             to_ms,
             end,
+            details,
         } = self;
         let mut fields = f.debug_struct("JobFilter");
         fields.field("states", states).field("class", class).field("labels", labels).field("batch", batch);
@@ -66,6 +70,9 @@ impl fmt::Debug for JobFilter {
         }
         if end.is_set() {
             fields.field("end", end);
+        }
+        if *details != DetailFilter::default() {
+            fields.field("details", details);
         }
         fields.field("texts", texts).field("from_ms", from_ms).field("to_ms", to_ms).finish()
     }
@@ -83,6 +90,7 @@ impl JobFilter {
             && self.labels.iter().all(|(name, value)| spec.labels.get(name) == Some(value))
             && self.fits_time(job)
             && self.fits_reason(job)
+            && self.details.fits(job)
             && (self.texts.is_empty() || {
                 let search = search_text(job);
                 self.texts.iter().all(|text| search.contains(text))
@@ -91,7 +99,7 @@ impl JobFilter {
 
     /// Whether the filter asks for something that is no column of the tables.
     pub(super) fn reads_results(&self) -> bool {
-        !self.printed.is_empty() || !self.reasons.is_empty() || self.end.is_set()
+        !self.printed.is_empty() || !self.reasons.is_empty() || self.end.is_set() || self.details.reads_jobs()
     }
 
     pub(super) fn fits_reason(&self, job: &Job) -> bool {
@@ -100,6 +108,9 @@ impl JobFilter {
 
     /// Whether the job's result has all wanted texts. The job must be complete, not cut for a list.
     pub(super) fn fits_printed(&self, job: &Job) -> bool {
+        if !self.details.fits_search(job) {
+            return false;
+        }
         self.printed.is_empty()
             || job.result.as_ref().is_some_and(|result| {
                 let error = result.error.as_deref().unwrap_or_default();
@@ -111,7 +122,8 @@ impl JobFilter {
     /// The bytes that [`Self::fits_printed`] searches.
     pub(super) fn printed_bytes(&self, job: &Job) -> usize {
         let result = job.result.as_ref();
-        result.map_or(0, |result| result.output.len() + result.stderr.len()) * self.printed.len()
+        let searched = if job.state == JobState::Failed { self.details.search.len() } else { 0 };
+        result.map_or(0, |result| result.output.len() + result.stderr.len()) * (self.printed.len() + searched)
     }
 
     /// Whether the job was accepted in the wanted time.
@@ -156,11 +168,12 @@ impl JobFilter {
         for text in &self.texts {
             query.push(" AND instr(search, ").push_bind(text.clone()).push(") > 0");
         }
+        self.details.push(query);
     }
 }
 
 /// Printed bytes in lower case. Colours may stand between words, so a text with them also follows as people see it.
-fn searched_text(printed: &[u8]) -> String {
+pub(super) fn searched_text(printed: &[u8]) -> String {
     let text = String::from_utf8_lossy(printed);
     let mut searched = text.to_lowercase();
     if text.contains('\u{1b}') {

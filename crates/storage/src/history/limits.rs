@@ -53,6 +53,10 @@ pub(super) const SCAN_TIME: Duration = Duration::from_millis(500);
 pub(super) const SCAN_PRINTED_BYTES: usize = 16 << 20;
 /// Rows that are read at once for a filter that the tables cannot answer.
 pub(super) const SCAN_ROWS: usize = 500;
+/// A summary stops reading rows after this time, and says so.
+pub(super) const SUMMARY_TIME: Duration = Duration::from_secs(2);
+/// Ids that one statement of a summary reads.
+pub(super) const SUMMARY_IDS: usize = 5_000;
 /// Bytes of a payload that a list shows.
 pub(super) const EXCERPT_BYTES: usize = 1 << 10;
 /// Bytes of an output that a list shows. One more than the limit, so that a longer output can be recognised.

@@ -33,8 +33,12 @@ impl Retries {
     /// Whether the job has a retry. One that is too old to tell counts as retried, so that it does not run twice by mistake.
     #[must_use]
     pub fn is_retried(&self, job: &Job) -> bool {
-        matches!(job.state, JobState::Failed | JobState::Cancelled)
-            && (self.newest.contains_key(&job.id) || Some(job.id) <= self.dropped)
+        matches!(job.state, JobState::Failed | JobState::Cancelled) && self.has(job.id)
+    }
+
+    /// The same for a job that has failed or was cancelled.
+    pub(super) fn has(&self, id: JobId) -> bool {
+        self.newest.contains_key(&id) || Some(id) <= self.dropped
     }
 
     /// A number that rises with each change.

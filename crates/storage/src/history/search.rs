@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use master::Ledger;
-use protocol::{Fact, Job, JobId};
+use protocol::{Fact, Job, JobId, JobState};
 use sqlx::{QueryBuilder, Sqlite};
 
 use super::backlog::find;
@@ -144,13 +144,16 @@ impl History {
     }
 
     /// Checks what the statement could not. Of the long data of jobs, only that of one is in memory at a time.
-    async fn fits(
+    pub(super) async fn fits(
         &self,
         filter: &JobFilter,
         listed: &mut ListedJob,
         is_cut: bool,
     ) -> Result<bool, HistoryError> {
-        if !filter.fits_time(&listed.job) || !filter.fits_reason(&listed.job) {
+        if !filter.fits_time(&listed.job)
+            || !filter.fits_reason(&listed.job)
+            || !filter.details.fits(&listed.job)
+        {
             return Ok(false);
         }
         if is_cut {
@@ -159,14 +162,15 @@ impl History {
         if !filter.end.fits_cause(listed) {
             return Ok(false);
         }
-        if !is_cut || filter.printed.is_empty() {
+        let is_searched = listed.job.state == JobState::Failed && !filter.details.search.is_empty();
+        if !is_cut || (filter.printed.is_empty() && !is_searched) {
             return Ok(filter.fits_printed(&listed.job));
         }
         Ok(self.job(listed.job.id).await?.is_some_and(|job| filter.fits_printed(&job)))
     }
 
     /// Returns the acceptance numbers between which the wanted time lies.
-    async fn orders(&self, filter: &JobFilter) -> Result<(u64, u64), HistoryError> {
+    pub(super) async fn orders(&self, filter: &JobFilter) -> Result<(u64, u64), HistoryError> {
         let first = match filter.from_ms {
             Some(from_ms) => self.first_order(from_ms).await?,
             None => 0,
@@ -211,7 +215,7 @@ impl History {
     }
 
     /// Returns the newest matching rows with acceptance numbers from `first` to below `end`, and for each whether its head lacks long data.
-    async fn window(
+    pub(super) async fn window(
         &self,
         filter: &JobFilter,
         first: u64,
