@@ -30,7 +30,8 @@ pub(crate) fn routes() -> Router<Api> {
         "chart.js",
         "overview.css",
         "overview.js",
-        // One job
+        // One job, and batches
+        "batch.css",
         "job.css",
         "job.js",
         // All others

@@ -1,136 +1,213 @@
 //! Pages of batches: how far all of it is, what failed, and the buttons that act on all jobs at once.
 
-use api_types::{Batch, Page};
+mod actions;
+mod graph;
+mod list;
+mod progress;
+
+use api_types::{Batch, BatchStep, BatchSummary, Job};
 use askama::Template;
 use axum::extract::{Path, Query, State};
-use axum::http::Method;
-use logdb::record::now_ms;
 use serde::Deserialize;
 
-use crate::address::ListAddress;
 use crate::api::Api;
-use crate::frame::{Frame, PageError, Shown, redirect, rendered};
+use crate::causes::Causes;
+use crate::frame::{Frame, PageError, Shown, rendered};
+use crate::job::Relative;
+use crate::limits::{GRAPH_JOBS, LINKED_TILES};
+use crate::rows::JobRow;
 use crate::screen;
 use crate::text::{self, When};
+use graph::Graph;
+use progress::Progress;
 
-#[derive(Template)]
-#[template(path = "batches.html")]
-struct BatchesPage {
-    frame: Frame,
-    rows: Vec<BatchRow>,
-    older: Option<String>,
-}
+pub(crate) use actions::{act, confirm};
+pub(crate) use list::list;
+
+/// Most steps that a row names of those that it waits for.
+const NAMED_PARENTS: usize = 4;
 
 #[derive(Template)]
 #[template(path = "batch.html")]
 struct BatchPage {
     frame: Frame,
-    row: BatchRow,
-    counts: Vec<Count>,
-    times: Vec<(&'static str, When)>,
+    summary: BatchSummary,
+    progress: Progress,
+    tiles: Vec<Tile>,
+    graph: Option<Graph>,
+    steps: Vec<StepRow>,
+    /// Steps before those of the list.
+    skip: u32,
+    causes: Causes,
+    running: Vec<JobRow>,
+    /// One job of the batch, which says who submitted it.
+    first: Job,
+    last: Option<Relative>,
 }
 
-/// A batch in words.
-struct BatchRow {
-    batch: Batch,
-    name: String,
-    percent: u32,
-    done: u32,
+/// Jobs that follow each other.
+struct Tile {
+    /// Empty while they wait.
+    class: &'static str,
+    /// A job that fails or runs, and the tile's place among all jobs.
+    link: Option<(String, String)>,
+}
+
+/// A job in the list of a batch with dependencies.
+struct StepRow {
+    number: u32,
+    job: Relative,
+    /// The numbers of the steps that it waits for.
+    after: String,
     took: String,
-    began: Option<When>,
-}
-
-/// Jobs of a batch in one state, with the address that lists them.
-struct Count {
-    state: &'static str,
-    shape: &'static str,
-    count: u32,
-    link: String,
-}
-
-impl BatchRow {
-    fn new(batch: Batch, now_ms: u64) -> Self {
-        let open = ["scheduled", "blocked", "queued", "running"];
-        let open: u32 = open.iter().map(|state| batch.count(state)).sum();
-        let done = batch.total.saturating_sub(open);
-        let name = Some(screen::line(&batch.name)).filter(|name| !name.trim().is_empty());
-        Self {
-            name: name.unwrap_or_else(|| format!("batch …{}", batch.id.get(21..).unwrap_or_default())),
-            percent: done * 100 / batch.total.max(1),
-            done,
-            took: text::duration(batch.elapsed_ms),
-            began: When::new(&batch.submitted_at, now_ms),
-            batch,
-        }
-    }
-
-    fn shape(&self) -> &'static str {
-        text::shape(&self.batch.state)
-    }
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Older {
-    after: String,
+pub(crate) struct Address {
+    /// Steps before those of the list.
+    skip: String,
 }
 
-pub(crate) async fn list(State(api): State<Api>, Query(older): Query<Older>) -> Shown {
-    let is_cursor =
-        !older.after.is_empty() && older.after.bytes().all(|letter| letter.is_ascii_alphanumeric());
-    let after = if is_cursor { format!("?after={}", older.after) } else { String::new() };
-    let batches: Page<Batch> = match api.get(&format!("/api/v1/batches{after}")).await {
-        Ok(batches) => batches,
-        Err(problem) if problem.0.status == 503 => Page::default(),
-        Err(problem) => return Err(problem),
-    };
-    let now_ms = now_ms();
-    let page = BatchesPage {
-        frame: Frame::load(&api, "batches").await,
-        rows: batches.items.into_iter().map(|batch| BatchRow::new(batch, now_ms)).collect(),
-        older: batches.next.map(|next| format!("/batches?after={next}")),
-    };
-    Ok(rendered(&page))
+pub(crate) async fn one(
+    State(api): State<Api>,
+    Path(id): Path<String>,
+    Query(address): Query<Address>,
+) -> Shown {
+    let skip: u32 = address.skip.parse().unwrap_or(0);
+    let summary = summary(&api, &id, &format!("skip={skip}")).await?;
+    let frame = Frame::load(&api, "batches").await;
+    let batch = &summary.batch;
+    let progress = Progress::of_summary(&summary);
+    let job = async |id: Option<&String>| api.get::<Job>(&format!("/api/v1/jobs/{}?stale=1", id?)).await.ok();
+    let final_id = batch.final_job.as_ref().map(|last| &last.id);
+    let is_small = skip == 0 && progress.total <= GRAPH_JOBS && !summary.steps.is_empty();
+    let graph = is_small.then(|| Graph::new(&summary.steps, final_id, frame.now_ms));
+    let steps = summary.steps.iter().filter(|_| graph.is_none());
+    Ok(rendered(&BatchPage {
+        tiles: if graph.is_none() { tiles(&summary, progress.total) } else { Vec::new() },
+        steps: steps.map(|step| StepRow::new(step, final_id, frame.now_ms)).collect(),
+        causes: match progress.count("failed") {
+            0 => Causes::default(),
+            _ => Causes::read(&api, &[("batch", &batch.id)], &format!("/batches/{}", batch.id)).await,
+        },
+        running: summary.running.iter().map(|job| JobRow::new(job, frame.now_ms)).collect(),
+        first: job(summary.parts.first().map(|part| &part.job)).await.unwrap_or_default(),
+        last: job(final_id).await.as_ref().map(Relative::new),
+        graph,
+        skip,
+        progress,
+        summary,
+        frame,
+    }))
 }
 
-pub(crate) async fn one(State(api): State<Api>, Path(id): Path<String>) -> Shown {
-    let batch: Batch = api.get(&path_of(&id)?).await?;
-    let now_ms = now_ms();
-    let list = ListAddress::default().with("batch", &batch.id);
-    let counts = batch.states().map(|(state, count)| Count {
-        state,
-        shape: text::shape(state),
-        count,
-        link: list.with("state", state).at("/jobs"),
-    });
-    let times = [
-        ("Submitted", Some(&batch.submitted_at)),
-        ("Began", Some(&batch.started_at)),
-        ("Ended", batch.finished_at.as_ref()),
-    ];
-    let page = BatchPage {
-        frame: Frame::load(&api, "batches").await,
-        counts: counts.collect(),
-        times: times.into_iter().filter_map(|(word, time)| Some((word, When::new(time?, now_ms)?))).collect(),
-        row: BatchRow::new(batch, now_ms),
-    };
-    Ok(rendered(&page))
-}
-
-/// `POST /batches/{id}/cancel` and `/retry`.
-pub(crate) async fn act(State(api): State<Api>, Path((id, action)): Path<(String, String)>) -> Shown {
-    if !matches!(action.as_str(), "cancel" | "retry") {
-        return Err(unknown());
+/// Reads the summary of a batch. A node of an earlier version has only its counts.
+async fn summary(api: &Api, id: &str, query: &str) -> Result<BatchSummary, PageError> {
+    let path = path_of(id)?;
+    match api.get(&format!("{path}/summary?stale=1&{query}")).await {
+        Err(error) if error.0.status == 404 => {
+            let batch = api.get(&path).await?;
+            Ok(BatchSummary { counts: progress::counts_with_final(&batch), batch, ..BatchSummary::default() })
+        }
+        answer => answer,
     }
-    api.change(Method::POST, &format!("{}/{action}", path_of(&id)?)).await?;
-    redirect(&format!("/batches/{id}"))
+}
+
+fn tiles(summary: &BatchSummary, total: u64) -> Vec<Tile> {
+    let (each, mut links) = (u64::from(summary.jobs_per_part), 0);
+    let tile = |(part, at): (&api_types::BatchPart, u64)| {
+        let class = match part.state.as_str() {
+            "succeeded" => "g",
+            "failed" => "f",
+            "running" => "r",
+            "cancelled" => "c",
+            _ => "",
+        };
+        let is_linked = matches!(class, "f" | "r") && links < LINKED_TILES;
+        links += usize::from(is_linked);
+        let place = || match each {
+            1 => format!("job {}", at + 1),
+            _ => format!("jobs {} to {}", at * each + 1, ((at + 1) * each).min(total)),
+        };
+        Tile { class, link: is_linked.then(|| (part.job.clone(), place())) }
+    };
+    summary.parts.iter().zip(0..).map(tile).collect()
+}
+
+impl StepRow {
+    fn new(step: &BatchStep, final_id: Option<&String>, now_ms: u64) -> Self {
+        let named: Vec<String> =
+            step.after.iter().take(NAMED_PARENTS).map(|at| (at + 1).to_string()).collect();
+        let after = match step.after.len().saturating_sub(NAMED_PARENTS) {
+            _ if Some(&step.job.id) == final_id => "all others".into(),
+            0 => named.join(", "),
+            more => format!("{} and {more} more", named.join(", ")),
+        };
+        Self {
+            number: step.position + 1,
+            job: Relative::new(&step.job),
+            after,
+            took: took(&step.job, now_ms),
+        }
+    }
+}
+
+impl BatchPage {
+    fn is_running(&self) -> bool {
+        self.summary.batch.state == "running"
+    }
+
+    fn when(&self, time: &str) -> When {
+        When::new(time, self.frame.now_ms).unwrap_or_default()
+    }
+
+    /// When the time left is over.
+    fn until(&self) -> Option<When> {
+        Some(self.when(&protocol::text_of_time(self.frame.now_ms + self.summary.remaining_ms?)))
+    }
+
+    /// The words of the main button. While the batch runs, cancelled jobs stay cancelled.
+    fn retry_words(&self) -> Option<String> {
+        let (failed, not_started) = (self.progress.count("failed"), u64::from(self.summary.not_started));
+        let cancelled = if self.is_running() { 0 } else { self.progress.count("cancelled") };
+        let what = match (failed.saturating_sub(not_started), not_started, cancelled) {
+            (0, 0, 0) => return None,
+            (0, _, 0) if self.is_running() => return None,
+            (failed, 0, 0) => format!("{} failed", text::count(failed)),
+            (0, 0, cancelled) => format!("{} cancelled", text::count(cancelled)),
+            (own @ 1.., _, 0) => format!("{} failed and what follows", text::count(own)),
+            _ => format!("{} failed and cancelled", text::count(failed + cancelled)),
+        };
+        Some(format!("Retry {what}"))
+    }
+
+    /// The jobs that have succeeded, also those past their retention.
+    fn succeeded(&self) -> u64 {
+        Progress::of_batch(&self.summary.batch).count("succeeded")
+    }
+
+    /// Jobs that the batch counts and lists no longer have.
+    fn forgotten(&self) -> u64 {
+        self.progress.total.saturating_sub(self.progress.listed())
+    }
+}
+
+/// What people call a batch.
+pub(crate) fn name(batch: &Batch) -> String {
+    let name = Some(screen::line(&batch.name)).filter(|name| !name.trim().is_empty());
+    name.unwrap_or_else(|| format!("batch …{}", batch.id.get(21..).unwrap_or_default()))
+}
+
+/// How long a job took, or has run.
+fn took(job: &Job, now_ms: u64) -> String {
+    let has_time = job.state == "running" || job.has_ended();
+    text::between(job.started_at.as_deref().filter(|_| has_time), job.finished_at.as_deref(), now_ms)
 }
 
 /// Returns the API path of a batch.
 fn path_of(id: &str) -> Result<String, PageError> {
-    id.parse::<protocol::JobId>().map(|id| format!("/api/v1/batches/{id}")).map_err(|_| unknown())
-}
-
-fn unknown() -> PageError {
-    PageError::new(404, "There is no such batch", "The id of a batch is 26 characters of base 32.")
+    let unknown =
+        |_| PageError::new(404, "There is no such batch", "The id of a batch is 26 characters of base 32.");
+    id.parse::<protocol::JobId>().map(|id| format!("/api/v1/batches/{id}")).map_err(unknown)
 }

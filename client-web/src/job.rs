@@ -1,219 +1,255 @@
 //! The page of a job: what became of it and why, its attempts, what it printed, and how to run it again.
 
+mod actions;
+mod attempts;
 mod command;
-mod tries;
+mod input;
+mod lines;
+mod outcome;
+mod output;
+mod relatives;
 
-use api_types::{Job, LogLine, Logs, Nodes, Retries, Why};
+use api_types::{Dependencies, Failures, Job, LogLine, Logs, Retries, Why};
 use askama::Template;
-use axum::extract::{Path, State};
+use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, Method, header};
-use logdb::record::now_ms;
-use serde_json::{Map, Value, json};
+use protocol::parse_time;
+use serde::Deserialize;
+use serde_json::{Map, Value};
 
 use crate::api::Api;
-use crate::frame::{Frame, PageError, Shown, redirect, rendered};
-use crate::limits::{LOG_LINES, SHOWN_CHARS};
+use crate::frame::{Frame, PageError, Shown, rendered};
+use crate::limits::{ALIKE_MS, FIND_CHARS, JOB_LIST_ITEMS, LATE_OUTPUT_MS, LOG_LINES};
 use crate::rows::JobRow;
 use crate::text::{self, When};
-use tries::Try;
+use attempts::Timeline;
+use input::Input;
+use lines::Row;
+use outcome::Outcome;
+use output::Output;
+
+pub(crate) use actions::{act, confirm};
+pub(crate) use relatives::Relative;
+
+/// The query of the page. A value that is no number counts as not given.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Address {
+    attempt: String,
+    /// The text to find in the output, and which of its lines is shown.
+    find: String,
+    found: String,
+    /// The line of the output that is shown.
+    line: String,
+    /// Not empty: long lists and texts are whole.
+    all: String,
+}
+
+impl Address {
+    fn attempt(&self) -> Option<u32> {
+        self.attempt.parse().ok()
+    }
+
+    fn find(&self) -> &str {
+        self.find.char_indices().nth(FIND_CHARS).map_or(&self.find, |(end, _)| &self.find[..end])
+    }
+
+    fn found(&self) -> Option<usize> {
+        self.found.parse().ok()
+    }
+
+    fn line(&self) -> Option<usize> {
+        self.line.parse().ok()
+    }
+
+    fn is_whole(&self) -> bool {
+        !self.all.is_empty()
+    }
+
+    /// The most items of a list.
+    fn most(&self) -> usize {
+        if self.is_whole() { usize::MAX } else { JOB_LIST_ITEMS }
+    }
+}
 
 #[derive(Template)]
 #[template(path = "job.html")]
 struct JobPage {
     frame: Frame,
+    address: Address,
+    job: Job,
     row: JobRow,
-    /// Why it failed, and the end of what the program said about it.
-    failure: Option<Failure>,
-    /// Why it waits, or where it runs.
-    waits: Option<String>,
+    outcome: Outcome,
     why: Why,
-    times: Vec<(&'static str, When)>,
-    tries: Vec<Try>,
-    output: Printed,
-    errors: Printed,
-    payload: Printed,
-    /// Files of the result: name and size.
-    files: Vec<(String, String)>,
-    /// Other fields of the submission.
-    fields: Vec<(String, String)>,
+    timeline: Timeline,
+    output: Output,
+    input: Input,
+    parents: Vec<Relative>,
+    dependents: Vec<Relative>,
+    dependencies: Dependencies,
+    /// The last log lines, oldest first, and the number of all.
     logs: Vec<LogLine>,
+    log_lines: usize,
     /// A command that submits the same job.
     command: String,
-    is_open: bool,
-    may_retry: bool,
-    /// Ids of the jobs that repeat this one.
+    /// Ids of the jobs that repeat this one, newest first.
     retries: Vec<String>,
-    job: Job,
+    /// The number of recent jobs with the same cause, and their list.
+    alike: Option<(u64, String)>,
 }
 
-struct Failure {
-    error: String,
-    /// HTML.
-    tail: String,
-}
-
-impl Failure {
-    /// Whether all of standard error stands beside the error already.
-    fn tells(&self, errors: &Printed) -> bool {
-        errors.html.as_ref().is_some_and(|html| html.trim_end() == self.tail.trim_end())
-    }
-}
-
-/// A text that may be long.
-#[derive(Default)]
-struct Printed {
-    /// HTML. `None` if it is not text.
-    html: Option<String>,
-    size: String,
-    /// Its middle was not kept.
-    is_cut: bool,
-}
-
-impl Printed {
-    fn new(bytes: &[u8]) -> Self {
-        let html = text::text_of(bytes).map(|text| text::long(&text));
-        Self { html, size: text::bytes(bytes.len() as u64), is_cut: false }
-    }
-}
-
-pub(crate) async fn page(State(api): State<Api>, Path(id): Path<String>, headers: HeaderMap) -> Shown {
+pub(crate) async fn page(
+    State(api): State<Api>,
+    Path(id): Path<String>,
+    Query(address): Query<Address>,
+    headers: HeaderMap,
+) -> Shown {
     let path = path_of(&id)?;
     // A node that knows the job answers at once, also without a majority. The page follows what changes.
     let job: Job = api.get(&format!("{path}?stale=1")).await?;
-    let is_open = !job.has_ended();
     let frame = Frame::load(&api, "jobs").await;
-    let why = if is_open { api.get_or_default(&format!("{path}/why?stale=1")).await } else { Why::default() };
-    let fields: Map<String, Value> = api.get_or_default(&format!("{path}/fields?stale=1")).await;
-    let payload = api.send(Method::GET, &format!("{path}/payload?stale=1")).await;
-    let (output, mut errors) = printed(&api, &path, &job).await;
-    let failure = failure(&job);
-    if failure.as_ref().is_some_and(|failure| failure.tells(&errors)) {
-        errors = Printed::default();
-    }
-    let logs: Logs = api.get_or_default(&format!("{path}/logs?limit={LOG_LINES}")).await;
-    let nodes: Nodes = api.get_or_default("/api/v1/nodes").await;
-    let may_retry = matches!(job.state.as_str(), "failed" | "cancelled");
-    let retries: Retries = match may_retry {
-        true => api.get_or_default(&format!("{path}/retries?stale=1")).await,
-        false => Retries::default(),
-    };
-    let now_ms = now_ms();
+    let part = |name: &str| format!("{path}/{name}?stale=1");
+    let why: Why = api.get_or_default(&part("why")).await;
+    let outcome = Outcome::new(&job, &why, frame.now_ms);
+    let cause = if job.state == "failed" && outcome.is_printed { outcome.said.as_str() } else { "" };
+    let (logs, dependencies) = (format!("{path}/logs?limit={LOG_LINES}"), part("dependencies"));
+    let (output, logs, dependencies) = tokio::join!(
+        Output::read(&api, &job, &address, cause),
+        api.get_or_default::<Logs>(&logs),
+        api.get_or_default::<Dependencies>(&dependencies),
+    );
+    let fields: Map<String, Value> = api.get_or_default(&part("fields")).await;
+    let payload = api.send(Method::GET, &part("payload")).await;
+    let retries: Retries =
+        if may_retry(&job) { api.get_or_default(&part("retries")).await } else { Retries::default() };
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or("localhost:3001");
-    let result = job.result.clone().unwrap_or_default();
-    let page = JobPage {
-        row: JobRow::new(&job, now_ms),
-        failure,
-        waits: is_open.then(|| {
-            if why.text.is_empty() { job.text.clone().unwrap_or_default() } else { why.text.clone() }
-        }),
-        times: times(&job, now_ms),
-        tries: tries::all(&job, &nodes.leaders, now_ms),
-        output,
-        errors,
-        payload: Printed::new(payload.bytes()),
-        files: result
-            .files
-            .iter()
-            .flatten()
-            .map(|file| (file.name.clone(), text::bytes(file.bytes)))
-            .collect(),
-        fields: fields.iter().filter(|(name, _)| !SHOWN.contains(&name.as_str())).map(field).collect(),
-        logs: logs.items.into_iter().rev().map(text::log_line).collect(),
+    let most = address.most();
+    let line = |line: &LogLine| match address.is_whole() {
+        true => text::log_line(line.clone()),
+        false => LogLine { message: text::excerpt(&line.message), ..line.clone() },
+    };
+    Ok(rendered(&JobPage {
+        row: JobRow::new(&job, frame.now_ms),
+        timeline: Timeline::new(&job, (&why.losses, &frame.status.leaders), most, frame.now_ms),
+        input: Input::new(payload.bytes(), &fields, address.is_whole()),
+        parents: relatives::parents(&job, &dependencies, most),
+        dependents: dependencies.dependents.iter().take(most).map(Relative::new).collect(),
+        logs: logs.items.iter().take(most).rev().map(line).collect(),
+        log_lines: logs.items.len(),
         command: command::curl(&format!("http://{host}"), &job.id, &fields),
-        is_open,
-        may_retry,
         retries: retries.ids,
+        alike: alike(&api, &job, frame.now_ms).await,
+        dependencies,
+        outcome,
+        output,
         why,
         job,
+        address,
         frame,
-    };
-    Ok(rendered(&page))
+    }))
 }
 
 impl JobPage {
+    fn is_open(&self) -> bool {
+        !self.job.has_ended()
+    }
+
     /// Whether the job waits, so that it can be held.
     fn is_waiting(&self) -> bool {
-        self.is_open && self.job.state != "running"
+        self.is_open() && self.job.state != "running"
     }
 
-    /// The labels without the name, which is the title.
-    fn labels(&self) -> impl Iterator<Item = (&String, &String)> {
-        self.job.labels.iter().filter(|(name, _)| *name != "name")
+    fn may_retry(&self) -> bool {
+        may_retry(&self.job)
     }
-}
 
-/// Lines of the output that tell why a job failed which wrote nothing to standard error.
-const TOLD_LINES: usize = 5;
+    /// Whether the job's record is final. The output of a cancelled job comes when its program has ended.
+    fn is_final(&self) -> bool {
+        let finished_ms = self.job.finished_at.as_deref().and_then(parse_time).unwrap_or_default();
+        let is_ending = self.job.attempts.last().is_some_and(|last| last.finished_at.is_none());
+        self.job.has_ended() && !(is_ending && self.frame.now_ms < finished_ms + LATE_OUTPUT_MS)
+    }
 
-/// Fields of a submission that the page shows in another place.
-const SHOWN: [&str; 6] = ["class", "payload", "payload_base64", "labels", "submitter", "priority"];
+    fn state_word(&self) -> String {
+        format!("{}{}", self.job.state, if self.job.held { " (held)" } else { "" })
+    }
 
-/// A field of the submission in words. Files are shown by their names.
-fn field((name, value): (&String, &Value)) -> (String, String) {
-    let text = match value {
-        Value::String(text) => text::excerpt(text),
-        Value::Object(map) if name == "files" => map.keys().cloned().collect::<Vec<_>>().join(", "),
-        Value::Object(map) => {
-            let pair = |(key, value): (&String, &Value)| match value.as_str() {
-                Some(value) => format!("{key}={value}"),
-                None => format!("{key}={value}"),
-            };
-            map.iter().map(pair).collect::<Vec<_>>().join(", ")
+    fn has_skipped_dependents(&self) -> bool {
+        self.may_retry() && self.retries.is_empty() && self.dependents.iter().any(|job| job.has_not_started)
+    }
+
+    /// The labels that have no place of their own.
+    fn labels(&self) -> Vec<(&String, &String)> {
+        self.job.labels.iter().filter(|(name, _)| !matches!(name.as_str(), "name" | "schedule")).collect()
+    }
+
+    fn when(&self, time: &str) -> When {
+        When::new(time, self.frame.now_ms).unwrap_or_default()
+    }
+
+    fn times(&self) -> Vec<(&'static str, When)> {
+        let job = &self.job;
+        let all = [
+            ("Submitted", Some(&job.submitted_at)),
+            ("Starts at", job.not_before.as_ref().filter(|_| job.state == "scheduled")),
+            ("Must start by", job.expires.as_ref()),
+            ("Started", job.started_at.as_ref()),
+            ("Ended", job.finished_at.as_ref()),
+        ];
+        all.into_iter().filter_map(|(word, time)| Some((word, self.when(time?)))).collect()
+    }
+
+    /// Name and size of the files of the result.
+    fn result_files(&self) -> Vec<(String, String)> {
+        let files = self.job.result.iter().flat_map(|result| result.files.iter().flatten());
+        files.map(|file| (file.name.clone(), text::bytes(file.bytes))).collect()
+    }
+
+    fn left_behind(&self) -> String {
+        text::excerpt(
+            &self.job.result.as_ref().map(|result| result.left_behind.join(", ")).unwrap_or_default(),
+        )
+    }
+
+    /// The address of a line of the output. It is asked for unless every load of the page has it.
+    fn line_link(&self, number: &usize) -> String {
+        if self.job.has_ended() && !self.output.is_partial() && self.address.line().is_none() {
+            return format!("#L{number}");
         }
-        value => value.to_string(),
-    };
-    (name.replace('_', " "), text::excerpt(&text))
-}
-
-fn failure(job: &Job) -> Option<Failure> {
-    let result = job.result.as_ref().filter(|_| !job.has_succeeded())?;
-    let error = protocol::plain_text(result.error.as_deref().or(job.text.as_deref()).unwrap_or_default());
-    let tail = match &result.stderr_tail {
-        Some(tail) => tail.clone(),
-        None => text::last_lines(&text::output(result).unwrap_or_default(), TOLD_LINES),
-    };
-    Some(Failure { error, tail: text::long(&tail) })
-}
-
-fn times(job: &Job, now_ms: u64) -> Vec<(&'static str, When)> {
-    let all = [
-        ("Submitted", Some(&job.submitted_at)),
-        ("Starts at", job.not_before.as_ref().filter(|_| job.state == "scheduled")),
-        ("Must start by", job.expires.as_ref()),
-        ("Began", job.started_at.as_ref()),
-        ("Ended", job.finished_at.as_ref()),
-    ];
-    let when = |(word, time): (_, Option<&String>)| Some((word, When::new(time?, now_ms)?));
-    all.into_iter().filter_map(when).collect()
-}
-
-/// Returns both outputs: of a job that has ended what was recorded, else what came so far.
-async fn printed(api: &Api, path: &str, job: &Job) -> (Printed, Printed) {
-    let read = async |stream: &str| {
-        // Four bytes are enough for each character that is shown.
-        let most = 4 * SHOWN_CHARS;
-        api.send(Method::GET, &format!("{path}/output?stale=1&stream={stream}&tail={most}")).await
-    };
-    let errors = read("stderr").await;
-    let errors = Printed::new(errors.bytes());
-    let Some(result) = &job.result else {
-        return (Printed::new(read("stdout").await.bytes()), errors);
-    };
-    let html = text::output(result).map(|text| text::long(&text));
-    (Printed { html, size: text::bytes(result.output_bytes), is_cut: result.truncated }, errors)
-}
-
-/// `POST /jobs/{id}/cancel`, `/retry`, `/hold` and `/release`: leads to the job in the answer.
-pub(crate) async fn act(State(api): State<Api>, Path((id, action)): Path<(String, String)>) -> Shown {
-    if !matches!(action.as_str(), "cancel" | "retry" | "hold" | "release") {
-        return Err(PageError::new(
-            404,
-            "There is no such page",
-            "A job can be cancelled, retried, held and released.",
-        ));
+        self.line_page(number)
     }
-    let job: Job = api.post(&format!("{}/{action}", path_of(&id)?), None, &json!({})).await?;
-    redirect(&format!("/jobs/{}", job.id))
+
+    fn line_page(&self, number: &usize) -> String {
+        format!("?{}line={number}#L{number}", self.attempt_query())
+    }
+
+    /// The chosen attempt as the beginning of a query.
+    fn attempt_query(&self) -> String {
+        self.address.attempt().map(|number| format!("attempt={number}&")).unwrap_or_default()
+    }
+
+    fn is_current(&self, number: &usize) -> bool {
+        self.output.current == Some(*number)
+    }
+
+    fn download(&self, stream: &str) -> String {
+        format!("/api/v1/jobs/{}/output?{}stream={stream}", self.job.id, self.attempt_query())
+    }
+}
+
+/// The jobs that have failed with the same cause lately and were not retried, if there are several.
+async fn alike(api: &Api, job: &Job, now_ms: u64) -> Option<(u64, String)> {
+    let cause = job.cause.as_ref().filter(|_| job.reason.as_deref() != Some("dependency"))?;
+    // Whole minutes make the same question again, whose answer the node has kept.
+    let from = protocol::text_of_time((now_ms - ALIKE_MS) / 60_000 * 60_000);
+    let query = format!("retried=false&cause={}&ended_from={from}", cause.key);
+    let failures: Failures = api.get(&format!("/api/v1/failures?{query}")).await.ok()?;
+    (failures.jobs > 1)
+        .then(|| (failures.jobs, format!("/jobs?state=failed&{query}&as_of={}", failures.as_of)))
+}
+
+fn may_retry(job: &Job) -> bool {
+    matches!(job.state.as_str(), "failed" | "cancelled")
 }
 
 /// Returns the API path of a job.

@@ -6,10 +6,27 @@ use std::time::Duration;
 pub(crate) const ANSWER_BYTES: usize = 16 << 20;
 /// Maximum size of a form. Enough for the largest payload, even if every byte is percent-encoded.
 pub(crate) const FORM_BYTES: usize = 3 * protocol::limits::PAYLOAD_BYTES + (16 << 10);
-/// Maximum characters of an output or payload on a page. Of longer ones the middle is left out.
-pub(crate) const SHOWN_CHARS: usize = 49_152;
-/// How many of them are from the beginning.
-pub(crate) const HEAD_CHARS: usize = 8_192;
+/// Most HTML of the lines of an output on one page, and most characters of a line.
+pub(crate) const OUTPUT_HTML_BYTES: usize = 28 << 10;
+pub(crate) const LINE_CHARS: usize = 1_000;
+/// Longest text that is searched for in an output.
+pub(crate) const FIND_CHARS: usize = 200;
+/// Characters of a payload, and items of each list, that the page of a job shows unless all are asked for.
+pub(crate) const PAYLOAD_CHARS: usize = 1_500;
+pub(crate) const JOB_LIST_ITEMS: usize = 10;
+/// How long the page of a cancelled job waits for the output of its program.
+pub(crate) const LATE_OUTPUT_MS: u64 = 30_000;
+/// How far back the page of a failed job counts others with its cause.
+pub(crate) const ALIKE_MS: u64 = 24 * 3_600_000;
+/// Batches on a page of their list.
+pub(crate) const BATCH_ROWS: usize = 30;
+/// Most batches of that page whose time left is estimated, and most jobs of those together.
+pub(crate) const ESTIMATED_BATCHES: usize = 5;
+pub(crate) const ESTIMATED_JOBS: u64 = protocol::limits::BATCH_JOBS as u64;
+/// Most jobs of a batch that is drawn as a graph.
+pub(crate) const GRAPH_JOBS: u64 = 40;
+/// Most tiles of a batch that are links.
+pub(crate) const LINKED_TILES: usize = 120;
 /// Maximum characters of a text in a table row.
 pub(crate) const EXCERPT_CHARS: usize = 160;
 /// Maximum characters of a name that a row repeats, and of a class.

@@ -124,7 +124,7 @@ pub(crate) async fn one(State(api): State<Api>, Path(name): Path<String>) -> Sho
     let frame = Frame::load(&api, "schedules").await;
     let job = schedule.job.iter().flatten().map(|(name, value)| {
         let text = value.as_str().map_or_else(|| value.to_string(), str::to_string);
-        (name.replace('_', " "), text::long(&text))
+        (name.replace('_', " "), crate::screen::html(&text::cut(&text, crate::limits::PAYLOAD_CHARS)))
     });
     let page = SchedulePage {
         job: job.collect(),

@@ -7,13 +7,25 @@ use anstyle_parse::{Params, Parser, Perform, Utf8Parser};
 
 /// Returns the text as HTML, with its colours. What a carriage return overwrites, such as the steps of a progress bar, is left out.
 pub(crate) fn html(text: &str) -> String {
-    let mut screen = Screen::default();
-    let mut parser = Parser::<Utf8Parser>::new();
-    for byte in text.bytes() {
-        parser.advance(&mut screen, byte);
+    Terminal::default().line(text)
+}
+
+/// Shows the lines of one stream. A colour stays from one line to the next.
+#[derive(Default)]
+pub(crate) struct Terminal(Style);
+
+impl Terminal {
+    /// As [`html`].
+    pub(crate) fn line(&mut self, text: &str) -> String {
+        let mut screen = Screen { style: self.0, ..Screen::default() };
+        let mut parser = Parser::<Utf8Parser>::new();
+        for byte in text.bytes() {
+            parser.advance(&mut screen, byte);
+        }
+        screen.close();
+        self.0 = screen.style;
+        screen.html
     }
-    screen.close();
-    screen.html
 }
 
 /// Returns the text on one line without colours. It is not escaped.

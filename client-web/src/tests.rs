@@ -62,6 +62,15 @@ async fn api(State(mock): State<MockApi>, request: Request) -> Response {
         }
         ("GET", "/api/v1/nodes") => Json(json!({"items": [node], "leaders": []})).into_response(),
         ("GET", "/api/v1/batches") => Json(json!({"items": [batch()]})).into_response(),
+        // A node of an earlier version lacks these routes.
+        ("GET", path) if path.ends_with("/summary") || path.ends_with("/streams") => {
+            StatusCode::NOT_FOUND.into_response()
+        }
+        ("GET", path) if path.ends_with("/output") => match parts.uri.query().unwrap_or_default() {
+            query if query.contains("attempt=7") => StatusCode::NOT_FOUND.into_response(),
+            query if query.contains("stderr") => "Traceback\nValueError: \u{1b}[31mno".into_response(),
+            _ => EVIL.into_response(),
+        },
         ("GET", path) if path.starts_with("/api/v1/batches/") => Json(batch()).into_response(),
         ("GET", "/api/v1/schedules") => {
             let next = parts.uri.query().is_none().then_some("a&b");
@@ -193,7 +202,7 @@ async fn a_waiting_jobs_page_says_what_each_node_lacks() {
     let page = get(&waits, &format!("/jobs/{ID}")).await.text;
     assert!(page.contains("waits for &#60;n2&#62;") && page.contains("Cancel job"), "{page}");
     assert!(page.contains("<li data-node=\"n2\" data-fits=\"false\">") && !page.contains("<img"), "{page}");
-    assert!(!page.contains("<button type=\"submit\" class=\"main\">Retry</button>"));
+    assert!(!page.contains("/retry\""));
 }
 
 #[tokio::test]
@@ -201,11 +210,14 @@ async fn a_running_jobs_page_shows_how_far_it_is_and_a_failed_one_offers_to_repe
     let progress = json!({"value": 0.4, "text": EVIL});
     let runs = MockApi { job: vec![("state", json!("running")), ("progress", progress)], ..healthy() };
     let page = get(&runs, &format!("/jobs/{ID}")).await.text;
-    assert!(page.contains("<progress max=\"100\" value=\"40\"") && !page.contains("<img"), "{page}");
+    assert!(
+        page.contains("<progress class=\"thick\" max=\"100\" value=\"40\"") && !page.contains("<img"),
+        "{page}"
+    );
     let failed = MockApi { job: vec![("state", json!("failed")), ("retry_of", json!(ID))], ..healthy() };
     let page = get(&failed, &format!("/jobs/{ID}")).await.text;
     assert!(
-        page.contains("<button type=\"submit\" class=\"main\">Retry</button>")
+        page.contains(&format!("action=\"/jobs/{ID}/retry\""))
             && page.contains(&format!("<a href=\"/jobs/{ID}\">")),
         "{page}"
     );
@@ -318,9 +330,9 @@ async fn a_failed_job_tells_its_reason_and_the_address_keeps_the_filter() {
     let result = json!({"output": "reading", "error": "exit code 3", "stderr_tail": "Traceback\nValueError: \u{1b}[31mno"});
     let failed = MockApi { job: vec![("state", json!("failed")), ("result", result)], ..healthy() };
     let page = get(&failed, &format!("/jobs/{ID}")).await.text;
-    let told = page.split("id=\"failure\"").nth(1).unwrap().split("id=\"times\"").next().unwrap();
+    let told = page.split("id=\"failure\"").nth(1).unwrap().split("id=\"timeline\"").next().unwrap();
     assert!(
-        told.contains("exit code 3") && told.contains("ValueError: <span class=\"t1 \">no</span>"),
+        told.contains("Exit code 3") && told.contains("ValueError: <span class=\"t1 \">no</span>"),
         "{told}"
     );
 }
@@ -365,14 +377,27 @@ async fn stop_is_offered_only_where_it_works() {
 }
 
 #[tokio::test]
+async fn a_jobs_page_says_that_the_order_is_unknown_or_that_an_output_is_gone() {
+    let page = get(&healthy(), &format!("/jobs/{ID}")).await.text;
+    assert!(page.contains("The order of the two streams was not recorded"), "{page}");
+    assert!(page.contains("<li id=\"L2\" class=\"err\">"), "{page}");
+    let attempts = json!([{"number": 7, "node": "elm", "state": "failed"}, {"number": 8, "node": "ash"}]);
+    let twice = MockApi { job: vec![("attempts", attempts)], ..healthy() };
+    for (attempt, said) in [(7, "The output of attempt 7 no longer exists."), (9, "has no attempt 9")] {
+        let page = get(&twice, &format!("/jobs/{ID}?attempt={attempt}&line=x")).await.text;
+        assert!(page.contains(said), "{page}");
+    }
+}
+
+#[tokio::test]
 async fn a_batch_says_how_far_it_is_and_its_counts_list_its_jobs() {
     let page = get(&healthy(), &format!("/batches/{ID}")).await.text;
     for part in [
-        "48 of 60 done",
-        "<progress max=\"100\" value=\"80\"",
-        &format!("href=\"/?batch={ID}&#38;state=failed\""),
+        "48 of 61 done",
+        "<b>78 %</b>",
+        &format!("href=\"/jobs?batch={ID}&#38;retried=false&#38;state=failed\""),
         "Cancel batch",
-        "the final job, blocked",
+        "When all have succeeded",
     ] {
         assert!(page.contains(part), "{part}\n{page}");
     }

@@ -5,7 +5,7 @@ use std::borrow::Borrow;
 use api_types::{Job, LogLine, Outcome};
 use protocol::{parse_time, plain_text};
 
-use crate::limits::{EXCERPT_CHARS, HEAD_CHARS, SHOWN_CHARS};
+use crate::limits::EXCERPT_CHARS;
 use crate::screen;
 
 /// Output counts as text if at most one in this many characters is invalid.
@@ -66,6 +66,12 @@ pub(crate) fn duration(ms: u64) -> String {
         seconds @ 3_600..86_400 => two(seconds / 3_600, "h", seconds / 60 % 60, "min"),
         seconds => two(seconds / 86_400, "d", seconds / 3_600 % 24, "h"),
     }
+}
+
+/// Formats an estimate of the time left, no more exactly than it is known.
+pub(crate) fn time_left(ms: u64) -> String {
+    let step_ms = if ms < 60_000 { 10_000 } else { 60_000 };
+    duration(ms.div_ceil(step_ms).max(1) * step_ms)
 }
 
 /// Formats a number with commas between thousands.
@@ -191,37 +197,16 @@ pub(crate) fn log_line(line: LogLine) -> LogLine {
     LogLine { message: screen::line(&line.message), ..line }
 }
 
-/// Returns the last lines of a text.
-pub(crate) fn last_lines(text: &str, count: usize) -> String {
-    let lines: Vec<&str> = text.trim_end().lines().rev().take(count).collect();
-    lines.into_iter().rev().collect::<Vec<_>>().join("\n")
-}
-
-/// Returns a long text as HTML without its middle: results mostly stand at the end.
-pub(crate) fn long(text: &str) -> String {
-    let letters = text.chars().count();
-    if letters <= SHOWN_CHARS {
-        return screen::html(text);
-    }
-    let at = |letter: usize| text.char_indices().nth(letter).map_or(text.len(), |(at, _)| at);
-    // Both parts end and begin with whole lines if there are any.
-    let head = &text[..at(HEAD_CHARS)];
-    let head = head.rfind('\n').map_or(head, |end| &head[..end]);
-    let tail = &text[at(letters - (SHOWN_CHARS - HEAD_CHARS))..];
-    let tail = tail.split_once('\n').map_or(tail, |(_, rest)| rest);
-    let left_out = bytes((text.len() - head.len() - tail.len()) as u64);
-    format!(
-        "{}\n<span class=\"tf\">… {left_out} are left out here …</span>\n{}",
-        screen::html(head),
-        screen::html(tail)
-    )
-}
-
 /// Returns bytes as text. `None` if they are something else.
 pub(crate) fn text_of(bytes: &[u8]) -> Option<String> {
     let text = String::from_utf8_lossy(bytes).into_owned();
-    let wrong = text.chars().filter(|letter| matches!(letter, '\u{fffd}' | '\0')).count();
-    (wrong * WRONG_LETTERS <= text.chars().count()).then_some(text)
+    is_text(&text).then_some(text)
+}
+
+/// Whether bytes that were read as UTF-8 were text.
+pub(crate) fn is_text(text: &str) -> bool {
+    let wrong = text.matches('\u{fffd}').count() + text.matches('\0').count();
+    wrong * WRONG_LETTERS <= text.chars().count()
 }
 
 #[cfg(test)]
@@ -302,14 +287,5 @@ mod tests {
         let job = Job { labels: Default::default(), ..job };
         assert_eq!(name(&job), "./load");
         assert_eq!(name(&Job { command: None, ..job }), "sh");
-    }
-
-    #[test]
-    fn of_a_long_text_the_end_is_shown() {
-        let text: String = (0..20_000).map(|line| format!("line {line}\n")).collect();
-        let shown = long(&text);
-        assert!(shown.starts_with("line 0\n") && shown.ends_with("line 19999\n"), "{}", shown.len());
-        assert!(shown.contains(" KiB are left out here …</span>\nline "), "whole lines");
-        assert!(shown.chars().count() < SHOWN_CHARS + 100);
     }
 }

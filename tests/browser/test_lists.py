@@ -24,7 +24,7 @@ class Lists(BrowserTest):
         expect(page.locator("h1")).to_contain_text("night&day")
         expect(page.locator("#next li")).to_have_count(5)
         page.get_by_role("button", name="Run night&day now").click()
-        expect(page.locator("#output")).to_have_text("scheduled\n", timeout=PATIENCE_MS)
+        expect(page.locator("#output li > span")).to_have_text("scheduled", timeout=PATIENCE_MS)
         page.get_by_role("link", name="night&day", exact=True).click()
         page.get_by_role("button", name="Pause night&day").click()
         expect(page.locator("h1")).to_contain_text("paused")
@@ -35,20 +35,6 @@ class Lists(BrowserTest):
         expect(page.get_by_role("button", name="Cancel")).to_be_focused()
         page.get_by_role("button", name="Confirm").click()
         expect(row).to_have_count(0, timeout=PATIENCE_MS)
-
-    def test_a_batch_tells_how_far_it_is_and_is_retried_as_one(self):
-        jobs = [{"class": "sh", "payload": f"exit {code}", "max_attempts": 1} for code in (0, 0, 3)]
-        last = {"class": "echo", "payload": "the last one"}
-        batch = send(self.url, "/jobs/batch", {"name": "nightly import", "jobs": jobs, "final": last})["batch"]
-        page = self.live(self.page(), "/batches")
-        row = page.locator(f'[data-batch="{batch}"]')
-        expect(row).to_have_attribute("data-state", "failed", timeout=PATIENCE_MS)
-        expect(row).to_contain_text("3 of 3")
-        row.get_by_role("link", name="nightly import").click()
-        page.get_by_role("button", name="Retry").click()
-        self.until(lambda: self.api(f"/batches/{batch}")["round"] == 2, page)
-        page.get_by_role("link", name="failed").click()
-        expect(page.locator("#jobs tr").first).to_contain_text("exit 3")
 
     def test_a_line_is_found_and_shown_among_its_neighbours(self):
         job = self.job(**{"class": "echo", "payload": "to be found"})["id"]

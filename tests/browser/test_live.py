@@ -88,7 +88,7 @@ class Live(BrowserTest):
         expect(page.locator("#progress")).to_contain_text(re.compile("frame [2-8]"), timeout=PATIENCE_MS)
         expect(page.locator("#output")).to_contain_text("line 3", timeout=PATIENCE_MS)
         expect(listed.locator(f'[data-job-id="{job}"]')).to_contain_text(re.compile("frame [3-8]"), timeout=PATIENCE_MS)
-        expect(page.locator("#errors")).to_contain_text("oops 6", timeout=PATIENCE_MS)
+        expect(page.locator("#output")).to_contain_text("oops 6", timeout=PATIENCE_MS)
         expect(page.locator("#state")).to_contain_text("succeeded", timeout=PATIENCE_MS)
         expect(page.locator("#output")).to_contain_text("line 8")
         self.assertEqual(page.evaluate("window.__mark"), 1)

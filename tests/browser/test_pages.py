@@ -173,7 +173,7 @@ class Pages(BrowserTest):
         row = self.submit(page, "echo", EVIL)
         self.succeeded(row, EVIL)
         row.get_by_role("link").click()
-        expect(page.locator("#output")).to_have_text(EVIL)
+        expect(page.locator("#output li > span")).to_have_text(EVIL)
         for path in ["/", page.url]:
             page.goto(path if path.startswith("http") else self.url + path)
             self.assertIsNone(page.evaluate("window.__x ?? null"))

@@ -36,7 +36,7 @@ async fn what_a_failed_program_wrote_to_standard_error_is_seen_where_people_look
     for path in ["/", &format!("/jobs/{id}")] {
         let page = cluster.request(reqwest::Method::GET, 1, path).header("Accept", "text/html").send().await;
         let page = page.expect("a page").text().await.expect("text");
-        let before_payload = page.split("<h2>Payload</h2>").next().unwrap_or_default();
+        let before_payload = page.split("<h2>Input</h2>").next().unwrap_or_default();
         assert!(before_payload.contains("no such table: users</"), "{path}: {page}");
     }
     let (_, fine) =

@@ -1,0 +1,43 @@
+//! The buttons on the page of a job.
+
+use api_types::Job;
+use axum::extract::{Path, Request, State};
+use serde_json::json;
+
+use super::path_of;
+use crate::api::Api;
+use crate::form::{self, Button};
+use crate::frame::{ConfirmPage, Frame, PageError, Shown, redirect, rendered};
+use crate::text;
+
+/// What cancelling a job does.
+pub(super) const CANCEL_TEXT: &str = "If it runs, its program is stopped. It can be retried later.";
+
+/// `GET /jobs/{id}/cancel`: asks first.
+pub(crate) async fn confirm(State(api): State<Api>, Path((id, action)): Path<(String, String)>) -> Shown {
+    let path = path_of(&id)?;
+    let back = format!("/jobs/{id}");
+    let job: Job = api.get(&format!("{path}?stale=1")).await?;
+    if action != "cancel" || job.has_ended() {
+        return redirect(&back);
+    }
+    let (frame, title) = (Frame::load(&api, "jobs").await, format!("Cancel {}?", text::name(&job)));
+    Ok(rendered(&ConfirmPage { frame, title, text: CANCEL_TEXT.into(), back }))
+}
+
+/// `POST /jobs/{id}/cancel`, `/retry`, `/hold`, `/release`, and `/resubmit` for a retry with the jobs after it. Leads to the job in
+/// the answer.
+pub(crate) async fn act(
+    State(api): State<Api>,
+    Path((id, action)): Path<(String, String)>,
+    request: Request,
+) -> Shown {
+    if !matches!(action.as_str(), "cancel" | "retry" | "resubmit" | "hold" | "release") {
+        let detail = "A job can be cancelled, retried, held and released.";
+        return Err(PageError::new(404, "There is no such page", detail));
+    }
+    let button: Button = form::read(request).await.unwrap_or_default();
+    let job: Job =
+        api.post(&format!("{}/{action}", path_of(&id)?), form::key(&button.key), &json!({})).await?;
+    redirect(&format!("/jobs/{}", job.id))
+}

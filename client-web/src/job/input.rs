@@ -1,0 +1,86 @@
+//! What a job was submitted with: payload, files and further fields.
+
+use serde_json::{Map, Value};
+
+use crate::limits::PAYLOAD_CHARS;
+use crate::{screen, text};
+
+/// Fields that the page shows in another place.
+const SHOWN: [&str; 8] =
+    ["class", "payload", "payload_base64", "labels", "submitter", "priority", "files", "after"];
+/// Fields that are part of the input, with their words. All others are details.
+const INPUTS: [(&str, &str); 7] = [
+    ("args", "Arguments"),
+    ("env", "Environment"),
+    ("stdin", "Standard input"),
+    ("stdin_base64", "Standard input (base64)"),
+    ("workdir", "Runs in"),
+    ("requires", "Requires"),
+    ("outputs", "Result files"),
+];
+/// Words for details whose names do not say enough.
+const DETAILS: [(&str, &str); 4] = [
+    ("timeout", "Time limit"),
+    ("max_attempts", "Most attempts"),
+    ("max_lost", "Most lost attempts"),
+    ("cpu", "Cores"),
+];
+
+#[derive(Default)]
+pub(super) struct Input {
+    /// HTML. `None` if it is not text.
+    pub(super) payload: Option<String>,
+    pub(super) is_payload_cut: bool,
+    /// Name and size.
+    pub(super) files: Vec<(String, String)>,
+    /// Word and value.
+    pub(super) fields: Vec<(String, String)>,
+    pub(super) details: Vec<(String, String)>,
+}
+
+impl Input {
+    /// Unless `is_whole`, long texts are cut.
+    pub(super) fn new(payload: &[u8], fields: &Map<String, Value>, is_whole: bool) -> Self {
+        let payload = String::from_utf8_lossy(payload);
+        let shown = if is_whole { payload.to_string() } else { text::cut(&payload, PAYLOAD_CHARS) };
+        let value =
+            |value: &Value| if is_whole { screen::line(&words(value)) } else { text::excerpt(&words(value)) };
+        let input = |(name, word): &(&str, &str)| Some((word.to_string(), value(fields.get(*name)?)));
+        let is_detail = |name: &str| !SHOWN.contains(&name) && INPUTS.iter().all(|(input, _)| *input != name);
+        let details = fields.iter().filter(|(name, _)| is_detail(name));
+        Self {
+            is_payload_cut: shown != payload,
+            payload: text::is_text(&shown).then(|| screen::html(&shown)),
+            files: fields.get("files").and_then(Value::as_object).into_iter().flatten().map(file).collect(),
+            fields: INPUTS.iter().filter_map(input).collect(),
+            details: details.map(|(name, field)| (detail_word(name), value(field))).collect(),
+        }
+    }
+}
+
+fn file((name, content): (&String, &Value)) -> (String, String) {
+    let base64 = content.as_str().or(content["base64"].as_str()).unwrap_or_default();
+    (name.clone(), text::bytes(base64.trim_end_matches('=').len() as u64 * 3 / 4))
+}
+
+fn detail_word(name: &str) -> String {
+    match DETAILS.iter().find(|(detail, _)| *detail == name) {
+        Some((_, word)) => word.to_string(),
+        None => super::outcome::capital(&name.replace('_', " ")),
+    }
+}
+
+fn words(value: &Value) -> String {
+    let quoted = |value: &Value| match value.as_str() {
+        Some(text) if !text.is_empty() && !text.contains(char::is_whitespace) => text.to_string(),
+        _ => value.to_string(),
+    };
+    match value {
+        Value::String(text) => text.clone(),
+        Value::Array(items) => items.iter().map(quoted).collect::<Vec<_>>().join(" "),
+        Value::Object(map) => {
+            map.iter().map(|(key, value)| format!("{key}={}", quoted(value))).collect::<Vec<_>>().join(" ")
+        }
+        value => value.to_string(),
+    }
+}
