@@ -74,6 +74,14 @@
     history.replaceState(null, "", link.href);
     choose(link.parentElement);
   });
+  // Line numbers are too many to be stops of the Tab key. In the output, Enter leads to the first that is seen, and arrows to others.
+  by("printed").addEventListener("keydown", (event) => {
+    const links = [...by("printed").querySelectorAll("#output li[id] > a")], at = links.indexOf(event.target);
+    const isSeen = (link) => link.getBoundingClientRect().top >= event.target.getBoundingClientRect().top;
+    const step = at >= 0 && { ArrowUp: -1, ArrowDown: 1 }[event.key];
+    const next = event.key === "Enter" && event.target === by("output") ? links.find(isSeen) : step && links[at + step];
+    if (next) { event.preventDefault(); next.focus(); }
+  });
   const choose = (row) => {
     by("output").querySelectorAll("[aria-current]").forEach((other) => other.removeAttribute("aria-current"));
     row.setAttribute("aria-current", "true");

@@ -95,13 +95,13 @@ class Batches(BrowserTest):
         row.get_by_role("link", name="release").click()
         steps = [page.locator("#graph a").filter(has=page.get_by_text(name, exact=True)) for name in ("checkout", "tests", "package")]
         self.assertEqual([step.get_attribute("data-state") for step in steps], ["succeeded", "failed", "skipped"])
-        places = [step.bounding_box()["x"] for step in steps]
+        places = [step.locator("text").first.bounding_box()["x"] for step in steps]
         self.assertEqual(places, sorted(set(places)))
         self.mend()
         page.get_by_role("button", name="Retry 1 failed and what follows").click()
         expect(page.locator("#note")).to_have_text("2 jobs retried")
         expect(page.locator('#graph a[data-state="succeeded"]')).to_have_count(3)
-        self.assertEqual([step.bounding_box()["x"] for step in steps], places)
+        self.assertEqual([step.locator("text").first.bounding_box()["x"] for step in steps], places)
 
     def test_a_large_batch_has_a_list_of_steps_and_several_jobs_a_tile(self):
         last = {**WAITS, "labels": {"name": "n" * 200}, "after": ["#gate"]}

@@ -44,6 +44,10 @@ class JobPage(BrowserTest):
         self.assertEqual(page.locator("#output").bounding_box()["y"], before)
         page.get_by_role("link", name="Line 3").click()
         expect(page.locator("#L3")).to_have_attribute("aria-current", "true")
+        page.locator("#output").focus()
+        for key in ("Enter", "ArrowDown", "Enter"):
+            page.keyboard.press(key)
+        expect(page.locator("#L2")).to_have_attribute("aria-current", "true")
         self.assertEqual(page.evaluate("window.__mark"), 1)
 
     def test_output_follows_its_end_until_the_reader_scrolls_up(self):
