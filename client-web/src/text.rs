@@ -197,6 +197,12 @@ pub(crate) fn log_line(line: LogLine) -> LogLine {
     LogLine { message: screen::line(&line.message), ..line }
 }
 
+/// Returns the last lines of a text.
+pub(crate) fn last_lines(text: &str, count: usize) -> String {
+    let lines: Vec<&str> = text.trim_end().lines().rev().take(count).collect();
+    lines.into_iter().rev().collect::<Vec<_>>().join("\n")
+}
+
 /// Returns bytes as text. `None` if they are something else.
 pub(crate) fn text_of(bytes: &[u8]) -> Option<String> {
     let text = String::from_utf8_lossy(bytes).into_owned();
