@@ -40,6 +40,20 @@
     warn(job.warning);
     say(["Job ", link, job.warning ? " is accepted, but waits until a node can run it." : " is accepted."]);
   };
+  const base64 = (file) => new Promise((done, fail) => {
+    Object.assign(new FileReader(), { onload: ({ target }) => done(target.result.split("base64,")[1] || ""), onerror: fail }).readAsDataURL(file);
+  });
+  // The form as a browser would send it, and the chosen files. A text says why they cannot be sent.
+  const read = async () => {
+    const body = new URLSearchParams(new FormData(form)), files = by("f-files") ? [...by("f-files").files] : [];
+    if (files.length === 0) return body;
+    const most = Number(by("f-files").dataset.mostBytes), bytes = files.reduce((sum, file) => sum + file.size, 0);
+    if (bytes > most) return "The files have " + bytes + " bytes together; a job takes at most " + most + ".";
+    const contents = await Promise.all(files.map(async (file) => [file.name, await base64(file)])).catch(() => null);
+    if (!contents) return "The files could not be read: choose them again.";
+    body.set("files", JSON.stringify(Object.fromEntries(contents)));
+    return body;
+  };
   let isSending = false;
   const send = async () => {
     if (isSending) return;
@@ -48,7 +62,9 @@
     say(["Sending …"]);
     const slow = setTimeout(() => say(["Still no answer. Trying again makes no second job."]), SLOW_MS);
     try {
-      const answer = await fetch("/submit", { method: "POST", headers: { accept: "application/json" }, body: new URLSearchParams(new FormData(form)) });
+      const body = await read();
+      if (typeof body === "string") { say([], body); return; }
+      const answer = await fetch("/submit", { method: "POST", headers: { accept: "application/json" }, body });
       if (answer.redirected || answer.status === 401) { understudy.toLogin(); return; }
       const job = await answer.json();
       clearTimeout(slow);

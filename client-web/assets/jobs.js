@@ -11,13 +11,14 @@
     cancel: (row) => waits(row) || row.state === "running",
   };
   const ticked = (action) => boxes().filter((box) => box.checked && FITS[action](box.closest("tr").dataset));
-  const show = () => {
+  const show = (mayMove) => {
     const count = boxes().filter((box) => box.checked).length;
     Object.assign(pickAll, { checked: count > 0 && count === boxes().length, indeterminate: count > 0 && count < boxes().length });
     for (const button of form.querySelectorAll("[data-for]")) {
       const action = button.dataset.for, fitting = ticked(action).length, label = action[0].toUpperCase() + action.slice(1) + " " + fitting;
       // A button keeps its place when the last of its jobs changes, so that no other comes under the pointer.
       button.disabled = fitting === 0;
+      if (mayMove || fitting > 0) button.hidden = fitting === 0;
       button.querySelector("span").textContent = label;
       button.dataset.title = label + (fitting === 1 ? " job?" : " jobs?");
     }
@@ -37,13 +38,13 @@
     else if (!all.includes(target)) return;
     else if (shiftKey && ends[0] >= 0) all.slice(ends[0], ends[1] + 1).forEach((box) => { box.checked = target.checked; });
     last = target;
-    show();
+    show(true);
   });
-  document.addEventListener("understudy:merged", show);
-  document.addEventListener("understudy:acted", () => { boxes().forEach((box) => { box.checked = false; }); show(); });
+  document.addEventListener("understudy:merged", () => show(false));
+  document.addEventListener("understudy:acted", () => { boxes().forEach((box) => { box.checked = false; }); show(true); });
   // Empty fields stay out of the address.
   document.getElementById("filter").addEventListener("formdata", ({ formData }) => {
     for (const name of new Set(formData.keys())) if (formData.getAll(name).every((value) => !value)) formData.delete(name);
   });
-  show();
+  show(true);
 })();

@@ -90,6 +90,9 @@ impl JobRow {
 /// What a row says about a job, and for a failed one how it ended.
 fn said(job: &Job, now_ms: u64) -> (String, String) {
     match (&job.cause, job.result.as_ref().and_then(|result| result.error.as_deref())) {
+        (_, Some(error)) if job.reason.as_deref() == Some("dependency") => {
+            (text::excerpt(error), String::new())
+        }
         (Some(cause), Some(error)) => {
             let (cause, error) = (text::excerpt(&cause.text), text::excerpt(error));
             let detail = match job.attempts.len() {

@@ -50,8 +50,9 @@ impl FormPart {
 
     fn of(frame: &Frame, form: JobForm) -> Self {
         let key = form::key(&form.key).map_or_else(form::new_key, String::from);
+        let class = if form.class.is_empty() { "sh".to_string() } else { form.class };
         Self {
-            form: JobForm { key, ..form },
+            form: JobForm { key, class, ..form },
             classes: frame.status.nodes.iter().flat_map(|node| node.classes.iter().cloned()).collect(),
             kept: Vec::new(),
             error: None,

@@ -59,7 +59,7 @@ def in_use(url):
     job(named("nightly report", REFUSED, "python", **orders), "30s")
     job(named("invoice 2026-1187", "echo /srv/invoices/2026-1187.pdf", submitter="anna"), "30s")
     done = job(named("grade hw4, group 2", "echo compiling; echo 11 of 12 tests passed"), "30s")
-    for name, cron in [("heartbeat", "*/5 * * * *"), ("backup db", "30 2 * * *"), ("thumbnails", "@hourly")]:
+    for name, cron in [("heartbeat", "*/5 * * * *"), ("backup-db", "30 2 * * *"), ("thumbnails", "@hourly")]:
         send(url, "/schedules", {"name": name, "cron": cron, "job": {"class": "echo", "payload": "done"}})
     for _ in range(3):
         send(url, "/schedules/heartbeat/run?wait=30s", {})

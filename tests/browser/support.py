@@ -11,6 +11,7 @@ import random
 import subprocess
 import tempfile
 import unittest
+import urllib.error
 import urllib.request
 from urllib.parse import urlsplit
 
@@ -67,8 +68,12 @@ def browser():
 def curl(url, data=None, headers=None):
     headers = headers or ({"content-type": "text/plain"} if data else {})
     request = urllib.request.Request(url, data, headers)
-    with urllib.request.urlopen(request, timeout=90) as answer:
-        return answer.read().decode()
+    try:
+        with urllib.request.urlopen(request, timeout=90) as answer:
+            return answer.read().decode()
+    except urllib.error.HTTPError as refusal:
+        refusal.msg = refusal.read().decode()
+        raise
 
 
 def send(url, path, body):

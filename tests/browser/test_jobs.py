@@ -254,8 +254,9 @@ class Form(WithOwnJobs):
         self.assertEqual((page.input_value("#payload"), page.input_value("#f-args")), ("exit 1", "--day\n22 Dec"))
         for words in ["variables PGHOST", "files load.txt", "retry base 300ms", "nice 5"]:
             expect(page.locator("#kept")).to_contain_text(words)
-        script = 'echo "$2, $PGHOST, $(cat load.txt)"'
+        script = 'echo "$2, $PGHOST, $(cat load.txt more.txt)"'
         page.fill("#payload", script)
+        page.set_input_files("#f-files", {"name": "more.txt", "mimeType": "text/plain", "buffer": b" and one more"})
         page.get_by_label("Priority").fill("x")
         page.get_by_role("button", name="Submit job").click()
         expect(page.locator("#error")).to_contain_text("priority must be a whole number")
@@ -264,8 +265,10 @@ class Form(WithOwnJobs):
         page.get_by_role("button", name="Submit job").click()
         page.wait_for_url(re.compile("/jobs/[0-9A-Z]{26}$"))
         new = self.api(f"/jobs/{page.url[-26:]}?wait=30s")
-        self.assertEqual((new["retry_of"], new["result"]["output"]), (old, "22 Dec, db.internal, from a file\n"))
-        self.assertEqual(self.api(f"/jobs/{new['id']}/fields"), {**before, "payload": script, "priority": 7})
+        self.assertEqual((new["retry_of"], new["result"]["output"]), (old, "22 Dec, db.internal, from a file and one more\n"))
+        after = self.api(f"/jobs/{new['id']}/fields")
+        del after["files"]["more.txt"]
+        self.assertEqual(after, {**before, "payload": script, "priority": 7})
 
     def test_the_form_says_beside_the_field_that_no_node_can_run_the_job(self):
         page = self.live(self.page(), "/jobs")

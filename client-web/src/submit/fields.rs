@@ -26,6 +26,8 @@ pub(crate) struct JobForm {
     pub(crate) stdin: Option<String>,
     /// Separated by commas.
     pub(crate) outputs: Option<String>,
+    /// Base64 by name, as JSON. The script makes it of the chosen files.
+    pub(crate) files: String,
     pub(crate) delay: String,
     pub(crate) timeout: String,
     pub(crate) max_attempts: String,
@@ -107,6 +109,8 @@ impl JobForm {
             ("args", differs(&self.args, &shown.args)),
             ("stdin", differs(&self.stdin, &shown.stdin)),
             ("outputs", differs(&self.outputs, &shown.outputs)),
+            // They come in addition to those of the old job.
+            ("files", !self.files.is_empty()),
             // A job that runs again starts at once unless it is told otherwise.
             ("delay", !self.delay.trim().is_empty()),
             ("timeout", self.timeout != shown.timeout),
@@ -156,6 +160,10 @@ impl JobForm {
             if !list.is_empty() {
                 fields[name] = json!(list);
             }
+        }
+        if !self.files.is_empty() {
+            fields["files"] =
+                serde_json::from_str(&self.files).map_err(|_| "The files could not be read.")?;
         }
         if let Some(stdin) = self.stdin.as_deref().filter(|stdin| !stdin.is_empty()) {
             fields["stdin"] = json!(lines(stdin));
