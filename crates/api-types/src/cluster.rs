@@ -44,6 +44,9 @@ objects! {
         pub nodes: Vec<Node>,
         /// Number of jobs by state.
         pub jobs: BTreeMap<String, u64>,
+        /// For how long the node has been without a leader that has a majority. Absent while it has one.
+        #[serde(skip_serializing_if = "is_default")]
+        pub leaderless_ms: u64,
     }
 
     /// One leader of the cluster.
@@ -95,6 +98,42 @@ objects! {
         /// Processor load in the last minutes, one value for each ten seconds, oldest first. Only in the list of nodes.
         #[serde(skip_serializing_if = "is_default")]
         pub recent_cpu_percent: Option<Vec<u32>>,
+        /// The same for the memory in use.
+        #[serde(skip_serializing_if = "is_default")]
+        pub recent_memory_percent: Option<Vec<u32>>,
+        /// True if it is `alive` only because a new leader assumes so, and has not answered that leader yet.
+        #[serde(skip_serializing_if = "is_default")]
+        pub unconfirmed: bool,
+    }
+
+    /// What the loss of each node would mean now.
+    pub struct Losses {
+        /// The nodes that answer, in order of joining.
+        pub items: Vec<NodeLoss>,
+        /// Whether there are too many jobs, or kinds of jobs, to look at all: `stranded` may be too low.
+        pub partial: bool,
+        pub rev: String,
+    }
+
+    /// What would happen if one node failed now.
+    pub struct NodeLoss {
+        pub node: String,
+        /// Whether a new leader would be needed.
+        pub election: bool,
+        /// Whether a majority of the voters would still answer.
+        pub keeps_majority: bool,
+        /// Slots of the other nodes that take jobs.
+        pub slots_left: u64,
+        /// Jobs that run on it.
+        pub running: u64,
+        /// Those of them that another node could run again.
+        pub moving: u64,
+        /// Those of them that would fail, because they run at most once.
+        pub failing: u64,
+        /// Running and waiting jobs that no other node could run.
+        pub stranded: u64,
+        /// What the other nodes lack for the first of these.
+        pub why: Option<String>,
     }
 
     /// All members in order of joining, and the last leaders.

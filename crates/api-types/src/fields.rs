@@ -150,6 +150,10 @@ requests! {
         overlap: Option<String>,
         /// `none`, `last` or `all`: the missed jobs to make up for.
         catch_up: Option<String>,
+        /// Only with `PUT`: pauses or resumes the schedule. Without it, that stays as it is.
+        paused: Option<bool>,
+        /// Only with `PUT`: pauses the schedule until this time.
+        paused_until: Option<String>,
     }
 
     /// An address to call.

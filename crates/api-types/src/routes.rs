@@ -62,7 +62,11 @@ parameters! {
     UNCHANGED "unchanged_since" Text, "Jobs that have not changed after this `rev`"
     AS_OF "as_of" Number(0, u64::MAX), "Jobs that had ended when the answer with this `as_of` was made"
     RANGE "range" Text, "How far back from now, from `1m` to `7d`; `1h` if it is not given"
-    UNTIL "until" Text, "When the schedule resumes by itself: RFC 3339, or a duration such as `2h`"
+    UNTIL "until" Text, "When the schedule resumes by itself: RFC 3339, a duration such as `2h`, or a time in its zone such as `mon 08:00`"
+    ONLY "only" Text, "`failed`: schedules whose last job has failed; `paused`: those that are paused"
+    CRON "cron" Text, "Times as in a crontab: `30 2 * * *`, `@hourly`"
+    TIMEZONE "timezone" Text, "The time zone; UTC if it is not given"
+    TIMES "limit" Number(1, 100), "Times to list; 5 if it is not given"
     FROM "from" Text, "From this time on: RFC 3339, or counted back from now, such as `-15m`"
     TO "to" Text, "Before this time"
     LIMIT "limit" Number(1, PAGE_JOBS as u64), "Items on the page; 50 if it is not given"
@@ -228,12 +232,18 @@ operations! {
         [UNTIL] => 200: Schedule;
     ResumeSchedule: POST "/api/v1/schedules/{name}/resume" "Resume a schedule"
         [] => 200: Schedule;
+    ListScheduleRuns: GET "/api/v1/schedule-runs" "List schedules with how their last 20 runs ended"
+        [ONLY, SCHEDULE_LIMIT, AFTER] => 200: ScheduleRunsPage;
+    PreviewSchedule: GET "/api/v1/schedule-preview" "Say what a cron text means, and list its next times"
+        [CRON, TIMEZONE, TIMES] => 200: SchedulePreview;
     TestWebhook: POST "/api/v1/webhooks/test" "Call an address once, as if a job had failed"
         [] WebhookFields => 200: WebhookTest;
     GetStatus: GET "/api/v1/status" "Read leader, nodes and the number of jobs by state"
         [] => 200: Status;
     ListNodes: GET "/api/v1/nodes" "List the nodes"
         [] => 200: Nodes;
+    ListLosses: GET "/api/v1/losses" "Say what the loss of each node would mean now"
+        [] => 200: Losses;
     GetNode: GET "/api/v1/nodes/{name}" "Read a node; `self` is the one that is asked"
         [] => 200: Node;
     ForgetNode: DELETE "/api/v1/nodes/{name}" "Remove a node that has left"

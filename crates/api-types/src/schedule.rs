@@ -28,6 +28,46 @@ objects! {
         /// When the pause ends by itself. Absent if it does not.
         #[serde(skip_serializing_if = "is_default")]
         pub paused_until: Option<String>,
+        /// The times in English, such as `Every day at 02:30`. Absent for rare forms of `cron`.
+        #[serde(skip_serializing_if = "is_default")]
+        pub description: Option<String>,
+    }
+
+    /// Schedules with their last runs, sorted by name.
+    pub struct ScheduleRunsPage {
+        pub items: Vec<ScheduleRuns>,
+        /// The parameter `after` of the next page. Null on the last one.
+        pub next: Option<String>,
+        pub counts: ScheduleCounts,
+        pub rev: String,
+    }
+
+    /// A schedule with its last runs and its next day.
+    pub struct ScheduleRuns {
+        /// With `recent`, without `job`.
+        pub schedule: Schedule,
+        /// Its times in the next 24 hours: the first of each half hour.
+        pub next_day: Vec<String>,
+    }
+
+    /// Numbers of schedules, over all pages.
+    pub struct ScheduleCounts {
+        pub all: usize,
+        /// Those whose last job has failed.
+        pub failed: usize,
+        pub paused: usize,
+    }
+
+    /// What a cron text means in a time zone.
+    pub struct SchedulePreview {
+        /// As a schedule stores it.
+        pub cron: String,
+        pub timezone: String,
+        /// The times in English. Null for rare forms of `cron`.
+        pub description: Option<String>,
+        pub next: Vec<NextSlot>,
+        /// The first of the next 366 times that a change of the clocks concerns.
+        pub clock_change: Option<NextSlot>,
     }
 
     /// A time at which a schedule will make a job.
@@ -57,6 +97,13 @@ objects! {
         pub reason: Option<String>,
         /// The same in a sentence.
         pub text: Option<String>,
+        /// The state of the job. Absent without one, or if this node does not know it any more.
+        #[serde(skip_serializing_if = "is_default")]
+        pub state: Option<String>,
+        #[serde(skip_serializing_if = "is_default")]
+        pub started_at: Option<String>,
+        #[serde(skip_serializing_if = "is_default")]
+        pub finished_at: Option<String>,
     }
 
     /// A schedule that was removed.

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use axum::http::StatusCode;
 use futures_util::future::join_all;
 use node::NodeView;
-use protocol::{Member, NodeId};
+use protocol::{Member, NodeId, NodeLoad};
 use system::clock::wall_ms;
 
 use super::limits::{CONTACT_MAX_AGE, PROBE_MAX_AGE, PROBE_PATIENCE, PROBE_TEXT_CHARS, SILENCE_PATIENCE};
@@ -53,6 +53,13 @@ fn was_reported_alive(view: &NodeView, id: NodeId) -> bool {
 /// Returns true if the member is alive without being asked.
 fn is_known_alive(view: &NodeView, id: NodeId) -> bool {
     id == view.node || (view.leaderless_ms == 0 && was_reported_alive(view, id))
+}
+
+/// Returns true if the present leader has had a report of the member. A new leader takes members for alive before that.
+pub(super) fn has_answered(view: &NodeView, id: NodeId) -> bool {
+    let has_reported = |entry: &NodeLoad| entry.level.is_some() || entry.load.cpu_total_milli > 0;
+    let is_heard = |entry: &NodeLoad| entry.id == id && entry.alive && has_reported(entry);
+    view.has_quorum() && view.roster_is_new && view.roster.iter().any(is_heard)
 }
 
 /// Returns the state of a member from what is known now. Asks nobody.

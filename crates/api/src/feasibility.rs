@@ -36,7 +36,7 @@ impl KnownNodes {
 }
 
 /// The parts of a job that decide which nodes could run it.
-fn kind(spec: &JobSpec) -> impl Ord {
+pub(super) fn kind(spec: &JobSpec) -> impl Ord {
     let evaluation = spec.extensions.recodex.as_ref().map(|recodex| &recodex.headers);
     let more = (&spec.extensions.resources, &spec.extensions.workdir, evaluation);
     (&spec.class, &spec.requires, spec.cpu_milli, spec.memory_bytes, more)

@@ -35,6 +35,7 @@ mod jobs;
 mod level;
 mod limits;
 mod logs;
+mod losses;
 mod membership;
 mod messages;
 mod node_json;

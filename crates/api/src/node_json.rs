@@ -49,11 +49,17 @@ pub(super) fn node(context: &ApiContext, member: &Member, view: &NodeView) -> No
         resources: amounts(&offer.resources),
         version: is_self.then_some(env!("CARGO_PKG_VERSION").into()),
         recent_cpu_percent: None,
+        recent_memory_percent: None,
+        unconfirmed: alive && view.has_quorum() && !contacts::has_answered(view, member.id),
     }
 }
 
 pub(super) fn cpu_percent(load: Load) -> u32 {
     (u64::from(load.cpu_used_milli) * 100 / u64::from(load.cpu_total_milli.max(1))) as u32
+}
+
+pub(super) fn memory_percent(load: Load) -> u32 {
+    (load.memory_used_bytes.saturating_mul(100) / load.memory_total_bytes.max(1)).min(100) as u32
 }
 
 pub(super) fn role(is_leader: bool) -> String {

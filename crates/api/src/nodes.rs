@@ -49,6 +49,7 @@ pub(super) async fn status(context: ApiContext) -> Reply {
         leaders: leaders(&view),
         nodes: all(&context, &view).await,
         jobs: counts(&view),
+        leaderless_ms: view.leaderless_ms,
     });
     Ok(with_age(response, Some(view.leaderless_ms).filter(|age_ms| *age_ms > 0)))
 }
@@ -71,7 +72,8 @@ pub(super) async fn list(context: ApiContext) -> Reply {
     let mut nodes = all(&context, &view).await;
     let recent = context.recent.lock();
     for node in &mut nodes {
-        node.recent_cpu_percent = Some(recent.loads_of(&node.id));
+        let (cpu, memory) = recent.loads_of(&node.id);
+        (node.recent_cpu_percent, node.recent_memory_percent) = (Some(cpu), Some(memory));
     }
     let rev = view.ledger.rev().to_string();
     Ok(response::sorted_json(&Nodes { items: nodes, leaders: leaders(&view), rev }))

@@ -7,7 +7,7 @@ use node::NodeView;
 use tokio::time::{Duration, MissedTickBehavior, interval};
 
 use crate::context::ApiContext;
-use crate::node_json::cpu_percent;
+use crate::node_json::{cpu_percent, memory_percent};
 
 /// How often the loads are looked at.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -19,8 +19,8 @@ const VALUES: usize = 60;
 #[derive(Debug, Default)]
 pub(super) struct Recent {
     looks: u64,
-    /// Values by the node's id, oldest first.
-    loads: BTreeMap<String, VecDeque<u32>>,
+    /// Percents of processor and memory by the node's id, oldest first.
+    loads: BTreeMap<String, VecDeque<(u32, u32)>>,
 }
 
 /// Looks at the cluster until the process ends.
@@ -39,8 +39,8 @@ pub(super) async fn watch(context: ApiContext) {
 }
 
 impl Recent {
-    pub(super) fn loads_of(&self, id: &str) -> Vec<u32> {
-        self.loads.get(id).into_iter().flatten().copied().collect()
+    pub(super) fn loads_of(&self, id: &str) -> (Vec<u32>, Vec<u32>) {
+        self.loads.get(id).into_iter().flatten().copied().unzip()
     }
 
     fn look(&mut self, view: &NodeView) {
@@ -49,10 +49,11 @@ impl Recent {
         self.loads.retain(|id, _| view.roster.iter().any(|node| node.id.to_string() == *id));
         for node in &view.roster {
             let loads = self.loads.entry(node.id.to_string()).or_default();
-            let percent = if node.alive { cpu_percent(node.load) } else { 0 };
+            let (cpu, memory) =
+                if node.alive { (cpu_percent(node.load), memory_percent(node.load)) } else { (0, 0) };
             match loads.back_mut().filter(|_| !begins) {
-                Some(last) => *last = percent.max(*last),
-                None => loads.push_back(percent),
+                Some(last) => *last = (cpu.max(last.0), memory.max(last.1)),
+                None => loads.push_back((cpu, memory)),
             }
             loads.drain(..loads.len().saturating_sub(VALUES));
         }

@@ -2,6 +2,8 @@
 //! decides.
 
 mod definition;
+pub(super) mod preview;
+pub(super) mod runs;
 mod schedule_json;
 mod sent_back;
 
@@ -11,6 +13,7 @@ use api_types::{PAGE_SCHEDULES, Page, RemovedSchedule};
 use axum::body::Body;
 use axum::http::HeaderMap;
 use axum::response::Response;
+use calendar::{TimeError, Zone, parse_typed_time};
 use http_service::{Problem, ProblemKind};
 use node::NodeView;
 use protocol::schedule::PAUSE_END_LEVEL;
@@ -102,7 +105,10 @@ pub(super) async fn set_paused(context: ApiContext, call: Call, paused: bool) ->
     let name = call.name().to_string();
     let order = match call.get("until") {
         Some(text) => {
-            let until_ms = pause_end(text, wall_ms())?;
+            let view = context.newest_view(APPLY_PATIENCE).await?;
+            let zone =
+                view.ledger.schedule(&name).map_or_else(Zone::utc, |stored| schedule_json::zone_of(stored));
+            let until_ms = pause_end(text, &zone, wall_ms())?;
             check_pause_end(&context, "until").await?;
             ScheduleOrder::PauseUntil { name, until_ms }
         }
@@ -114,14 +120,20 @@ pub(super) async fn set_paused(context: ApiContext, call: Call, paused: bool) ->
 }
 
 /// Reads the parameter `until`: a time that is still to come, or a duration. Rounds up to a second, as times are shown.
-fn pause_end(text: &str, now_ms: u64) -> Result<u64, Problem> {
+fn pause_end(text: &str, zone: &Zone, now_ms: u64) -> Result<u64, Problem> {
     let after = protocol::parse_ms(text).ok().map(|duration_ms| now_ms.saturating_add(duration_ms));
-    match after.or_else(|| protocol::parse_time(text)) {
+    let typed = |text: &str| match parse_typed_time(text, zone, now_ms) {
+        Err(TimeError::Over) => Some(now_ms),
+        slot => slot.ok().map(|slot| slot.at_ms),
+    };
+    // A day alone means its beginning.
+    let day = || typed(&format!("{text} 00:00")).filter(|_| !text.trim().is_empty());
+    match after.or_else(|| typed(text)).or_else(day) {
         Some(until_ms) if until_ms > now_ms => Ok(until_ms.next_multiple_of(1_000)),
         Some(_) => Err(Problem::invalid("until", "is over: it must be in the future")),
         None => Err(Problem::invalid(
             "until",
-            "must be a time such as 2027-03-01T02:30:00Z, or a duration such as 2h",
+            "must be a time such as 18:00, tomorrow, mon 08:00 or 2027-03-01T02:30:00Z, or a duration such as 2h",
         )),
     }
 }

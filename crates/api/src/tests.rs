@@ -10,6 +10,7 @@ mod guards;
 mod history;
 mod jobs;
 mod logs;
+mod losses;
 mod parents;
 mod retries;
 mod schedules;

@@ -2,6 +2,8 @@
 //!
 //! The `croner` crate reads them. Its errors do not name the field, so a refused text is looked at again here.
 
+mod words;
+
 use std::fmt;
 use std::str::FromStr;
 
@@ -59,6 +61,9 @@ pub enum CronError {
         /// What is wrong with it.
         cause: String,
     },
+    /// Words or a time of day, for which there is this cron text.
+    #[error("this is no cron text; did you mean {0}?")]
+    Meant(String),
     /// No day has such a date.
     #[error("this never fires: no date fits its day, month and weekday")]
     Never,
@@ -111,7 +116,7 @@ impl FromStr for Cron {
         }
         let rule = match text.strip_prefix('@') {
             Some(shortcut) => parse_shortcut(&shortcut.to_ascii_lowercase())?,
-            None => parse_fields(text)?,
+            None => parse_fields(text).map_err(|error| meant(text).map_or(error, CronError::Meant))?,
         };
         Ok(Self { text: text.to_string(), rule })
     }
@@ -141,15 +146,46 @@ fn parse_shortcut(name: &str) -> Result<Rule, CronError> {
             Err(CronError::Fraction)
         };
     }
-    match name {
-        "hourly" => parse_fields("0 * * * *"),
-        "daily" | "midnight" => parse_fields("0 0 * * *"),
-        "weekly" => parse_fields("0 0 * * 0"),
-        "monthly" => parse_fields("0 0 1 * *"),
-        "yearly" | "annually" => parse_fields("0 0 1 1 *"),
-        "reboot" => Err(CronError::Reboot),
-        _ => Err(CronError::Shortcut),
+    match fields_of_shortcut(name) {
+        Some(fields) => parse_fields(fields),
+        None if name == "reboot" => Err(CronError::Reboot),
+        None => Err(CronError::Shortcut),
     }
+}
+
+fn fields_of_shortcut(name: &str) -> Option<&'static str> {
+    match name {
+        "hourly" => Some("0 * * * *"),
+        "daily" | "midnight" => Some("0 0 * * *"),
+        "weekly" => Some("0 0 * * 0"),
+        "monthly" => Some("0 0 1 * *"),
+        "yearly" | "annually" => Some("0 0 1 1 *"),
+        _ => None,
+    }
+}
+
+/// The cron text for what people write instead of one: `2:30`, `daily at 2:30`, `hourly`, `every 10 minutes`.
+fn meant(text: &str) -> Option<String> {
+    let text = text.to_ascii_lowercase();
+    let words: Vec<&str> = text.split_whitespace().collect();
+    let is_filler = |word: &&str| ["every", "each", "day", "night", "daily", "at"].contains(word);
+    let meant = match words.as_slice() {
+        [before @ .., time] if before.iter().all(is_filler) && time.contains(':') => {
+            let (hour, minute) = time.split_once(':')?;
+            format!("{} {} * * *", minute.parse::<u8>().ok()?, hour.parse::<u8>().ok()?)
+        }
+        ["every", "minute"] => "* * * * *".to_string(),
+        ["every", "day"] => "@daily".to_string(),
+        ["every", unit @ ("hour" | "week" | "month" | "year")] => format!("@{unit}ly"),
+        ["every", count, unit]
+            if ["sec", "min", "hour", "day"].iter().any(|known| unit.starts_with(known)) =>
+        {
+            format!("@every {count}{}", &unit[..1])
+        }
+        _ => format!("@{}", words.join(" ")),
+    };
+    let rule = meant.strip_prefix('@').map_or_else(|| parse_fields(&meant), parse_shortcut);
+    rule.is_ok().then_some(meant)
 }
 
 fn parse_fields(text: &str) -> Result<Rule, CronError> {

@@ -287,6 +287,12 @@ impl NodeCore {
         &self.roster
     }
 
+    /// Whether the roster comes from the leader that this node follows now.
+    #[must_use]
+    pub fn roster_is_new(&self) -> bool {
+        self.roster_is_new
+    }
+
     /// The worker, for reading its state.
     #[must_use]
     pub fn worker(&self) -> &Worker {

@@ -213,6 +213,7 @@ impl Observer {
             voters: if status.joint { ids(&self.voters) } else { ids(&status.voters) },
             learners: ids(&status.learners),
             roster: core.roster().to_vec(),
+            roster_is_new: core.roster_is_new(),
             load: *core.worker().load(),
             leaderless_ms: core.leaderless_ms(),
             leaving: core.is_leaving(),

@@ -119,6 +119,8 @@ pub struct NodeView {
     pub learners: Vec<NodeId>,
     /// The roster, as last received from the leader.
     pub roster: Vec<NodeLoad>,
+    /// Whether the roster comes from the present leader, not from an earlier one.
+    pub roster_is_new: bool,
     /// The load of this node, as it last measured it.
     pub load: Load,
     /// How many milliseconds this node has been without a leader that has a majority; 0 while there is one.

@@ -38,6 +38,15 @@ pub(super) fn parse(
     }
 }
 
+/// Parses only the fields `cron` and `timezone`.
+pub(super) fn times(fields: &Map<String, Value>) -> Result<(Cron, Zone), Vec<FieldError>> {
+    let mut reader = Reader { fields, errors: Vec::new() };
+    match (reader.cron().parse(), reader.timezone().parse()) {
+        (Ok(cron), Ok(zone)) if reader.errors.is_empty() => Ok((cron, zone)),
+        _ => Err(reader.errors),
+    }
+}
+
 struct Reader<'a> {
     fields: &'a Map<String, Value>,
     errors: Vec<FieldError>,

@@ -169,6 +169,7 @@ impl FakeNode {
             voters: vec![ME, OTHER],
             learners: Vec::new(),
             roster: vec![node_load(ME), node_load(OTHER)],
+            roster_is_new: state.has_leader,
             load: node_load(ME).load,
             leaderless_ms: if state.has_leader { 0 } else { 7_000 },
             leaving: false,

@@ -1,11 +1,11 @@
 //! Schedules over HTTP, from their definition to their jobs.
 
 use axum::http::StatusCode;
-use protocol::{Command, Fire};
+use protocol::{Command, FailureReason, Fire, Outcome};
 use serde_json::{Value, json};
 
 use super::{JSON, call, get};
-use crate::tests::fake_node::start;
+use crate::tests::fake_node::{start, start_with_history};
 
 fn backup() -> Value {
     json!({"name": "backup", "cron": "30 2 * * *", "timezone": "Europe/Prague", "job": {"class": "echo", "payload": "x"}})
@@ -74,5 +74,78 @@ async fn every_fault_of_a_definition_is_named() {
         errors.as_array().unwrap().iter().filter_map(|error| error["field"].as_str()).collect();
     for field in ["name", "cron", "timezone", "overlap", "job.clas"] {
         assert!(fields.contains(&field), "{field}: {errors}");
+    }
+}
+
+#[tokio::test]
+async fn the_runs_of_all_schedules_come_in_one_call_also_from_the_history() {
+    let folder = tempfile::tempdir().unwrap();
+    let (app, node) = start_with_history(folder.path(), 1).await;
+    for (name, ends) in [("good", [false, true]), ("bad", [true, false]), ("other", [true, true])] {
+        let schedule =
+            json!({"name": name, "cron": "*/5 * * * *", "job": {"class": "echo", "max_attempts": 1}});
+        call(&app, "POST /api/v1/schedules", &[JSON], schedule.to_string()).await;
+        for succeeds in ends {
+            let run = call(&app, &format!("POST /api/v1/schedules/{name}/run"), &[], "").await.json();
+            let job = run["id"].as_str().unwrap().parse().unwrap();
+            node.assign(job);
+            let failure = Outcome::failure(FailureReason::Exit, "exit code 1".to_string());
+            node.finish(job, if succeeds { Outcome::success(Default::default()) } else { failure });
+        }
+    }
+    call(&app, "POST /api/v1/schedules/other/pause", &[], "").await;
+    let page = get(&app, "/api/v1/schedule-runs?limit=2").await.json();
+    assert_eq!(
+        (&page["counts"], &page["next"]),
+        (&json!({"all": 3, "failed": 1, "paused": 1}), &json!("good"))
+    );
+    let (bad, day) = (&page["items"][0]["schedule"], page["items"][0]["next_day"].as_array().unwrap());
+    assert_eq!(
+        (&bad["recent"][0]["state"], &bad["recent"][1]["state"]),
+        (&json!("failed"), &json!("succeeded"))
+    );
+    assert!(bad["recent"][0]["finished_at"].is_string() && bad["job"].is_null(), "{bad}");
+    assert!((48..=49).contains(&day.len()), "one for each half hour: {day:?}");
+    for (only, name, has_times) in [("failed", "bad", true), ("paused", "other", false)] {
+        let items = get(&app, &format!("/api/v1/schedule-runs?only={only}")).await.json()["items"].take();
+        assert_eq!((items.as_array().unwrap().len(), &items[0]["schedule"]["name"]), (1, &json!(name)));
+        assert_eq!(items[0]["next_day"] != json!([]), has_times);
+    }
+    assert_eq!(get(&app, "/api/v1/schedule-runs?only=late").await.problem(), (422, "invalid".into()));
+}
+
+#[tokio::test]
+async fn a_preview_has_words_times_and_the_next_change_of_the_clocks() {
+    let (app, _node) = start();
+    let shown =
+        get(&app, "/api/v1/schedule-preview?cron=30+2+*+*+*&timezone=europe/prague&limit=3").await.json();
+    assert_eq!(
+        (&shown["description"], &shown["timezone"]),
+        (&json!("Every day at 02:30"), &json!("Europe/Prague"))
+    );
+    assert_eq!(shown["next"].as_array().unwrap().len(), 3);
+    assert!(shown["clock_change"]["note"].as_str().unwrap().starts_with("clocks s"), "{shown}");
+    let refused = get(&app, "/api/v1/schedule-preview?cron=2:30&timezone=Prague").await;
+    let errors = refused.json()["errors"].take();
+    assert_eq!(
+        (refused.status.as_u16(), &errors[0]["field"], &errors[1]["field"]),
+        (422, &json!("cron"), &json!("timezone"))
+    );
+}
+
+#[tokio::test]
+async fn a_pause_ends_at_a_time_in_the_zone_of_the_schedule() {
+    let (app, _node) = start();
+    let schedule = json!({"cron": "@daily", "timezone": "Asia/Tokyo", "job": {"class": "echo"}});
+    call(&app, "PUT /api/v1/schedules/a", &[JSON], schedule.to_string()).await;
+    for (until, utc) in [("2100-03-01+18:00", "2100-03-01T09:00:00Z"), ("2100-03-01", "2100-02-28T15:00:00Z")]
+    {
+        let paused =
+            call(&app, &format!("POST /api/v1/schedules/a/pause?until={until}"), &[], "").await.json();
+        assert_eq!(paused["paused_until"], utc, "{paused}");
+    }
+    for until in ["", "soon", "today", "2020-01-01"] {
+        let refused = call(&app, &format!("POST /api/v1/schedules/a/pause?until={until}"), &[], "").await;
+        assert_eq!(refused.problem(), (422, "invalid".into()), "{until}");
     }
 }

@@ -50,6 +50,11 @@ fn a_refusal_names_the_field_and_the_cause() {
         ("30 2 * *", "4 fields, cron has 5: minute hour day month weekday"),
         ("0 0 1 1 * 2027 *", "7 fields, cron has 5: minute hour day month weekday"),
         ("", "0 fields, cron has 5: minute hour day month weekday"),
+        ("2:30", "this is no cron text; did you mean 30 2 * * *?"),
+        ("Every day at 18:05", "this is no cron text; did you mean 5 18 * * *?"),
+        ("every 10 minutes", "this is no cron text; did you mean @every 10m?"),
+        ("daily", "this is no cron text; did you mean @daily?"),
+        ("25:00", "1 fields, cron has 5: minute hour day month weekday"),
         ("0 0 30 2 *", "this never fires: no date fits its day, month and weekday"),
         ("0 0 31 2,4,6,9,11 *", "this never fires: no date fits its day, month and weekday"),
         ("@reboot", "@reboot is no time: a cluster does not start as one machine does"),
@@ -87,6 +92,38 @@ fn what_a_refusal_proposes_is_accepted() {
     }
 }
 
+#[test]
+fn times_are_said_in_words() {
+    for (text, words) in [
+        ("30 2 * * *", "Every day at 02:30"),
+        ("0 8,20 * * *", "Every day at 08:00 and 20:00"),
+        ("* * * * *", "Every minute"),
+        ("* 2 * * *", "Every minute from 02:00 to 02:59"),
+        ("0 6-20 * * 1-5", "Every hour from 06:00 to 20:00, Monday to Friday"),
+        ("*/15 8-17 * * MON-fri", "Every 15 minutes from 08:00 to 17:45, Monday to Friday"),
+        ("*/25 * * * *", "At minutes 0, 25 and 50 of every hour"),
+        ("5 */2 * * *", "Every 2 hours at minute 5"),
+        ("0 1-3,9-12 * * *", "At minute 0 in hours 1 to 3 and 9 to 12"),
+        ("0 17 ? * 5", "Every Friday at 17:00"),
+        ("0 9 * * sat-sun", "Saturday and Sunday at 09:00"),
+        ("0 9 1 * *", "On day 1 of every month at 09:00"),
+        ("0 9 * jun-aug *", "Every day in June to August at 09:00"),
+        ("0 9 13 * fri", "On day 13 of every month and also on Friday at 09:00"),
+        ("0 9 13 * +fri", "On day 13 of every month if it is Friday at 09:00"),
+        ("0 0 L 2 *", "On the last day of February at 00:00"),
+        ("0 0 * * fri#2", "On the second Friday of every month at 00:00"),
+        ("0 0 * * friL", "On the last Friday of every month at 00:00"),
+        ("*/10 * * * * *", "Every 10 seconds"),
+        ("30 * * * * *", "At second 30 of every minute"),
+        ("@Hourly", "Every hour"),
+        ("@weekly", "Every Sunday at 00:00"),
+        ("@every 1h30m", "Every 90 minutes"),
+    ] {
+        assert_eq!(text.parse::<Cron>().unwrap().words().as_deref(), Some(words), "{text}");
+    }
+    assert_eq!("0 0 1-31 * fri".parse::<Cron>().unwrap().words(), None, "it is not only on Fridays");
+}
+
 proptest! {
     #[test]
     fn every_text_is_accepted_or_refused_with_a_cause(
@@ -98,7 +135,10 @@ proptest! {
         after_ms in any::<u64>(),
     ) {
         match text.parse::<Cron>() {
-            Ok(cron) => prop_assert!(after_ms > 4_000_000_000_000 || cron.next(&Zone::utc(), after_ms).is_some()),
+            Ok(cron) => {
+                prop_assert!(after_ms > 4_000_000_000_000 || cron.next(&Zone::utc(), after_ms).is_some());
+                prop_assert_ne!(cron.words(), Some(String::new()));
+            }
             Err(error) => prop_assert!(!error.to_string().starts_with("cron:"), "{text:?} is refused without a field"),
         }
     }

@@ -58,6 +58,27 @@ impl History {
         row.map(whole_job).transpose()
     }
 
+    /// Returns those of these ended jobs that the history has, as lists show them: their long data may be cut.
+    ///
+    /// # Errors
+    /// The database cannot be read at the moment.
+    pub async fn listed_jobs(&self, ids: &[JobId]) -> Result<Vec<Arc<Job>>, HistoryError> {
+        let backlog = locked(&self.0.backlog).all();
+        let mut query = QueryBuilder::<Sqlite>::new("SELECT ord, head FROM jobs WHERE id IN (");
+        let mut list = query.separated(", ");
+        for id in ids {
+            list.push_bind(key(*id));
+        }
+        query.push(") ORDER BY ord");
+        let mut found = BTreeMap::new();
+        for row in query.build_query_as().persistent(false).fetch_all(&self.0.pool).await? {
+            let job = listed_job(row)?.job;
+            found.insert(job.id, job);
+        }
+        found.extend(ids.iter().filter_map(|id| Some((*id, find(&backlog, *id)?))));
+        Ok(found.into_values().collect())
+    }
+
     /// Returns up to `limit` facts with numbers above `number`, in order and without gaps: stops before the first missing fact.
     ///
     /// # Errors

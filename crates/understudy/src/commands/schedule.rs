@@ -140,6 +140,7 @@ async fn add(client: &Client, mut flags: AddFlags) -> Outcome {
         timezone: Some(timezone),
         overlap,
         catch_up,
+        ..ScheduleFields::default()
     };
     let sent = client_fields::send(client, SCHEDULES, &key, api_types::to_json(&body)).await;
     let schedule = sent.map_err(|error| match error.kind() {
