@@ -58,6 +58,15 @@ impl Api {
         self.call(request, Body::from(api_types::to_json(body).to_string())).await.read()
     }
 
+    pub(crate) async fn put<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &impl Serialize,
+    ) -> Result<T, PageError> {
+        let request = Request::put(path).header(header::CONTENT_TYPE, "application/json");
+        self.call(request, Body::from(api_types::to_json(body).to_string())).await.read()
+    }
+
     /// Sends a request without a body, of whose answer only success matters.
     pub(crate) async fn change(&self, method: Method, path: &str) -> Result<IgnoredAny, PageError> {
         self.send(method, path).await.read()

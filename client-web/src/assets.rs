@@ -35,7 +35,11 @@ pub(crate) fn routes() -> Router<Api> {
         "job.css",
         "job.js",
         // All others
-        "views.css",
-        "views.js",
+        "cluster.css",
+        "docs.css",
+        "logs.css",
+        "logs.js",
+        "schedules.css",
+        "schedules.js",
     ]
 }

@@ -49,6 +49,12 @@ struct DemoRun {
     receipt: Option<Receipt>,
 }
 
+impl DemoPage {
+    fn is_running(&self) -> bool {
+        self.run.as_ref().is_some_and(|run| run.receipt.is_none() || run.next.is_some())
+    }
+}
+
 impl DemoRun {
     async fn load(api: &Api, status: &Status, address: DemoAddress) -> Option<Self> {
         let id: protocol::JobId = address.batch.parse().ok()?;
@@ -59,7 +65,7 @@ impl DemoRun {
         let done = jobs.items.iter().filter(|job| job.has_succeeded()).count();
         let has_ended = batch.finished_at.is_some();
         let successor = nodes.leaders.first().filter(|leader| leader.name != address.leader);
-        let next = match (successor.is_some(), first.stopped || !first.alive) {
+        let next = match (successor.is_some(), first.stopped || !first.alive || first.unconfirmed) {
             (false, false) if done >= DEMO_DONE_BEFORE_STOP && !has_ended => Some("stop"),
             (true, true) if has_ended => Some("resume"),
             _ => None,

@@ -6,11 +6,28 @@ use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, header};
 use axum::response::IntoResponse;
 use form_urlencoded::Serializer;
+use serde::Deserialize;
 use serde_json::Value;
 
 use crate::api::Api;
 use crate::frame::{Frame, PageError, Shown, redirect, rendered};
 use crate::schedules::encoded;
+
+/// The groups of operations, each with the beginnings of its paths. The last one has all others.
+const TOPICS: [(&str, &[&str]); 4] = [
+    ("Jobs", &["/api/v1/jobs", "/api/v1/failures"]),
+    ("Batches", &["/api/v1/batches"]),
+    ("Schedules", &["/api/v1/schedule"]),
+    ("Cluster and logs", &["/"]),
+];
+
+/// The query of the address.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct DocsAddress {
+    /// `objects` shows these instead of the operations.
+    show: String,
+}
 
 #[derive(Template)]
 #[template(path = "docs.html")]
@@ -33,7 +50,12 @@ pub(crate) async fn description() -> impl IntoResponse {
     ([(header::CONTENT_TYPE, "application/json")], OPENAPI)
 }
 
-pub(crate) async fn page(State(api): State<Api>, headers: HeaderMap) -> Shown {
+pub(crate) async fn page(
+    State(api): State<Api>,
+    Query(address): Query<DocsAddress>,
+    headers: HeaderMap,
+) -> Shown {
+    let shows_objects = address.show == "objects";
     let document: Value = serde_json::from_str(OPENAPI).unwrap_or_default();
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or("localhost:3001");
     let operation = |route: &'static Route| {
@@ -67,9 +89,15 @@ pub(crate) async fn page(State(api): State<Api>, headers: HeaderMap) -> Shown {
             fields.map(|(name, field)| [name.clone(), type_of(field), text(field)]).collect(),
         )
     };
-    let objects = document["components"]["schemas"].as_object().into_iter().flatten().map(object).collect();
-    let operations = ROUTES.iter().map(operation).collect();
+    let schemas = document["components"]["schemas"].as_object().filter(|_| shows_objects);
+    let objects = schemas.into_iter().flatten().map(object).collect();
+    let operations = ROUTES.iter().filter(|_| !shows_objects).map(operation).collect();
     Ok(rendered(&DocsPage { frame: Frame::load(&api, "").await, operations, objects }))
+}
+
+fn is_about(route: &Route, topic: &str) -> bool {
+    let has_it = |(_, starts): &(&str, &[&str])| starts.iter().any(|start| route.path.starts_with(start));
+    TOPICS.into_iter().find(has_it).is_some_and(|first| first.0 == topic)
 }
 
 /// The flags of curl that send an example of this body.

@@ -84,7 +84,8 @@ where
         .route("/batches/{id}", get(batches::one))
         .route("/batches/{id}/{action}", get(batches::confirm).post(batches::act))
         .route("/schedules", get(schedules::list).post(schedules::create))
-        .route("/schedules/{name}", get(schedules::one))
+        .route("/schedules/{name}", get(schedules::one).post(schedules::edit))
+        .route("/schedule-preview", get(schedules::preview))
         .route("/schedules/{name}/{action}", get(schedules::confirm).post(schedules::act))
         .route("/demo", get(demo::page).post(demo::begin))
         .route("/logs", get(logs::page))
@@ -101,3 +102,5 @@ where
 
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod weight_tests;

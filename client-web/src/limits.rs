@@ -49,8 +49,24 @@ pub(crate) const COMMAND_BYTES: usize = 4 << 10;
 /// Log lines on the page of a job.
 pub(crate) const LOG_LINES: usize = 200;
 /// Log lines on a page of a search, and parts of the time in which they are counted.
-pub(crate) const LOG_PAGE_LINES: usize = 200;
-pub(crate) const LOG_BARS: usize = 60;
+pub(crate) const LOG_PAGE_LINES: usize = 100;
+pub(crate) const LOG_BARS: usize = 90;
+/// Most bytes of the lines on such a page. Long lines make it end earlier.
+pub(crate) const LOG_ROWS_BYTES: usize = 52 << 10;
+/// How long the log store may take for a simple question before the page says that it does not answer.
+pub(crate) const LOG_PATIENCE: Duration = Duration::from_secs(2);
+/// How long a store that answers may take for a search. It ends a search by itself after 5 s.
+pub(crate) const LOG_SEARCH_PATIENCE: Duration = Duration::from_secs(6);
+/// How long it may take to count the lines. The page has no chart otherwise.
+pub(crate) const LOG_COUNT_PATIENCE: Duration = Duration::from_secs(2);
+/// Most nodes whose own logs are linked when the store is away.
+pub(crate) const LOG_NODE_LINKS: usize = 100;
+/// Schedules on a page of their list.
+pub(crate) const SCHEDULE_ROWS: usize = 15;
+/// Nodes on a page of the cluster.
+pub(crate) const NODE_ROWS: usize = 15;
+/// Time without a leader that counts as an ordinary election.
+pub(crate) const ELECTION_MS: u64 = 10_000;
 /// How long the answer to a button of a node waits until the cluster shows the change.
 pub(crate) const NODE_PATIENCE: Duration = Duration::from_secs(6);
 /// Pause between two looks at the cluster meanwhile.

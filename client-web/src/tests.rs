@@ -72,8 +72,12 @@ async fn api(State(mock): State<MockApi>, request: Request) -> Response {
             _ => EVIL.into_response(),
         },
         ("GET", path) if path.starts_with("/api/v1/batches/") => Json(batch()).into_response(),
+        // Like a node before 0.3.0.
+        ("GET", "/api/v1/schedule-runs") => {
+            (StatusCode::NOT_FOUND, Json(json!({"type": "/problems/not-found"}))).into_response()
+        }
         ("GET", "/api/v1/schedules") => {
-            let next = parts.uri.query().is_none().then_some("a&b");
+            let next = parts.uri.query().is_some_and(|query| query.ends_with("after=")).then_some("a&b");
             Json(json!({"items": [schedule()], "next": next})).into_response()
         }
         ("GET", "/api/v1/schedules/x") => Json(schedule()).into_response(),
@@ -408,7 +412,7 @@ async fn the_list_of_schedules_goes_on_after_its_first_page() {
     let mock = healthy();
     assert!(get(&mock, "/schedules").await.text.contains(r#"href="/schedules?after=a%26b" rel="next""#));
     let last = get(&mock, "/schedules?after=a%26b").await.text;
-    assert!(last.contains("first schedules") && !last.contains(r#"rel="next""#), "{last}");
+    assert!(last.contains("First schedules") && !last.contains(r#"rel="next""#), "{last}");
     let asked = mock.received.lock().unwrap();
-    assert!(asked.iter().any(|(line, ..)| line == "GET /api/v1/schedules?after=a%26b"));
+    assert!(asked.iter().any(|(line, ..)| line == "GET /api/v1/schedules?limit=15&after=a%26b"));
 }

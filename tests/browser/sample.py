@@ -89,8 +89,11 @@ def in_use(url):
         "cluster": "/cluster",
         "drain": "/nodes/master/drain",
         "logs": "/logs",
+        "logs-context": "/logs?q=result&around=40",
+        "logs-mistake": "/logs?q=%22open",
         "demo": "/demo",
         "docs": "/docs",
+        "docs-objects": "/docs?show=objects",
         "missing": "/jobs/x",
     }
 

@@ -1,2 +1,0 @@
-// Batches, schedules, cluster, logs and the other views.
-"use strict";
