@@ -72,10 +72,6 @@ impl JobRow {
         }
     }
 
-    pub(crate) fn shape(&self) -> &'static str {
-        text::shape(&self.state)
-    }
-
     /// The row as HTML. `look` is `brief`, `full`, or `pick` for a full one with a tick box.
     pub(crate) fn shown<'a>(&'a self, look: &'a str) -> ShownRow<'a> {
         ShownRow { row: self, look }

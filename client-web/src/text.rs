@@ -121,19 +121,6 @@ pub(crate) fn bytes(count: u64) -> String {
     format!("{} {unit}", count / scale)
 }
 
-/// The shape of a state. States also have a word, and colour only in addition.
-pub(crate) fn shape(state: &str) -> &'static str {
-    match state {
-        "scheduled" => "◔",
-        "blocked" => "◇",
-        "queued" => "○",
-        "running" => "◐",
-        "succeeded" => "✓",
-        "failed" | "lost" => "✕",
-        _ => "–",
-    }
-}
-
 /// Truncates a text.
 pub(crate) fn cut(text: &str, most_chars: usize) -> String {
     match text.char_indices().nth(most_chars) {
