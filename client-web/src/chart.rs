@@ -37,6 +37,8 @@ pub(crate) struct Chart {
     pub(crate) label: String,
     /// The value at the top.
     pub(crate) peak: String,
+    /// The value at the bottom, if bars hang below the line.
+    lowest: Option<u64>,
     /// For each known step its values in words, without `|`.
     pub(crate) texts: Vec<String>,
     /// Class and data of each path.
@@ -58,7 +60,8 @@ impl Chart {
             })
         };
         let rule = format!("M0 {line}h{}", axis.steps * STEP);
-        Self::of(axis, vec![("rule", rule), ("s-good", path(good, "-")), ("s-bad", path(bad, ""))])
+        let paths = vec![("rule", rule), ("s-good", path(good, "-")), ("s-bad", path(bad, ""))];
+        Self { lowest: Some(most_bad).filter(|most| *most > 0), ..Self::of(axis, paths) }
     }
 
     /// A line over an area, from 0 to `top`. It has a gap where a step has no value.
@@ -69,7 +72,14 @@ impl Chart {
     }
 
     fn of(axis: &TimeAxis, paths: Vec<(&'static str, String)>) -> Self {
-        Self { axis: axis.clone(), label: String::new(), peak: String::new(), texts: Vec::new(), paths }
+        Self {
+            axis: axis.clone(),
+            label: String::new(),
+            peak: String::new(),
+            lowest: None,
+            texts: Vec::new(),
+            paths,
+        }
     }
 
     /// Adds the words.

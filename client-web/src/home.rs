@@ -57,7 +57,7 @@ pub(crate) struct HomeAddress {
 #[template(path = "home.html")]
 struct HomePage {
     frame: Frame,
-    /// Whether the cluster has never had a job.
+    /// Whether the cluster has had no job of a user yet.
     is_new: bool,
     range: TimeRange,
     has_table: bool,
@@ -90,7 +90,7 @@ pub(crate) async fn page(State(api): State<Api>, Query(address): Query<HomeAddre
         api.get::<Nodes>("/api/v1/nodes"),
         next_schedules(&api, now_ms),
     );
-    let is_new = !status.jobs.is_empty() && status.jobs.values().all(|jobs| *jobs == 0) && jobs.is_empty();
+    let is_new = !status.jobs.is_empty() && jobs.are_of_nobody;
     let has_shell = status.nodes.iter().any(|node| node.classes.contains("sh"));
     let (class, payload) = match (is_new, has_shell) {
         (true, true) => ("sh", FIRST_SCRIPT),

@@ -74,7 +74,7 @@ pub(crate) const NODE_PAUSE: Duration = Duration::from_millis(100);
 /// Waiting jobs whose reason is looked up for the page of the cluster.
 pub(crate) const EXPLAINED_JOBS: u64 = 20;
 /// Most causes of failures in a table.
-pub(crate) const CAUSE_ROWS: usize = 8;
+pub(crate) const CAUSE_ROWS: usize = 6;
 /// Most rows on the start page: of running and of ended jobs each, of waiting jobs, of batches, and of schedules.
 pub(crate) const NOW_ROWS: usize = 10;
 pub(crate) const NOW_WAITING_ROWS: usize = 4;

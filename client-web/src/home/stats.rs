@@ -94,7 +94,12 @@ impl Stats {
                 .map(|why| (first.and_then(|at| When::new(at, now_ms)), gap_text(why))),
             is_reading: series.incomplete.as_deref() == Some("reading"),
             waiting: count("queued,blocked"),
-            time_left: time_left_ms(&series, count("queued,blocked"), count("running")).map(text::duration),
+            time_left: time_left_ms(
+                &series,
+                count("queued,blocked"),
+                (count("running"), jobs.running_median_ms),
+            )
+            .map(text::duration),
             wait_median: series.wait_median_ms.map(text::duration),
             running: count("running"),
             slots,
@@ -118,14 +123,15 @@ fn gap_text(why: &str) -> &'static str {
     }
 }
 
-/// How long the waiting jobs take, if they run as long as the last ones and as many at a time as now.
-fn time_left_ms(series: &Series, waiting: u64, running: u64) -> Option<u64> {
+/// How long the waiting jobs take, if they run as long as the last ones and as many at a time as now. `None` if the running ones, by
+/// their number and median age, show that they are of another kind.
+fn time_left_ms(series: &Series, waiting: u64, (running, age_ms): (u64, u64)) -> Option<u64> {
     let recent = series.items.iter().rev().take((RECENT_MS / series.step_ms.max(1) + 2) as usize);
     let (jobs, ran_ms) =
         recent.fold((0, 0), |(jobs, ms), step| (jobs + step.succeeded + step.failed, ms + step.running_ms));
-    let left_ms =
-        (jobs >= RECENT_JOBS && running > 0).then(|| waiting.saturating_mul(ran_ms / jobs) / running);
-    left_ms.filter(|left_ms| *left_ms >= 10_000)
+    let mean_ms =
+        (jobs >= RECENT_JOBS).then(|| ran_ms / jobs).filter(|mean_ms| age_ms <= 2 * mean_ms + 1_000)?;
+    waiting.saturating_mul(mean_ms).checked_div(running).filter(|left_ms| *left_ms >= 10_000)
 }
 
 /// A mean in thousandths, with a decimal if it is small.
@@ -203,7 +209,11 @@ mod tests {
             let step = SeriesStep { succeeded, running_ms: succeeded * 30_000, ..SeriesStep::default() };
             Series { step_ms: 60_000, items: vec![step], ..Series::default() }
         };
-        assert_eq!(time_left_ms(&series(10), 100, 5), Some(600_000));
-        assert_eq!((time_left_ms(&series(9), 100, 5), time_left_ms(&series(10), 100, 0)), (None, None));
+        assert_eq!(time_left_ms(&series(10), 100, (5, 20_000)), Some(600_000));
+        assert_eq!(
+            (time_left_ms(&series(9), 100, (5, 20_000)), time_left_ms(&series(10), 100, (0, 0))),
+            (None, None)
+        );
+        assert_eq!(time_left_ms(&series(10), 100, (5, 90_000)), None);
     }
 }

@@ -6,6 +6,8 @@ use serde::Serialize;
 
 use crate::LogLine;
 
+/// Payload of the job with which `understudy up` tries its cluster.
+pub const UP_PAYLOAD: &str = "Hello from Understudy";
 /// Jobs of the demo.
 pub const DEMO_JOBS: usize = 40;
 /// How many of them have ended when the leader is stopped.

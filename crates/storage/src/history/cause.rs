@@ -11,7 +11,7 @@ use super::error_pattern::pattern;
 use super::limits::{CAUSE_CHARS, CAUSE_TAIL_BYTES};
 
 /// Lines that programs print after their error, by how they begin.
-const TRAILERS: [&str; 14] = [
+const TRAILERS: [&str; 16] = [
     "Node.js v",
     "note: run with `RUST_BACKTRACE",
     "note: Some details are omitted",
@@ -26,6 +26,8 @@ const TRAILERS: [&str; 14] = [
     "goroutine ",
     "Aborted",
     "Try '",
+    "tar: Error is not recoverable",
+    "tar: Exiting with failure",
 ];
 /// Standard output is mostly about progress. Its last line counts only with one of these texts.
 const ERROR_WORDS: [&str; 12] = [
@@ -121,7 +123,15 @@ fn error_line(printed: &[u8]) -> Option<String> {
     // The first line of a part may lack its beginning.
     let first = usize::from(tail.len() < printed.len());
     let line = (first..lines.len()).rev().find(is_telling).map(|at| lines[at]).or(lines.last().copied())?;
-    Some(line.trim().chars().take(CAUSE_CHARS).collect())
+    Some(without_attempt_folder(line.trim()).chars().take(CAUSE_CHARS).collect())
+}
+
+/// A shell begins its errors with the path of the script, which is long and says nothing.
+fn without_attempt_folder(line: &str) -> &str {
+    let parts = line
+        .split_once("/scratch/attempts/")
+        .filter(|(data, _)| data.starts_with('/') && !data.contains(": "));
+    parts.and_then(|(_, rest)| rest.split_once('/')).map_or(line, |(_, rest)| rest)
 }
 
 /// For jobs without an error of their own.

@@ -7,6 +7,8 @@ const CODE_WORDS: [&str; 7] = ["code", "status", "http", "errno", "error", "sign
 /// Errors of the system that programs write after the name of a file.
 const FILE_ERRORS: [&str; 5] =
     ["No such file or directory", "Permission denied", "Is a directory", "Not a directory", "File exists"];
+/// How a shell calls itself, where it does not give the path of its script.
+const SHELLS: [&str; 3] = ["sh", "bash", "script"];
 /// Short endings of hosts, which look like those of files.
 const DOMAINS: [&str; 9] = ["com", "org", "net", "edu", "gov", "io", "dev", "lan", "svc"];
 const LONG_EXTENSIONS: [&str; 6] = ["parquet", "jsonl", "ipynb", "fasta", "fastq", "sqlite"];
@@ -19,8 +21,15 @@ const CALENDAR: [&str; 19] = [
 pub(super) fn pattern(line: &str, args: &[String]) -> String {
     // The first argument may be a command, and another missing command is another cause.
     let args = if line.ends_with("not found") { args.get(1..).unwrap_or_default() } else { args };
+    let shortened =
+        args.iter().find_map(|arg| line.strip_suffix(arg.as_str()).filter(|rest| rest.ends_with(' ')));
+    let line = &shortened.map_or_else(|| line.to_string(), |rest| format!("{rest}{VALUE}"));
     let line = without_quoted_values(&without_file_name(line), args);
-    let parts: Vec<&str> = line.split(is_separator).filter(|part| !part.is_empty()).collect();
+    let parts: Vec<&str> = line
+        .split_whitespace()
+        .flat_map(|token| without_query(token).split(is_separator))
+        .filter(|part| !part.is_empty())
+        .collect();
     let mut words: Vec<&str> = Vec::new();
     for (at, part) in parts.iter().enumerate() {
         let word = part.trim_matches([':', '.', '!', '?']);
@@ -30,9 +39,10 @@ pub(super) fn pattern(line: &str, args: &[String]) -> String {
         // An argument may be an ordinary word, so it counts only where messages name their subject.
         let is_subject = part.ends_with(':') || at + 1 == parts.len();
         let is_argument = is_subject && args.iter().any(|arg| arg == word);
+        let is_shell = at == 0 && SHELLS.contains(&word);
         let word = match host(word) {
             Some(host) => host,
-            None if !is_code && (is_argument || is_value(word)) => VALUE,
+            None if !is_code && (is_argument || is_shell || is_value(word)) => VALUE,
             None => word,
         };
         if !word.is_empty() && (word != VALUE || words.last() != Some(&VALUE)) {
@@ -43,7 +53,11 @@ pub(super) fn pattern(line: &str, args: &[String]) -> String {
 }
 
 fn is_separator(letter: char) -> bool {
-    letter.is_whitespace() || "()[]{}<>,;=|".contains(letter)
+    "()[]{}<>,;=|".contains(letter)
+}
+
+fn without_query(token: &str) -> &str {
+    token.split_once('?').map(|(url, _)| url).filter(|url| url.contains('/')).unwrap_or(token)
 }
 
 /// Replaces the middle of `cat: my notes: No such file or directory`.
@@ -60,7 +74,8 @@ fn without_quoted_values(line: &str, args: &[String]) -> String {
     let (mut done, mut rest) = (String::new(), line);
     while let Some((before, quoted, after)) = first_quoted(rest) {
         let lead = before.trim_end();
-        let is_data = lead.ends_with([':', '=']) && !lead.ends_with("KeyError:");
+        let is_name = lead.ends_with("KeyError:") || after.starts_with(" object");
+        let is_data = lead.ends_with([':', '=']) && !is_name;
         let is_value = is_data || is_path(quoted) || args.iter().any(|arg| arg == quoted);
         done.extend([before, " ", if is_value && host(quoted).is_none() { VALUE } else { quoted }, " "]);
         rest = after;

@@ -22,8 +22,6 @@ const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The ZeroMQ ports of a node for other programs, and what they are called for people.
 const NODE_PORTS: [(&str, &str); 3] = [("clients", "clients"), ("workers", "workers"), ("pub", "events")];
-/// Payload of the first job.
-const HELLO: &str = "Hello from Understudy";
 
 /// Waits until the cluster is ready, prints its addresses and runs one job.
 pub(super) async fn run_first_job(
@@ -37,7 +35,7 @@ pub(super) async fn run_first_job(
         print_addresses(plan, cluster_dir)?;
     }
     let key = client::new_key()?;
-    let hello = api_types::to_json(&JobFields::new("echo", HELLO));
+    let hello = api_types::to_json(&JobFields::new("echo", api_types::UP_PAYLOAD));
     let submitted: Answer<Job> = client
         .api
         .json(ApiRequest::post("/api/v1/jobs", &key).body(&hello).with_patience(client::PATIENCE))

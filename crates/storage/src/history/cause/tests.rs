@@ -85,6 +85,7 @@ fn an_argument_of_the_job_is_a_value_unless_it_is_a_missing_command() {
     assert_eq!(of("unknown city Oslo", "Oslo"), of("unknown city Lima", "Lima"));
     assert_eq!(of("no city 'New York' here", "New York"), of("no city 'Lima' here", "Lima"));
     assert_eq!(of("unknown city Oslo", "Oslo"), of("unknown city 7", "city"));
+    assert_eq!(of("can't cd to my notes", "my notes"), of("can't cd to /in", "/in"));
     assert_ne!(of("exec: convert: not found", "convert"), of("exec: ffmpeg: not found", "ffmpeg"));
 }
 
@@ -107,6 +108,8 @@ fn the_line_is_the_error_and_not_what_follows_it() {
             "make: *** No rule to make target 'all'.  Stop.\n",
             "make: *** No rule to make target 'all'.  Stop.",
         ),
+        ("/srv/data/scratch/attempts/3/script: 1: convert: not found", "script: 1: convert: not found"),
+        ("tar: a: Cannot open\ntar: Error is not recoverable: exiting now\n", "tar: a: Cannot open"),
         ("  only this\n", "only this"),
     ] {
         assert_eq!(cause(stderr).text, line);
