@@ -1,13 +1,15 @@
 """The start page: failures by cause, the numbers and charts, and a cluster that has had no job yet."""
 
 import collections
+import json
 import re
 import tempfile
 from datetime import datetime
+from urllib.error import HTTPError
 
 from playwright.sync_api import expect
 
-from support import EVIL, PATIENCE_MS, BrowserTest, Cluster, send
+from support import EVIL, PATIENCE_MS, BrowserTest, Cluster, curl, send
 
 # Fails at a file of its own until the folder has the file `mended`.
 ENCODE = '[ -e "$1/mended" ] || { echo "frame $2 written" >&2; echo "$1/part-$2.mkv: No space left on device" >&2; exit 1; }'
@@ -24,7 +26,16 @@ def milliseconds(time):
 class OverviewTest(BrowserTest):
     def batch(self, jobs, name):
         """Runs a batch to its end."""
-        made = send(self.url, "/jobs/batch", {"name": name, "jobs": jobs})
+        body = json.dumps({"name": name, "jobs": jobs}).encode()
+        headers = {"content-type": "application/json", "idempotency-key": name}
+        for left in reversed(range(5)):
+            try:
+                made = json.loads(curl(f"{self.url}/api/v1/jobs/batch", body, headers))
+                break
+            except HTTPError as error:
+                # A slow machine may need longer for a large batch than a node waits. Clients then repeat the call with its key.
+                if not left or not json.load(error)["type"].endswith("outcome-unknown"):
+                    raise
         while self.api(f"/batches/{made['batch']}?wait=10s")["state"] == "running":
             pass
         return made
@@ -92,7 +103,7 @@ class Numbers(OverviewTest):
         self.job(**failing("exit 3"))
         send(self.url, f"/jobs/{made['ids'][-1]}/retry?wait=20s", {})
         self.addCleanup(send, self.url, "/jobs/cancel?state=scheduled,blocked,queued,running", {})
-        slots = sum(node["slots"] for node in self.api("/status")["nodes"])
+        slots = sum(node["slots"] for node in self.api("/status")["nodes"] if node["role"] != "leader")
         sleepers = [{"class": "sleep", "payload": "600", "priority": 0}] * (slots + 3)
         first = send(self.url, "/jobs/batch", {"name": "sleepers", "jobs": sleepers})["ids"][0]
         self.job("0s", **{"class": "echo", "after": [first]})
