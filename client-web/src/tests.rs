@@ -42,6 +42,16 @@ fn schedule() -> Value {
         "last_job": {"id": ID, "state": "failed", "finished_at": TIME}, "missed": 3, "job": {"payload": EVIL}})
 }
 
+/// Answers like a node before 0.3.0, which has neither runs nor a preview.
+fn schedules(path: &str, query: Option<&str>) -> Response {
+    let next = query.is_some_and(|query| query.ends_with("after=")).then_some("a&b");
+    match path {
+        "/api/v1/schedules" => Json(json!({"items": [schedule()], "next": next})).into_response(),
+        "/api/v1/schedules/x" => Json(schedule()).into_response(),
+        _ => (StatusCode::NOT_FOUND, Json(json!({"type": "/problems/not-found"}))).into_response(),
+    }
+}
+
 fn batch() -> Value {
     let last = json!({"id": ID, "on": "succeeded", "state": "blocked"});
     json!({"id": ID, "name": EVIL, "state": "running", "round": 2, "total": 60, "counts": {"running": 12, "succeeded": 47, "failed": 1},
@@ -63,7 +73,7 @@ async fn api(State(mock): State<MockApi>, request: Request) -> Response {
         ("GET", "/api/v1/nodes") => Json(json!({"items": [node], "leaders": []})).into_response(),
         ("GET", "/api/v1/batches") => Json(json!({"items": [batch()]})).into_response(),
         // A node of an earlier version lacks these routes.
-        ("GET", path) if path.ends_with("/summary") || path.ends_with("/streams") => {
+        ("GET", path) if path.ends_with(&format!("{ID}/summary")) || path.ends_with("/streams") => {
             StatusCode::NOT_FOUND.into_response()
         }
         ("GET", path) if path.ends_with("/output") => match parts.uri.query().unwrap_or_default() {
@@ -72,15 +82,7 @@ async fn api(State(mock): State<MockApi>, request: Request) -> Response {
             _ => EVIL.into_response(),
         },
         ("GET", path) if path.starts_with("/api/v1/batches/") => Json(batch()).into_response(),
-        // Like a node before 0.3.0.
-        ("GET", "/api/v1/schedule-runs") => {
-            (StatusCode::NOT_FOUND, Json(json!({"type": "/problems/not-found"}))).into_response()
-        }
-        ("GET", "/api/v1/schedules") => {
-            let next = parts.uri.query().is_some_and(|query| query.ends_with("after=")).then_some("a&b");
-            Json(json!({"items": [schedule()], "next": next})).into_response()
-        }
-        ("GET", "/api/v1/schedules/x") => Json(schedule()).into_response(),
+        ("GET", path) if path.starts_with("/api/v1/schedule") => schedules(path, parts.uri.query()),
         ("GET", path) if path.ends_with("/fields") => {
             Json(json!({"class": EVIL, "payload": EVIL, "labels": {"name": EVIL}, "timeout": "30s"}))
                 .into_response()
