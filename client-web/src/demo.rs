@@ -99,6 +99,7 @@ fn address(batch: &str, leader: &str) -> String {
 /// Why the leader of this cluster cannot be stopped for show.
 pub(crate) fn refusal(status: &Status) -> Option<&'static str> {
     let leader = status.nodes.iter().find(|node| Some(&node.name) == status.leader.as_ref());
+    let (answering, voters) = status.voters_alive();
     match leader {
         None => Some("There is no leader now."),
         Some(_) if status.losses_survived == 0 => {
@@ -106,6 +107,9 @@ pub(crate) fn refusal(status: &Status) -> Option<&'static str> {
         }
         Some(leader) if !leader.chaos => {
             Some("Nodes can only be stopped here if they were started with --chaos.")
+        }
+        Some(_) if answering <= voters / 2 + 1 => {
+            Some("A voter is missing, so the cluster would not survive the loss of another.")
         }
         Some(_) => None,
     }

@@ -1,6 +1,6 @@
 //! The description of the API: `/openapi.json` for programs, and `/docs` for people.
 
-use api_types::{OPENAPI, ROUTES, Route};
+use api_types::{OPENAPI, Operation, Parameter, ROUTES, Route};
 use askama::Template;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, header};
@@ -133,6 +133,18 @@ fn type_of(schema: &Value) -> String {
         (_, name) => vec![named(name)],
     };
     choices.join(" or ")
+}
+
+/// The parameters of an operation, without the many filters that a bulk call shares with the list of jobs.
+fn own_parameters(route: &Route) -> Vec<&'static Parameter> {
+    let list = ROUTES.iter().find(|route| route.operation == Operation::ListJobs);
+    let is_bulk = route.parameters.iter().any(|parameter| parameter.name == "state");
+    let shared = list.filter(|_| is_bulk).map(|list| list.parameters).unwrap_or_default();
+    route
+        .parameters
+        .iter()
+        .filter(|parameter| parameter.name == "after" || !shared.contains(parameter))
+        .collect()
 }
 
 /// The names of the placeholders in a path.

@@ -38,6 +38,7 @@ class ClusterPage(BrowserTest):
             expect(page.locator(f'[data-node="{leader}"]')).to_have_attribute("data-stopped", "true", timeout=PATIENCE_MS)
             self.until(lambda: page.evaluate("__served.at(-1)[0]") == "weak", page)
             shown, served = page.evaluate("[__shown, __served]")
+            self.assertIn("A voter is missing", curl(self.url + "/demo"), "the demo would stop the cluster")
         finally:
             self.assertEqual(curl(urls[leader] + "/stop"), "False")
         self.assertIn("changing", [verdict for verdict, _ in served])

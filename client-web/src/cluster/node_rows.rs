@@ -109,7 +109,7 @@ fn wave(percents: &[u32]) -> String {
 
 fn loss_words(loss: &NodeLoss, node: &Node) -> String {
     if !loss.keeps_majority {
-        return "The majority is lost: no job starts until a voter is back.".to_string();
+        return "The majority would be lost: no job would start until a voter is back.".to_string();
     }
     let jobs = |count: u64| text::counted(count, "job");
     let mut parts = Vec::new();
@@ -174,7 +174,7 @@ mod tests {
         );
         assert!(
             loss_words(&NodeLoss { keeps_majority: false, ..busy }, &node)
-                .starts_with("The majority is lost")
+                .starts_with("The majority would be lost")
         );
     }
 }
