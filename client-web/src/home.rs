@@ -145,6 +145,11 @@ async fn next_schedules(api: &Api, now_ms: u64) -> Vec<(When, Schedule)> {
 }
 
 impl HomePage {
+    /// Whether the next load may show more, although nothing changes.
+    fn lacks_parts(&self) -> bool {
+        self.causes.error.is_some() || self.stats.as_ref().map_or(true, |stats| stats.is_reading)
+    }
+
     fn with_range(&self, range: &TimeRange) -> String {
         address(range, self.has_table)
     }

@@ -56,7 +56,7 @@ class OverviewTest(BrowserTest):
 
 class Failures(OverviewTest):
     def test_a_failure_is_found_and_retried_by_its_cause_among_10000_jobs_with_two_clicks(self):
-        self.own_cluster(workers=0)
+        self.own_cluster("--slots", "64", workers=0)
         folder = self.enterContext(tempfile.TemporaryDirectory())
         jobs = [{"class": "echo"} for _ in range(10_000)]
         full, refused = range(5, 9_200, 760), range(100, 400, 100)
@@ -70,7 +70,7 @@ class Failures(OverviewTest):
         page = self.live(self.page(), "/schedules")
         page.get_by_role("link", name="Overview").click()
         expect(page.locator("#conn")).to_have_text("live", timeout=PATIENCE_MS)
-        expect(page.locator("#failures h2")).to_have_text("16 failed in the last 24 hours")
+        expect(page.locator("#failures h2")).to_have_text("16 failed in the last 24 hours", timeout=PATIENCE_MS)
         row = page.locator("[data-cause]").first
         expect(row).to_contain_text("No space left on device")
         expect(row).to_contain_text("batch encode season 3")

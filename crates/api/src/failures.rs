@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::time::Instant;
 
 use api_types::{FailureGroup, Failures};
 use http_service::Problem;
@@ -14,7 +15,9 @@ use system::clock::wall_ms;
 use crate::call::Call;
 use crate::context::ApiContext;
 use crate::jobs::{node_named, read_filter};
-use crate::limits::{FAILURE_ANSWERS, FAILURE_CAUSES, FAILURE_JOBS, FAILURE_PAGE_JOBS, PAGE_JOBS_DEFAULT};
+use crate::limits::{
+    FAILURE_ANSWERS, FAILURE_CAUSES, FAILURE_JOBS, FAILURE_PAGE_JOBS, FAILURE_TIME, PAGE_JOBS_DEFAULT,
+};
 use crate::response::{Reply, with_age};
 use crate::{problem, response};
 
@@ -68,10 +71,12 @@ pub(super) async fn list(context: ApiContext, call: Call) -> Reply {
         Some(answer) => answer,
         None => {
             let has_all = history.as_ref().is_some_and(History::is_complete);
-            let mut answer = grouped(&view, history, &question).await?;
+            let deadline = Instant::now() + FAILURE_TIME;
+            let mut answer = grouped(&view, history, &question, deadline).await?;
             answer.complete &= has_all;
             let answer = Arc::new(answer);
-            if has_all {
+            // A later try may get further, because causes that were read are kept.
+            if has_all && Instant::now() < deadline {
                 answers.push_front((question, Arc::clone(&answer)));
                 answers.truncate(FAILURE_ANSWERS);
             }
@@ -85,6 +90,7 @@ async fn grouped(
     view: &NodeView,
     history: Option<History>,
     question: &Question,
+    deadline: Instant,
 ) -> Result<Failures, Problem> {
     let (mut groups, mut below) = (Groups { hour: question.hour, ..Groups::default() }, None);
     loop {
@@ -97,7 +103,7 @@ async fn grouped(
             groups
         };
         groups = tokio::task::spawn_blocking(add).await.map_err(|_| problem::stopped())?;
-        if below.is_none() || groups.jobs >= FAILURE_JOBS {
+        if below.is_none() || groups.jobs >= FAILURE_JOBS || Instant::now() >= deadline {
             break;
         }
     }

@@ -106,6 +106,8 @@ pub(super) const FOLLOW_LIMIT: Duration = Duration::from_secs(24 * 3600);
 /// Most failed jobs that are grouped for one answer, and how many are read at once.
 pub(super) const FAILURE_JOBS: u64 = 100_000;
 pub(super) const FAILURE_PAGE_JOBS: usize = 5_000;
+/// After this time no further ones are read.
+pub(super) const FAILURE_TIME: Duration = Duration::from_secs(4);
 /// Most causes that are told apart.
 pub(super) const FAILURE_CAUSES: usize = 2_000;
 /// Answers about failures that are kept for the same question.

@@ -21,8 +21,11 @@ const CALENDAR: [&str; 19] = [
 pub(super) fn pattern(line: &str, args: &[String]) -> String {
     // The first argument may be a command, and another missing command is another cause.
     let args = if line.ends_with("not found") { args.get(1..).unwrap_or_default() } else { args };
-    let shortened =
-        args.iter().find_map(|arg| line.strip_suffix(arg.as_str()).filter(|rest| rest.ends_with(' ')));
+    // One of several words is only recognised at the end.
+    let shortened = args
+        .iter()
+        .filter(|arg| arg.contains(' '))
+        .find_map(|arg| line.strip_suffix(arg.as_str()).filter(|rest| rest.ends_with(' ')));
     let line = &shortened.map_or_else(|| line.to_string(), |rest| format!("{rest}{VALUE}"));
     let line = without_quoted_values(&without_file_name(line), args);
     let parts: Vec<&str> = line

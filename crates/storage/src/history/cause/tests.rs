@@ -86,6 +86,7 @@ fn an_argument_of_the_job_is_a_value_unless_it_is_a_missing_command() {
     assert_eq!(of("no city 'New York' here", "New York"), of("no city 'Lima' here", "Lima"));
     assert_eq!(of("unknown city Oslo", "Oslo"), of("unknown city 7", "city"));
     assert_eq!(of("can't cd to my notes", "my notes"), of("can't cd to /in", "/in"));
+    assert_ne!(of("exit code 3", "3"), of("exit code 4", "4"));
     assert_ne!(of("exec: convert: not found", "convert"), of("exec: ffmpeg: not found", "ffmpeg"));
 }
 
