@@ -14,12 +14,14 @@ class Lists(BrowserTest):
         page = self.live(self.page(), "/batches")
         row = page.locator(f'[data-batch="{batch}"]')
         expect(row).to_have_attribute("data-state", "failed", timeout=PATIENCE_MS)
-        expect(row).to_contain_text("3 of 3")
+        expect(row).to_contain_text("3 of 4 succeeded · 1 failed")
         row.get_by_role("link", name="nightly import").click()
-        page.get_by_role("button", name="Retry").click()
+        page.get_by_role("button", name="Retry").first.click()
         self.until(lambda: self.api(f"/batches/{batch}")["round"] == 2, page)
-        page.get_by_role("link", name="failed").click()
-        expect(page.locator("#jobs tr").first).to_contain_text("exit 3")
+        self.api(f"/batches/{batch}?wait=30s")
+        page.reload()
+        page.locator("main a[href*='state=failed']").first.click()
+        expect(page.locator("#jobs [data-job-id]").first).to_contain_text("exit 3")
 
     def test_a_line_that_reaches_the_log_store_late_stands_where_it_happened(self):
         host, port = self.url.rsplit(":", 1)

@@ -1,7 +1,6 @@
 """Pages follow the cluster, and hold still under the reader."""
 
 import os
-import re
 import tempfile
 import unittest
 
@@ -81,16 +80,21 @@ class Live(BrowserTest):
         self.assertEqual((page.input_value("#class"), page.input_value("#payload")), ("sh", "echo half"))
 
     def test_progress_and_output_of_a_running_job_move(self):
-        script = "for i in 1 2 3 4 5 6 7 8; do echo ::progress 0.$i frame $i; echo line $i; echo oops $i >&2; sleep 0.7; done"
+        folder = tempfile.TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        os.chmod(folder.name, 0o755)
+        # Each step lasts until the pages have shown it.
+        waits = f"while [ -d {folder.name} ] && [ ! -e {folder.name}/$i ]; do sleep 0.1; done"
+        script = f"for i in 1 2 3; do echo ::progress 0.$i frame $i; echo line $i; echo oops $i >&2; {waits}; done"
         job = self.job(wait="0s", **{"class": "sh", "payload": script})["id"]
-        listed = self.home()
+        row = self.home().locator(f'[data-job-id="{job}"]')
         page = self.live(self.page(), f"/jobs/{job}")
-        expect(page.locator("#progress")).to_contain_text(re.compile("frame [2-8]"), timeout=PATIENCE_MS)
-        expect(page.locator("#output")).to_contain_text("line 3", timeout=PATIENCE_MS)
-        expect(listed.locator(f'[data-job-id="{job}"]')).to_contain_text(re.compile("frame [3-8]"), timeout=PATIENCE_MS)
-        expect(page.locator("#output")).to_contain_text("oops 6", timeout=PATIENCE_MS)
+        for step in "123":
+            for part, text in [(page.locator("#progress"), "frame"), (row, "frame"), *[(page.locator("#output"), word) for word in ("line", "oops")]]:
+                expect(part).to_contain_text(f"{text} {step}", timeout=PATIENCE_MS)
+            open(os.path.join(folder.name, step), "w").close()
         expect(page.locator("#state")).to_contain_text("succeeded", timeout=PATIENCE_MS)
-        expect(page.locator("#output")).to_contain_text("line 8")
+        expect(page.locator("#output")).to_contain_text("line 3")
         self.assertEqual(page.evaluate("window.__mark"), 1)
 
     def test_twenty_tabs_of_one_browser_are_live_at_once(self):

@@ -63,7 +63,7 @@ class Walk(BrowserTest):
         def check(page, name):
             expect(page.locator("#conn")).to_have_text("live", timeout=PATIENCE_MS)
             if name != "jobs-sheet":
-                # It would take most of the time to look at a page that changes meanwhile.
+                # The page must not change while axe looks at it.
                 page.locator("#pause").click()
             page.emulate_media(color_scheme="light")
             self.checked(page)
@@ -108,7 +108,8 @@ class Walk(BrowserTest):
         def check(page, name):
             # Everything that can be pressed is a link or a control, in the order of the page.
             self.assertEqual(page.locator("[onclick], a:not([href]), [tabindex]:not([tabindex='0'], [tabindex='-1'])").count(), 0)
-            if name != "jobs-sheet":
+            # These two begin with the focus on what their address names.
+            if name not in ("jobs-sheet", "logs-context"):
                 page.keyboard.press("Tab")
                 expect(page.get_by_role("link", name="Skip to content")).to_be_focused()
                 page.keyboard.press("Enter")
