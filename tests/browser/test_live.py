@@ -5,7 +5,7 @@ import tempfile
 import unittest
 
 from playwright.sync_api import expect
-from support import PATIENCE_MS, BrowserTest, Cluster, send
+from support import PATIENCE_MS, BrowserTest, Cluster, curl, send
 
 
 class Live(BrowserTest):
@@ -140,6 +140,8 @@ class EndedLogin(BrowserTest):
             expect(page.locator("#conn")).to_have_text("live", timeout=PATIENCE_MS)
             self.assertTrue(page.url.endswith("/schedules"), page.url)
             context.clear_cookies()
+            # An idle page asks only twice a minute; after a change it does so at once.
+            curl(cluster.url + "/api/v1/jobs?class=echo", b"x", {"authorization": f"Bearer {self.TOKEN}", "content-type": "text/plain"})
             expect(log_in).to_be_visible(timeout=PATIENCE_MS)
             page.get_by_label("Token").fill(self.TOKEN)
             log_in.click()
