@@ -3,7 +3,7 @@
 //! They use the ports of the pages, 3001 and following, so no other cluster may run on this machine.
 
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -15,18 +15,15 @@ use tests::source::{self, root};
 const README_PATIENCE: Duration = Duration::from_secs(40 * 60);
 const PAGE_PATIENCE: Duration = Duration::from_secs(5 * 60);
 
-/// Copies the files of this checkout, as they are now, to a folder that was never built in.
-fn clean_clone(to: &Path) {
-    let copy = "git clone --quiet --no-checkout . \"$1\" && \
-                git ls-files -z --cached --others --exclude-standard | tar --create --null --files-from=- --ignore-failed-read | \
-                tar --extract --directory \"$1\"";
-    let copied = Command::new("bash")
-        .args(["-o", "pipefail", "-c", copy, "copy"])
-        .arg(to)
-        .current_dir(root())
-        .output();
-    let copied = copied.expect("bash runs");
+/// Returns the clone in which `scripts/test` has begun the README's build, or else a new one in this folder.
+fn clean_clone(folder: &Path) -> PathBuf {
+    if let Some(begun) = std::env::var_os("README_CLONE") {
+        return begun.into();
+    }
+    let clone = folder.join("understudy");
+    let copied = Command::new(root().join("scripts/clean-clone")).arg(&clone).output().expect("bash runs");
     assert!(copied.status.success(), "{}", String::from_utf8_lossy(&copied.stderr));
+    clone
 }
 
 /// `PATH` with this folder before the others.
@@ -42,8 +39,7 @@ fn variable(name: &str, value: &Path) -> (String, String) {
 #[test]
 fn the_commands_of_the_readme_work_on_a_clean_clone() {
     let folder = tempfile::tempdir().expect("a folder");
-    let clone = folder.path().join("understudy");
-    clean_clone(&clone);
+    let clone = clean_clone(folder.path());
     let installed = folder.path().join("installed");
     let terminal = Terminal {
         environment: vec![
