@@ -208,7 +208,7 @@
   };
 
   // News. The page is loaded again when something has changed, and now and then for what changes without news.
-  let isStale = false, isBusy = false, seen = "", loss = "", isLost = false;
+  let isStale = false, isBusy = false, seen = "", loss = "", isLost = false, wasLeader = false;
   const work = async () => {
     if (isBusy) return;
     isBusy = true;
@@ -248,7 +248,9 @@
     if (lost) { onLost(lost); return; }
     isLost = false;
     showConnection();
-    if (beat.quorum) setLoss("", "");
+    if (beat.quorum) wasLeader = beat.leader === beat.node;
+    // A leader steps down because it misses the others, so it knows before they are asked.
+    if (beat.quorum || (beat.electing && !wasLeader && loss !== "quorum")) setLoss("", "");
     else setLoss("quorum", "No majority of the voters can be reached since " + clock(new Date(at))
       + ": new jobs wait, reading works, and what is shown may be old.");
     const now = [beat.rev, beat.leader, beat.term, beat.nodes].join(" ");

@@ -162,6 +162,7 @@ impl HomePage {
     fn health(&self) -> String {
         let status = &self.frame.status;
         let answer = match (status.nodes.iter().filter(|node| node.alive).count(), status.nodes.len()) {
+            _ if status.is_electing() => return "a leader is being elected".to_string(),
             _ if !status.quorum => return "no majority".to_string(),
             (1, 1) => "1 answers".to_string(),
             (alive, all) if alive == all => format!("all {all} answer"),

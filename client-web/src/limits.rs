@@ -65,8 +65,6 @@ pub(crate) const LOG_NODE_LINKS: usize = 100;
 pub(crate) const SCHEDULE_ROWS: usize = 15;
 /// Nodes on a page of the cluster.
 pub(crate) const NODE_ROWS: usize = 15;
-/// Time without a leader that counts as an ordinary election.
-pub(crate) const ELECTION_MS: u64 = 10_000;
 /// How long the answer to a button of a node waits until the cluster shows the change.
 pub(crate) const NODE_PATIENCE: Duration = Duration::from_secs(6);
 /// Pause between two looks at the cluster meanwhile.

@@ -9,6 +9,7 @@ from support import PATIENCE_MS, BrowserTest, curl
 SAMPLE = """() => {
     const note = (samples, page) => {
         const sample = [page.getElementById("verdict").dataset.verdict, page.getElementById("leader").textContent];
+        if (page.getElementById("alert").textContent.includes("No majority")) sample[0] = "alert";
         if (String(samples.at(-1)) !== String(sample)) samples.push(sample);
     };
     Object.assign(window, { __shown: [], __served: [] });

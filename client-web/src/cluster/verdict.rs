@@ -2,8 +2,6 @@
 
 use api_types::{Losses, Status};
 
-use crate::limits::ELECTION_MS;
-
 /// The state of the cluster in a heading and a sentence.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Verdict {
@@ -28,7 +26,7 @@ impl Verdict {
                 "No node has told it.".to_string(),
             );
         }
-        if !status.quorum && alive >= needed && status.leaderless_ms < ELECTION_MS {
+        if status.is_electing() {
             return verdict(
                 "changing",
                 "A leader is being elected.",

@@ -176,12 +176,27 @@ objects! {
     }
 }
 
+/// Time without a leader that counts as an ordinary election.
+const ELECTION_MS: u64 = 10_000;
+
+/// Returns true if a node has lacked a leader only briefly, and enough of all voters are alive to elect one.
+#[must_use]
+pub fn is_electing(leaderless_ms: u64, (alive, all): (usize, usize)) -> bool {
+    (1..ELECTION_MS).contains(&leaderless_ms) && alive > all / 2
+}
+
 impl Status {
     /// How many voters are alive, and how many there are.
     #[must_use]
     pub fn voters_alive(&self) -> (usize, usize) {
         let voters = self.nodes.iter().filter(|node| node.voter);
         (voters.clone().filter(|node| node.alive).count(), voters.count())
+    }
+
+    /// Returns true during an ordinary election, which is no reason for alarm.
+    #[must_use]
+    pub fn is_electing(&self) -> bool {
+        is_electing(self.leaderless_ms, self.voters_alive())
     }
 
     /// Returns true if there are enough nodes for five voters, but three are set.

@@ -246,13 +246,17 @@ impl EventStream {
         let leader = view.leader.map(|id| json::node_name(&view.ledger, id));
         let (node, rev) = (&self.context.node.settings.name, view.ledger.rev().to_string());
         let quorum = view.has_quorum();
-        let mut nodes = DefaultHasher::new();
+        let (mut nodes, mut voters_alive) = (DefaultHasher::new(), 0);
         for member in view.ledger.members() {
             let state = contacts::state(&self.context, &view, member.id);
             (&member.name, state.alive, state.stopped, view.ledger.is_draining(member.id)).hash(&mut nodes);
+            voters_alive += usize::from(state.alive && view.voters.contains(&member.id));
         }
         let nodes = format!("{:x}", nodes.finish());
-        let beat = json!({"node": node, "leader": leader, "term": view.term, "quorum": quorum, "rev": rev, "nodes": nodes});
+        let electing = api_types::is_electing(view.leaderless_ms, (voters_alive, view.voters.len()));
+        let beat = json!({
+            "node": node, "leader": leader, "term": view.term, "quorum": quorum, "electing": electing, "rev": rev, "nodes": nodes,
+        });
         self.send("beat", None, &beat).await
     }
 
