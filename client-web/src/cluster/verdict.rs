@@ -113,7 +113,7 @@ mod tests {
             ("aas", 0, "weak", "2 of 3 voters answer; 2 are needed."),
             ("aaaas", 0, "weak", "4 of 5 voters answer; 3 are enough."),
             ("ass", 400, "lost", "1 of 3 voters answer, 2 are needed."),
-            ("aas", ELECTION_MS, "lost", "2 of 3 voters answer, but have elected none."),
+            ("aas", 10_000, "lost", "2 of 3 voters answer, but have elected none."),
         ] {
             let verdict = Verdict::new(&status(voters, leaderless_ms), &Losses::default());
             assert!(

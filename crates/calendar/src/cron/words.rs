@@ -98,7 +98,7 @@ fn numbered(unit: &str, values: &[u16]) -> String {
 /// The distance of values that begin at 0 and divide `whole` evenly.
 fn even_step(values: &[u16], whole: u16) -> Option<i64> {
     let step = *values.get(1)?;
-    let is_even = whole % step == 0 && values.iter().copied().eq((0..whole).step_by(step.into()));
+    let is_even = whole.is_multiple_of(step) && values.iter().copied().eq((0..whole).step_by(step.into()));
     is_even.then_some(step.into())
 }
 
