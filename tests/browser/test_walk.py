@@ -87,6 +87,9 @@ class Walk(BrowserTest):
         def check(page, _):
             expect(page.locator("#conn")).to_have_text("live", timeout=PATIENCE_MS)
             self.assertLessEqual(page.evaluate("document.documentElement.scrollWidth"), 360)
+            # A panel cuts off what is wider than it, so the page would not scroll.
+            cut = "fields => fields.filter(field => field.getBoundingClientRect().right > 360).map(field => field.outerHTML)"
+            self.assertEqual(page.locator("main :is(input, textarea, select):visible").evaluate_all(cut), [])
 
         self.walk(check, viewport={"width": 360, "height": 740}, has_touch=True, is_mobile=True)
 
