@@ -45,6 +45,7 @@ class Cluster:
     def end(self):
         self.process.terminate()
         self.process.wait(timeout=30)
+        self.process.stdout.close()
         self.folder.cleanup()
 
 
@@ -162,6 +163,8 @@ class BrowserTest(unittest.TestCase):
         })""", count)
 
     def ids(self, page):
+        # A click returns when the next page begins to arrive, and its table may be half read.
+        page.wait_for_load_state("domcontentloaded")
         return page.eval_on_selector_all("#jobs [data-job-id]", "rows => rows.map(row => row.dataset.jobId)")
 
     def succeeded(self, row, result):
