@@ -65,7 +65,10 @@ async fn text_and_reason_select_the_jobs_of_every_command() {
     }
     assert_eq!(names(&cluster, "--state queued,running"), "open");
     assert_eq!(said(&cluster, "understudy retry --text timeout").lines().count(), 2);
-    assert_eq!(names(&cluster, "--class sh"), "slow printed stderr other open stderr slow");
+    // The retries of one call are submitted at the same time, in no fixed order.
+    let all = names(&cluster, "--class sh");
+    let retries = all.strip_prefix("slow printed stderr other open ");
+    assert!(matches!(retries, Some("stderr slow" | "slow stderr")), "{all}");
     assert_eq!(said(&cluster, "understudy cancel --name open --since yesterday").lines().count(), 1);
 }
 
