@@ -85,5 +85,7 @@ async fn who_is_outside_reaches_the_clients_port_alone(service: &LabContainers) 
         docker(&["run", "--rm", "--network", network, image, "python3", "-c", reach, address.trim()])
     };
     assert_eq!(from(service.network()).trim(), "True", "who is inside reaches it");
-    assert_eq!(from("bridge").trim(), "False", "who is outside does not");
+    // While Docker creates a network, here for the test beside this one, it deletes its rule that isolates all networks and inserts it
+    // again. One connection can pass in that moment; a port that is open lets both pass.
+    assert!((0..2).any(|_| from("bridge").trim() == "False"), "who is outside does not");
 }
