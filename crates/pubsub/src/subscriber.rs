@@ -132,13 +132,15 @@ impl<OnMessage: FnMut(&str, &str)> SubscriberThread<OnMessage> {
                 end = ThreadEnd::Closed;
                 break;
             }
-            if let Some(endpoints) = wanted.endpoints {
-                self.connect_to(endpoints);
-            }
+
             for _ in 0..ITERATION_MESSAGES {
                 if !self.receive_one() {
                     break;
                 }
+            }
+            // Only between two messages. Polling has fetched the first frame of one, and libzmq aborts if the rest is disconnected.
+            if let Some(endpoints) = wanted.endpoints {
+                self.connect_to(endpoints);
             }
         }
         let Self { context, socket, .. } = self;
@@ -196,5 +198,40 @@ impl<OnMessage: FnMut(&str, &str)> SubscriberThread<OnMessage> {
             (self.on_message)(topic, body);
         }
         true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+    use std::sync::mpsc;
+
+    use super::*;
+
+    #[test]
+    fn a_publisher_is_left_while_its_messages_arrive() {
+        let context = Context::new();
+        let (received, arrivals) = mpsc::sync_channel(0);
+        // Each message holds the thread until the test takes it, so further ones wait in the socket.
+        let subscriber =
+            Subscriber::start(&[""], move |topic, _| drop(received.send(topic.to_owned()))).unwrap();
+        for name in ["first", "second", "third"] {
+            let publisher = context.socket(zmq::PUB).unwrap();
+            publisher.set_linger(0).unwrap();
+            publisher.bind("tcp://127.0.0.1:*").unwrap();
+            subscriber.commands().subscribe_to([publisher.get_last_endpoint().unwrap().unwrap()].into());
+            let is_over = Arc::new(AtomicBool::new(false));
+            let stop = Arc::clone(&is_over);
+            let sender = std::thread::spawn(move || {
+                while !stop.load(Ordering::Relaxed) {
+                    publisher.send_multipart([name, "body"], 0).unwrap();
+                }
+            });
+            let next = || arrivals.recv_timeout(Duration::from_secs(60)).unwrap();
+            std::iter::repeat_with(next).filter(|topic| topic == name).nth(ITERATION_MESSAGES);
+            is_over.store(true, Ordering::Relaxed);
+            sender.join().unwrap();
+        }
+        drop(arrivals);
     }
 }
