@@ -1,21 +1,10 @@
 //! API proxy: forwards each request to the leader, or else to the node that answered last, and to the next one if that cannot answer.
-//!
-//! ```text
-//!   request ─▶ ProxiedCall (complete, with key) ─▶ node k ── answer ────▶ streamed to the caller, k remembered
-//!                                              │ unreachable, or 503 stopped, starting, no-quorum
-//!                                              ▼
-//!                                             node k+1 … ─ none ─▶ no-quorum (no effect) or outcome-unknown
-//! ```
-//! A write is repeated only with the same `Idempotency-Key`, so it takes effect once even if several nodes receive it.
+//! [`http_service::proxy`] has the rules for repeating a request.
 
-mod answer;
 mod job_lines;
 mod leader;
 mod limits;
-mod problem;
-mod request;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
@@ -23,17 +12,15 @@ use axum::Router;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use http_service::{CLIENT_PORT_HEADER, MetricsText, Origin, Problem, ProblemKind, StopSwitch, Token};
+use http_service::proxy::{CONNECT_PATIENCE, CallResult, Forwarder, ProxiedCall, READ_PATIENCE};
+use http_service::{CLIENT_PORT_HEADER, MetricsText, Origin, StopSwitch, Token};
 use logdb::Log;
 use logdb::record::now_ms;
-use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
-use answer::CallResult;
 use job_lines::AwaitedJobs;
 use leader::ServerNames;
-use limits::{BODY_UNITS, CALL_PATIENCE, CALLS, CONNECT_PATIENCE, SERVERS};
-use request::ProxiedCall;
+use limits::SERVERS;
 
 /// Counters since the start.
 #[derive(Debug, Default)]
@@ -60,8 +47,7 @@ struct ProxyState {
     log: Log,
     stop_switch: Arc<StopSwitch>,
     counts: ProxyStats,
-    calls: Arc<Semaphore>,
-    bodies: Arc<Semaphore>,
+    forwarder: Forwarder,
 }
 
 impl ApiProxy {
@@ -89,6 +75,7 @@ impl ApiProxy {
         let client = http_service::cluster_client(token).connect_timeout(CONNECT_PATIENCE).build();
         let client = client.map_err(|error| format!("making the HTTP client: {error}"))?;
         Ok(Self(Arc::new(ProxyState {
+            forwarder: Forwarder::new(client.clone(), Arc::clone(&stop_switch)),
             names: ServerNames::new(servers.len()),
             awaited: AwaitedJobs::default(),
             port,
@@ -98,8 +85,6 @@ impl ApiProxy {
             log,
             stop_switch,
             counts: ProxyStats::default(),
-            calls: Arc::new(Semaphore::new(CALLS)),
-            bodies: Arc::new(Semaphore::new(BODY_UNITS)),
         })))
     }
 
@@ -117,7 +102,7 @@ impl ApiProxy {
     #[must_use]
     pub fn metrics(&self) -> MetricsText {
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        let (counts, open) = (&self.0.counts, CALLS - self.0.calls.available_permits());
+        let (counts, open) = (&self.0.counts, self.0.forwarder.open_calls());
         MetricsText::default()
             .counter("relay_calls_total", "Calls handed on.", count(&counts.calls))
             .counter(
@@ -133,7 +118,7 @@ impl ApiProxy {
     pub async fn is_ready(&self) -> bool {
         for at in self.server_order() {
             let url = format!("{}/readyz", self.0.servers[at].base);
-            let result = timeout(limits::READ_PATIENCE, self.0.client.get(url).send()).await;
+            let result = timeout(READ_PATIENCE, self.0.client.get(url).send()).await;
             if result.is_ok_and(|answer| answer.is_ok_and(|answer| answer.status().is_success())) {
                 return true;
             }
@@ -148,84 +133,39 @@ impl ApiProxy {
     }
 
     async fn call(&self, request: Request) -> Response {
-        let Ok(permit) = Arc::clone(&self.0.calls).try_acquire_owned() else {
-            return Problem::new(ProblemKind::Full, format!("{CALLS} calls are open already"))
-                .not_accepted()
-                .into_response();
-        };
-        let mut call = match ProxiedCall::read(request, &self.0.bodies).await {
-            Ok(call) => call,
-            Err(problem) => return problem.into_response(),
-        };
-        call.permit = Some(permit);
-        self.forward(call).await
+        match self.0.forwarder.read(request).await {
+            Ok(call) => self.forward(call).await,
+            Err(problem) => problem.into_response(),
+        }
     }
 
     async fn forward(&self, mut call: ProxiedCall) -> Response {
-        let began_ms = now_ms();
+        let (began_ms, mut sent) = (now_ms(), Vec::new());
         self.0.counts.calls.fetch_add(1, Ordering::Relaxed);
-        let deadline = Instant::now() + CALL_PATIENCE + call.wait;
-        // Number of attempts that may have taken effect, and the job ids from their responses.
-        let (mut uncertain, mut ids) = (0_usize, BTreeSet::new());
-        let (mut declined, mut sent) = (None, Vec::new());
         if call.is_submission() {
             call.headers.insert(CLIENT_PORT_HEADER, self.0.port.into());
         }
         for at in self.server_order() {
-            if Instant::now() >= deadline
-                || self.0.stop_switch.is_stopped()
-                || (uncertain > 0 && !call.is_repeatable())
-            {
+            if !self.0.forwarder.may_send(&call) {
                 break;
             }
             let sent_ms = now_ms();
-            let result = self.send(&self.0.servers[at], &mut call).await;
-            if !matches!(result, CallResult::Answered(_)) {
-                self.0.counts.failed_tries.fetch_add(1, Ordering::Relaxed);
-                self.on_failure(at);
-            }
+            let result = self.0.forwarder.send(&self.0.servers[at].base, &mut call).await;
             if matches!(result, CallResult::Answered(_) | CallResult::Unknown(_)) {
                 sent.push((sent_ms, at));
             }
-            match result {
-                CallResult::Answered(response) => {
-                    self.on_answer(at, response.headers());
-                    if call.is_submission() && is_new(&response, uncertain > 0) {
-                        self.log_submission(began_ms, &sent, &response);
-                    }
-                    return response;
+            if let Some(response) = call.conclude(result) {
+                self.on_answer(at, response.headers());
+                if call.is_submission() && is_new(&response, call.may_have_effect()) {
+                    self.log_submission(began_ms, &sent, &response);
                 }
-                CallResult::Unreachable => {}
-                CallResult::Declined(response) => declined = response.or(declined),
-                CallResult::Unknown(id) => {
-                    uncertain += 1;
-                    ids.extend(id);
-                }
+                return response;
             }
+            self.0.counts.failed_tries.fetch_add(1, Ordering::Relaxed);
+            self.on_failure(at);
         }
         self.0.counts.unanswered.fetch_add(1, Ordering::Relaxed);
-        if call.is_write() && uncertain > 0 {
-            // If several attempts may have taken effect, the job's id is uncertain.
-            let id = ids.pop_first().filter(|_| uncertain == 1);
-            return problem::outcome_unknown(id, call.key.as_deref()).into_response();
-        }
-        match declined {
-            Some(response) => response,
-            None if call.is_write() => problem::no_node().not_accepted().into_response(),
-            None => problem::no_node().into_response(),
-        }
-    }
-
-    async fn send(&self, server: &Origin, call: &mut ProxiedCall) -> CallResult {
-        let url = format!("{}{}", server.base, call.path);
-        let request = self.0.client.request(call.method.clone(), url).headers(call.headers.clone());
-        let request = if call.is_write() { request.body(call.body.clone()) } else { request };
-        match timeout(call.patience(), request.send()).await {
-            Ok(Ok(answer)) => answer::evaluate(answer, call, self.0.stop_switch.watch()).await,
-            Ok(Err(error)) if error.is_connect() || error.is_builder() => CallResult::Unreachable,
-            Ok(Err(_)) | Err(_) if call.is_write() => CallResult::Unknown(None),
-            Ok(Err(_)) | Err(_) => CallResult::Unreachable,
-        }
+        call.give_up()
     }
 }
 

@@ -131,7 +131,11 @@ pub const FETCH_EVERY_MS: u64 = 1_000;
 /// How often it asks which members the cluster has.
 pub const MEMBERS_EVERY_MS: u64 = 10_000;
 /// Maximum number of containers that it asks.
-pub const FETCH_SOURCES: usize = 256;
+pub const FETCH_SOURCES: usize = protocol::limits::MEMBERS;
+/// Most containers that are asked for their newest line in one round. More take turns.
+pub const FETCH_HEADS: usize = 16;
+/// Most nodes that are asked for their newest fact in one round. More take turns.
+pub const FACT_HEADS: usize = 8;
 /// Lines that it asks for at once.
 pub const FETCH_LINES: usize = 2_000;
 /// Facts that it asks for at once. Their texts are short.

@@ -31,6 +31,8 @@ use receiver::{LineForm, ReceiverProbe};
 
 /// How often an idle shipper checks its connection.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+/// The same while it has one and nothing else to wait for.
+const CONNECTED_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Pause while the store accepts no lines.
 const PAUSE: Duration = Duration::from_millis(50);
 /// How long lines are collected before they are sent together.
@@ -233,6 +235,12 @@ impl ShipWorker {
 
     fn wait(&mut self, is_stopped: bool) {
         let seen = self.sent;
+        let is_connected = self.connection.as_ref().is_some_and(|connection| connection.form.is_some());
+        let check_after = if is_connected && matches!(self.stop, StopProgress::Running) {
+            CONNECTED_CHECK_INTERVAL
+        } else {
+            CHECK_INTERVAL
+        };
         // Recording then need not wake this thread for each line.
         std::thread::sleep(GATHER);
         let Self { runtime, log, stopped, deadline_receiver, .. } = self;
@@ -242,7 +250,7 @@ impl ShipWorker {
                 () = log.newer(seen), if !is_stopped => {}
                 Ok(()) = stopped.changed() => {}
                 Ok(()) = deadline_receiver.changed() => {}
-                () = tokio::time::sleep(CHECK_INTERVAL) => {}
+                () = tokio::time::sleep(check_after) => {}
             }
         });
     }

@@ -24,12 +24,14 @@ mod membership;
 mod mutants;
 pub mod placement;
 pub(crate) mod queue;
+mod replicas;
 mod requests;
 pub(crate) mod reserved;
 pub(crate) mod retention;
 mod roster;
 pub(crate) mod settings;
 mod slot_usage;
+mod summary;
 pub(crate) mod voters;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -38,8 +40,8 @@ use alloc::vec::Vec;
 
 use protocol::limits::{ENTRY_COMMANDS, LIVENESS_MS};
 use protocol::{
-    AttemptRef, Boot, ClusterChange, Command, CommandBatch, IfUnsatisfiable, JobId, JobSpec, Load, LossCause,
-    Member, Mutant, NodeId, NodeLoad, OwedCall, ToNode,
+    AttemptRef, Boot, ClusterChange, ClusterSummary, Command, CommandBatch, IfUnsatisfiable, JobId, JobSpec,
+    Load, LossCause, Member, Mutant, NodeId, NodeLoad, OwedCall, ToNode,
 };
 
 use crate::ledger::Ledger;
@@ -52,6 +54,7 @@ use due_slots::DueSlots;
 use key_limiter::KeyLimiter;
 use level::LevelState;
 use queue::JobQueue;
+use replicas::ReplicaPlanner;
 use roster::{BusySlot, RosterNode};
 use settings::MasterSettings;
 use voters::VoterPlanner;
@@ -72,6 +75,11 @@ pub enum Action {
         voters: Vec<NodeId>,
         /// All learners.
         learners: Vec<NodeId>,
+    },
+    /// Send a heartbeat of consensus to members outside its configuration.
+    Heartbeats {
+        /// The members.
+        to: Vec<NodeId>,
     },
     /// Transfer leadership.
     Transfer {
@@ -143,6 +151,9 @@ pub struct Master {
     pub(crate) undecided: BTreeSet<JobId>,
     pub(crate) last_chosen: NodeId,
     pub(crate) voter_planner: VoterPlanner,
+    pub(crate) replica_planner: ReplicaPlanner,
+    /// The last summary for workers, with its cluster time.
+    pub(crate) summary: Option<(u64, Arc<ClusterSummary>)>,
     pub(crate) digest_comparison: DigestComparison,
     pub(crate) level: LevelState,
     pub(crate) opening: bool,
@@ -154,6 +165,8 @@ pub struct Master {
     pub(crate) forgetting: Option<u64>,
     pub(crate) loads_reported_ms: Option<u64>,
     checked_ms: u64,
+    /// Moving average of the time from a proposal until it is applied.
+    pub(crate) commit_ms: u64,
     /// No jobs are assigned while this is set.
     paused: bool,
     pub(crate) outputs: Vec<Action>,
@@ -207,6 +220,8 @@ impl Master {
             undecided: BTreeSet::new(),
             last_chosen: NodeId(0),
             voter_planner: VoterPlanner::default(),
+            replica_planner: ReplicaPlanner::default(),
+            summary: None,
             digest_comparison: DigestComparison::default(),
             level: LevelState::default(),
             opening: false,
@@ -215,6 +230,7 @@ impl Master {
             forgetting: None,
             loads_reported_ms: None,
             checked_ms: now_ms,
+            commit_ms: 0,
             paused: false,
             outputs: Vec::new(),
         };
@@ -382,11 +398,7 @@ impl Master {
     #[must_use]
     pub fn roster(&self, ledger: &Ledger) -> Vec<NodeLoad> {
         let members = self.peers.values().filter(|peer| ledger.member(peer.status.id).is_some());
-        let load = |peer: &RosterNode| {
-            let alive = peer.status.alive && (peer.reported || peer.trusted);
-            NodeLoad { alive, ..peer.status.clone() }
-        };
-        members.map(load).collect()
+        members.map(RosterNode::load).collect()
     }
 
     pub(crate) fn push(&mut self, command: Command) {

@@ -37,6 +37,10 @@ pub const IDLE_SUBMITTERS: usize = 10_000;
 pub const REQUIREMENTS_TRIED: usize = 256;
 /// Candidate checks that one scan may make before it pauses until the next iteration.
 pub const SCAN_STEPS: usize = 50_000;
+/// The same for each node, so that a scan has some jobs for each of many nodes; and the most in any case.
+pub const SCAN_STEPS_A_NODE: usize = 2_000;
+/// See [`SCAN_STEPS_A_NODE`].
+pub const SCAN_STEPS_MOST: usize = 400_000;
 /// Most bytes of commands that wait for an entry. Above it, submissions are refused as `Full`.
 pub const WAITING_BYTES: usize = limits::OPEN_FORWARD_BYTES;
 /// Most waiting commands in one entry. The rest of the entry is reserved for assignments.
@@ -50,6 +54,12 @@ pub const PEERS: usize = 2 * limits::MEMBERS;
 pub const REPEAT_MS: u64 = 1_000;
 /// After a voter was replaced, the voters do not change for this long, unless one more loss would stop the cluster.
 pub const CHANGE_PAUSE_MS: u64 = 60_000;
+/// Workers that receive log and history at the same time to replace lost replicas.
+pub const FILLS: usize = 2;
+/// Interval between the heartbeats to a worker that does not report.
+pub const SILENT_HEARTBEAT_MS: u64 = 100;
+/// Most nodes whose loads are reported at once: the one that was chosen last, and the next ones.
+pub const LOADS_REPORTED: usize = 10;
 /// Leaders that the ledger remembers.
 pub const LEADERS: usize = 20;
 /// Most manual recoveries of a cluster. Each adds the cluster's previous id to the ledger.
@@ -84,6 +94,10 @@ pub const UNDECIDED_CHECKS: usize = 256;
 /// Expected wait of a prefetched attempt. A node gets as many in advance as it completes in this time, which hides the
 /// duration of a commit.
 pub const PREFETCH_MS: u64 = 25;
+/// In a cluster with workers, that time is at least so many commits: each of them serves many nodes, and may take longer.
+pub const PREFETCH_COMMITS: u64 = 4;
+/// But it is never longer than this.
+pub const PREFETCH_MOST_MS: u64 = 250;
 /// Most positions in one chunk of a job group. Jobs leave at the front and join at the end, so mostly only the first
 /// and the last chunk are not full.
 pub const POSITION_CHUNK: usize = 512;

@@ -21,7 +21,7 @@ use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use protocol::limits::{PROGRESS_SHOWN, REPORT_MS, RESEND_MS};
+use protocol::limits::{IDLE_REPORT_MS, PROGRESS_SHOWN, REPORT_MS, RESEND_MS};
 use protocol::recodex::CLASS;
 use protocol::{
     AttemptEnd, AttemptRef, Dispatch, ExpectedAttempts, LAB_HEADER, LedgerCheckpoint, Load, LossCause,
@@ -112,6 +112,8 @@ pub struct Worker {
     last_report: u64,
     echo: u64,
     since_report_ms: u64,
+    /// The node is no replica, and does not ask to become one.
+    may_idle: bool,
     outputs: Vec<Action>,
     mutant: Option<Mutant>,
 }
@@ -152,7 +154,9 @@ impl Worker {
     pub fn on_message(&mut self, message: ToNode) {
         match message {
             ToNode::Dispatch(dispatch) => self.on_dispatch(dispatch),
-            ToNode::Expected(expected) => self.on_expected(&expected),
+            ToNode::Expected(expected) | ToNode::ExpectedWithSummary(expected, _) => {
+                self.on_expected(&expected)
+            }
             ToNode::Settled { attempt, .. } => {
                 self.unsettled.remove(&attempt);
             }
@@ -209,7 +213,7 @@ impl Worker {
     pub fn tick(&mut self, elapsed_ms: u64) {
         self.check_deadlines(elapsed_ms);
         self.since_report_ms = self.since_report_ms.saturating_add(elapsed_ms);
-        if self.since_report_ms >= REPORT_MS {
+        if self.report_due_in_ms() == 0 {
             self.report();
         }
         let mut due = Vec::new();
@@ -222,6 +226,25 @@ impl Worker {
         for attempt in due {
             self.send_result(attempt);
         }
+    }
+
+    /// Sets whether the node needs the leader only for attempts: it is no replica, and does not ask to become one.
+    pub fn set_may_idle(&mut self, may_idle: bool) {
+        self.may_idle = may_idle;
+    }
+
+    /// Whether the node may idle, and neither attempts nor attached workers need it.
+    fn is_idle(&self) -> bool {
+        let holds_nothing =
+            self.held().next().is_none() && self.unsettled.is_empty() && self.returned.is_empty();
+        self.may_idle && holds_nothing && self.offer.attached_workers() == 0
+    }
+
+    /// Time until the next regular report.
+    #[must_use]
+    pub fn report_due_in_ms(&self) -> u64 {
+        let interval_ms = if self.is_idle() { IDLE_REPORT_MS } else { REPORT_MS };
+        interval_ms.saturating_sub(self.since_report_ms)
     }
 
     /// Removes and returns the pending outputs, in order.

@@ -19,6 +19,8 @@ pub(super) struct NodeRow {
     pub(super) loss: String,
     /// Whether the loss would stop the cluster or some jobs.
     pub(super) is_needed: bool,
+    /// Whether it keeps the log while other nodes do not.
+    is_standby: bool,
     pub(super) actions: Vec<NodeAction>,
 }
 
@@ -52,6 +54,8 @@ impl NodeRow {
             },
             is_needed: loss.is_some_and(|loss| !loss.keeps_majority || loss.stranded + loss.failing > 0),
             actions: actions(node, status),
+            is_standby: node.replica == Some(true)
+                && status.nodes.iter().any(|other| other.replica == Some(false)),
             node: node.clone(),
         }
     }
@@ -60,6 +64,7 @@ impl NodeRow {
         match (self.node.role == "leader", self.node.voter) {
             (true, _) => "leader, voter",
             (false, true) => "voter",
+            (false, false) if self.is_standby => "replica",
             (false, false) => "worker",
         }
     }

@@ -7,6 +7,7 @@ use api_types::Job;
 use axum::http::header::LOCATION;
 use axum::response::Response;
 use http_service::CLIENT_PORT_HEADER;
+use http_service::proxy::READ_PATIENCE;
 use logdb::{Level, RateLimiter};
 use parking_lot::Mutex;
 use protocol::JobId;
@@ -14,9 +15,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
 use super::ApiProxy;
-use super::limits::{
-    AWAITED_JOBS, AWAITED_JOBS_A_SECOND, LEADER_INTERVAL, READ_PATIENCE, RESULT_PATIENCE, RESULT_WAIT,
-};
+use super::limits::{AWAITED_JOBS, AWAITED_JOBS_A_SECOND, LEADER_INTERVAL, RESULT_PATIENCE, RESULT_WAIT};
 
 /// Limits the jobs whose results are waited for. Each costs a request.
 #[derive(Debug)]

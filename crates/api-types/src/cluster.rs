@@ -30,6 +30,8 @@ objects! {
         pub voters: usize,
         /// The setting `cluster.voters` of this node.
         pub intended_voters: usize,
+        /// The setting `cluster.replicas`. Nodes before 0.3.0 do not send it.
+        pub intended_replicas: Option<usize>,
         /// How many voters may fail.
         pub losses_survived: usize,
         /// What may be used. Rises when all nodes are updated.
@@ -68,6 +70,8 @@ objects! {
         /// `leader` or `worker`.
         pub role: String,
         pub voter: bool,
+        /// Whether it keeps the log and the history. Nodes before 0.3.0 do not send it: there, all do.
+        pub replica: Option<bool>,
         pub alive: bool,
         /// When a silent node was last known to be alive. Absent if that was before the asked node started.
         #[serde(skip_serializing_if = "is_default")]

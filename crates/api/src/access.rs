@@ -43,7 +43,10 @@ pub(super) async fn stamp_response(
 pub(super) async fn stamp(context: ApiContext, mut headers: HeaderMap) -> HeaderMap {
     if let Some(view) = context.recent_view().await {
         for (name, value) in &view.headers {
-            headers.insert(name, value.clone());
+            // The index of an answer that a replica has made is that replica's.
+            if name != "x-understudy-index" || !headers.contains_key(name) {
+                headers.insert(name, value.clone());
+            }
         }
     } else if let Ok(name) = HeaderValue::from_str(&context.node.settings.name) {
         // Without a cached view, only this node's own name is known.

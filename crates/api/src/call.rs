@@ -55,6 +55,16 @@ impl Call {
         &self.head.headers
     }
 
+    /// The name of the node that the client has asked, if that is a worker that has forwarded the request.
+    pub(super) fn asked_node(&self) -> Option<&str> {
+        crate::forwarding::asked_node(self.headers())
+    }
+
+    /// What a name of a node means here: `self` is the node that the client has asked.
+    pub(super) fn node<'a>(&'a self, name: &'a str) -> &'a str {
+        self.asked_node().filter(|_| name == "self").unwrap_or(name)
+    }
+
     /// The first value in the path: the name of a node or schedule.
     pub(super) fn name(&self) -> &str {
         self.path.first().map_or("", String::as_str)

@@ -1,7 +1,8 @@
 //! Which members are alive, and since when the others are silent.
 //!
 //! While there is a leader with a majority, its roster says who is alive. Without one the roster is out of date, so this node asks the
-//! members itself over HTTP. It does that in the background too, so that `/metrics` never waits for another node.
+//! members itself over HTTP. It does that in the background too, so that `/metrics` never waits for another node. Workers are too
+//! many for that: they ask the replicas only for a request.
 
 use std::time::{Duration, Instant};
 
@@ -86,7 +87,10 @@ pub(super) fn state(context: &ApiContext, view: &NodeView, id: NodeId) -> Member
 
 /// Counts the members that are alive, from what is known now. Asks nobody.
 pub(super) fn alive(context: &ApiContext, view: &NodeView) -> usize {
-    view.ledger.members().filter(|member| state(context, view, member.id).alive).count()
+    match view.summary.as_ref().filter(|_| view.has_quorum()) {
+        Some(summary) => summary.cluster.members_alive as usize,
+        None => view.members().filter(|member| state(context, view, member.id).alive).count(),
+    }
 }
 
 /// Asks the members that are not known to be alive, unless that was just done. Returns within [`PROBE_PATIENCE`].
@@ -95,7 +99,7 @@ pub(super) async fn refresh(context: &ApiContext, view: &NodeView) {
         let asked_at = context.contacts.lock().get(&member.id).and_then(|contact| contact.asked_at);
         !is_known_alive(view, member.id) && asked_at.is_none_or(|at| at.elapsed() >= PROBE_MAX_AGE)
     };
-    let due: Vec<&Member> = view.ledger.members().filter(is_due).collect();
+    let due: Vec<&Member> = view.members().filter(is_due).collect();
     let replies = join_all(due.iter().map(|member| ask(context, member, PROBE_PATIENCE))).await;
     for (member, reply) in due.into_iter().zip(replies) {
         context.contacts.lock().entry(member.id).or_default().asked_at = Some(Instant::now());
@@ -110,15 +114,16 @@ pub(super) async fn refresh(context: &ApiContext, view: &NodeView) {
 pub(super) async fn watch(context: ApiContext) {
     loop {
         tokio::time::sleep(PROBE_MAX_AGE).await;
+        context.node.handle.routing.until(|route| !route.forwards).await;
         if context.is_stopped() {
             continue;
         }
         let Ok(view) = context.view().await else { continue };
-        context.contacts.lock().retain(|id, _| view.ledger.member(*id).is_some());
+        context.contacts.lock().retain(|id, _| view.member(*id).is_some());
         // Notes the time for those that are alive.
         alive(&context, &view);
         if view.leaderless_ms > 0 {
-            let others = view.ledger.members().filter(|member| member.id != view.node);
+            let others = view.members().filter(|member| member.id != view.node);
             let asked: Vec<_> = others.map(|member| follow(&context, &view, member)).collect();
             join_all(asked).await;
         }

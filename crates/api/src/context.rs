@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicU16;
 use std::time::{Duration, Instant};
 
 use axum::http::{HeaderName, HeaderValue};
+use http_service::proxy::{CONNECT_PATIENCE, Forwarder};
 use http_service::{AccessRules, Problem, ProblemKind};
 use node::webhooks::WebhookClient;
 use node::{
@@ -41,6 +42,8 @@ pub(super) struct ApiState {
     pub(super) access_rules: AccessRules,
     /// HTTP client for other nodes.
     pub(super) client: reqwest::Client,
+    /// Sends requests to a replica while this node is a worker.
+    pub(super) forwarder: Forwarder,
     /// Client for the log store, if one is configured.
     pub(super) log_store: Option<logdb::LogStoreClient>,
     pub(super) streams: Arc<Semaphore>,
@@ -99,7 +102,13 @@ impl ApiContext {
             logdb::LogStoreClient::new(url, node.settings.token.as_ref(), node.handle.stop_switch.watch())
                 .ok()
         });
+        let to_replicas =
+            http_service::cluster_client(node.settings.token.as_ref()).connect_timeout(CONNECT_PATIENCE);
         Self(Arc::new(ApiState {
+            forwarder: Forwarder::new(
+                to_replicas.build().unwrap_or_default(),
+                Arc::clone(&node.handle.stop_switch),
+            ),
             access_rules: access::rules(&node.settings, &node.handle),
             node,
             log_store,
@@ -215,7 +224,10 @@ impl ApiContext {
     }
 
     fn cache_view(&self, view: &NodeView) {
-        let leader = view.leader.map(|id| json::node_name(&view.ledger, id)).unwrap_or_default();
+        let name = |id| {
+            view.member(id).map_or_else(|| json::node_name(&view.ledger, id), |member| member.name.clone())
+        };
+        let leader = view.leader.map(name).unwrap_or_default();
         let headers = [
             ("x-understudy-node", self.node.settings.name.clone()),
             ("x-understudy-leader", leader),
@@ -225,7 +237,7 @@ impl ApiContext {
         let header = |(name, text)| Some((HeaderName::from_static(name), HeaderValue::try_from(text).ok()?));
         let cached = CachedView {
             headers: headers.into_iter().filter_map(header).collect(),
-            hosts: node_json::member_hosts(&view.ledger),
+            hosts: node_json::member_hosts(view),
             nodes: self.known_nodes(view),
         };
         *self.cached_view.lock() = Some((Instant::now(), Arc::new(cached)));

@@ -18,6 +18,9 @@ pub(super) async fn digest(context: ApiContext, call: Call) -> Reply {
         let member = nodes::member_named(&context.view().await?, call.name())?;
         return peers::forward(&context, &member.http, &call).await;
     }
+    if context.view().await?.is_outside {
+        return Err(Problem::new(ProblemKind::NotFound, "this node is a worker, and keeps no ledger"));
+    }
     let deadline = Instant::now() + DIGEST_PATIENCE;
     // Only a node that a majority has confirmed knows that it is not merely behind.
     let mut is_confirmed = false;

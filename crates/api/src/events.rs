@@ -38,11 +38,13 @@ struct EventFilter {
     progress: bool,
     job: Option<JobId>,
     since: Option<Revision>,
+    /// The worker that has forwarded the request.
+    asked_node: Option<String>,
 }
 
 impl EventFilter {
     fn read(call: &Call) -> Result<Self, Problem> {
-        let mut filter = Self::default();
+        let mut filter = Self { asked_node: call.asked_node().map(str::to_owned), ..Self::default() };
         for kind in call.get("kinds").unwrap_or("job,node,leader").split(',') {
             match kind.trim() {
                 "job" => filter.jobs = true,
@@ -140,9 +142,11 @@ impl EventStream {
     async fn serve(mut self, view: NodeView, events: tokio::sync::broadcast::Receiver<NodeEvent>) {
         let context = self.context.clone();
         tokio::select! {
-            () = context.until_stopped() => {}
-            _ = self.run(view, events) => {}
-        }
+                    () = context.until_stopped() => {}
+        // The client connects again, and its stream is forwarded then.
+        () = context.node.handle.routing.until(|route| route.forwards) => {}
+        _ = self.run(view, events) => {}
+                }
     }
 
     async fn run(
@@ -244,7 +248,10 @@ impl EventStream {
     async fn beat(&self) -> Result<(), StreamClosed> {
         let view = self.context.view().await.map_err(|_| StreamClosed)?;
         let leader = view.leader.map(|id| json::node_name(&view.ledger, id));
-        let (node, rev) = (&self.context.node.settings.name, view.ledger.rev().to_string());
+        let (node, rev) = (
+            self.filter.asked_node.as_ref().unwrap_or(&self.context.node.settings.name),
+            view.ledger.rev().to_string(),
+        );
         let quorum = view.has_quorum();
         let (mut nodes, mut voters_alive) = (DefaultHasher::new(), 0);
         for member in view.ledger.members() {

@@ -16,7 +16,7 @@ const KINDS: usize = 100;
 /// The nodes as this node last knew them.
 #[derive(Debug)]
 pub(super) struct KnownNodes {
-    roster: Vec<NodeLoad>,
+    roster: std::sync::Arc<[NodeLoad]>,
     names: BTreeMap<NodeId, String>,
     leader: Option<NodeId>,
     /// The last job that was checked, and its warning. Most jobs demand the same as the one before.

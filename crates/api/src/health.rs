@@ -29,7 +29,7 @@ pub(super) async fn readyz(context: ApiContext, call: Call) -> Reply {
         ("cluster", view.is_some()),
         ("leader", view.as_ref().is_some_and(NodeView::has_quorum)),
         ("staying", view.as_ref().is_some_and(|view| !view.leaving)),
-        ("open", view.as_ref().is_some_and(|view| view.ledger.is_open())),
+        ("open", view.as_ref().is_some_and(NodeView::is_open)),
     ];
     let is_ready = checks.iter().all(|(_, good)| *good);
     let mut text = String::new();
@@ -63,6 +63,9 @@ pub(super) async fn metrics(context: ApiContext) -> Reply {
     let view = context.view().await?;
     let jobs: Vec<(String, u64)> =
         nodes::counts(&view).into_iter().map(|(state, n)| (format!("{{state=\"{state}\"}}"), n)).collect();
+    if view.summary.is_some() && !view.has_quorum() {
+        contacts::refresh(&context, &view).await;
+    }
     let alive = contacts::alive(&context, &view) as u64;
     let handle = &context.node.handle;
     let (stats, invalid, lost_events) = (&handle.broker, handle.lab.unreadable(), handle.pubsub.dropped());
@@ -73,6 +76,7 @@ pub(super) async fn metrics(context: ApiContext) -> Reply {
         Some(history) => (history.backlog_bytes(), history.progress().borrow().clone()),
         None => Default::default(),
     };
+    let summary = view.summary.as_ref().map(|summary| &summary.cluster);
     let cache = &context.cache;
     let lookups = [("hit", &cache.hits), ("miss", &cache.misses)]
         .map(|(result, count)| (format!("{{result=\"{result}\"}}"), count.load(Ordering::Relaxed)));
@@ -87,10 +91,23 @@ pub(super) async fn metrics(context: ApiContext) -> Reply {
             missing,
         )
         .gauges("jobs", "Jobs by state.", &jobs)
-        .gauge("webhook_calls", "Webhook calls that wait.", view.ledger.owed_calls_len() as u64)
+        .gauge(
+            "webhook_calls",
+            "Webhook calls that wait.",
+            summary.map_or(view.ledger.owed_calls_len() as u64, |summary| summary.webhook_calls),
+        )
         .gauge("term", "Current term.", view.term)
-        .gauge("commit_index", "Newest committed index known here.", view.commit)
+        .gauge(
+            "commit_index",
+            "Newest committed index known here.",
+            view.commit.max(summary.map_or(0, |summary| summary.index)),
+        )
         .gauge("applied_index", "Newest applied index here.", view.applied)
+        .gauge(
+            "is_replica",
+            "Whether this node answers from a ledger of its own.",
+            u64::from(!handle.routing.forwards()),
+        )
         .gauge("is_leader", "Whether this node leads.", u64::from(leads))
         .gauge("has_leader", "Whether this node knows a leader that has a majority.", u64::from(knows_leader))
         .gauge("voters", "Voters of the present configuration.", view.voters.len() as u64)
@@ -115,6 +132,10 @@ pub(super) async fn metrics(context: ApiContext) -> Reply {
 /// Free space, and what keeps jobs from being accepted or run.
 fn intake_metrics(context: &ApiContext, view: &NodeView) -> MetricsText {
     let labelled = |(reason, holds): (&str, bool)| (format!("{{reason=\"{reason}\"}}"), u64::from(holds));
+    let members = view
+        .summary
+        .as_ref()
+        .map_or(view.ledger.members().count() as u64, |summary| summary.cluster.members.into());
     let is_low = context.node.settings.disk.thresholds().is_nearly_full(&view.load);
     MetricsText::default()
         .gauge("disk_free_bytes", "Free space for the data folder.", view.load.disk_free_bytes)
@@ -134,5 +155,5 @@ fn intake_metrics(context: &ApiContext, view: &NodeView) -> MetricsText {
             "Whether this node is given no jobs to run, by reason.",
             &intake::of_node(context, view).map(labelled),
         )
-        .gauge("nodes", "Members of the cluster, silent ones included.", view.ledger.members().count() as u64)
+        .gauge("nodes", "Members of the cluster, silent ones included.", members)
 }

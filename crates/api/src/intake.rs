@@ -18,13 +18,20 @@ pub(super) fn shortage(context: &ApiContext, view: &NodeView) -> Option<Shortage
 
 /// Each reason for which the cluster can refuse new jobs, and whether it holds now.
 pub(super) fn of_cluster(context: &ApiContext, view: &NodeView) -> [(&'static str, bool); 5] {
-    let shortage = shortage(context, view);
+    let (lacks_disk_space, lacks_memory) = match (&view.summary, shortage(context, view)) {
+        (Some(summary), _) if view.has_quorum() => {
+            (summary.cluster.lacks_disk_space, summary.cluster.lacks_memory)
+        }
+        (_, shortage) => {
+            (matches!(shortage, Some(Shortage::Disks(_))), matches!(shortage, Some(Shortage::Memory(_))))
+        }
+    };
     let is_history_full = context.node.handle.history.now().is_some_and(|history| history.is_full());
     [
         ("no-leader", !view.has_quorum()),
-        ("starting", !view.ledger.is_open()),
-        ("disks", matches!(shortage, Some(Shortage::Disks(_)))),
-        ("memory", matches!(shortage, Some(Shortage::Memory(_)))),
+        ("starting", !view.is_open()),
+        ("disks", lacks_disk_space),
+        ("memory", lacks_memory),
         // Only the history of the leader counts.
         ("history", is_history_full && view.leader == Some(view.node)),
     ]
@@ -38,7 +45,10 @@ pub(super) fn of_node(context: &ApiContext, view: &NodeView) -> [(&'static str, 
     [
         ("disk", lacks_space || context.node.handle.disk.problem().is_some()),
         ("programs", lacks.is_some() && !lacks_space),
-        ("drained", view.ledger.is_draining(view.node)),
+        (
+            "drained",
+            view.summary.as_ref().map_or(view.ledger.is_draining(view.node), |summary| summary.is_drained),
+        ),
         ("leaving", view.leaving),
     ]
 }

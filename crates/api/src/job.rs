@@ -172,12 +172,17 @@ pub(super) async fn output(context: ApiContext, call: Call) -> Reply {
             OutputQuery { job: id, is_stderr, attempt: wanted, from, is_forwarded },
         );
     }
-    let found = named(&context, &call).await?;
     let tail = call.number("tail")?.map_or(usize::MAX, |tail| tail as usize);
     let pick = |(stdout, stderr): (Bytes, Bytes)| {
         let printed = if is_stderr { stderr } else { stdout };
         raw(printed.slice(printed.len().saturating_sub(tail)..))
     };
+    if is_forwarded && context.node.handle.routing.forwards() {
+        let so_far =
+            wanted.and_then(|attempt| context.node.handle.outputs.read(AttemptRef { job: id, attempt }));
+        return so_far.map(|so_far| pick((so_far.output, so_far.stderr))).ok_or_else(streams::not_kept);
+    }
+    let found = named(&context, &call).await?;
     let result = found.job.result.as_ref();
     let number = wanted.or_else(|| found.job.attempts.last().map(|attempt| attempt.number));
     let Some(attempt) = found.job.attempts.iter().find(|attempt| Some(attempt.number) == number) else {
@@ -201,7 +206,12 @@ pub(super) async fn output(context: ApiContext, call: Call) -> Reply {
     }
     let elsewhere = found.view.ledger.member(attempt.node).filter(|_| attempt.node != found.view.node);
     let relayed = match elsewhere {
-        Some(member) => peers::forward(&context, &member.http, &call).await.ok(),
+        Some(member) => {
+            // A worker does not know which attempt is the last one.
+            let query = call.head.uri.query().unwrap_or_default();
+            let path = format!("/api/v1/jobs/{id}/output?attempt={}&{query}", attempt.number);
+            peers::forward_as(&context, &member.http, &call, &path).await.ok()
+        }
         None => None,
     };
     let is_running = found.job.current().is_some_and(|current| current.number == attempt.number);

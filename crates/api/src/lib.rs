@@ -28,6 +28,7 @@ mod disk;
 mod events;
 mod failures;
 mod feasibility;
+mod forwarding;
 mod health;
 mod intake;
 mod job;
@@ -72,6 +73,7 @@ pub fn service(node: NodeContext, pages: impl FnOnce(Router) -> Router) -> Guard
     let api = router::router(context.clone());
     let cluster_log = logs::ClusterLog::new(context.clone());
     let logging = logdb::logging_router(context.node.log.clone(), Some(cluster_log.source()));
+    let logging = logging.route_layer(from_fn_with_state(context.clone(), forwarding::cluster_log));
     let internal_api = api.clone().layer(from_fn_with_state(context.clone(), access::stamp_response));
     let routes = pages(internal_api).merge(api).merge(logging);
     let (for_headers, for_hosts) = (context.clone(), context.clone());

@@ -10,6 +10,9 @@ pub(super) const SMALL_BODY_BYTES: usize = 64 << 10;
 pub(super) const JSON_DEPTH: usize = 64;
 /// How long the event loop may take to return this node's state.
 pub(super) const VIEW_PATIENCE: Duration = Duration::from_secs(2);
+/// How long a request waits for a node that has just started to learn where it is answered.
+pub(super) const ROUTE_PATIENCE: Duration = Duration::from_secs(3);
+
 /// How long a read waits for a majority to confirm the state. After that it is answered with the age of the state.
 pub(super) const CONFIRM_PATIENCE: Duration = Duration::from_secs(2);
 /// How often the jobs that a new one starts after are looked up, if they keep ending meanwhile.

@@ -39,13 +39,19 @@ struct ClusterReply {
 }
 
 fn cluster_reply(view: &NodeView, name: &str) -> Response {
-    let leader = view.leader.and_then(|id| view.ledger.member(id));
+    let leader = view.leader.and_then(|id| view.member(id));
     response::json(&ClusterReply {
         info: ClusterInfo {
             cluster: view.cluster.to_string(),
             founder: view.founder.to_string(),
-            members: view.ledger.members().map(MemberInfo::from).collect(),
-            former: view.ledger.former_clusters().iter().map(ToString::to_string).collect(),
+            members: view.members().map(MemberInfo::from).collect(),
+            former: view
+                .summary
+                .as_ref()
+                .map_or(view.ledger.former_clusters(), |summary| &summary.cluster.former_clusters)
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
         },
         node: view.node.to_string(),
         name: name.to_string(),
@@ -119,7 +125,7 @@ pub(super) async fn join(
     let id = member.id;
     context.request(Request::Join { member, level }).await?;
     let mut view = context.view().await?;
-    if view.ledger.member(id).is_none() {
+    if view.ledger.member(id).is_none() && !context.node.handle.routing.forwards() {
         // The leader may be ahead of this node. A confirmed state contains the new member.
         view = context.confirmed_view(super::limits::APPLY_PATIENCE).await.unwrap_or(view);
     }

@@ -1,7 +1,7 @@
 //! JSON of nodes.
 
 use api_types::Node;
-use master::Ledger;
+
 use node::NodeView;
 use node::json::amounts;
 use protocol::{CHAOS_HEADER, LACKS_HEADER, Load, Member, NodeLoad, text_of_time};
@@ -24,6 +24,7 @@ pub(super) fn node(context: &ApiContext, member: &Member, view: &NodeView) -> No
         url: format!("http://{}", member.http),
         role: role(alive && view.leader == Some(member.id)),
         voter: view.voters.contains(&member.id),
+        replica: Some(view.replicas.as_ref().is_none_or(|replicas| replicas.contains(&member.id))),
         alive,
         silent_since: silent_since_ms.map(text_of_time),
         stopped,
@@ -67,9 +68,9 @@ pub(super) fn role(is_leader: bool) -> String {
 }
 
 /// The hosts under which the members can be reached.
-pub(super) fn member_hosts(ledger: &Ledger) -> Vec<String> {
+pub(super) fn member_hosts(view: &NodeView) -> Vec<String> {
     let mut hosts = Vec::new();
-    for member in ledger.members() {
+    for member in view.members() {
         hosts.push(member.name.clone());
         hosts.push(member.http.rsplit_once(':').map_or(member.http.as_str(), |(host, _)| host).to_string());
     }

@@ -23,13 +23,13 @@ pub(super) fn leaders(view: &NodeView) -> Vec<Leader> {
     view.ledger.leaders().iter().rev().map(shown).collect()
 }
 
-pub(super) async fn status(context: ApiContext) -> Reply {
+pub(super) async fn status(context: ApiContext, call: Call) -> Reply {
     let view = context.view().await?;
     let outdated = protocol::outdated_nodes(view.roster.iter(), view.ledger.level());
     let response = response::json(&Status {
         cluster: view.cluster.to_string(),
-        node: context.node.settings.name.clone(),
-        role: node_json::role(view.leader == Some(view.node)),
+        node: call.asked_node().unwrap_or(&context.node.settings.name).to_owned(),
+        role: node_json::role(view.leader == Some(view.node) && call.asked_node().is_none()),
         leader: view.leader.map(|id| json::node_name(&view.ledger, id)),
         term: view.term,
         commit_index: view.commit,
@@ -41,6 +41,7 @@ pub(super) async fn status(context: ApiContext) -> Reply {
             .map(|(Shortage::Disks(why) | Shortage::Memory(why))| why),
         voters: view.voters.len(),
         intended_voters: context.node.settings.voters,
+        intended_replicas: Some(context.node.settings.replicas),
         losses_survived: view.voters.len().saturating_sub(1) / 2,
         level: view.ledger.level(),
         outdated: outdated.into_iter().map(|id| json::node_name(&view.ledger, id)).collect(),
@@ -56,7 +57,9 @@ pub(super) async fn status(context: ApiContext) -> Reply {
 
 /// Number of jobs by state.
 pub(super) fn counts(view: &NodeView) -> BTreeMap<String, u64> {
-    view.ledger.counts().into_iter().map(|(state, count)| (state.name().into(), count)).collect()
+    let counts =
+        view.summary.as_ref().map_or_else(|| view.ledger.counts(), |summary| summary.cluster.jobs.clone());
+    counts.into_iter().map(|(state, count)| (state.name().into(), count)).collect()
 }
 
 /// Returns all members in order of joining.
@@ -81,7 +84,7 @@ pub(super) async fn list(context: ApiContext) -> Reply {
 
 pub(super) async fn one(context: ApiContext, call: Call) -> Reply {
     let view = context.view().await?;
-    let wanted = id_of(&context, &view, call.name())?.to_string();
+    let wanted = id_of(&context, &view, call.node(call.name()))?.to_string();
     let nodes = all(&context, &view).await;
     let node = nodes.iter().find(|node| node.id == wanted).ok_or_else(|| unknown(call.name()))?;
     Ok(response::json(node))
@@ -120,7 +123,7 @@ pub(super) fn why(context: &ApiContext, job: &Job, view: &NodeView) -> Placement
 
 /// `DELETE /nodes/{name}`: removes a node that has left from the members.
 pub(super) async fn forget(context: ApiContext, call: Call) -> Reply {
-    let node = id_of(&context, &context.view().await?, call.name())?;
+    let node = id_of(&context, &context.view().await?, call.node(call.name()))?;
     context.request(protocol::Request::Forget { node }).await?;
     Ok(response::json(&NodeChange {
         node: call.name().into(),
@@ -132,9 +135,10 @@ pub(super) async fn forget(context: ApiContext, call: Call) -> Reply {
 /// `POST /nodes/{name}/drain` and `/undrain`: whether the node gets new attempts; running ones continue. The setting is stored in the
 /// ledger, so it survives a change of leader and restarts of the node.
 pub(super) async fn set_draining(context: ApiContext, call: Call, draining: bool) -> Reply {
-    let node = id_of(&context, &context.view().await?, call.name())?;
+    let node = id_of(&context, &context.view().await?, call.node(call.name()))?;
     context.request(protocol::Request::Drain { node, draining }).await?;
-    let node = if is_self(&context, call.name()) { &context.node.settings.name } else { call.name() }.into();
+    let name = call.node(call.name());
+    let node = if is_self(&context, name) { &context.node.settings.name } else { name }.into();
     Ok(response::json(&NodeChange { node, draining: Some(draining), ..NodeChange::default() }))
 }
 

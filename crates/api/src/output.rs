@@ -52,6 +52,7 @@ pub(super) fn answer(context: ApiContext, query: OutputQuery) -> Reply {
     // Subscribes before reading the job, so that no event is missed in between.
     let (events, started) = (context.events(), context.node.handle.outputs.started());
     let reader = OutputReader {
+        _ledger: (!query.is_forwarded).then(|| context.node.handle.routing.keep_ledger()),
         context,
         query,
         events,
@@ -94,6 +95,7 @@ struct OutputReader {
     /// Whether the last bytes sent do not end with a newline.
     line_open: bool,
     _permit: OwnedSemaphorePermit,
+    _ledger: Option<node::LedgerGuard>,
 }
 
 /// Source of the next bytes.
@@ -199,6 +201,10 @@ impl OutputReader {
                 outputs.follow(attempt_ref, self.query.is_stderr, self.sent).filter(|_| !self.is_over)
             {
                 return Some(ReadStep::Read(OutputSource::Own(follower)));
+            }
+            if self.context.node.handle.routing.forwards() {
+                // The node that asks knows whether the attempt is still to begin, and closes the stream otherwise.
+                return Some(if self.is_over { ReadStep::End(Bytes::new()) } else { ReadStep::Wait(None) });
             }
         }
         let Some(job) = self.context.job(&view, self.query.job).await.ok()? else {

@@ -26,8 +26,12 @@ pub(super) fn refuse_loop(headers: &HeaderMap) -> Result<(), Problem> {
 
 /// Forwards a request without a body to the node at `http` and returns its answer.
 pub(super) async fn forward(context: &ApiContext, http: &str, call: &Call) -> Reply {
+    forward_as(context, http, call, call.head.uri.path_and_query().map_or("/", |path| path.as_str())).await
+}
+
+/// The same with another path and query.
+pub(super) async fn forward_as(context: &ApiContext, http: &str, call: &Call, path: &str) -> Reply {
     refuse_loop(call.headers())?;
-    let path = call.head.uri.path_and_query().map_or("/", |path| path.as_str());
     let failed = |error: reqwest::Error| {
         Problem::new(
             ProblemKind::OutcomeUnknown,

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use node::NodeView;
+use protocol::NodeId;
 use tokio::time::{Duration, MissedTickBehavior, interval};
 
 use crate::context::ApiContext;
@@ -20,7 +21,7 @@ const VALUES: usize = 60;
 pub(super) struct Recent {
     looks: u64,
     /// Percents of processor and memory by the node's id, oldest first.
-    loads: BTreeMap<String, VecDeque<(u32, u32)>>,
+    loads: BTreeMap<NodeId, VecDeque<(u32, u32)>>,
 }
 
 /// Looks at the cluster until the process ends.
@@ -28,6 +29,7 @@ pub(super) async fn watch(context: ApiContext) {
     let mut turns = interval(LOOK_EVERY);
     turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
+        context.node.handle.routing.until(|route| !route.forwards).await;
         turns.tick().await;
         if context.is_stopped() {
             continue;
@@ -40,15 +42,21 @@ pub(super) async fn watch(context: ApiContext) {
 
 impl Recent {
     pub(super) fn loads_of(&self, id: &str) -> (Vec<u32>, Vec<u32>) {
-        self.loads.get(id).into_iter().flatten().copied().unzip()
+        u64::from_str_radix(id, 16)
+            .ok()
+            .and_then(|id| self.loads.get(&NodeId(id)))
+            .into_iter()
+            .flatten()
+            .copied()
+            .unzip()
     }
 
     fn look(&mut self, view: &NodeView) {
         let begins = self.looks.is_multiple_of(LOOKS);
         self.looks += 1;
-        self.loads.retain(|id, _| view.roster.iter().any(|node| node.id.to_string() == *id));
-        for node in &view.roster {
-            let loads = self.loads.entry(node.id.to_string()).or_default();
+        self.loads.retain(|id, _| view.ledger.member(*id).is_some());
+        for node in view.roster.iter() {
+            let loads = self.loads.entry(node.id).or_default();
             let (cpu, memory) =
                 if node.alive { (cpu_percent(node.load), memory_percent(node.load)) } else { (0, 0) };
             match loads.back_mut().filter(|_| !begins) {

@@ -12,6 +12,7 @@ use http_service::{unknown, wrong_method};
 use crate::call::Call;
 use crate::context::ApiContext;
 use crate::disk::DiskRequest;
+use crate::forwarding::{self, Place};
 use crate::response::Reply;
 use crate::{
     adjust, backup, batch, batches, bulk, digest, disk, events, health, job, jobs, logs, membership,
@@ -64,7 +65,7 @@ fn handler(operation: Operation) -> Option<Handler> {
         ListScheduleRuns => |context, call, _| schedules::runs::list(context, call).boxed(),
         PreviewSchedule => |_, call, _| schedules::preview::get(call).boxed(),
         TestWebhook => |context, call, body| webhooks::test(context, call, body).boxed(),
-        GetStatus => |context, _, _| nodes::status(context).boxed(),
+        GetStatus => |context, call, _| nodes::status(context, call).boxed(),
         ListNodes => |context, _, _| nodes::list(context).boxed(),
         ListLosses => |context, _, _| crate::losses::list(context).boxed(),
         GetNode => |context, call, _| nodes::one(context, call).boxed(),
@@ -91,6 +92,29 @@ fn handler(operation: Operation) -> Option<Handler> {
     })
 }
 
+/// Calls the handler, or forwards the request.
+async fn answer(
+    context: ApiContext,
+    route: &'static Route,
+    handler: Handler,
+    path: Vec<String>,
+    request: Request,
+) -> Reply {
+    let name = path.first().map_or("", String::as_str);
+    let need = forwarding::need_of(&context, route.operation, request.headers(), name);
+    // Boxed to keep the future of every request small.
+    let place = match forwarding::place_now(&context, need) {
+        Some(place) => place,
+        None => Box::pin(forwarding::wait_for_place(&context, need)).await?,
+    };
+    let _guard = match place {
+        Place::Here(guard) => guard,
+        Place::At(replicas) => return Ok(Box::pin(forwarding::forward(&context, request, replicas)).await),
+    };
+    let (head, body) = request.into_parts();
+    handler(context, Call::read(route, head, path)?, body).await
+}
+
 /// Lists full paths, because a nested router copies the path of every request.
 pub(super) fn router(context: ApiContext) -> Router {
     let add = |router: Router<ApiContext>, route: &'static Route| {
@@ -102,10 +126,13 @@ pub(super) fn router(context: ApiContext) -> Router {
             _ => MethodFilter::GET,
         };
         let handle = move |State(context), path: RawPathParams, request: Request| {
-            let (head, body) = request.into_parts();
-            let call = Call::read(route, head, path.iter().map(|(_, value)| value.to_string()).collect());
-            let reply = call.map(|call| handler(context, call, body));
-            async move { reply?.await }
+            answer(
+                context,
+                route,
+                handler,
+                path.iter().map(|(_, value)| value.to_string()).collect(),
+                request,
+            )
         };
         router.route(route.path, on(method, handle))
     };

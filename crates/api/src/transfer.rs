@@ -22,7 +22,7 @@ pub(super) async fn transfer(context: ApiContext, call: Call, body: Body) -> Rep
     let target = parse_target(&bytes)?;
     // A confirmed state shows the current leader, not an earlier one.
     let before = context.newest_view(CONFIRM_PATIENCE).await?;
-    let to = target.map(|name| nodes::id_of(&context, &before, &name)).transpose()?;
+    let to = target.map(|name| nodes::id_of(&context, &before, call.node(&name))).transpose()?;
     let mut events = context.events();
     context.request(Request::Transfer { to }).await?;
     let has_moved = |view: &NodeView| match to {

@@ -27,6 +27,12 @@ pub enum Mutant {
     VotesTwice,
     /// `Leading` is reported at the election, not with the first applied entry of the own term.
     LeadBeforeOwnEntry,
+    /// A former voter starts elections although it hears a leader.
+    OutsiderStands,
+    /// A leader ignores the higher term of a node outside the configuration.
+    IgnoresHigherTerm,
+    /// The clocks of a node outside the configuration stand still.
+    LeaseStays,
 }
 
 /// The state on disk. A new node has only the founder's id.

@@ -1,5 +1,6 @@
 //! Adapter of the `raft` engine: converts events to inputs, and its results to outputs.
 
+mod outside;
 mod status;
 
 use bytes::Bytes;
@@ -11,7 +12,7 @@ use crate::raft_storage::RaftStorage;
 use crate::snapshot_transfer::SnapshotTransfers;
 use crate::{
     Config, Entry, Error, HardState, InitialState, LogWrite, Message, MessageKind, PeerId, ReadyAction,
-    ReadyBatch, Refused, Role, SnapshotMeta, Status, limits, members, timeout, validate,
+    ReadyBatch, Refused, SnapshotMeta, limits, members, timeout, validate,
 };
 
 /// A read is sent as the node's id and its context, so that reads of different nodes never have the same key at the leader.
@@ -35,6 +36,10 @@ pub struct Consensus {
     voted: (u64, Option<PeerId>),
     /// Ticks until this node starts an election because the link to its leader closed.
     election_countdown: Option<usize>,
+    /// Ticks since a leader said that this node is outside the configuration.
+    outside_ticks: Option<u64>,
+    /// The last term in which this node sent heartbeats to nodes outside.
+    outside_term: u64,
 }
 
 struct DeferredCommit {
@@ -85,6 +90,8 @@ impl Consensus {
             reported: ReportedRole::default(),
             voted: (hard.term, hard.vote),
             election_countdown: None,
+            outside_ticks: None,
+            outside_term: 0,
         };
         this.fix_timeout();
         Ok(this)
@@ -92,9 +99,10 @@ impl Consensus {
 
     /// Handles a message from a peer. Never panics, whatever the message holds: an invalid one is refused and changes nothing.
     pub fn step(&mut self, message: Message) -> Result<(), Error> {
-        if !validate::admits(&message, &self.raw.raft)? {
+        if self.yield_to_outside_term(&message) || !validate::admits(&message, &self.raw.raft)? {
             return Ok(());
         }
+        self.note_outside(&message);
         self.update_commit(&message);
         match message.kind() {
             MessageKind::Snapshot => return self.hold_snapshot(message),
@@ -126,7 +134,7 @@ impl Consensus {
         self.tick_election_countdown();
         self.tick_snapshots();
         let leads = self.raw.raft.state == StateRole::Leader;
-        if !leads && self.raw.raft.promotable() && !self.may_start_election() {
+        if !leads && (self.tick_outside() || self.raw.raft.promotable() && !self.may_start_election()) {
             return;
         }
         self.raw.tick();
@@ -250,37 +258,6 @@ impl Consensus {
         batch
     }
 
-    /// The current state.
-    pub fn status(&self) -> Status {
-        let raft = &self.raw.raft;
-        let (voters, learners, joint) = members::from_conf(&self.conf());
-        let role = match raft.state {
-            StateRole::Follower => Role::Follower,
-            StateRole::PreCandidate => Role::PreCandidate,
-            StateRole::Candidate => Role::Candidate,
-            StateRole::Leader => Role::Leader,
-        };
-        let mut progress = Vec::new();
-        if role == Role::Leader {
-            let all = raft.prs().iter();
-            progress.extend(all.map(|(id, member)| (PeerId(*id), member.matched, member.recent_active)));
-            progress.sort_unstable();
-        }
-        Status {
-            id: self.config.id,
-            term: raft.term,
-            leader: PeerId::some(raft.leader_id),
-            role,
-            commit: raft.raft_log.committed,
-            applied: raft.raft_log.applied,
-            last_index: raft.raft_log.last_index(),
-            voters,
-            learners,
-            joint,
-            progress,
-        }
-    }
-
     /// Processes one round. The engine must not be used between `ready` and `advance_append_async`.
     fn round(&mut self, batch: &mut ReadyBatch) {
         let mut ready = self.raw.ready();
@@ -307,7 +284,9 @@ impl Consensus {
         self.raw.mut_store().append(entries);
         let leads = self.raw.raft.state == StateRole::Leader;
         for message in ready.take_messages().into_iter().chain(ready.take_persisted_messages()) {
-            if let Some(message) = Message::from_engine(message) {
+            if let Some(message) =
+                Message::from_engine(message).filter(|sent| !outside::is_answer_from_outside(sent))
+            {
                 #[cfg(feature = "mutants")]
                 if self.config.mutant == Some(crate::Mutant::MessagesBeforeSync) {
                     self.outbox.waiting.push((0, message));
@@ -466,6 +445,7 @@ impl Consensus {
         let raft = &self.raw.raft;
         raft.state != StateRole::Leader
             && self.snapshots.unsynced.is_none()
+            && !self.waits_outside()
             && raft.promotable()
             && (self.log_synced() || !raft.prs().is_singleton())
     }

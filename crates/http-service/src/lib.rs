@@ -18,6 +18,7 @@ mod metrics;
 mod neighbour;
 mod page;
 mod problem;
+pub mod proxy;
 mod server;
 mod service;
 mod stop;

@@ -39,6 +39,7 @@ pub(super) struct LabClients {
     is_reading: bool,
     /// That read was confirmed.
     may_retry: bool,
+    pub(super) is_ledger_old: bool,
 }
 
 impl LabClients {
@@ -54,6 +55,7 @@ impl LabClients {
             undecided,
             is_reading: false,
             may_retry: false,
+            is_ledger_old: false,
         }
     }
 
@@ -68,14 +70,14 @@ impl LabClients {
         self.waiting.retain(|_, client| client.peer != *peer);
     }
 
-    /// Converts a request to a job submission. Returns an error reply if the request is refused.
+    /// Converts a request to a job submission, or to the read that has to come before it. Returns an error reply if the request is refused.
     pub(super) fn on_request(
         &mut self,
         peer: RoutingId,
         job: JobId,
         request: LabRequest,
         closed: &BTreeSet<String>,
-    ) -> Result<Input, OutgoingMessage> {
+    ) -> Result<Option<Input>, OutgoingMessage> {
         let LabRequest { envelope, text, class } = request;
         let why = match std::str::from_utf8(&class) {
             Err(_) => "class is not UTF-8",
@@ -87,7 +89,11 @@ impl LabClients {
                 self.peers.info(Some(job), "FROM Client", &identity, class);
                 let spec = Arc::new(spec_of(class, &text, &identity));
                 self.waiting.insert(job, WaitingClient { peer, envelope, spec: Arc::clone(&spec) });
-                return Ok(self.submit(job, spec));
+                if self.is_ledger_old {
+                    self.undecided.insert(job);
+                    return Ok(self.begin_retry());
+                }
+                return Ok(Some(self.submit(job, spec)));
             }
         };
         Err(outgoing(peer, envelope, error(why)))

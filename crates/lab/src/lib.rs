@@ -28,7 +28,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use broker::{OutgoingMessage, PortError, PortEvent, PortOptions, PortSide, RouterPorts};
 use master::Ledger;
 use node_core::{AttachedAction, Input, WorkerId};
-use protocol::{Job, JobId, NodeLoad};
+use protocol::{Job, JobId, closed_classes};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use worker::RequestOutcome;
@@ -98,7 +98,7 @@ impl LabPorts {
         peers::Peers::new(log).info(None, "CONNECTED", b"", "");
         let (workers, clients) =
             (LabWorkerSessions::open(data, log), LabClients::new(log, allow, last_request_id));
-        Ok(Self { ports, clients, workers, stats, closed: closed_classes(&[]) })
+        Ok(Self { ports, clients, workers, stats, closed: closed_classes(std::iter::empty()) })
     }
 
     /// Handles an event from the ports. Returns the id of the new job, if the event is a request that becomes one.
@@ -132,7 +132,7 @@ impl LabPorts {
                 }
                 LabMessage::Request(job, request) => match clients.on_request(peer, job, request, closed) {
                     Ok(input) => {
-                        inputs.push(input);
+                        inputs.extend(input);
                         return Some(job);
                     }
                     Err(message) => self.ports.send(message),
@@ -169,9 +169,20 @@ impl LabPorts {
         jobs.into_iter().filter_map(|id| ledger.job(id)).for_each(|job| self.on_job_changed(&job));
     }
 
-    /// Handles a new roster.
-    pub fn on_roster(&mut self, roster: &[NodeLoad]) {
-        self.closed = closed_classes(roster);
+    /// Sets the classes that programs may not name ([`closed_classes`]).
+    pub fn set_closed_classes(&mut self, closed: BTreeSet<String>) {
+        self.closed = closed;
+    }
+
+    /// Sets whether this node's ledger is old or empty. It could then miss the end of a job, so new requests wait like undecided ones.
+    pub fn set_ledger_old(&mut self, is_old: bool) {
+        self.clients.is_ledger_old = is_old;
+    }
+
+    /// Whether a client waits for a job, whose end only a ledger tells.
+    #[must_use]
+    pub fn needs_ledger(&self) -> bool {
+        self.clients.open_jobs().next().is_some()
     }
 
     /// Returns the read that must be confirmed before undecided requests are repeated. To be called once a second.
@@ -209,18 +220,6 @@ impl LabPorts {
     fn send(&self, message: Option<OutgoingMessage>) {
         message.into_iter().for_each(|message| self.ports.send(message));
     }
-}
-
-/// Returns the classes that lab programs must not name: classes that some node serves but no operator opened to the lab.
-fn closed_classes(roster: &[NodeLoad]) -> BTreeSet<String> {
-    let served = roster.iter().flat_map(|node| node.offer.classes.iter().map(String::as_str));
-    let is_open = |class: &str| {
-        roster
-            .iter()
-            .any(|node| node.offer.classes.contains(class) && node.offer.is_open_without_token(class))
-    };
-    let classes: BTreeSet<&str> = served.chain(["sh", "python"]).collect();
-    classes.into_iter().filter(|class| !is_open(class)).map(String::from).collect()
 }
 
 #[cfg(test)]

@@ -39,7 +39,7 @@ fn dispatch(job: u128) -> Dispatch {
 
 #[test]
 fn a_strangers_request_is_a_job_that_only_open_nodes_may_run() {
-    let Ok(Input::Request { request: Request::Submit { job, spec, .. }, .. }) =
+    let Ok(Some(Input::Request { request: Request::Submit { job, spec, .. }, .. })) =
         clients().on_request(peer("c1"), JobId(7), request("Hello", "B"), &BTreeSet::new())
     else {
         panic!("it is taken");
@@ -89,7 +89,7 @@ fn what_nobody_decided_is_asked_again_under_the_same_id_while_its_client_is_ther
 fn a_trail_of_bridges_is_kept_and_named_to_a_worker_elsewhere() {
     let mut clients = LabClients::new(&log(), BTreeSet::new(), 0);
     clients.peers.opened(peer("c1"), "WC_host_1~0a1b2c3d.ffffffff".into());
-    let Ok(Input::Request { request: Request::Submit { spec, .. }, .. }) =
+    let Ok(Some(Input::Request { request: Request::Submit { spec, .. }, .. })) =
         clients.on_request(peer("c1"), JobId(7), request("Hello", "B"), &BTreeSet::new())
     else {
         panic!("it is taken");

@@ -25,6 +25,8 @@ const UNCOMMITTED_BYTES: usize = 4 << 20;
 /// Uncommitted entries of this many bytes count as large: a full entry may soon follow them.
 const LARGE_BYTES: usize = 256 << 10;
 
+const _: () = assert!(protocol::limits::REPLICAS_MAX <= consensus::limits::MEMBERS_MAX);
+
 /// Which entry the leader may propose in addition to the uncommitted ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ProposalWindow {
@@ -38,6 +40,7 @@ impl NodeCore {
         match action {
             ReadyAction::Apply(entry) => self.apply(&entry),
             ReadyAction::Members { .. } => {
+                self.links.mark_changed();
                 self.outputs.push(Output::Members);
                 self.update_members();
             }
@@ -47,6 +50,7 @@ impl NodeCore {
                 self.proposed.clear();
                 self.batch_target.reset();
                 if self.master.take().is_some() {
+                    self.links.mark_changed();
                     self.outputs.push(Output::Demoted);
                 }
                 let leader = leader.map(|peer| NodeId(peer.0)).filter(|node| *node != self.me());
@@ -78,6 +82,8 @@ impl NodeCore {
         let tick_ms = self.settings.master.tick_ms;
         master.announce(&self.ledger, self.unled_ms.map(|passed_ms| passed_ms.saturating_add(tick_ms)));
         self.master = Some(master);
+        self.links.mark_changed();
+        self.set_summary(None);
         self.outputs.push(Output::Promoted { term });
         self.follow(Some((self.me(), term)));
         self.update_members();
@@ -149,12 +155,15 @@ impl NodeCore {
 
     /// Returns the decoded entry if this node proposed it: the bytes are the same memory, not only equal.
     fn own_proposal(&mut self, data: &Bytes) -> Option<CommandBatch> {
-        let (bytes, _) = self.proposed.front()?;
+        let (bytes, _, proposed_ms) = self.proposed.front()?;
         if (bytes.as_ptr(), bytes.len()) != (data.as_ptr(), data.len()) {
             return None;
         }
-        let (_, entry) =
-            self.proposed.pop_front().filter(|(_, entry)| !SharedPayloads::has_long_payload(entry))?;
+        if let Some(master) = &mut self.master {
+            master.on_commit_time(self.wall_ms.saturating_sub(*proposed_ms));
+        }
+        let (_, entry, _) =
+            self.proposed.pop_front().filter(|(_, entry, _)| !SharedPayloads::has_long_payload(entry))?;
         debug_assert_eq!(codec::decode(data).as_ref(), Ok(&entry), "others read what this node meant");
         Some(entry)
     }
@@ -173,7 +182,11 @@ impl NodeCore {
         if let FactKind::Drained { .. } | FactKind::Left { .. } = &fact.kind {
             self.update_draining();
         }
+        if let FactKind::Upgraded { .. } = &fact.kind {
+            self.links.mark_changed();
+        }
         if let FactKind::Joined { node, .. } | FactKind::Left { node } = &fact.kind {
+            self.links.mark_changed();
             self.outputs.push(Output::Members);
             if self.following.is_some_and(|f| f.node == *node) {
                 self.announce_leader();
@@ -225,7 +238,7 @@ impl NodeCore {
         let Some(entry) = master.proposal(&self.ledger, self.wall_ms) else { return };
         let bytes = Bytes::from(codec::encode(&entry));
         match self.consensus.propose(bytes.clone()) {
-            Ok(()) => self.proposed.push_back((bytes, entry)),
+            Ok(()) => self.proposed.push_back((bytes, entry, self.wall_ms)),
             // This node is no longer the leader. The next step of consensus drops the master.
             Err(Refused::NotLeader) => {}
             Err(Refused::Busy) => master.restore_proposal(entry),
@@ -285,7 +298,15 @@ impl NodeCore {
                 master::Action::Members { voters, learners } => {
                     let peers = |nodes: &[NodeId]| nodes.iter().map(|n| PeerId(n.0)).collect::<Vec<_>>();
                     // Refused while another change is pending. The master gets the current state each tick and asks again.
-                    let _ = self.consensus.change_members(&peers(&voters), &peers(&learners));
+                    let changed = self.consensus.change_members(&peers(&voters), &peers(&learners));
+                    debug_assert_ne!(
+                        changed,
+                        Err(Refused::Invalid),
+                        "the master plans within the limits of consensus"
+                    );
+                }
+                master::Action::Heartbeats { to } => {
+                    to.iter().for_each(|node| self.consensus.heartbeat_outside(PeerId(node.0)));
                 }
                 master::Action::Transfer { to } => self.transfer_to_best(&to),
                 master::Action::Diverged { node, index } => {

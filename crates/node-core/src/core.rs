@@ -1,6 +1,7 @@
 //! The core of one node.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use consensus::{Config, Consensus, InitialState, PeerId, SnapshotMeta};
@@ -13,7 +14,9 @@ use crate::attached::PendingReassignments;
 use crate::batching::BatchTarget;
 use crate::digests::LedgerDigests;
 use crate::leadership::{LEADERSHIP_CHECK_ID, LeaveState};
+use crate::links::Links;
 use crate::payloads::SharedPayloads;
+use crate::replica::ReplicaState;
 use crate::requests::PendingReads;
 use crate::{CoreSettings, Input, Output, SessionOrder};
 
@@ -24,6 +27,8 @@ const ROUNDS: usize = 64;
 /// Interval at which a leader with a hanging disk tries to transfer leadership.
 const TRANSFER_INTERVAL_MS: u64 = 1_000;
 
+/// Workers without a leader ask to join again within so much time for each member.
+const REJOIN_SPREAD_MS: u64 = 200;
 /// A session number has the node's boot number in its upper bits, and a counter in this many lower bits.
 const SESSION_BITS: u32 = 32;
 
@@ -46,11 +51,14 @@ pub struct NodeCore {
     pub(crate) sessions: BTreeMap<NodeId, SessionOrder>,
     /// Messages of this node to itself, as its own leader or its own worker.
     pub(crate) local_messages: VecDeque<LocalMessage>,
-    /// Entries that this node proposed and has not applied, with their encoded bytes. They need not be decoded again.
-    pub(crate) proposed: VecDeque<(Bytes, CommandBatch)>,
+    /// Entries that this node proposed and has not applied, with their encoded bytes and the wall time. They need not be
+    /// decoded again.
+    pub(crate) proposed: VecDeque<(Bytes, CommandBatch, u64)>,
     pub(crate) batch_target: BatchTarget,
     pub(crate) shared_payloads: SharedPayloads,
-    pub(crate) roster: Vec<NodeLoad>,
+    pub(crate) roster: Arc<[NodeLoad]>,
+    pub(crate) replica: ReplicaState,
+    pub(crate) links: Links,
     pub(crate) leaderless_ms: u64,
     /// Time since the leader's last answer. A leader without a majority answers nobody.
     pub(crate) leader_silent_ms: u64,
@@ -147,7 +155,9 @@ impl NodeCore {
             proposed: VecDeque::new(),
             batch_target: BatchTarget::default(),
             shared_payloads: SharedPayloads::default(),
-            roster: Vec::new(),
+            roster: Arc::default(),
+            replica: ReplicaState::default(),
+            links: Links::default(),
             leaderless_ms: 0,
             leader_silent_ms: 0,
             unled_ms: None,
@@ -248,6 +258,7 @@ impl NodeCore {
         }
         self.collect_actions();
         self.retire_unwanted();
+        self.update_links();
         std::mem::take(&mut self.outputs)
     }
 
@@ -283,7 +294,7 @@ impl NodeCore {
 
     /// The newest roster from the leader.
     #[must_use]
-    pub fn roster(&self) -> &[NodeLoad] {
+    pub fn roster(&self) -> &Arc<[NodeLoad]> {
         &self.roster
     }
 
@@ -316,21 +327,10 @@ impl NodeCore {
     /// The driver then asks for it to be admitted, as at its start. If it is still a member, that changes nothing.
     #[must_use]
     pub fn may_be_removed(&self) -> bool {
-        self.leaderless_ms >= REJOIN_MS
-    }
-
-    /// All other nodes that this node needs a consensus link to, with their addresses. `None`: the ledger does not
-    /// know the address.
-    #[must_use]
-    pub fn peers(&self) -> Vec<(NodeId, Option<String>)> {
-        let status = self.consensus.status();
-        let mut peers: BTreeMap<NodeId, Option<String>> =
-            status.voters.iter().chain(&status.learners).map(|peer| (NodeId(peer.0), None)).collect();
-        for member in self.ledger.members() {
-            peers.insert(member.id, Some(member.link.clone()));
-        }
-        peers.remove(&self.settings.member.id);
-        peers.into_iter().collect()
+        // Without any leader all workers come to this point, and the replicas have to answer each of them.
+        let members = self.summary().map_or(0, |summary| u64::from(summary.cluster.members));
+        let spread_ms = mix(self.me().0).checked_rem(members * REJOIN_SPREAD_MS).unwrap_or(0);
+        self.leaderless_ms >= REJOIN_MS + spread_ms
     }
 
     pub(crate) fn me(&self) -> NodeId {
@@ -341,6 +341,9 @@ impl NodeCore {
         let tick_ms = self.settings.master.tick_ms;
         self.batch_ready();
         self.consensus.tick();
+        self.tick_outside();
+        self.update_outside();
+        self.links.tick(tick_ms);
         self.worker.tick(tick_ms);
         self.gateway.tick(tick_ms);
         self.leader_silent_ms = self.leader_silent_ms.saturating_add(tick_ms);
@@ -396,10 +399,12 @@ impl NodeCore {
         if self.following.is_some_and(|leader| PeerId(leader.node.0) == message.from()) {
             self.unled_ms = Some(0);
         }
+        self.links.on_message(NodeId(message.from().0));
         // Other invalid or late messages are dropped. They do not change the engine, and peers repeat their messages.
         if let Err(error @ consensus::Error::BeyondLog { .. }) = self.consensus.step(message) {
             self.outputs.push(Output::Fatal(error.to_string()));
         }
+        self.update_outside();
     }
 
     fn link_closed(&mut self, peer: NodeId, process_ended: bool) {
@@ -427,6 +432,9 @@ fn consensus_mutant(mutant: Mutant) -> Option<consensus::Mutant> {
         Mutant::MessagesBeforeSync => Some(consensus::Mutant::MessagesBeforeSync),
         Mutant::VotesTwice => Some(consensus::Mutant::VotesTwice),
         Mutant::LeadBeforeOwnEntry => Some(consensus::Mutant::LeadBeforeOwnEntry),
+        Mutant::OutsiderStands => Some(consensus::Mutant::OutsiderStands),
+        Mutant::IgnoresHigherTerm => Some(consensus::Mutant::IgnoresHigherTerm),
+        Mutant::LeaseStays => Some(consensus::Mutant::LeaseStays),
         _ => None,
     }
 }

@@ -43,9 +43,10 @@ impl NodeCore {
         }
     }
 
-    /// Sets whether the worker accepts new attempts, as the ledger says.
+    /// Sets whether the worker accepts new attempts, as the ledger or the summary says.
     pub(crate) fn update_draining(&mut self) {
-        let is_draining = self.ledger.is_draining(self.me());
+        let is_draining =
+            self.summary().map_or(self.ledger.is_draining(self.me()), |summary| summary.is_drained);
         self.worker.set_draining(is_draining);
     }
 
@@ -85,7 +86,7 @@ impl NodeCore {
         let is_drained = |node: &protocol::NodeLoad| node.offer.draining && node.running == 0;
         let drained = self.roster.iter().find(|node| node.id == me).map_or(
             // A node that is no member gets no attempts.
-            self.ledger.member(me).is_none(),
+            self.own_member().is_none(),
             is_drained,
         );
         drained && self.roster_is_new && !self.worker.has_unsettled_results()

@@ -26,8 +26,10 @@ mod batching;
 mod core;
 mod digests;
 mod leadership;
+mod links;
 mod messages;
 mod payloads;
+mod replica;
 mod requests;
 mod snapshots;
 #[cfg(test)]
@@ -36,6 +38,7 @@ mod tests;
 pub use attached::AttachedEvent;
 pub use core::NodeCore;
 pub use protocol::Mutant;
+pub use replica::LedgerUse;
 
 use std::sync::Arc;
 
@@ -263,9 +266,13 @@ pub enum Output {
         /// The log index of the comparison.
         index: u64,
     },
-    /// Members or configuration changed: connect to [`NodeCore::peers`].
+    /// Members or configuration changed.
     Members,
-    /// The leader sent a new roster: [`NodeCore::roster`].
+    /// Other links are needed: connect to [`NodeCore::peers`].
+    Links,
+    /// [`NodeCore::forwards`] has changed.
+    Forwarding,
+    /// The leader sent a new roster, and perhaps a summary: [`NodeCore::roster`], [`NodeCore::summary`].
     Roster,
     /// The leader no longer has the log entries that this node lacks. Fetch the snapshot, then report
     /// [`Input::SnapshotFetched`] or [`Input::SnapshotLost`].
@@ -295,7 +302,8 @@ pub enum Output {
 pub struct LeaderAddress {
     /// The leader.
     pub node: NodeId,
-    /// The address of its broker link. `None` if the ledger does not know it.
+    /// The address of its broker link. `None` if the ledger does not know it or is old: the leader has announced it on the
+    /// consensus link too.
     pub address: Option<String>,
     /// The session that all messages name.
     pub session: u64,

@@ -1,6 +1,8 @@
 //! Messages of the broker link: which ones are accepted, and in which session answers are sent.
 
-use protocol::{Answer, Envelope, Forward, Mutant, NodeId, Refusal, ToMaster, ToNode};
+use protocol::{
+    Answer, Envelope, ExpectedAttempts, Forward, Mutant, NodeId, Refusal, ToMaster, ToNode, WorkerSummary,
+};
 
 use crate::core::{LeaderSession, LocalMessage, NodeCore};
 use crate::{LeaderAddress, Output};
@@ -16,6 +18,7 @@ impl NodeCore {
             LeaderSession { node, term, session: self.last_session }
         });
         self.roster_is_new = false;
+        self.links.mark_changed();
         self.leader_silent_ms = 0;
         self.announce_leader();
         self.worker.on_session(self.following.is_some());
@@ -28,7 +31,11 @@ impl NodeCore {
         let other = self.following.filter(|f| f.node != me);
         let leader = other.map(|f| LeaderAddress {
             node: f.node,
-            address: self.ledger.member(f.node).map(|member| member.broker.clone()),
+            address: self
+                .ledger
+                .member(f.node)
+                .filter(|_| !self.forwards())
+                .map(|member| member.broker.clone()),
             session: f.session,
         });
         self.outputs.push(Output::Follow(leader));
@@ -122,6 +129,15 @@ impl NodeCore {
         )));
     }
 
+    fn on_report_answer(&mut self, mut answered: ExpectedAttempts, summary: Option<WorkerSummary>) {
+        self.roster = std::mem::take(&mut answered.roster).into();
+        self.roster_is_new = true;
+        self.leader_silent_ms = 0;
+        self.set_summary(summary);
+        self.outputs.push(Output::Roster);
+        self.worker.on_message(ToNode::Expected(answered));
+    }
+
     /// Handles a message from the leader. Messages of another leader, session or term are ignored.
     pub(crate) fn on_message_from_leader(&mut self, envelope: Envelope<ToNode>) {
         let session = match self.following {
@@ -133,13 +149,8 @@ impl NodeCore {
         }
         match envelope.body {
             ToNode::Forwarded { number, answer } => self.gateway.on_answer(number, answer),
-            ToNode::Expected(mut answered) => {
-                self.roster = std::mem::take(&mut answered.roster);
-                self.roster_is_new = true;
-                self.leader_silent_ms = 0;
-                self.outputs.push(Output::Roster);
-                self.worker.on_message(ToNode::Expected(answered));
-            }
+            ToNode::Expected(answered) => self.on_report_answer(answered, None),
+            ToNode::ExpectedWithSummary(answered, summary) => self.on_report_answer(answered, Some(*summary)),
             ToNode::Diverged { index } => self.stop_diverged(index),
             body @ (ToNode::Dispatch(_) | ToNode::Settled { .. } | ToNode::Recall { .. }) => {
                 self.worker.on_message(body)

@@ -29,7 +29,8 @@ impl NodeCore {
     }
 
     pub(crate) fn read(&mut self, request_id: u64) {
-        if Mutant::ReadWithoutIndex.is(self.settings.mutant) {
+        let reads_old_ledger = Mutant::ReadsOldLedger.is(self.settings.mutant) && self.is_outside();
+        if Mutant::ReadWithoutIndex.is(self.settings.mutant) || reads_old_ledger {
             self.outputs.push(Output::ReadReady { request_id });
             return;
         }
@@ -45,11 +46,12 @@ impl NodeCore {
 
     /// Asks to join the cluster in each run, because boot number and addresses may be new. Repeated until the ledger has them.
     pub(crate) fn join(&mut self) {
-        if self.joining || self.following.is_none() {
+        // Only a summary tells a node that forwards whether it is known.
+        if self.joining || self.following.is_none() || (self.forwards() && self.summary().is_none()) {
             return;
         }
         let mine = &self.settings.member;
-        let known = self.ledger.member(mine.id).is_some_and(|m| {
+        let known = self.own_member().is_some_and(|m| {
             (m.boot, &m.name, &m.http, &m.link, &m.broker)
                 == (mine.boot, &mine.name, &mine.http, &mine.link, &mine.broker)
         });
@@ -69,13 +71,15 @@ impl NodeCore {
     pub(crate) fn collect_actions(&mut self) {
         for action in self.worker.drain() {
             match action {
-                WorkerAction::Send(mut body) => {
-                    if let ToMaster::Report(report) = &mut body {
-                        // The worker has no clock, and its program is that of the whole node.
-                        (report.level, report.wall_ms) = (self.settings.master.level, self.wall_ms);
-                    }
-                    self.send_to_leader(body);
+                WorkerAction::Send(ToMaster::Report(mut report)) => {
+                    // The worker has no clock, and its program is that of the whole node.
+                    (report.level, report.wall_ms) = (self.settings.master.level, self.wall_ms);
+                    self.send_to_leader(match self.ledger_status() {
+                        Some(status) => ToMaster::ReportWithLedger(report, status),
+                        None => ToMaster::Report(report),
+                    });
                 }
+                WorkerAction::Send(body) => self.send_to_leader(body),
                 WorkerAction::Run(dispatch) => self.outputs.push(Output::Run(dispatch)),
                 WorkerAction::Kill(attempt) => self.outputs.push(Output::Kill(attempt)),
                 WorkerAction::Attached(worker, action) => self.output_attached(worker, action),
@@ -140,6 +144,10 @@ impl PendingReads {
     /// `salt` makes contexts of different nodes and runs differ: the leader distinguishes reads by context only.
     pub(crate) fn new(salt: u64) -> Self {
         Self { next_context: salt, pending: BTreeMap::new() }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.pending.is_empty()
     }
 
     /// Adds a read and returns its context.

@@ -49,6 +49,8 @@ impl NodeCore {
                 self.outputs.push(Output::Retired(Box::new(previous)));
                 self.outputs.push(Output::Restored { index, last_fact: self.ledger.last_fact() });
                 self.outputs.push(Output::Members);
+                self.links.mark_changed();
+                self.replica.is_history_complete = false;
                 self.knows_level(self.ledger.level());
                 self.update_draining();
                 // The skipped entries may have contained the leader's address.

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
-use broker::{BrokerLink, LeaderEndpoint};
+use broker::BrokerLink;
 use consensus::{LogEncoder, PeerId};
 use executor::Executor;
 use lab::LabPorts;
@@ -28,15 +29,19 @@ use crate::observer::Observer;
 use crate::settings::Settings;
 use crate::snapshots::{RecentReads, SnapshotEvent, SnapshotManager};
 use crate::webhooks::WebhookFeed;
+use dialing::Announced;
 use history_feed::HistoryFeed;
+use ledger_use::RouteState;
 use outbox::Outbox;
 use ports::{LAB_REQUESTS, RECODEX_REQUESTS};
 use replies::PendingReplies;
 use start::{core_settings, open_broker_link, open_executor, open_link, open_pubsub, own_member, watch_load};
 
+mod dialing;
 mod executor_events;
 mod history_feed;
 mod joining;
+mod ledger_use;
 mod outbox;
 mod ports;
 mod replies;
@@ -68,7 +73,10 @@ pub(crate) struct Driver {
     /// The disk is nearly full, and a log line has said so.
     disk_low: bool,
     /// Addresses that peers announced themselves. They replace the ledger's, unless the ledger knows a later run of the peer.
-    announced: BTreeMap<NodeId, (Boot, String)>,
+    announced: BTreeMap<NodeId, Announced>,
+    route: RouteState,
+    /// This node is a worker without attempts, so its load is measured less often.
+    is_idle: Arc<AtomicBool>,
     joining: Option<tokio::task::JoinHandle<()>>,
     history_feed: HistoryFeed,
     /// `None` without a front end to tell.
@@ -84,6 +92,8 @@ pub(crate) struct DriverStart {
     pub(crate) quiet_index: u64,
     /// The job history.
     pub(crate) history: History,
+    /// See [`crate::lifecycle::begins_as_worker`].
+    pub(crate) is_worker: bool,
 }
 
 impl Driver {
@@ -95,7 +105,7 @@ impl Driver {
         senders: EventSenders,
         start: DriverStart,
     ) -> Result<Self, NodeError> {
-        let DriverStart { members, quiet_index, history } = start;
+        let DriverStart { members, quiet_index, history, is_worker } = start;
         let settings = Arc::clone(&context.settings);
         let me = own_member(&settings, identity.node, boot);
         let (files, reads) = (SnapshotDir::of(&settings.data, identity), Arc::<RecentReads>::default());
@@ -112,14 +122,14 @@ impl Driver {
         // The link runs on the event loop's thread, so sending or receiving a message does not wake another thread.
         let link = open_link(&Handle::current(), &settings, identity, &me, &senders, services)?;
         let executor = open_executor(context, handle, &settings, &senders)?;
-        watch_load(&senders, &settings.data)?;
+        let is_idle = watch_load(&senders, &settings.data)?;
         let pubsub = open_pubsub(context, handle, identity, &me, &senders, quiet_index)?;
         let (known, client_ports) = (context.handle.members.clone(), context.handle.client_ports.clone());
         let logger = EventLogger::new(identity.node, context.log.clone(), known, client_ports);
         let observer = Observer::new(context.handle.events.clone(), logger);
         // One of them may be the node that this one replaces, which its ledger will never have.
         members.iter().for_each(|member| context.handle.members.add(member));
-        let announced = members.into_iter().map(|member| (member.id, (member.boot, member.link))).collect();
+        let announced = members.into_iter().map(|member| (member.id, member.into())).collect();
         let lab = ports::open_lab(context, handle, &senders)?;
         let recodex = ports::open_recodex(context, handle, &senders)?;
         let history_feed = HistoryFeed::new(history, context.handle.history.clone(), handle, link.bulk());
@@ -145,6 +155,8 @@ impl Driver {
             last_request_id: 0,
             disk_low: false,
             announced,
+            route: RouteState::new(context.handle.routing.clone(), is_worker),
+            is_idle,
             joining: None,
             history_feed,
             callbacks: ports::open_callbacks(context, handle),
@@ -154,7 +166,7 @@ impl Driver {
             // The founder always gets number 1. Its first log lines need the number before the ledger has it.
             driver.log.set_number(1);
         }
-        driver.link.dial(driver.known_address());
+
         Ok(driver)
     }
 
@@ -198,11 +210,10 @@ impl Driver {
             LinkEvent::Closed { peer, refused } => {
                 inputs.push(Input::LinkClosed { peer, process_ended: refused })
             }
-            LinkEvent::Address { peer, boot, link, pubsub, .. } => {
+            LinkEvent::Address { peer, boot, link, broker, pubsub, .. } => {
                 self.pubsub.on_address(peer, boot, pubsub);
-                let known = self.announced.get(&peer).map(|(boot, _)| *boot);
-                if known.is_none_or(|known| known <= boot) {
-                    self.announced.insert(peer, (boot, link));
+                if self.announced.get(&peer).is_none_or(|known| known.boot <= boot) {
+                    self.announced.insert(peer, Announced { boot, link, broker });
                     self.observer.peers_changed();
                 }
             }
@@ -290,6 +301,9 @@ impl Driver {
                 }
                 Output::ToNode { to, envelope } => outbox.add_for_node(&self.broker, to, &envelope),
                 Output::Run(dispatch) => {
+                    if core.forwards() {
+                        self.observer.logger.own_load(core.worker().load());
+                    }
                     self.observer.logger.started(dispatch.attempt.job);
                     self.executor.run(&dispatch);
                 }
@@ -343,7 +357,14 @@ impl Driver {
                 }
             }
             Output::Promoted { .. } | Output::Demoted => self.webhooks.clear(),
-            Output::Roster => self.lab.on_roster(core.roster()),
+            Output::Roster => {
+                self.lab.set_closed_classes(match core.summary() {
+                    Some(summary) => summary.cluster.closed_classes.clone(),
+                    None => protocol::closed_classes(core.roster().iter().map(|node| &node.offer)),
+                });
+                self.update_route(core);
+            }
+            Output::Forwarding | Output::Members => self.update_route(core),
             Output::Restored { index, .. } => {
                 self.snapshots.restored(*index);
                 self.lab.recheck_jobs(core.ledger());
@@ -387,25 +408,9 @@ impl Driver {
         self.replies.send_views(wanted, || self.observer.view(core, self.identity));
         self.replies.on_iteration_end(core);
         if self.observer.redial_wanted() {
-            let is_admitted =
-                core.ledger().member(self.me.id).is_some_and(|member| member.boot == self.me.boot);
-            // A new node's ledger names only the founder, but another node may lead. So all addresses it learned of are kept.
-            let mut peers: BTreeMap<NodeId, String> =
-                if is_admitted { BTreeMap::new() } else { self.known_address().into_iter().collect() };
-            for (node, address) in core.peers() {
-                let known_boot = core.ledger().member(node).map(|member| member.boot);
-                let hint = self
-                    .announced
-                    .get(&node)
-                    .filter(|(boot, _)| known_boot.is_none_or(|known| known <= *boot));
-                if let Some(address) = hint.map(|(_, address)| address.clone()).or(address) {
-                    peers.insert(node, address);
-                }
-            }
-            self.history_feed.set_peers(peers.keys().copied().collect());
-            self.link.dial(peers.into_iter().collect());
+            self.dial_peers(core);
         }
-        if let Some(member) = core.ledger().member(self.me.id)
+        if let Some(member) = core.own_member()
             && member.boot == self.me.boot
             && !core.may_be_removed()
             && let Some(joining) = self.joining.take()
@@ -413,18 +418,6 @@ impl Driver {
             joining.abort();
             self.log.set_number(member.number);
         }
-    }
-
-    fn follow(&self, leader: Option<node_core::LeaderAddress>) {
-        let leader = leader.and_then(|leader| {
-            leader.address.map(|address| LeaderEndpoint {
-                node: leader.node,
-                address,
-                session: leader.session,
-            })
-        });
-        self.link.open_session(leader.as_ref().map(|leader| (leader.node, leader.session)));
-        self.broker.follow(leader);
     }
 
     /// Closes everything, the links to other nodes first. Returns the log writer, which gives the data folder back.

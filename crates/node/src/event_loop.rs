@@ -61,6 +61,8 @@ pub(crate) struct EventLoop {
     /// Election timeout. If the loop is later than this, the others may have elected another leader.
     election: Duration,
     next_tick: Instant,
+    /// Ticks for which the last wait was not to end ([`NodeCore::idle_ticks`]).
+    idle_ticks: u32,
     watchdog: Watchdog,
     /// How long a leader waits for more commands in a log entry.
     batch_deadline: BatchDeadline,
@@ -73,11 +75,13 @@ impl EventLoop {
         handle: &Handle,
         identity: Identity,
         boot: Boot,
-        (snapshot, recovered): (Option<(SnapshotMeta, Ledger)>, Recovered),
+        state: (Option<(SnapshotMeta, Ledger)>, Recovered),
         members: Vec<Member>,
         history: History,
     ) -> Result<Self, NodeError> {
         let settings = &context.settings;
+        let is_worker = crate::lifecycle::begins_as_worker(settings, &state, &members);
+        let (snapshot, recovered) = state;
         let (senders, receivers) = event_channels(settings.slots as usize);
         if let Some(cut) = &recovered.torn_tail {
             tracing::warn!(
@@ -88,7 +92,7 @@ impl EventLoop {
         }
         let snapshot_index = snapshot.as_ref().map_or(0, |(base, _)| base.index);
         let quiet_index = recovered.hard.map_or(0, |hard| hard.commit).max(snapshot_index);
-        let start = DriverStart { members, quiet_index, history };
+        let start = DriverStart { members, quiet_index, history, is_worker };
         let mut driver = Driver::open(context, handle, identity, boot, senders, start)?;
         let core_settings = driver.core_settings(identity, boot);
         let core = NodeCore::open_from(core_settings, snapshot, recovered.hard, recovered.entries)?;
@@ -107,6 +111,7 @@ impl EventLoop {
             tick,
             election,
             next_tick,
+            idle_ticks: 0,
             watchdog,
             batch_deadline: BatchDeadline::default(),
         })
@@ -171,7 +176,9 @@ impl EventLoop {
     /// Waits for the first event, then takes all waiting events: those of peers first, each kind up to its limit.
     async fn wait(&mut self, signals: &mut NodeSignals, inputs: &mut Vec<Input>) -> Result<(), NodeError> {
         let has_enough = self.core.has_enough_uncommitted();
-        let due = self.driver.recodex_deadline().map_or(self.next_tick, |due| self.next_tick.min(due.into()));
+        self.idle_ticks = u32::try_from(self.core.idle_ticks()).unwrap_or(0);
+        let tick_due = self.next_tick + self.tick * self.idle_ticks;
+        let due = self.driver.recodex_deadline().map_or(tick_due, |due| tick_due.min(due.into()));
         let due = self.batch_deadline.end_of(self.core.is_batching()).map_or(due, |end| due.min(end));
         let receivers = &mut self.receivers;
         let first = async {
@@ -255,6 +262,7 @@ impl EventLoop {
     /// Runs one iteration: handles all inputs, then at most one tick, however late it is.
     fn process(&mut self, inputs: &mut Vec<Input>) -> Result<(), NodeError> {
         let wall_ms = wall_ms();
+        self.deliver_idle_ticks(wall_ms);
         self.driver.reject_overdue(inputs);
         for input in inputs.drain(..) {
             self.core.handle(input, wall_ms);
@@ -270,12 +278,24 @@ impl EventLoop {
             }
             self.next_tick = now + self.tick.saturating_sub(late.min(self.tick / 2));
             self.watch_disk(wall_ms);
+            self.driver.report_ledger_use(&mut self.core);
             self.core.handle(Input::Tick, wall_ms);
             self.driver.retry_requests(&mut self.core, wall_ms);
         }
         self.core.watch(self.driver.begin_iteration());
         let outputs = self.outputs(wall_ms);
         self.driver.execute(&mut self.core, outputs)
+    }
+
+    /// Delivers the ticks that a worker has slept through, but for the last one that is due.
+    fn deliver_idle_ticks(&mut self, wall_ms: u64) {
+        for _ in 0..self.idle_ticks {
+            if Instant::now() < self.next_tick + self.tick {
+                return;
+            }
+            self.next_tick += self.tick;
+            self.core.handle(Input::Tick, wall_ms);
+        }
     }
 
     /// Reports to the core and the log when a write hangs and when it is done. A leader whose disk hangs transfers leadership.

@@ -42,6 +42,8 @@ pub struct NodeHandle {
     pub client_ports: crate::log_lines::ClientPorts,
     /// What all nodes publish about themselves, and the publisher for messages of local programs.
     pub pubsub: pubsub::PubSubState,
+    /// Whether this node answers requests itself.
+    pub routing: crate::Routing,
 }
 
 impl NodeHandle {
@@ -60,6 +62,7 @@ impl NodeHandle {
             members: crate::log_lines::KnownMembers::default(),
             client_ports: crate::log_lines::ClientPorts::default(),
             pubsub: pubsub::PubSubState::default(),
+            routing: crate::Routing::default(),
         }
     }
 }

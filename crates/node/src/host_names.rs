@@ -81,9 +81,10 @@ fn needs(context: &NodeContext, view: Option<NodeView>) -> BTreeMap<String, Need
         add(host_of(address), "it is in --join (cluster.join)".to_owned(), false);
     }
     if let Some(view) = view {
-        for member in view.ledger.members() {
-            let is_alive =
-                view.has_quorum() && view.roster.iter().any(|node| node.id == member.id && node.alive);
+        for member in view.members() {
+            let is_alive = view.has_quorum()
+                && (view.summary.is_some()
+                    || view.roster.iter().any(|node| node.id == member.id && node.alive));
             let origin = format!("node {} advertises it, and cannot be reached from here", member.name);
             add(host_of(&member.link), origin, !is_alive);
         }

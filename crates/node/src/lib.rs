@@ -25,6 +25,7 @@ pub mod log_lines;
 pub mod membership;
 mod observer;
 mod requests;
+mod routing;
 mod run;
 pub mod settings;
 mod signals;
@@ -42,6 +43,7 @@ pub use recodex::callbacks;
 pub use requests::{
     JobSnapshot, LedgerDigest, NodeEvent, NodeRequest, NodeView, RequestOutcome, RequestReply,
 };
+pub use routing::{LedgerGuard, Route, Routing};
 pub use run::{RunError, run};
 pub use snapshots::limits::DUE_BYTES as SNAPSHOT_BYTES;
 pub use transport::RefusalLog;

@@ -10,7 +10,8 @@
 
 use std::sync::Arc;
 
-use protocol::Answer;
+use consensus::Recovered;
+use protocol::{Answer, Member};
 use storage::{ClosingWal, DataDir, DiskError, History, Identity, LoadedState};
 use system::Backoff;
 use tokio::runtime::Handle;
@@ -21,6 +22,8 @@ use crate::event_loop::{EventLoop, StopReason};
 use crate::handle::NodeContext;
 use crate::membership;
 use crate::requests::{NodeRequest, RequestReply};
+use crate::routing::Route;
+use crate::settings::Settings;
 use crate::signals::NodeSignals;
 
 /// How long a process that exits waits for its last write.
@@ -54,6 +57,12 @@ pub(crate) enum StartState {
 }
 
 impl StartState {
+    /// The route until the run begins. A request that read the ledger of a worker would make it a replica.
+    pub(crate) fn first_route(&self) -> Route {
+        let forwards = matches!(self, Self::Loaded(LoadedState::Member(.., log)) if log.hard.is_some() && log.entries.is_empty());
+        Route { forwards, ..Route::default() }
+    }
+
     /// Reads the folder. A full or broken disk is no error: the node waits for it. A damaged folder is one.
     pub(crate) fn read(mut folder: DataDir, identity: Option<Identity>) -> Result<Self, DiskError> {
         match folder.read() {
@@ -146,6 +155,8 @@ impl Lifecycle {
                 let Some((identity, members)) = self.find_cluster().await? else {
                     return Ok(RunResult::NoCluster(folder));
                 };
+                let forwards = members.len() >= self.context.settings.replicas;
+                self.context.handle.routing.set(Route { forwards, ..Route::default() });
                 let (folder, boot, recovered) = folder.initialise(identity)?;
                 (folder, identity, boot, (None, recovered), members)
             }
@@ -154,6 +165,8 @@ impl Lifecycle {
                 (folder, identity, boot, state, Vec::new())
             }
         };
+        let forwards = begins_as_worker(&self.context.settings, &state, &members);
+        self.context.handle.routing.set(Route { forwards, ..Route::default() });
         let opened = match History::open(&self.context.settings.data, identity.cluster).await {
             Err(error) => Err(error.into()),
             Ok(history) => {
@@ -171,7 +184,10 @@ impl Lifecycle {
                 Ok(RunResult::Ended(closing, identity, ended))
             }
             Err(error) => match error.disk_failure() {
-                Some(why) => Ok(RunResult::Failed(folder, identity, why)),
+                Some(why) => {
+                    self.context.handle.routing.set(Route::default());
+                    Ok(RunResult::Failed(folder, identity, why))
+                }
                 None => Err(error),
             },
         }
@@ -188,6 +204,7 @@ impl Lifecycle {
         let reading = handle.spawn_blocking(move || StartState::read(folder, identity));
         let Some(read) = self.run_while_offline(reading).await else { return Ok(None) };
         let start = read.map_err(|_| NodeError::Thread)??;
+        self.context.handle.routing.set(start.first_route());
         if let StartState::DiskFailed { why, .. } = &start {
             self.disk_failed(why);
         }
@@ -281,4 +298,15 @@ impl Lifecycle {
             }
         }
     }
+}
+
+/// Whether a run begins without a log that it will probably not get: the node has followed a leader without receiving an entry, or
+/// it joins a cluster of these `members` that has enough replicas.
+pub(crate) fn begins_as_worker<Snapshot>(
+    settings: &Settings,
+    (snapshot, log): &(Option<Snapshot>, Recovered),
+    members: &[Member],
+) -> bool {
+    let has_log = snapshot.is_some() || !log.entries.is_empty();
+    !has_log && (log.hard.is_some() || members.len() >= settings.replicas)
 }

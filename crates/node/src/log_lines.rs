@@ -77,6 +77,17 @@ impl EventLogger {
         self.kinds.clear();
     }
 
+    /// Remembers members that this node knows without a ledger.
+    pub fn remember_members(&mut self, members: &[protocol::Member]) {
+        for member in members {
+            self.known.add(member);
+            if member.id == self.me {
+                self.log.set_number(member.number);
+            }
+        }
+        self.kinds.clear();
+    }
+
     /// Handles a fact of the ledger. Only the leader logs it (`leading`). Other nodes remember what later lines need.
     pub fn fact(&mut self, fact: &Fact, ledger: &Ledger, leading: bool) {
         if let FactKind::Joined { node, name } = &fact.kind {

@@ -62,7 +62,7 @@ impl Observer {
         self.leader
     }
 
-    /// Returns the members, according to the ledger.
+    /// Returns the members according to the ledger. On a node that forwards: those that the summary names.
     pub(crate) fn members(&self) -> &Arc<Vec<Member>> {
         &self.members
     }
@@ -164,8 +164,11 @@ impl Observer {
                     loads.into_iter().map(|(id, load)| (name_of(core, id), load)).collect();
                 self.logger.loads(&named);
             }
-            Output::Members => {
-                self.members = Arc::new(core.ledger().members().cloned().collect());
+            Output::Links => self.redial = true,
+            Output::Members | Output::Forwarding => {
+                if core.summary().is_none() {
+                    self.members = Arc::new(core.ledger().members().cloned().collect());
+                }
                 self.logger.remember(core.ledger());
                 self.redial = true;
                 self.voters(core);
@@ -191,8 +194,20 @@ impl Observer {
                     names.join(", ")
                 );
             }
-            Output::Roster => self.nodes(core),
+            Output::Roster => {
+                self.on_summary(core);
+                self.nodes(core);
+            }
             _ => {}
+        }
+    }
+
+    /// Takes from a summary what a replica takes from facts.
+    fn on_summary(&mut self, core: &NodeCore) {
+        let Some(summary) = core.summary() else { return };
+        if !summary.members().eq(self.members.iter()) {
+            self.members = Arc::new(summary.members().cloned().collect());
+            self.logger.remember_members(&self.members);
         }
     }
 
@@ -210,9 +225,16 @@ impl Observer {
             commit: status.commit,
             applied: status.applied,
             // Until a change of voters is complete, the cluster also needs a majority of the old ones.
-            voters: if status.joint { ids(&self.voters) } else { ids(&status.voters) },
+            voters: match core.summary() {
+                Some(summary) => summary.cluster.voters.clone(),
+                None if status.joint => ids(&self.voters),
+                None => ids(&status.voters),
+            },
+            replicas: core.has_workers().then(|| ids(&[&status.voters[..], &status.learners[..]].concat())),
+            summary: core.summary().cloned(),
+            is_outside: core.is_outside(),
             learners: ids(&status.learners),
-            roster: core.roster().to_vec(),
+            roster: Arc::clone(core.roster()),
             roster_is_new: core.roster_is_new(),
             load: *core.worker().load(),
             leaderless_ms: core.leaderless_ms(),
@@ -282,6 +304,10 @@ impl Observer {
     }
 
     fn nodes(&self, core: &NodeCore) {
+        // The pub/sub reporter, which always reads events, has no use for this one.
+        if self.events.receiver_count() <= 1 {
+            return;
+        }
         let roster = Arc::new(core.roster().to_vec());
         let _ = self.events.send(NodeEvent::Nodes { roster, members: Arc::clone(&self.members) });
     }

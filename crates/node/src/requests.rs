@@ -6,7 +6,7 @@ pub use worker::RequestOutcome;
 use std::sync::Arc;
 
 use master::Ledger;
-use protocol::{CallLoss, ClusterId, Job, JobId, Load, Member, NodeId, NodeLoad, Request};
+use protocol::{CallLoss, ClusterId, Job, JobId, Load, Member, NodeId, NodeLoad, Request, WorkerSummary};
 use tokio::sync::oneshot;
 
 /// A request to the event loop. When the node stops, the reply channel is dropped without a reply.
@@ -118,7 +118,13 @@ pub struct NodeView {
     /// Learners of the current configuration.
     pub learners: Vec<NodeId>,
     /// The roster, as last received from the leader.
-    pub roster: Vec<NodeLoad>,
+    pub roster: Arc<[NodeLoad]>,
+    /// The members that keep the log. `None`: all do.
+    pub replicas: Option<Vec<NodeId>>,
+    /// The leader's summary, while this node forwards requests. `ledger` is then old or empty.
+    pub summary: Option<Arc<WorkerSummary>>,
+    /// Whether the leader sends this node no log.
+    pub is_outside: bool,
     /// Whether the roster comes from the present leader, not from an earlier one.
     pub roster_is_new: bool,
     /// The load of this node, as it last measured it.
@@ -130,6 +136,27 @@ pub struct NodeView {
 }
 
 impl NodeView {
+    /// All members. A node that forwards knows only some replicas and itself.
+    pub fn members(&self) -> impl Iterator<Item = &Member> {
+        let of_ledger = self.summary.is_none().then(|| self.ledger.members());
+        of_ledger.into_iter().flatten().chain(self.summary.iter().flat_map(|summary| summary.members()))
+    }
+
+    /// One of [`NodeView::members`].
+    #[must_use]
+    pub fn member(&self, id: NodeId) -> Option<&Member> {
+        match &self.summary {
+            Some(summary) => summary.members().find(|member| member.id == id),
+            None => self.ledger.member(id),
+        }
+    }
+
+    /// Whether the cluster accepts jobs.
+    #[must_use]
+    pub fn is_open(&self) -> bool {
+        self.summary.as_ref().map_or(self.ledger.is_open(), |summary| summary.cluster.is_open)
+    }
+
     /// Whether this node is in contact with a leader that has a majority.
     #[must_use]
     pub fn has_quorum(&self) -> bool {

@@ -113,6 +113,7 @@ async fn serve(
     logdb::diagnostics::send_to(&log);
     let (requests, receiver) = mpsc::channel(REQUESTS);
     let handle = NodeHandle::new(requests);
+    handle.routing.set(start.first_route());
     // The shipper watches the stop switch too: a stopped node sends nothing.
     let ship = |endpoint: &String| {
         logdb::Shipper::start(&log, endpoint, logdb::OtherLogger::at(endpoint), handle.stop_switch.watch())

@@ -34,6 +34,8 @@ pub struct Settings {
     pub expect: usize,
     /// Number of voters that the cluster aims at: 1, 3 or 5.
     pub voters: usize,
+    /// Number of members that keep log, ledger and history. At least `voters`.
+    pub replicas: usize,
     /// Silence after which a voter is replaced by a learner that has caught up.
     pub replace_after_ms: u64,
     /// Port of the broker link.

@@ -19,6 +19,7 @@
 //! | 2 | [`crate::adjustment`]: [`crate::Command::Adjust`], [`crate::FactKind::Adjusted`], [`crate::Refusal::Running`]; `held` of a job |
 //! | 2 | [`CLEANING_LEVEL`]: [`crate::Request::ForgetJobs`] |
 //! | 2 | [`crate::Outcome::stderr_runs`] |
+//! | 2 | [`WORKERS_LEVEL`]: [`crate::ToMaster::ReportWithLedger`], [`crate::ToNode::ExpectedWithSummary`] |
 //!
 //! The ledger holds the level of its cluster. The leader raises it when all members know the next one. **Whatever is new is
 //! used only after that:** a command, a field of a job, a kind of fact, a piece of a snapshot, a message or a request. So
@@ -41,6 +42,9 @@ pub const CLIENT_FIELDS_LEVEL: u16 = 2;
 
 /// From this level on, a person can delete finished jobs before their retention ends.
 pub const CLEANING_LEVEL: u16 = 2;
+
+/// From this level on, members may be outside the consensus configuration ([`crate::replica`]).
+pub const WORKERS_LEVEL: u16 = 2;
 
 /// The data or the cluster has a higher level than a program knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

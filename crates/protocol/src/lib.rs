@@ -40,6 +40,7 @@ pub mod parents;
 mod plain_text;
 pub mod prefer;
 pub mod recodex;
+pub mod replica;
 pub mod request;
 pub mod requires;
 pub mod schedule;
@@ -62,7 +63,7 @@ pub use job_extensions::{JobExtensions, KeyLimits, RetryRule};
 pub use level::LEVEL;
 pub use member::{
     CHAOS_HEADER, LAB_HEADER, LACKS_FOLDER_HEADER, LACKS_HEADER, LeaderTerm, Load, Member, NodeLoad, Offer,
-    Progress, RESERVES_HEADER, outdated_nodes,
+    Progress, RESERVES_HEADER, closed_classes, outdated_nodes,
 };
 pub use message::{
     Dispatch, Envelope, ExpectedAttempts, Forward, LedgerCheckpoint, ResultVerdict, ToMaster, ToNode,
@@ -72,6 +73,7 @@ pub use mutant::Mutant;
 pub use outcome::{Outcome, StderrRun};
 pub use parents::{Parent, ParentsVerdict, WantedEnd};
 pub use plain_text::plain_text;
+pub use replica::{ClusterSummary, LedgerStatus, WorkerSummary};
 pub use request::{Answer, Refusal, Request};
 pub use schedule::{
     CatchUp, Overlap, RecentSlot, Schedule, ScheduleChange, ScheduleOrder, ScheduleSpec, SlotOutcome,

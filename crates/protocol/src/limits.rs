@@ -151,6 +151,8 @@ pub const OPEN_FORWARDS: usize = 65_536;
 pub const OPEN_FORWARD_BYTES: usize = 256 << 20;
 /// Interval between the reports of a worker.
 pub const REPORT_MS: u64 = 250;
+/// The same for a node that is no replica and has nothing to do.
+pub const IDLE_REPORT_MS: u64 = 4 * REPORT_MS;
 /// Number of missed reports after which a worker counts as lost.
 pub const MAX_LIVENESS: u64 = 10;
 /// Silence after which a worker counts as lost.
@@ -169,6 +171,16 @@ pub const DISK_LOW_BYTES: u64 = 512 << 20;
 pub const DISK_LOW_PERCENT: u8 = 10;
 /// Maximum number of members of a cluster.
 pub const MEMBERS: usize = 1_000;
+/// Maximum number of members that keep the log, voters included.
+pub const REPLICAS_MAX: usize = 256;
+/// Number of members that keep the log by default.
+pub const REPLICAS: usize = 5;
+/// Most replicas that the leader names to a worker.
+pub const SUMMARY_REPLICAS: usize = 8;
+/// Interval between the leader's heartbeats to a worker that reports to it.
+pub const WORKER_HEARTBEAT_MS: u64 = 1_000;
+/// After this time without such a heartbeat, a worker forgets its leader.
+pub const WORKER_SILENCE_MS: u64 = 3 * WORKER_HEARTBEAT_MS;
 /// Number of facts that a node keeps in memory for events and `/logging?source=cluster`.
 pub const FACTS_KEPT: usize = 20_000;
 /// Maximum number of lab workers attached to one node.

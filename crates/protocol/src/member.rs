@@ -177,6 +177,18 @@ impl Offer {
     }
 }
 
+/// The classes that lab programs must not name: classes that some node runs and that no operator has opened to the lab.
+pub fn closed_classes<'a>(offers: impl Iterator<Item = &'a Offer>) -> BTreeSet<String> {
+    let (mut served, mut open) = (BTreeSet::from(["sh", "python"]), BTreeSet::new());
+    for offer in offers {
+        for class in &offer.classes {
+            served.insert(class.as_str());
+            open.extend(offer.is_open_without_token(class).then_some(class.as_str()));
+        }
+    }
+    served.difference(&open).map(|class| String::from(*class)).collect()
+}
+
 /// Header with which a node leaves the cores, memory and resources of its machine to another node there: `none`.
 pub const RESERVES_HEADER: &str = "reserves";
 

@@ -16,6 +16,7 @@ use crate::ids::{AttemptRef, Boot, NodeId};
 use crate::job::JobSpec;
 use crate::member::{Load, NodeLoad, Offer, Progress};
 use crate::outcome::Outcome;
+use crate::replica::{LedgerStatus, WorkerSummary};
 use crate::request::{Answer, Request};
 
 /// A message with its sender, session and term.
@@ -48,6 +49,8 @@ pub enum ToMaster {
         /// The result.
         outcome: Arc<Outcome>,
     },
+    /// Takes the place of [`ToMaster::Report`] from [`crate::level::WORKERS_LEVEL`] on.
+    ReportWithLedger(Box<WorkerReport>, LedgerStatus),
 }
 
 /// A user's request that is forwarded to the leader. After a change of the leader, it is sent again with the same number.
@@ -133,6 +136,8 @@ pub enum ToNode {
         /// Index of the checkpoint that differs.
         index: u64,
     },
+    /// Takes the place of [`ToNode::Expected`] for a node that is to forward requests. The roster has only the node's own line.
+    ExpectedWithSummary(ExpectedAttempts, Box<WorkerSummary>),
 }
 
 /// All attempts that a worker should hold, according to the leader.

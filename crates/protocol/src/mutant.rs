@@ -82,6 +82,22 @@ mutants! {
     SwapsResults,
     /// A gateway reports an open request number as closed.
     FloorTooHigh,
+    /// A node outside the configuration answers a read from its old ledger.
+    ReadsOldLedger,
+    /// A leader removes a replica although the history of another one has gaps.
+    LeavesEarly,
+    /// A leader replaces lost voters, but no lost learners.
+    ForgetsVacancy,
+    /// Every member is a replica.
+    LearnsAll,
+    /// Only the first leader sends heartbeats to workers.
+    GreetsOnce,
+    /// A former voter starts elections although it hears a leader.
+    OutsiderStands,
+    /// A leader ignores the higher term of a node outside the configuration.
+    IgnoresHigherTerm,
+    /// The clocks of a node outside the configuration stand still, so it never votes.
+    LeaseStays,
 }
 
 impl Mutant {

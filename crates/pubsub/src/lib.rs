@@ -46,7 +46,7 @@ pub use relay::{RelaySettings, run as run_station};
 pub use state::{PubSubState, PublishError};
 pub use topics::{InfoKind, SharedKinds, is_valid_name, share_all};
 
-use limits::STATUS_INTERVAL;
+use limits::{LOAD_INTERVAL, STATUS_INTERVAL};
 use messages::MessageSource;
 use node_info::{ClusterRoleInfo, LocalInfo, NodeStatus, PublisherAddresses};
 use publisher::Publisher;
@@ -100,6 +100,7 @@ pub struct PubSub {
     status: watch::Sender<NodeStatus>,
     addresses: Arc<PublisherAddresses>,
     next_status: Instant,
+    next_counts: Instant,
     queue: Arc<PublishQueue>,
     reporter: JoinHandle<()>,
     subscriber: Subscriber,
@@ -142,7 +143,18 @@ impl PubSub {
         };
         let reporter = handle.spawn(reporter.run());
         let (addresses, next_status) = (Arc::default(), Instant::now());
-        Ok(Self { state, queue, me, status, addresses, next_status, reporter, subscriber, publisher })
+        Ok(Self {
+            state,
+            queue,
+            me,
+            status,
+            addresses,
+            next_status,
+            next_counts: next_status,
+            reporter,
+            subscriber,
+            publisher,
+        })
     }
 
     /// Returns true if a client here has subscribed to jobs.
@@ -173,20 +185,35 @@ impl PubSub {
         }
         self.next_status = now + STATUS_INTERVAL;
         let (core_status, offer) = (core.status(), core.worker().offer());
+        let summary = core.summary().map(|summary| &summary.cluster);
+        // Under load these numbers change all the time, and each change wakes threads here and on the leader.
+        let counts_are_due = !core.has_workers() || now >= self.next_counts;
+        if counts_are_due {
+            self.next_counts = now + LOAD_INTERVAL;
+        }
         self.status.send_if_modified(|status| {
             let same_offer = *status.offer == *offer;
-            let new = NodeStatus {
+            let mut new = NodeStatus {
                 leader,
                 term: core_status.term,
-                commit: core_status.commit,
-                applied: core_status.applied,
-                voter: core_status.voters.contains(&core_status.id),
-                running: core.worker().running(),
-                queued: core.ledger().counts().get(&JobState::Queued).copied().unwrap_or(0),
+                voter: !core.forwards() && core_status.voters.contains(&core_status.id),
+                subscribes: !core.has_workers() || core.is_master(),
                 offer: if same_offer { Arc::clone(&status.offer) } else { Arc::new(offer.clone()) },
                 members: Arc::clone(members),
                 addresses: Arc::clone(&self.addresses),
+                ..*status
             };
+            if counts_are_due {
+                let jobs = summary.map_or_else(|| core.ledger().counts(), |summary| summary.jobs.clone());
+                let index = summary.map_or(0, |summary| summary.index);
+                (new.commit, new.applied) = (core_status.commit.max(index), core_status.applied);
+                (new.running, new.queued) =
+                    (core.worker().running(), jobs.get(&JobState::Queued).copied().unwrap_or(0));
+                // A subscriber makes a worker read the log, whose older jobs are no news.
+                if !self.queue.jobs_wanted() {
+                    new.quiet_index = new.quiet_index.max(index);
+                }
+            }
             let changed = *status != new;
             *status = new;
             changed

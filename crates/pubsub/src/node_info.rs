@@ -22,6 +22,10 @@ pub(crate) struct NodeStatus {
     pub(crate) commit: u64,
     pub(crate) applied: u64,
     pub(crate) voter: bool,
+    /// Whether this node collects what the others publish. In a cluster with workers only the leader does.
+    pub(crate) subscribes: bool,
+    /// Changes of jobs up to this log index are older than every subscription here.
+    pub(crate) quiet_index: u64,
     /// Attempts running on this node.
     pub(crate) running: usize,
     /// Queued jobs of the whole cluster, as far as this node has applied the log.
@@ -79,6 +83,13 @@ pub(crate) struct StaticInfo {
 }
 
 impl StaticInfo {
+    /// Whether this still describes the node's offer and memory.
+    pub(crate) fn is_of(&self, status: &NodeStatus, memory_bytes: u64) -> bool {
+        let offer = &status.offer;
+        (self.memory_bytes, self.slots, &self.headers, &self.classes)
+            == (memory_bytes, offer.slots, &offer.headers, &offer.classes)
+    }
+
     pub(crate) fn of(status: &NodeStatus, load: &Load, formats: JsonFormats) -> Self {
         let offer = &status.offer;
         Self {

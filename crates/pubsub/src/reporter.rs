@@ -41,6 +41,7 @@ pub(crate) struct StatusReporter {
 #[derive(Default)]
 struct LastReport {
     followed: Option<(Arc<Vec<Member>>, Arc<PublisherAddresses>)>,
+    subscribes: bool,
     common: Option<CommonInfo>,
     fixed: Option<StaticInfo>,
     role: Option<ClusterRoleInfo>,
@@ -62,35 +63,37 @@ impl StatusReporter {
         let mut role_not_before = Instant::now() + ROLE_PAUSE;
         loop {
             tokio::select! {
-                changed = self.status.changed() => {
-                    if changed.is_err() {
-                        return;
-                    }
-                    self.follow_members(&mut last);
-                    role_due = role_due.or(Some(role_not_before));
-                }
-                () = sleep_until(role_due.unwrap_or(role_not_before)), if role_due.is_some() => {
-                    self.publish_role(&mut last, false);
-                    (role_due, role_not_before) = (None, Instant::now() + ROLE_PAUSE);
-                }
-                event = self.events.recv() => match event {
-                    Ok(event) => self.publish_event(&event),
-                    Err(RecvError::Lagged(missed)) if self.queue.jobs_wanted() => {
-                        self.queue.count_dropped(missed);
-                    }
-                    Err(RecvError::Lagged(_)) => {}
-                    Err(RecvError::Closed) => return,
-                },
-                _ = periods.tick() => {
-                    count += 1;
-                    if count.is_multiple_of(REPEAT_INTERVALS) {
-                        self.publish_all(&mut last);
-                    } else {
-                        self.publish_static(&mut last, false);
-                        self.publish_dynamic();
-                    }
-                }
-            }
+                            changed = self.status.changed() => {
+                                if changed.is_err() {
+                                    return;
+                                }
+                                self.follow_members(&mut last);
+                                role_due = role_due.or(Some(role_not_before));
+                            }
+                            () = sleep_until(role_due.unwrap_or(role_not_before)), if role_due.is_some() => {
+                                self.publish_role(&mut last, false);
+                                (role_due, role_not_before) = (None, Instant::now() + ROLE_PAUSE);
+                            }
+                            event = self.events.recv() => match event {
+                                Ok(event) => self.publish_event(&event),
+                                Err(RecvError::Lagged(missed)) if self.queue.jobs_wanted() => {
+                                    self.queue.count_dropped(missed);
+                                }
+                                Err(RecvError::Lagged(_)) => {}
+                                Err(RecvError::Closed) => return,
+                            },
+                            _ = periods.tick() => {
+                                count += 1;
+                                if count.is_multiple_of(REPEAT_INTERVALS) {
+                                    self.publish_all(&mut last);
+                                } else {
+            let memory_bytes = self.load.borrow().memory_total_bytes;
+            // The rest of it comes from the kernel's files, and can wait for the next repetition.
+            if !last.fixed.as_ref().is_some_and(|fixed| fixed.is_of(&self.status.borrow(), memory_bytes)) { self.publish_static(&mut last, false); }
+            self.publish_dynamic();
+                                }
+                            }
+                        }
         }
     }
 
@@ -135,8 +138,9 @@ impl StatusReporter {
 
     fn publish_event(&self, event: &NodeEvent) {
         let name = |id| self.status.borrow().name(id);
+        let quiet_index = self.quiet_index.max(self.status.borrow().quiet_index);
         let (topic, text) = match event {
-            NodeEvent::Job { fact, job } if fact.rev.index > self.quiet_index && self.queue.jobs_wanted() => {
+            NodeEvent::Job { fact, job } if fact.rev.index > quiet_index && self.queue.jobs_wanted() => {
                 let Some(text) = (self.formats.job)(job, &name) else { return };
                 (topics::job(&job.spec.class), text)
             }
@@ -157,11 +161,12 @@ impl StatusReporter {
         let same = last.followed.as_ref().is_some_and(|(members, addresses)| {
             Arc::ptr_eq(&status.members, members) && Arc::ptr_eq(&status.addresses, addresses)
         });
-        if same {
+        if std::mem::replace(&mut last.subscribes, status.subscribes) == status.subscribes && same {
             return;
         }
         last.followed = Some((Arc::clone(&status.members), Arc::clone(&status.addresses)));
-        let others = || status.members.iter().filter(|member| member.id != self.me.member.id);
+        let others =
+            || status.members.iter().filter(|member| status.subscribes && member.id != self.me.member.id);
         let wanted = |member: &Member| WatchedNode { id: member.id.to_string(), boot: member.boot.0 };
         let wanted: BTreeMap<String, WatchedNode> =
             others().map(|member| (member.name.clone(), wanted(member))).collect();

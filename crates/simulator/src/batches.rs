@@ -121,7 +121,7 @@ impl World<'_> {
 
     /// Cancels an open batch, or retries an ended one or one of its jobs, through a running node. Nobody repeats the request.
     pub(crate) fn change_batch(&mut self) {
-        let Some(host) = self.pick_running() else { return };
+        let Some(host) = self.pick_serving() else { return };
         let Some(ledger) = self.nodes[host].running.as_ref().map(|running| running.core.ledger()) else {
             return;
         };

@@ -15,7 +15,7 @@ impl World<'_> {
     /// Submits jobs that do the same as the latest successful ones, through a running node, if there is one. Nobody repeats the
     /// request.
     pub(crate) fn submit_cached(&mut self) {
-        let Some(host) = self.pick_running() else { return };
+        let Some(host) = self.pick_serving() else { return };
         let Some(running) = &self.nodes[host].running else { return };
         let has_run = |job: &Arc<Job>| {
             job.state == JobState::Succeeded && job.spec.class == CLASS && job.answered_by().is_none()

@@ -212,7 +212,7 @@ impl World<'_> {
 
     /// Sends a request to a running node. Without one, submissions with a key are retried later.
     pub(crate) fn send_request(&mut self, op: ClientOperation) {
-        match self.pick_running() {
+        match self.pick_wanting().or_else(|| self.pick_serving()) {
             Some(host) => self.send_request_to(host, op),
             None => self.retry(op),
         }

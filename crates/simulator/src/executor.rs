@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use master::limits::PREFETCH_MS;
+
 use protocol::limits::REPORT_MS;
 use protocol::{AttemptRef, FailureReason, JobSpec, Outcome, submit};
 
@@ -82,12 +82,12 @@ impl SimExecutor {
     }
 
     /// Returns how many attempts may have been prefetched, based on how many ended within such a time.
-    pub(crate) fn prefetched(&self, now_us: u64, within_us: u64) -> usize {
+    pub(crate) fn prefetched(&self, now_us: u64, within_us: u64, prefetch_ms: u64) -> usize {
         let recent = |at_us: &&u64| now_us - **at_us < PREFETCH_WAIT_US + within_us;
         let ends =
             |first: &u64| self.ends_us.iter().filter(|at| (*first..first + within_us).contains(at)).count();
         let highest = self.ends_us.iter().filter(recent).map(ends).max().unwrap_or(0) as u64;
-        (highest * PREFETCH_MS / REPORT_MS) as usize
+        (highest * prefetch_ms / REPORT_MS) as usize
     }
 
     /// Number of attempts that occupy a slot.

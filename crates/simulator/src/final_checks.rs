@@ -13,6 +13,7 @@ impl World<'_> {
         self.end_all_faults();
         self.run(self.clients_until_us)?;
         self.settle(CONVERGE_US)?;
+        self.settle_replicas()?;
         for host in 0..self.nodes.len() {
             self.submit_last_job(host);
         }
@@ -39,20 +40,19 @@ impl World<'_> {
     fn missing(&self) -> Option<String> {
         let cores: Vec<_> = self.nodes.iter().filter_map(|node| Some(&node.running.as_ref()?.core)).collect();
         let leaders = cores.iter().filter(|core| core.is_master()).count();
-        let ends: Vec<(u64, u64)> =
-            cores.iter().map(|c| (c.ledger().applied(), c.ledger().digest())).collect();
         if cores.len() < self.nodes.len() {
             return Some(format!("{} of {} nodes run", cores.len(), self.nodes.len()));
         }
+        let cores: Vec<_> = self.replica_hosts().into_iter().map(|host| cores[host]).collect();
+        let ends: Vec<(u64, u64)> =
+            cores.iter().map(|c| (c.ledger().applied(), c.ledger().digest())).collect();
         if leaders != 1 {
             return Some(format!("{leaders} nodes lead"));
         }
         if ends.windows(2).any(|pair| pair[0] != pair[1]) {
             return Some(format!("the ledgers are at {ends:?}"));
         }
-        if let Some(level) =
-            self.nodes[0].running.as_ref().and_then(|running| self.late_level(running.core.ledger()))
-        {
+        if let Some(level) = cores.first().and_then(|core| self.late_level(core.ledger())) {
             return Some(format!("the cluster is still at level {level}"));
         }
         if self.clients.waiting() > 0 {
@@ -77,28 +77,32 @@ impl World<'_> {
         ledger.members().all(knows_more).then_some(ledger.level())
     }
 
-    /// `acked_survives`, `one_result`: every node has every acknowledged job with its final state and result.
+    /// `acked_survives`, `one_result`: every replica has every acknowledged job with its final state and result.
     fn check_all(&mut self) -> CheckResult {
         self.check_all_called()?;
         self.checker.all_webhooks_were_called()?;
         let mark = self.checker.read_mark();
-        for (host, node) in self.nodes.iter().enumerate() {
+        let hosts = self.replica_hosts();
+        for &host in &hosts {
+            let node = &self.nodes[host];
             let Some(running) = &node.running else { continue };
             running.core.ledger().check();
             self.checker.read(host + 1, running.core.ledger(), &node.history, mark)?;
-            self.same_jobs(host)?;
+            self.same_jobs(hosts[0], host)?;
             self.facts_without_holes(host)?;
         }
         Ok(())
     }
 
     /// `same_ledger`: not only the digests are equal, but also all jobs and members.
-    fn same_jobs(&self, host: usize) -> CheckResult {
+    fn same_jobs(&self, first: usize, host: usize) -> CheckResult {
         let ledger_of = |host: usize| self.nodes[host].running.as_ref().map(|running| running.core.ledger());
-        let (Some(one), Some(other)) = (ledger_of(0), ledger_of(host)) else { return Ok(()) };
+        let (Some(one), Some(other)) = (ledger_of(first), ledger_of(host)) else { return Ok(()) };
         let jobs = one.newest(None).eq(other.newest(None));
         let others = one.members().eq(other.members()) && one.counts() == other.counts();
-        must(jobs && others, "same_ledger", || format!("n1 and n{} differ in a job or a member", host + 1))
+        must(jobs && others, "same_ledger", || {
+            format!("n{} and n{} differ in a job or a member", first + 1, host + 1)
+        })
     }
 
     /// `logs_complete`: the facts that a node keeps have no gap and end with the last one.

@@ -16,7 +16,7 @@ use crate::world::World;
 impl World<'_> {
     /// Submits a graph through a running node, if there is one. Nobody repeats the request.
     pub(crate) fn submit_graph(&mut self) {
-        let Some(host) = self.pick_running() else { return };
+        let Some(host) = self.pick_serving() else { return };
         let first = self.new_job_id();
         let jobs = self.rng.between(GRAPH_JOBS[0], GRAPH_JOBS[1]) as usize;
         let mut specs = Vec::new();

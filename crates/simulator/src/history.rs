@@ -146,6 +146,7 @@ impl InvariantChecker {
             | FactKind::TimeCorrected { .. }
             | FactKind::Led(_) => Ok(()),
             FactKind::Left { node } | FactKind::Drained { node, draining: false } => {
+                self.replicas.left.extend(matches!(fact.kind, FactKind::Left { .. }).then_some(*node));
                 self.draining.remove(node);
                 Ok(())
             }

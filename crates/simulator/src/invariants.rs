@@ -90,6 +90,7 @@ pub(crate) struct InvariantChecker {
     pub(crate) lost_attempts: BTreeSet<AttemptRef>,
     pub(crate) schedules: ScheduleHistory,
     pub(crate) webhooks: WebhookHistory,
+    pub(crate) replicas: crate::replicas::ReplicaHistory,
     pub(crate) batches: BTreeMap<JobId, BatchHistory>,
     /// Jobs that were held, and not released since.
     pub(crate) held: BTreeSet<JobId>,
@@ -114,6 +115,10 @@ impl InvariantChecker {
         self.disturbed_us = now_us;
         self.starving.clear();
         self.due_children.clear();
+    }
+
+    pub(crate) fn has_faults(&self) -> bool {
+        self.faults > 0
     }
 
     pub(crate) fn all_faults_ended(&mut self) {

@@ -3,7 +3,7 @@
 //! ```text
 //!                 ┌──────────────────────── World ─────────────────────────┐
 //!   seed ──Rng──▶ │ faults ─▶ network, disks, clocks, processes            │
-//!                 │ clients ─▶ 3 to 5 × NodeCore ─▶ executor, lab workers  │ ──▶ Summary, or the first Violation
+//!                 │ clients ─▶ 3 to 8 × NodeCore ─▶ executor, lab workers  │ ──▶ Summary, or the first Violation
 //!                 │               └─ outputs ─▶ InvariantChecker           │     with the command that replays it
 //!                 └────────────────────────────────────────────────────────┘
 //! ```
@@ -40,10 +40,13 @@ mod network_faults;
 mod node;
 mod node_step;
 mod process_faults;
+mod queue_checks;
 mod recodex_workers;
+mod replicas;
 mod rng;
 mod schedules;
 mod snapshots;
+mod timed_faults;
 mod webhooks;
 mod world;
 
@@ -61,7 +64,7 @@ use crate::world::World;
 pub struct Plan {
     /// Seed of all random numbers.
     pub seed: u64,
-    /// Number of nodes, from 3 to 5. Other numbers are replaced by the nearest of these.
+    /// Number of nodes, from 3 to 8; more than 5 have workers. Other numbers are replaced by the nearest of these.
     pub nodes: usize,
     /// Length in minutes of virtual time, at least 1.
     pub minutes: u64,
@@ -72,10 +75,12 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Returns the default simulation of a seed: one minute with 3 to 5 nodes.
+    /// Returns the default simulation of a seed: one minute with 3 to 5 nodes, or with 6 to 8 from
+    /// [`limits::FIRST_SEED_WITH_WORKERS`] on.
     #[must_use]
     pub fn of_seed(seed: u64) -> Self {
-        Self { seed, nodes: 3 + (seed % 3) as usize, minutes: 1, verbose: false, mutant: None }
+        let least = if seed >= limits::FIRST_SEED_WITH_WORKERS { 6 } else { 3 };
+        Self { seed, nodes: least + (seed % 3) as usize, minutes: 1, verbose: false, mutant: None }
     }
 }
 
@@ -139,7 +144,7 @@ pub struct Violation {
 }
 
 /// All invariants, by the names that code, tests and documents use.
-pub const INVARIANTS: [&str; 21] = [
+pub const INVARIANTS: [&str; 26] = [
     "acked_survives",
     "one_result",
     "result_is_of_its_payload",
@@ -161,6 +166,11 @@ pub const INVARIANTS: [&str; 21] = [
     "queue_moves",
     "logs_complete",
     "told_once",
+    "copies_kept",
+    "vacancy_filled",
+    "worker_is_empty",
+    "leader_is_followed",
+    "leader_returns",
 ];
 
 /// Reported for a panic whose text names no invariant.

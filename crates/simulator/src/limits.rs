@@ -8,7 +8,9 @@ pub(crate) const SECOND: u64 = 1_000 * MS;
 /// Minimum number of nodes.
 pub const NODES_MIN: usize = 3;
 /// Maximum number of nodes.
-pub const NODES_MAX: usize = 5;
+pub const NODES_MAX: usize = 8;
+/// Up to this number of nodes, all are replicas.
+pub(crate) const NODES_WITHOUT_WORKERS: usize = 5;
 /// Maximum length of a simulation in minutes.
 pub const MINUTES_MAX: u64 = 24 * 60;
 
@@ -110,3 +112,15 @@ pub(crate) const BURST_JOBS: usize = 60;
 pub(crate) const EVENTS_MAX: usize = 200_000;
 /// From this seed on, clients also hold and release jobs and change their priority.
 pub const FIRST_SEED_WITH_HOLDS: u64 = 1_000_000;
+/// From this seed on, clusters have workers, and no ReCodEx programs: with those every node is a replica.
+pub const FIRST_SEED_WITH_WORKERS: u64 = 2_000_000;
+/// How many of a thousand requests come to any node, which then wants a ledger.
+pub(crate) const WANT_PERMILLE: u64 = 8;
+/// Longest time for the history that a snapshot has skipped to arrive.
+pub(crate) const HISTORY_FILL_US: u64 = 4 * SECOND;
+/// Time after which every node follows a new leader.
+pub(crate) const FOLLOW_US: u64 = 2 * SECOND;
+/// Time limit for another leader after the loss of one node.
+pub(crate) const ELECTION_US: u64 = 10 * SECOND;
+/// How many of a hundred faults that begin in a whole cluster with workers are timed ones.
+pub(crate) const TIMED_FAULT_PERCENT: u64 = 40;

@@ -53,14 +53,21 @@ impl World<'_> {
                 directions.iter().map(|(a, b)| format!("n{}→n{}", a + 1, b + 1)).collect();
             format!("cut for {} ms: {}", length_us / MS, named.join(" "))
         });
-        for (from, to) in &directions {
-            self.network.cut(*from, *to, true);
-            let silent_us = LINK_SILENCE_US + self.rng.below(100 * MS);
-            let (from_id, to_id) = (self.nodes[*from].id, self.nodes[*to].id);
-            self.after(silent_us, Event::LinkClosed(*from, *to, to_id, false));
-            self.after(silent_us, Event::LinkClosed(*to, *from, from_id, false));
-        }
+        self.set_cut(&directions, true);
         self.begin_fault(length_us, FaultEnd::Reconnect(directions));
+    }
+
+    /// Cuts these directions, or removes one cut of each.
+    pub(crate) fn set_cut(&mut self, directions: &[(usize, usize)], is_cut: bool) {
+        for (from, to) in directions {
+            self.network.cut(*from, *to, is_cut);
+            if is_cut {
+                let silent_us = LINK_SILENCE_US + self.rng.below(100 * MS);
+                let (from_id, to_id) = (self.nodes[*from].id, self.nodes[*to].id);
+                self.after(silent_us, Event::LinkClosed(*from, *to, to_id, false));
+                self.after(silent_us, Event::LinkClosed(*to, *from, from_id, false));
+            }
+        }
     }
 
     pub(crate) fn worsen_network(&mut self) {

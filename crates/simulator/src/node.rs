@@ -62,6 +62,9 @@ pub(crate) struct Node {
     pub(crate) sync_us: u64,
     /// Maximum delay of each step.
     pub(crate) lag_us: u64,
+    /// Until when the node wants a ledger, and until when its history has gaps.
+    pub(crate) wants_until_us: u64,
+    pub(crate) has_gaps_until_us: u64,
 }
 
 impl Node {
@@ -82,6 +85,8 @@ impl Node {
             tick_us: TICK_MS * MS + rng.below(MS),
             sync_us: rng.between(MS, 8 * MS),
             lag_us: 0,
+            wants_until_us: 0,
+            has_gaps_until_us: 0,
         }
     }
 
@@ -132,6 +137,8 @@ pub(crate) struct RunningNode {
     pub(crate) paused: bool,
     /// Node to which the broker link leads, and whether its address is known.
     pub(crate) broker_link: Option<(NodeId, bool)>,
+    /// The nodes that it has dialled.
+    pub(crate) links: BTreeSet<NodeId>,
     /// Whether a request to join was successful.
     pub(crate) joined: bool,
     /// Number of the last reported fact.
@@ -157,6 +164,7 @@ impl RunningNode {
             woken: false,
             paused: false,
             broker_link: None,
+            links: BTreeSet::new(),
             joined: false,
             last_fact,
             batching: None,
@@ -218,6 +226,7 @@ pub(crate) fn host_of(id: NodeId) -> usize {
 pub(crate) struct ClusterConfig {
     pub(crate) seed: u64,
     pub(crate) voters: usize,
+    pub(crate) replicas: usize,
     pub(crate) runs_jobs: master::RunsJobs,
     pub(crate) policy: master::Policy,
     /// How long a lab worker may take for a job.
@@ -256,6 +265,7 @@ pub(crate) fn settings(config: ClusterConfig, node: &Node) -> CoreSettings {
         master: MasterSettings {
             expected_voters: FIRST_NODES,
             voters: config.voters,
+            replicas: config.replicas,
             replace_after_ms: REPLACE_AFTER_MS,
             runs_jobs: config.runs_jobs,
             policy: config.policy,

@@ -17,6 +17,7 @@ use crate::world::{Event, World};
 impl World<'_> {
     pub(crate) fn step_node(&mut self, host: usize, boot: Boot) -> CheckResult {
         let wall_ms = self.wall_ms(host);
+        self.report_ledger_use(host);
         let Some(running) = self.nodes[host].run(boot).filter(|running| !running.paused) else {
             return Ok(());
         };
@@ -24,10 +25,11 @@ impl World<'_> {
         let inputs = running.inbox.take();
         let more = !running.inbox.is_empty();
         let leads = running.core.is_master().then(|| running.core.term());
-        let mut dispatched = false;
+        let (mut dispatched, index_before) = (false, running.core.ledger().applied());
         for input in inputs {
             if let (Some(term), Input::ToMaster(envelope)) = (leads, &input)
-                && let (true, ToMaster::Report(report)) = (envelope.term == term, &envelope.body)
+                && let (true, ToMaster::Report(report) | ToMaster::ReportWithLedger(report, _)) =
+                    (envelope.term == term, &envelope.body)
             {
                 self.contacts.report(host, envelope, report, self.now_us);
             }
@@ -46,6 +48,10 @@ impl World<'_> {
         }
         self.digest.word(outputs.len() as u64);
         let members_changed = outputs.iter().any(|output| matches!(output, Output::Members));
+        if members_changed || leads.is_none() {
+            self.check_configuration(host, index_before)?;
+        }
+        self.advance_timed_fault(host)?;
         for output in outputs {
             self.execute(host, output)?;
         }
@@ -69,8 +75,11 @@ impl World<'_> {
             Output::Peer(message) => self.send_peer(host, message),
             Output::Write(write) => return self.write(host, write),
             Output::Follow(leader) => {
+                // A real node without a current ledger has the address from the leader's hello.
+                let is_announced = self.has_workers();
                 if let Some(running) = &mut self.nodes[host].running {
-                    running.broker_link = leader.map(|leader| (leader.node, leader.address.is_some()));
+                    running.broker_link =
+                        leader.map(|leader| (leader.node, is_announced || leader.address.is_some()));
                 }
             }
             Output::ToMaster(envelope) => self.send_to_master(host, envelope),
@@ -108,7 +117,13 @@ impl World<'_> {
             Output::Restored { index, last_fact } => self.restored(host, index, last_fact),
             Output::LeaderChanged { term, leader } => return self.checker.followed(host + 1, term, leader),
             Output::Call(call) => self.call_webhook(host, &call),
-            Output::LoadsCompared(_)
+            Output::Links => {
+                if let Some(running) = &mut self.nodes[host].running {
+                    running.links = running.core.peers().into_iter().map(|(node, _)| node).collect();
+                }
+            }
+            Output::Forwarding
+            | Output::LoadsCompared(_)
             | Output::Members
             | Output::Outdated(_)
             | Output::Roster
@@ -155,6 +170,7 @@ impl World<'_> {
 
     fn write(&mut self, host: usize, write: consensus::LogWrite) -> CheckResult {
         self.check_proposals(host, &write)?;
+        self.check_receiver(host, &write)?;
         self.nodes[host].disk.write(write);
         Ok(())
     }
@@ -263,7 +279,9 @@ impl World<'_> {
         }
         let [calm_us, late_us] = SPEED_WINDOWS_US;
         let within_us = if self.checker.calm_since(self.now_us).is_some() { calm_us } else { late_us };
-        let prefetched = running.executor.prefetched(self.now_us, within_us);
+        let prefetch_ms =
+            if self.has_workers() { master::limits::PREFETCH_MOST_MS } else { master::limits::PREFETCH_MS };
+        let prefetched = running.executor.prefetched(self.now_us, within_us, prefetch_ms);
         must(held <= node.slots as usize + prefetched, "never_over_capacity", || {
             format!("n{} holds {held} attempts for {} slots and {prefetched} spares", host + 1, node.slots)
         })
@@ -294,6 +312,10 @@ impl World<'_> {
         let to = node::host_of(id);
         // The handshake of a real link detects that another node is there.
         if self.nodes[to].id != id {
+            return;
+        }
+        let is_dialled = self.nodes[from].running.as_ref().is_some_and(|running| running.links.contains(&id));
+        if self.has_workers() && !is_dialled {
             return;
         }
         let link = self.network.link(from, to);

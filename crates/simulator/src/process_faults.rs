@@ -112,6 +112,9 @@ impl World<'_> {
             _ => self.rng.between(500 * MS, 5 * SECOND),
         };
         self.after(pause_us, Event::Fault);
+        if self.begin_timed_fault() {
+            return;
+        }
         match self.rng.below(100) {
             0..18 => self.crash_one(),
             18..21 => self.stop_one(),
@@ -315,6 +318,7 @@ impl World<'_> {
     /// Ends all faults.
     pub(crate) fn end_all_faults(&mut self) {
         self.log(|| "no more faults".to_string());
+        self.end_timed_fault();
         for fault_end in self.take_fault_ends() {
             self.end_fault(fault_end);
         }

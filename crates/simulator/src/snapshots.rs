@@ -138,6 +138,7 @@ impl World<'_> {
     /// Handles a node whose log was replaced by a fetched snapshot. The node never reports the facts in between.
     pub(crate) fn restored(&mut self, host: usize, index: u64, last_fact: u64) {
         self.log(|| format!("n{} goes on to index {index} by a snapshot", host + 1));
+        self.begin_history_fill(host);
         if let Some(running) = &mut self.nodes[host].running {
             running.last_fact = last_fact;
         }

@@ -1,6 +1,6 @@
 //! The simulated cluster: processes events in the order of virtual time and checks the invariants after each.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use node_core::{Input, NodeCore, WorkerId};
 use protocol::{AttemptRef, Boot, Load, NodeId, Request};
@@ -13,11 +13,11 @@ use crate::history_digest::HistoryDigest;
 use crate::invariants::{CheckResult, InvariantChecker, InvariantViolation, must};
 use crate::lab_workers::LabWorkerStep;
 use crate::limits::{
-    CHECK_US, CLIENTS, EVENTS_MAX, FOUNDER_AHEAD_MS, FOUNDERS_AHEAD, JOIN_US, KEEP_JOBS, MS, PROBE_US,
-    RETRY_US, SECOND, TICK_MS,
+    CHECK_US, CLIENTS, EVENTS_MAX, FOUNDER_AHEAD_MS, FOUNDERS_AHEAD, JOIN_US, KEEP_JOBS, MS,
+    NODES_WITHOUT_WORKERS, PROBE_US, RETRY_US, SECOND, TICK_MS,
 };
 use crate::network::{Network, SessionDirection};
-use crate::node::{self, ClusterConfig, LAB_CLASS, Node, RunningNode};
+use crate::node::{self, ClusterConfig, Node, RunningNode};
 use crate::process_faults::{Fault, FaultEnd};
 use crate::recodex_workers::{self, SimRecodexWorkers};
 use crate::rng::Rng;
@@ -74,6 +74,7 @@ pub(crate) struct World<'a> {
     pub(crate) contacts: ContactTimes,
     pub(crate) digest: HistoryDigest,
     pub(crate) counts: Counts,
+    pub(crate) timed_fault: Option<crate::timed_faults::TimedFault>,
     /// Time since which all clocks are right, except for small differences.
     pub(crate) clocks_right_us: u64,
     /// End of the phase with faults.
@@ -108,7 +109,9 @@ impl<'a> World<'a> {
         }
         // At least one lab worker exists, so that lab jobs can run.
         nodes[1].lab_workers += 1;
-        let voters = if nodes.len() == 5 && rng.percent(50) { 5 } else { 3 };
+        let has_workers = nodes.len() > NODES_WITHOUT_WORKERS;
+        let replicas = if has_workers { rng.between(3, 5) as usize } else { NODES_WITHOUT_WORKERS };
+        let voters = if replicas.min(nodes.len()) == 5 && rng.percent(50) { 5 } else { 3 };
         let runs_jobs = if rng.percent(25) { master::RunsJobs::Always } else { master::RunsJobs::Auto };
         let keep_jobs = if rng.percent(25) { KEEP_JOBS } else { u64::MAX };
         let answer_timeout_ms = rng.between(500, 2_000);
@@ -116,6 +119,7 @@ impl<'a> World<'a> {
         let config = ClusterConfig {
             seed: plan.seed,
             voters,
+            replicas,
             runs_jobs,
             policy,
             keep_jobs,
@@ -138,6 +142,7 @@ impl<'a> World<'a> {
             contacts: ContactTimes::default(),
             digest: HistoryDigest::new(),
             counts: Counts::default(),
+            timed_fault: None,
             clocks_right_us: 0,
             faults_until_us: length_us / 100 * crate::limits::FAULT_SHARE_PERCENT,
             clients_until_us: length_us,
@@ -343,76 +348,6 @@ impl<'a> World<'a> {
                 self.push_input(at, Input::SessionLost);
             }
         }
-    }
-
-    /// Checks the whole cluster: in calm, no job waits while a slot is free.
-    fn check_queues(&mut self) -> CheckResult {
-        self.after(CHECK_US, Event::Check);
-        let Some(leader) = self.leader() else { return Ok(()) };
-        let Some(core) = self.nodes[leader].running.as_ref().map(|running| &running.core) else {
-            return Ok(());
-        };
-        let ledger = core.ledger();
-        // Prefetched attempts that wait for a slot count like queued jobs.
-        let running = self.nodes.iter().filter_map(|node| node.running.as_ref());
-        let prefetched =
-            running.flat_map(|running| running.core.worker().waiting()).map(|attempt| attempt.job);
-        let is_lab = |id: protocol::JobId| ledger.spec(id).is_some_and(|terms| terms.class == LAB_CLASS);
-        // With a queue per worker, prefetched attempts wait for that worker only, so they are excluded. So are jobs that request
-        // a resource, are held back by the limits of their key, or wait for a node that has their command, because they may wait
-        // although a slot is free.
-        let prefetched = prefetched.filter(|_| self.config.policy == master::Policy::Single);
-        let lacked_command = |id: &protocol::JobId| {
-            ledger
-                .changed_job(*id)
-                .is_some_and(|job| job.attempts.iter().any(protocol::Attempt::lacked_command))
-        };
-        let needs_slot = |id: &protocol::JobId| {
-            ledger.spec(*id).is_some_and(|t| t.extensions.resources.is_empty()) && !lacked_command(id)
-        };
-        let queued = ledger.queued().filter(|id| !ledger.is_held(*id) && !ledger.is_held_back(*id));
-        let waiting = queued.chain(prefetched).filter(needs_slot);
-        let (evaluations, waiting): (Vec<_>, Vec<_>) = waiting.partition(|id| ledger.is_evaluation(*id));
-        // True if a free worker on a node that is not drained fulfils the requirements.
-        let can_run = |id: &protocol::JobId| {
-            let evaluation = ledger.spec(*id).and_then(|terms| terms.extensions.recodex.as_ref());
-            let open = |(host, _): &(usize, _)| !ledger.is_draining(self.nodes[*host].id);
-            evaluation.is_some_and(|evaluation| {
-                let mut free = self.recodex.free().filter(open);
-                free.any(|(_, headers)| protocol::recodex::matches_headers(&evaluation.headers, headers))
-            })
-        };
-        let single = self.config.policy == master::Policy::Single;
-        let evaluations: Vec<_> = evaluations.into_iter().filter(can_run).collect();
-        let (lab, own): (Vec<_>, Vec<_>) = waiting.into_iter().partition(|id| is_lab(*id));
-        let always = self.config.runs_jobs == master::RunsJobs::Always;
-        let (mut own_free, mut lab_free) = (0, 0);
-        for (host, node) in self.nodes.iter().enumerate() {
-            let Some(running) = node.running.as_ref().filter(|_| !ledger.is_draining(node.id)) else {
-                continue;
-            };
-            let assigned = ledger.attempts_on(node.id).map(|(attempt, _)| attempt);
-            let assigned = assigned.filter(|attempt| !ledger.is_evaluation(attempt.job));
-            let (lab_assigned, own_assigned): (BTreeSet<_>, BTreeSet<_>) =
-                assigned.partition(|attempt| is_lab(attempt.job));
-            if host != leader || always {
-                let busy =
-                    own_assigned.into_iter().chain(running.executor.running()).collect::<BTreeSet<_>>();
-                own_free += (node.slots as usize).saturating_sub(busy.len());
-            }
-            let busy: BTreeSet<_> = lab_assigned.into_iter().chain(running.lab_workers.busy_with()).collect();
-            lab_free += running.lab_workers.present().saturating_sub(busy.len());
-        }
-        let waiting = ledger.clock_ms().saturating_sub(crate::limits::STARVE_US / MS);
-        let overdue = |id: &protocol::JobId| {
-            ledger.changed_job(*id).and_then(|job| job.not_before_ms).is_some_and(|due_ms| due_ms < waiting)
-        };
-        let overdue: Vec<_> = ledger.scheduled().filter(overdue).collect();
-        let queues = [(&own, own_free), (&lab, lab_free), (&evaluations, usize::from(single)), (&overdue, 1)];
-        self.checker.queue(self.now_us, queues)?;
-        self.checker.slots_are_decided(self.now_us, ledger)?;
-        self.checker.nobody_is_forgotten(self.now_us, ledger)?;
-        self.checker.no_child_is_forgotten(self.now_us, ledger)
     }
 
     /// Returns the acting leader. If there are several, returns the one with the highest term.

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use simulator::limits::FIRST_SEED_WITH_HOLDS;
+use simulator::limits::{FIRST_SEED_WITH_HOLDS, FIRST_SEED_WITH_WORKERS};
 use simulator::{INVARIANTS, Mutant, Plan, Violation, run};
 
 /// Maximum number of seeds that are tried to find a broken rule.
@@ -47,12 +47,24 @@ const EXPECTED: &[(Mutant, &[&str])] = &[
     (Mutant::SwapsResults, &["result_is_of_its_payload"]),
     (Mutant::FloorTooHigh, &["acked_survives"]),
     (Mutant::AssignsHeld, &["held_never_starts"]),
+    (Mutant::ReadsOldLedger, &["acked_survives"]),
+    (Mutant::LeavesEarly, &["copies_kept"]),
+    (Mutant::ForgetsVacancy, &["vacancy_filled"]),
+    (Mutant::LearnsAll, &["worker_is_empty"]),
+    (Mutant::GreetsOnce, &["leader_is_followed"]),
+    (Mutant::OutsiderStands, &["leader_is_followed"]),
+    (Mutant::IgnoresHigherTerm, &["leader_is_followed"]),
+    (Mutant::LeaseStays, &["leader_returns"]),
 ];
 
 /// Returns the first violation found, or `None`.
 fn find(mutant: Mutant) -> Option<Violation> {
     let simulate = |seed| run(&Plan { mutant: Some(mutant), ..Plan::of_seed(seed) }, &mut |_| {});
-    let first = if mutant == Mutant::AssignsHeld { FIRST_SEED_WITH_HOLDS } else { 1 };
+    let first = match mutant {
+        Mutant::AssignsHeld => FIRST_SEED_WITH_HOLDS,
+        _ if mutant >= Mutant::ReadsOldLedger => FIRST_SEED_WITH_WORKERS,
+        _ => 1,
+    };
     (first..first + SEEDS).find_map(|seed| simulate(seed).err())
 }
 

@@ -3,15 +3,15 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use simulator::limits::FIRST_SEED_WITH_HOLDS;
+use simulator::limits::{FIRST_SEED_WITH_HOLDS, FIRST_SEED_WITH_WORKERS};
 use simulator::{Fault, Plan, Summary, Violation, run};
 
 /// Number of simulations by default. `UNDERSTUDY_SEEDS` overrides it.
 const SEEDS: u64 = 500;
-/// For so many of these simulations there is another one in which jobs are held.
-const SEEDS_PER_SEED_WITH_HOLDS: u64 = 4;
+/// For so many of these simulations there is another one in which jobs are held, and one with workers.
+const SEEDS_PER_OTHER_SEED: u64 = 4;
 /// Time limit in minutes, whatever the number of simulations. `UNDERSTUDY_SIMULATION_MINUTES` overrides it.
-const MINUTES: u64 = 10;
+const MINUTES: u64 = 3;
 /// Number of violations after which no further simulation starts.
 const VIOLATIONS_MAX: usize = 10;
 
@@ -27,11 +27,16 @@ fn every_history_keeps_every_promise() {
 
 #[test]
 fn every_history_with_holds_keeps_every_promise() {
-    simulate_all(FIRST_SEED_WITH_HOLDS, SEEDS_PER_SEED_WITH_HOLDS).expect("numbers");
+    simulate_all(FIRST_SEED_WITH_HOLDS, SEEDS_PER_OTHER_SEED).expect("numbers");
+}
+
+#[test]
+fn every_history_with_workers_keeps_every_promise() {
+    simulate_all(FIRST_SEED_WITH_WORKERS, SEEDS_PER_OTHER_SEED).expect("numbers");
 }
 
 /// Runs one part in `parts` of the seeds, each raised by `offset`.
-#[expect(clippy::print_stdout, reason = "the report of both tests")]
+#[expect(clippy::print_stdout, reason = "the report of these tests")]
 fn simulate_all(offset: u64, parts: u64) -> Result<(), String> {
     let seeds = setting("UNDERSTUDY_SEEDS", SEEDS)?.div_ceil(parts);
     let first = offset + setting("UNDERSTUDY_FIRST_SEED", 1)?;

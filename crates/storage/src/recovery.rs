@@ -37,7 +37,11 @@ pub enum RecoveryError {
         folder: PathBuf,
     },
     /// The node has not received any entry of its cluster's log.
-    #[error("recovering from {}: its node has heard of no entry of its cluster's log yet", folder.display())]
+    #[error(
+        "recovering from {}: its node has heard of no entry of its cluster's log yet; a worker keeps none, so take the folder of a \
+         replica",
+        folder.display()
+    )]
     Empty {
         /// The data folder.
         folder: PathBuf,

@@ -170,7 +170,7 @@ impl WalWriter {
             small_batches: 0,
             // From here on only the thread knows which part of the log is durable. It returns that position when it ends.
             invalid_after: data_dir.take_invalid_after(),
-            idle_work: IdleWork::Prepares,
+            idle_work: IdleWork::Sleeps,
             next_prepare: Instant::now(),
             _alive: alive,
         };
@@ -364,7 +364,10 @@ impl WalThread {
                 queue.bytes = 0;
                 // The batch may use up the spare segment.
                 let prepares = Instant::now() >= self.next_prepare;
-                self.idle_work = if prepares { IdleWork::Prepares } else { IdleWork::Waits };
+                // A worker writes only its term, so it needs no further segment.
+                if queue.writes.iter().any(|write| !write.entries.is_empty()) {
+                    self.idle_work = if prepares { IdleWork::Prepares } else { IdleWork::Waits };
+                }
                 return Some(queue.writes.drain(..).collect());
             }
             drop(queue);

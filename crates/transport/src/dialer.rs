@@ -10,9 +10,7 @@ use tokio::net::TcpStream;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
-use crate::framing::{
-    ConnectionEnd, ConnectionWriter, FrameReader, HEARTBEAT, HEARTBEAT_INTERVAL, PeerConnection, append_frame,
-};
+use crate::framing::{ConnectionEnd, ConnectionWriter, FrameReader, HEARTBEAT, PeerConnection, append_frame};
 use crate::handshake::{self, ConnectionPurpose, HandshakeError, Hello, HelloReply};
 use crate::link::{HANDSHAKE_TIMEOUT, HELLO_BYTES, LinkEvent};
 use crate::peers::{PeerTable, SendQueue};
@@ -86,7 +84,7 @@ pub(super) async fn connect(
     purpose: ConnectionPurpose,
 ) -> Result<PeerConnection, DialError> {
     let stream = open(target).await?;
-    let handshake = timeout(HANDSHAKE_TIMEOUT, send_handshake(table, peer, purpose, stream)).await;
+    let handshake = timeout(table.handshake_timeout(), send_handshake(table, peer, purpose, stream)).await;
     let (connection, hello) =
         handshake.map_err(|_| DialError::Other("the handshake took too long".to_owned()))??;
     if let Some(event) = table.record_hello(&hello) {
@@ -176,8 +174,9 @@ async fn run_session(table: &PeerTable, peer: NodeId, connection: PeerConnection
     }
     table.notify(LinkEvent::Up { peer }).await;
     let PeerConnection { mut reader, mut writer } = connection;
+    reader.is_slow = Some(Arc::clone(&table.is_slow));
     let end = tokio::select! {
-        end = write_queue(&mut writer, &queue) => end,
+        end = write_queue(table, &mut writer, &queue) => end,
         () = queue.overflowed() => ConnectionEnd::Ours("its queue was full".to_owned()),
         end = read_replies(table, peer, &mut reader) => end,
     };
@@ -207,13 +206,14 @@ async fn read_replies(
 
 /// Sends queued messages, and a heartbeat when there are none.
 async fn write_queue(
+    table: &PeerTable,
     writer: &mut ConnectionWriter<impl AsyncWrite + Unpin>,
     queue: &SendQueue,
 ) -> ConnectionEnd {
     let mut out = Vec::new();
     loop {
         out.clear();
-        match timeout(HEARTBEAT_INTERVAL, queue.take()).await {
+        match timeout(table.until_heartbeat(), queue.take()).await {
             Err(_) => out.extend_from_slice(&HEARTBEAT),
             Ok((key, messages)) => {
                 if let Some(key) = key {

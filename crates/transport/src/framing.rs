@@ -3,7 +3,9 @@
 //! A frame is four bytes of length (big endian), then that many bytes. An empty frame is a heartbeat.
 
 use std::io;
-use std::time::Duration;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, SystemTime};
 
 use bytes::{Buf, BytesMut};
 use protocol::limits::MESSAGE_BYTES;
@@ -17,8 +19,21 @@ use crate::encryption::{DecryptError, Decryptor, Encryptor};
 
 /// Maximum time between two frames. Without messages, a heartbeat is sent.
 pub(super) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
+/// The same in a cluster with workers, where most connections are idle all the time.
+pub(super) const SLOW_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(333);
+
+/// Time until an idle connection sends its next heartbeat. All do that at the same moments of the wall clock, so that a node with
+/// many connections wakes once for them.
+pub(super) fn until_heartbeat(interval: Duration) -> Duration {
+    let now_ms = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |now| now.as_millis() as u64);
+    interval - Duration::from_millis(now_ms % interval.as_millis() as u64)
+}
+
 /// Default time without received data after which a connection is closed.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The same in a cluster with workers, and the time limit of its handshakes. A leader that is late for a moment would otherwise lose
+/// hundreds of connections, and be later still from opening them again.
+pub(super) const SLOW_TIMEOUT: Duration = Duration::from_secs(3);
 /// Minimum buffer space for one read.
 const READ_BYTES: usize = 64 << 10;
 /// Maximum buffer space reserved for frames that have not begun to arrive.
@@ -93,6 +108,8 @@ pub(super) struct FrameReader<R> {
     pub(super) max_bytes: usize,
     /// Time without data after which the connection ends.
     pub(super) read_timeout: Duration,
+    /// While this is set, [`SLOW_TIMEOUT`] applies instead.
+    pub(super) is_slow: Option<Arc<AtomicBool>>,
     /// Decrypts the bytes. `None` if the connection is not encrypted.
     decryptor: Option<Decryptor>,
 }
@@ -112,6 +129,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             largest_recent: 0,
             max_bytes,
             read_timeout: IDLE_TIMEOUT,
+            is_slow: None,
             decryptor,
         }
     }
@@ -180,9 +198,10 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             }
             None => &mut self.buffer,
         };
-        let silent =
-            |_| ConnectionEnd::Ours(format!("nothing came for {} ms", self.read_timeout.as_millis()));
-        if timeout(self.read_timeout, self.from.read_buf(buffer)).await.map_err(silent)?? == 0 {
+        let is_slow = self.is_slow.as_ref().is_some_and(|is_slow| is_slow.load(Ordering::Relaxed));
+        let patience = if is_slow { SLOW_TIMEOUT } else { self.read_timeout };
+        let silent = |_| ConnectionEnd::Ours(format!("nothing came for {} ms", patience.as_millis()));
+        if timeout(patience, self.from.read_buf(buffer)).await.map_err(silent)?? == 0 {
             return Err(ConnectionEnd::Gone);
         }
         if let Some(decryptor) = &mut self.decryptor {

@@ -9,7 +9,8 @@
 //! ```
 //!
 //! A connection is a session: its queued messages are dropped when it ends, and no message is ever sent twice. Both ends send a
-//! heartbeat every 200 ms. One second of silence, a full queue or invalid data closes the connection.
+//! heartbeat every 200 ms. One second of silence, a full queue or invalid data closes the connection. A cluster with workers has
+//! [longer times](ConsensusLink::set_slow).
 //!
 //! The end of a connection is reported at once, and whether the peer's operating system closed it. So a leader whose process
 //! has died is noticed long before an election timeout. Host names are resolved again for each attempt.
@@ -223,6 +224,11 @@ impl ConsensusLink {
     /// Sets the wanted session of the broker link. Its key is sent to that peer now, and a new one over each new connection.
     pub fn open_session(&self, with: Option<(NodeId, u64)>) {
         self.table.want_session(with);
+    }
+
+    /// Sets whether idle connections send fewer heartbeats, and are closed later. The ends of a connection need not agree.
+    pub fn set_slow(&self, is_slow: bool) {
+        self.table.is_slow.store(is_slow, std::sync::atomic::Ordering::Relaxed);
     }
 
     /// Returns a client for bulk requests to peers. It fails once the link is closed.

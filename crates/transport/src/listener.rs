@@ -14,16 +14,14 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::bulk;
-use crate::framing::{
-    ConnectionEnd, ConnectionWriter, FrameReader, HEARTBEAT, HEARTBEAT_INTERVAL, PeerConnection, append_frame,
-};
+use crate::framing::{ConnectionEnd, ConnectionWriter, FrameReader, HEARTBEAT, PeerConnection, append_frame};
 use crate::handshake::{self, ConnectionPurpose, HandshakeError, Hello, HelloReply};
 use crate::link::{HANDSHAKE_TIMEOUT, HELLO_BYTES, LinkEvent};
 use crate::peers::PeerTable;
 use crate::session_keys::{ListenerMessage, ReceivedMessage, SessionKeyMessage};
 
-/// Maximum number of concurrent handshakes. Further connections are closed unread.
-const MAX_HANDSHAKES: usize = 64;
+/// Maximum number of concurrent handshakes. Further connections are closed unread. All workers dial a new leader at once.
+const MAX_HANDSHAKES: usize = 256;
 /// Maximum number of received keys that are not confirmed yet. A peer that exceeds it is disconnected.
 const MAX_UNCONFIRMED_KEYS: usize = 8;
 /// Pause after the operating system could not provide a socket.
@@ -90,7 +88,7 @@ async fn serve(
     permit: tokio::sync::OwnedSemaphorePermit,
 ) -> Result<(), String> {
     stream.set_nodelay(true).map_err(|error| error.to_string())?;
-    let (connection, hello) = match timeout(HANDSHAKE_TIMEOUT, read_handshake(table, stream)).await {
+    let (connection, hello) = match timeout(table.handshake_timeout(), read_handshake(table, stream)).await {
         Err(_) => return Err("no hello came in time".to_owned()),
         Ok(Err(HandshakeError::Ended(ConnectionEnd::Gone))) => {
             return Err("it was closed before its hello".to_owned());
@@ -131,6 +129,7 @@ async fn serve(
         return Ok(());
     }
     reader.max_bytes = MESSAGE_BYTES;
+    reader.is_slow = Some(Arc::clone(&table.is_slow));
     let end = match written {
         Err(_) => ConnectionEnd::Ours("the handshake took too long".to_owned()),
         Ok(Err(end)) => end,
@@ -139,7 +138,7 @@ async fn serve(
             let (confirm, confirmations) = mpsc::channel(MAX_UNCONFIRMED_KEYS);
             tokio::select! {
                 end = receive_messages(table, hello.node, &mut reader, is_encrypted, confirm) => end,
-                end = send_heartbeats(&mut writer, confirmations) => end,
+                end = send_heartbeats(table, &mut writer, confirmations) => end,
                 _ = &mut replaced => ConnectionEnd::Ours("a newer connection took its place".to_owned()),
             }
         }
@@ -211,13 +210,14 @@ async fn receive_messages(
 
 /// Sends heartbeats and confirms received keys. Returns when that fails.
 async fn send_heartbeats(
+    table: &PeerTable,
     writer: &mut ConnectionWriter<impl AsyncWrite + Unpin>,
     mut confirmations: mpsc::Receiver<u64>,
 ) -> ConnectionEnd {
     let mut out = Vec::new();
     loop {
         out.clear();
-        match timeout(HEARTBEAT_INTERVAL, confirmations.recv()).await {
+        match timeout(table.until_heartbeat(), confirmations.recv()).await {
             Ok(Some(tag)) => drop(append_frame(&mut out, &ListenerMessage::KeyConfirmed { tag })),
             Ok(None) => return ConnectionEnd::Ours("nobody listens to it any more".to_owned()),
             Err(_) => out.extend_from_slice(&HEARTBEAT),

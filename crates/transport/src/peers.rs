@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
 use broker::SessionKeySink;
 use consensus::Message;
@@ -17,8 +17,9 @@ use tokio::task::AbortHandle;
 
 use super::bulk::{BulkConnections, BulkHandler};
 use crate::cluster_key::ClusterKey;
+use crate::framing::{HEARTBEAT_INTERVAL, SLOW_HEARTBEAT_INTERVAL, SLOW_TIMEOUT, until_heartbeat};
 use crate::handshake::{ConnectionClaim, Hello, LocalEnd, PeerAddresses};
-use crate::link::{LinkEvent, LinkServices, LocalIdentity};
+use crate::link::{HANDSHAKE_TIMEOUT, LinkEvent, LinkServices, LocalIdentity};
 use crate::refusal_log::RefusalLog;
 use crate::session_keys::{SessionKeyMessage, WantedSession};
 
@@ -42,6 +43,8 @@ pub(super) struct PeerTable {
     /// Do not await or lock `peers` while holding this lock.
     pub(super) wanted: Mutex<Option<WantedSession>>,
     next_connection_id: AtomicU64,
+    /// See [`crate::ConsensusLink::set_slow`].
+    pub(super) is_slow: Arc<AtomicBool>,
     refusals: Mutex<RefusalLog>,
 }
 
@@ -105,6 +108,7 @@ impl PeerTable {
             bulk_runtime,
             wanted,
             next_connection_id,
+            is_slow: Arc::default(),
             refusals,
         }
     }
@@ -112,6 +116,20 @@ impl PeerTable {
     /// What this node presents in handshakes.
     pub(super) fn local_end(&self) -> LocalEnd<'_> {
         LocalEnd { name: &self.identity.name, key: self.key.as_ref() }
+    }
+
+    /// Time until the next heartbeat of an idle connection.
+    pub(super) fn until_heartbeat(&self) -> Duration {
+        until_heartbeat(if self.is_slow.load(Ordering::Relaxed) {
+            SLOW_HEARTBEAT_INTERVAL
+        } else {
+            HEARTBEAT_INTERVAL
+        })
+    }
+
+    /// Time limit for a handshake.
+    pub(super) fn handshake_timeout(&self) -> Duration {
+        if self.is_slow.load(Ordering::Relaxed) { SLOW_TIMEOUT } else { HANDSHAKE_TIMEOUT }
     }
 
     /// A unique number for a connection.

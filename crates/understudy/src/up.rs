@@ -27,7 +27,9 @@ use plan::Plan;
 use process::Child;
 
 /// Most workers beside the master.
-const MAX_WORKERS: u16 = 50;
+const MAX_WORKERS: u16 = 200;
+/// Nodes that start together. All at once would keep the leader from the processor for seconds.
+const STARTED_AT_ONCE: usize = 8;
 /// Interval between two checks of the children.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Time between SIGTERM and SIGKILL.
@@ -36,7 +38,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(12);
 /// The cluster to start.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct UpFlags {
-    /// Number of workers beside the master, 0 to 50
+    /// Number of workers beside the master, 0 to 200
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u16).range(0..=i64::from(MAX_WORKERS)))]
     pub(crate) workers: u16,
     /// Folder for the data of all nodes [default: a temporary one]
@@ -162,12 +164,12 @@ pub(crate) async fn with_cluster(
     let program = std::env::current_exe()
         .map_err(|cause| Failure::error(format!("finding this program's own file: {cause}")))?;
     let mut children = Vec::new();
-    for node in plan.all() {
+    for node in plan.nodes.iter().take(STARTED_AT_ONCE).chain(&plan.services) {
         children.push(Child::start(&program, node)?);
     }
     let mut cluster = LocalCluster { plan, dir: cluster_dir, token_file: flags.token_file.clone(), children };
     let outcome = tokio::select! {
-        outcome = work(&mut cluster) => outcome,
+        outcome = async { cluster.start_further_nodes(&program).await?; work(&mut cluster).await } => outcome,
         () = stop_signals.received() => Ok(Exit::Ok),
     };
     output::print_notice("stopping all nodes; a second Ctrl-C stops them at once");
@@ -179,6 +181,17 @@ impl LocalCluster {
     /// The addresses of the nodes, the master first.
     pub(crate) fn urls(&self) -> Vec<String> {
         self.plan.urls()
+    }
+
+    async fn start_further_nodes(&mut self, program: &Path) -> Result<(), Failure> {
+        let groups: Vec<_> = self.plan.nodes.chunks(STARTED_AT_ONCE).collect();
+        for (before, group) in groups.iter().zip(&groups[1..]) {
+            first_job::wait_a_while_for(before, self.token_file.as_deref()).await?;
+            for node in *group {
+                self.children.push(Child::start(program, node)?);
+            }
+        }
+        Ok(())
     }
 
     /// Waits until all voters and client-web are there.

@@ -57,6 +57,24 @@ pub(super) struct Fetcher {
     members_at: Option<Instant>,
     /// The newest number of each source when it was asked last.
     newest: HashMap<String, u64>,
+    turns: Turns,
+    /// Lines have come from a source whose address is not known, so the next round asks all.
+    seeks_source: bool,
+}
+
+/// Lets addresses take turns.
+#[derive(Default)]
+struct Turns {
+    next: usize,
+}
+
+impl Turns {
+    /// The next `most` of all addresses.
+    fn take(&mut self, all: &BTreeSet<String>, most: usize) -> BTreeSet<String> {
+        let first = self.next.checked_rem(all.len()).unwrap_or(0);
+        self.next = first + most;
+        all.iter().cycle().skip(first).take(most.min(all.len())).cloned().collect()
+    }
 }
 
 /// A container that has answered.
@@ -97,7 +115,15 @@ impl Fetcher {
         let context = FetchContext { client: SourceClient(http_client(token)?), tables, lines, directory };
         let sources: Vec<String> = sources.iter().filter_map(|source| base(source)).collect();
         context.directory.set_bases(sources.iter().cloned().collect());
-        Ok(Self { context, sources, members: Vec::new(), members_at: None, newest: HashMap::new() })
+        Ok(Self {
+            context,
+            sources,
+            members: Vec::new(),
+            members_at: None,
+            newest: HashMap::new(),
+            turns: Turns::default(),
+            seeks_source: false,
+        })
     }
 
     /// Asks until the store ends. A stopped store asks nobody.
@@ -113,7 +139,7 @@ impl Fetcher {
             tokio::time::sleep(Duration::from_millis(limits::FETCH_FACTS_EVERY_MS)).await;
             let rest = Duration::from_millis(limits::FETCH_EVERY_MS - limits::FETCH_FACTS_EVERY_MS);
             if tokio::time::timeout(rest, self.context.directory.unknown_source()).await.is_ok() {
-                self.members_at = None;
+                (self.members_at, self.seeks_source) = (None, true);
             }
         }
     }
@@ -126,6 +152,8 @@ impl Fetcher {
         }
         let bases: BTreeSet<String> = self.sources.iter().chain(&self.members).cloned().collect();
         self.context.directory.set_bases(bases.clone());
+        let most = if std::mem::take(&mut self.seeks_source) { bases.len() } else { limits::FETCH_HEADS };
+        let bases = self.turns.take(&bases, most);
         let heads = join_all(bases.iter().map(|base| self.head(base))).await;
         // Two addresses may lead to the same container.
         let containers: BTreeMap<Arc<str>, Container<'_>> = heads.into_iter().flatten().collect();
@@ -133,7 +161,11 @@ impl Fetcher {
         let fetched = join_all(fetches).await;
         let newest =
             containers.into_iter().map(|(source, container)| (source.to_string(), container.head.last));
-        self.newest = newest.collect();
+        // Runs that have ended stay in it until then.
+        if self.newest.len() > 2 * limits::FETCH_SOURCES {
+            self.newest.clear();
+        }
+        self.newest.extend(newest);
         fetched.into_iter().collect()
     }
 

@@ -18,7 +18,10 @@ use crate::leader::queue::starts_at_once;
 use crate::leader::roster::{BusySlot, PrefetchLimit, RosterNode};
 use crate::leader::{Action, Master, PendingAssign};
 use crate::ledger::Ledger;
-use crate::limits::{RECALL_AFTER_MS, REPEAT_MS, REQUIREMENTS_TRIED, SCAN_STEPS};
+use crate::limits::{
+    LOADS_REPORTED, PREFETCH_COMMITS, PREFETCH_MOST_MS, PREFETCH_MS, RECALL_AFTER_MS, REPEAT_MS,
+    REQUIREMENTS_TRIED, SCAN_STEPS, SCAN_STEPS_A_NODE, SCAN_STEPS_MOST,
+};
 
 impl Master {
     /// Queues the jobs of these `Submit` commands before they are applied. An `Assign` command later in the log finds
@@ -76,7 +79,7 @@ impl Master {
 
     /// Assigns at most `max_jobs` waiting jobs: to free slots first, otherwise to nodes that may prefetch them.
     pub(crate) fn assign_waiting(&mut self, ledger: &Ledger, max_jobs: usize, commands: &mut Vec<Command>) {
-        let Some(mut scan) = self.queue.begin_scan(SCAN_STEPS) else { return };
+        let Some(mut scan) = self.queue.begin_scan(self.scan_steps()) else { return };
         let ids = |which: fn(&RosterNode) -> bool, peers: &BTreeMap<NodeId, RosterNode>| -> Vec<NodeId> {
             peers.values().filter(|peer| which(peer)).map(|peer| peer.status.id).collect()
         };
@@ -143,6 +146,21 @@ impl Master {
         if assigned > 0 {
             self.report_loads();
         }
+    }
+
+    fn scan_steps(&self) -> usize {
+        (self.peers.len() * SCAN_STEPS_A_NODE).clamp(SCAN_STEPS, SCAN_STEPS_MOST)
+    }
+
+    /// Records how long one of this leader's entries took from its proposal until it was applied.
+    pub fn on_commit_time(&mut self, took_ms: u64) {
+        self.commit_ms = (3 * self.commit_ms + took_ms.min(PREFETCH_MOST_MS)) / 4;
+    }
+
+    /// For how long a node gets attempts in advance.
+    pub(crate) fn prefetch_ms(&self, ledger: &Ledger) -> u64 {
+        let commits_ms = PREFETCH_COMMITS * self.commit_ms;
+        if self.has_workers(ledger) { commits_ms.clamp(PREFETCH_MS, PREFETCH_MOST_MS) } else { PREFETCH_MS }
     }
 
     /// The specification of a waiting job, and the number of its next attempt. `None` if there must be none.
@@ -240,8 +258,17 @@ impl Master {
             return;
         }
         self.loads_reported_ms = Some(self.now_ms);
-        let present = self.peers.values().filter(|peer| peer.is_available());
-        let loads = present.map(|peer| (peer.status.id, peer.status.load)).collect();
+        let mut loads: Vec<_> = self
+            .peers
+            .values()
+            .filter(|peer| peer.is_available())
+            .map(|peer| (peer.status.id, peer.status.load))
+            .collect();
+        if loads.len() > LOADS_REPORTED {
+            let chosen = loads.partition_point(|(id, _)| *id < self.last_chosen);
+            loads.rotate_left(chosen);
+            loads.truncate(LOADS_REPORTED);
+        }
         self.outputs.push(Action::Loads { loads });
     }
 

@@ -61,11 +61,13 @@ impl Shortage {
 impl Master {
     /// Explains why no new jobs can be accepted now. Returns `None` if they can.
     pub(crate) fn shortage(&self, ledger: &Ledger) -> Option<String> {
+        self.find_shortage(ledger).map(|(Shortage::Disks(why) | Shortage::Memory(why))| why)
+    }
+
+    pub(crate) fn find_shortage(&self, ledger: &Ledger) -> Option<Shortage> {
         let load = |id: &NodeId| self.peers.get(id).map(|peer| peer.status.load).unwrap_or_default();
         let voters = self.voter_planner.voters().iter().map(|id| (*id, load(id)));
-        let (Shortage::Disks(why) | Shortage::Memory(why)) =
-            Shortage::find(ledger, voters, self.settings.disk)?;
-        Some(why)
+        Shortage::find(ledger, voters, self.settings.disk)
     }
 
     /// Transfers leadership from a node with a nearly full disk to the voter with the most free space, if one has enough.

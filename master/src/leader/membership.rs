@@ -4,10 +4,11 @@
 //! changes of the leader and restarts of the node.
 
 use alloc::format;
-use alloc::string::ToString;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use protocol::limits::{LIVENESS_MS, MEMBERS};
+use protocol::level::WORKERS_LEVEL;
+use protocol::limits::{LIVENESS_MS, MEMBERS, REPLICAS_MAX};
 use protocol::{Answer, ClusterChange, Command, Member, NodeId, Refusal};
 
 use crate::leader::{Master, RequestOrigin};
@@ -49,8 +50,7 @@ impl Master {
             }
             Some(NameHolder::Lost) | None => {}
         }
-        if known.is_none() && holder.is_none() && ledger.members().count() >= MEMBERS {
-            let text = format!("the cluster has {MEMBERS} members, which is its limit");
+        if let Some(text) = self.no_room(ledger, member.id).filter(|_| known.is_none() && holder.is_none()) {
             self.answer(requester, Answer::Refused(Refusal::Impossible(text)));
             return;
         }
@@ -70,6 +70,22 @@ impl Master {
             self.joins.remove(&member.id).map_or_else(Vec::new, |(_, requesters)| requesters);
         requesters.push(requester);
         self.joins.insert(member.id, (member, requesters));
+    }
+
+    /// Why no further node can join. Those that are about to join count too.
+    fn no_room(&self, ledger: &Ledger, node: NodeId) -> Option<String> {
+        let joining = self.joins.keys().filter(|id| **id != node && ledger.member(**id).is_none());
+        let members = ledger.members().count() + joining.count();
+        let advice = "`understudy forget` removes one that is gone";
+        if members >= MEMBERS {
+            Some(format!("the cluster has {MEMBERS} members, which is its limit; {advice}"))
+        } else if members >= REPLICAS_MAX && ledger.level() < WORKERS_LEVEL {
+            Some(format!(
+                "the cluster has {members} members; until all are updated, its limit is {REPLICAS_MAX}"
+            ))
+        } else {
+            None
+        }
     }
 
     /// Handles a user's request to remove a silent node from the cluster.

@@ -12,8 +12,8 @@ use crate::limits::{PEERS, WAITING_BYTES};
 use protocol::recodex::RecodexCommand;
 use protocol::{
     Answer, Attempt, AttemptEnd, AttemptRef, AttemptState, Boot, Command, Dispatch, ExpectedAttempts,
-    Forward, ForwardId, JobId, JobState, LossCause, NodeId, Outcome, Refusal, Request, ResultVerdict,
-    ScheduleOrder, ToMaster, ToNode, WorkerReport,
+    Forward, ForwardId, JobId, JobState, LedgerStatus, LossCause, NodeId, Outcome, Refusal, Request,
+    ResultVerdict, ScheduleOrder, ToMaster, ToNode, WorkerReport,
 };
 
 impl Master {
@@ -35,7 +35,8 @@ impl Master {
         }
         match message {
             ToMaster::Forward(forward) => self.forward(ledger, from, boot, forward),
-            ToMaster::Report(report) => self.on_report(ledger, from, &report),
+            ToMaster::Report(report) => self.on_report(ledger, from, &report, LedgerStatus::default()),
+            ToMaster::ReportWithLedger(report, status) => self.on_report(ledger, from, &report, status),
             ToMaster::Result { attempt, outcome } => self.on_result(ledger, from, attempt, outcome),
         }
     }
@@ -151,14 +152,15 @@ impl Master {
         }
     }
 
-    fn on_report(&mut self, ledger: &Ledger, from: NodeId, report: &WorkerReport) {
-        let now_ms = self.now_ms;
+    fn on_report(&mut self, ledger: &Ledger, from: NodeId, report: &WorkerReport, status: LedgerStatus) {
+        let (now_ms, prefetch_ms) = (self.now_ms, self.prefetch_ms(ledger));
         let Some(peer) = self.peers.get_mut(&from) else { return };
-        match peer.on_report(report, now_ms) {
+        match peer.on_report(report, now_ms, prefetch_ms) {
             ReportEffect::Old => return,
             ReportEffect::Changed => self.queue.wake(),
             ReportEffect::Same => {}
         }
+        peer.ledger = status;
         let boot = peer.boot;
         let committed = ledger.attempts_on(from).filter(|(_, assigned_to)| *assigned_to == boot);
         let expected: Vec<AttemptRef> = committed.map(|(attempt, _)| attempt).collect();
@@ -172,11 +174,9 @@ impl Master {
         self.recall_prefetched(ledger, from, report);
         let Some(peer) = self.peers.get_mut(&from) else { return };
         let number = peer.register_answer(now_ms);
-        let roster = self.roster(ledger);
-        self.send(
-            from,
-            ToNode::Expected(ExpectedAttempts { number, report: report.number, expected, roster }),
-        );
+        let answer = ExpectedAttempts { number, report: report.number, expected, roster: Vec::new() };
+        let answer = self.report_answer(ledger, from, answer);
+        self.send(from, answer);
     }
 
     /// Compares the known slots of a worker with its complete list of attempts. Frees slots whose attempts are gone,

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use protocol::limits::{LIVENESS_MS, PROGRESS_SHOWN};
 use protocol::recodex::{CLASS, Evaluation, pool_class, pool_number};
-use protocol::{AttemptRef, Boot, JobSpec, KeyLimits, NodeId, NodeLoad, Offer, WorkerReport};
+use protocol::{AttemptRef, Boot, JobSpec, KeyLimits, LedgerStatus, NodeId, NodeLoad, Offer, WorkerReport};
 
 use crate::leader::placement::Candidate;
 use crate::leader::slot_usage::{ClassThroughput, SlotUsage};
@@ -27,6 +27,8 @@ pub(crate) struct RosterNode {
     pub(crate) reported: bool,
     /// The node was a member before this leader took over. It counts as alive until it is silent for too long.
     pub(crate) trusted: bool,
+    /// What the node has reported about its ledger in this run.
+    pub(crate) ledger: LedgerStatus,
     /// A user drains this node. It is shown as draining even before it knows.
     drained: bool,
     /// The node's wall time minus cluster time, as of its last report in this run.
@@ -133,6 +135,7 @@ impl RosterNode {
             member_boot: None,
             reported: false,
             trusted: false,
+            ledger: LedgerStatus::default(),
             drained: false,
             clock_offset_ms: None,
             last_seen_ms: now_ms,
@@ -163,6 +166,7 @@ impl RosterNode {
         if restarted {
             self.reported = false;
             self.status.level = None;
+            self.ledger = LedgerStatus::default();
             self.clock_offset_ms = None;
             self.slots.clear();
             self.throughput = ClassThroughput::default();
@@ -172,7 +176,7 @@ impl RosterNode {
     }
 
     /// Processes a report, except for its list of held attempts.
-    pub(crate) fn on_report(&mut self, report: &WorkerReport, now_ms: u64) -> ReportEffect {
+    pub(crate) fn on_report(&mut self, report: &WorkerReport, now_ms: u64, prefetch_ms: u64) -> ReportEffect {
         if report.number <= self.last_report {
             return ReportEffect::Old;
         }
@@ -205,11 +209,22 @@ impl RosterNode {
         self.status.progress.clone_from(&report.progress);
         self.status.progress.truncate(PROGRESS_SHOWN);
         self.throughput.advance(now_ms);
+        self.throughput.prefetch_ms = prefetch_ms;
         if self.status.offer != *offer {
             self.status.offer = offer.into_owned();
             self.recount();
         }
         if is_unchanged { ReportEffect::Same } else { ReportEffect::Changed }
+    }
+
+    /// Whether the node is shown as alive. A new member is that only after its first report.
+    pub(crate) fn counts_as_alive(&self) -> bool {
+        self.status.alive && (self.reported || self.trusted)
+    }
+
+    /// The node's line in the roster.
+    pub(crate) fn load(&self) -> NodeLoad {
+        NodeLoad { alive: self.counts_as_alive(), ..self.status.clone() }
     }
 
     /// Registers an answer that is sent now. Returns its number.

@@ -1,11 +1,13 @@
 //! Settings of the leader.
 
+use protocol::level::WORKERS_LEVEL;
 use protocol::{Mutant, NodeId};
 
 use crate::leader::disk_shortage::DiskThresholds;
 use crate::leader::due_slots::SlotFunctions;
 use crate::leader::placement::{Policy, RunsJobs};
 use crate::leader::retention::Retention;
+use crate::ledger::Ledger;
 
 /// Default of [`MasterSettings::replace_after_ms`].
 const REPLACE_AFTER_MS: u64 = 10_000;
@@ -19,7 +21,9 @@ pub struct MasterSettings {
     pub expected_voters: usize,
     /// Desired number of voters: 1, 3 or 5.
     pub voters: usize,
-    /// A voter that is silent for this long is replaced by a learner that has caught up.
+    /// Desired number of members that keep the log. Values below `voters` count as `voters`.
+    pub replicas: usize,
+    /// A voter that is silent for this long is replaced by a learner that has caught up, and a replica by a worker.
     pub replace_after_ms: u64,
     /// Length of one [`crate::Master::tick`].
     pub tick_ms: u64,
@@ -46,6 +50,16 @@ pub struct MasterSettings {
 }
 
 impl MasterSettings {
+    /// Whether the cluster of this ledger has more members than it needs replicas, and a level that allows workers.
+    #[must_use]
+    pub fn has_workers(&self, ledger: &Ledger) -> bool {
+        ledger.level() >= WORKERS_LEVEL && ledger.members().nth(self.wanted_replicas()).is_some()
+    }
+
+    pub(crate) fn wanted_replicas(&self) -> usize {
+        self.replicas.max(self.voters)
+    }
+
     /// Settings of a cluster with one voter, with the usual limits.
     #[must_use]
     pub fn new(me: NodeId, tick_ms: u64) -> Self {
@@ -53,6 +67,7 @@ impl MasterSettings {
             me,
             expected_voters: 1,
             voters: 1,
+            replicas: protocol::limits::REPLICAS,
             replace_after_ms: REPLACE_AFTER_MS,
             tick_ms,
             runs_jobs: RunsJobs::Auto,

@@ -98,6 +98,8 @@ pub(super) fn decrement<K: Ord + Borrow<Q>, Q: Ord + ?Sized>(counts: &mut BTreeM
 pub(crate) struct ClassThroughput {
     by_class: BTreeMap<String, EndCounts>,
     began_ms: u64,
+    /// For how long the node gets attempts in advance, if that is more than [`PREFETCH_MS`].
+    pub(crate) prefetch_ms: u64,
 }
 
 /// Completed attempts in the current period and in the previous one.
@@ -130,10 +132,10 @@ impl ClassThroughput {
         });
     }
 
-    /// Number of attempts of this class that may be prefetched: as many as the node completes in [`PREFETCH_MS`].
+    /// Number of attempts of this class that may be prefetched: as many as the node completes in that time.
     pub(crate) fn prefetchable(&self, class: &str) -> u32 {
         let ended = self.by_class.get(class).map_or(0, |ended| ended.current.max(ended.previous));
-        let count = u64::from(ended) * PREFETCH_MS / REPORT_MS;
+        let count = u64::from(ended) * self.prefetch_ms.max(PREFETCH_MS) / REPORT_MS;
         u32::try_from(count).unwrap_or(PREFETCHED).min(PREFETCHED)
     }
 

@@ -1,5 +1,5 @@
-//! Planning of the voters. There are 1, 3 or 5 voters, never an even number. All other members are learners and run
-//! jobs as well.
+//! Planning of the voters. There are 1, 3 or 5 voters, never an even number. The other replicas are learners
+//! (`replicas.rs`).
 //!
 //! ```text
 //!   a voter silent for too long, or no member now  ─┬─ a learner is ready ──▶ replaces it in one joint change
@@ -90,15 +90,18 @@ impl VoterPlanner {
         self.current = new.clone();
     }
 
+    fn one_more_loss_stops_all(&self, now_ms: u64) -> bool {
+        let voters = &self.current.voters;
+        let live = voters.iter().filter(|voter| self.silence_ms(**voter, now_ms) < LIVENESS_MS).count();
+        live <= voters.len() / 2 + 1
+    }
+
     /// Returns true if the voters may change: the pause after the last removal is over, or one more loss would stop the
     /// cluster.
     fn may_change(&self, now_ms: u64) -> bool {
-        let voters = &self.current.voters;
-        let live = voters.iter().filter(|voter| self.silence_ms(**voter, now_ms) < LIVENESS_MS).count();
-        let one_more_loss_stops_all = live <= voters.len() / 2 + 1;
         let pause_is_over =
             self.changed_ms.is_none_or(|at_ms| now_ms.saturating_sub(at_ms) >= CHANGE_PAUSE_MS);
-        one_more_loss_stops_all || pause_is_over
+        self.one_more_loss_stops_all(now_ms) || pause_is_over
     }
 }
 
@@ -107,6 +110,8 @@ impl Master {
     /// Must be called on each tick and after every change of that state.
     pub fn on_configuration(&mut self, ledger: &Ledger, current: &Configuration) {
         self.voter_planner.update(current, self.now_ms);
+        self.replica_planner.update(current, ledger.applied());
+        self.send_heartbeats(ledger);
         if current.joint {
             return;
         }
@@ -116,8 +121,7 @@ impl Master {
             self.open(ledger);
         }
         let target = self.target_voters(ledger);
-        let members = ledger.members().map(|member| member.id);
-        let rest: BTreeSet<NodeId> = members.filter(|id| !target.contains(id)).collect();
+        let rest = self.target_learners(ledger, &target);
         let (voters, learners): (Vec<_>, Vec<_>) = (target.into_iter().collect(), rest.into_iter().collect());
         if voters == current.voters && learners == current.learners {
             self.voter_planner.requested = None;
@@ -164,15 +168,18 @@ impl Master {
         target
     }
 
-    /// Learners that could vote now, in the order of joining.
+    /// Learners that could vote now, in the order of joining. Where workers become learners, one with gaps in its history comes last,
+    /// and only if one more loss would stop the cluster.
     fn ready_learners(&self, ledger: &Ledger) -> Vec<NodeId> {
         let is_learner = |id: &NodeId| self.voter_planner.current.learners.contains(id);
-        ledger
-            .members()
-            .map(|member| member.id)
-            .filter(is_learner)
-            .filter(|id| self.is_healthy(*id))
-            .collect()
+        let learners = ledger.members().map(|member| member.id).filter(is_learner);
+        let healthy = learners.filter(|id| self.is_healthy(*id));
+        let (mut ready, incomplete): (Vec<_>, Vec<_>) =
+            healthy.partition(|id| !self.has_workers(ledger) || self.is_complete(*id));
+        if self.voter_planner.one_more_loss_stops_all(self.now_ms) {
+            ready.extend(incomplete);
+        }
+        ready
     }
 
     /// Voters to replace: first those that are no longer members, then the ones with the longest silence.
@@ -189,7 +196,7 @@ impl Master {
     }
 
     /// Returns true if the node's log is up to date and the node is alive and not shutting down.
-    fn is_healthy(&self, id: NodeId) -> bool {
+    pub(crate) fn is_healthy(&self, id: NodeId) -> bool {
         let is_present = |peer: &crate::leader::roster::RosterNode| peer.is_available() && !peer.is_leaving();
         self.voter_planner.current.caught_up.contains(&id)
             && self.voter_planner.silence_ms(id, self.now_ms) < LIVENESS_MS

@@ -30,6 +30,7 @@ mod random;
 mod recodex;
 mod recovering;
 mod repeats;
+mod replicas;
 mod retries;
 mod rules;
 mod scene;

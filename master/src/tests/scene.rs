@@ -80,6 +80,9 @@ pub(super) struct Worker {
     pub(super) progress: Vec<protocol::Progress>,
     /// The newest level that its program knows.
     pub(super) level: u16,
+    /// What it reports about its ledger, and the summary that it got last.
+    pub(super) ledger: protocol::LedgerStatus,
+    pub(super) summary: Option<protocol::WorkerSummary>,
     /// The checkpoint at which the leader reported this node's ledger as diverged.
     pub(super) diverged: Option<u64>,
     pub(super) held: BTreeSet<AttemptRef>,
@@ -129,6 +132,8 @@ impl Worker {
             checkpoint: None,
             progress: Vec::new(),
             level: 0,
+            ledger: protocol::LedgerStatus::default(),
+            summary: None,
             diverged: None,
             held: BTreeSet::new(),
             waiting: Vec::new(),
@@ -193,7 +198,12 @@ impl Worker {
             ToNode::Forwarded { number, answer } => {
                 self.answers.insert(number, answer);
             }
+            ToNode::ExpectedWithSummary(answered, summary) => {
+                self.on_message(ToNode::Expected(answered));
+                self.summary = Some(*summary);
+            }
             ToNode::Expected(answered) => {
+                self.summary = None;
                 self.echo = answered.number;
                 // Attempts on attached workers cannot be stopped. They stay until the worker answers.
                 let attached = self.offer.attached_workers() > 0;
@@ -352,7 +362,8 @@ impl Scene {
             wall_ms: right_ms.saturating_add_signed(worker.clock_ahead_ms),
         };
         let (boot, session) = (Boot(worker.boot), worker.session);
-        self.master.on_message(&self.ledger, id, boot, session, ToMaster::Report(report.into()));
+        let report = ToMaster::ReportWithLedger(report.into(), worker.ledger);
+        self.master.on_message(&self.ledger, id, boot, session, report);
         self.process();
     }
 

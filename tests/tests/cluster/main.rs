@@ -59,3 +59,4 @@ mod typed;
 mod upgrade;
 mod views;
 mod webhooks;
+mod workers;

@@ -26,7 +26,12 @@ pub(crate) struct ShrinkState {
 
 /// Begins the work in the background, because it may take minutes.
 pub(super) async fn begin(context: &ApiContext) -> Result<(), Problem> {
-    check_level(context).await?;
+    if !context.node.handle.routing.forwards() {
+        check_level(context).await?;
+    } else if context.view().await?.ledger.applied() == 0 {
+        // A worker that was never a replica has no jobs to delete.
+        return Ok(());
+    }
     let mut state = context.shrink.lock();
     state.is_wanted = true;
     if !std::mem::replace(&mut state.is_running, true) {
@@ -55,7 +60,11 @@ async fn serve(context: ApiContext) {
 
 async fn shrink(context: &ApiContext) -> Result<(), String> {
     let history = context.node.handle.history.now().ok_or("the node is stopped")?;
-    let view = context.confirmed_view(APPLY_PATIENCE).await.ok_or("no majority answers")?;
+    // A former replica learns from the log what is deleted, so it is a replica again for this time.
+    let routing = &context.node.handle.routing;
+    let _ledger = routing.keep_ledger();
+    let patience = if routing.forwards() { SHRINK_STEP_PATIENCE } else { APPLY_PATIENCE };
+    let view = context.confirmed_view(patience).await.ok_or("no majority answers")?;
     let last_fact = view.ledger.last_fact();
     drop(view);
     if !history.wait_until_written(last_fact, SHRINK_STEP_PATIENCE).await {

@@ -26,7 +26,13 @@ async fn a_loss_counts_votes_slots_and_the_jobs_that_need_the_node() {
     ids[..3].iter().for_each(|job| node.assign(*job));
     let mut view = node.view();
     let busy = view.ledger.busy_nodes().next().unwrap();
-    view.roster.iter_mut().find(|node| node.id == busy).unwrap().offer.classes.insert("render".into());
+    std::sync::Arc::make_mut(&mut view.roster)
+        .iter_mut()
+        .find(|node| node.id == busy)
+        .unwrap()
+        .offer
+        .classes
+        .insert("render".into());
     let all: Vec<NodeId> = view.voters.clone();
     let of = |view: &NodeView, name: &str| {
         let items = losses(view, &all, Default::default()).items;
@@ -39,7 +45,9 @@ async fn a_loss_counts_votes_slots_and_the_jobs_that_need_the_node() {
     assert_eq!((loss.keeps_majority, loss.slots_left), (false, 4), "one of two voters is no majority");
     assert_eq!((of(&view, "n1").election, of(&view, "n2").election), (true, false));
 
-    view.roster.iter_mut().for_each(|node| node.offer.draining = node.id != busy);
+    std::sync::Arc::make_mut(&mut view.roster)
+        .iter_mut()
+        .for_each(|node| node.offer.draining = node.id != busy);
     let loss = of(&view, &name);
     assert_eq!((loss.moving, loss.stranded, loss.slots_left), (0, 3, 0), "a draining node takes none");
     let answer = get(&app, "/api/v1/losses").await;
@@ -54,6 +62,7 @@ async fn a_node_has_answered_only_when_the_present_leader_has_its_report() {
     assert!(contacts::has_answered(&view, other));
     assert!(!contacts::has_answered(&NodeView { roster_is_new: false, ..node.view() }, other));
     // A new leader takes the members for alive before it has heard of them.
-    view.roster[1] = NodeLoad { level: None, load: Default::default(), ..view.roster[1].clone() };
+    std::sync::Arc::make_mut(&mut view.roster)[1] =
+        NodeLoad { level: None, load: Default::default(), ..view.roster[1].clone() };
     assert!(view.roster[1].alive && !contacts::has_answered(&view, other));
 }

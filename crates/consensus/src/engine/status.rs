@@ -1,12 +1,52 @@
-//! Cheap queries for each iteration.
+//! Queries of the state.
+
+use raft::StateRole;
 
 use super::Consensus;
+use crate::{PeerId, Role, Status, members};
 
 impl Consensus {
+    /// The current state.
+    pub fn status(&self) -> Status {
+        let raft = &self.raw.raft;
+        let (voters, learners, joint) = members::from_conf(&self.conf());
+        let role = match raft.state {
+            StateRole::Follower => Role::Follower,
+            StateRole::PreCandidate => Role::PreCandidate,
+            StateRole::Candidate => Role::Candidate,
+            StateRole::Leader => Role::Leader,
+        };
+        let mut progress = Vec::new();
+        if role == Role::Leader {
+            let all = raft.prs().iter();
+            progress.extend(all.map(|(id, member)| (PeerId(*id), member.matched, member.recent_active)));
+            progress.sort_unstable();
+        }
+        Status {
+            id: self.config.id,
+            term: raft.term,
+            leader: PeerId::some(raft.leader_id),
+            role,
+            commit: raft.raft_log.committed,
+            applied: raft.raft_log.applied,
+            last_index: raft.raft_log.last_index(),
+            voters,
+            learners,
+            joint,
+            progress,
+        }
+    }
+
     /// The current term, as in [`Consensus::status`]. Cheaper, for callers that need it with every message.
     #[must_use]
     pub fn term(&self) -> u64 {
         self.raw.raft.term
+    }
+
+    /// Whether the configuration that this node has applied makes it a voter.
+    #[must_use]
+    pub fn is_voter(&self) -> bool {
+        self.raw.raft.promotable()
     }
 
     /// Number of entries in this node's log that are not known to be committed.

@@ -17,7 +17,7 @@ impl Driver {
         match event {
             ExecutorEvent::Ended(attempt, outcome) => {
                 self.observer.finished(attempt.job);
-                inputs.push(Input::Ended { attempt, outcome: outcome.for_level(core.ledger().level()) });
+                inputs.push(Input::Ended { attempt, outcome: outcome.for_level(core.level()) });
             }
             ExecutorEvent::NotStarted(attempt) => {
                 inputs.push(Input::Returned { attempt, cause: LossCause::NotStarted })

@@ -21,6 +21,8 @@ pub(crate) struct HistoryFeed {
     queued_index: u64,
     last_fact: u64,
     is_full: bool,
+    /// Index of the last ledger that was ahead of the history. Its gaps are known once it is written.
+    restored_index: u64,
     peers: watch::Sender<Vec<NodeId>>,
     sync_task: JoinHandle<()>,
 }
@@ -50,6 +52,7 @@ impl HistoryFeed {
             queued_index: 0,
             last_fact: 0,
             is_full: false,
+            restored_index: 0,
             peers,
             sync_task,
         }
@@ -70,6 +73,7 @@ impl HistoryFeed {
         (self.queued_index, self.last_fact) = (ledger.applied(), ledger.last_fact());
         if ledger.applied() > self.history.progress().borrow().applied {
             self.history.restored(ledger);
+            self.restored_index = ledger.applied();
         }
     }
 
@@ -88,6 +92,7 @@ impl HistoryFeed {
             if self.last_fact + batch.facts.len() as u64 != ledger.last_fact() {
                 // The ledger was replaced by a later one. Its content is stored. What it no longer holds is missing.
                 self.history.restored(ledger);
+                self.restored_index = ledger.applied();
             }
             self.last_fact = ledger.last_fact();
             (batch.applied, batch.last_end, batch.last_fact) =
@@ -97,6 +102,13 @@ impl HistoryFeed {
             self.is_full = self.history.is_full();
         }
         (self.is_full != before).then_some(self.is_full)
+    }
+
+    /// Whether the history lacks no job and no fact that has left the ledger.
+    pub(crate) fn is_complete(&self) -> bool {
+        let progress = self.history.progress();
+        let progress = progress.borrow();
+        progress.applied >= self.restored_index && progress.missing.is_empty()
     }
 
     /// Everything up to this log entry is durable in the history.

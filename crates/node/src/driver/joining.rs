@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use node_core::NodeCore;
-use protocol::{Member, NodeId};
+use protocol::Member;
 
 use super::Driver;
 use crate::membership::{self, ReturningMember};
@@ -12,12 +12,20 @@ impl Driver {
     /// Announces this run over HTTP to the `--join` addresses and known members, in case the links cannot do so.
     pub(crate) fn join_cluster(&mut self, core: &NodeCore) {
         let mut addresses = self.settings.join.clone();
-        addresses.extend(core.ledger().members().filter(|m| m.id != self.me.id).map(|m| m.http.clone()));
+        let replicas = core.summary().into_iter().flat_map(|summary| &summary.cluster.replicas);
+        addresses.extend(
+            replicas.chain(core.ledger().members()).filter(|m| m.id != self.me.id).map(|m| m.http.clone()),
+        );
         if addresses.is_empty() {
             return;
         }
         let (member, identity, settings) = (self.me.clone(), self.identity, Arc::clone(&self.settings));
-        let (results, former) = (self.senders.joined.clone(), core.ledger().former_clusters().to_vec());
+        let (results, former) = (
+            self.senders.joined.clone(),
+            core.summary()
+                .map_or(core.ledger().former_clusters(), |summary| &summary.cluster.former_clusters)
+                .to_vec(),
+        );
         self.joining = Some(self.handle.spawn(async move {
             let returning_member = ReturningMember { member, identity, former, settings: &settings };
             let joined = membership::join(returning_member, &addresses).await;
@@ -29,13 +37,9 @@ impl Driver {
     pub(crate) fn joined(&mut self, members: Vec<Member>) {
         for member in members {
             if member.id != self.me.id {
-                self.announced.entry(member.id).or_insert((member.boot, member.link));
+                self.announced.entry(member.id).or_insert(member.into());
             }
         }
-        self.link.dial(self.known_address());
-    }
-
-    pub(super) fn known_address(&self) -> Vec<(NodeId, String)> {
-        self.announced.iter().map(|(node, (_, address))| (*node, address.clone())).collect()
+        self.observer.peers_changed();
     }
 }

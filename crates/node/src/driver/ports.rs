@@ -105,8 +105,12 @@ fn usable<T>(opened: Result<T, NodeError>, is_required: bool) -> Result<Option<T
 impl Driver {
     /// Handles messages from programs at the lab's ports.
     pub(crate) fn on_lab_events(&mut self, batch: LabBatch, inputs: &mut Vec<Input>) {
-        let jobs = batch.into_iter().filter_map(|event| self.lab.on_event(event, inputs));
-        jobs.for_each(|job| self.observer.created(job));
+        for event in batch {
+            if let Some(job) = self.lab.on_event(event, inputs) {
+                self.observer.created(job);
+                self.on_lab_request();
+            }
+        }
     }
 
     /// Handles messages from programs at ReCodEx's ports.

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use broker::{BrokerLink, BrokerLinkStats};
 use executor::{Executor, ExecutorSettings, LoadMeter};
@@ -24,6 +26,9 @@ use crate::settings::{RecodexSettings, Settings};
 
 /// Time between two load measurements: one for each report to the leader.
 const LOAD_INTERVAL: std::time::Duration = std::time::Duration::from_millis(protocol::limits::REPORT_MS);
+/// The same on an idle worker.
+const IDLE_LOAD_INTERVAL: std::time::Duration = std::time::Duration::from_secs(2);
+
 /// Folder of running attempts, inside the data folder.
 const SCRATCH_FOLDER: &str = "scratch";
 
@@ -165,7 +170,10 @@ pub(crate) fn open_executor(
 }
 
 /// Measures the load on its own thread until this run is over. Also reports a disk error if the data folder disappears.
-pub(crate) fn watch_load(senders: &EventSenders, data: &Path) -> Result<(), NodeError> {
+/// Returns the switch that says whether the node is an idle worker.
+pub(crate) fn watch_load(senders: &EventSenders, data: &Path) -> Result<Arc<AtomicBool>, NodeError> {
+    let switch = Arc::<AtomicBool>::default();
+    let is_idle = Arc::clone(&switch);
     let (load, disk, data) = (senders.load.clone(), senders.disk.clone(), data.to_path_buf());
     let opened = folder_id(&data);
     let measure = move || {
@@ -176,11 +184,15 @@ pub(crate) fn watch_load(senders: &EventSenders, data: &Path) -> Result<(), Node
                 let why = format!("the data folder {} is gone", data.display());
                 disk.send_modify(|state| state.failed = Some(why));
             }
-            std::thread::sleep(LOAD_INTERVAL);
+            std::thread::sleep(if is_idle.load(Ordering::Relaxed) {
+                IDLE_LOAD_INTERVAL
+            } else {
+                LOAD_INTERVAL
+            });
         }
         ThreadEnd::Closed
     };
-    threads::spawn("load-meter", measure).map(drop).map_err(|cause| NodeError::Executor {
+    threads::spawn("load-meter", measure).map(|_| switch).map_err(|cause| NodeError::Executor {
         folder: "the thread that measures the load".to_string(),
         cause,
     })
@@ -213,6 +225,7 @@ pub(crate) fn core_settings(
         master: MasterSettings {
             expected_voters: settings.expect,
             voters: settings.voters,
+            replicas: settings.replicas,
             replace_after_ms: settings.replace_after_ms,
             runs_jobs: settings.runs_jobs,
             policy: settings.policy,

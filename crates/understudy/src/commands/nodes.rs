@@ -25,6 +25,8 @@ pub(crate) async fn list(client: &Client) -> Outcome {
 pub(crate) fn print(nodes: &[Node]) -> Result<(), Failure> {
     let mut rows =
         vec![row!["NODE", "ROLE", "VOTER", "STATE", "CPU %", "MEMORY", "RUNNING", "URL", "CONTAINER"]];
+    // Where every node is a replica, the column would say nothing.
+    let has_workers = nodes.iter().any(|node| node.replica == Some(false));
     for node in nodes {
         let voter = if node.voter { "yes" } else { "no" };
         let memory = format!("{}/{} MiB", node.memory_used_bytes >> 20, node.memory_total_bytes >> 20);
@@ -40,6 +42,12 @@ pub(crate) fn print(nodes: &[Node]) -> Result<(), Failure> {
             node.url,
             cell(node.number)
         ]);
+    }
+    if has_workers {
+        let cells = nodes.iter().map(|node| if node.replica == Some(false) { "no" } else { "yes" });
+        rows.iter_mut()
+            .zip(["REPLICA"].into_iter().chain(cells))
+            .for_each(|(row, cell)| row.push(cell.into()));
     }
     output::table_with_states(&rows, 3)
 }

@@ -26,8 +26,8 @@ pub(crate) struct SimulateFlags {
     /// Number of seeds, which run on all cores
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: u64,
-    /// Nodes of a cluster, 3 to 5 [default: chosen by the seed]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(3..=5))]
+    /// Nodes of a cluster, 3 to 8; more than 5 have workers [default: chosen by the seed]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(3..=8))]
     nodes: Option<u8>,
     /// Virtual minutes that a run takes
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=simulator::limits::MINUTES_MAX))]

@@ -1,4 +1,4 @@
-//! `status --verify`: checks whether all nodes have the same ledger.
+//! `status --verify`: checks whether all replicas have the same ledger.
 
 use std::time::Duration;
 
@@ -18,7 +18,9 @@ struct NodeDigest {
 
 /// Compares all ledgers at the highest index that any node had applied at the beginning.
 pub(crate) async fn run(client: &Client) -> Outcome {
-    let nodes = client.get::<Nodes>("/api/v1/nodes").await?.items;
+    let mut nodes = client.get::<Nodes>("/api/v1/nodes").await?.items;
+    let members = nodes.len();
+    nodes.retain(|node| node.replica != Some(false));
     let path = |name: &str| format!("{}/digest", super::nodes::node_path(name));
     let mut index = 0;
     for node in nodes.iter().filter(|node| node.alive) {
@@ -58,7 +60,11 @@ pub(crate) async fn run(client: &Client) -> Outcome {
         }
     }
     if same {
-        output::print_notice("all nodes hold the same ledger");
+        output::print_notice(if digests.len() == members {
+            "all nodes hold the same ledger"
+        } else {
+            "all replicas hold the same ledger; workers keep none"
+        });
         return Ok(Exit::Ok);
     }
     let has_all = digests.iter().all(|entry| entry.digest.is_ok());

@@ -64,8 +64,10 @@ rows! {
     EXPECT: usize = setting("cluster.expect").flag(CLUSTER, "expect", "N").shown_default(1);
     /// Number of nodes that vote for the leader: 1, 3 or 5 [default: 3]
     VOTERS: usize = setting("cluster.voters").flag(CLUSTER, "voters", "N").shown_default(3).check(check::voters);
+    /// Number of nodes that keep all jobs; further nodes only run jobs [default: 5]
+    REPLICAS: usize = setting("cluster.replicas").flag(CLUSTER, "replicas", "N").shown_default(protocol::limits::REPLICAS);
     // Check and default depend on `raft.election_ms`.
-    /// Replace a voter that is unreachable for this long [default: 10s]
+    /// Replace a voter or replica that is unreachable for this long [default: 10s]
     REPLACE_AFTER: Option<String> = setting("cluster.replace_after").flag(CLUSTER, "replace-after", "DURATION");
     /// File with the cluster key, which encrypts the links between nodes
     CLUSTER_KEY: Option<ClusterKey> = setting::<PathBuf>("cluster.key_file")
@@ -73,7 +75,8 @@ rows! {
         .check_if_set(|file| ClusterKey::read(&file).map_err(|error| format!("{}: {error}", file.display())));
 
     HEARTBEAT_MS: u64 = setting("raft.heartbeat_ms").shown_default(100).check(within(10..=10_000));
-    ELECTION_MS: u64 = setting("raft.election_ms").shown_default(500);
+    /// Milliseconds without a leader before an election [default: 500]
+    ELECTION_MS: u64 = setting("raft.election_ms").flag(CLUSTER, "election-ms", "MS").shown_default(500);
 
     DISK_HANGS: u64 = setting("disk.hangs")
         .check_if_set(duration(100..=60_000, "from 100ms to 1m")).default(limits::DISK_HANGS_MS);

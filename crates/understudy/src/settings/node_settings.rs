@@ -115,6 +115,7 @@ fn build(values: &Values, role: Role) -> Result<Settings, Failure> {
         join: values.get(&row::JOIN)?,
         expect,
         voters,
+        replicas: replicas(values, voters)?,
         broker_port: values.get(&row::BROKER_PORT)?,
         link_port: values.get(&row::LINK_PORT)?,
         clients_port: values.get(&row::CLIENTS_PORT)?,
@@ -177,6 +178,16 @@ fn advertised(values: &Values, listen_host: &str) -> Result<String, Failure> {
             host_name()
         }
         None => Ok(listen_host.to_string()),
+    }
+}
+
+fn replicas(values: &Values, voters: usize) -> Result<usize, Failure> {
+    let most = protocol::limits::REPLICAS_MAX;
+    match values.get(&row::REPLICAS)? {
+        replicas if (voters..=most).contains(&replicas) => Ok(replicas),
+        other => {
+            Err(row::REPLICAS.invalid(format!("must be from the {voters} voters to {most}, this is {other}")))
+        }
     }
 }
 

@@ -18,6 +18,8 @@ use crate::{client, output};
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Interval between two checks for disk errors. Only an error that is found twice in a row counts.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// How long further nodes wait for those before them. In a cluster that exists, the voters may be among the further ones.
+const GROUP_PATIENCE: Duration = Duration::from_secs(3);
 /// Interval between two checks for readiness.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The ZeroMQ ports of a node for other programs, and what they are called for people.
@@ -80,6 +82,19 @@ pub(super) async fn wait_until_ready(
     let client = client_for(vec![plan.user_url()])?;
     wait_for_client_web(&client).await?;
     Ok(client)
+}
+
+/// Waits until these nodes are ready, for at most [`GROUP_PATIENCE`].
+pub(super) async fn wait_a_while_for(nodes: &[NodePlan], token_file: Option<&Path>) -> Result<(), Failure> {
+    let deadline = Instant::now() + GROUP_PATIENCE;
+    for node in nodes {
+        let api =
+            Client::new(vec![node.url()], token_file.map(Path::to_path_buf), true)?.api.with_notice(|_| {});
+        while Instant::now() < deadline && api.send(ApiRequest::get("/readyz")).await.is_err() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+    Ok(())
 }
 
 /// Waits until all nodes are members, the voters are there and a node accepts writes.

@@ -23,6 +23,16 @@ const PULL_PORT: u16 = 9995;
 /// Number of ports reserved for the links of one node if the first port is not the default.
 const LINK_PORTS: u16 = 10;
 
+/// Most nodes in `--join` and in the sources of the log store. A node that starts calls all of them.
+const NAMED_NODES: usize = 8;
+/// Most nodes that client-web takes.
+const SERVERS: usize = 64;
+
+/// With more workers than this, a burst of jobs can keep the leader from the processor for an election timeout. They get a timeout
+/// of [`ELECTION_MS_A_WORKER`] for each, unless there is a settings file.
+const MANY_WORKERS: u16 = 50;
+const ELECTION_MS_A_WORKER: u16 = 10;
+
 /// The whole cluster.
 #[derive(Debug)]
 pub(super) struct Plan {
@@ -68,21 +78,22 @@ impl Plan {
         let is_new = nodes.iter().all(|node| !node.folder.join("data").exists());
         for (k, node) in nodes.iter_mut().enumerate() {
             node.add_node_flags(flags, dir, voters).add_access(flags).add_log_store(&store);
-            let mut join = addresses.clone();
+            let mut join = addresses[..addresses.len().min(NAMED_NODES)].to_vec();
+            join.extend((k >= NAMED_NODES).then(|| node.address()));
             // New workers that find themselves in the list join in its order, and so get their numbers.
             if k == 0 || !is_new {
-                join.remove(k);
+                join.remove(k.min(NAMED_NODES));
             }
             if !join.is_empty() {
                 let args = if k == 0 && is_new { &mut node.restart_args } else { &mut node.args };
                 args.extend(["--join".to_string(), join.join(",")]);
             }
         }
-        let servers = nodes.iter().map(NodePlan::url).collect::<Vec<_>>().join(",");
+        let urls = |most| nodes.iter().take(most).map(NodePlan::url).collect::<Vec<_>>().join(",");
         let mut web = NodePlan::new(CLIENT_WEB, CLIENT_WEB, dir, flags.port, Vec::new());
-        web.add("--listen", web.address()).add_log_store(&store).add("--servers", &servers);
+        web.add("--listen", web.address()).add_log_store(&store).add("--servers", urls(SERVERS));
         web.add("--data", web.folder.join("data").display()).add_access(flags);
-        store.add("--sources", format!("{servers},{}", web.url()));
+        store.add("--sources", format!("{},{}", urls(NAMED_NODES), web.url()));
         let services = vec![web, store];
         Ok(Self { nodes, services, voters })
     }
@@ -195,11 +206,13 @@ impl NodePlan {
         let offers_machine = self.name == if flags.workers == 0 { "master" } else { "worker1" };
         // A machine has the ports of a ReCodEx broker only once, so only the master may use them, if the settings file says so.
         let may_serve_recodex = self.name == "master" && flags.config.is_some();
+        let has_many = flags.workers > MANY_WORKERS && flags.config.is_none();
         self.add("--cluster-key-file", key_file(dir).display())
             .add("--allow", "sh,python")
             .add("--expect", voters)
             .add_some("--header", (!offers_machine).then(|| format!("{}=none", protocol::RESERVES_HEADER)))
             .add_some("--slots", flags.slots)
+            .add_some("--election-ms", has_many.then(|| flags.workers * ELECTION_MS_A_WORKER))
             .add("--webhook-pages", format!("http://127.0.0.1:{}", flags.port))
             .add_some("--webhook-allow", flags.webhook_allow.as_ref())
             .add_some("--webhook-secret-file", flags.webhook_secret_file.as_deref().map(Path::display))

@@ -9,8 +9,8 @@ use futures_util::future::join_all;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::FetchContext;
 use super::client::Page;
+use super::{FetchContext, Turns};
 use crate::limits;
 use crate::line::Line;
 use crate::logging::LogHead;
@@ -24,12 +24,15 @@ impl FactFetcher {
     /// Asks until the store ends. A stopped store asks nobody.
     pub(super) async fn serve(self, mut stopped: watch::Receiver<bool>) {
         let (directory, mut was_told) = (&self.0.directory, false);
+        let (mut turns, mut last_base) = (Turns::default(), None);
         while stopped.wait_for(|stopped| !*stopped).await.is_ok() && self.0.lines.strong_count() > 0 {
             let of_all = async {
                 // A leader that falls silent may have failed, and then only the others have its last facts.
                 let pause_ms = if was_told { limits::FETCH_FACTS_EVERY_MS } else { limits::FETCH_EVERY_MS };
                 sleep(Duration::from_millis(pause_ms)).await;
-                self.newest(directory.bases()).await
+                let mut bases = turns.take(&directory.bases(), limits::FACT_HEADS);
+                bases.extend(last_base.clone());
+                self.newest(bases).await
             };
             let newest;
             (newest, was_told) = tokio::select! {
@@ -40,6 +43,7 @@ impl FactFetcher {
             if let Some((base, head)) = newest {
                 // An error of the database ends this round only: the next one begins with what is stored then.
                 let _ = self.fetch(&base, &head).await;
+                last_base = Some(base);
             }
             sleep(Duration::from_millis(limits::FETCH_FACTS_EVERY_MS)).await;
         }

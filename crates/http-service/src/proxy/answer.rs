@@ -7,15 +7,16 @@ use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use axum::response::Response;
 use futures_util::stream;
-use http_service::read_body;
+
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::timeout;
 
 use super::limits::PROBLEM_BYTES;
 use crate::proxy::request::ProxiedCall;
+use crate::read_body;
 
 /// Result of forwarding a request to one node.
-pub(super) enum CallResult {
+pub enum CallResult {
     /// The node's response, to be forwarded.
     Answered(Response),
     /// The request had no effect at this node.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::body::{Bytes, to_bytes};
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, header};
-use http_service::{Problem, ProblemKind};
+
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
@@ -15,10 +15,11 @@ use super::limits::{
     ANSWER_SILENCE, BODY_BYTES, BODY_PATIENCE, BODY_UNIT, BODY_UNITS, EVENT_SILENCE, READ_PATIENCE,
     WRITE_PATIENCE,
 };
+use crate::{CLIENT_PORT_HEADER, Problem, ProblemKind};
 
-/// Request headers that are forwarded. Browser headers for host and origin are not, because client-web has already checked them
+/// Request headers that are forwarded. Browser headers for host and origin are not, because this process has already checked them
 /// against its own name.
-const FORWARDED_HEADERS: [HeaderName; 9] = [
+const FORWARDED_HEADERS: [HeaderName; 10] = [
     header::ACCEPT,
     header::AUTHORIZATION,
     header::CONTENT_ENCODING,
@@ -28,14 +29,16 @@ const FORWARDED_HEADERS: [HeaderName; 9] = [
     HeaderName::from_static("idempotency-key"),
     HeaderName::from_static("last-event-id"),
     HeaderName::from_static("prefer"),
+    HeaderName::from_static(CLIENT_PORT_HEADER),
 ];
 
 /// A request to forward.
-pub(super) struct ProxiedCall {
+pub struct ProxiedCall {
     pub(super) method: Method,
-    /// Path and query, starting with `/api/`.
+    /// Path and query, starting with `/api/` or `/logging`.
     pub(super) path: String,
-    pub(super) headers: HeaderMap,
+    /// The headers to send.
+    pub headers: HeaderMap,
     pub(super) body: Bytes,
     /// Idempotency key for repeating the request, given by the caller or generated. `None` for reads.
     pub(super) key: Option<String>,
@@ -45,6 +48,8 @@ pub(super) struct ProxiedCall {
     pub(super) permit: Option<OwnedSemaphorePermit>,
     /// Permit that limits the memory of all request bodies.
     _memory: Option<OwnedSemaphorePermit>,
+    /// What has come of the attempts so far.
+    pub(super) attempts: super::Attempts,
 }
 
 impl ProxiedCall {
@@ -63,7 +68,17 @@ impl ProxiedCall {
         let wait = wait_of(parts.uri.query().unwrap_or(""), &headers);
         let (permit, body) =
             if is_write { read_body(memory, &parts.headers, body).await? } else { (None, Bytes::new()) };
-        Ok(Self { method: parts.method, path, headers, body, key, wait, permit: None, _memory: permit })
+        Ok(Self {
+            method: parts.method,
+            path,
+            headers,
+            body,
+            key,
+            wait,
+            permit: None,
+            _memory: permit,
+            attempts: super::Attempts::new(),
+        })
     }
 
     pub(super) fn is_write(&self) -> bool {
@@ -71,14 +86,16 @@ impl ProxiedCall {
     }
 
     /// Returns true if the request may be repeated although a node may have received it.
-    pub(super) fn is_repeatable(&self) -> bool {
+    #[must_use]
+    pub fn is_repeatable(&self) -> bool {
         // Repeating these at another node would transfer leadership twice or publish a message twice.
         let goes_by_node = ["/api/v1/leader/", "/api/v1/messages"].iter().any(|at| self.path.starts_with(at));
         !self.is_write() || (self.key.is_some() && !goes_by_node)
     }
 
     /// Returns true if the request submits one job.
-    pub(super) fn is_submission(&self) -> bool {
+    #[must_use]
+    pub fn is_submission(&self) -> bool {
         let path = self.path.split('?').next().unwrap_or("");
         self.method == Method::POST && path == "/api/v1/jobs"
     }
@@ -98,7 +115,9 @@ impl ProxiedCall {
 /// Returns path and query of an API request. Refuses paths with `.` or `..`, which could lead out of the API.
 fn path_of(uri: &Uri) -> Result<String, Problem> {
     let plain = uri.path().to_ascii_lowercase().replace("%2e", ".").replace('\\', "/");
-    if plain.split('/').any(|part| matches!(part, "." | "..")) || !plain.starts_with("/api/") {
+    if plain.split('/').any(|part| matches!(part, "." | ".."))
+        || !(plain.starts_with("/api/") || plain == "/logging")
+    {
         return Err(
             Problem::new(ProblemKind::Malformed, "the path must not have . or .. as a part").not_accepted()
         );
@@ -111,7 +130,7 @@ fn ensure_key(headers: &mut HeaderMap) -> Option<String> {
     if let Some(key) = headers.get("idempotency-key") {
         return key.to_str().ok().map(str::to_string);
     }
-    let key = http_service::new_key().ok()?;
+    let key = crate::new_key().ok()?;
     headers.insert("idempotency-key", HeaderValue::try_from(&key).ok()?);
     Some(key)
 }

@@ -1,6 +1,6 @@
 //! Errors of the proxy itself. All other errors are responses of nodes, forwarded unchanged.
 
-pub(super) use http_service::{Problem, ProblemKind};
+use crate::{Problem, ProblemKind};
 
 /// No node has accepted the request.
 pub(super) fn no_node() -> Problem {

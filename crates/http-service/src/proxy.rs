@@ -1,0 +1,147 @@
+//! Forwards a request to one node after the other, until one answers. For client-web and for workers; they choose the nodes.
+//!
+//! ```text
+//!   request ─▶ ProxiedCall (complete, with key) ─▶ node k ── answer ────▶ streamed to the caller
+//!                                              │ unreachable, or 503 stopped, starting, no-quorum
+//!                                              ▼
+//!                                             node k+1 … ─ none ─▶ no-quorum (no effect) or outcome-unknown
+//! ```
+//! A write is repeated only with the same `Idempotency-Key`, so it takes effect once even if several nodes receive it.
+
+mod answer;
+mod limits;
+mod problem;
+mod request;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use axum::extract::Request;
+use axum::response::{IntoResponse, Response};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout};
+
+pub use answer::CallResult;
+pub use limits::{CONNECT_PATIENCE, READ_PATIENCE};
+pub use request::ProxiedCall;
+
+use crate::{Problem, ProblemKind, StopSwitch};
+use limits::{BODY_UNITS, CALL_PATIENCE, CALLS};
+
+/// Sends requests on, and limits how many are open.
+#[derive(Debug)]
+pub struct Forwarder {
+    client: reqwest::Client,
+    stop_switch: Arc<StopSwitch>,
+    calls: Arc<Semaphore>,
+    bodies: Arc<Semaphore>,
+}
+
+/// What has come of the attempts to forward one request.
+struct Attempts {
+    began: Instant,
+    /// Number of attempts that may have taken effect, and the job ids from their responses.
+    uncertain: usize,
+    ids: BTreeSet<String>,
+    declined: Option<Response>,
+}
+
+impl Attempts {
+    fn new() -> Self {
+        Self { began: Instant::now(), uncertain: 0, ids: BTreeSet::new(), declined: None }
+    }
+}
+
+impl Forwarder {
+    /// While `stop_switch` is stopped, nothing is forwarded.
+    #[must_use]
+    pub fn new(client: reqwest::Client, stop_switch: Arc<StopSwitch>) -> Self {
+        let (calls, bodies) = (Arc::new(Semaphore::new(CALLS)), Arc::new(Semaphore::new(BODY_UNITS)));
+        Self { client, stop_switch, calls, bodies }
+    }
+
+    /// Number of open requests, including event streams.
+    #[must_use]
+    pub fn open_calls(&self) -> usize {
+        CALLS - self.calls.available_permits()
+    }
+
+    /// Reads a request completely.
+    ///
+    /// # Errors
+    /// Too many are open, or it is too large or invalid.
+    pub async fn read(&self, request: Request) -> Result<ProxiedCall, Problem> {
+        let full =
+            |_| Problem::new(ProblemKind::Full, format!("{CALLS} calls are open already")).not_accepted();
+        let permit = Arc::clone(&self.calls).try_acquire_owned().map_err(full)?;
+        let mut call = ProxiedCall::read(request, &self.bodies).await?;
+        call.permit = Some(permit);
+        Ok(call)
+    }
+
+    /// Whether another node may be tried.
+    #[must_use]
+    pub fn may_send(&self, call: &ProxiedCall) -> bool {
+        call.attempts.began.elapsed() < CALL_PATIENCE + call.wait
+            && !self.stop_switch.is_stopped()
+            && (!call.may_have_effect() || call.is_repeatable())
+    }
+
+    /// Sends a request to the node at `http://HOST:PORT`.
+    pub async fn send(&self, base: &str, call: &mut ProxiedCall) -> CallResult {
+        let request = self
+            .client
+            .request(call.method.clone(), format!("{base}{}", call.path))
+            .headers(call.headers.clone());
+        let request = if call.is_write() { request.body(call.body.clone()) } else { request };
+        match timeout(call.patience(), request.send()).await {
+            Ok(Ok(answer)) => answer::evaluate(answer, call, self.stop_switch.watch()).await,
+            Ok(Err(error)) if error.is_connect() || error.is_builder() => CallResult::Unreachable,
+            Ok(Err(_)) | Err(_) => call.unanswered(),
+        }
+    }
+}
+
+impl ProxiedCall {
+    /// The result of an attempt that was sent and got no answer.
+    #[must_use]
+    pub fn unanswered(&self) -> CallResult {
+        if self.is_write() { CallResult::Unknown(None) } else { CallResult::Unreachable }
+    }
+
+    /// Whether an attempt without an answer may have taken effect.
+    #[must_use]
+    pub fn may_have_effect(&self) -> bool {
+        self.attempts.uncertain > 0
+    }
+
+    /// Takes the result of an attempt. Returns the response for the caller if that is one.
+    pub fn conclude(&mut self, result: CallResult) -> Option<Response> {
+        let attempts = &mut self.attempts;
+        match result {
+            CallResult::Answered(response) => return Some(response),
+            CallResult::Unreachable => {}
+            CallResult::Declined(response) => attempts.declined = response.or(attempts.declined.take()),
+            CallResult::Unknown(id) => {
+                attempts.uncertain += 1;
+                attempts.ids.extend(id);
+            }
+        }
+        None
+    }
+
+    /// The response for the caller after no node has answered.
+    #[must_use]
+    pub fn give_up(mut self) -> Response {
+        if self.is_write() && self.may_have_effect() {
+            // If several attempts may have taken effect, the job's id is uncertain.
+            let id = self.attempts.ids.pop_first().filter(|_| self.attempts.uncertain == 1);
+            return problem::outcome_unknown(id, self.key.as_deref()).into_response();
+        }
+        match self.attempts.declined.take() {
+            Some(response) => response,
+            None if self.is_write() => problem::no_node().not_accepted().into_response(),
+            None => problem::no_node().into_response(),
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! The checks of the whole cluster, which run at regular intervals.
+
+use std::collections::BTreeSet;
+
+use crate::invariants::CheckResult;
+use crate::limits::{CHECK_US, MS};
+use crate::node::LAB_CLASS;
+use crate::world::{Event, World};
+
+impl World<'_> {
+    /// Checks the whole cluster: in calm, no job waits while a slot is free.
+    pub(crate) fn check_queues(&mut self) -> CheckResult {
+        self.after(CHECK_US, Event::Check);
+        let Some(leader) = self.leader() else { return Ok(()) };
+        self.check_followers(leader)?;
+        let Some(core) = self.nodes[leader].running.as_ref().map(|running| &running.core) else {
+            return Ok(());
+        };
+        let ledger = core.ledger();
+        // Prefetched attempts that wait for a slot count like queued jobs.
+        let running = self.nodes.iter().filter_map(|node| node.running.as_ref());
+        let prefetched =
+            running.flat_map(|running| running.core.worker().waiting()).map(|attempt| attempt.job);
+        let is_lab = |id: protocol::JobId| ledger.spec(id).is_some_and(|terms| terms.class == LAB_CLASS);
+        // With a queue per worker, prefetched attempts wait for that worker only, so they are excluded. So are jobs that request
+        // a resource, are held back by the limits of their key, or wait for a node that has their command, because they may wait
+        // although a slot is free.
+        let prefetched = prefetched.filter(|_| self.config.policy == master::Policy::Single);
+        let lacked_command = |id: &protocol::JobId| {
+            ledger
+                .changed_job(*id)
+                .is_some_and(|job| job.attempts.iter().any(protocol::Attempt::lacked_command))
+        };
+        let needs_slot = |id: &protocol::JobId| {
+            ledger.spec(*id).is_some_and(|t| t.extensions.resources.is_empty()) && !lacked_command(id)
+        };
+        let queued = ledger.queued().filter(|id| !ledger.is_held(*id) && !ledger.is_held_back(*id));
+        let waiting = queued.chain(prefetched).filter(needs_slot);
+        let (evaluations, waiting): (Vec<_>, Vec<_>) = waiting.partition(|id| ledger.is_evaluation(*id));
+        // True if a free worker on a node that is not drained fulfils the requirements.
+        let can_run = |id: &protocol::JobId| {
+            let evaluation = ledger.spec(*id).and_then(|terms| terms.extensions.recodex.as_ref());
+            let open = |(host, _): &(usize, _)| !ledger.is_draining(self.nodes[*host].id);
+            evaluation.is_some_and(|evaluation| {
+                let mut free = self.recodex.free().filter(open);
+                free.any(|(_, headers)| protocol::recodex::matches_headers(&evaluation.headers, headers))
+            })
+        };
+        let single = self.config.policy == master::Policy::Single;
+        let evaluations: Vec<_> = evaluations.into_iter().filter(can_run).collect();
+        let (lab, own): (Vec<_>, Vec<_>) = waiting.into_iter().partition(|id| is_lab(*id));
+        let always = self.config.runs_jobs == master::RunsJobs::Always;
+        let (mut own_free, mut lab_free) = (0, 0);
+        for (host, node) in self.nodes.iter().enumerate() {
+            let Some(running) = node.running.as_ref().filter(|_| !ledger.is_draining(node.id)) else {
+                continue;
+            };
+            let assigned = ledger.attempts_on(node.id).map(|(attempt, _)| attempt);
+            let assigned = assigned.filter(|attempt| !ledger.is_evaluation(attempt.job));
+            let (lab_assigned, own_assigned): (BTreeSet<_>, BTreeSet<_>) =
+                assigned.partition(|attempt| is_lab(attempt.job));
+            if host != leader || always {
+                let busy =
+                    own_assigned.into_iter().chain(running.executor.running()).collect::<BTreeSet<_>>();
+                own_free += (node.slots as usize).saturating_sub(busy.len());
+            }
+            let busy: BTreeSet<_> = lab_assigned.into_iter().chain(running.lab_workers.busy_with()).collect();
+            lab_free += running.lab_workers.present().saturating_sub(busy.len());
+        }
+        let waiting = ledger.clock_ms().saturating_sub(crate::limits::STARVE_US / MS);
+        let overdue = |id: &protocol::JobId| {
+            ledger.changed_job(*id).and_then(|job| job.not_before_ms).is_some_and(|due_ms| due_ms < waiting)
+        };
+        let overdue: Vec<_> = ledger.scheduled().filter(overdue).collect();
+        let queues = [(&own, own_free), (&lab, lab_free), (&evaluations, usize::from(single)), (&overdue, 1)];
+        self.checker.queue(self.now_us, queues)?;
+        self.checker.slots_are_decided(self.now_us, ledger)?;
+        self.checker.nobody_is_forgotten(self.now_us, ledger)?;
+        self.checker.no_child_is_forgotten(self.now_us, ledger)
+    }
+}

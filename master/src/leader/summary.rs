@@ -1,0 +1,68 @@
+//! The answer to a report: with the roster for a replica, with a summary of the cluster for a node that forwards requests.
+
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use protocol::limits::{REPORT_MS, SUMMARY_REPLICAS};
+use protocol::{ClusterSummary, ExpectedAttempts, Member, NodeId, ToNode, WorkerSummary};
+
+use crate::leader::Master;
+use crate::leader::disk_shortage::Shortage;
+use crate::leader::roster::RosterNode;
+use crate::ledger::Ledger;
+
+impl Master {
+    /// Completes the answer to a node's report.
+    pub(crate) fn report_answer(&mut self, ledger: &Ledger, to: NodeId, answer: ExpectedAttempts) -> ToNode {
+        if !self.must_forward(ledger, to) {
+            return ToNode::Expected(ExpectedAttempts { roster: self.roster(ledger), ..answer });
+        }
+        let member = ledger.member(to).cloned();
+        let roster =
+            self.peers.get(&to).filter(|_| member.is_some()).map(RosterNode::load).into_iter().collect();
+        let summary = WorkerSummary {
+            cluster: self.recent_summary(ledger),
+            member,
+            is_drained: ledger.is_draining(to),
+        };
+        ToNode::ExpectedWithSummary(ExpectedAttempts { roster, ..answer }, Box::new(summary))
+    }
+
+    /// Making a summary takes a look at every node, so many answers share one.
+    fn recent_summary(&mut self, ledger: &Ledger) -> Arc<ClusterSummary> {
+        match &self.summary {
+            Some((at_ms, summary)) if self.now_ms - at_ms < REPORT_MS => Arc::clone(summary),
+            _ => Arc::clone(&self.summary.insert((self.now_ms, Arc::new(self.summarize(ledger)))).1),
+        }
+    }
+
+    fn summarize(&self, ledger: &Ledger) -> ClusterSummary {
+        let members = self.peers.values().filter(|peer| ledger.member(peer.status.id).is_some());
+        let answers = |member: &&Member| {
+            self.replica_planner.is_replica(member.id)
+                && self.peers.get(&member.id).is_some_and(RosterNode::counts_as_alive)
+                && !self.must_forward(ledger, member.id)
+        };
+        let mut replicas: Vec<&Member> = ledger.members().filter(answers).collect();
+        replicas
+            .sort_by_key(|member| (member.id != self.settings.me, !self.voter_planner.is_voter(member.id)));
+        let count = |nodes: usize| u32::try_from(nodes).unwrap_or(u32::MAX);
+        let shortage = self.find_shortage(ledger);
+        ClusterSummary {
+            index: ledger.applied(),
+            level: ledger.level(),
+            is_open: ledger.is_open(),
+            jobs: ledger.counts(),
+            webhook_calls: ledger.owed_calls_len() as u64,
+            members: count(ledger.members().count()),
+            members_alive: count(members.clone().filter(|peer| peer.counts_as_alive()).count()),
+            voters: self.voter_planner.voters().to_vec(),
+            replicas: replicas.into_iter().take(SUMMARY_REPLICAS).cloned().collect(),
+            lacks_disk_space: matches!(shortage, Some(Shortage::Disks(_))),
+            lacks_memory: matches!(shortage, Some(Shortage::Memory(_))),
+            closed_classes: protocol::closed_classes(members.map(|peer| &peer.status.offer)),
+            former_clusters: ledger.former_clusters().to_vec(),
+        }
+    }
+}
