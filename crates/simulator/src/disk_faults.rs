@@ -108,6 +108,16 @@ impl World<'_> {
         self.begin_fault(down_us, FaultEnd::Restart(host));
     }
 
+    /// Replaces a node by one with another name, so that it stays a member and never returns.
+    pub(crate) fn lose_for_good(&mut self, host: usize) {
+        if self.may_lose(host) {
+            self.counts.fault(Fault::NewDisk);
+            self.crash(host);
+            self.nodes[host].renew(false);
+            self.begin_fault(MS, FaultEnd::Restart(host));
+        }
+    }
+
     /// Acts like `understudy repair`: removes the damaged log and starts a new node in its place.
     pub(crate) fn repair(&mut self, host: usize) {
         if self.nodes[host].disk.damaged && self.nodes[host].running.is_none() {

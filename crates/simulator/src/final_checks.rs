@@ -14,6 +14,11 @@ impl World<'_> {
         self.run(self.clients_until_us)?;
         self.settle(CONVERGE_US)?;
         self.settle_replicas()?;
+        if self.has_workers() {
+            self.add_last_fault()?;
+            self.settle_replicas()?;
+            self.settle(CONVERGE_US)?;
+        }
         for host in 0..self.nodes.len() {
             self.submit_last_job(host);
         }

@@ -124,3 +124,5 @@ pub(crate) const FOLLOW_US: u64 = 2 * SECOND;
 pub(crate) const ELECTION_US: u64 = 10 * SECOND;
 /// How many of a hundred faults that begin in a whole cluster with workers are timed ones.
 pub(crate) const TIMED_FAULT_PERCENT: u64 = 40;
+/// Time in which an isolated voter is replaced and removed.
+pub(crate) const ISOLATION_US: u64 = REPLACE_AFTER_MS * MS + HISTORY_FILL_US + SECOND;

@@ -100,6 +100,10 @@ impl Node {
         self.history = SimHistory::default();
     }
 
+    pub(crate) fn lost_disks(&self) -> usize {
+        self.lost.len()
+    }
+
     /// The state of this run, if it still lasts.
     pub(crate) fn run(&mut self, boot: Boot) -> Option<&mut RunningNode> {
         self.running.as_mut().filter(|_| self.boot == boot)

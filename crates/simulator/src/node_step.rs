@@ -9,7 +9,7 @@ use protocol::{Boot, Command, CommandBatch, Dispatch, Envelope, Fact, Job, NodeI
 use crate::disk::DiskFault;
 use crate::executor::SimProgram;
 use crate::invariants::{CheckResult, must};
-use crate::limits::{BATCH_WAIT_US, LEDGER_CHECK_ENTRIES, MS, SPEED_WINDOWS_US};
+use crate::limits::{BATCH_WAIT_US, LEDGER_CHECK_ENTRIES, MS, NODES_WITHOUT_WORKERS, SPEED_WINDOWS_US};
 use crate::network::SessionDirection;
 use crate::node::{self, RESOURCE_EVERY, RESOURCE_MILLI};
 use crate::world::{Event, World};
@@ -76,7 +76,8 @@ impl World<'_> {
             Output::Write(write) => return self.write(host, write),
             Output::Follow(leader) => {
                 // A real node without a current ledger has the address from the leader's hello.
-                let is_announced = self.has_workers();
+                let is_announced = self.has_workers()
+                    || self.nodes[host].running.as_ref().is_some_and(|running| running.core.forwards());
                 if let Some(running) = &mut self.nodes[host].running {
                     running.broker_link =
                         leader.map(|leader| (leader.node, is_announced || leader.address.is_some()));
@@ -279,8 +280,14 @@ impl World<'_> {
         }
         let [calm_us, late_us] = SPEED_WINDOWS_US;
         let within_us = if self.checker.calm_since(self.now_us).is_some() { calm_us } else { late_us };
-        let prefetch_ms =
-            if self.has_workers() { master::limits::PREFETCH_MOST_MS } else { master::limits::PREFETCH_MS };
+        // Members that have lost their disks count too.
+        let prefetch_ms = if self.nodes.len() + self.nodes.iter().map(node::Node::lost_disks).sum::<usize>()
+            > NODES_WITHOUT_WORKERS
+        {
+            master::limits::PREFETCH_MOST_MS
+        } else {
+            master::limits::PREFETCH_MS
+        };
         let prefetched = running.executor.prefetched(self.now_us, within_us, prefetch_ms);
         must(held <= node.slots as usize + prefetched, "never_over_capacity", || {
             format!("n{} holds {held} attempts for {} slots and {prefetched} spares", host + 1, node.slots)

@@ -3,7 +3,9 @@
 
 use crate::clients::ClientOperation;
 use crate::invariants::{CheckResult, must};
-use crate::limits::{ELECTION_US, MS, REPLACE_AFTER_MS, SECOND, TIMED_FAULT_PERCENT};
+use crate::limits::{
+    CALM_AFTER_US, ELECTION_US, FOLLOW_US, HISTORY_FILL_US, ISOLATION_US, MS, SECOND, TIMED_FAULT_PERCENT,
+};
 use crate::process_faults::{Fault, FaultEnd};
 use crate::world::World;
 
@@ -43,6 +45,37 @@ impl World<'_> {
         {
             return false;
         }
+        let phase = if self.rng.percent(50) { Phase::Transfer } else { Phase::Removal };
+        self.begin_phase(phase)
+    }
+
+    /// Adds one fault to a cluster with workers that has settled. Earlier, the next election or the next worker that wants a ledger
+    /// would hide what a fault has left behind.
+    pub(crate) fn add_last_fault(&mut self) -> CheckResult {
+        let replicas = self.replica_hosts();
+        let mut length_us = ISOLATION_US + CALM_AFTER_US + FOLLOW_US + SECOND;
+        match self.rng.below(4) {
+            0 => _ = self.begin_phase(Phase::Transfer),
+            1 => {
+                // With one replica too many, a lost voter leaves in the same change in which it loses its vote.
+                let Some(worker) = (0..self.nodes.len()).find(|host| !replicas.contains(host)) else {
+                    return Ok(());
+                };
+                self.nodes[worker].wants_until_us = self.now_us + HISTORY_FILL_US + ISOLATION_US;
+                self.run(self.now_us + HISTORY_FILL_US + SECOND)?;
+                self.begin_phase(Phase::Removal);
+            }
+            2 => {
+                let host = replicas[self.rng.index(replicas.len())];
+                self.lose_for_good(host);
+                length_us = SECOND;
+            }
+            _ => return Ok(()),
+        }
+        self.run(self.now_us + length_us)
+    }
+
+    fn begin_phase(&mut self, phase: Phase) -> bool {
         let Some((leader, running)) =
             self.leader().and_then(|host| Some((host, self.nodes[host].running.as_ref()?)))
         else {
@@ -57,7 +90,6 @@ impl World<'_> {
             return false;
         }
         let voter = others[self.rng.index(others.len())];
-        let phase = if self.rng.percent(50) { Phase::Transfer } else { Phase::Removal };
         self.log(|| format!("a timed fault of n{} and n{} begins: {phase:?}", leader + 1, voter + 1));
         self.checker.disturbed(self.now_us, 1);
         let mut patience_us = SECOND;
@@ -70,7 +102,7 @@ impl World<'_> {
         } else {
             self.counts.fault(Fault::Isolation);
             self.set_cut(&self.links_of(voter, None), true);
-            patience_us = 3 * REPLACE_AFTER_MS * MS;
+            patience_us = ISOLATION_US;
         }
         self.timed_fault = Some(TimedFault { leader, voter, phase, until_us: self.now_us + patience_us });
         true
@@ -96,7 +128,7 @@ impl World<'_> {
                 self.end_timed_fault();
                 let links = self.links_of(voter, None);
                 self.set_cut(&links, true);
-                self.begin_fault(2 * REPLACE_AFTER_MS * MS, FaultEnd::Reconnect(links));
+                self.begin_fault(ISOLATION_US, FaultEnd::Reconnect(links));
             }
             Phase::Removal if host == leader && core.is_master() && is_removed() => {
                 self.set_cut(&self.links_of(voter, None), false);
