@@ -179,6 +179,11 @@ impl LabPorts {
         self.clients.is_ledger_old = is_old;
     }
 
+    /// Removes disconnected workers whose attempts the node has given up. For a node that hears of no job's end.
+    pub fn forget_lost_workers(&mut self, is_held: impl Fn(JobId) -> bool) {
+        self.workers.end_disconnected(|job| !is_held(job));
+    }
+
     /// Whether a client waits for a job, whose end only a ledger tells.
     #[must_use]
     pub fn needs_ledger(&self) -> bool {

@@ -173,11 +173,16 @@ impl LabWorkerSessions {
 
     /// Removes disconnected workers that hold an attempt of this ended job. Their results are no longer needed.
     pub(super) fn on_job_ended(&mut self, job: JobId) {
+        self.end_disconnected(|held| held == job);
+    }
+
+    /// Removes disconnected workers whose job is over.
+    pub(super) fn end_disconnected(&mut self, is_over: impl Fn(JobId) -> bool) {
         let has = |session: &LabWorkerSession| {
-            session.assigned.as_ref().is_some_and(|(attempt, _)| attempt.job == job)
+            session.assigned.as_ref().is_some_and(|(attempt, _)| is_over(attempt.job))
         };
-        let is_over = |id: &WorkerId| self.sessions.get(id).is_none_or(has);
-        let over: Vec<WorkerId> = self.disconnected.iter().copied().filter(is_over).collect();
+        let has_ended = |id: &WorkerId| self.sessions.get(id).is_none_or(has);
+        let over: Vec<WorkerId> = self.disconnected.iter().copied().filter(has_ended).collect();
         over.into_iter().for_each(|id| self.end_session(id));
     }
 

@@ -78,5 +78,8 @@ impl Driver {
         let is_led_worker = core.summary().is_some() && leader.is_some();
         state.routing.set(Route { forwards, replicas, is_led_worker, subscriber });
         self.lab.set_ledger_old(forwards);
+        if core.is_outside() {
+            self.lab.forget_lost_workers(|job| core.worker().held().any(|attempt| attempt.job == job));
+        }
     }
 }

@@ -179,7 +179,9 @@ impl HistorySync {
                 && let Some(batch) = self.fetch_page(range).await
             {
                 self.history.push(batch);
-                // The range becomes smaller when the batch is written. The writer may be pausing.
+                // The next page is requested only after this one is written, so a pause of the writer would collect nothing.
+                self.history.0.urgent.notify_one();
+                // The range becomes smaller when the batch is written.
                 let smaller = progress.wait_for(|progress| progress.missing != ranges);
                 let _ = tokio::time::timeout(PAUSE_MAX + SYNC_RETRY, smaller).await;
                 continue;

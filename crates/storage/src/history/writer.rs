@@ -78,10 +78,7 @@ impl HistoryWriter {
             if self.is_checkpoint_due() {
                 self.checkpoint().await;
             }
-            // The next page of a missing range is requested only after this one is written, so a pause would collect nothing.
-            if !batches.iter().any(|batch| batch.is_whole) {
-                self.pause(began.elapsed()).await;
-            }
+            self.pause(began.elapsed()).await;
         }
         self.tables.close().await;
         self.state.closed.send_replace(true);
