@@ -144,16 +144,18 @@ pub(super) async fn file(context: ApiContext, call: Call) -> Reply {
     }
 }
 
+fn wants_stderr(call: &Call) -> Result<bool, Problem> {
+    match call.get("stream") {
+        None | Some("stdout") => Ok(false),
+        Some("stderr") => Ok(true),
+        Some(_) => Err(Problem::invalid("stream", "must be stdout or stderr")),
+    }
+}
+
 /// `GET /jobs/{id}/output`: the output of an ended job, or what a running job has printed so far, from the node that runs it.
 pub(super) async fn output(context: ApiContext, call: Call) -> Reply {
     let id = call.id()?;
-    let is_stderr = match call.get("stream") {
-        None | Some("stdout") => false,
-        Some("stderr") => true,
-        Some(_) => {
-            return Err(Problem::invalid("stream", "must be stdout or stderr"));
-        }
-    };
+    let is_stderr = wants_stderr(&call)?;
     let wanted = call.number("attempt")?.map(|number| number as u32);
     let is_forwarded = peers::is_forwarded(call.headers());
     let from = call.number("from")?.unwrap_or(0);
