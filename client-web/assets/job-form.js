@@ -4,6 +4,7 @@
   const SLOW_MS = 3000;
   const LOOKS = 20; // until the node that answers shows the new job
   const LOOK_MS = 100;
+  const INLINE_FILES = 64;
   const by = (id) => document.getElementById(id);
   const form = document.querySelector('form[action="/submit"]');
   if (!form) return;
@@ -41,17 +42,64 @@
     say(["Job ", link, job.warning ? " is accepted, but waits until a node can run it." : " is accepted."]);
   };
   const base64 = (file) => new Promise((done, fail) => {
-    Object.assign(new FileReader(), { onload: ({ target }) => done(target.result.split("base64,")[1] || ""), onerror: fail }).readAsDataURL(file);
+    const onerror = () => fail(file.name + " could not be read: choose it again.");
+    Object.assign(new FileReader(), { onload: ({ target }) => done(target.result.split("base64,")[1] || ""), onerror }).readAsDataURL(file);
   });
+  const chooser = by("f-files");
+  let stored = null; // the chosen files by name, once the cluster has them; null if they go with the job itself
+  let transfer = null;
+  const upload = (file, onProgress) => new Promise((done, fail) => {
+    const request = (transfer = Object.assign(new XMLHttpRequest(), { responseType: "json" }));
+    request.open("POST", "/api/v1/files");
+    request.setRequestHeader("content-type", "application/octet-stream");
+    request.upload.onprogress = ({ loaded }) => onProgress(loaded);
+    request.onload = () => (request.status < 300 ? done({ file: request.response.file }) : fail(file.name + ": " + (request.response?.detail || request.status) + "."));
+    request.onerror = request.onabort = () => fail(file.name + " could not be sent.");
+    request.send(file);
+  });
+  // Large files go out at once, while the rest is typed.
+  const store = async (files, bytes) => {
+    const room = await fetch("/api/v1/file-room?bytes=" + bytes).catch(() => Promise.reject("The files could not be sent: no answer came."));
+    if (!room.ok) throw "The files are not taken: " + (await room.json()).detail + ".";
+    const entries = [];
+    let before = 0;
+    for (const file of files) {
+      if (![...chooser.files].includes(file)) throw "Other files were chosen: submit the job again.";
+      by("sending").textContent = "Sending " + file.name + " …";
+      entries.push([file.name, await upload(file, (loaded) => Object.assign(by("sent"), { hidden: false, max: bytes, value: before + loaded }))]);
+      before += file.size;
+    }
+    return Object.fromEntries(entries);
+  };
+  const choose = () => {
+    const files = [...chooser.files], bytes = files.reduce((sum, file) => sum + file.size, 0);
+    transfer?.abort();
+    // The script and standard input share the limit with the files.
+    const own = (stored = bytes > Number(chooser.dataset.mostBytes) / 2 || files.length > INLINE_FILES ? store(files, bytes) : null);
+    const end = (text) => { if (stored === own) { by("sending").textContent = text; by("sent").hidden = true; } };
+    if (own) own.then(() => end("The files are sent."), end); else end("");
+  };
+  chooser?.addEventListener("change", choose);
+  for (const type of chooser ? ["dragover", "drop"] : []) {
+    form.addEventListener(type, (event) => {
+      if (!event.dataTransfer.types.includes("Files")) return;
+      event.preventDefault();
+      if (type === "drop") { chooser.files = event.dataTransfer.files; chooser.closest("details").open = true; choose(); }
+    });
+  }
   // The form as a browser would send it, and the chosen files. A text says why they cannot be sent.
   const read = async () => {
-    const body = new URLSearchParams(new FormData(form)), files = by("f-files") ? [...by("f-files").files] : [];
+    const body = new URLSearchParams(new FormData(form)), files = chooser ? [...chooser.files] : [];
     if (files.length === 0) return body;
-    const most = Number(by("f-files").dataset.mostBytes), bytes = files.reduce((sum, file) => sum + file.size, 0);
-    if (bytes > most) return "The files have " + bytes + " bytes together; a job takes at most " + most + ".";
-    const contents = await Promise.all(files.map(async (file) => [file.name, await base64(file)])).catch(() => null);
-    if (!contents) return "The files could not be read: choose them again.";
-    body.set("files", JSON.stringify(Object.fromEntries(contents)));
+    const inline = async () => Object.fromEntries(await Promise.all(files.map(async (file) => [file.name, await base64(file)])));
+    const fits = files.reduce((sum, file) => sum + file.size, 0) <= Number(chooser.dataset.mostBytes) && files.length <= INLINE_FILES;
+    // After a failure they are sent once more, or go with the job as older nodes take them.
+    const again = () => { if (fits) return inline(); choose(); return stored; };
+    try {
+      body.set("files", JSON.stringify(await (stored ? stored.catch(again) : inline())));
+    } catch (why) {
+      return String(why);
+    }
     return body;
   };
   let isSending = false;
@@ -60,10 +108,11 @@
     isSending = true;
     warn("");
     say(["Sending …"]);
-    const slow = setTimeout(() => say(["Still no answer. Trying again makes no second job."]), SLOW_MS);
+    let slow;
     try {
       const body = await read();
       if (typeof body === "string") { say([], body); return; }
+      slow = setTimeout(() => say(["Still no answer. Trying again makes no second job."]), SLOW_MS);
       const answer = await fetch("/submit", { method: "POST", headers: { accept: "application/json" }, body });
       if (answer.redirected || answer.status === 401) { understudy.toLogin(); return; }
       const job = await answer.json();

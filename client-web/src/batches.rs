@@ -154,6 +154,12 @@ impl StepRow {
 }
 
 impl BatchPage {
+    /// Whether the first job has files in its result, as the others of its batch probably have.
+    fn has_result_files(&self) -> bool {
+        self.succeeded() > 0
+            && self.first.result.iter().flat_map(|result| &result.files).any(|files| !files.is_empty())
+    }
+
     fn is_running(&self) -> bool {
         self.summary.batch.state == "running"
     }

@@ -202,7 +202,18 @@ impl JobPage {
     /// Name and size of the files of the result.
     fn result_files(&self) -> Vec<(String, String)> {
         let files = self.job.result.iter().flat_map(|result| result.files.iter().flatten());
-        files.map(|file| (file.name.clone(), text::bytes(file.bytes))).collect()
+        files
+            .map(|file| {
+                (
+                    file.name.clone(),
+                    format!(
+                        "{}{}",
+                        text::bytes(file.bytes),
+                        if file.archive { ", a folder as tar" } else { "" }
+                    ),
+                )
+            })
+            .collect()
     }
 
     fn left_behind(&self) -> String {

@@ -133,6 +133,10 @@ impl ApiProxy {
     }
 
     async fn call(&self, request: Request) -> Response {
+        if http_service::proxy::is_upload(&request) {
+            let bases: Vec<&str> = self.server_order().map(|at| self.0.servers[at].base.as_str()).collect();
+            return self.0.forwarder.upload(&bases, request).await;
+        }
         match self.0.forwarder.read(request).await {
             Ok(call) => self.forward(call).await,
             Err(problem) => problem.into_response(),

@@ -163,6 +163,8 @@ pub struct Master {
     pub(crate) overloaded: bool,
     /// A `Forget` command is in flight. The value is the retention floor that it expects.
     pub(crate) forgetting: Option<u64>,
+    /// The last end for which this leader has proposed `ForgetFiles`.
+    pub(crate) forgetting_files: u64,
     pub(crate) loads_reported_ms: Option<u64>,
     checked_ms: u64,
     /// Moving average of the time from a proposal until it is applied.
@@ -228,6 +230,7 @@ impl Master {
             unannounced: None,
             overloaded: false,
             forgetting: None,
+            forgetting_files: 0,
             loads_reported_ms: None,
             checked_ms: now_ms,
             commit_ms: 0,
@@ -243,8 +246,7 @@ impl Master {
         for node in ledger.busy_nodes() {
             let peer = master.peers.entry(node).or_insert_with(|| RosterNode::new(node, now_ms));
             for (attempt, _) in ledger.attempts_on(node) {
-                let spec = ledger.spec(attempt.job);
-                peer.occupy(attempt, BusySlot::new(spec, false, 0, now_ms));
+                peer.occupy(attempt, BusySlot::new(ledger.spec(attempt.job), false, 0, now_ms));
             }
         }
         for id in ledger.queued().chain(ledger.scheduled()).chain(ledger.blocked()) {
@@ -288,6 +290,7 @@ impl Master {
         self.release_held_back();
         self.requeue_too_early(ledger);
         self.propose_forget(ledger);
+        self.propose_forget_files(ledger);
         self.advance_calls(ledger);
         if now_ms.saturating_sub(self.checked_ms) >= REPEAT_MS {
             self.checked_ms = now_ms;

@@ -20,6 +20,7 @@ pub(crate) mod retention;
 mod schedules;
 mod sharded_map;
 pub(crate) mod snapshot;
+mod stored_files;
 pub(crate) mod stored_job;
 mod webhooks;
 
@@ -66,6 +67,8 @@ pub struct Ledger {
     pub(crate) ended_jobs: EndedJobs,
     pub(crate) end_times: EndTimeIndex,
     pub(crate) retention_floor: RetentionFloor,
+    /// Jobs that ended up to this number no longer keep their stored files.
+    pub(crate) files_floor: u64,
     /// Ids of the clusters that this one was before each manual recovery, oldest first.
     pub(crate) former: Vec<ClusterId>,
     pub(crate) leaders: Leaders,

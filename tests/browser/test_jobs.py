@@ -4,6 +4,7 @@ import base64
 import os
 import re
 import secrets
+import tarfile
 import tempfile
 import unittest
 from urllib.parse import parse_qs, urlsplit
@@ -269,6 +270,22 @@ class Form(WithOwnJobs):
         after = self.api(f"/jobs/{new['id']}/fields")
         del after["files"]["more.txt"]
         self.assertEqual(after, {**before, "payload": script, "priority": 7})
+
+    def test_a_large_file_is_sent_while_the_rest_is_typed_and_results_come_as_one_archive(self):
+        content = secrets.token_bytes(3 << 20)
+        page = self.live(self.page(), "/jobs")
+        page.get_by_role("link", name="New job").click()
+        page.locator("details:has(#f-files) summary").click()
+        page.set_input_files("#f-files", {"name": "my scene.blend", "mimeType": "application/x-blender", "buffer": content})
+        expect(page.locator("#sending")).to_have_text("The files are sent.")
+        page.fill("#f-outputs", "frames/*.png")
+        self.submit(page, "sh", "mkdir frames; cp my* frames/1.png; echo two > frames/2.png")
+        page.locator("#told a").click()
+        with page.expect_download() as download:
+            page.get_by_role("link", name="All as .tar").click()
+        with tarfile.open(download.value.path()) as archive:
+            files = {entry.name: archive.extractfile(entry).read() for entry in archive}
+        self.assertTrue(files == {"frames/1.png": content, "frames/2.png": b"two\n"}, list(files))
 
     def test_the_form_says_beside_the_field_that_no_node_can_run_the_job(self):
         page = self.live(self.page(), "/jobs")

@@ -15,6 +15,8 @@ const ARROWS: &[(&str, &[&str])] = &[
         &[
             "api-types",
             "calendar",
+            "file-store",
+            "files",
             "http-service",
             "logdb",
             "master",
@@ -33,7 +35,9 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("calls", &["protocol"]),
     ("client-web", &["api-types", "http-service", "logdb", "protocol"]),
     ("consensus", &[]),
-    ("executor", &["protocol", "system", "worker"]),
+    ("executor", &["file-store", "protocol", "system", "worker"]),
+    ("file-store", &["files", "protocol", "system"]),
+    ("files", &["protocol"]),
     ("http-service", &["api-types", "protocol", "system"]),
     ("lab", &["broker", "logdb", "master", "node-core", "protocol", "system", "worker"]),
     ("logdb", &["broker", "http-service", "protocol", "system"]),
@@ -47,6 +51,8 @@ const ARROWS: &[(&str, &[&str])] = &[
             "calls",
             "consensus",
             "executor",
+            "file-store",
+            "files",
             "http-service",
             "lab",
             "logdb",
@@ -65,8 +71,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("protocol", &[]),
     ("pubsub", &["broker", "http-service", "node-core", "protocol", "system"]),
     ("recodex", &["broker", "calls", "logdb", "master", "node-core", "protocol", "system", "worker"]),
-    ("simulator", &["consensus", "master", "node-core", "protocol", "worker"]),
-    ("storage", &["consensus", "master", "protocol", "system"]),
+    ("simulator", &["consensus", "files", "master", "node-core", "protocol", "worker"]),
+    ("storage", &["consensus", "file-store", "master", "protocol", "system"]),
     ("system", &[]),
     ("transport", &["broker", "consensus", "protocol"]),
     (
@@ -79,6 +85,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "calendar",
             "client-web",
             "executor",
+            "file-store",
             "http-service",
             "logdb",
             "node",
@@ -93,7 +100,7 @@ const ARROWS: &[(&str, &[&str])] = &[
 ];
 
 /// Packages without the standard library, so that the compiler keeps clocks, files, sockets and threads out.
-const NO_STD_PACKAGES: &[&str] = &["master", "protocol", "worker"];
+const NO_STD_PACKAGES: &[&str] = &["files", "master", "protocol", "worker"];
 
 /// Packages with the same restriction whose engine needs the standard library.
 const PURE_PACKAGES: &[&str] = &["node-core", "consensus", "simulator"];

@@ -235,6 +235,7 @@ fn weight_bytes(request: &Request) -> usize {
         | Request::Drain { .. }
         | Request::Forget { .. }
         | Request::ForgetJobs { .. }
+        | Request::ForgetFiles { .. }
         | Request::Recodex(_) => 256 + RECODEX_MESSAGE_BYTES,
     }
 }

@@ -406,8 +406,11 @@ fn a_worker_that_lacks_something_gives_its_attempts_back_uncounted_and_takes_non
     assert_eq!(offer(&outputs).missing_resource(), Some("file handles"));
     worker.on_message(dispatch(comes));
     assert_eq!(runs(&worker.drain()), []);
-    worker
-        .set_missing_resources(MissingResources { for_all: None, folders: ["/srv/data".to_string()].into() });
+    worker.set_missing_resources(MissingResources {
+        for_all: None,
+        folders: ["/srv/data".to_string()].into(),
+        ..MissingResources::default()
+    });
     let offered = offer(&worker.drain());
     assert_eq!((offered.draining, offered.missing_resource()), (false, None));
     assert!(offered.lacks_folder("/srv/data") && !offered.lacks_folder("/srv"));

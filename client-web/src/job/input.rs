@@ -60,7 +60,10 @@ impl Input {
 
 fn file((name, content): (&String, &Value)) -> (String, String) {
     let base64 = content.as_str().or(content["base64"].as_str()).unwrap_or_default();
-    (name.clone(), text::bytes(base64.trim_end_matches('=').len() as u64 * 3 / 4))
+    (
+        name.clone(),
+        text::bytes(content["bytes"].as_u64().unwrap_or(base64.trim_end_matches('=').len() as u64 * 3 / 4)),
+    )
 }
 
 fn detail_word(name: &str) -> String {

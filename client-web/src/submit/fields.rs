@@ -26,7 +26,7 @@ pub(crate) struct JobForm {
     pub(crate) stdin: Option<String>,
     /// Separated by commas.
     pub(crate) outputs: Option<String>,
-    /// Base64 by name, as JSON. The script makes it of the chosen files.
+    /// The field `files` of the job, as JSON. The script makes it of the chosen files.
     pub(crate) files: String,
     pub(crate) delay: String,
     pub(crate) timeout: String,
@@ -72,7 +72,10 @@ impl JobForm {
             name: job.labels.remove("name").unwrap_or_default(),
             labels: pairs(job.labels),
             args: joined(&job.args, "\n", &['\n', '\r']),
-            stdin: job.stdin.filter(fits),
+            stdin: match job.stdin {
+                Some(api_types::StandardInput::Text(text)) => Some(text).filter(fits),
+                _ => None,
+            },
             outputs: joined(&job.outputs, ", ", &[',', '\n', '\r']),
             timeout: job.timeout.unwrap_or_default(),
             max_attempts: job.max_attempts.map(|number| number.to_string()).unwrap_or_default(),

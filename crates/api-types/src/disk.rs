@@ -21,6 +21,8 @@ objects! {
         pub used_bytes: u64,
         /// There were too many files to count them all in time.
         pub incomplete: bool,
+        /// Stored files, also in a folder of their own.
+        pub files_bytes: u64,
     }
 
     /// The disk of a node.
@@ -36,6 +38,43 @@ objects! {
         pub shrinking: bool,
         /// Why it has failed to do so the last time.
         pub shrink_error: Option<String>,
+        /// Null if the node cannot be asked, or is stopped.
+        pub files: Option<NodeFiles>,
+    }
+
+    /// The file store of a node.
+    pub struct NodeFiles {
+        pub count: u64,
+        /// Room for uploads.
+        pub left_bytes: u64,
+        /// Size of the files that a cleaning deletes within ten minutes.
+        pub due_bytes: u64,
+        /// Files of which the node found too few copies when it last looked.
+        pub short_of_copies: u64,
+    }
+
+    /// A batch, job or schedule that keeps stored files. A file that several have counts for the one that keeps it longest.
+    pub struct FileOwner {
+        pub what: String,
+        /// The submitter or user.
+        pub who: String,
+        pub files: u64,
+        /// Without further copies.
+        pub bytes: u64,
+        /// When the retention of the last one ends. Null for open jobs and schedules.
+        pub until: Option<String>,
+    }
+
+    /// A file that enough nodes have.
+    pub struct StoredFile {
+        /// `sha256:` and its sum.
+        pub file: String,
+        pub bytes: u64,
+    }
+
+    /// The room for uploads through this node.
+    pub struct FileRoom {
+        pub left_bytes: u64,
     }
 
     /// The disks of all nodes, in the order of joining.
@@ -43,6 +82,8 @@ objects! {
         pub items: Vec<NodeDisk>,
         /// Finished jobs that are kept.
         pub finished_jobs: u64,
+        /// Who keeps most stored files, first.
+        pub file_owners: Vec<FileOwner>,
     }
 
     /// What a cleaning deletes.
@@ -61,5 +102,7 @@ objects! {
         pub kept_because: Option<String>,
         /// The disks when their nodes began to give room back. Empty with `dry_run` and while jobs remain.
         pub nodes: Vec<NodeDisk>,
+        /// Size of the stored files that no job names afterwards, without further copies.
+        pub files_bytes: u64,
     }
 }

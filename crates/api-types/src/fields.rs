@@ -34,14 +34,14 @@ requests! {
         payload_base64: Option<String>,
         /// Arguments of a script.
         args: Vec<String>,
-        stdin: Option<String>,
+        stdin: Option<StandardInput>,
         stdin_base64: Option<String>,
         env: BTreeMap<String, String>,
         /// Files for the job's folder, by name.
         files: BTreeMap<String, InputFile>,
         /// An existing folder of the node to run in.
         workdir: Option<String>,
-        /// Files that belong to the result.
+        /// Files, folders and patterns (`*`, `?`, `**`) that belong to the result.
         outputs: Vec<String>,
         labels: BTreeMap<String, String>,
         /// Conditions on the headers of the node.
@@ -206,13 +206,44 @@ pub enum Amount {
     Text(String),
 }
 
-/// The content of a file in base64.
+/// Standard input: text, or a stored file.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(untagged)]
+pub enum StandardInput {
+    Text(String),
+    Stored {
+        file: String,
+        /// Only in answers.
+        #[serde(default, skip_serializing_if = "is_default")]
+        bytes: Option<u64>,
+    },
+}
+
+/// The content of a file in base64, the sum of a stored file, or that of a stored tar archive with the content of a folder.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(untagged)]
 pub enum InputFile {
     Plain(String),
-    WithMode { base64: String, executable: bool },
+    WithMode {
+        base64: String,
+        executable: bool,
+    },
+    Stored {
+        file: String,
+        #[serde(default, skip_serializing_if = "is_default")]
+        executable: bool,
+        /// Only in answers.
+        #[serde(default, skip_serializing_if = "is_default")]
+        bytes: Option<u64>,
+    },
+    Archive {
+        archive: String,
+        /// Only in answers.
+        #[serde(default, skip_serializing_if = "is_default")]
+        bytes: Option<u64>,
+    },
 }
 
 impl JobFields {

@@ -150,6 +150,14 @@ objects! {
     pub struct ResultFile {
         pub name: String,
         pub bytes: u64,
+        /// The sum of a stored file, which is also at `/api/v1/files/{sum}`.
+        #[serde(skip_serializing_if = "is_default")]
+        pub file: Option<String>,
+        /// It is a tar archive with the content of the folder `name`.
+        #[serde(skip_serializing_if = "is_default")]
+        pub archive: bool,
+        #[serde(skip_serializing_if = "is_default")]
+        pub executable: bool,
     }
 
     /// Why a job does not run yet, or why it runs on its node.

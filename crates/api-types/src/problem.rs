@@ -37,9 +37,11 @@ kinds! {
     Running "running" 409 "The job is running"
     BatchOpen "batch-open" 409 "The batch has open jobs"
     NameTaken "name-taken" 409 "The name is taken"
+    UploadConflict "upload-conflict" 409 "The upload cannot go on there, or not now"
     Forgotten "forgotten" 410 "Deleted after its retention time"
     TooLarge "too-large" 413 "The request is too large"
     UnsupportedEncoding "unsupported-encoding" 415 "Unknown content encoding"
+    OutOfRange "out-of-range" 416 "The range is outside the file"
     WrongHost "wrong-host" 421 "The request is for another host"
     Invalid "invalid" 422 "A field or parameter is invalid"
     KeyReused "key-reused" 422 "The key was used for another request"
@@ -51,6 +53,8 @@ kinds! {
     NoQuorum "no-quorum" 503 "No majority can be reached"
     OutcomeUnknown "outcome-unknown" 503 "The outcome is unknown"
     LogStoreUnavailable "log-store-away" 503 "The log store does not answer"
+    Copying "copying" 503 "A file has too few copies yet"
+    NoRoom "no-room" 507 "There is no room for the file"
 }
 
 objects! {

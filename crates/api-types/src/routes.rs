@@ -103,6 +103,10 @@ parameters! {
     DRY_RUN "dry_run" Flag, "Only say what would be deleted"
     PARTIAL "partial" Flag, "Answer although the node lacks some finished jobs"
     VERBOSE "verbose" Flag, "List the checks"
+    BYTES "bytes" Number(0, u64::MAX), "Refuse as an upload of this size would be refused"
+    BY_JOB "by_job" Flag, "A folder for each job. Without it, only if jobs have different files of one name"
+    FILES_ONLY "files_only" Flag, "Keep the jobs, and delete only their stored files"
+    FILES "files" Flag, "With the content of stored files; on if it is not given"
 }
 
 /// An operation as it stands in the list.
@@ -183,7 +187,8 @@ operations! {
     ListRetries: GET "/api/v1/jobs/{id}/retries" "List the jobs that repeat a job"
         [STALE] => 200: Retries, or [Forgotten];
     GetFile: GET "/api/v1/jobs/{id}/files/{*name}" "Read a file of the result, or one that came with the job"
-        [STALE] => 200: Bytes, or [Forgotten];
+        [STALE] => 200 206: Bytes, or [Forgotten, OutOfRange, Copying];
+    GetResultFiles: GET "/api/v1/jobs/{id}/files.tar" "Read all files of the result as a tar archive" [STALE] => 200: Bytes, or [Forgotten];
     ExplainJob: GET "/api/v1/jobs/{id}/why" "Explain why a job waits, or why it runs on its node"
         [STALE] => 200: Why, or [Forgotten];
     ListJobLogs: GET "/api/v1/jobs/{id}/logs" "List the log lines about a job"
@@ -210,6 +215,8 @@ operations! {
         [WAIT] => 200: Batch, or [Forgotten];
     GetBatchSummary: GET "/api/v1/batches/{id}/summary" "Read the states of all jobs of a batch, its nodes, its steps and the time left"
         [PARTS, SKIP_STEPS, STALE] => 200: BatchSummary, or [Forgotten];
+    GetBatchFiles: GET "/api/v1/batches/{id}/files.tar" "Read the result files of the jobs that have succeeded as a tar archive" [BY_JOB]
+        => 200: Bytes, or [Forgotten];
     CancelBatch: POST "/api/v1/batches/{id}/cancel" "Cancel the jobs of a batch that have not ended"
         [] => 200: Batch, or [Ended, Forgotten];
     RetryBatch: POST "/api/v1/batches/{id}/retry" "Run the failed and cancelled jobs of a batch again"
@@ -236,6 +243,15 @@ operations! {
         [ONLY, SCHEDULE_LIMIT, AFTER] => 200: ScheduleRunsPage;
     PreviewSchedule: GET "/api/v1/schedule-preview" "Say what a cron text means, and list its next times"
         [CRON, TIMEZONE, TIMES] => 200: SchedulePreview;
+    PostFile: POST "/api/v1/files" "Store a file of any size" [] Bytes => 201: StoredFile, or [Copying, NoRoom];
+    PutFile: PUT "/api/v1/files" "Store a file of any size, as `curl -T` sends it" [] Bytes => 201: StoredFile, or [Copying, NoRoom];
+    UploadFile: PUT "/api/v1/files/{sum}" "Store a file with this SHA-256; with `Content-Range`, go on where a transfer was cut" [] Bytes
+        => 201 200: StoredFile, or [UploadConflict, Copying, NoRoom];
+    GetStoredFile: GET "/api/v1/files/{sum}" "Read a stored file. If there is none, `Upload-Offset` says how much of it has arrived" []
+        => 200 206: Bytes, or [OutOfRange, Copying];
+    GetFileRoom: GET "/api/v1/file-room" "Ask how large an upload through this node may be" [BYTES]
+        => 200: FileRoom, or [TooLarge, Copying, NoRoom];
+
     TestWebhook: POST "/api/v1/webhooks/test" "Call an address once, as if a job had failed"
         [] WebhookFields => 200: WebhookTest;
     GetStatus: GET "/api/v1/status" "Read leader, nodes and the number of jobs by state"
@@ -261,13 +277,12 @@ operations! {
     ListDisks: GET "/api/v1/disk" "Read what takes room on the disk of each node"
         [] => 200: Disks;
     CleanDisks: POST "/api/v1/disk/clean" "Delete finished jobs by age, and give their room back"
-        [BEFORE, DRY_RUN] => 200: DiskCleaning;
+        [BEFORE, DRY_RUN, FILES_ONLY] => 200: DiskCleaning;
     GetDisk: GET "/api/v1/nodes/{name}/disk" "Read what takes room on the disk of a node"
         [] => 200: NodeDisk;
     ShrinkDisk: POST "/api/v1/nodes/{name}/disk/shrink" "Let a node give the room of deleted jobs back"
         [] => 200: NodeDisk;
-    GetBackup: GET "/api/v1/backup" "Make a backup of jobs, history and schedules"
-        [PARTIAL] => 200: Bytes;
+    GetBackup: GET "/api/v1/backup" "Make a backup of jobs, history, schedules and stored files" [PARTIAL, FILES] => 200: Bytes;
     TransferLeadership: POST "/api/v1/leader/transfer" "Make another node the leader"
         [] TransferFields => 200: NewLeader, or [NotFound];
     FollowEvents: GET "/api/v1/events" "Follow changes as server-sent events"

@@ -21,6 +21,7 @@ use crate::response::Reply;
 
 pub(super) async fn get(context: ApiContext, call: Call) -> Reply {
     let may_be_partial = call.flag("partial")?;
+    let has_files = call.get("files").is_none() || call.flag("files")?;
     let Ok(permit) = Arc::clone(&context.backups).try_acquire_owned() else {
         return Err(Problem::new(
             ProblemKind::Full,
@@ -33,9 +34,21 @@ pub(super) async fn get(context: ApiContext, call: Call) -> Reply {
     if !may_be_partial && !history.is_complete() {
         return Err(lacks_history());
     }
+    let files = node::kept_files(view.ledger.clone(), &history).await;
+    let files = files
+        .ok_or_else(|| problem::unavailable("the history of this node is not up to date; ask another one"))?;
+    let store = context.node.handle.files.now().filter(|_| has_files);
     let (ledger, node) = (view.ledger, context.node.settings.name.clone());
-    let source =
-        BackupSource { ledger, history, cluster: view.cluster, node, index: view.applied, term: view.term };
+    let source = BackupSource {
+        ledger,
+        history,
+        cluster: view.cluster,
+        node,
+        index: view.applied,
+        term: view.term,
+        files: files.into_iter().collect(),
+        store,
+    };
     let ((out, parts), (report, outcome)) = (mpsc::channel(BACKUP_BACKLOG), oneshot::channel());
     let runtime = Handle::current();
     let work = move || {

@@ -1,7 +1,7 @@
 //! `/batches`: jobs that were submitted together, read, cancelled and retried as one.
 
 pub(super) mod batch_json;
-mod items;
+pub(super) mod items;
 mod retry;
 mod summary;
 
@@ -141,7 +141,7 @@ async fn shown(view: NodeView, record: Arc<BatchRecord>) -> Reply {
 
 /// Finds a batch in the state that a majority confirms. If none can be asked, the batch is shown with its age, as far as this node
 /// knows it.
-async fn find(context: &ApiContext, id: JobId) -> Result<(NodeView, Arc<BatchRecord>), Problem> {
+pub(super) async fn find(context: &ApiContext, id: JobId) -> Result<(NodeView, Arc<BatchRecord>), Problem> {
     if let Some(view) = context.confirmed_view(CONFIRM_PATIENCE).await {
         return known(context, view, id).await;
     }

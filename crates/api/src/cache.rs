@@ -60,6 +60,18 @@ async fn find(context: &ApiContext, keys: &[CacheKey]) -> Option<(BTreeMap<Cache
     let history = context.node.handle.history.now()?;
     let mut found = history.answers(keys, ANSWERS_READ_BYTES).await.ok()?;
     found.retain(|_, job| !view.ledger.has_forgotten(job));
+    for (key, job) in found.clone() {
+        let files = job.result.as_ref().map(|result| result.stored_files.clone()).unwrap_or_default();
+        // The new job names these files too. A result without them answers nobody.
+        let is_whole = files.is_empty()
+            || match context.node.handle.files.now().filter(|_| view.ledger.keeps_files(&job)) {
+                Some(store) => crate::files::inputs::place_all(&store, files, CONFIRM_PATIENCE).await.is_ok(),
+                None => false,
+            };
+        if !is_whole {
+            found.remove(&key);
+        }
+    }
     // This time stands still while nothing happens. Whether a result is too old is decided when the job is accepted.
     Some((found, view.ledger.wall_ms()))
 }

@@ -64,6 +64,8 @@ pub(super) struct ApiState {
     pub(super) webhook_tests: Semaphore,
     /// Backups that may be made at once.
     pub(super) backups: Arc<Semaphore>,
+    /// Archives of result files that may be made at once.
+    pub(super) result_archives: Arc<Semaphore>,
     /// Whether room is being given back to the disk.
     pub(super) shrink: Mutex<ShrinkState>,
     /// What was seen in the last minutes.
@@ -126,6 +128,7 @@ impl ApiContext {
             webhook_client: OnceCell::new(),
             webhook_tests: Semaphore::new(WEBHOOK_TESTS),
             backups: Arc::new(Semaphore::new(BACKUPS)),
+            result_archives: Arc::new(Semaphore::new(super::limits::RESULT_ARCHIVES)),
             shrink: Mutex::default(),
             recent: Mutex::default(),
         }))
@@ -299,6 +302,9 @@ impl ApiContext {
             // Boxed to keep this future small.
             Box::pin(self.fit_client_fields(&mut request)).await;
         }
+        if crate::files::inputs::are_in(&request) {
+            Box::pin(crate::files::inputs::place(self, &mut request)).await?;
+        }
         let newer = level::newer_fields(&request);
         if !newer.is_empty() {
             // Boxed to keep this future small.
@@ -433,6 +439,7 @@ fn job_of(request: &Request) -> Option<JobId> {
         | Request::Drain { .. }
         | Request::Forget { .. }
         | Request::ForgetJobs { .. }
+        | Request::ForgetFiles { .. }
         | Request::Recodex(_) => None,
     }
 }

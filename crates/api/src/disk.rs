@@ -4,7 +4,8 @@ mod clean;
 mod shrink;
 mod usage;
 
-use api_types::{Disks, NodeDisk};
+use api_types::{Disks, FileOwner, NodeDisk, NodeFiles};
+use file_store::FileStore;
 use futures_util::future::join_all;
 use http_service::{Problem, ProblemKind};
 use node::NodeView;
@@ -32,7 +33,23 @@ pub(super) enum DiskRequest {
 pub(super) async fn list(context: ApiContext) -> Reply {
     let view = context.view().await?;
     let finished_jobs = view.ledger.last_end() - view.ledger.retention_floor().upto;
-    Ok(response::json(&Disks { items: ask_all(&context, &view, DiskRequest::Show).await, finished_jobs }))
+    let owners = match context.node.handle.files.now().filter(FileStore::is_enabled) {
+        Some(store) => store.owners().await,
+        None => None,
+    };
+    let shown = |files::FileOwner { what, who, files, bytes, until_ms }| FileOwner {
+        what,
+        who,
+        files,
+        bytes,
+        until: until_ms.map(node::json::time),
+    };
+    let file_owners = owners.into_iter().flatten().map(shown).collect();
+    Ok(response::json(&Disks {
+        items: ask_all(&context, &view, DiskRequest::Show).await,
+        finished_jobs,
+        file_owners,
+    }))
 }
 
 /// `GET /nodes/{name}/disk` and `POST /nodes/{name}/disk/shrink`.
@@ -53,10 +70,22 @@ async fn own(context: &ApiContext, request: DiskRequest) -> Result<NodeDisk, Pro
     let ShrinkState { is_running, error, .. } = context.shrink.lock().clone();
     let data = context.node.settings.data.clone();
     let measured = tokio::task::spawn_blocking(move || (usage::measure(&data), system::free_space(&data)));
-    let (usage, space) =
+    let (mut usage, space) =
         measured.await.map_err(|error| Problem::new(ProblemKind::Internal, error.to_string()))?;
+    let files = match context.node.handle.files.now() {
+        Some(store) => Some(store.usage().await),
+        None => None,
+    };
+    usage.files_bytes = files.map_or(0, |files| files.used_bytes);
+    usage.used_bytes += usage.files_bytes;
     Ok(NodeDisk {
         node: context.node.settings.name.clone(),
+        files: files.map(|files| NodeFiles {
+            count: files.files,
+            left_bytes: files.left_bytes,
+            due_bytes: files.due_bytes,
+            short_of_copies: files.short_files,
+        }),
         usage: Some(usage),
         error: None,
         free_bytes: space.map(|space| space.free_bytes),

@@ -47,6 +47,7 @@ pub(super) fn need_of(context: &ApiContext, operation: Operation, headers: &Head
     use Operation::*;
     match operation {
         CheckReadiness | GetMetrics | PublishMessage | TestWebhook | PreviewSchedule => Need::Nothing,
+        PostFile | PutFile | UploadFile | GetStoredFile | GetFileRoom => Need::Nothing,
         SearchLogs if context.log_store.is_some() => Need::Nothing,
         StopNode | ResumeNode | GetDigest | GetDisk | ShrinkDisk | GetView
             if nodes::is_self(context, name) =>

@@ -81,7 +81,8 @@ pub(super) async fn metrics(context: ApiContext) -> Reply {
     let lookups = [("hit", &cache.hits), ("miss", &cache.misses)]
         .map(|(result, count)| (format!("{{result=\"{result}\"}}"), count.load(Ordering::Relaxed)));
     let missing = progress.missing.iter().map(|range| range.last + 1 - range.first).sum();
-    Ok(intake_metrics(&context, &view)
+    Ok(with_files(&context, intake_metrics(&context, &view))
+        .await
         .gauge("archive_backlog_bytes", "Bytes of history that wait to be written.", backlog_bytes)
         .gauge("archive_applied_index", "Everything up to this entry is in the archive.", progress.applied)
         .gauge("archive_durable_index", "It is there after a power cut too.", progress.durable)
@@ -156,4 +157,27 @@ fn intake_metrics(context: &ApiContext, view: &NodeView) -> MetricsText {
             &intake::of_node(context, view).map(labelled),
         )
         .gauge("nodes", "Members of the cluster, silent ones included.", members)
+}
+
+/// Adds the numbers of the file store.
+async fn with_files(context: &ApiContext, metrics: MetricsText) -> MetricsText {
+    let files = match context.node.handle.files.now() {
+        Some(store) => store.usage().await,
+        None => Default::default(),
+    };
+    metrics
+        .gauge("files_stored", "Files in the file store of this node.", files.files)
+        .gauge("files_used_bytes", "Room that they take.", files.used_bytes)
+        .gauge("files_left_bytes", "Room for uploads on this node.", files.left_bytes)
+        .gauge("files_short_of_copies", "Files of which this node found too few copies.", files.short_files)
+        .counter(
+            "files_uploaded_bytes_total",
+            "Bytes of files that clients have sent to this node.",
+            files.uploaded_bytes,
+        )
+        .counter(
+            "files_fetched_bytes_total",
+            "Bytes of files that this node has copied from nodes.",
+            files.fetched_bytes,
+        )
 }

@@ -16,11 +16,11 @@ use http_service::{Problem, ProblemKind};
 use node::NodeView;
 use node::json::{self, JobDetail};
 use protocol::submit::fields_of;
-use protocol::{AttemptRef, Job, JobId, limits};
+use protocol::{AttemptRef, FileKind, Job, JobId, StoredFile, limits};
 use tokio::time::Instant;
 
 use super::limits::{CONFIRM_PATIENCE, SCANNED_JOBS};
-use super::{nodes, peers, problem, response};
+use super::{files, nodes, peers, problem, response};
 use crate::call::Call;
 use crate::context::ApiContext;
 use crate::output::{self, OutputQuery};
@@ -73,7 +73,7 @@ async fn known(
 }
 
 /// Finds the job in the path of a request.
-async fn named(context: &ApiContext, call: &Call) -> Result<FoundJob, Problem> {
+pub(super) async fn named(context: &ApiContext, call: &Call) -> Result<FoundJob, Problem> {
     find(context, call.id()?, call.flag("stale")?).await
 }
 
@@ -138,10 +138,32 @@ pub(super) async fn file(context: ApiContext, call: Call) -> Reply {
     let found = named(&context, &call).await?;
     let result = found.job.result.as_ref();
     let made = result.and_then(|outcome| outcome.result_files().find(|(made, _)| *made == call.rest()));
-    match made.map(|(_, bytes)| bytes).or_else(|| found.job.spec.extensions.files.get(call.rest())) {
-        Some(bytes) => Ok(found.answer(raw(bytes.clone()))),
-        None => Err(Problem::new(ProblemKind::NotFound, "the job has no such file")),
+    let (name, job) = (call.rest(), &found.job);
+    let has_name = |file: &&StoredFile| file.name == name;
+    let stored = result.and_then(|outcome| outcome.stored_files.iter().find(has_name));
+    let given = job.spec.extensions.files.get(name).filter(|_| stored.is_none());
+    if let Some(bytes) = made.map(|(_, bytes)| bytes).or(given) {
+        return Ok(found.answer(raw(bytes.clone())));
     }
+    let Some(file) = stored.or_else(|| job.spec.extensions.stored_files.iter().find(has_name)) else {
+        let is_above = |file: &&StoredFile| {
+            file.kind == FileKind::Archive && name.starts_with(&format!("{}/", file.name))
+        };
+        let hint = job
+            .stored_files()
+            .find(is_above)
+            .map(|folder| format!(" by itself; the folder {} is one tar archive", folder.name));
+        return Err(Problem::new(
+            ProblemKind::NotFound,
+            format!("the job has no such file{}", hint.unwrap_or_default()),
+        ));
+    };
+    files::results::check_kept(&found.view, job, name)?;
+    let store = files::store(&context).await?;
+    let content = store.find(file.sum).await.map_err(|error| files::place_problem(name, &error))?;
+    let media_type =
+        if file.kind == FileKind::Archive { "application/x-tar" } else { "application/octet-stream" };
+    Ok(found.answer(files::content(&store, content, &call, media_type)))
 }
 
 fn wants_stderr(call: &Call) -> Result<bool, Problem> {
@@ -255,10 +277,21 @@ pub(super) async fn why(context: ApiContext, call: Call) -> Reply {
     });
     let placement = Why {
         state: why.state.name().into(),
-        text: why.text,
+        text: with_files(why.text, &found),
         chosen: why.chosen.map(name),
         nodes: nodes.collect(),
         losses: losses::of(&context, &found).await,
     };
     Ok(found.answer(response::json(&placement)))
+}
+
+/// Adds what the node of a running job says about its files, if it waits for them.
+fn with_files(text: String, found: &FoundJob) -> String {
+    match json::progress(&found.job, &found.view.roster)
+        .text
+        .filter(|progress| progress.starts_with("waits for "))
+    {
+        Some(progress) => format!("{progress}; {text}"),
+        None => text,
+    }
 }

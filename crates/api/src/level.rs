@@ -49,9 +49,9 @@ pub(super) fn has_client_fields(request: &Request) -> bool {
     }
 }
 
-/// Removes these fields from all jobs of a request.
-fn clear_client_fields(request: &mut Request) {
-    let specs: &mut [Arc<JobSpec>] = match request {
+/// All jobs of a request.
+pub(super) fn specs_mut(request: &mut Request) -> &mut [Arc<JobSpec>] {
+    match request {
         Request::Submit { spec, .. } => std::slice::from_mut(spec),
         Request::SubmitAll(batch) => &mut batch.specs,
         Request::SubmitBatch(round) => &mut round.jobs.specs,
@@ -59,8 +59,12 @@ fn clear_client_fields(request: &mut Request) {
             std::slice::from_mut(&mut Arc::make_mut(schedule).job)
         }
         _ => &mut [],
-    };
-    for spec in specs.iter_mut().filter(|spec| spec.extensions.has_client_fields()) {
+    }
+}
+
+/// Removes the fields that programs added by themselves from all jobs of a request.
+fn clear_client_fields(request: &mut Request) {
+    for spec in specs_mut(request).iter_mut().filter(|spec| spec.extensions.has_client_fields()) {
         Arc::make_mut(spec).extensions.clear_client_fields();
     }
 }

@@ -28,6 +28,7 @@ mod disk;
 mod events;
 mod failures;
 mod feasibility;
+mod files;
 mod forwarding;
 mod health;
 mod intake;

@@ -143,3 +143,11 @@ pub(super) const SUMMARY_RUNNING: usize = 5;
 /// The time over which the rate of a batch is measured, and the fewest ends that give a rate.
 pub(super) const RATE_WINDOW_MS: u64 = 15 * 60 * 1_000;
 pub(super) const RATE_ENDS: u64 = 10;
+/// How long a submission waits for the copies of its files. With the wait for a leader, it stays below the patience of clients.
+pub(super) const COPIES_PATIENCE: Duration = Duration::from_secs(4);
+/// Files of one request whose copies are looked for at once.
+pub(super) const PLACED_FILES: usize = 16;
+/// Archives of result files that a node makes at once. Each has a thread.
+pub(super) const RESULT_ARCHIVES: usize = 8;
+/// How long the reader of such an archive may take nothing.
+pub(super) const ARCHIVE_READER_PATIENCE: Duration = Duration::from_secs(300);

@@ -15,11 +15,11 @@ use crate::disk::DiskRequest;
 use crate::forwarding::{self, Place};
 use crate::response::Reply;
 use crate::{
-    adjust, backup, batch, batches, bulk, digest, disk, events, health, job, jobs, logs, membership,
+    adjust, backup, batch, batches, bulk, digest, disk, events, files, health, job, jobs, logs, membership,
     messages, nodes, retry, schedules, submit, summary, transfer, webhooks,
 };
 
-type Handler = fn(ApiContext, Call, Body) -> BoxFuture<'static, Reply>;
+pub(super) type Handler = fn(ApiContext, Call, Body) -> BoxFuture<'static, Reply>;
 
 /// The handler of an operation. `None` for those that every process has.
 fn handler(operation: Operation) -> Option<Handler> {
@@ -43,6 +43,8 @@ fn handler(operation: Operation) -> Option<Handler> {
         GetFields => |context, call, _| job::fields(context, call).boxed(),
         ListRetries => |context, call, _| job::retries(context, call).boxed(),
         GetFile => |context, call, _| job::file(context, call).boxed(),
+        GetResultFiles | GetBatchFiles | GetStoredFile | GetFileRoom => files::READ,
+        PostFile | PutFile | UploadFile => |context, call, body| files::upload(context, call, body).boxed(),
         ExplainJob => |context, call, _| job::why(context, call).boxed(),
         ListJobLogs => |context, call, _| logs::of_job(context, call).boxed(),
         CancelJob => |context, call, _| submit::cancel(context, call).boxed(),

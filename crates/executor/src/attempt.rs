@@ -45,6 +45,11 @@ impl RunningAttempt {
         let _ = self.stop_level.subscribe().wait_for(|current| *current >= level).await;
     }
 
+    /// Returns true if the node has asked the attempt to stop.
+    pub(super) fn is_cancelled(&self) -> bool {
+        *self.stop_level.borrow() >= StopLevel::Cancel
+    }
+
     /// Waits until the attempt is cancelled, and returns the outcome of one that runs no program at that time.
     pub(super) async fn cancelled(&self) -> Outcome {
         self.wait_for_stop(StopLevel::Cancel).await;

@@ -61,10 +61,15 @@ impl ExecutorSettings {
             workdir: spec.extensions.workdir.as_ref().map(PathBuf::from),
             executables: spec.extensions.executables.clone(),
             nice: spec.extensions.nice,
+            prepared: None,
         };
         let timeout_ms = spec.timeout_ms.or(class.and_then(|class| class.timeout_ms));
         let limits = ProgramLimits { timeout_ms, quiet_ms: spec.extensions.quiet_limit_ms };
-        Some(ProgramSpec { request, options, limits, outputs: spec.extensions.outputs.clone() })
+        let (given, store) = (
+            spec.extensions.files.keys().cloned().collect(),
+            self.files.clone().filter(|store| store.is_enabled()),
+        );
+        Some(ProgramSpec { request, options, limits, outputs: spec.extensions.outputs.clone(), given, store })
     }
 
     /// Returns the variables that the job's own ones override: those of the node, and of the user's environment. `folders` come first

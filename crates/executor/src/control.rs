@@ -59,10 +59,15 @@ pub(crate) struct StartOptions {
     pub(crate) executables: Vec<String>,
     /// Added to the nice value that the program inherits.
     pub(crate) nice: u8,
+    /// A folder that the node has prepared. Its [`WORK`] becomes the program's folder, and its [`STDIN`], if any, the standard input.
+    pub(crate) prepared: Option<PathBuf>,
 }
 
 /// Name of the program's folder within the attempt's folder.
 pub(crate) const WORK: &str = "work";
+
+/// Name of the standard input in a prepared folder.
+pub(crate) const STDIN: &str = "stdin";
 
 /// Argument of a supervisor that runs one attempt after another.
 pub(crate) const POOLED: &str = "pooled";

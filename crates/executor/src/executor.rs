@@ -27,6 +27,7 @@ use worker::MissingResources;
 
 use crate::attempt::{RunningAttempt, StopLevel};
 use crate::command::search_path;
+use crate::input_files::{self, InputError, PreparedFolder};
 use crate::lacks::{DISK_SPACE, LackState, NoOutcome, NotStarted};
 use crate::orphans::OrphanSessions;
 use crate::output::AttemptOutputs;
@@ -74,6 +75,8 @@ pub struct ExecutorSettings {
     pub scratch: PathBuf,
     /// This program's executable, which is started as `EXE keeper`.
     pub supervisor: PathBuf,
+    /// Has large input files, and takes large output files. Without it, jobs with such files fail.
+    pub files: Option<file_store::FileStore>,
 }
 
 /// Runs each attempt until it has ended and all its processes are gone. Dropping the executor kills all attempts without waiting.
@@ -97,7 +100,7 @@ pub enum ExecutorEvent {
 
 pub(crate) struct ExecutorShared {
     pub(crate) handle: Handle,
-    settings: ExecutorSettings,
+    pub(crate) settings: ExecutorSettings,
     pub(crate) scratch: ScratchFolders,
     pub(crate) supervisors: Arc<SupervisorPool>,
     outputs: AttemptOutputs,
@@ -338,7 +341,25 @@ impl ExecutorShared {
                 Some((jobs.clone(), format!("{}.{}.{serial}", attempt.job, attempt.attempt)));
         }
         let whole = spec.extensions.whole_output.then(|| self.settings.scratch.clone());
-        crate::program::run(&self.supervisors, program, running, self.outputs.open(attempt, whole)).await
+        let capture = self.outputs.open(attempt, whole);
+        let mut prepared = None;
+        if !spec.extensions.stored_files.is_empty() {
+            let Some(store) = &self.settings.files else {
+                return Ok(Outcome::failure(FailureReason::Exit, "this node has no file store".into()));
+            };
+            let serial = self.next_serial.fetch_add(1, Ordering::Relaxed);
+            let folder =
+                prepared.insert(PreparedFolder(self.scratch.attempts.join(format!("inputs-{serial}"))));
+            tokio::select! {
+                outcome = running.cancelled() => return Ok(outcome),
+                done = input_files::prepare(store, folder, &spec.extensions.stored_files, &mut program, &capture) => match done {
+                    Ok(()) => {}
+                    Err(InputError::Lacks(file)) => return Err(NoOutcome::NotStarted(NotStarted::File(file))),
+                    Err(InputError::Invalid(error)) => return Ok(Outcome::failure(FailureReason::Exit, error)),
+                },
+            }
+        }
+        crate::program::run(&self.supervisors, program, running, capture).await
     }
 }
 

@@ -2,14 +2,15 @@
 //! gone. The attempt goes to another node and does not count as a failure. Only an attempt that must run at most once stays here:
 //! it waits, or fails if its folder is missing.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::Error;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use nix::libc;
 use nix::unistd::{AccessFlags, access};
-use protocol::LossCause;
+use protocol::{FileLack, FileSum, LossCause};
 use system::{Backoff, free_space};
 use worker::MissingResources;
 
@@ -19,6 +20,9 @@ use crate::executor::{ExecutorEvent, ExecutorShared};
 pub const MIN_FREE_BYTES: u64 = 4 << 20;
 /// Most missing folders that a node remembers. If it forgets one, the next attempt that needs the folder reveals it again.
 const MAX_FOLDERS: usize = 256;
+/// The same for stored files, and how long it remembers one: no job may need it any more.
+const MAX_FILES: usize = 256;
+const FILE_REMEMBERED: Duration = Duration::from_secs(3_600);
 
 /// What a node with a full disk lacks.
 pub const DISK_SPACE: &str = "room on its disk";
@@ -30,6 +34,18 @@ pub(super) enum NotStarted {
     Lacks(String),
     /// The job's working directory does not exist on this node.
     Folder(String),
+    /// The node cannot get a stored input of the job.
+    File(NeededFile),
+}
+
+/// A stored input that a node cannot get.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct NeededFile {
+    pub(super) sum: FileSum,
+    pub(super) name: String,
+    pub(super) lack: FileLack,
+    /// Size of all inputs of the job.
+    pub(super) folder_bytes: u64,
 }
 
 /// Why an attempt has no outcome, for reasons that are not the job's fault.
@@ -67,6 +83,8 @@ pub(super) fn is_folder(path: &str) -> bool {
 #[derive(Debug, Default)]
 pub(super) struct LackState {
     lacks: MissingResources,
+    /// For each of its files, the size of the folder that needs it, and when it was found lacking.
+    files: BTreeMap<FileSum, (u64, Instant)>,
     is_checking: bool,
     backoff: Backoff,
 }
@@ -84,6 +102,22 @@ impl ExecutorShared {
                     state.lacks.folders.pop_first();
                 }
                 state.lacks.folders.insert(folder);
+            }
+            NotStarted::File(NeededFile { sum, name, lack, folder_bytes }) => {
+                if state.files.len() >= MAX_FILES
+                    && let Some((first, _)) = state.files.pop_first()
+                {
+                    state.lacks.files.remove(&first);
+                }
+                state.files.insert(sum, (folder_bytes, Instant::now()));
+                if state.lacks.files.insert(sum, lack) != Some(lack) {
+                    let why = if lack == FileLack::Missing {
+                        "no node that answers has it"
+                    } else {
+                        "there is no room for it here"
+                    };
+                    tracing::warn!(name: "lacks", "Takes no jobs that need the file {name:?} ({sum}): {why}");
+                }
             }
         }
         if state.lacks != before {
@@ -103,13 +137,16 @@ impl ExecutorShared {
             None => None,
         };
         let folders = known.folders.iter().filter(|folder| !is_folder(folder)).cloned().collect();
+        self.check_files().await;
         let mut state = self.lacks.lock();
         // Anything reported during this check stays until the next one.
         let folders =
             state.lacks.folders.difference(&known.folders).cloned().chain::<Vec<String>>(folders).collect();
         let for_all =
             if state.lacks.for_all == known.for_all { for_all } else { state.lacks.for_all.clone() };
-        let now = MissingResources { for_all, folders };
+        let files = state.lacks.files.iter().filter(|(sum, _)| state.files.contains_key(sum));
+        let now =
+            MissingResources { for_all, folders, files: files.map(|(sum, lack)| (*sum, *lack)).collect() };
         let is_complete = now == MissingResources::default();
         if state.lacks != now {
             state.lacks = now.clone();
@@ -120,6 +157,17 @@ impl ExecutorShared {
             state.backoff.recovered();
         }
         !is_complete
+    }
+
+    /// Forgets the stored files that this node could get now.
+    async fn check_files(&self) {
+        let (Some(store), files) = (&self.settings.files, self.lacks.lock().files.clone()) else { return };
+        for (sum, (folder_bytes, since)) in files {
+            let has_room = crate::input_files::has_room(&self.scratch.attempts, folder_bytes);
+            if since.elapsed() >= FILE_REMEMBERED || (has_room && store.lack(sum).await.is_none()) {
+                self.lacks.lock().files.remove(&sum);
+            }
+        }
     }
 
     /// Checks the free disk space and starts a further supervisor. The error is what the node lacks.

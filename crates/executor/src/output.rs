@@ -236,6 +236,17 @@ impl OutputCapture {
         self.updates.send_modify(|_| {});
     }
 
+    /// Shows what the node does for the attempt, in the place of the program's progress. `None` shows nothing again.
+    pub(super) fn show(&self, progress: Option<(u16, String)>) {
+        let cut = |text: String| {
+            text.char_indices()
+                .take_while(|(at, c)| at + c.len_utf8() <= protocol::limits::PROGRESS_TEXT_BYTES)
+                .map(|(_, c)| c)
+                .collect()
+        };
+        *self.progress.lock() = progress.map(|(permille, text)| (permille, cut(text)));
+    }
+
     /// Returns true if a stream is longer than memory can hold, and kept as a whole.
     fn is_kept(&self) -> bool {
         [&self.stdout, &self.stderr]

@@ -1,94 +1,262 @@
-//! Reads the output files of a successful program from its folder, after all its processes are gone.
+//! Adds the output files of a program to its result, after all its processes are gone. Small ones go into the result itself. Larger
+//! ones and folders go to the file store, and the attempt ends when enough nodes have them.
 
 use std::collections::BTreeMap;
-use std::fs::{self, OpenOptions};
-use std::io::{self, Read};
-use std::os::unix::fs::OpenOptionsExt;
+use std::fs::File;
+use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use bytes::Bytes;
-use nix::libc;
+use file_store::archive::{self, Entry, EntryKind};
+use file_store::{CancelFlag, FileStore, PacedWriter, ResultFile};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use protocol::lasting_failure::over_limit;
-use protocol::limits::RESULT_FILES_BYTES;
+use protocol::limits::{RESULT_FILES_BYTES, STORED_FILES};
+use protocol::stored_file::TOP_FOLDER;
 use protocol::submit::is_file_name;
+use protocol::{AttemptEnd, FailureReason, FileKind, Outcome, StoredFile};
 
-/// Most files named in a result as left behind.
-const MAX_NAMED: usize = 10;
+use crate::attempt::RunningAttempt;
+use crate::input_files::has_room;
+use crate::output::OutputCapture;
+use crate::output_names::{self, unreadable};
 
-/// Reads these files below `folder`. Symbolic links are refused, both for the file and for the folders on its path.
-///
-/// # Errors
-/// A text for the user that names the file that is missing, is no regular file, or exceeds the size limit.
-pub(super) fn collect(folder: &Path, names: &[String]) -> Result<BTreeMap<String, Bytes>, String> {
-    let mut files = BTreeMap::new();
-    let mut remaining = RESULT_FILES_BYTES;
-    for name in names {
-        let bytes = read(folder, name, remaining).map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound => format!("its output file {name:?} is not there"),
-            io::ErrorKind::FileTooLarge => over_limit(name),
-            _ => format!("its output file {name:?} cannot be read: {error}"),
-        })?;
-        remaining -= bytes.len();
-        files.insert(name.clone(), bytes);
-    }
-    Ok(files)
+/// The folder beside the program's one in which archives are made.
+pub(super) const ARCHIVES: &str = "archives";
+/// Files of one attempt that are stored at once.
+const CONCURRENCY: usize = 4;
+/// Pause before the room for an archive is looked at again.
+const ROOM_PAUSE: Duration = Duration::from_secs(1);
+/// What an entry takes in an archive beside its content, at most about.
+const ENTRY_BYTES: u64 = 2_048;
+
+/// Files that an attempt must create, and those that came with it.
+pub(super) struct ExpectedFiles {
+    pub(super) names: Vec<String>,
+    /// Names of the files that came with the job.
+    pub(super) given: Vec<String>,
+    /// Existing folder that the job chose. It is not removed.
+    pub(super) workdir: Option<PathBuf>,
+    /// `None` until all nodes know stored files.
+    pub(super) store: Option<FileStore>,
 }
 
-/// Returns names of files that a program created in its folder and that are removed with the folder.
-/// Leaves out hidden files and Python's caches.
-pub(super) fn left_behind(folder: &Path, wanted: &[String], given: &[String]) -> Vec<String> {
-    let Ok(entries) = fs::read_dir(folder) else { return Vec::new() };
-    let names = entries.flatten().filter_map(|entry| entry.file_name().into_string().ok());
-    let is_known = |name: &String| {
-        let is_at = |known: &String| known.split('/').next() == Some(name);
-        wanted.iter().any(is_at) || given.iter().any(is_at)
-    };
-    let is_own = |name: &String| name.starts_with('.') || name == "__pycache__" || name.contains('\n');
-    let mut names: Vec<String> =
-        names.filter(|name| !is_own(name) && !is_known(name)).take(MAX_NAMED).collect();
-    names.sort();
-    names
+/// What goes to the store.
+enum Content {
+    File(Entry),
+    /// Entries of this folder, as an archive.
+    Archive(PathBuf, Vec<Entry>),
 }
 
-fn read(folder: &Path, name: &str, max_bytes: usize) -> io::Result<Bytes> {
-    let invalid = |what: &str| io::Error::new(io::ErrorKind::InvalidInput, format!("it is {what}"));
-    if !is_file_name(name) {
-        return Err(invalid("no name of a file"));
-    }
-    let mut path = PathBuf::from(folder);
-    for component in name.split('/') {
-        path.push(component);
-        if fs::symlink_metadata(&path)?.is_symlink() {
-            return Err(invalid("a link, or lies behind one"));
+/// The outputs of an attempt.
+#[derive(Default)]
+struct Collected {
+    inline: BTreeMap<String, Bytes>,
+    to_store: Vec<(String, Content)>,
+    left_behind: Vec<String>,
+    /// Why the attempt fails although its program has succeeded.
+    error: Option<String>,
+}
+
+impl ExpectedFiles {
+    /// Adds the output files, and the names of unrequested files, to an outcome. A missing output file turns a success into a failure.
+    /// After a failure, what exists is kept. `work` is the program's folder, which is empty if `is_clean`.
+    pub(super) async fn add_to(
+        self,
+        outcome: Outcome,
+        (work, is_clean): (PathBuf, bool),
+        running: &RunningAttempt,
+        capture: &OutputCapture,
+    ) -> Outcome {
+        let Self { names, given, workdir, store } = self;
+        let (is_own, has_succeeded) = (workdir.is_none(), outcome.end == AttemptEnd::Success);
+        let has_left_files = is_own && !is_clean;
+        let is_wanted = match has_succeeded {
+            true => has_left_files || !names.is_empty(),
+            false => has_left_files && !names.is_empty() && !running.is_cancelled(),
+        };
+        if !is_wanted {
+            return outcome;
+        }
+        let archives = work.with_file_name(ARCHIVES);
+        let (folder, can_store) = (workdir.unwrap_or(work), store.is_some());
+        let own = folder.clone();
+        let collected =
+            CancelFlag::run(move |_| Ok(collect(&own, &names, is_own.then_some(&given), can_store))).await;
+        let Collected { inline, to_store, left_behind, mut error } =
+            collected.unwrap_or_else(|error| Collected {
+                error: Some(format!("its output files cannot be read: {error}")),
+                ..Collected::default()
+            });
+        let mut outcome = Outcome { files: inline, ..outcome };
+        if let Some(store) = store.filter(|_| !to_store.is_empty()) {
+            let results = ResultStore { store, folder, is_own, archives, capture };
+            tokio::select! {
+                stored = results.keep_all(to_store) => match stored {
+                    Ok(stored) => outcome.stored_files = stored,
+                    Err(text) => error = Some(text),
+                },
+                cancelled = running.cancelled() => return Outcome { end: cancelled.end, error: cancelled.error, ..outcome },
+            }
+        }
+        match error {
+            _ if !has_succeeded => outcome,
+            Some(error) => {
+                Outcome { end: AttemptEnd::Failure(FailureReason::Exit), error: Some(error), ..outcome }
+            }
+            None => outcome.with_left_behind(&left_behind),
         }
     }
-    // `O_NONBLOCK` avoids waiting for the writer of a pipe. `O_NOFOLLOW` refuses a link created after the check above.
-    let file = OpenOptions::new().read(true).custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK).open(&path)?;
-    if !file.metadata()?.is_file() {
-        return Err(invalid("no file"));
+}
+
+/// Reads the small outputs, and lists the others. `given` is `None` for a folder that is not removed.
+fn collect(folder: &Path, names: &[String], given: Option<&Vec<String>>, can_store: bool) -> Collected {
+    let (entries, error) = output_names::find(folder, names);
+    let left_behind = given.map_or_else(Vec::new, |given| output_names::left_behind(folder, &entries, given));
+    let mut collected = Collected { left_behind, error, ..Collected::default() };
+    if let Err(error) = collected.add(folder, entries, can_store) {
+        collected.inline.clear();
+        collected.error.get_or_insert(error);
     }
+    collected
+}
+
+impl Collected {
+    fn add(&mut self, folder: &Path, entries: Vec<Entry>, can_store: bool) -> Result<(), String> {
+        let is_small = entries.iter().map(|entry| entry.bytes).sum::<u64>() <= RESULT_FILES_BYTES as u64;
+        let (mut free_names, mut left_bytes) =
+            (STORED_FILES.saturating_sub(entries.len() + 1), RESULT_FILES_BYTES);
+        // What has no name of its own in the result: too many files, or names that no job may have.
+        let mut others = Vec::new();
+        for (index, entry) in entries.into_iter().enumerate() {
+            let name = entry.path.to_string_lossy().into_owned();
+            let has_name = index + 1 < STORED_FILES && entry.path.to_str().is_some_and(is_file_name);
+            let (path, is_folder) = (folder.join(&entry.path), entry.kind == EntryKind::Folder);
+            let failed = |error: io::Error| unreadable(&name, &error);
+            if !can_store && (is_folder || !has_name) {
+                return Err(failed(io::Error::other(
+                    "folders and further files are kept only after all nodes are updated",
+                )));
+            }
+            let mut below =
+                if is_folder { archive::list(&path, |_| false).map_err(failed)? } else { Vec::new() };
+            let in_top = |inner: Entry| Entry { path: entry.path.join(&inner.path), ..inner };
+            if !has_name {
+                others.push(entry.clone());
+                others.extend(below.into_iter().map(in_top));
+            } else if is_folder {
+                let large = archive::take_large(&mut below, &name, free_names);
+                free_names -= large.len();
+                self.to_store
+                    .extend(large.into_iter().map(|(name, inner)| (name, Content::File(in_top(inner)))));
+                self.to_store.push((name, Content::Archive(path, below)));
+            } else if is_small || !can_store {
+                let bytes = read(&path, left_bytes).map_err(failed)?.ok_or_else(|| over_limit(&name))?;
+                left_bytes -= bytes.len();
+                self.inline.insert(name, bytes);
+            } else {
+                self.to_store.push((name, Content::File(entry)));
+            }
+        }
+        if !others.is_empty() {
+            self.to_store.push((TOP_FOLDER.to_string(), Content::Archive(folder.to_path_buf(), others)));
+        }
+        Ok(())
+    }
+}
+
+/// `None` if the file is larger.
+fn read(path: &Path, max_bytes: usize) -> io::Result<Option<Bytes>> {
     let mut bytes = Vec::new();
-    file.take(max_bytes as u64 + 1).read_to_end(&mut bytes)?;
-    if bytes.len() > max_bytes {
-        return Err(io::Error::from(io::ErrorKind::FileTooLarge));
+    archive::open_file(path)?.take(max_bytes as u64 + 1).read_to_end(&mut bytes)?;
+    Ok((bytes.len() <= max_bytes).then(|| bytes.into()))
+}
+
+/// Brings the outputs of one attempt to the store.
+struct ResultStore<'a> {
+    store: FileStore,
+    folder: PathBuf,
+    /// The folder is removed afterwards, so its files may be moved.
+    is_own: bool,
+    archives: PathBuf,
+    capture: &'a OutputCapture,
+}
+
+impl ResultStore<'_> {
+    async fn keep_all(&self, all: Vec<(String, Content)>) -> Result<Vec<StoredFile>, String> {
+        let kept = stream::iter(all.into_iter().enumerate())
+            .map(|(index, (name, content))| self.keep(index, name, content));
+        let mut files: Vec<StoredFile> = kept.buffer_unordered(CONCURRENCY).try_collect().await?;
+        files.sort_by(|one, other| one.name.cmp(&other.name));
+        Ok(files)
     }
-    Ok(Bytes::from(bytes))
+
+    async fn keep(&self, index: usize, name: String, content: Content) -> Result<StoredFile, String> {
+        let show = |text: String| self.capture.show(Some((1_000, text)));
+        let failed = |error: io::Error| unreadable(&name, &error);
+        show(format!("storing {name}"));
+        let (path, kind) = match content {
+            Content::File(Entry { path, kind: EntryKind::File { is_executable: true }, .. }) => {
+                (self.folder.join(path), FileKind::Executable)
+            }
+            Content::File(entry) => (self.folder.join(entry.path), FileKind::Plain),
+            Content::Archive(folder, entries) => {
+                let path = self.archives.join(index.to_string());
+                while !pack(&folder, &entries, &path).await.map_err(failed)? {
+                    show(format!("waits for room on its node for the archive of {name}"));
+                    tokio::time::sleep(ROOM_PAUSE).await;
+                }
+                (path, FileKind::Archive)
+            }
+        };
+        let file = archive::open_file(&path).map_err(failed)?;
+        let result = ResultFile { file, movable: (self.is_own || kind == FileKind::Archive).then_some(path) };
+        let on_wait = |lacks_room: bool, states: String| match lacks_room {
+            true => show(format!("waits for room for {name}: {states}")),
+            false => show(format!("waits for copies of {name}: {states}")),
+        };
+        let (sum, bytes) = self.store.keep(result, &on_wait).await.map_err(failed)?;
+        Ok(StoredFile { name, kind, sum, bytes })
+    }
+}
+
+/// Writes an archive. Returns false if there is no room for it now.
+async fn pack(folder: &Path, entries: &[Entry], to: &Path) -> io::Result<bool> {
+    let (folder, entries, to) = (folder.to_path_buf(), entries.to_vec(), to.to_path_buf());
+    CancelFlag::run(move |cancel| {
+        let above = to.parent().unwrap_or(&to);
+        let written = std::fs::create_dir_all(above).and_then(|()| {
+            if !has_room(above, entries.iter().map(|entry| entry.bytes + ENTRY_BYTES).sum()) {
+                return Err(ErrorKind::StorageFull.into());
+            }
+            archive::pack(&folder, &entries, PacedWriter::new(File::create(&to)?, 0), cancel)
+        });
+        match written {
+            Err(error) if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {
+                let _ = std::fs::remove_file(&to);
+                Ok(false)
+            }
+            written => written.map(|()| true),
+        }
+    })
+    .await
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
     use std::os::unix::fs::symlink;
 
     use super::*;
 
-    fn names(names: &[&str]) -> Vec<String> {
-        names.iter().map(ToString::to_string).collect()
+    fn collected(folder: &Path, names: &[&str], can_store: bool) -> Collected {
+        collect(folder, &names.iter().map(ToString::to_string).collect::<Vec<_>>(), None, can_store)
     }
 
     #[test]
     fn files_are_read_from_below_the_folder_alone() {
-        let outside = tempfile::TempDir::new().unwrap();
-        let folder = tempfile::TempDir::new().unwrap();
+        let (outside, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let at = |name: &str| folder.path().join(name);
         fs::write(outside.path().join("secret"), "secret").unwrap();
         fs::create_dir(at("sub")).unwrap();
@@ -97,29 +265,44 @@ mod tests {
         symlink(outside.path().join("secret"), at("link")).unwrap();
         symlink(outside.path(), at("way")).unwrap();
         nix::unistd::mkfifo(&at("pipe"), nix::sys::stat::Mode::S_IRWXU).unwrap();
-        let read = collect(folder.path(), &names(&["sub/one", "two"])).unwrap();
+        let read = collected(folder.path(), &["sub/one", "two"], true).inline;
         assert_eq!((&read["sub/one"][..], &read["two"][..]), (&b"1"[..], &b"22"[..]));
         for (name, why) in [
             ("none", "is not there"),
             ("link", "a link"),
             ("way/secret", "a link"),
-            ("sub", "no file"),
+            ("w*/secret", "is not there"),
+            ("sub", "after all nodes are updated"),
             ("pipe", "no file"),
             ("../secret", "no name"),
         ] {
-            let error = collect(folder.path(), &names(&[name])).unwrap_err();
+            let error = collected(folder.path(), &[name], false).error.unwrap();
             assert!(error.contains(why) && error.contains(name), "{name}: {error}");
         }
     }
 
     #[test]
-    fn all_files_together_have_one_bound() {
-        let folder = tempfile::TempDir::new().unwrap();
+    fn files_over_one_bound_together_are_stored_and_fail_until_all_nodes_know_that() {
+        let folder = tempfile::tempdir().unwrap();
         fs::write(folder.path().join("a"), vec![0; RESULT_FILES_BYTES - 1]).unwrap();
         fs::write(folder.path().join("b"), "1").unwrap();
         fs::write(folder.path().join("c"), "1").unwrap();
-        assert_eq!(collect(folder.path(), &names(&["a", "b"])).unwrap().len(), 2);
-        let error = collect(folder.path(), &names(&["a", "b", "c"])).unwrap_err();
+        assert_eq!(collected(folder.path(), &["a", "b"], true).inline.len(), 2);
+        assert_eq!(collected(folder.path(), &["a", "b", "c"], true).to_store.len(), 3);
+        let error = collected(folder.path(), &["a", "b", "c"], false).error.unwrap();
         assert!(error.contains("\"c\"") && error.contains("1048576"), "{error}");
+    }
+
+    #[test]
+    fn files_beyond_the_number_of_names_go_into_one_archive() {
+        let folder = tempfile::tempdir().unwrap();
+        (0..STORED_FILES + 5)
+            .for_each(|number| fs::write(folder.path().join(format!("{number}.png")), "1").unwrap());
+        let Collected { inline, to_store, error, .. } = collected(folder.path(), &["*.png"], true);
+        let [(name, Content::Archive(_, others))] = &to_store[..] else { panic!("no single archive") };
+        assert_eq!(
+            (inline.len(), name.as_str(), others.len(), error),
+            (STORED_FILES - 1, TOP_FOLDER, 6, None)
+        );
     }
 }

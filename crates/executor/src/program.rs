@@ -1,13 +1,11 @@
 //! Runs one attempt of a program: its supervisor process, its pipes and its outcome.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::{AttemptEnd, FailureReason, LossCause, Outcome};
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::builtin::{silence_error, timeout_text};
@@ -16,7 +14,7 @@ use crate::attempt::{CANCELLED, RunningAttempt, StopLevel};
 use crate::captured::CapturedOutput;
 use crate::control::{self, AttemptReport, ExitReport, MemoryKill, StartOptions, StartRequest};
 use crate::output::OutputCapture;
-use crate::output_files;
+use crate::output_files::ExpectedFiles;
 use crate::pool::{OutputPipes, Supervisor, SupervisorPool};
 use crate::supervisor::{GRACE_PERIOD, SWEEP_TIMEOUT};
 
@@ -37,6 +35,10 @@ pub(super) struct ProgramSpec {
     pub(super) limits: ProgramLimits,
     /// Output files to include in the result.
     pub(super) outputs: Vec<String>,
+    /// Names of the files that come with the job.
+    pub(super) given: Vec<String>,
+    /// Takes large output files.
+    pub(super) store: Option<file_store::FileStore>,
 }
 
 /// Time limits of a program.
@@ -55,16 +57,14 @@ pub(super) async fn run(
     running: &RunningAttempt,
     capture: Arc<OutputCapture>,
 ) -> Result<Outcome, NoOutcome> {
-    let ProgramSpec { request, options, limits, outputs } = program;
+    let ProgramSpec { request, options, limits, outputs, given, store } = program;
     let message = match control::start_message(&request, &options) {
         Ok(message) => message,
         Err(error) => return Ok(Outcome::failure(FailureReason::Exit, error.to_string())),
     };
-    let files = ExpectedFiles {
-        names: outputs,
-        given: options.workdir.is_none().then(|| request.files.into_keys().collect()),
-        workdir: options.workdir,
-    };
+    let has_outputs = !outputs.is_empty();
+    let files = ExpectedFiles { names: outputs, given, workdir: options.workdir, store };
+    drop(request);
     let started = pool.start(&message).await;
     drop(message);
     let lacks = |what| NoOutcome::NotStarted(NotStarted::Lacks(what));
@@ -91,49 +91,18 @@ pub(super) async fn run(
         None if kill_reason.is_none() => Err(NoOutcome::Killed(LossCause::Unsupervised)),
         exit => {
             let outcome = outcome(exit, kill_reason, limits, &capture);
-            Ok(files.add_to(outcome, supervisor.work(), is_folder_clean).await)
+            Ok(files.add_to(outcome, (supervisor.work(), is_folder_clean), running, &capture).await)
         }
     };
-    if is_reusable && (is_folder_clean || supervisor.remove_left_files().await) {
+    // The archives of a result are made in the supervisor's folder.
+    let has_archives =
+        has_outputs && supervisor.work().with_file_name(crate::output_files::ARCHIVES).exists();
+    if is_reusable && ((is_folder_clean && !has_archives) || supervisor.remove_left_files().await) {
         pool.give_back(supervisor).await;
     } else {
         supervisor.end().await;
     }
     result
-}
-
-/// Files that an attempt must create, and those that came with it.
-struct ExpectedFiles {
-    names: Vec<String>,
-    /// Names of the files that came with the job. `None` if the job chose an existing folder, which is not removed.
-    given: Option<Vec<String>>,
-    /// Existing folder that the job chose.
-    workdir: Option<PathBuf>,
-}
-
-impl ExpectedFiles {
-    /// Adds the output files, and the names of unrequested files, to a successful outcome. A missing output file turns it into a
-    /// failure. `work` is the program's folder, which is empty if `is_clean`.
-    async fn add_to(self, outcome: Outcome, work: PathBuf, is_clean: bool) -> Outcome {
-        let has_left_files = self.given.is_some() && !is_clean;
-        if outcome.end != AttemptEnd::Success || (self.names.is_empty() && !has_left_files) {
-            return outcome;
-        }
-        let collected = spawn_blocking(move || {
-            let Self { names, given, workdir } = self;
-            let folder = workdir.unwrap_or(work);
-            let left =
-                given.map_or_else(Vec::new, |given| output_files::left_behind(&folder, &names, &given));
-            output_files::collect(&folder, &names).map(|files| (files, left))
-        });
-        match collected.await.unwrap_or_else(|error| Err(format!("its output files cannot be read: {error}")))
-        {
-            Ok((files, left)) => Outcome { files, ..outcome }.with_left_behind(&left),
-            Err(error) => {
-                Outcome { end: AttemptEnd::Failure(FailureReason::Exit), error: Some(error), ..outcome }
-            }
-        }
-    }
 }
 
 /// Captures what a program prints while `watch` runs, and the rest of its output afterwards.

@@ -14,7 +14,7 @@ mod folder;
 mod inherited;
 mod memory;
 mod reaping;
-mod start;
+pub(crate) mod start;
 mod watch;
 
 use std::env;

@@ -469,5 +469,6 @@ fn root_cause(error: &reqwest::Error) -> String {
     if error.is_timeout() { "no answer in time".to_string() } else { cause.to_string() }
 }
 
+mod direct;
 #[cfg(test)]
 mod tests;

@@ -12,6 +12,7 @@ mod answer;
 mod limits;
 mod problem;
 mod request;
+mod upload;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,6 +25,7 @@ use tokio::time::{Instant, timeout};
 pub use answer::CallResult;
 pub use limits::{CONNECT_PATIENCE, READ_PATIENCE};
 pub use request::ProxiedCall;
+pub use upload::is_upload;
 
 use crate::{Problem, ProblemKind, StopSwitch};
 use limits::{BODY_UNITS, CALL_PATIENCE, CALLS};

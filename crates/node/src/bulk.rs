@@ -39,9 +39,23 @@ pub(crate) struct BulkSources {
     pub(crate) snapshots: SnapshotDir,
     pub(crate) recent_reads: Arc<RecentReads>,
     pub(crate) history: History,
+    pub(crate) files: Option<file_store::FileStore>,
 }
 
 impl BulkHandler for BulkSources {
+    fn respond_about_files(&self, bytes: Bytes) -> BulkResponse {
+        let store = self.files.clone();
+        Box::pin(async move {
+            let question = codec::decode(&bytes).map_err(|error| error.to_string())?;
+            let reply = store
+                .ok_or("no files are kept here")?
+                .answer(question)
+                .await
+                .ok_or("it cannot be answered now")?;
+            Ok(codec::encode(&reply).into())
+        })
+    }
+
     fn respond(&self, _: NodeId, bytes: Bytes) -> BulkResponse {
         match codec::decode(&bytes) {
             Ok(BulkRequest::Snapshot { index, offset }) => {
@@ -69,7 +83,8 @@ mod tests {
         let identity = storage::Identity { cluster: ClusterId(1), node: NodeId(1), founder: NodeId(1) };
         let history = History::open(folder.path(), identity.cluster).await.unwrap();
         let snapshots = SnapshotDir::of(folder.path(), identity);
-        let sources = BulkSources { snapshots, recent_reads: Arc::default(), history: history.clone() };
+        let sources =
+            BulkSources { snapshots, recent_reads: Arc::default(), history: history.clone(), files: None };
         let ends = SyncRequest::Ends { after: 7, upto: 100 };
         let answer = sources.respond(NodeId(3), BulkRequest::History(ends).encode()).await;
         assert_eq!(answer, history.answer(ends).await.map_err(|error| error.to_string()));

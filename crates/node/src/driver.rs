@@ -28,6 +28,7 @@ use crate::membership;
 use crate::observer::Observer;
 use crate::settings::Settings;
 use crate::snapshots::{RecentReads, SnapshotEvent, SnapshotManager};
+use crate::stored_files::StoredFiles;
 use crate::webhooks::WebhookFeed;
 use dialing::Announced;
 use history_feed::HistoryFeed;
@@ -58,6 +59,7 @@ pub(crate) struct Driver {
     link: ConsensusLink,
     broker: BrokerLink,
     executor: Executor,
+    stored_files: StoredFiles,
     pubsub: PubSub,
     disk: Option<WalWriter>,
     encoder: Option<LogEncoder>,
@@ -109,10 +111,12 @@ impl Driver {
         let settings = Arc::clone(&context.settings);
         let me = own_member(&settings, identity.node, boot);
         let (files, reads) = (SnapshotDir::of(&settings.data, identity), Arc::<RecentReads>::default());
+        let stored_files = StoredFiles::open(context, handle, &me)?;
         let sources = BulkSources {
             snapshots: files.clone(),
             recent_reads: Arc::clone(&reads),
             history: history.clone(),
+            files: Some(stored_files.store.clone()),
         };
         let events = senders.snapshots.clone();
         let snapshots = SnapshotManager::new(handle, files, events, settings.snapshot_bytes, reads);
@@ -121,7 +125,8 @@ impl Driver {
             LinkServices { bulk: Arc::new(sources), keys: broker.keys(), bulk_runtime: handle.clone() };
         // The link runs on the event loop's thread, so sending or receiving a message does not wake another thread.
         let link = open_link(&Handle::current(), &settings, identity, &me, &senders, services)?;
-        let executor = open_executor(context, handle, &settings, &senders)?;
+        stored_files.connect(link.files());
+        let executor = open_executor(context, handle, &stored_files.store, &senders)?;
         let is_idle = watch_load(&senders, &settings.data)?;
         let pubsub = open_pubsub(context, handle, identity, &me, &senders, quiet_index)?;
         let (known, client_ports) = (context.handle.members.clone(), context.handle.client_ports.clone());
@@ -142,6 +147,7 @@ impl Driver {
             link,
             broker,
             executor,
+            stored_files,
             pubsub,
             disk: None,
             encoder: None,
@@ -305,6 +311,7 @@ impl Driver {
                         self.observer.logger.own_load(core.worker().load());
                     }
                     self.observer.logger.started(dispatch.attempt.job);
+                    self.stored_files.store.set_level(core.level());
                     self.executor.run(&dispatch);
                 }
                 Output::Kill(attempt) => self.executor.kill(attempt),
@@ -427,7 +434,7 @@ impl Driver {
         }
         self.link.close().await;
         self.broker.close();
-        drop((self.lab, self.recodex));
+        drop((self.lab, self.recodex, self.stored_files));
         self.pubsub.close();
         self.replies.clear();
         self.executor.kill_all();

@@ -36,6 +36,8 @@ pub struct NodeHandle {
     pub outputs: executor::AttemptOutputs,
     /// Job history, for jobs that have ended.
     pub history: storage::CurrentHistory,
+    /// The file store.
+    pub files: crate::CurrentFiles,
     /// Present and former members, for their names in log lines.
     pub members: crate::log_lines::KnownMembers,
     /// Jobs for which a client-web waits here, for their log lines.
@@ -59,6 +61,7 @@ impl NodeHandle {
             broker: broker::BrokerLinkStats::default(),
             outputs: executor::AttemptOutputs::default(),
             history: storage::CurrentHistory::default(),
+            files: crate::CurrentFiles::default(),
             members: crate::log_lines::KnownMembers::default(),
             client_ports: crate::log_lines::ClientPorts::default(),
             pubsub: pubsub::PubSubState::default(),

@@ -242,8 +242,19 @@ fn files(outcome: &Outcome) -> Vec<ResultFile> {
     let shown = |(name, bytes): (&str, &bytes::Bytes)| ResultFile {
         name: name.to_owned(),
         bytes: bytes.len() as u64,
+        ..ResultFile::default()
     };
-    outcome.result_files().map(shown).collect()
+    let stored = |file: &protocol::StoredFile| ResultFile {
+        name: file.name.clone(),
+        bytes: file.bytes,
+        file: Some(file.sum.to_string()),
+        archive: file.kind == protocol::FileKind::Archive,
+        executable: file.kind == protocol::FileKind::Executable,
+    };
+    let mut files: Vec<ResultFile> =
+        outcome.result_files().map(shown).chain(outcome.stored_files.iter().map(stored)).collect();
+    files.sort_by(|one, other| one.name.cmp(&other.name));
+    files
 }
 
 /// The script that `understudy exec` sends. It runs its arguments as a command.

@@ -31,6 +31,7 @@ pub mod settings;
 mod signals;
 mod slots;
 mod snapshots;
+mod stored_files;
 pub mod webhooks;
 
 pub use broker::DropReason;
@@ -46,6 +47,7 @@ pub use requests::{
 pub use routing::{LedgerGuard, Route, Routing};
 pub use run::{RunError, run};
 pub use snapshots::limits::DUE_BYTES as SNAPSHOT_BYTES;
+pub use stored_files::{CurrentFiles, kept_files};
 pub use transport::RefusalLog;
 
 #[cfg(test)]

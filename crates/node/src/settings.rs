@@ -7,6 +7,8 @@ use std::path::PathBuf;
 
 pub use calls::Secret;
 use executor::ProgramClass;
+pub use file_store::StoreSettings;
+pub use files::Times;
 pub use master::{Policy, Retention, RunsJobs};
 pub use node_core::AnswerTimeouts;
 use protocol::limits;
@@ -100,6 +102,8 @@ pub struct Settings {
     pub webhooks: WebhookSettings,
     /// How much history the node keeps as a leader.
     pub retention: Retention,
+    /// Where stored files lie, and how much they may take.
+    pub files: StoreSettings,
     /// Number of ended jobs that the ledger holds. Test hook: all nodes of a cluster need the same value.
     pub ended_jobs: u64,
     /// Test hook: as a leader, the node records assignments but does not send them.

@@ -256,6 +256,12 @@ pub enum Command {
         /// The forwarded request.
         origin: ForwardId,
     },
+    /// Ends the retention of the stored files of the jobs that ended first ([`crate::stored_file`]). Expects that `upto` is higher than
+    /// before, and that this many jobs have ended.
+    ForgetFiles {
+        /// Number of the last end whose job no longer keeps its files.
+        upto: u64,
+    },
     /// Changes nothing.
     #[cfg(feature = "next-level")]
     Note {
@@ -312,6 +318,7 @@ impl Command {
             | Self::CancelBatch { .. }
             | Self::Fire(_)
             | Self::SettleCalls { .. }
+            | Self::ForgetFiles { .. }
             | Self::CorrectTime { .. } => None,
             #[cfg(feature = "next-level")]
             Self::Note { .. } => None,
@@ -369,6 +376,7 @@ impl Command {
             Self::FinishFinal { .. } => crate::lasting_failure::LEVEL,
             Self::CorrectTime { .. } => crate::level::CORRECTION_LEVEL,
             Self::Adjust { .. } => crate::adjustment::LEVEL,
+            Self::ForgetFiles { .. } => crate::stored_file::LEVEL,
             #[cfg(feature = "next-level")]
             Self::Note { .. } => 3,
         }

@@ -33,6 +33,7 @@ use crate::level::{CLIENT_FIELDS_LEVEL, CORRECTION_LEVEL};
 use crate::parents::{Parent, ParentsVerdict};
 use crate::start_time::StartTime;
 use crate::states::{FailureReason, JobState};
+use crate::stored_file::StoredFile;
 use crate::webhook::Webhook;
 use encoding::{Stored, Wire};
 
@@ -89,6 +90,8 @@ extensions! {
     Nice nice: u8, level 2, cached false;
     /// Whether the job gets no attempt until it is released ([`crate::adjustment`]). Set by the ledger, and only while the job waits.
     Held held: bool, level crate::adjustment::LEVEL, cached false;
+    /// Files, folders and standard input whose content is in the file store, sorted by name.
+    StoredFiles stored_files: Vec<StoredFile>, level crate::stored_file::LEVEL, cached true, as "files";
     /// Any text.
     [feature "next-level"]
     Note note: Option<String>, level 3, cached false;
@@ -151,7 +154,8 @@ impl JobExtensions {
         let given = files + outputs + resources + key + rule + recodex + executables + workdir;
         let client_env: usize =
             self.client_env.iter().map(|(name, value)| name.len() + value.len() + 48).sum();
-        given + after + cache + webhooks + self.user.len() + client_env
+        let stored: usize = self.stored_files.iter().map(StoredFile::weight_bytes).sum();
+        given + after + cache + webhooks + self.user.len() + client_env + stored
     }
 }
 

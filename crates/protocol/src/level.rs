@@ -19,6 +19,7 @@
 //! | 2 | [`crate::adjustment`]: [`crate::Command::Adjust`], [`crate::FactKind::Adjusted`], [`crate::Refusal::Running`]; `held` of a job |
 //! | 2 | [`CLEANING_LEVEL`]: [`crate::Request::ForgetJobs`] |
 //! | 2 | [`crate::Outcome::stderr_runs`] |
+//! | 2 | [`crate::stored_file`]: stored files of jobs and results, [`crate::Command::ForgetFiles`], connections for files |
 //! | 2 | [`WORKERS_LEVEL`]: [`crate::ToMaster::ReportWithLedger`], [`crate::ToNode::ExpectedWithSummary`] |
 //!
 //! The ledger holds the level of its cluster. The leader raises it when all members know the next one. **Whatever is new is

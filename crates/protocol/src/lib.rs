@@ -37,6 +37,7 @@ pub mod message;
 mod mutant;
 mod outcome;
 pub mod parents;
+pub mod pattern;
 mod plain_text;
 pub mod prefer;
 pub mod recodex;
@@ -46,6 +47,7 @@ pub mod requires;
 pub mod schedule;
 pub mod start_time;
 mod states;
+pub mod stored_file;
 pub mod submit;
 pub mod text_file;
 pub mod text_values;
@@ -62,8 +64,8 @@ pub use job::{Attempt, EndRecord, IfUnsatisfiable, Job, JobSpec};
 pub use job_extensions::{JobExtensions, KeyLimits, RetryRule};
 pub use level::LEVEL;
 pub use member::{
-    CHAOS_HEADER, LAB_HEADER, LACKS_FOLDER_HEADER, LACKS_HEADER, LeaderTerm, Load, Member, NodeLoad, Offer,
-    Progress, RESERVES_HEADER, closed_classes, outdated_nodes,
+    CHAOS_HEADER, FileLack, LAB_HEADER, LACKS_FOLDER_HEADER, LACKS_HEADER, LeaderTerm, Load, Member,
+    NodeLoad, Offer, Progress, RESERVES_HEADER, closed_classes, outdated_nodes,
 };
 pub use message::{
     Dispatch, Envelope, ExpectedAttempts, Forward, LedgerCheckpoint, ResultVerdict, ToMaster, ToNode,
@@ -80,5 +82,6 @@ pub use schedule::{
 };
 pub use start_time::{StartTime, parse_time, text_of_time};
 pub use states::{AttemptEnd, AttemptState, BatchCounts, FailureReason, JobState};
-pub use text_values::{parse_milli, parse_ms, parse_seconds_or_duration_ms, text_of_milli};
+pub use stored_file::{FileKind, FileSum, StoredFile};
+pub use text_values::{parse_milli, parse_ms, parse_seconds_or_duration_ms, text_of_bytes, text_of_milli};
 pub use webhook::{BatchEnd, CallLoss, CallSubject, OwedCall, Webhook};

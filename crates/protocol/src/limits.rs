@@ -30,13 +30,19 @@ pub const LIMITS_STARTS: u64 = 1_000_000;
 pub const RATE_PERIODS_MS: [u64; 3] = [1_000, 60_000, 3_600_000];
 /// Maximum number of labels of a job.
 pub const LABELS: usize = 64;
-/// Maximum number of input files of a job, and of its output files.
+/// Maximum number of files and folders that a job brings, and of those in its result. A folder counts as one.
+pub const STORED_FILES: usize = 1_000;
+/// Default time that an ended job keeps its stored files, in cluster time: 7 days. The leader's settings apply.
+pub const KEEP_FILES_MS: u64 = 7 * 24 * 3600 * 1000;
+/// Maximum size of a piece of a stored file on its way.
+pub const FILE_PIECE_BYTES: usize = 1 << 20;
+/// Maximum number of input files whose content is in the job itself, and of names and patterns in `outputs`.
 pub const JOB_FILES: usize = 64;
 /// Maximum length of the name of such a file.
 pub const FILE_NAME_BYTES: usize = 200;
 /// Maximum length of the path of the folder that a job runs in.
 pub const WORKDIR_BYTES: usize = 4_000;
-/// Maximum total size of the files in a result.
+/// Maximum total size of the files whose content is in a result itself.
 pub const RESULT_FILES_BYTES: usize = 1 << 20;
 /// Maximum number of entries in any other map or list of a job.
 pub const JOB_LIST: usize = 256;

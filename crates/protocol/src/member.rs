@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{AttemptRef, Boot, NodeId};
 use crate::job::JobSpec;
 use crate::recodex::{self, Evaluation, HeaderPool};
+use crate::stored_file::FileSum;
 
 /// The beginning of a leader's work.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -169,6 +170,15 @@ impl Offer {
         self.headers.get(LACKS_FOLDER_HEADER).is_some_and(|folders| folders.contains(folder))
     }
 
+    /// Why the node has reported that it cannot give this file to a job. `None` if it has not.
+    #[must_use]
+    pub fn file_lack(&self, sum: FileSum) -> Option<FileLack> {
+        let is_listed = |lack: &FileLack| {
+            self.headers.get(lack.header()).is_some_and(|sums| sums.contains(&FileLack::value(sum)))
+        };
+        [FileLack::Missing, FileLack::NoRoom].into_iter().find(is_listed)
+    }
+
     /// What this node lacks to start programs. `None` while it takes attempts.
     #[must_use]
     pub fn missing_resource(&self) -> Option<&str> {
@@ -205,6 +215,32 @@ pub const CHAOS_HEADER: &str = "chaos";
 
 /// Header with folders that jobs were to run in and that do not exist on the node.
 pub const LACKS_FOLDER_HEADER: &str = "lacks-folder";
+
+/// Why a node cannot give a stored file to a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FileLack {
+    /// No node that answers has it.
+    Missing,
+    /// This node has no room for it.
+    NoRoom,
+}
+
+impl FileLack {
+    /// The header that lists such files.
+    #[must_use]
+    pub fn header(self) -> &'static str {
+        match self {
+            Self::Missing => "lacks-file",
+            Self::NoRoom => "lacks-room-for-file",
+        }
+    }
+
+    /// How a file stands in that header.
+    #[must_use]
+    pub fn value(sum: FileSum) -> String {
+        alloc::format!("{:016x}", sum.short())
+    }
+}
 
 /// Load of a node, measured in its own cgroup if it has one. Only integers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -98,6 +98,22 @@ mutants! {
     IgnoresHigherTerm,
     /// The clocks of a node outside the configuration stand still, so it never votes.
     LeaseStays,
+    /// A node says that it has a file before the file is synced.
+    HaveBeforeSync,
+    /// A gateway forwards a job without looking for copies of its files.
+    SubmitsUnplaced,
+    /// A worker sends a result before other nodes have its files.
+    ResultBeforeFiles,
+    /// A node deletes a file soon after it has said that it has it.
+    BreaksPromise,
+    /// A node decides which files are named by a ledger that no majority has confirmed.
+    OldNames,
+    /// The files of schedules do not count as named.
+    ForgetsSchedules,
+    /// Lost copies of files are not replaced.
+    NeverCopies,
+    /// No file is ever deleted.
+    KeepsAll,
 }
 
 impl Mutant {

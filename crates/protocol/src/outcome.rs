@@ -11,6 +11,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::states::{AttemptEnd, FailureReason};
+use crate::stored_file::{self, StoredFile};
 
 /// Key in `files` for the names of files that the program left in its folder and that the job had not named as
 /// outputs. The slash makes it an invalid file name, so it cannot collide. Earlier versions treat it as a file.
@@ -56,6 +57,8 @@ pub struct Outcome {
     /// The order of the two streams: the last runs of standard error, at most [`crate::limits::STDERR_RUNS`]. The last one ends
     /// where `stderr` ends. Empty if the program used only one stream, or if the order is unknown.
     pub stderr_runs: Vec<StderrRun>,
+    /// The output files and folders whose content is in the file store, sorted by name.
+    pub stored_files: Vec<StoredFile>,
 }
 
 impl Outcome {
@@ -63,6 +66,7 @@ impl Outcome {
     #[must_use]
     pub fn weight_bytes(&self) -> usize {
         let files: usize = self.files.iter().map(|(name, bytes)| name.len() + bytes.len() + 64).sum();
+        let files = files + self.stored_files.iter().map(StoredFile::weight_bytes).sum::<usize>();
         let runs = size_of_val(self.stderr_runs.as_slice());
         self.output.len() + self.stderr.len() + self.error.as_ref().map_or(0, String::len) + files + runs
     }
@@ -70,10 +74,11 @@ impl Outcome {
     /// The lowest level of a cluster at which this outcome may be written or sent ([`crate::level`]).
     #[must_use]
     pub fn level(&self) -> u16 {
-        if self.stderr_runs.is_empty() { 0 } else { STDERR_RUNS_LEVEL }
+        let of_runs = if self.stderr_runs.is_empty() { 0 } else { STDERR_RUNS_LEVEL };
+        if self.stored_files.is_empty() { of_runs } else { of_runs.max(stored_file::LEVEL) }
     }
 
-    /// Leaves out what a cluster of this level does not know.
+    /// Leaves out what a cluster of this level does not know. No node stores files before the level allows it.
     #[must_use]
     pub fn for_level(self, level: u16) -> Self {
         if self.level() <= level { self } else { Self { stderr_runs: Vec::new(), ..self } }
@@ -106,6 +111,7 @@ impl Outcome {
             memory_peak_bytes: None,
             files: BTreeMap::new(),
             stderr_runs: Vec::new(),
+            stored_files: Vec::new(),
         }
     }
 
@@ -146,6 +152,7 @@ enum OutcomeExtension {
     MemoryPeak(u64),
     Files(BTreeMap<String, Bytes>),
     StderrRuns(Vec<StderrRun>),
+    StoredFiles(Vec<StoredFile>),
 }
 
 impl Serialize for Outcome {
@@ -164,17 +171,19 @@ impl Serialize for Outcome {
             memory_peak_bytes,
             files,
             stderr_runs,
+            stored_files,
         } = self;
         // Postcard encodes a tuple like a structure.
         let first = (end, output, output_bytes, truncated, stderr, exit_code, signal, error, cpu_ms);
-        if files.is_empty() && stderr_runs.is_empty() {
+        if files.is_empty() && stderr_runs.is_empty() && stored_files.is_empty() {
             // Encoded as an option, not as the variant with the same bytes: the ledger's digest distinguishes them.
             return (first, memory_peak_bytes).serialize(serializer);
         }
         let peak = memory_peak_bytes.map(OutcomeExtension::MemoryPeak);
         let files = (!files.is_empty()).then(|| OutcomeExtension::Files(files.clone()));
         let runs = (!stderr_runs.is_empty()).then(|| OutcomeExtension::StderrRuns(stderr_runs.clone()));
-        let extensions = [peak, files, runs].into_iter().flatten().collect();
+        let stored = (!stored_files.is_empty()).then(|| OutcomeExtension::StoredFiles(stored_files.clone()));
+        let extensions = [peak, files, runs, stored].into_iter().flatten().collect();
         (first, OutcomeTail::Extensions(extensions)).serialize(serializer)
     }
 }
@@ -184,6 +193,7 @@ impl<'de> Deserialize<'de> for Outcome {
         let (end, output, output_bytes, truncated, stderr, exit_code, signal, error, cpu_ms, last) =
             Deserialize::deserialize(deserializer)?;
         let (mut memory_peak_bytes, mut files, mut stderr_runs) = (None, BTreeMap::new(), Vec::new());
+        let mut stored_files = Vec::new();
         match last {
             OutcomeTail::Nothing => {}
             OutcomeTail::MemoryPeak(peak) => memory_peak_bytes = Some(peak),
@@ -193,6 +203,7 @@ impl<'de> Deserialize<'de> for Outcome {
                         OutcomeExtension::MemoryPeak(peak) => memory_peak_bytes = Some(peak),
                         OutcomeExtension::Files(read) => files = read,
                         OutcomeExtension::StderrRuns(runs) => stderr_runs = runs,
+                        OutcomeExtension::StoredFiles(stored) => stored_files = stored,
                     }
                 }
             }
@@ -210,6 +221,7 @@ impl<'de> Deserialize<'de> for Outcome {
             memory_peak_bytes,
             files,
             stderr_runs,
+            stored_files,
         })
     }
 }

@@ -83,6 +83,12 @@ pub enum Request {
         /// The last end to forget. Equal to `after`, it makes a log entry without effect.
         upto: u64,
     },
+    /// Propose a [`crate::Command::ForgetFiles`], whatever the retention is. The answer does not wait for its effect. Needs level 2
+    /// of the cluster.
+    ForgetFiles {
+        /// The last end whose job no longer keeps its files.
+        upto: u64,
+    },
 }
 
 /// The answer to a request.

@@ -114,6 +114,16 @@ pub fn text_of_milli(milli: u64) -> String {
     text.trim_end_matches('0').to_string()
 }
 
+/// A number of bytes with one decimal of its largest unit.
+#[must_use]
+pub fn text_of_bytes(bytes: u64) -> String {
+    let units = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
+    match units.into_iter().find(|(_, bits)| bytes >> bits > 0) {
+        Some((unit, bits)) => format!("{}.{} {unit}", bytes >> bits, ((bytes % (1 << bits)) * 10) >> bits),
+        None => format!("{bytes} B"),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -46,6 +46,7 @@ mod replicas;
 mod rng;
 mod schedules;
 mod snapshots;
+mod stored_files;
 mod timed_faults;
 mod webhooks;
 mod world;
@@ -76,9 +77,12 @@ pub struct Plan {
 
 impl Plan {
     /// Returns the default simulation of a seed: one minute with 3 to 5 nodes, or with 6 to 8 from
-    /// [`limits::FIRST_SEED_WITH_WORKERS`] on.
+    /// [`limits::FIRST_SEED_WITH_WORKERS`] on. From [`limits::FIRST_SEED_WITH_FILES`] on, stored files are simulated.
     #[must_use]
     pub fn of_seed(seed: u64) -> Self {
+        if seed >= limits::FIRST_SEED_WITH_FILES {
+            return Self { seed, nodes: 3 + (seed % 5) as usize, minutes: 1, verbose: false, mutant: None };
+        }
         let least = if seed >= limits::FIRST_SEED_WITH_WORKERS { 6 } else { 3 };
         Self { seed, nodes: least + (seed % 3) as usize, minutes: 1, verbose: false, mutant: None }
     }
@@ -144,7 +148,7 @@ pub struct Violation {
 }
 
 /// All invariants, by the names that code, tests and documents use.
-pub const INVARIANTS: [&str; 26] = [
+pub const INVARIANTS: [&str; 29] = [
     "acked_survives",
     "one_result",
     "result_is_of_its_payload",
@@ -171,6 +175,9 @@ pub const INVARIANTS: [&str; 26] = [
     "worker_is_empty",
     "leader_is_followed",
     "leader_returns",
+    "files_survive",
+    "named_stays",
+    "files_heal",
 ];
 
 /// Reported for a panic whose text names no invariant.
@@ -184,6 +191,14 @@ pub fn run(plan: &Plan, logger: &mut dyn FnMut(&str)) -> Result<Summary, Violati
     let nodes = plan.nodes.clamp(limits::NODES_MIN, limits::NODES_MAX);
     let minutes = plan.minutes.clamp(1, limits::MINUTES_MAX);
     let plan = Plan { nodes, minutes, ..*plan };
+    if plan.seed >= limits::FIRST_SEED_WITH_FILES {
+        let mut world = stored_files::FileWorld::new(&plan, logger);
+        let result = catch_unwind(AssertUnwindSafe(|| world.simulate()))
+            .unwrap_or_else(|panic| Err(to_violation(&*panic)));
+        return result
+            .map(|()| world.summary())
+            .map_err(|violation| located(&plan, violation, world.summary().steps, world.now_ms()));
+    }
     let mut world = World::new(&plan, logger);
     // Assertions in the node cores count as checks too.
     let result = catch_unwind(AssertUnwindSafe(|| world.simulate()))
@@ -203,17 +218,23 @@ fn to_result(plan: &Plan, world: &World<'_>, result: CheckResult) -> Result<Summ
         reads: world.counts.reads,
         digest: world.digest.value(),
     };
-    result.map(|()| summary).map_err(|violation| Violation {
+    result
+        .map(|()| summary)
+        .map_err(|violation| located(plan, violation, world.steps, world.now_us / limits::MS))
+}
+
+fn located(plan: &Plan, violation: InvariantViolation, step: u64, at_ms: u64) -> Violation {
+    Violation {
         seed: plan.seed,
-        step: world.steps,
-        at_ms: world.now_us / limits::MS,
+        step,
+        at_ms,
         invariant: violation.invariant,
         detail: violation.detail,
         replay: format!(
             "understudy simulate --seed {} --nodes {} --minutes {}",
             plan.seed, plan.nodes, plan.minutes
         ),
-    })
+    }
 }
 
 /// Converts a panic into a violation. An assertion may start with the name of its invariant and a colon.

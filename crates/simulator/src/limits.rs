@@ -126,3 +126,5 @@ pub(crate) const ELECTION_US: u64 = 10 * SECOND;
 pub(crate) const TIMED_FAULT_PERCENT: u64 = 40;
 /// Time in which an isolated voter is replaced and removed.
 pub(crate) const ISOLATION_US: u64 = REPLACE_AFTER_MS * MS + HISTORY_FILL_US + SECOND;
+/// From this seed on, the stored files of a cluster are simulated in place of its consensus.
+pub const FIRST_SEED_WITH_FILES: u64 = 3_000_000;

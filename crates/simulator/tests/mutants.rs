@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use simulator::limits::{FIRST_SEED_WITH_HOLDS, FIRST_SEED_WITH_WORKERS};
+use simulator::limits::{FIRST_SEED_WITH_FILES, FIRST_SEED_WITH_HOLDS, FIRST_SEED_WITH_WORKERS};
 use simulator::{INVARIANTS, Mutant, Plan, Violation, run};
 
 /// Maximum number of seeds that are tried to find a broken rule.
@@ -55,6 +55,15 @@ const EXPECTED: &[(Mutant, &[&str])] = &[
     (Mutant::OutsiderStands, &["leader_is_followed"]),
     (Mutant::IgnoresHigherTerm, &["leader_is_followed"]),
     (Mutant::LeaseStays, &["leader_returns"]),
+    (Mutant::HaveBeforeSync, &["files_survive", "named_stays"]),
+    (Mutant::SubmitsUnplaced, &["files_survive"]),
+    (Mutant::ResultBeforeFiles, &["files_survive"]),
+    // The file may go just before the entry that names it.
+    (Mutant::BreaksPromise, &["named_stays", "files_survive"]),
+    (Mutant::OldNames, &["named_stays"]),
+    (Mutant::ForgetsSchedules, &["named_stays"]),
+    (Mutant::NeverCopies, &["files_heal"]),
+    (Mutant::KeepsAll, &["files_heal"]),
 ];
 
 /// Returns the first violation found, or `None`.
@@ -62,6 +71,7 @@ fn find(mutant: Mutant) -> Option<Violation> {
     let simulate = |seed| run(&Plan { mutant: Some(mutant), ..Plan::of_seed(seed) }, &mut |_| {});
     let first = match mutant {
         Mutant::AssignsHeld => FIRST_SEED_WITH_HOLDS,
+        _ if mutant >= Mutant::HaveBeforeSync => FIRST_SEED_WITH_FILES,
         _ if mutant >= Mutant::ReadsOldLedger => FIRST_SEED_WITH_WORKERS,
         _ => 1,
     };

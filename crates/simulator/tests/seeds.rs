@@ -3,12 +3,12 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use simulator::limits::{FIRST_SEED_WITH_HOLDS, FIRST_SEED_WITH_WORKERS};
+use simulator::limits::{FIRST_SEED_WITH_FILES, FIRST_SEED_WITH_HOLDS, FIRST_SEED_WITH_WORKERS};
 use simulator::{Fault, Plan, Summary, Violation, run};
 
 /// Number of simulations by default. `UNDERSTUDY_SEEDS` overrides it.
 const SEEDS: u64 = 500;
-/// For so many of these simulations there is another one in which jobs are held, and one with workers.
+/// For so many of these simulations there is another one in which jobs are held, one with workers, and one with stored files.
 const SEEDS_PER_OTHER_SEED: u64 = 4;
 /// Time limit in minutes, whatever the number of simulations. `UNDERSTUDY_SIMULATION_MINUTES` overrides it.
 const MINUTES: u64 = 3;
@@ -33,6 +33,26 @@ fn every_history_with_holds_keeps_every_promise() {
 #[test]
 fn every_history_with_workers_keeps_every_promise() {
     simulate_all(FIRST_SEED_WITH_WORKERS, SEEDS_PER_OTHER_SEED).expect("numbers");
+}
+
+#[test]
+fn every_history_of_stored_files_keeps_every_promise() {
+    let (first, seeds) = (
+        FIRST_SEED_WITH_FILES + setting("UNDERSTUDY_FIRST_SEED", 1).unwrap(),
+        setting("UNDERSTUDY_SEEDS", SEEDS).unwrap().div_ceil(SEEDS_PER_OTHER_SEED),
+    );
+    let mut sum = Sum::default();
+    for seed in first..first + seeds {
+        sum.add(&run(&Plan::of_seed(seed), &mut |_| {}).unwrap_or_else(|violation| panic!("{violation}")));
+    }
+    let all = sum.all;
+    println!("{seeds} seeds: {all}");
+    assert!(
+        all.acknowledged > 30 * seeds
+            && all.crashes > 10 * seeds
+            && all.faults[Fault::NewDisk as usize] > seeds,
+        "too little happened: {all}"
+    );
 }
 
 /// Runs one part in `parts` of the seeds, each raised by `offset`.

@@ -10,6 +10,7 @@
 //! can start on the folder.
 
 mod archive;
+mod files;
 mod folder;
 mod restore;
 mod write;
@@ -25,8 +26,8 @@ pub use write::{BackupSource, write_backup};
 
 use crate::error::{DiskError, HistoryError};
 
-/// The newest format that this program reads, and the one that it writes.
-const FORMAT: u32 = 1;
+/// The newest format that this program reads. It writes it if jobs name stored files, and else the one before.
+const FORMAT: u32 = 2;
 
 /// The first member of a backup: where it is from, and what its ledger holds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,6 +50,12 @@ pub struct BackupHead {
     pub open_jobs: u64,
     /// Schedules, paused ones too.
     pub schedules: u64,
+    /// Stored files that jobs and schedules name.
+    #[serde(default)]
+    pub files: u64,
+    /// Their size.
+    #[serde(default)]
+    pub files_bytes: u64,
 }
 
 /// What is known only when the job history has been read.
@@ -62,6 +69,9 @@ pub struct BackupTotals {
     pub forgotten: u64,
     /// The same for facts.
     pub forgotten_facts: u64,
+    /// Stored files whose content the backup lacks.
+    #[serde(default)]
+    pub missing_files: u64,
 }
 
 /// What a whole backup holds.

@@ -146,7 +146,7 @@ fn exchange_part(data: &Path, work: &Path, new: &Path, name: &str) -> Result<(),
 }
 
 /// Entries that are not part of the state: lock, log lines, scratch files, sockets, the file system's own directory.
-const NOT_STATE: [&str; 5] = ["lock", "logging", "scratch", "gate", "lost+found"];
+const NOT_STATE: [&str; 6] = ["lock", "logging", file_store::FOLDER, "scratch", "gate", "lost+found"];
 /// Prefix of the directories for state that was set aside.
 const ASIDE_PREFIX: &str = "set-aside-";
 /// Moved last, in this order. After a crash half-way, a start still finds them and refuses the incomplete state.

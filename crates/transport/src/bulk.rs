@@ -23,7 +23,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::dialer::{DialError, connect};
+use crate::dialer::connect;
+use crate::files::{FILE_IDLE_TIMEOUT, FILE_MESSAGE_BYTES, FILE_TIMEOUT, IdleConnections};
 use crate::framing::{ConnectionEnd, ConnectionWriter, FrameReader, PeerConnection, frame_header};
 use crate::handshake::ConnectionPurpose;
 use crate::peers::PeerTable;
@@ -45,6 +46,11 @@ pub type BulkResponse = Pin<Box<dyn Future<Output = Result<Bytes, String>> + Sen
 pub trait BulkHandler: Send + Sync + 'static {
     /// Answers a request of a peer with at most [`BULK_REPLY_BYTES`], within [`BULK_TIMEOUT`].
     fn respond(&self, from: NodeId, request: Bytes) -> BulkResponse;
+
+    /// Answers a request that came over a connection for files. Called for several requests of a peer at once.
+    fn respond_about_files(&self, _request: Bytes) -> BulkResponse {
+        Box::pin(async { Err("no files are kept here".to_owned()) })
+    }
 }
 
 /// Why a bulk request failed.
@@ -148,14 +154,9 @@ impl BulkClient {
 
     async fn dial(&self, peer: NodeId) -> Result<PeerConnection, BulkError> {
         let address = self.table.target(peer).ok_or(BulkError::Unknown(peer))?;
-        let mut connection =
-            connect(&self.table, peer, &address, ConnectionPurpose::Bulk).await.map_err(|error| {
-                let text = match error {
-                    DialError::NobodyListens => "nobody listens there".to_owned(),
-                    DialError::Refused(text) | DialError::Other(text) => text,
-                };
-                BulkError::Dial { peer, address, text }
-            })?;
+        let mut connection = connect(&self.table, peer, &address, ConnectionPurpose::Bulk)
+            .await
+            .map_err(|error| BulkError::Dial { peer, address, text: error.into_text() })?;
         connection.reader.max_bytes = 1 + BULK_REPLY_BYTES;
         connection.reader.read_timeout = BULK_TIMEOUT;
         Ok(connection)
@@ -167,7 +168,8 @@ impl BulkClient {
 pub(super) struct BulkConnections {
     /// One slot for each peer. The task that holds its lock may send a request.
     slots: Mutex<BTreeMap<NodeId, IdleConnection>>,
-    closed: watch::Sender<bool>,
+    pub(super) for_files: Mutex<IdleConnections>,
+    pub(super) closed: watch::Sender<bool>,
 }
 
 /// The connection kept for a peer, if there is one.
@@ -182,10 +184,11 @@ impl BulkConnections {
     pub(super) fn close(&self) {
         self.closed.send_replace(true);
         self.slots.lock().clear();
+        self.for_files.lock().clear();
     }
 }
 
-async fn exchange(
+pub(super) async fn exchange(
     connection: &mut PeerConnection,
     request: &[u8],
 ) -> Result<Result<Bytes, String>, ConnectionEnd> {
@@ -210,12 +213,16 @@ const BULK_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Answers requests until the connection ends.
 pub(super) async fn serve(
     table: &PeerTable,
-    from: NodeId,
+    (from, purpose): (NodeId, ConnectionPurpose),
     reader: &mut FrameReader<impl AsyncRead + Unpin>,
     writer: &mut ConnectionWriter<impl AsyncWrite + Unpin>,
 ) -> ConnectionEnd {
-    reader.max_bytes = 1 + BULK_REQUEST_BYTES;
-    reader.read_timeout = BULK_IDLE_TIMEOUT;
+    let is_for_files = purpose == ConnectionPurpose::Files;
+    let (request_bytes, reply_bytes, idle, patience) = match is_for_files {
+        true => (FILE_MESSAGE_BYTES, FILE_MESSAGE_BYTES, FILE_IDLE_TIMEOUT, FILE_TIMEOUT),
+        false => (BULK_REQUEST_BYTES, BULK_REPLY_BYTES, BULK_IDLE_TIMEOUT, BULK_TIMEOUT),
+    };
+    (reader.max_bytes, reader.read_timeout) = (1 + request_bytes, idle);
     loop {
         let mut request = match reader.next_bytes().await {
             Ok(request) if request.first() == Some(&REQUEST) => request.freeze(),
@@ -223,15 +230,20 @@ pub(super) async fn serve(
             Err(end) => return end,
         };
         request.advance(1);
-        let response = match timeout(BULK_TIMEOUT, table.bulk.respond(from, request)).await {
-            Ok(Ok(response)) if response.len() > BULK_REPLY_BYTES => {
+        let response = if is_for_files {
+            table.bulk.respond_about_files(request)
+        } else {
+            table.bulk.respond(from, request)
+        };
+        let response = match timeout(patience, response).await {
+            Ok(Ok(response)) if response.len() > reply_bytes => {
                 tracing::error!(bytes = response.len(), "bulk: an answer is larger than any may be");
-                Err(format!("the answer has {} bytes, the limit is {BULK_REPLY_BYTES}", response.len()))
+                Err(format!("the answer has {} bytes, the limit is {reply_bytes}", response.len()))
             }
             Ok(response) => response,
             Err(_) => Err("the answer took too long".to_owned()),
         };
-        match timeout(BULK_TIMEOUT, send_response(writer, response)).await {
+        match timeout(patience, send_response(writer, response)).await {
             Ok(Ok(())) => {}
             Ok(Err(end)) => return end,
             Err(_) => return ConnectionEnd::Ours("its answer was not taken in time".to_owned()),
@@ -245,9 +257,8 @@ async fn send_response(
 ) -> Result<(), ConnectionEnd> {
     let (kind, body) = match response {
         Ok(body) => (SUCCESS, body),
-        Err(text) => (FAILURE, Bytes::from(text)),
+        Err(text) => (FAILURE, Bytes::copy_from_slice(&text.as_bytes()[..text.len().min(BULK_REPLY_BYTES)])),
     };
-    let body = body.slice(..body.len().min(BULK_REPLY_BYTES));
     let mut header = frame_header(1 + body.len()).to_vec();
     header.push(kind);
     writer.send_both(&header, &body).await

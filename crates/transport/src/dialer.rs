@@ -31,6 +31,15 @@ pub(super) enum DialError {
     Other(String),
 }
 
+impl DialError {
+    pub(super) fn into_text(self) -> String {
+        match self {
+            Self::NobodyListens => "nobody listens there".to_owned(),
+            Self::Refused(text) | Self::Other(text) => text,
+        }
+    }
+}
+
 /// Connects again and again until the task is aborted.
 pub(super) async fn run(
     table: Arc<PeerTable>,
@@ -87,7 +96,10 @@ pub(super) async fn connect(
     let handshake = timeout(table.handshake_timeout(), send_handshake(table, peer, purpose, stream)).await;
     let (connection, hello) =
         handshake.map_err(|_| DialError::Other("the handshake took too long".to_owned()))??;
-    if let Some(event) = table.record_hello(&hello) {
+    // A connection for files makes no node a peer.
+    if purpose != ConnectionPurpose::Files
+        && let Some(event) = table.record_hello(&hello)
+    {
         table.notify(event).await;
     }
     Ok(connection)

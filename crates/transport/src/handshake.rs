@@ -272,6 +272,8 @@ pub(super) enum ConnectionPurpose {
     Messages,
     /// The dialler sends bulk requests, one at a time.
     Bulk,
+    /// The dialler asks about stored files, one question at a time. It may have several such connections. From level 2 on.
+    Files,
 }
 
 /// Introduces a node. Its size is limited by that of the frame.

@@ -237,6 +237,12 @@ impl ConsensusLink {
         BulkClient { table: Arc::clone(&self.table) }
     }
 
+    /// Returns a client for questions about files. It fails once the link is closed.
+    #[must_use]
+    pub fn files(&self) -> crate::FilesClient {
+        crate::FilesClient { table: Arc::clone(&self.table) }
+    }
+
     /// Closes all sockets. The port is free on return. Reports no events for that.
     pub async fn close(mut self) {
         self.end();

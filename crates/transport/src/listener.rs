@@ -62,7 +62,7 @@ pub(super) async fn run(table: Arc<PeerTable>, listener: TcpListener, task_guard
 /// bulk data, so that large answers do not delay the event loop.
 async fn serve_bulk(
     table: &Arc<PeerTable>,
-    peer: NodeId,
+    (peer, purpose): (NodeId, ConnectionPurpose),
     mut reader: FrameReader<OwnedReadHalf>,
     mut writer: ConnectionWriter<OwnedWriteHalf>,
     mut replaced: oneshot::Receiver<()>,
@@ -70,7 +70,7 @@ async fn serve_bulk(
     let task_table = Arc::clone(table);
     let task = async move {
         let end = tokio::select! {
-            end = bulk::serve(&task_table, peer, &mut reader, &mut writer) => end,
+            end = bulk::serve(&task_table, (peer, purpose), &mut reader, &mut writer) => end,
             _ = &mut replaced => ConnectionEnd::Ours("a newer connection took its place".to_owned()),
         };
         tracing::debug!(%peer, ?end, "consensus link: a bulk connection that came in ended");
@@ -79,6 +79,24 @@ async fn serve_bulk(
     tasks.spawn_on(task, &table.bulk_runtime);
     // The task returns nothing. Dropping the set aborts it.
     let _ = tasks.join_next().await;
+}
+
+/// Answers questions about files. Such a connection replaces none, and makes no node a peer.
+async fn serve_files(
+    table: &Arc<PeerTable>,
+    connection: PeerConnection,
+    hello: &Hello,
+) -> Result<(), String> {
+    let _permit =
+        table.file_connections.try_acquire().map_err(|_| "too many connections for files are open")?;
+    let (PeerConnection { reader, mut writer }, mut out) = (connection, Vec::new());
+    let reply = Hello::new(&table.identity, hello.purpose, hello.node, table.instance, hello.session);
+    append_frame(&mut out, &HelloReply::Welcome(reply));
+    if let Ok(Ok(())) = timeout(HANDSHAKE_TIMEOUT, writer.send(&out)).await {
+        let (_never, replaced) = oneshot::channel();
+        serve_bulk(table, (hello.node, hello.purpose), reader, writer, replaced).await;
+    }
+    Ok(())
 }
 
 /// Serves one connection from its first byte to its last. Returns an error with the reason if the connection was refused.
@@ -98,8 +116,13 @@ async fn serve(
         }
         Ok(Ok(accepted)) => accepted,
     };
+    let rejection = hello.rejection_reason(&table.identity, None);
+    if rejection.is_none() && hello.purpose == ConnectionPurpose::Files {
+        drop(permit);
+        return serve_files(table, connection, &hello).await;
+    }
     let PeerConnection { mut reader, mut writer } = connection;
-    let admission = match hello.rejection_reason(&table.identity, None) {
+    let admission = match rejection {
         Some(text) => Err(text),
         None if hello.purpose == ConnectionPurpose::Bulk => table.admit_bulk(&hello),
         None => table.admit(&hello),
@@ -123,7 +146,7 @@ async fn serve(
     }
     if hello.purpose == ConnectionPurpose::Bulk {
         if let Ok(Ok(())) = written {
-            serve_bulk(table, hello.node, reader, writer, replaced).await;
+            serve_bulk(table, (hello.node, hello.purpose), reader, writer, replaced).await;
         }
         table.remove_incoming_bulk(hello.node, hello.session);
         return Ok(());

@@ -32,6 +32,8 @@ pub(super) struct PeerTable {
     pub(super) bulk: Arc<dyn BulkHandler>,
     /// The bulk connections that this node opened.
     pub(super) bulk_connections: BulkConnections,
+    /// Limits the incoming connections for files.
+    pub(super) file_connections: tokio::sync::Semaphore,
     /// No code awaits while it holds this lock.
     pub(super) peers: Mutex<BTreeMap<NodeId, PeerState>>,
     /// The cluster key. `None` if links are not encrypted.
@@ -102,6 +104,7 @@ impl PeerTable {
             events,
             bulk,
             bulk_connections,
+            file_connections: tokio::sync::Semaphore::new(crate::files::FILE_CONNECTIONS),
             peers,
             key,
             keys,

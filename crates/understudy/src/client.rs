@@ -3,6 +3,7 @@
 pub(crate) use http_service::{ApiClient, PATIENCE, new_key};
 
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use api_types::{Answer, FieldError, Page, ProblemKind};
 use clap::Args;
@@ -118,6 +119,29 @@ impl Client {
     }
 }
 
+/// The wait of a submission for the copies of its files. It lasts while they make progress.
+#[derive(Default)]
+pub(crate) struct CopyWait {
+    /// The last refusal, and since when it is the same.
+    last: Option<(String, Instant)>,
+}
+
+impl CopyWait {
+    /// Returns true, after a pause, if the submission is to be sent again.
+    pub(crate) async fn goes_on(&mut self, error: &ApiError) -> bool {
+        let ApiError::Refused(problem) = error else { return false };
+        if problem.kind() != Some(ProblemKind::Copying) {
+            return false;
+        }
+        if self.last.as_ref().is_none_or(|(detail, _)| *detail != problem.detail) {
+            notes::print(&output::safe(&problem.detail));
+            self.last = Some((problem.detail.clone(), Instant::now()));
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        self.last.as_ref().is_some_and(|(_, since)| since.elapsed() < 2 * PATIENCE)
+    }
+}
+
 /// Adds the parameters that have a value to a path, which may have some already.
 pub(crate) fn with_query<'a>(
     path: &str,
@@ -165,7 +189,11 @@ pub(crate) fn of_newer_route(error: ApiError) -> Failure {
 impl From<ApiError> for Failure {
     fn from(error: ApiError) -> Self {
         let exit = match &error {
-            ApiError::Refused(problem) if problem.is_temporary() => Exit::NoQuorum,
+            ApiError::Refused(problem)
+                if problem.is_temporary() || problem.kind() == Some(ProblemKind::Copying) =>
+            {
+                Exit::NoQuorum
+            }
             ApiError::Refused(problem) if problem.is_invalid_request() => Exit::Usage,
             _ => Exit::Error,
         };

@@ -142,9 +142,9 @@ pub(crate) struct NodeName {
 pub(crate) async fn client(command: ClientCommand, common: ClientFlags) -> Outcome {
     let client = Client::new(common.server.clone(), common.token_file, common.json)?;
     match command {
-        ClientCommand::Run(flags) => run::run(&client, &flags).await,
+        ClientCommand::Run(flags) => run::run(&client, &flags.or_command()).await,
         ClientCommand::Exec(flags) => exec::run(&client, flags).await,
-        ClientCommand::Submit(flags) => submit::run(&client, &flags).await,
+        ClientCommand::Submit(flags) => submit::run(&client, flags).await,
         ClientCommand::Jobs(flags) => jobs::run(&client, &flags).await,
         ClientCommand::Job(jobs) => job::show(&client, &jobs).await,
         ClientCommand::Wait(flags) => wait::run(&client, &flags).await,

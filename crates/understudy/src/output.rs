@@ -10,6 +10,7 @@ use jiff::tz::TimeZone;
 use serde::Serialize;
 
 pub(crate) use http_service::safe;
+pub(crate) use protocol::text_of_bytes as size;
 
 use crate::exit::Failure;
 
@@ -129,15 +130,6 @@ pub(crate) fn duration(time: Duration) -> String {
             let largest = parts[first..].iter().take(2).filter(|(_, count)| *count > 0);
             largest.map(|(unit, count)| format!("{count}{unit}")).collect::<Vec<_>>().join(" ")
         }
-    }
-}
-
-/// Formats a number of bytes with one decimal of its largest unit.
-pub(crate) fn size(bytes: u64) -> String {
-    let units = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
-    match units.into_iter().find(|(_, bits)| bytes >> bits > 0) {
-        Some((unit, bits)) => format!("{}.{} {unit}", bytes >> bits, ((bytes % (1 << bits)) * 10) >> bits),
-        None => format!("{bytes} B"),
     }
 }
 

@@ -90,6 +90,8 @@ pub(crate) enum Obstacle<'a> {
     },
     /// The node does not have the job's working directory.
     Folder(&'a str),
+    /// The node cannot get the stored input with this name.
+    File(&'a str, protocol::FileLack),
     /// The node has no slots, and no worker of the class is attached to it.
     NoSlots,
     /// The job reserves more than the node has, or more than is left.
@@ -201,6 +203,12 @@ fn check_offer<'a>(spec: &'a JobSpec, offer: &Offer, found: &mut impl FnMut(Obst
     }
     if let Some(folder) = spec.extensions.workdir.as_deref().filter(|folder| offer.lacks_folder(folder)) {
         found(Obstacle::Folder(folder));
+    }
+    let mut inputs = spec.extensions.stored_files.iter();
+    if let Some(lacking) =
+        inputs.find_map(|file| Some(Obstacle::File(file.shown_name(), offer.file_lack(file.sum)?)))
+    {
+        found(lacking);
     }
     if offer.slots == 0 && offer.workers_for(&spec.class) == 0 {
         found(Obstacle::NoSlots);

@@ -44,6 +44,8 @@ struct Requirements {
     starts_at_once: bool,
     resources: BTreeMap<String, u64>,
     workdir: Option<String>,
+    /// Stored inputs, which a node may lack.
+    files: Vec<u64>,
     key_limits: Option<KeyLimits>,
     /// Headers that an evaluation requires of its worker, sorted.
     evaluation: Option<Vec<(String, String)>>,
@@ -61,6 +63,7 @@ impl Requirements {
             starts_at_once: starts_at_once(spec),
             resources: spec.extensions.resources.clone(),
             workdir: spec.extensions.workdir.clone(),
+            files: spec.extensions.stored_files.iter().map(|file| file.sum.short()).collect(),
             key_limits: spec.extensions.limits.clone(),
             evaluation: spec.extensions.recodex.as_ref().map(|evaluation| {
                 let mut headers = evaluation.headers.clone();
@@ -82,6 +85,7 @@ impl Requirements {
             starts_at_once: at_once,
             resources,
             workdir,
+            files,
             key_limits,
             evaluation,
             failed_on,
@@ -93,6 +97,7 @@ impl Requirements {
             && *requires == spec.requires
             && *resources == spec.extensions.resources
             && *workdir == spec.extensions.workdir
+            && files.iter().copied().eq(spec.extensions.stored_files.iter().map(|file| file.sum.short()))
             && *key_limits == spec.extensions.limits
             && failed_on == nodes
     }

@@ -71,6 +71,10 @@ impl Master {
                 self.push(Command::Forget { after, upto });
                 return self.answer(requester, Answer::Done);
             }
+            Request::ForgetFiles { upto } => {
+                self.push(Command::ForgetFiles { upto });
+                return self.answer(requester, Answer::Done);
+            }
             Request::Forget { node } => return self.forget_node(ledger, requester, node),
         };
         self.submit(ledger, requester, command, &origin);

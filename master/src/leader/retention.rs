@@ -1,7 +1,7 @@
 //! Retention of job history: what the leader proposes to forget. Ages are measured in cluster time, so a wrong clock deletes nothing.
 
 use protocol::Command;
-use protocol::limits::{FORGET_JOBS, KEEP_BYTES, KEEP_JOBS, KEEP_MS};
+use protocol::limits::{FORGET_JOBS, KEEP_BYTES, KEEP_FILES_MS, KEEP_JOBS, KEEP_MS};
 
 use crate::leader::Master;
 use crate::ledger::Ledger;
@@ -16,11 +16,13 @@ pub struct Retention {
     pub keep_jobs: u64,
     /// Most bytes of ended jobs, approximately.
     pub keep_bytes: u64,
+    /// Longest time since a job's end for which it keeps its stored files.
+    pub keep_files_ms: u64,
 }
 
 impl Default for Retention {
     fn default() -> Self {
-        Self { keep_ms: KEEP_MS, keep_jobs: KEEP_JOBS, keep_bytes: KEEP_BYTES }
+        Self { keep_ms: KEEP_MS, keep_jobs: KEEP_JOBS, keep_bytes: KEEP_BYTES, keep_files_ms: KEEP_FILES_MS }
     }
 }
 
@@ -40,6 +42,20 @@ impl Ledger {
 }
 
 impl Master {
+    /// Proposes to end the retention of stored files.
+    pub(crate) fn propose_forget_files(&mut self, ledger: &Ledger) {
+        let is_past = |mark: &EndMark| {
+            mark.clock_ms.saturating_add(self.settings.retention.keep_files_ms) <= self.now_ms
+        };
+        let upto = ledger.end_times.newest(is_past).map_or(0, |mark| mark.number);
+        if upto > ledger.files_floor().max(self.forgetting_files)
+            && ledger.level() >= protocol::stored_file::LEVEL
+        {
+            self.forgetting_files = upto;
+            self.push(Command::ForgetFiles { upto });
+        }
+    }
+
     /// Proposes to forget history that is past its retention, a limited number of jobs at a time.
     pub(crate) fn propose_forget(&mut self, ledger: &Ledger) {
         let after = ledger.retention_floor().upto;

@@ -93,6 +93,7 @@ impl EntryApplier<'_> {
             Command::Release { job } => self.release(*job)?,
             Command::Configure(change) => self.configure(change)?,
             Command::Forget { after, upto } => self.forget(*after, *upto)?,
+            Command::ForgetFiles { upto } => self.ledger.forget_files(*upto).then_some(())?,
             Command::SubmitAll { batch, origin } => self.submit_all(batch, None, origin),
             Command::Recover { epoch, node, previous } => self.recover(*epoch, *node, *previous)?,
             Command::Recodex { command: order, origin } => self.apply_recodex(order, origin),

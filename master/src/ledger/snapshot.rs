@@ -3,7 +3,7 @@
 //! ```text
 //!   Head │ Former │ Members │ [Draining] │ Gateway… │ Facts… │ Jobs… │ Keys… │ EndedKeys… │ Started… │ [Recodex] │
 //!   [Parents…] │ [Schedules…] │ [PauseEnds…] │ [Leaders] │ [Batches…] │ [LastBatches] │
-//!   [OwedCalls…] │ [LastCall] │ End
+//!   [OwedCalls…] │ [LastCall] │ [FilesFloor] │ End
 //! ```
 //!
 //! Jobs are in the order of acceptance. Equal ledgers give equal pieces. Each piece has a limited size, so neither side
@@ -86,6 +86,8 @@ enum SnapshotPart {
     CorrectedTime(u64),
     /// When the pauses of schedules end, by name. From level 2 on, if there are any.
     PauseEnds(Vec<(String, u64)>),
+    /// The last end whose job no longer keeps its stored files. From level 2 on, if there is one.
+    FilesFloor(u64),
 }
 
 /// The first piece.
@@ -185,11 +187,12 @@ impl Ledger {
         let last_call = Some(self.owed_calls.last()).filter(|last| *last > 0).map(SnapshotPart::LastCall);
         let corrected =
             (self.wall_ms < self.latest_wall_ms).then_some(SnapshotPart::CorrectedTime(self.wall_ms));
+        let files_floor = (self.files_floor > 0).then_some(SnapshotPart::FilesFloor(self.files_floor));
         let end = SnapshotPart::End(self.snapshot_totals());
         let before = [header, former, members].into_iter().chain(draining).chain(gateways).chain(facts);
         let after = keys.chain(ended).chain(started).chain(recodex).chain(parents).chain(schedules);
         let after = after.chain(leaders).chain(all_batches).chain(last_batches);
-        let after = after.chain(calls).chain(last_call).chain(corrected).chain([end]);
+        let after = after.chain(calls).chain(last_call).chain(corrected).chain(files_floor).chain([end]);
         let encode = |part| protocol::codec::encode(&part);
         before.map(encode).chain(jobs).chain(after.map(encode))
     }
@@ -326,6 +329,7 @@ impl LedgerBuilder {
                 self.ledger.wall_ms = wall_ms;
                 wall_ms < self.ledger.latest_wall_ms
             }
+            SnapshotPart::FilesFloor(upto) => core::mem::replace(&mut self.ledger.files_floor, upto) == 0,
             SnapshotPart::Started(starts) => {
                 starts.into_iter().all(|started| self.ledger.key_usage.restore(started))
             }

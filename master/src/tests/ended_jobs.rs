@@ -181,6 +181,36 @@ fn a_leader_forgets_what_is_past_in_bounded_steps() {
 }
 
 #[test]
+fn a_leader_ends_the_retention_of_files_by_age_and_a_snapshot_keeps_that() {
+    let mut scene = Scene::with_slots(&[2]);
+    scene.settings.retention.keep_files_ms = 1_000;
+    scene.promote();
+    let [ended, open] = [(); 2].map(|()| scene.submit(spec("nobody serves this")));
+    scene.call(ANNA, Request::Cancel { job: ended });
+    scene.advance(2_000);
+    assert_eq!(scene.ledger.files_floor(), 0, "older nodes do not know the command");
+
+    let apply = |scene: &mut Scene, command| {
+        scene.apply(&protocol::CommandBatch { clock_ms: 0, wall_ms: 0, term: 5, commands: [command].into() })
+    };
+    apply(&mut scene, Command::Configure(protocol::ClusterChange::Level(2)));
+    scene.advance(100);
+    let restored = through_snapshot(&scene.ledger, crate::Ledger::with_limits(LedgerLimits::default()));
+    assert_eq!(restored.digest(), scene.ledger.digest());
+    assert_eq!([ended, open].map(|job| restored.keeps_files(&restored.job(job).unwrap())), [false, true]);
+    for upto in [1, 2] {
+        assert!(
+            is_void(&apply(&mut scene, Command::ForgetFiles { upto })),
+            "{upto} is done, or has not ended"
+        );
+    }
+
+    scene.call(ANNA, Request::Cancel { job: open });
+    scene.advance(500);
+    assert_eq!(scene.ledger.files_floor(), 1, "its time is not over");
+}
+
+#[test]
 fn a_late_result_of_a_job_that_left_is_answered_as_forgotten_also_when_it_was_on_its_way() {
     let mut scene = Scene::with_limits(&[2], keeping(1));
     let (one, two) = (scene.submit(spec("echo")), scene.submit(spec("echo")));

@@ -107,7 +107,7 @@ async fn a_missing_or_wrong_token_names_its_flag() {
 }
 
 #[tokio::test]
-async fn an_input_over_the_limit_names_here() {
+async fn an_input_just_over_what_a_submission_holds_is_sent_too() {
     let cluster = Cluster::start(Plan::of(1)).await;
     let type_in = |flag| {
         typed(&cluster.urls(), cluster.folder(), &format!("understudy run sh 'wc -c < large.bin' {flag}"))
@@ -117,12 +117,11 @@ async fn an_input_over_the_limit_names_here() {
         File::create(cluster.folder().join("large.bin"))
             .and_then(|file| file.set_len(bytes))
             .expect("a file");
-        let told = type_in("--input large.bin");
-        assert!(told.status.code() == Some(2) && told.err.contains("instead of --input, --here"), "{told:?}");
-        assert_eq!(type_in("--here").out, format!("{bytes}\n"));
+        for flags in ["--input large.bin", "--here", "--input large.bin < large.bin"] {
+            let told = type_in(flags);
+            assert_eq!(told.out, format!("{bytes}\n"), "{flags}: {told:?}");
+        }
     }
-    let told = type_in("< large.bin");
-    assert!(told.status.code() == Some(2) && told.err.contains("in a file: --here"), "{told:?}");
 }
 
 #[tokio::test]

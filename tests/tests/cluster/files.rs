@@ -68,7 +68,7 @@ async fn a_job_without_a_file_it_named_has_failed_and_a_link_is_no_file() {
     let cases = [
         ("sh", "echo fine", "missing.txt", "its output file \"missing.txt\" is not there"),
         ("sh", "ln -s /etc/passwd here", "here", "it is a link"),
-        ("sh", "head -c 1048577 /dev/zero > big", "big", "over the limit of 1048576 bytes"),
+        ("sh", "touch b.exr a.exr", "*.png", "is not there; its folder has a.exr, b.exr"),
         ("echo", "fine", "out", "the class echo makes no files"),
     ];
     for (class, payload, output, why) in cases {

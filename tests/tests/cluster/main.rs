@@ -50,6 +50,7 @@ mod snapshots;
 mod start_times;
 mod static_program;
 mod stop;
+mod stored_files;
 mod story;
 mod surroundings;
 mod terminal;

@@ -1,9 +1,9 @@
 //! Resources that a node lacks for starting programs. The runner detects them. Meanwhile other nodes get the attempts.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
 
-use protocol::{AttemptRef, LACKS_FOLDER_HEADER, LACKS_HEADER, LossCause, Offer};
+use protocol::{AttemptRef, FileLack, FileSum, LACKS_FOLDER_HEADER, LACKS_HEADER, LossCause, Offer};
 
 use super::Worker;
 
@@ -14,6 +14,8 @@ pub struct MissingResources {
     pub for_all: Option<String>,
     /// Missing working directories. The node accepts no jobs that need them.
     pub folders: BTreeSet<String>,
+    /// Stored files that the node cannot get. It accepts no jobs that need them.
+    pub files: BTreeMap<FileSum, FileLack>,
 }
 
 impl MissingResources {
@@ -24,6 +26,9 @@ impl MissingResources {
         }
         if !self.folders.is_empty() {
             offer.headers.insert(LACKS_FOLDER_HEADER.to_string(), self.folders.clone());
+        }
+        for (sum, lack) in &self.files {
+            offer.headers.entry(lack.header().to_string()).or_default().insert(FileLack::value(*sum));
         }
     }
 }

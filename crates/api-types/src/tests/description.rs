@@ -147,6 +147,7 @@ impl Description {
                 200 if statuses[0] == 201 => "The request is a repetition",
                 200 => "Success",
                 201 => "It was made",
+                206 => "The part that `Range` names",
                 503 => "The node cannot serve",
                 _ => "A parameter is wrong",
             });

@@ -14,23 +14,23 @@ use crate::problem;
 
 /// What a summary needs of a job.
 #[derive(Clone, Debug)]
-pub(super) struct Item {
-    pub(super) id: JobId,
+pub(crate) struct Item {
+    pub(crate) id: JobId,
     /// The oldest known job of the same item.
-    pub(super) first: JobId,
-    pub(super) state: JobState,
-    pub(super) has_not_started: bool,
-    pub(super) finished_ms: Option<u64>,
+    pub(crate) first: JobId,
+    pub(crate) state: JobState,
+    pub(crate) has_not_started: bool,
+    pub(crate) finished_ms: Option<u64>,
     /// The node of the last attempt, and when that began.
-    pub(super) attempt: Option<(NodeId, u64)>,
+    pub(crate) attempt: Option<(NodeId, u64)>,
 }
 
 /// The items of a batch with its final job.
 #[derive(Debug, Default)]
-pub(super) struct Items {
-    pub(super) all: Vec<Item>,
+pub(crate) struct Items {
+    pub(crate) all: Vec<Item>,
     /// Whether a job waits for another one, beside the final job.
-    pub(super) has_parents: bool,
+    pub(crate) has_parents: bool,
     /// Jobs that were retried, each with its retry.
     retries: BTreeMap<JobId, JobId>,
     /// Places of the newest jobs in `all`.
@@ -38,7 +38,7 @@ pub(super) struct Items {
 }
 
 impl Items {
-    pub(super) async fn read(
+    pub(crate) async fn read(
         context: &ApiContext,
         view: &NodeView,
         record: &BatchRecord,
@@ -61,7 +61,7 @@ impl Items {
     }
 
     /// The place of the item that a job is or was the job of.
-    pub(super) fn position(&self, id: JobId) -> Option<u32> {
+    pub(crate) fn position(&self, id: JobId) -> Option<u32> {
         // A retry is younger than the job that it repeats, so this ends.
         let newest = std::iter::successors(Some(id), |id| self.retries.get(id).copied()).last()?;
         self.positions.get(&newest).copied()

@@ -32,20 +32,22 @@ pub(crate) async fn clean(context: ApiContext, call: Call) -> Reply {
         return Err(problem::unavailable("the history of this node is not up to date; ask another one")
             .not_accepted());
     }
-    let floor = view.ledger.retention_floor().upto;
+    let is_files_only = call.flag("files_only")?;
+    let floor = if is_files_only { view.ledger.files_floor() } else { view.ledger.retention_floor().upto };
     let old = history.last_end_before(before_ms, floor, view.ledger.last_end()).await.map_err(unread)?;
-    let (upto, kept_because) = deletable(&context, &view, &history, old).await?;
-    let bytes = history.bytes_of_ends(floor, upto).await.map_err(unread)?;
+    let (upto, kept_because) = deletable(&context, &view, &history, (floor, old)).await?;
+    let bytes = if is_files_only { 0 } else { history.bytes_of_ends(floor, upto).await.map_err(unread)? };
     let mut cleaning = DiskCleaning {
         before: node::json::time(before_ms),
         jobs: upto - floor,
         bytes,
         kept_jobs: old - upto,
         kept_because,
+        files_bytes: files_bytes(&view, &history, upto).await?,
         ..DiskCleaning::default()
     };
     if !is_dry_run {
-        cleaning.remaining_jobs = upto - forget(&context, upto, deadline).await?;
+        cleaning.remaining_jobs = upto - forget(&context, (upto, is_files_only), deadline).await?;
         cleaning.jobs -= cleaning.remaining_jobs;
         cleaning.bytes = bytes.saturating_mul(cleaning.jobs) / (upto - floor).max(1);
         if cleaning.remaining_jobs == 0 {
@@ -53,6 +55,27 @@ pub(crate) async fn clean(context: ApiContext, call: Call) -> Reply {
         }
     }
     Ok(response::json(&cleaning))
+}
+
+/// The size of the stored files that only jobs up to this end name.
+async fn files_bytes(view: &NodeView, history: &History, upto: u64) -> Result<u64, Problem> {
+    let mut files = history.kept_files(view.ledger.files_floor()).await.map_err(unread)?;
+    files.retain(|_, (_, ended, _)| *ended <= upto);
+    if files.is_empty() {
+        return Ok(0);
+    }
+    let ledger = view.ledger.clone();
+    let count = move || {
+        for job in ledger.jobs_with_files().filter(|job| job.ending.is_none()) {
+            job.stored_files().for_each(|file| _ = files.remove(&file.sum));
+        }
+        ledger
+            .schedules_with_files()
+            .flat_map(|(_, job)| &job.extensions.stored_files)
+            .for_each(|file| _ = files.remove(&file.sum));
+        files.values().map(|(bytes, ..)| bytes).sum()
+    };
+    Ok(tokio::task::spawn_blocking(count).await.unwrap_or_default())
 }
 
 /// An older leader could not read the request.
@@ -70,16 +93,24 @@ fn unread(error: storage::HistoryError) -> Problem {
 }
 
 /// Deletes the jobs up to this end, a limited number with each log entry. Returns how far it has come at the deadline.
-async fn forget(context: &ApiContext, upto: u64, deadline: Instant) -> Result<u64, Problem> {
+async fn forget(
+    context: &ApiContext,
+    (upto, is_files_only): (u64, bool),
+    deadline: Instant,
+) -> Result<u64, Problem> {
     let mut asked: Option<(u64, Instant)> = None;
     loop {
-        let after = context.view().await?.ledger.retention_floor().upto;
+        let after = match context.view().await?.ledger {
+            ledger if is_files_only => ledger.files_floor(),
+            ledger => ledger.retention_floor().upto,
+        };
         if after >= upto || (asked.is_some() && Instant::now() >= deadline) {
             return Ok(after.min(upto));
         }
         // The leader answers when it has proposed the command, which a change of the leader may lose.
         if asked.is_none_or(|(floor, at)| floor != after || at.elapsed() >= 10 * CONFIRM_PAUSE) {
-            context.request(Request::ForgetJobs { after, upto: upto.min(after + FORGET_JOBS) }).await?;
+            let jobs = Request::ForgetJobs { after, upto: upto.min(after + FORGET_JOBS) };
+            context.request(if is_files_only { Request::ForgetFiles { upto } } else { jobs }).await?;
             asked = Some((after, Instant::now()));
         }
         sleep(DIGEST_PAUSE).await;
@@ -91,9 +122,9 @@ async fn deletable(
     context: &ApiContext,
     view: &NodeView,
     history: &History,
-    old: u64,
+    (floor, old): (u64, u64),
 ) -> Result<(u64, Option<String>), Problem> {
-    let (ledger, floor) = (view.ledger.clone(), view.ledger.retention_floor().upto);
+    let ledger = view.ledger.clone();
     let needs = tokio::task::spawn_blocking(move || Needs::of(&ledger)).await;
     let needs = needs.map_err(|error| Problem::new(ProblemKind::Internal, error.to_string()))?;
     let (mut upto, mut why) = (old, None);

@@ -28,9 +28,6 @@ pub(crate) struct ShrinkState {
 pub(super) async fn begin(context: &ApiContext) -> Result<(), Problem> {
     if !context.node.handle.routing.forwards() {
         check_level(context).await?;
-    } else if context.view().await?.ledger.applied() == 0 {
-        // A worker that was never a replica has no jobs to delete.
-        return Ok(());
     }
     let mut state = context.shrink.lock();
     state.is_wanted = true;
@@ -60,6 +57,16 @@ async fn serve(context: ApiContext) {
 
 async fn shrink(context: &ApiContext) -> Result<(), String> {
     let history = context.node.handle.history.now().ok_or("the node is stopped")?;
+    let cleaned = match context.node.handle.files.now() {
+        Some(store) => store.clean().await,
+        None => Ok(()),
+    };
+    if context.node.handle.routing.forwards()
+        && context.view().await.is_ok_and(|view| view.ledger.applied() == 0)
+    {
+        // A worker that was never a replica has no jobs to delete.
+        return Ok(cleaned?);
+    }
     // A former replica learns from the log what is deleted, so it is a replica again for this time.
     let routing = &context.node.handle.routing;
     let _ledger = routing.keep_ledger();
@@ -81,7 +88,8 @@ async fn shrink(context: &ApiContext) -> Result<(), String> {
         let made = timeout(SHRINK_STEP_PATIENCE, new_snapshot(context, &history)).await;
         made.unwrap_or_else(|_| Err("no snapshot was made in time".to_string()))?;
     }
-    shrunk.map(drop).map_err(|error| error.to_string())
+    shrunk.map_err(|error| error.to_string())?;
+    Ok(cleaned?)
 }
 
 async fn new_snapshot(context: &ApiContext, history: &History) -> Result<(), String> {

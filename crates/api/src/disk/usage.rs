@@ -21,7 +21,8 @@ pub(super) fn measure(data: &Path) -> DiskUsage {
     let mut entries: Vec<fs::DirEntry> = fs::read_dir(data).into_iter().flatten().flatten().collect();
     // Jobs may have any number of files, so they come last.
     entries.sort_by_key(|entry| entry.file_name() == SCRATCH);
-    for entry in entries {
+    // The file store knows its size.
+    for entry in entries.iter().filter(|entry| entry.file_name() != file_store::FOLDER) {
         let (bytes, is_whole) = tree_bytes(&entry.path(), deadline);
         let part = match &*entry.file_name().to_string_lossy() {
             "log" => &mut usage.log_bytes,

@@ -234,6 +234,7 @@ impl FakeNode {
             | Request::Drain { .. }
             | Request::Forget { .. }
             | Request::ForgetJobs { .. }
+            | Request::ForgetFiles { .. }
             | Request::Recodex(_) => Answer::Done,
             Request::Schedule(order) => {
                 let number = self.next_number();
@@ -348,6 +349,7 @@ fn settings(chaos: bool, logdb: Option<String>) -> Settings {
         retention: master::Retention::default(),
         ended_jobs: protocol::limits::ENDED_JOBS,
         hold_dispatch: false,
+        files: Default::default(),
     }
 }
 

@@ -152,6 +152,7 @@ impl Fixture {
 fn settings(scratch: &Path, classes: BTreeMap<String, ProgramClass>) -> ExecutorSettings {
     let allow = BTreeSet::from(["sh".to_owned(), "python".to_owned()]);
     ExecutorSettings {
+        files: None,
         allow,
         classes,
         inherit_env: vec!["CARGO_MANIFEST_D*".to_owned()],

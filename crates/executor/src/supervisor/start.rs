@@ -20,6 +20,7 @@ use protocol::submit::is_file_name;
 use super::connection::ProgramStart;
 use super::folder::AttemptFolder;
 use crate::attempt_cgroup::AttemptCgroup;
+use crate::control::{STDIN, WORK};
 use crate::executor::find_program_in;
 use crate::lacks::lacking;
 
@@ -37,6 +38,8 @@ pub(super) fn start(
         file.write_all(script)?;
         command.args(&options.interpreter_arg).arg(path);
     }
+    let prepared_input =
+        options.prepared.as_deref().map(|prepared| take_over(prepared, work)).transpose()?.flatten();
     write_inputs(work, &request.files, &options.executables)?;
     let runs_in = options.workdir.as_deref().unwrap_or(work);
     command.args(&request.args).env_clear().env("HOME", work);
@@ -45,7 +48,10 @@ pub(super) fn start(
         command.stdout(stdout).stderr(stderr);
     }
     let input = request.stdin.as_ref().filter(|bytes| !bytes.is_empty());
-    command.stdin(input.map_or(Ok(Stdio::null()), |bytes| stdin(bytes))?);
+    command.stdin(match prepared_input {
+        Some(file) => file.into(),
+        None => input.map_or(Ok(Stdio::null()), |bytes| stdin(bytes))?,
+    });
     // A separate process group, so that killing it does not kill the supervisor.
     command.process_group(0);
     if cgroup.is_some() || options.nice > 0 {
@@ -96,8 +102,21 @@ fn start_by_fork(command: &mut Command, procs_file: Option<PathBuf>, nice: u8) {
     unsafe { command.pre_exec(join) };
 }
 
+/// Puts a prepared folder in the place of the program's empty one. Returns the standard input, if that is prepared too.
+fn take_over(prepared: &Path, work: &Path) -> Result<Option<File>> {
+    fs::rename(prepared.join(WORK), work)?;
+    match File::open(prepared.join(STDIN)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        opened => opened.map(Some),
+    }
+}
+
 /// Writes the job's files into the program's folder, which is still empty.
-fn write_inputs(work: &Path, files: &BTreeMap<String, Bytes>, executables: &[String]) -> Result<()> {
+pub(crate) fn write_inputs(
+    work: &Path,
+    files: &BTreeMap<String, Bytes>,
+    executables: &[String],
+) -> Result<()> {
     let named = |name: &str, error: Error| match lacking(&error) {
         Some(_) => error,
         None => Error::new(error.kind(), format!("laying its file {name:?}: {error}")),

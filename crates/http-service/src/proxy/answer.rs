@@ -45,7 +45,9 @@ pub(super) async fn evaluate(
 ) -> CallResult {
     let status = answer.status();
     let mut headers = answer.headers().clone();
-    for name in &CONNECTION_HEADERS {
+    // The length of a file lets clients show progress, and go on after an interruption.
+    let is_file = headers.contains_key(header::ACCEPT_RANGES);
+    for name in CONNECTION_HEADERS.iter().filter(|name| !is_file || **name != header::CONTENT_LENGTH) {
         headers.remove(name);
     }
     if status != StatusCode::SERVICE_UNAVAILABLE {
@@ -63,7 +65,7 @@ pub(super) async fn evaluate(
         Some(ProblemKind::Starting | ProblemKind::NoQuorum) if is_refused => {
             CallResult::Declined(Some(response(status, headers, Body::from(bytes))))
         }
-        Some(ProblemKind::LogStoreUnavailable) => {
+        Some(ProblemKind::LogStoreUnavailable | ProblemKind::Copying) => {
             CallResult::Answered(response(status, headers, Body::from(bytes)))
         }
         // Other errors do not rule out that the request took effect.
@@ -72,7 +74,7 @@ pub(super) async fn evaluate(
     }
 }
 
-fn response(status: StatusCode, headers: HeaderMap, body: Body) -> Response {
+pub(super) fn response(status: StatusCode, headers: HeaderMap, body: Body) -> Response {
     let mut response = Response::new(body);
     *response.status_mut() = status;
     *response.headers_mut() = headers;

@@ -59,6 +59,8 @@ fn log_lacks(lacks: &MissingResources) {
             name: "lacks",
             "Cannot start programs: this node lacks {what}. Its jobs go to other nodes, and none come here"
         ),
+        // The executor has named the files.
+        None if folders.is_empty() && !lacks.files.is_empty() => {}
         None if folders.is_empty() => {
             tracing::info!(name: "lacks", "Can start every program that it was given")
         }

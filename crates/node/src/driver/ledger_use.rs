@@ -49,6 +49,7 @@ impl Driver {
         core.set_ledger_use(LedgerUse { is_wanted, is_in_use: self.route.routing.is_ledger_in_use() });
         core.set_history_complete(self.history_feed.is_complete());
         self.link.set_slow(core.has_workers());
+        self.stored_files.store.set_level(core.level());
         self.is_idle.store(core.is_idle_worker(), std::sync::atomic::Ordering::Relaxed);
     }
 

@@ -150,16 +150,18 @@ pub(crate) fn executor_settings(settings: &Settings) -> ExecutorSettings {
         scratch: settings.data.join(SCRATCH_FOLDER),
         // The running program itself, not a newer file at its path: both sides of the supervisor's protocol must match.
         supervisor: Path::new("/proc/self/exe").to_path_buf(),
+        files: None,
     }
 }
 
 pub(crate) fn open_executor(
     context: &NodeContext,
     handle: &Handle,
-    settings: &Settings,
+    files: &file_store::FileStore,
     senders: &EventSenders,
 ) -> Result<Executor, NodeError> {
-    let executor_settings = executor_settings(settings);
+    let executor_settings =
+        ExecutorSettings { files: Some(files.clone()), ..executor_settings(&context.settings) };
     let folder = executor_settings.scratch.display().to_string();
     let events = senders.executor.clone();
     Executor::start(handle.clone(), executor_settings, context.handle.outputs.clone(), move |event| {

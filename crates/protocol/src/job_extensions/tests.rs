@@ -45,6 +45,12 @@ fn all(retry_of: Option<JobId>) -> JobExtensions {
         clock_lead_ms: 11,
         nice: 5,
         held: true,
+        stored_files: vec![crate::StoredFile {
+            name: "scene".to_string(),
+            kind: crate::FileKind::Plain,
+            sum: crate::FileSum([2; 32]),
+            bytes: 9,
+        }],
         #[cfg(feature = "next-level")]
         note: Some("x".to_string()),
     }

@@ -65,6 +65,14 @@ impl JobChanges {
         if self.0.get("at_most_once") == Some(&Value::Bool(true)) {
             fields.retain(|name, _| !["max_attempts", "max_lost", "cache"].contains(&name.as_str()));
         }
+        // A file is replaced as a whole: the members of the old one may not fit the new one.
+        if let (Some(Value::Object(old)), Some(Value::Object(new))) =
+            (fields.get_mut("files"), self.0.get("files"))
+        {
+            let has_content =
+                |file: &Value| ["base64", "file", "archive"].iter().any(|member| file.get(member).is_some());
+            old.retain(|name, _| !new.get(name).is_some_and(has_content));
+        }
         merge(&mut fields, &self.0);
         let mut new = parse(&fields, now_ms)?;
         // No submission has these as the job has them.

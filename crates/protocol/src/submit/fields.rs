@@ -16,6 +16,7 @@ use crate::limits::{JOB_LIST, LABELS, RATE_PERIODS_MS};
 use crate::parents::Parent;
 use crate::start_time::{StartTime, text_of_time};
 use crate::states::FailureReason;
+use crate::stored_file::{FileKind, StoredFile};
 use crate::text_values::text_of_milli;
 
 /// A name, what reads it into a job, and what gives its value for a job.
@@ -30,9 +31,9 @@ const FIELDS: &[Field] = &[
     Field("class", WITH_EARLIER, |job| json!(job.class)),
     Field("payload", |r, job| job.payload = r.bytes("payload", "payload_base64").unwrap_or_default(), |job| text(&job.payload)),
     Field("payload_base64", WITH_EARLIER, |job| base64(&job.payload)),
-    Field("stdin", |r, job| job.stdin = r.bytes("stdin", "stdin_base64"), |job| json!(job.stdin.as_deref().map(text))),
+    Field("stdin", |r, job| r.stdin(job), stdin),
     Field("stdin_base64", WITH_EARLIER, |job| json!(job.stdin.as_deref().map(base64))),
-    Field("files", |r, job| (job.extensions.files, job.extensions.executables) = r.files(), files),
+    Field("files", |r, job| r.files(&mut job.extensions), files),
     Field("workdir", |r, job| job.extensions.workdir = r.workdir(), |job| json!(job.extensions.workdir)),
     Field("outputs", |r, job| { job.extensions.outputs = r.outputs(); r.check_payload(job) }, |job| json!(job.extensions.outputs)),
     Field("args", |r, job| job.args = r.list("args"), |job| json!(job.args)),
@@ -114,7 +115,22 @@ fn files(job: &JobSpec) -> Value {
         (content, true) => (name.clone(), json!({"base64": content, "executable": true})),
         (content, false) => (name.clone(), json!(content)),
     };
-    job.extensions.files.iter().map(file).collect()
+    let named = job.extensions.stored_files.iter().filter(|file| file.kind != FileKind::Stdin);
+    job.extensions.files.iter().map(file).chain(named.map(|file| (file.name.clone(), stored(file)))).collect()
+}
+
+fn stdin(job: &JobSpec) -> Value {
+    let file = job.extensions.stored_files.iter().find(|file| file.kind == FileKind::Stdin);
+    file.map_or_else(|| json!(job.stdin.as_deref().map(text)), stored)
+}
+
+fn stored(file: &StoredFile) -> Value {
+    let (sum, bytes) = (file.sum.to_string(), file.bytes);
+    match file.kind {
+        FileKind::Plain | FileKind::Stdin => json!({"file": sum, "bytes": bytes}),
+        FileKind::Executable => json!({"file": sum, "bytes": bytes, "executable": true}),
+        FileKind::Archive => json!({"archive": sum, "bytes": bytes}),
+    }
 }
 
 fn resources(job: &JobSpec) -> Value {

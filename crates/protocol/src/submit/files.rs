@@ -1,6 +1,5 @@
 //! Input files of a job, and the output files that belong to its result.
 
-use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -9,7 +8,10 @@ use bytes::Bytes;
 use serde_json::Value;
 
 use super::reader::FieldReader;
-use crate::limits::{FILE_NAME_BYTES, JOB_FILES, WORKDIR_BYTES};
+use crate::job::JobSpec;
+use crate::job_extensions::JobExtensions;
+use crate::limits::{FILE_NAME_BYTES, JOB_FILES, STORED_FILES, WORKDIR_BYTES};
+use crate::stored_file::{FileKind, FileSum, StoredFile, TOP_FOLDER};
 
 /// Whether this is a valid name of a file below the folder of an attempt: parts joined by `/`, none of them empty,
 /// `.` or `..`, without control characters.
@@ -27,45 +29,91 @@ fn no_name() -> String {
 }
 
 impl FieldReader<'_> {
-    /// Reads `files`: the input files, and the names of the executable ones.
-    pub(super) fn files(&mut self) -> (BTreeMap<String, Bytes>, Vec<String>) {
-        let Some(value) = self.get("files") else { return Default::default() };
-        let Some(object) = value.as_object().filter(|object| object.len() <= JOB_FILES) else {
-            let limit = JOB_FILES as u64;
-            let detail = format!("must be an object of at most {limit} names with base64");
-            self.add_error("files", detail, Some(limit));
-            return Default::default();
+    /// Reads `files`. Standard input is read before.
+    pub(super) fn files(&mut self, job: &mut JobExtensions) {
+        let Some(value) = self.get("files") else { return };
+        let is_inline = |file: &&Value| file.get("file").is_none() && file.get("archive").is_none();
+        let (object, limit, detail) = match value.as_object() {
+            Some(object) if object.values().filter(is_inline).count() <= JOB_FILES => {
+                (Some(object).filter(|object| object.len() <= STORED_FILES), STORED_FILES, "")
+            }
+            _ => (None, JOB_FILES, " with base64"),
         };
-        let (mut files, mut executables) = (BTreeMap::new(), Vec::new());
+        let Some(object) = object else {
+            let detail = format!("must be an object of at most {limit} names{detail}");
+            return self.add_error("files", detail, Some(limit as u64));
+        };
         for (name, value) in object {
             let field = format!("files.{name}");
-            let given = given_file(value);
-            let bytes =
-                given.map(|(text, _)| base64::engine::general_purpose::STANDARD.decode(text.as_bytes()));
-            match bytes {
-                _ if !is_file_name(name) => self.add_error(&field, no_name(), Some(FILE_NAME_BYTES as u64)),
-                Some(Ok(bytes)) => {
-                    if given.is_some_and(|(_, is_executable)| is_executable) {
-                        executables.push(name.clone());
-                    }
-                    files.insert(name.clone(), Bytes::from(bytes));
-                }
-                Some(Err(_)) => {
-                    self.add_error(&field, "must be base64 (RFC 4648, with padding)".to_string(), None);
-                }
-                None => {
-                    let detail = "must be base64, or {\"base64\": \"…\", \"executable\": true}".to_string();
-                    self.add_error(&field, detail, None);
-                }
+            if !is_file_name(name) && (name != TOP_FOLDER || value.get("archive").is_none()) {
+                self.add_error(&field, no_name(), Some(FILE_NAME_BYTES as u64));
+            } else if is_inline(&value) {
+                self.inline_file(name, value, job);
+            } else {
+                job.stored_files.extend(self.stored_file(&field, name, value));
             }
         }
         // A name cannot be both a file and the folder of another file.
-        let folder_of = |name: &String| files.keys().any(|other| is_below(other, name));
-        if let Some(name) = files.keys().find(|name| folder_of(name)).cloned() {
+        let is_file = |name: &str| object.get(name).is_some_and(|file| file.get("archive").is_none());
+        let mut folders = object.keys().flat_map(|name| name.match_indices('/').map(|(at, _)| &name[..at]));
+        if let Some(name) = folders.find(|folder| is_file(folder)) {
             self.add_error(&format!("files.{name}"), "is also the folder of another one".to_string(), None);
         }
-        executables.sort();
-        (files, executables)
+        job.executables.sort();
+        job.stored_files.sort_by(|one, other| one.name.cmp(&other.name));
+    }
+
+    fn inline_file(&mut self, name: &str, value: &Value, job: &mut JobExtensions) {
+        let decode = |text: &str| base64::engine::general_purpose::STANDARD.decode(text.as_bytes());
+        let detail = match given_file(value).map(|(text, is_executable)| (decode(text), is_executable)) {
+            Some((Ok(bytes), is_executable)) => {
+                job.executables.extend(is_executable.then(|| name.to_string()));
+                job.files.insert(name.to_string(), Bytes::from(bytes));
+                return;
+            }
+            Some((Err(_), _)) => "must be base64 (RFC 4648, with padding)",
+            None => {
+                "must be base64, or {\"base64\": \"…\", \"executable\": true}, or {\"file\": \"sha256:…\"}"
+            }
+        };
+        self.add_error(&format!("files.{name}"), detail.to_string(), None);
+    }
+
+    /// Reads `{"file": …}` or `{"archive": …}`. `bytes` is allowed, because answers have it, but the stored content counts.
+    fn stored_file(&mut self, field: &str, name: &str, value: &Value) -> Option<StoredFile> {
+        let (member, kind) = match (value.get("archive"), value.get("executable")) {
+            (Some(_), _) => ("archive", FileKind::Archive),
+            (None, Some(Value::Bool(true))) => ("file", FileKind::Executable),
+            (None, _) => ("file", FileKind::Plain),
+        };
+        let is_known = |(other, value): (&String, &Value)| {
+            other == member
+                || other == "bytes"
+                || (other == "executable" && member == "file" && value.is_boolean())
+        };
+        let sum = value[member].as_str().unwrap_or_default().parse::<FileSum>();
+        let detail = match sum {
+            _ if !value.as_object().is_some_and(|members| members.iter().all(is_known)) => {
+                "must be {\"file\": \"sha256:…\"}, also with \"executable\": true, or {\"archive\": \"sha256:…\"}".to_string()
+            }
+            Ok(sum) => return Some(StoredFile { name: name.to_string(), kind, sum, bytes: 0 }),
+            Err(error) => error.to_string(),
+        };
+        self.add_error(field, detail, None);
+        None
+    }
+
+    /// Reads `stdin`: text, base64, or a stored file.
+    pub(super) fn stdin(&mut self, job: &mut JobSpec) {
+        let Some(stored) = self.get("stdin").filter(|stdin| stdin.get("file").is_some()) else {
+            job.stdin = self.bytes("stdin", "stdin_base64");
+            return;
+        };
+        if self.get("stdin_base64").is_some() {
+            self.add_error("stdin_base64", "cannot be given together with stdin".to_string(), None);
+        }
+        let file = self.stored_file("stdin", "", stored);
+        job.extensions.stored_files.extend(file.map(|file| StoredFile { kind: FileKind::Stdin, ..file }));
     }
 
     /// Reads `workdir`: an existing folder on the node that the program runs in.
@@ -84,7 +132,7 @@ impl FieldReader<'_> {
         Some(folder)
     }
 
-    /// Reads `outputs`: the names of the files that belong to the result.
+    /// Reads `outputs`: the files, folders and patterns that belong to the result.
     pub(super) fn outputs(&mut self) -> Vec<String> {
         let names: Option<Vec<String>> = match self.get("outputs") {
             None => return Vec::new(),
@@ -98,7 +146,10 @@ impl FieldReader<'_> {
             self.add_error("outputs", format!("must be a list of at most {limit} names"), Some(limit));
             return Vec::new();
         };
-        for (index, name) in names.iter().enumerate() {
+        for (index, name) in names.iter_mut().enumerate() {
+            if name.len() > 1 && name.ends_with('/') {
+                name.pop();
+            }
             if !is_file_name(name) {
                 self.add_error(&format!("outputs[{index}]"), no_name(), Some(FILE_NAME_BYTES as u64));
             }
@@ -119,8 +170,4 @@ fn given_file(value: &Value) -> Option<(&str, bool)> {
     let is_executable = object.get("executable").map_or(Some(false), Value::as_bool)?;
     let text = object.get("base64")?.as_str()?;
     is_known.then_some((text, is_executable))
-}
-
-fn is_below(name: &str, folder: &str) -> bool {
-    name.strip_prefix(folder).is_some_and(|rest| rest.starts_with('/'))
 }

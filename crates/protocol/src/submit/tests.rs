@@ -207,7 +207,7 @@ fn files_are_named_below_their_folder_and_count_with_the_payload() {
         (spec.extensions.files.len(), spec.extensions.outputs),
         (2, ["a/b", "out"].map(String::from).to_vec())
     );
-    for bad in ["", "/etc/passwd", "..", "a/../b", "a//b", "./a", "a/", "a\\u0000b", "a\\nb"] {
+    for bad in ["", "/etc/passwd", "..", "a/../b", "a//b", "./a", "a//", "a\\u0000b", "a\\nb"] {
         let json = format!(r#"{{"class":"sh","files":{{"{bad}":"aGk="}},"outputs":["{bad}"]}}"#);
         let found: Vec<String> = read(&json).unwrap_err().into_iter().map(|e| e.field).collect();
         assert_eq!((found.len(), found[1].as_str()), (2, "outputs[0]"), "{bad}: {found:?}");
@@ -221,4 +221,27 @@ fn files_are_named_below_their_folder_and_count_with_the_payload() {
     assert_eq!((errors[0].field.as_str(), errors[0].limit), ("files.a", Some(1_048_576)));
     let many: Vec<String> = (0..=limits::JOB_FILES).map(|n| format!(r#""f{n}""#)).collect();
     assert_eq!(fields(&format!(r#"{{"class":"sh","outputs":[{}]}}"#, many.join(","))), ["outputs"]);
+}
+
+#[test]
+fn stored_files_are_named_by_their_sums_and_outputs_may_be_folders() {
+    use crate::FileKind::{Archive, Executable, Stdin};
+    let sum = "ab".repeat(32);
+    let json = format!(
+        r#"{{"class":"sh","stdin":{{"file":"{sum}"}},"outputs":["build/"],
+            "files":{{"d":{{"archive":"{sum}"}},"d/tool":{{"file":"sha256:{sum}","executable":true}}}}}}"#
+    );
+    let job = read(&json).unwrap().extensions;
+    let found: Vec<_> = job.stored_files.iter().map(|file| (file.name.as_str(), file.kind)).collect();
+    assert_eq!(found, [("", Stdin), ("d", Archive), ("d/tool", Executable)]);
+    assert_eq!(job.outputs, ["build"]);
+    for bad in [
+        r#"{"file":"ab"}"#,
+        r#"{"file":3}"#,
+        r#"{"file":"SUM","archive":"SUM"}"#,
+        r#"{"archive":"SUM","executable":true}"#,
+    ] {
+        let json = format!(r#"{{"class":"sh","files":{{"a":{}}}}}"#, bad.replace("SUM", &sum));
+        assert_eq!(fields(&json), ["files.a"], "{bad}");
+    }
 }

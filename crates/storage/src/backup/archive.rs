@@ -5,13 +5,18 @@
 //!   ledger/N …     the pieces of a snapshot
 //!   jobs/N …       ended jobs that have left the ledger, in the pages that nodes send each other
 //!   facts/N …      the same for facts
+//!   names/N …      the stored files that are named: a line with sum and size for each (format 2)
+//!   files/SUM/N …  the pieces of their content (format 2)
 //!   totals.json    BackupTotals
 //!   sha256         the sum of all bytes before this member's header
 //! ```
 //!
 //! Each header has the CRC-32 of its member in bytes that tar does not use, so that nothing damaged is decoded. Further kinds of
-//! members, such as `files/SUM`, go before `totals.json` and raise [`FORMAT`].
+//! members go before `totals.json` and raise [`FORMAT`].
 
+use std::collections::BTreeMap;
+
+use protocol::FileSum;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
@@ -41,15 +46,29 @@ pub(super) enum MemberKind {
     Ledger,
     Jobs,
     Facts,
+    Names,
+    File(FileSum),
 }
 
 impl MemberKind {
-    fn folder(self) -> &'static str {
+    fn folder(self) -> String {
         match self {
-            Self::Ledger => "ledger/",
-            Self::Jobs => "jobs/",
-            Self::Facts => "facts/",
+            Self::Ledger => "ledger".into(),
+            Self::Jobs => "jobs".into(),
+            Self::Facts => "facts".into(),
+            Self::Names => "names".into(),
+            Self::File(sum) => format!("files/{}", sum.digits()),
         }
+    }
+
+    fn of(name: &str) -> Option<Self> {
+        let (folder, _) = name.rsplit_once('/')?;
+        let file = folder.strip_prefix("files/").and_then(|sum| sum.parse().ok()).map(Self::File);
+        file.or_else(|| {
+            [Self::Ledger, Self::Jobs, Self::Facts, Self::Names]
+                .into_iter()
+                .find(|kind| kind.folder() == folder)
+        })
     }
 }
 
@@ -70,7 +89,7 @@ impl BackupEncoder {
 
     pub(super) fn member(&mut self, kind: MemberKind, content: &[u8]) -> Vec<u8> {
         self.members += 1;
-        self.named(&format!("{}{:08}", kind.folder(), self.members), content)
+        self.named(&format!("{}/{:08}", kind.folder(), self.members), content)
     }
 
     /// Returns the last members and the end of the archive.
@@ -136,6 +155,7 @@ pub struct BackupReader {
     totals: Option<BackupTotals>,
     /// Where the member with the sum ends, once it has been found right.
     checked_bytes: Option<u64>,
+    files: BTreeMap<FileSum, u64>,
 }
 
 impl BackupReader {
@@ -147,6 +167,12 @@ impl BackupReader {
         self.feed(bytes);
         while self.take()?.is_some() {}
         Ok(())
+    }
+
+    /// The stored files that the backup names so far, with their sizes.
+    #[must_use]
+    pub fn files(&self) -> &BTreeMap<FileSum, u64> {
+        &self.files
     }
 
     /// Returns what the backup holds, after its last byte.
@@ -236,8 +262,12 @@ impl BackupReader {
                 self.checked_bytes = Some(self.offset + length as u64);
             }
             _ => {
-                let mut kinds = [MemberKind::Ledger, MemberKind::Jobs, MemberKind::Facts].into_iter();
-                let kind = kinds.find(|kind| name.starts_with(kind.folder()) && self.totals.is_none());
+                let kind = MemberKind::of(name).filter(|_| self.totals.is_none());
+                if kind == Some(MemberKind::Names) {
+                    let names = super::files::read_names(content)
+                        .ok_or_else(|| self.damaged("its list of files cannot be read"))?;
+                    self.files.extend(names);
+                }
                 return kind.map(Some).ok_or_else(|| self.damaged("a part does not belong there"));
             }
         }

@@ -14,6 +14,7 @@ use system::clock::wall_ms;
 use system::{random_u64, random_u128};
 
 use super::archive::{BackupReader, MemberKind};
+use super::files::FileRestore;
 use super::folder::RestoreFolder;
 use super::{BackupError, BackupSummary};
 use crate::data_dir::Identity;
@@ -25,31 +26,34 @@ use crate::replace::{self, ReplacementState};
 /// Bytes read at a time.
 const STEP_BYTES: usize = 256 << 10;
 
-/// Reads a whole backup and decodes all of it. Writes nothing.
+/// Reads a whole backup and decodes all of it. Writes nothing. `beside` is a folder that may have stored files which
+/// the backup itself lacks.
 ///
 /// # Errors
 /// [`BackupError`] if it could not be restored.
-pub fn check_backup(backup: impl Read) -> Result<BackupSummary, BackupError> {
-    read(backup, |_| Ok(())).map(|(summary, _)| summary)
+pub fn check_backup(backup: impl Read, beside: Option<&Path>) -> Result<BackupSummary, BackupError> {
+    read(backup, (&mut FileRestore::new(None), beside), |_| Ok(())).map(|(summary, _)| summary)
 }
 
 /// Makes `data` the folder of the only voter of a new cluster, which has everything of the backup and its level.
 ///
 /// # Errors
 /// [`BackupError`]. The folder is as it was before.
-pub fn restore(backup: impl Read, data: &Path) -> Result<BackupSummary, BackupError> {
+pub fn restore(backup: impl Read, beside: Option<&Path>, data: &Path) -> Result<BackupSummary, BackupError> {
     let folder = RestoreFolder::prepare(data)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (cluster, node) = (ClusterId(random_u128()?), NodeId(random_u64()?));
     let mut history = runtime.block_on(OfflineHistory::create(&folder.draft(), cluster))?;
-    let (summary, mut ledger) = match read(backup, |batch| Ok(runtime.block_on(history.add(batch))?)) {
-        Ok(read) => read,
-        Err(error) => {
-            // An open database would create files in the folder while that is removed.
-            runtime.block_on(history.close());
-            return Err(error);
-        }
-    };
+    let mut files = FileRestore::new(Some(data.join(file_store::FOLDER)));
+    let (summary, mut ledger) =
+        match read(backup, (&mut files, beside), |batch| Ok(runtime.block_on(history.add(batch))?)) {
+            Ok(read) => read,
+            Err(error) => {
+                // An open database would create files in the folder while that is removed.
+                runtime.block_on(history.close());
+                return Err(error);
+            }
+        };
     let BackupSummary { head, totals, .. } = &summary;
     let held = HistoryBatch { forgotten_facts: totals.forgotten_facts, ..HistoryBatch::of_ledger(&ledger) };
     let (index, term, epoch) = (head.index + 1, head.term + 1, ledger.epoch() + 1);
@@ -65,6 +69,7 @@ pub fn restore(backup: impl Read, data: &Path) -> Result<BackupSummary, BackupEr
     let state = ReplacementState { identity, boot: Boot::default(), base: &base, ledger: &ledger };
     replace::write(&folder.draft(), &state)?;
     folder.publish()?;
+    files.keep();
     Ok(summary)
 }
 
@@ -84,6 +89,7 @@ fn first_commands(ledger: &Ledger, summary: &BackupSummary, epoch: u32) -> Vec<C
 /// Reads a backup to its end, and hands the pages of its job history to `keep`.
 fn read(
     mut backup: impl Read,
+    (files, beside): (&mut FileRestore, Option<&Path>),
     mut keep: impl FnMut(HistoryBatch) -> Result<(), BackupError>,
 ) -> Result<(BackupSummary, Ledger), BackupError> {
     let (mut reader, mut builder) = (BackupReader::default(), LedgerBuilder::new(Ledger::new()));
@@ -98,6 +104,8 @@ fn read(
         while let Some((kind, content)) = reader.take()? {
             match kind {
                 MemberKind::Ledger => builder.add_piece(&content)?,
+                MemberKind::Names => {}
+                MemberKind::File(sum) => files.add(sum, &content)?,
                 MemberKind::Jobs | MemberKind::Facts => {
                     let batch = HistoryBatch::of_page(&content);
                     keep(batch.ok_or_else(|| reader.damaged("a page of the history cannot be read"))?)?;
@@ -105,6 +113,8 @@ fn read(
             }
         }
     }
-    let summary = reader.finish()?;
+    let named = reader.files().clone();
+    let mut summary = reader.finish()?;
+    summary.totals.missing_files = files.complete(&named, beside)?;
     Ok((summary, builder.finish()?))
 }

@@ -4,8 +4,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use file_store::{FileStore, Hasher};
+use futures_util::StreamExt as _;
 use master::Ledger;
-use protocol::ClusterId;
+use protocol::{ClusterId, FileSum};
 use system::clock::wall_ms;
 use tokio::sync::mpsc;
 
@@ -18,6 +20,9 @@ use crate::history::missing_ranges::SequenceKind;
 const READER_PATIENCE: Duration = Duration::from_secs(300);
 /// How long the job history may take to write what the ledger has applied.
 const HISTORY_PATIENCE: Duration = Duration::from_secs(60);
+
+/// Files in one list of names.
+const NAMES: usize = 10_000;
 
 /// The state of a node that a backup is made of.
 #[derive(Debug)]
@@ -34,6 +39,10 @@ pub struct BackupSource {
     pub index: u64,
     /// The node's term.
     pub term: u64,
+    /// The stored files that are named, with their sizes.
+    pub files: Vec<(FileSum, u64)>,
+    /// Where their content is read. `None` leaves it out.
+    pub store: Option<FileStore>,
 }
 
 /// Sends the bytes of a backup to `out`. Encodes the whole ledger, so it needs a thread of its own. With `may_be_partial`,
@@ -46,12 +55,10 @@ pub async fn write_backup(
     may_be_partial: bool,
     out: mpsc::Sender<Bytes>,
 ) -> Result<(), BackupError> {
-    let BackupSource { ledger, history, cluster, node, index, term } = source;
-    let send = async |bytes: Vec<u8>| {
-        out.send_timeout(Bytes::from(bytes), READER_PATIENCE).await.map_err(|_| BackupError::Unread)
-    };
+    let BackupSource { ledger, history, cluster, node, index, term, files, store } = source;
+    let send = |bytes| send(&out, bytes);
     let (mut encoder, first) = BackupEncoder::new(&BackupHead {
-        format: FORMAT,
+        format: if files.is_empty() { FORMAT - 1 } else { FORMAT },
         level: ledger.level(),
         cluster: cluster.to_string(),
         node,
@@ -60,6 +67,8 @@ pub async fn write_backup(
         term,
         open_jobs: ledger.open_jobs(),
         schedules: ledger.schedules().len() as u64,
+        files: files.len() as u64,
+        files_bytes: files.iter().map(|(_, bytes)| bytes).sum(),
     });
     send(first).await?;
     for piece in ledger.pieces() {
@@ -100,5 +109,40 @@ pub async fn write_backup(
     let (forgotten, forgotten_facts) = history.forgotten().await?;
     totals.forgotten = forgotten.min(last_row).max(floor);
     totals.forgotten_facts = forgotten_facts.min(last_fact);
+    totals.missing_files = write_files(&mut encoder, &files, store.as_ref(), &out).await?;
     send(encoder.end(&totals)).await
+}
+
+async fn send(out: &mpsc::Sender<Bytes>, bytes: Vec<u8>) -> Result<(), BackupError> {
+    out.send_timeout(Bytes::from(bytes), READER_PATIENCE).await.map_err(|_| BackupError::Unread)
+}
+
+/// Returns the number of files without their whole content.
+async fn write_files(
+    encoder: &mut BackupEncoder,
+    files: &[(FileSum, u64)],
+    store: Option<&FileStore>,
+    out: &mpsc::Sender<Bytes>,
+) -> Result<u64, BackupError> {
+    for files in files.chunks(NAMES) {
+        send(out, encoder.member(MemberKind::Names, super::files::names(files).as_bytes())).await?;
+    }
+    let Some(store) = store else { return Ok(files.len() as u64) };
+    let mut missing = 0;
+    for (sum, bytes) in files.iter().copied() {
+        let Ok(found) = store.find(sum).await else {
+            missing += 1;
+            continue;
+        };
+        if bytes == 0 {
+            send(out, encoder.member(MemberKind::File(sum), &[])).await?;
+        }
+        let (mut pieces, mut hasher) = (std::pin::pin!(store.read(found, 0..bytes)), Hasher::default());
+        while let Some(Ok(piece)) = pieces.next().await {
+            hasher.update(&piece);
+            send(out, encoder.member(MemberKind::File(sum), &piece)).await?;
+        }
+        missing += u64::from(hasher.sum() != sum);
+    }
+    Ok(missing)
 }

@@ -19,17 +19,18 @@ use sqlx::{
 use super::backlog::HistoryBatch;
 use super::filter::{CORRECTED_LABEL, batch_label, search_text, state_number, user_label};
 use super::limits::{BUSY_TIMEOUT, INSERT_ROWS, READERS};
-use super::{answers, facts, room};
+use super::{answers, facts, room, stored_files};
 use crate::error::HistoryError;
 use crate::history::missing_ranges::{MissingRange, MissingRanges, SequenceKind};
 use crate::history::rows::JobRow;
 
 /// Migrations of the tables. A released one never changes. Programs without the newest ones may still write to the tables, because
 /// each node can go back to its earlier program: a new column needs a default, and nothing that exists may change.
-const VERSIONS: [(&str, &str); 3] = [
+const VERSIONS: [(&str, &str); 4] = [
     ("history", include_str!("001_history.sql")),
     ("fact blocks", include_str!("002_fact_blocks.sql")),
     ("answers", include_str!("003_answers.sql")),
+    ("files", include_str!("004_files.sql")),
 ];
 
 /// The writer's connection, and a copy of the tables' state.
@@ -320,6 +321,7 @@ async fn put_jobs(
         });
         query.build().persistent(false).execute(&mut *connection).await?;
     }
+    stored_files::put(connection, jobs).await?;
     answers::put(connection, jobs).await
 }
 
@@ -344,6 +346,7 @@ async fn forget_until(connection: &mut SqliteConnection, upto: u64) -> Result<()
         .execute(&mut *connection)
         .await?;
     answers::forget(connection, upto).await?;
+    stored_files::forget(connection, upto).await?;
     for table in ["labels", "bodies"] {
         // With both bounds SQLite takes the index of ends.
         let of_jobs = format!(

@@ -1,5 +1,8 @@
 //! `backup`: writes a backup of the running cluster to a file, into a folder or to standard output, and checks it on the way.
 
+mod shared_files;
+
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, IsTerminal as _, Write};
 use std::path::{Path, PathBuf};
@@ -8,12 +11,13 @@ use std::time::Duration;
 use api_types::ProblemKind;
 use clap::Args;
 use http_service::{ApiError, ApiRequest};
+use protocol::FileSum;
 use storage::{BackupReader, BackupSummary};
 use tempfile::NamedTempFile;
 use tokio::time::timeout;
 
-use super::restore::{describe, print_json};
-use crate::client::{Client, PATIENCE};
+use super::restore::{counted, describe, print_json};
+use crate::client::{Client, PATIENCE, with_query};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::{notes, output};
 
@@ -27,6 +31,12 @@ const NAME_TIME: &str = "%Y-%m-%dT%H%M%S%.3fZ";
 /// Characters of the cluster's id in such a name.
 const NAME_CLUSTER_CHARS: usize = 8;
 
+/// The folder with the stored files of all backups in one folder.
+pub(super) const FILES_FOLDER: &str = "understudy-files";
+
+/// What a backup holds, and the stored files that it names.
+type Transferred = (BackupSummary, BTreeMap<FileSum, u64>);
+
 /// Where the backup goes.
 #[derive(Debug, Args)]
 pub(crate) struct BackupFlags {
@@ -36,7 +46,10 @@ pub(crate) struct BackupFlags {
     /// FILE is a folder: keep the newest N backups of this cluster there, and delete older ones
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     keep: Option<u32>,
-    /// Make the backup although no node has all finished jobs
+    /// Leave out the content of stored files: inputs and results over 1 MiB
+    #[arg(long)]
+    no_files: bool,
+    /// Make the backup although no node has all finished jobs, or some stored file
     #[arg(long)]
     partial: bool,
 }
@@ -74,10 +87,10 @@ pub(crate) async fn run(client: &Client, flags: &BackupFlags) -> Outcome {
         return Err(Failure::usage(format!("{why}; name a file: understudy backup FILE")));
     }
     let (file, summary) = if is_stdout {
-        (target.to_path_buf(), transfer(client, flags, &mut io::stdout()).await?)
+        (target.to_path_buf(), transfer(client, flags, !flags.no_files, &mut io::stdout()).await?.0)
     } else if is_stream {
         let mut stream = File::options().write(true).open(target).map_err(unwritten(target))?;
-        (target.to_path_buf(), transfer(client, flags, &mut stream).await?)
+        (target.to_path_buf(), transfer(client, flags, !flags.no_files, &mut stream).await?.0)
     } else {
         to_disk(client, flags).await?
     };
@@ -88,6 +101,12 @@ pub(crate) async fn run(client: &Client, flags: &BackupFlags) -> Outcome {
         print_json(&summary, "file", &file)?;
     } else {
         notes::print(&format!("wrote {}: {}", file.display(), describe(&summary)));
+    }
+    if summary.totals.missing_files > 0 && !flags.no_files && !flags.partial {
+        let missing = counted(summary.totals.missing_files, "stored file");
+        return Err(Failure::error(format!(
+            "the backup is written, but lacks {missing} that no node has sent; --partial accepts that"
+        )));
     }
     Ok(Exit::Ok)
 }
@@ -108,15 +127,23 @@ async fn to_disk(client: &Client, flags: &BackupFlags) -> Result<(PathBuf, Backu
         let (target, folder) = (target.display(), folder.display());
         return Err(Failure::error(format!("writing {target}: there is no folder {folder}")));
     }
-    let (draft, summary) = draft(client, flags, folder).await?;
+    let _lock = if is_folder { shared_files::lock(folder).await } else { None };
+    let (draft, (mut summary, files)) = draft(client, flags, folder, !flags.no_files && !is_folder).await?;
     let file = if is_folder { folder.join(name_of(&summary)) } else { target.clone() };
+    if is_folder && !flags.no_files {
+        summary.totals.missing_files = shared_files::add(client, &file, &files).await?;
+    }
     draft.as_file().sync_all().map_err(unwritten(&file))?;
     draft.persist(&file).map_err(|error| unwritten(&file)(error.error))?;
     File::open(folder).and_then(|folder| folder.sync_all()).map_err(unwritten(folder))?;
-    if let Some(keep) = flags.keep {
-        delete_older(folder, &summary, keep as usize).map_err(|error| {
-            Failure::error(format!("{} is written, but deleting older backups: {error}", file.display()))
-        })?;
+    // An older backup may have the files that this one lacks.
+    let is_whole = summary.totals.missing_files == 0 || flags.no_files || flags.partial;
+    if let Some(keep) = flags.keep.filter(|_| is_whole) {
+        delete_older(folder, &summary, keep as usize)
+            .and_then(|()| shared_files::delete_unused(folder))
+            .map_err(|error| {
+                Failure::error(format!("{} is written, but deleting older backups: {error}", file.display()))
+            })?;
     }
     Ok((file, summary))
 }
@@ -126,13 +153,14 @@ async fn draft(
     client: &Client,
     flags: &BackupFlags,
     folder: &Path,
-) -> Result<(NamedTempFile, BackupSummary), Failure> {
+    has_files: bool,
+) -> Result<(NamedTempFile, Transferred), Failure> {
     let mut tries = 0;
     loop {
         let draft = tempfile::Builder::new().prefix(".understudy-").suffix(".part").tempfile_in(folder);
         let draft = draft.map_err(|error| unwritten(&flags.target)(error.kind().into()))?;
         tries += 1;
-        let transferred = transfer(client, flags, &mut draft.as_file()).await;
+        let transferred = transfer(client, flags, has_files, &mut draft.as_file()).await;
         match transferred {
             Ok(summary) => return Ok((draft, summary)),
             Err(TransferError::Broken(why)) if tries < TRIES => {
@@ -146,9 +174,13 @@ async fn draft(
 async fn transfer(
     client: &Client,
     flags: &BackupFlags,
+    has_files: bool,
     out: &mut impl Write,
-) -> Result<BackupSummary, TransferError> {
-    let path = if flags.partial { "/api/v1/backup?partial=1" } else { "/api/v1/backup" };
+) -> Result<Transferred, TransferError> {
+    let path = &with_query(
+        "/api/v1/backup",
+        [("partial", flags.partial.then_some("1")), ("files", (!has_files).then_some("0"))],
+    );
     let silent = |_| TransferError::Broken(format!("the node sent nothing for {} s", SILENCE.as_secs()));
     let request = ApiRequest::get(path).without_timeout();
     let mut answer = match timeout(SILENCE, client.api.send(request)).await.map_err(silent)? {
@@ -170,7 +202,8 @@ async fn transfer(
         out.write_all(&chunk).map_err(failed)?;
     }
     out.flush().map_err(failed)?;
-    reader.finish().map_err(|error| broken(error.to_string()))
+    let files = reader.files().clone();
+    Ok((reader.finish().map_err(|error| broken(error.to_string()))?, files))
 }
 
 fn refused(error: ApiError) -> Failure {

@@ -6,7 +6,7 @@ use protocol::submit::{CLIENT_FIELDS, remove_client_fields};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::client::Client;
+use crate::client::{Client, CopyWait};
 
 /// Variables of an active environment of Python, which the job's program needs to find the same packages.
 const ENVIRONMENTS: [&str; 2] = ["VIRTUAL_ENV", "CONDA_PREFIX"];
@@ -46,7 +46,13 @@ pub(super) async fn send_as<'a, T: DeserializeOwned>(
     mut body: Value,
 ) -> Result<T, ApiError> {
     let post = async |body: &Value| {
-        client.api.json(request().body(body).with_patience(crate::client::PATIENCE)).await
+        let mut waiting = CopyWait::default();
+        loop {
+            match client.api.json(request().body(body).with_patience(crate::client::PATIENCE)).await {
+                Err(error) if waiting.goes_on(&error).await => {}
+                answered => return answered,
+            }
+        }
     };
     match post(&body).await {
         Err(ApiError::Refused(problem))

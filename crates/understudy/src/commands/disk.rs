@@ -3,7 +3,7 @@
 use std::io::{IsTerminal as _, Write as _};
 use std::time::Duration;
 
-use api_types::{Answer, DiskCleaning, Disks, NodeDisk, ProblemKind};
+use api_types::{Answer, DiskCleaning, Disks, FileOwner, NodeDisk, ProblemKind};
 use clap::{Args, Subcommand};
 use http_service::{ApiError, ApiRequest};
 
@@ -16,6 +16,8 @@ use crate::output::{self, row, safe, size};
 
 /// Pause between two questions whether the nodes have given the room back.
 const POLL_PAUSE: Duration = Duration::from_millis(300);
+/// Most nodes whose room for files is told: the first ones, which keep the files of all.
+const NAMED_NODES: usize = 5;
 
 /// Without a subcommand, the disks are shown.
 #[derive(Debug, Args)]
@@ -37,6 +39,9 @@ struct CleanFlags {
     /// Jobs that finished longer ago than this, or before this time: 2d, 0s, yesterday, 2027-03-01
     #[arg(long, visible_alias = "older-than", value_name = "TIME", value_parser = parse_since)]
     before: String,
+    /// Keep the jobs, and delete only their stored files: inputs and results over 1 MiB
+    #[arg(long)]
+    files_only: bool,
     /// Delete them without a question
     #[arg(long)]
     yes: bool,
@@ -70,6 +75,7 @@ fn show(disks: &Disks) -> Result<(), Failure> {
         "JOB FOLDERS",
         "JOB OUTPUT",
         "LOG LINES",
+        "FILES",
         "OTHER",
         "USED",
         "FREE"
@@ -77,7 +83,7 @@ fn show(disks: &Disks) -> Result<(), Failure> {
     let mut remarks = Vec::new();
     for disk in &disks.items {
         let name = safe(&disk.node);
-        let sizes = disk.usage.as_ref().map_or([None; 8], |usage| {
+        let sizes = disk.usage.as_ref().map_or([None; 9], |usage| {
             if usage.set_aside_bytes > 0 {
                 let bytes = size(usage.set_aside_bytes);
                 remarks.push(format!(
@@ -96,6 +102,7 @@ fn show(disks: &Disks) -> Result<(), Failure> {
                 jobs.0,
                 jobs.1,
                 usage.log_lines_bytes,
+                usage.files_bytes,
                 other,
                 usage.used_bytes,
             ]
@@ -107,6 +114,7 @@ fn show(disks: &Disks) -> Result<(), Failure> {
         remarks.extend(disk.shrinking.then(|| format!("{name} is giving room back")));
     }
     output::table(&rows)?;
+    show_files(disks)?;
     if disks.finished_jobs > 0 {
         remarks.push(format!(
             "the history has {} with their output; to delete older ones: understudy disk clean --before 7d",
@@ -116,37 +124,102 @@ fn show(disks: &Disks) -> Result<(), Failure> {
     remarks.iter().try_for_each(|remark| output::line(remark))
 }
 
-async fn request(client: &Client, before: &str, is_dry_run: bool) -> Result<DiskCleaning, Failure> {
-    let path =
-        with_query("/api/v1/disk/clean", [("before", Some(before)), ("dry_run", is_dry_run.then_some("1"))]);
+/// Says who keeps stored files, and how much room is left for more.
+fn show_files(disks: &Disks) -> Result<(), Failure> {
+    let stores = || disks.items.iter().filter_map(|disk| Some((safe(&disk.node), disk.files.as_ref()?)));
+    if disks.file_owners.is_empty() && stores().all(|(_, files)| files.count == 0) {
+        return Ok(());
+    }
+    if !disks.file_owners.is_empty() {
+        let owner = |owner: &FileOwner| {
+            let until = if owner.until.is_some() {
+                output::local_time(owner.until.as_ref())
+            } else {
+                "it is in use".to_string()
+            };
+            row![
+                owner.what,
+                output::cell(Some(&owner.who).filter(|who| !who.is_empty())),
+                owner.files,
+                size(owner.bytes),
+                until
+            ]
+        };
+        output::line("")?;
+        output::table(
+            &std::iter::once(row!["FILES OF", "BY", "COUNT", "SIZE", "KEPT UNTIL"])
+                .chain(disks.file_owners.iter().map(owner))
+                .collect::<Vec<_>>(),
+        )?;
+        output::line("")?;
+    }
+    let left: Vec<String> = stores()
+        .take(NAMED_NODES)
+        .map(|(name, files)| format!("{name} {}", size(files.left_bytes)))
+        .collect();
+    output::line(&format!(
+        "room for new files: {}; to delete those of older jobs: understudy disk clean --before 2d --files-only",
+        left.join(", ")
+    ))?;
+    for (name, files) in stores() {
+        if files.short_of_copies > 0 {
+            output::line(&format!(
+                "{name} has {} with too few copies",
+                counted(files.short_of_copies, "file")
+            ))?;
+        }
+        if files.due_bytes > 0 {
+            output::line(&format!("{name} deletes {} of files within ten minutes", size(files.due_bytes)))?;
+        }
+    }
+    Ok(())
+}
+
+async fn request(
+    client: &Client,
+    flags: &CleanFlags,
+    before: &str,
+    is_dry_run: bool,
+) -> Result<DiskCleaning, Failure> {
+    let path = with_query(
+        "/api/v1/disk/clean",
+        [
+            ("before", Some(before)),
+            ("dry_run", is_dry_run.then_some("1")),
+            ("files_only", flags.files_only.then_some("1")),
+        ],
+    );
     client.api.json(ApiRequest::post(&path, &new_key()?).with_patience(PATIENCE)).await.map_err(refused)
 }
 
 async fn clean(client: &Client, flags: &CleanFlags) -> Outcome {
-    let plan = request(client, &flags.before, true).await?;
+    let plan = request(client, flags, &flags.before, true).await?;
     let before = output::local_time(Some(&plan.before));
     let describe = |cleaning: &DiskCleaning| {
-        format!(
-            "{} that finished before {before}, about {} on each node",
-            counted(cleaning.jobs, "job"),
-            size(cleaning.bytes)
-        )
+        let (jobs, files) = (
+            format!("{} that finished before {before}", counted(cleaning.jobs, "job")),
+            size(plan.files_bytes),
+        );
+        match (flags.files_only, plan.files_bytes) {
+            (true, _) => format!("the stored files of {jobs}, {files}"),
+            (false, 0) => format!("{jobs}, about {} on each node", size(cleaning.bytes)),
+            (false, _) => {
+                format!("{jobs}, about {} on each node and {files} of stored files", size(cleaning.bytes))
+            }
+        }
     };
     if plan.jobs > 0 && !flags.yes {
-        let text = format!(
-            "this deletes {}, with payloads, output and result files{}",
-            describe(&plan),
-            kept(&plan)
-        );
+        let with = if flags.files_only { "" } else { ", with payloads, output and result files" };
+        let text = format!("this deletes {}{with}{}", describe(&plan), kept(&plan));
         if !is_agreed(client, &text).await? {
             return Err(Failure::error("nothing was deleted"));
         }
     }
     let earlier: Disks = client.get("/api/v1/disk").await?;
     // The time is that of the question, so that no more goes than was agreed.
-    let mut cleaning = request(client, &plan.before, false).await?;
+    let mut cleaning = request(client, flags, &plan.before, false).await?;
     while cleaning.remaining_jobs > 0 {
-        let next = request(client, &plan.before, false).await?;
+        let next = request(client, flags, &plan.before, false).await?;
         cleaning =
             DiskCleaning { jobs: cleaning.jobs + next.jobs, bytes: cleaning.bytes + next.bytes, ..next };
     }
@@ -216,7 +289,16 @@ fn report(client: &Client, earlier: &[NodeDisk], now: &[NodeDisk]) -> Outcome {
         if !client.json {
             let before = output::cell(earlier.iter().find(|first| first.node == disk.node).and_then(used));
             let (after, free) = (output::cell(used(disk)), output::cell(disk.free_bytes.map(size)));
-            output::line(&format!("{name} used {before}, and uses {after} now; {free} are free"))?;
+            let due = disk.files.as_ref().filter(|files| files.due_bytes > 0);
+            let due = due
+                .map(|files| {
+                    format!(
+                        ". {} of files were in use just now, and go within ten minutes",
+                        size(files.due_bytes)
+                    )
+                })
+                .unwrap_or_default();
+            output::line(&format!("{name} used {before}, and uses {after} now; {free} are free{due}"))?;
         }
         if let Some(error) = &disk.shrink_error {
             output::print_notice(&format!("{name} has not given all room back: {}", safe(error)));

@@ -1,21 +1,24 @@
 //! Files of a job: files sent with the job and returned from it (`--input`, `--output`), or an existing folder of its node
 //! (`--workdir`, `--here`).
 
+pub(super) mod download;
+pub(super) mod inputs;
+mod meter;
+pub(super) mod sums;
+mod upload;
+
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use api_types::{InputFile, JobFields};
-use base64::Engine as _;
+use api_types::JobFields;
 use clap::Args;
-use http_service::ApiRequest;
 use protocol::limits::PAYLOAD_BYTES;
 use protocol::submit::is_file_name;
 use protocol::text_file;
 
-use crate::client::{Client, LARGE_FILES, encoded};
+use crate::client::Client;
 use crate::exit::Failure;
-use crate::notes;
+use inputs::Input;
 
 /// Number of words in a script that are checked for file names.
 const MAX_WORDS: usize = 1_000;
@@ -25,11 +28,14 @@ const MAX_LISTED_NAMES: usize = 3;
 /// Files and folder of a job.
 #[derive(Debug, Default, Args)]
 pub(crate) struct FileFlags {
-    /// File to send along; the program finds it under the same name (repeatable)
-    #[arg(long = "input", value_name = "FILE")]
+    /// File or folder to send along, of any size; the program finds it under the same name (repeatable)
+    #[arg(long = "input", value_name = "PATH")]
     inputs: Vec<String>,
-    /// File to keep with the result; `run` writes it to this folder (repeatable)
-    #[arg(long = "output", value_name = "FILE")]
+    /// What to leave out of the folders of --input, such as .git or '*.pyc' (repeatable)
+    #[arg(long, value_name = "PATTERN", requires = "inputs")]
+    exclude: Vec<String>,
+    /// File, folder or pattern such as 'frames/*.png' to keep with the result; `run` writes it to this folder (repeatable)
+    #[arg(long = "output", value_name = "PATH")]
     outputs: Vec<String>,
     /// Run in this folder, on a node that has it [default: a new, empty folder]
     #[arg(long, value_name = "DIR", conflicts_with = "inputs")]
@@ -51,36 +57,31 @@ impl FileFlags {
         Self { here, ..self }
     }
 
-    /// Adds the fields `files`, `outputs` and `workdir` to a submission. Reads the files.
+    /// Returns true if the job brings or keeps files.
+    pub(super) fn has_files(&self) -> bool {
+        !self.inputs.is_empty() || !self.outputs.is_empty()
+    }
+
+    /// Adds the fields `outputs` and `workdir` to a submission, and checks that the inputs exist.
     pub(super) fn add_to(&self, job: &mut JobFields) -> Result<(), Failure> {
-        let mut bytes_left = PAYLOAD_BYTES;
-        for path in &self.inputs {
-            let read_error = |cause| Failure::usage(format!("--input {path}: {cause}"));
-            let length = fs::metadata(path).map_err(read_error)?.len();
-            bytes_left = usize::try_from(length)
-                .ok()
-                .and_then(|length| bytes_left.checked_sub(length))
-                .ok_or_else(|| {
-                    Failure::usage(format!(
-                        "--input {path}: the files of a job have at most {PAYLOAD_BYTES} bytes together{LARGE_FILES}"
-                    ))
-                })?;
-            let bytes = fs::read(path).map_err(read_error)?;
-            let text = base64::engine::general_purpose::STANDARD.encode(&bytes);
-            // Servers of the first release only accept text. On these, a file that begins with `#!` becomes executable by itself.
-            let is_program = !bytes.starts_with(b"#!") && is_executable(path);
-            let file = if is_program {
-                InputFile::WithMode { base64: text, executable: true }
-            } else {
-                InputFile::Plain(text)
-            };
-            job.files.insert(name_in_folder(path)?.to_owned(), file);
-        }
+        self.inputs.iter().try_for_each(|path| Input::of(path).map(drop))?;
         for name in &self.outputs {
-            job.outputs.push(check_name("output", name)?.to_string());
+            let plain = Some(name.trim_end_matches('/')).filter(|plain| !plain.is_empty()).unwrap_or(name);
+            job.outputs.push(check_name("output", plain)?.to_string());
         }
         job.workdir = self.folder()?;
         Ok(())
+    }
+
+    /// Adds the field `files` to a submission that stands for so many jobs. What does not fit into it is sent to the cluster first.
+    pub(super) async fn add_inputs(
+        &self,
+        client: &Client,
+        job: &mut JobFields,
+        jobs: usize,
+    ) -> Result<(), Failure> {
+        let inputs: Vec<Input> = self.inputs.iter().map(|path| Input::of(path)).collect::<Result<_, _>>()?;
+        inputs::add(client, inputs, &self.exclude, job, jobs).await
     }
 
     /// The absolute path of the job's working folder. Returns `None` if the job gets a folder of its own.
@@ -110,36 +111,22 @@ impl FileFlags {
         let mut names: Vec<&str> = words
             .filter(|word| !word.is_empty() && !word.starts_with(['/', '-', '~']))
             .filter(|word| fs::metadata(word).is_ok_and(|file| file.is_file()))
-            .filter(|word| !self.inputs.iter().any(|input| input.trim_start_matches("./") == *word))
+            .filter(|word| !self.inputs.iter().any(|input| is_in(word, input)))
             .collect();
         names.sort_unstable();
         names.dedup();
         let first = names.first()?;
+        let folder = if self.inputs.is_empty() { "an empty folder" } else { "a folder of its own" };
         Some(format!(
-            "the job runs in an empty folder, without {}: --input {first} sends it along, --here runs the job in the current folder",
+            "the job runs in {folder}, without {}: --input {first} sends it along, --here runs the job in the current folder",
             names.iter().take(MAX_LISTED_NAMES).copied().collect::<Vec<_>>().join(", ")
         ))
     }
-
-    /// Writes the output files of a succeeded job to the current folder.
-    pub(super) async fn fetch(&self, client: &Client, id: &str) -> Result<(), Failure> {
-        for name in &self.outputs {
-            let bytes = download(client, id, name).await?;
-            let folder = Path::new(name).parent().filter(|folder| !folder.as_os_str().is_empty());
-            let written = folder.map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(name, &bytes));
-            written.map_err(|cause| Failure::error(format!("writing {name}: {cause}")))?;
-            notes::print(&format!("wrote {name}, {} bytes", bytes.len()));
-        }
-        Ok(())
-    }
 }
 
-/// Reads a file of a job's result.
-pub(super) async fn download(client: &Client, id: &str, name: &str) -> Result<Vec<u8>, Failure> {
-    let path =
-        format!("/api/v1/jobs/{id}/files/{}", name.split('/').map(encoded).collect::<Vec<_>>().join("/"));
-    let bytes = client.api.send(ApiRequest::get(&path)).await?.bytes().await;
-    bytes.map(Vec::from).map_err(|cause| Failure::error(format!("reading the file {name:?}: {cause}")))
+/// Returns true if a path names this input, or something in it.
+fn is_in(path: &str, input: &str) -> bool {
+    Path::new(".").join(path).starts_with(Path::new(".").join(input))
 }
 
 /// Returns true for characters that separate file names in a script.
@@ -152,10 +139,6 @@ fn current_folder() -> std::io::Result<PathBuf> {
     let real = std::env::current_dir()?;
     let named = std::env::var_os("PWD").map(PathBuf::from).filter(|folder| folder.is_absolute());
     Ok(named.filter(|folder| folder.canonicalize().is_ok_and(|same| same == real)).unwrap_or(real))
-}
-
-fn is_executable(path: &str) -> bool {
-    fs::metadata(path).is_ok_and(|file| file.permissions().mode() & 0o100 != 0)
 }
 
 /// Reads a script. Converts UTF-16 to UTF-8 and removes a byte order mark.
@@ -203,21 +186,7 @@ mod tests {
             assert_eq!(name_in_folder(typed).unwrap(), name);
         }
         assert!(name_in_folder("..").is_err() && check_name("output", "/tmp/x").is_err());
-        assert_eq!(encoded("a/b c%ü"), "a%2Fb%20c%25%C3%BC");
-    }
-
-    #[test]
-    fn files_over_the_limit_are_refused_before_they_are_sent() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("large");
-        fs::File::create(&path).unwrap().set_len(PAYLOAD_BYTES as u64 + 1).unwrap();
-        let flags = FileFlags { inputs: vec![path.display().to_string()], ..FileFlags::default() };
-        let failure = flags.add_to(&mut JobFields::default()).unwrap_err();
-        assert!(
-            failure.message.contains("large") && failure.message.contains("1048576"),
-            "{}",
-            failure.message
-        );
+        assert_eq!(crate::client::encoded("a/b c%ü"), "a%2Fb%20c%25%C3%BC");
     }
 
     #[test]

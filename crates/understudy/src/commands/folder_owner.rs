@@ -14,7 +14,8 @@ use nix::fcntl::OFlag;
 use crate::exit::Failure;
 
 /// Beginnings of the names that the commands write in a data folder.
-const WRITTEN: [&str; 8] = ["archive", "boot", "identity", "lock", "log", "recovering", "set-aside-", "snap"];
+const WRITTEN: [&str; 9] =
+    ["archive", "boot", file_store::FOLDER, "identity", "lock", "log", "recovering", "set-aside-", "snap"];
 /// Levels of folders that the commands make, as in `recovering/new/log`.
 const DEPTH: usize = 4;
 

@@ -25,7 +25,8 @@ pub(crate) struct RestoreFlags {
 pub(crate) fn run(flags: &RestoreFlags, json: bool) -> Outcome {
     let backup = &flags.backup;
     let Some(data) = &flags.data else {
-        let summary = storage::check_backup(open(backup)?).map_err(|error| unusable(backup, &error))?;
+        let summary = storage::check_backup(open(backup)?, beside(backup).as_deref())
+            .map_err(|error| unusable(backup, &error))?;
         if json {
             return print_json(&summary, "file", backup).map(|()| Exit::Ok);
         }
@@ -51,7 +52,7 @@ pub(crate) fn run(flags: &RestoreFlags, json: bool) -> Outcome {
 /// Restores a backup into a data folder.
 pub(crate) fn into_folder(backup: &Path, data: &Path) -> Result<BackupSummary, Failure> {
     let (source, owner) = (open(backup)?, FolderOwner::of(data));
-    let restored = storage::restore(source, data).map_err(|error| match error {
+    let restored = storage::restore(source, beside(backup).as_deref(), data).map_err(|error| match error {
         BackupError::HoldsNode(_) => Failure::error(holds_node(data, &owner)),
         BackupError::NotEmpty { .. } if data.join("master/data").exists() => Failure::error(format!(
             "{} holds a cluster of `understudy up`, and a backup is never merged into a cluster. Stop that one, and start \
@@ -69,7 +70,24 @@ pub(crate) fn into_folder(backup: &Path, data: &Path) -> Result<BackupSummary, F
     // The folder has the payloads and passwords of jobs now, whatever its mode was.
     let private = system::folders::keep_private(data);
     private.map_err(|error| Failure::error(format!("closing {} to other users: {error}", data.display())))?;
+    if let missing @ 1.. = restored.totals.missing_files {
+        output::print_notice(&format!(
+            "warning: the backup lacks {}; open jobs that need one wait until it is sent again",
+            counted(missing, "stored file")
+        ));
+    }
     Ok(restored)
+}
+
+/// The folder with the stored files of the backups in one folder.
+fn beside(backup: &Path) -> Option<PathBuf> {
+    Some(
+        backup
+            .canonicalize()
+            .ok()
+            .filter(|_| backup != Path::new("-"))?
+            .with_file_name(super::backup::FILES_FOLDER),
+    )
 }
 
 fn open(backup: &Path) -> Result<Box<dyn Read>, Failure> {
@@ -145,8 +163,13 @@ pub(crate) fn describe(summary: &BackupSummary) -> String {
         0 => String::new(),
         count => format!(" ({count} more are missing)"),
     };
+    let files = match (head.files, totals.missing_files) {
+        (0, _) => String::new(),
+        (files, 0) => format!(", {} of {}", counted(files, "stored file"), output::size(head.files_bytes)),
+        (files, missing) => format!(", {} of {}", files - missing.min(files), counted(files, "stored file")),
+    };
     format!(
-        "{}, {}{missing} and {} of cluster {} at {}, level {}, {}",
+        "{}, {}{missing}{files} and {} of cluster {} at {}, level {}, {}",
         counted(head.open_jobs, "open job"),
         counted(totals.ended_jobs, "finished job"),
         counted(head.schedules, "schedule"),
@@ -190,7 +213,7 @@ mod tests {
             std::fs::create_dir_all(folder.path().join(left)).unwrap();
             std::fs::write(folder.path().join(left).join("half"), "written").unwrap();
         }
-        let summary = storage::restore(FORMAT_1, folder.path()).unwrap();
+        let summary = storage::restore(FORMAT_1, None, folder.path()).unwrap();
         assert!(describe(&summary).starts_with("1 open job, 4 finished jobs and 1 schedule of cluster"));
         let Ok(RecoveryPlan::Begin(node)) = storage::would_recover(folder.path()) else { panic!("no node") };
         assert_eq!((node.open_jobs, node.members.len(), node.epoch), (1, 0, 2));
@@ -198,19 +221,34 @@ mod tests {
     }
 
     #[test]
+    fn a_backup_of_format_2_is_restored_with_its_stored_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let backup = include_bytes!("../../../../tests/fixtures/backup-2.tar");
+        let summary = storage::restore(&backup[..], None, folder.path()).unwrap();
+        assert!(
+            describe(&summary).starts_with("0 open jobs, 2 finished jobs, 1 stored file"),
+            "{}",
+            describe(&summary)
+        );
+        let stored =
+            folder.path().join("files/cd3936bde90610780890c42daf26b8810bbb97503784864d355a40f441a82c81");
+        assert!(String::from_utf8_lossy(&std::fs::read(stored).unwrap()).contains("first line"));
+    }
+
+    #[test]
     fn a_backup_that_is_cut_or_changed_anywhere_is_refused() {
         // The step meets every place of a block in some member, and the ends of all blocks are added.
         for at in (0..FORMAT_1.len()).filter(|at| at % 7 == 0 || at % 512 == 0) {
-            let cut = storage::check_backup(&FORMAT_1[..at]).unwrap_err();
+            let cut = storage::check_backup(&FORMAT_1[..at], None).unwrap_err();
             assert!(matches!(cut, BackupError::Incomplete(_) | BackupError::Empty), "at {at}: {cut}");
             let mut changed = FORMAT_1.to_vec();
             changed[at] ^= 1 << (at % 8);
-            let changed = storage::check_backup(changed.as_slice()).unwrap_err();
+            let changed = storage::check_backup(changed.as_slice(), None).unwrap_err();
             assert!(
                 matches!(changed, BackupError::Damaged { .. } | BackupError::NoBackup),
                 "at {at}: {changed}"
             );
         }
-        assert!(storage::check_backup([FORMAT_1, FORMAT_1].concat().as_slice()).is_err());
+        assert!(storage::check_backup([FORMAT_1, FORMAT_1].concat().as_slice(), None).is_err());
     }
 }

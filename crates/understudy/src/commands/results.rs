@@ -2,6 +2,7 @@
 
 mod folder;
 mod table;
+pub(super) mod target;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;

@@ -84,7 +84,7 @@ fn without_default(flag: Arg) -> Arg {
 
 impl JobChangeFlags {
     /// The fields that change. Reads the files.
-    pub(super) fn fields(self) -> Result<Map<String, Value>, Failure> {
+    pub(super) async fn fields(self, client: &Client) -> Result<Map<String, Value>, Failure> {
         let Self { command, payload, script, args, env, set_label, options } = self;
         let options = JobOptions::from(options);
         let (env, labels) = (env.into_iter().collect(), set_label.into_iter().collect());
@@ -96,6 +96,7 @@ impl JobChangeFlags {
         }
         (job.payload, job.payload_base64) = payload.map(text_or_base64).unwrap_or_default();
         job.args = [args, command].concat();
+        options.files.add_inputs(client, &mut job, 1).await?;
         let mut fields = to_json(&job).as_object().cloned().unwrap_or_default();
         if job.class.is_empty() {
             fields.remove("class");
@@ -118,7 +119,7 @@ impl JobChangeFlags {
 /// Runs `retry`.
 pub(crate) async fn run(client: &Client, flags: RetryCommand) -> Outcome {
     let RetryCommand { dependents, no_dependents, selected: ChangeFlags { yes, jobs }, changes } = flags;
-    let changes = changes.fields()?;
+    let changes = changes.fields(client).await?;
     if !yes && !other_users::may_change(client, &jobs, "retry", "failed,cancelled").await? {
         return Err(Failure::error("nothing was retried"));
     }
@@ -188,7 +189,7 @@ async fn resubmit(
 
 /// Runs `batch retry`. `path` is that of the batch.
 pub(super) async fn of_batch(client: &Client, path: &str, changes: JobChangeFlags) -> Outcome {
-    let changes = changes.fields()?;
+    let changes = changes.fields(client).await?;
     let answer: Answer<AcceptedBatch> = if changes.is_empty() {
         client.post(&format!("{path}/retry")).await?
     } else {
@@ -204,5 +205,11 @@ async fn post<T: DeserializeOwned>(
     key: &str,
     body: &Value,
 ) -> Result<T, ApiError> {
-    client.api.json(ApiRequest::post(path, key).body(body).with_patience(client::PATIENCE)).await
+    let mut waiting = client::CopyWait::default();
+    loop {
+        match client.api.json(ApiRequest::post(path, key).body(body).with_patience(client::PATIENCE)).await {
+            Err(error) if waiting.goes_on(&error).await => {}
+            answered => return answered,
+        }
+    }
 }

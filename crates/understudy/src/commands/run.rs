@@ -9,6 +9,7 @@ use api_types::{Job, Why};
 use protocol::JobId;
 
 use crate::client::Client;
+use crate::commands::results::target::{ResultFiles, Target};
 use crate::commands::submit::{JobFlags, StdinNotice, print_start, submit};
 use crate::commands::{job, selection, whole_output};
 use crate::exit::{Exit, Outcome};
@@ -16,6 +17,9 @@ use crate::{interrupt, notes, output};
 
 /// Time after which the user is told why a job has not started.
 const WAIT_REASON_AFTER: Duration = Duration::from_secs(2);
+/// Time between later questions about a job with files, and the words of the reasons that are told, each once.
+const FILE_REASON_EVERY: Duration = Duration::from_secs(5);
+const FILE_REASONS: [&str; 2] = ["room for", "no present node has"];
 
 /// Runs a job like a local program.
 pub(crate) async fn run(client: &Client, flags: &JobFlags) -> Outcome {
@@ -34,7 +38,7 @@ pub(crate) async fn run(client: &Client, flags: &JobFlags) -> Outcome {
     };
     let (followed, ended) = tokio::select! {
         ended = ending => ended,
-        never = print_wait_reason(client, id) => match never {},
+        never = print_wait_reason(client, id, flags.options.files.has_files()) => match never {},
     };
     let ended = ended?.unwrap_or(submitted);
     interrupt::has_ended(id);
@@ -57,23 +61,46 @@ pub(crate) async fn run(client: &Client, flags: &JobFlags) -> Outcome {
         print_problems(&ended);
     }
     if ended.has_succeeded() {
-        flags.options.files.fetch(client, &id.to_string()).await?;
+        let mut target = Target::current_folder();
+        target.add(client, &ended.id, ResultFiles::of(client, &ended, "").await?).await?;
+        target.print_written();
         print_removed_files(&ended);
-    } else if let Some(hint) = flags.unsent_files() {
-        notes::print(&hint);
+    } else {
+        if let Some(first) = ended.result.iter().flat_map(|result| result.files.iter().flatten()).next() {
+            notes::print(&format!(
+                "the job has left {}; to get its files: understudy output {id} --files DIR",
+                output::safe(&first.name)
+            ));
+        }
+        flags.unsent_files().inspect(|hint| notes::print(hint));
     }
     Ok(exit_of(&ended))
 }
 
-/// Prints the reason if the job still waits after a while. Never returns.
-async fn print_wait_reason(client: &Client, id: JobId) -> Infallible {
-    tokio::time::sleep(WAIT_REASON_AFTER).await;
-    if let Ok(why) = client.get::<Why>(&format!("/api/v1/jobs/{id}/why")).await
-        && why.text.starts_with("waits")
-    {
-        notes::print(&format!("the job {}", output::safe(&why.text)));
+/// Prints the reason if the job still waits after a while. A job with files can also wait later: for an input, or for room for its
+/// result. Never returns.
+async fn print_wait_reason(client: &Client, id: JobId, has_files: bool) -> Infallible {
+    let (mut pause, mut said) = (WAIT_REASON_AFTER, Vec::new());
+    loop {
+        tokio::time::sleep(pause).await;
+        let why = client
+            .get::<Why>(&format!("/api/v1/jobs/{id}/why"))
+            .await
+            .map(|why| why.text)
+            .unwrap_or_default();
+        let about_files =
+            FILE_REASONS.into_iter().find(|reason| why.contains(reason) && !said.contains(reason));
+        if about_files.is_some()
+            || (pause == WAIT_REASON_AFTER && why.starts_with("waits") && !why.contains("is fetching it"))
+        {
+            notes::print(&format!("the job {}", output::safe(&why)));
+        }
+        said.extend(about_files);
+        if !has_files {
+            return std::future::pending().await;
+        }
+        pause = FILE_REASON_EVERY;
     }
-    std::future::pending().await
 }
 
 /// Lists files that were removed with the job's folder because no `--output` named them.

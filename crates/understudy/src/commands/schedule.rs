@@ -131,7 +131,7 @@ async fn add(client: &Client, mut flags: AddFlags) -> Outcome {
     let (cron, timezone) = flags.times()?;
     let (overlap, catch_up) = (flags.overlap.clone(), flags.catch_up.clone());
     let job = flags.into_job();
-    let mut fields = job.body(StdinNotice::Silent).await?;
+    let mut fields = job.body(client, StdinNotice::Silent).await?;
     job.options.after.add_to(client, &mut fields).await?;
     let body = ScheduleFields {
         cron,

@@ -18,6 +18,8 @@ use crate::{notes, output};
 const HINT_AFTER: Duration = Duration::from_secs(2);
 /// Programs that start another program and leave their standard input to it. For these, their own parent is checked.
 const WRAPPERS: [&str; 8] = ["timeout", "time", "sudo", "doas", "strace", "ltrace", "flock", "runuser"];
+/// Most bytes of a pipe that a job gets as its standard input. They are saved first, and a pipe may never end.
+const PIPE_BYTES: u64 = 1 << 30;
 /// Most parent processes that are checked.
 const ANCESTORS: usize = 16;
 
@@ -77,6 +79,47 @@ fn parent_of(process: &Path) -> Option<String> {
 
 /// Reads standard input to its end. Fails if it is longer than a payload may be.
 pub(super) async fn read(what: &str) -> Result<Vec<u8>, Failure> {
+    let bytes = read_beginning(what).await?;
+    if bytes.len() > PAYLOAD_BYTES {
+        return Err(Failure::usage(format!(
+            "reading {what}: standard input is over the limit of {PAYLOAD_BYTES} bytes\n\
+             keep larger data in a file: --input sends it along, --here runs the job in the current folder"
+        )));
+    }
+    Ok(bytes)
+}
+
+/// Returns true if standard input is a file of which nothing has been read.
+pub(super) fn is_whole_file() -> bool {
+    let input = std::io::stdin().as_fd().try_clone_to_owned().map(fs::File::from);
+    input.is_ok_and(|mut input| {
+        input.metadata().is_ok_and(|found| found.is_file()) && input.stream_position().is_ok_and(|at| at == 0)
+    })
+}
+
+/// All of standard input as a file, after `beginning` was read: the file that it is, or a temporary one.
+pub(super) async fn as_file(beginning: Vec<u8>, is_whole_file: bool) -> Result<fs::File, Failure> {
+    let save = move || {
+        let mut input = fs::File::from(std::io::stdin().as_fd().try_clone_to_owned()?);
+        if is_whole_file {
+            input.seek(std::io::SeekFrom::End(0))?;
+            return Ok(Some(input));
+        }
+        let mut file = tempfile::tempfile()?;
+        let bytes = std::io::copy(
+            &mut beginning.as_slice().chain(std::io::stdin().lock()).take(PIPE_BYTES + 1),
+            &mut file,
+        )?;
+        Ok::<_, std::io::Error>((bytes <= PIPE_BYTES).then_some(file))
+    };
+    let saved = tokio::task::spawn_blocking(save).await.unwrap_or_else(|cause| Err(cause.into()));
+    saved.map_err(|cause| Failure::error(format!("saving standard input in {}: {cause}", std::env::temp_dir().display())))?.ok_or_else(|| {
+        Failure::usage(format!("standard input from a pipe is over the limit of {}; from a file it may have any size: < FILE", output::size(PIPE_BYTES)))
+    })
+}
+
+/// Reads standard input to its end, or one byte more than a payload may have.
+pub(super) async fn read_beginning(what: &str) -> Result<Vec<u8>, Failure> {
     if std::io::stdin().is_terminal() {
         output::print_notice(&format!("reading {what} from the terminal; end it with Ctrl-D"));
     }
@@ -93,15 +136,7 @@ pub(super) async fn read(what: &str) -> Result<Vec<u8>, Failure> {
         }
     };
     let failure = |cause: String| Failure::error(format!("reading standard input: {cause}"));
-    let bytes =
-        read.map_err(|cause| failure(cause.to_string()))?.map_err(|cause| failure(cause.to_string()))?;
-    if bytes.len() as u64 > max {
-        return Err(Failure::usage(format!(
-            "reading {what}: standard input is over the limit of {max} bytes\n\
-             keep larger data in a file: --here runs the job in the current folder, with files of any size"
-        )));
-    }
-    Ok(bytes)
+    read.map_err(|cause| failure(cause.to_string()))?.map_err(|cause| failure(cause.to_string()))
 }
 
 #[cfg(test)]

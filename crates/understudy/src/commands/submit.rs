@@ -3,16 +3,16 @@
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
 
-use api_types::{AcceptedBatch, Answer, Job, JobFields, text_or_base64, to_json};
+use api_types::{AcceptedBatch, Answer, Job, JobFields, StandardInput, text_or_base64, to_json};
 use clap::Args;
-use protocol::limits::BATCH_NAME_BYTES;
+use protocol::limits::{BATCH_NAME_BYTES, PAYLOAD_BYTES};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::client::Client;
 use crate::commands::after::blocked_notice;
 use crate::commands::cache::answer_notice;
-use crate::commands::files::read_script;
+use crate::commands::files::{inputs, read_script};
 use crate::commands::job_options::JobOptions;
 use crate::commands::start_times::start_notice;
 use crate::commands::stdin::{self, Source};
@@ -47,12 +47,13 @@ pub(crate) struct SubmitFlags {
 /// A job, as it is typed.
 #[derive(Debug, Args)]
 pub(crate) struct JobFlags {
-    /// Class of the job: sh, python, echo, sleep, burn, hash, or one that a node defines
+    /// Class of the job: sh, python, echo, sleep, burn, hash, or one that a node defines [default: run the command after `--`]
+    #[arg(required_unless_present = "arguments", default_value = "", hide_default_value = true)]
     pub(super) class: String,
     /// Payload, such as a shell script in quotes [default: standard input]
     #[arg(value_name = "PAYLOAD")]
     pub(super) words: Vec<String>,
-    /// Arguments of the script, after `--`
+    /// After `--`: arguments of the script, or without a class a command to run as typed
     #[arg(last = true, value_name = "ARG")]
     pub(super) arguments: Vec<String>,
     /// Read the payload from this file; the words after CLASS are its arguments
@@ -66,7 +67,9 @@ pub(crate) struct JobFlags {
 }
 
 /// Submits the job or jobs and prints their ids.
-pub(crate) async fn run(client: &Client, flags: &SubmitFlags) -> Outcome {
+pub(crate) async fn run(client: &Client, mut flags: SubmitFlags) -> Outcome {
+    flags.job = flags.job.or_command();
+    let flags = &flags;
     let print_hint = || flags.job.unsent_files().inspect(|hint| notes::print(hint));
     let Some(file) = &flags.each else {
         let job = submit(client, &flags.job, StdinNotice::Silent).await?;
@@ -107,7 +110,7 @@ pub(crate) async fn submit(
     flags: &JobFlags,
     notice: StdinNotice,
 ) -> Result<Answer<Job>, Failure> {
-    let mut body = flags.body(notice).await?;
+    let mut body = flags.body(client, notice).await?;
     flags.options.after.add_to(client, &mut body).await?;
     // Only `run` and `exec` print these notices, and only they pass on the output.
     body.whole_output = notice == StdinNotice::Print;
@@ -129,6 +132,7 @@ async fn submit_each(
     let of_batch = if called_per == Some(CalledPer::Batch) { job.webhook.take() } else { None };
     flags.options.after.add_to(client, &mut job).await?;
     job.payload = flags.payload()?.map(String::from);
+    flags.options.files.add_inputs(client, &mut job, items.count()).await?;
     let job = to_json(&job).as_object().cloned().unwrap_or_default();
     let mut batch = each::batch(&job, items, &submission.placeholders, flags.script.is_some())?;
     // A script from a file stays as it is, even if it contains `{}`.
@@ -165,6 +169,15 @@ fn batch_name(name: &str) -> String {
 }
 
 impl JobFlags {
+    /// Without a class, the words after `--` are a command: it runs as `exec` runs it, but in a folder of the job's own.
+    pub(super) fn or_command(mut self) -> Self {
+        if !self.class.is_empty() || self.script.is_some() || self.arguments.is_empty() {
+            return self;
+        }
+        self.options.try_once();
+        Self { class: "sh".to_string(), words: vec![super::exec::SCRIPT.to_string()], is_typed: true, ..self }
+    }
+
     /// Sends a submission. The key is generated before the first try, so that repeats to other nodes create no second job.
     async fn send<T: DeserializeOwned>(
         &self,
@@ -189,7 +202,7 @@ impl JobFlags {
     }
 
     /// The submission as JSON. Reads standard input if it is the payload or the job's input.
-    pub(super) async fn body(&self, notice: StdinNotice) -> Result<JobFields, Failure> {
+    pub(super) async fn body(&self, client: &Client, notice: StdinNotice) -> Result<JobFields, Failure> {
         let mut body = self.with_files()?;
         let payload = self.payload()?;
         match (&self.script, payload) {
@@ -198,18 +211,20 @@ impl JobFlags {
                     output::print_notice(&self.exec_hint());
                 }
                 (body.payload, body.payload_base64) = text_or_base64(stdin::read("the payload").await?);
+                self.options.files.add_inputs(client, &mut body, 1).await?;
                 return Ok(body);
             }
             (Some(script), _) => (body.payload, body.payload_base64) = text_or_base64(read_script(script)?),
             (None, Some(payload)) => body.payload = Some(payload.to_string()),
         }
         if self.takes_stdin(notice) {
-            put_stdin(&mut body, stdin::read("the job's input").await?);
+            add_stdin(client, &mut body).await?;
         }
+        self.options.files.add_inputs(client, &mut body, 1).await?;
         Ok(body)
     }
 
-    /// The fields that do not depend on standard input or the cluster. Reads the files.
+    /// The fields that do not depend on standard input or the cluster.
     fn with_files(&self) -> Result<JobFields, Failure> {
         let mut job = self.fields();
         // Such a program shall find what it would find without a cluster.
@@ -289,10 +304,21 @@ impl JobFlags {
     }
 }
 
-/// Adds the job's standard input: as text if it is UTF-8, otherwise as base64.
+/// Adds the job's standard input: as text if it is UTF-8, otherwise as base64, or as a stored file if it is large.
+async fn add_stdin(client: &Client, job: &mut JobFields) -> Result<(), Failure> {
+    let is_whole_file = stdin::is_whole_file();
+    let bytes = stdin::read_beginning("the job's input").await?;
+    if bytes.len() as u64 + inputs::inline_bytes(job) > PAYLOAD_BYTES as u64 {
+        return inputs::add_stdin(client, stdin::as_file(bytes, is_whole_file).await?, job).await;
+    }
+    put_stdin(job, bytes);
+    Ok(())
+}
+
 fn put_stdin(job: &mut JobFields, bytes: Vec<u8>) {
     if !bytes.is_empty() {
-        (job.stdin, job.stdin_base64) = text_or_base64(bytes);
+        let (text, base64) = text_or_base64(bytes);
+        (job.stdin, job.stdin_base64) = (text.map(StandardInput::Text), base64);
     }
 }
 

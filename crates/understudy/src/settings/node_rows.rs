@@ -17,7 +17,7 @@ use clap::Arg;
 use executor::ProgramClass;
 use http_service::Token;
 use node::pubsub::{SharedKinds, share_all};
-use node::settings::{AnswerTimeouts, Policy, RunsJobs, Secret};
+use node::settings::{AnswerTimeouts, Policy, RunsJobs, Secret, Times};
 use node::webhooks::AllowList;
 use protocol::limits;
 use transport::ClusterKey;
@@ -165,6 +165,12 @@ rows! {
         .default(limits::KEEP_MS);
     RETENTION_COUNT: u64 = setting("retention.count").default(limits::KEEP_JOBS).check(check::positive);
     RETENTION_BYTES: u64 = setting("retention.bytes").check_if_set(bytes(0, "16GiB")).default(limits::KEEP_BYTES);
+    RETENTION_FILES_DAYS: u64 = setting("retention.files_days")
+        .check_if_set(|days| check::positive(days).map(|days| days.saturating_mul(24 * HOUR_MS)))
+        .default(limits::KEEP_FILES_MS);
+
+    FILES_FOLDER: Option<PathBuf> = setting("files.folder");
+    FILES_DISK: Option<u64> = setting("files.disk").check_if_set(bytes(1, "200GiB"));
 
     /// Hosts and networks that webhooks may call [default: none]
     WEBHOOK_ALLOW: AllowList = setting("webhooks.allow").flag(WEBHOOKS, "webhook-allow", "HOST,…")
@@ -186,6 +192,9 @@ rows! {
     HOLD_DISPATCH: bool = setting("test.hold_dispatch").flag(HIDDEN, "hold-dispatch", "HOLD_DISPATCH").default(false);
     /// For tests: ended jobs that the ledger holds; the same on every node
     ENDED_JOBS: u64 = setting("test.ended_jobs").flag(HIDDEN, "ended-jobs", "ENDED_JOBS").default(limits::ENDED_JOBS);
+    /// For tests: the length of a minute in the rules for deleting files
+    FILE_MINUTE_MS: u64 = setting("test.file_minute_ms").flag(HIDDEN, "file-minute-ms", "FILE_MINUTE_MS")
+        .default(Times::default().minute_ms).check(within(1..=HOUR_MS));
 }
 
 /// A flag that takes a list of `NAME=VALUE`.

@@ -3,7 +3,9 @@
 use std::net::IpAddr;
 use std::path::Path;
 
-use node::settings::{DiskSettings, LabSettings, RecodexSettings, Retention, Settings, WebhookSettings};
+use node::settings::{
+    DiskSettings, LabSettings, RecodexSettings, Retention, Settings, StoreSettings, Times, WebhookSettings,
+};
 use protocol::recodex::CLASS;
 
 use super::check::{duration, host_name};
@@ -146,11 +148,8 @@ fn build(values: &Values, role: Role) -> Result<Settings, Failure> {
         allowed_hosts: values.get(&row::ALLOWED_HOSTS)?,
         logger: values.get(&row::LOGGER)?,
         logdb: values.get(&row::LOG_STORE)?,
-        retention: Retention {
-            keep_bytes: values.get(&row::RETENTION_BYTES)?,
-            keep_ms: values.get(&row::RETENTION_DAYS)?,
-            keep_jobs: values.get(&row::RETENTION_COUNT)?,
-        },
+        retention: retention(values)?,
+        files: files(values)?,
         webhooks: WebhookSettings {
             allow: values.get(&row::WEBHOOK_ALLOW)?,
             secrets: values.get(&row::WEBHOOK_SECRETS)?,
@@ -160,6 +159,25 @@ fn build(values: &Values, role: Role) -> Result<Settings, Failure> {
         snapshot_bytes: values.get(&row::SNAPSHOT_BYTES)?,
         hold_dispatch: values.get(&row::HOLD_DISPATCH)?,
     })
+}
+
+fn retention(values: &Values) -> Result<Retention, Failure> {
+    Ok(Retention {
+        keep_bytes: values.get(&row::RETENTION_BYTES)?,
+        keep_ms: values.get(&row::RETENTION_DAYS)?,
+        keep_jobs: values.get(&row::RETENTION_COUNT)?,
+        keep_files_ms: values.get(&row::RETENTION_FILES_DAYS)?,
+    })
+}
+
+fn files(values: &Values) -> Result<StoreSettings, Failure> {
+    // Nodes that share a settings file or a disk must not share their files: each would count the copies of the others as its own.
+    let folder = match values.get(&row::FILES_FOLDER)? {
+        Some(folder) => folder.join(values.get(&row::NAME)?),
+        None => values.get(&row::DATA)?.join(file_store::FOLDER),
+    };
+    let times = Times { minute_ms: values.get(&row::FILE_MINUTE_MS)? };
+    Ok(StoreSettings { folder, limit_bytes: values.get(&row::FILES_DISK)?, times })
 }
 
 fn disk(values: &Values) -> Result<DiskSettings, Failure> {

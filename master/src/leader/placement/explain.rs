@@ -228,6 +228,10 @@ impl Obstacle<'_> {
                 ("requires", format!("does not carry the header {name}={wanted}"))
             }
             Self::Folder(folder) => ("workdir", format!("has no folder {folder}")),
+            Self::File(name, protocol::FileLack::Missing) => {
+                ("files", format!("finds no node that has {name}"))
+            }
+            Self::File(name, protocol::FileLack::NoRoom) => ("files", format!("has no room for {name}")),
             Self::NoSlots => ("slots", "has no slots".to_string()),
             Self::Slots { used, total } => ("slots", format!("{used} of {total} slots are in use")),
             Self::Attached { total: 1 } => ("slots", "the attached worker of its class is busy".to_string()),

@@ -250,6 +250,9 @@ fn unmet_requirement(spec: &JobSpec, present: &[&NodeLoad]) -> String {
     {
         return format!("no present node that serves class {class} has the folder {folder}");
     }
+    if let Some(text) = lacking_file_text(spec, &serving) {
+        return text;
+    }
     let suited: Vec<&NodeLoad> = serving.into_iter().filter(|node| suits_offer(spec, node)).collect();
     let required = if spec.requires.is_empty() { "" } else { " and carries what it requires" };
     let subject = format!("no present node that serves class {class}{required}");
@@ -401,4 +404,16 @@ fn bytes(bytes: u64) -> String {
         }
         None => format!("{bytes} bytes"),
     }
+}
+
+/// Names a stored input that none of these nodes can get.
+fn lacking_file_text(spec: &JobSpec, serving: &[&NodeLoad]) -> Option<String> {
+    spec.extensions.stored_files.iter().find_map(|file| {
+        let lacks: Option<Vec<_>> = serving.iter().map(|node| node.offer.file_lack(file.sum)).collect();
+        let name = file.shown_name();
+        Some(match lacks?.contains(&protocol::FileLack::Missing) {
+            true => format!("no present node has {name}; the job starts when one returns, or when the same content is sent again"),
+            false => format!("no present node that serves class {} has room for {name}", spec.class),
+        })
+    })
 }

@@ -1,25 +1,18 @@
 //! `output --files`: writes the result files of jobs to a folder. No file replaces a different one of another job.
 
-use std::collections::BTreeMap;
-use std::fs;
-use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::PermissionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use api_types::Job;
-use futures_util::{StreamExt as _, stream};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use protocol::JobId;
 use protocol::limits::BATCH_JOBS;
-use protocol::submit::is_file_name;
+use tokio::sync::{Mutex, watch};
 
+use super::target::{ResultFiles, Target};
 use super::{CONCURRENCY, ResultFlags, Run, counted, whole};
 use crate::client::Client;
-use crate::commands::files;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output::{self, safe};
-
-/// Names below the folder, with their content.
-type Files = Vec<(String, Vec<u8>)>;
 
 /// Writes the files of all jobs that have succeeded. Fails afterwards if others are among them.
 pub(super) async fn write(
@@ -29,38 +22,55 @@ pub(super) async fn write(
     flags: &ResultFlags,
     follow: bool,
 ) -> Outcome {
-    let names = names(&runs);
-    let read = async |(run, name): (Run, String)| {
-        let job = whole(client, run.job, follow).await?;
-        let files = files_of(client, &job, &name, flags.by_job).await?;
-        Ok::<_, Failure>((job, files))
+    // What a failed job has left is not mixed with the results of others.
+    let (names, takes_failed) = (names(&runs), flags.by_job || runs.len() == 1);
+    let (target, turn) = (Mutex::new(Target::collection(path, flags.overwrite)), watch::Sender::new(0));
+    let write = async |(index, (run, name)): (usize, (Run, String))| {
+        let mut job = whole(client, run.job, follow).await?;
+        let is_wanted = job.has_succeeded() || (takes_failed && job.state == "failed");
+        let files = if is_wanted {
+            files_of(client, &job, &name, flags.by_job).await?
+        } else {
+            ResultFiles::default()
+        };
+        // In the order of submission, or with `follow` in that of their ends. The sender lives as long as this.
+        let _ = turn.subscribe().wait_for(|turn| follow || *turn == index).await;
+        target.lock().await.add(client, &job.id, files).await?;
+        turn.send_modify(|turn| *turn += 1);
+        job.result.iter_mut().for_each(|result| (result.output, result.output_base64) = (None, None));
+        Ok::<_, Failure>((index, job))
     };
-    let mut jobs = stream::iter(runs.into_iter().zip(names)).map(read).buffered(CONCURRENCY);
-    let mut folder = Folder { path, overwrite: flags.overwrite, owners: BTreeMap::new(), written: 0 };
-    let (mut open, mut failed, mut left_behind) = (0, Vec::new(), None);
-    while let Some((job, files)) = jobs.next().await.transpose()? {
-        files.iter().try_for_each(|(name, bytes)| folder.put(&job.id, name, bytes))?;
-        left_behind = left_behind.or_else(|| job.result.as_ref()?.left_behind.first().cloned());
-        if !job.has_ended() {
-            open += 1;
-        } else if !job.has_succeeded() {
-            failed.push(job.id);
-        }
-    }
-    folder.print_summary(client.json)?;
-    if let Some(name) = left_behind.as_deref().map(safe) {
+    let writes = stream::iter(runs.into_iter().zip(names).enumerate()).map(write);
+    let mut jobs: Vec<(usize, Job)> = writes.buffer_unordered(CONCURRENCY).try_collect().await?;
+    jobs.sort_by_key(|(index, _)| *index);
+    target.into_inner().print_summary(client.json)?;
+    let jobs = || jobs.iter().map(|(_, job)| job);
+    if let Some(name) = jobs().find_map(|job| job.result.as_ref()?.left_behind.first()).map(|name| safe(name))
+    {
         output::print_notice(&format!(
             "warning: {name} was not kept: submit the job with --output {}",
             output::quoted(&name)
         ));
     }
-    match failed.first() {
+    let (open, failed) =
+        (jobs().filter(|job| !job.has_ended()).count(), jobs().filter(|job| !job.has_succeeded()));
+    let has_files =
+        |job: &&Job| job.result.iter().flat_map(|result| &result.files).any(|files| !files.is_empty());
+    match failed.clone().next() {
         _ if open > 0 => {
             Err(Failure::error(format!("no files yet of {}; --follow waits", counted(open, "job"))))
         }
         Some(first) => {
-            let (jobs, first) = (counted(failed.len(), "job"), safe(first));
-            let message = format!("no files of {jobs} that did not succeed; see understudy job {first}");
+            let (jobs, first) = (counted(failed.clone().count(), "job"), safe(&first.id));
+            let message = match failed.clone().any(|job| has_files(&job)) {
+                true if takes_failed => {
+                    format!("{jobs} did not succeed, so files may be incomplete; see understudy job {first}")
+                }
+                true => format!(
+                    "no files of {jobs} that did not succeed; see understudy job {first}. --by-job writes what is left of them"
+                ),
+                false => format!("no files of {jobs} that did not succeed; see understudy job {first}"),
+            };
             Err(Failure { exit: Exit::JobFailed, message })
         }
         None => Ok(Exit::Ok),
@@ -82,15 +92,10 @@ fn names(runs: &[Run]) -> Vec<String> {
     runs.iter().map(name).collect()
 }
 
-/// The files of a job that has succeeded. One without files gives its output.
-async fn files_of(client: &Client, job: &Job, job_name: &str, by_job: bool) -> Result<Files, Failure> {
-    let Some(result) = job.result.as_ref().filter(|_| job.has_succeeded()) else { return Ok(Vec::new()) };
-    let mut all = Vec::new();
-    for file in result.files.iter().flatten() {
-        let name = if by_job { format!("{job_name}/{}", file.name) } else { file.name.clone() };
-        all.push((name, files::download(client, &job.id, &file.name).await?));
-    }
-    if all.is_empty() {
+/// The files of a job that has ended. One that has succeeded without files gives its output.
+async fn files_of(client: &Client, job: &Job, job_name: &str, by_job: bool) -> Result<ResultFiles, Failure> {
+    let mut files = ResultFiles::of(client, job, if by_job { job_name } else { "" }).await?;
+    if let Some(result) = job.result.as_ref().filter(|_| files.is_empty() && job.has_succeeded()) {
         let name = if by_job { format!("{job_name}/stdout") } else { format!("{job_name}.out") };
         if result.truncated {
             let bytes = result.output_bytes;
@@ -99,106 +104,10 @@ async fn files_of(client: &Client, job: &Job, job_name: &str, by_job: bool) -> R
                 safe(&name)
             ));
         }
-        all.push((
-            name,
+        files.small.push((
+            name.into(),
             result.bytes().map_err(|cause| Failure::error(format!("reading the output: {cause}")))?,
         ));
     }
-    Ok(all)
-}
-
-/// The folder that is written to.
-struct Folder<'a> {
-    path: &'a Path,
-    overwrite: bool,
-    /// The first job that had each file.
-    owners: BTreeMap<PathBuf, String>,
-    /// How many of these files were not there before.
-    written: usize,
-}
-
-impl Folder<'_> {
-    fn put(&mut self, job: &str, name: &str, bytes: &[u8]) -> Result<(), Failure> {
-        let path = self.path.join(name);
-        let shown = safe(&path.display().to_string());
-        // Names come from a node, and must not lead out of the folder.
-        if !name.split('/').all(is_file_name) {
-            return Err(Failure::error(format!("reading the answer: {} is no name of a file", safe(name))));
-        }
-        let failure = |cause: io::Error| Failure::error(format!("writing {shown}: {cause}"));
-        match (is_same(&path, bytes).map_err(failure)?, self.owners.get(&path)) {
-            (Some(true), _) => {}
-            (Some(false), Some(other)) => {
-                return Err(Failure::error(format!(
-                    "{shown} differs between the jobs {} and {}: --by-job writes a folder for each job",
-                    safe(other),
-                    safe(job)
-                )));
-            }
-            (Some(false), None) if !self.overwrite => {
-                return Err(Failure::error(format!(
-                    "{shown} exists and differs from that of job {}: choose another folder, or --overwrite replaces it",
-                    safe(job)
-                )));
-            }
-            _ => {
-                replace(&path, bytes).map_err(failure)?;
-                self.written += 1;
-            }
-        }
-        self.owners.entry(path).or_insert_with(|| job.to_string());
-        Ok(())
-    }
-
-    fn print_summary(&self, json: bool) -> Result<(), Failure> {
-        if json {
-            return output::json(&self.owners.keys().map(|path| path.to_string_lossy()).collect::<Vec<_>>());
-        }
-        let Some(first) = self.owners.keys().next() else { return Ok(()) };
-        let more = match self.owners.len() - 1 {
-            0 => String::new(),
-            more => format!(" and {more} more"),
-        };
-        let first = safe(&first.display().to_string());
-        crate::notes::print(&match self.owners.len() - self.written {
-            0 => format!("wrote {first}{more}"),
-            same => format!("{first}{more}: {} written, {same} there already", self.written),
-        });
-        Ok(())
-    }
-}
-
-/// Whether a file has this content. `None` if there is no such file.
-fn is_same(path: &Path, bytes: &[u8]) -> io::Result<Option<bool>> {
-    match fs::metadata(path) {
-        Err(cause) if cause.kind() == ErrorKind::NotFound => Ok(None),
-        Err(cause) => Err(cause),
-        Ok(file) => Ok(Some(file.is_file() && file.len() == bytes.len() as u64 && fs::read(path)? == bytes)),
-    }
-}
-
-/// Writes a file under another name first, so that an interruption leaves no part that the next call would take for a different file.
-fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let folder = path.parent().unwrap_or(Path::new("."));
-    fs::create_dir_all(folder)?;
-    let mut file =
-        tempfile::Builder::new().permissions(fs::Permissions::from_mode(0o666)).tempfile_in(folder)?;
-    file.write_all(bytes)?;
-    file.persist(path).map(drop).map_err(|error| error.error)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn no_name_leads_out_of_the_folder() {
-        let outer = tempfile::tempdir().unwrap();
-        let (path, outside) = (outer.path().join("out"), outer.path().join("x"));
-        let mut folder = Folder { path: &path, overwrite: true, owners: BTreeMap::new(), written: 0 };
-        for name in ["../x", "a/../../x", outside.to_str().unwrap()] {
-            assert!(folder.put("A", name, b"1").unwrap_err().message.contains("is no name of a file"));
-        }
-        assert!(!outside.exists());
-    }
+    Ok(files)
 }

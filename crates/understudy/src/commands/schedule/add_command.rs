@@ -138,7 +138,10 @@ impl AddCommand {
         if !self.take(&encoded).is_null() {
             return Err(encoded);
         }
-        let text = self.take(field).as_str().unwrap_or_default().to_string();
+        let text = match self.take(field) {
+            Value::Object(_) => return Err(field.to_string()),
+            text => text.as_str().unwrap_or_default().to_string(),
+        };
         if text.len() > INLINE_BYTES || text.contains('\0') { Err(field.to_string()) } else { Ok(text) }
     }
 

@@ -184,7 +184,7 @@ impl EditFlags {
             None => (String::new(), vec![String::new()]),
         };
         let flags = JobFlags { class, words, arguments: command, script, options, is_typed };
-        let mut named = flags.body(StdinNotice::Silent).await?;
+        let mut named = flags.body(client, StdinNotice::Silent).await?;
         flags.options.after.add_to(client, &mut named).await?;
         // The jobs stay those of the user who added the schedule.
         named.user = None;

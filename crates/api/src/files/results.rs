@@ -1,0 +1,248 @@
+//! The result files of a job or a batch as one tar archive, which is made while it is sent.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, BufWriter, Read, Write};
+use std::path::{Path, PathBuf};
+use std::pin::Pin;
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::http::header;
+use axum::response::IntoResponse as _;
+use bytes::Bytes;
+use file_store::archive::{EntryKind, header as entry_header};
+use file_store::{FileStore, Hasher};
+use futures_util::{Stream, StreamExt as _};
+use http_service::{Problem, ProblemKind};
+use node::NodeView;
+use protocol::limits::{BATCH_JOBS, FILE_PIECE_BYTES};
+use protocol::{FileKind, FileSum, Job, JobId, JobState, StoredFile};
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+
+use crate::batches::items::Items;
+use crate::call::Call;
+use crate::context::ApiContext;
+use crate::limits::{ARCHIVE_READER_PATIENCE, RESULT_ARCHIVES};
+use crate::response::Reply;
+use crate::{job, problem};
+
+/// The refusal for the stored files of a job whose retention is over.
+pub(crate) fn check_kept(view: &NodeView, job: &Job, name: &str) -> Result<(), Problem> {
+    if view.ledger.keeps_files(job) {
+        return Ok(());
+    }
+    let ended = protocol::text_of_time(job.finished_wall_ms.unwrap_or_default());
+    let detail = format!(
+        "{name} is no longer kept: its job ended at {ended} (retention.files_days, or understudy disk clean)"
+    );
+    Err(Problem::new(ProblemKind::Forgotten, detail))
+}
+
+fn check_result(view: &NodeView, job: &Job) -> Result<(), Problem> {
+    let first = job.result.as_ref().and_then(|result| result.stored_files.first());
+    first.map_or(Ok(()), |file| check_kept(view, job, &file.name))
+}
+
+/// `GET /jobs/{id}/files.tar`.
+pub(crate) async fn of_job(context: ApiContext, call: Call) -> Reply {
+    let found = job::named(&context, &call).await?;
+    if !found.job.state.is_terminal() {
+        return Err(Problem::new(
+            ProblemKind::NotFound,
+            "the job has not ended, so it has no result files yet",
+        ));
+    }
+    check_result(&found.view, &found.job)?;
+    answer(context, found.job.id, vec![(found.job.id, PathBuf::new())])
+}
+
+/// `GET /batches/{id}/files.tar`.
+pub(crate) async fn of_batch(context: ApiContext, call: Call) -> Reply {
+    let (id, mut by_job) = (call.id()?, call.flag("by_job")?);
+    let (view, record) = crate::batches::find(&context, id).await?;
+    let (mut contents, mut jobs) = (BTreeMap::new(), Vec::new());
+    for item in Items::read(&context, &view, &record)
+        .await?
+        .all
+        .iter()
+        .filter(|item| item.state == JobState::Succeeded)
+    {
+        let job =
+            context.job(&view, item.id).await?.ok_or_else(|| problem::unknown_job(&view.ledger, item.id))?;
+        check_result(&view, &job)?;
+        for (name, sum) in sums(&job) {
+            by_job |= !by_job && *contents.entry(name).or_insert(sum) != sum;
+        }
+        // The ids of the jobs follow that of their batch.
+        let place = Some(item.first.0.wrapping_sub(id.0)).filter(|place| *place <= BATCH_JOBS as u128 + 1);
+        jobs.push((
+            item.id,
+            PathBuf::from(place.map_or_else(|| item.id.to_string(), |place| format!("{place:04}"))),
+        ));
+    }
+    if !by_job {
+        jobs.iter_mut().for_each(|(_, folder)| folder.clear());
+    }
+    answer(context, id, jobs)
+}
+
+fn sums(job: &Job) -> Vec<(String, FileSum)> {
+    let Some(result) = &job.result else { return Vec::new() };
+    let inline = result.result_files().map(|(name, bytes)| {
+        let mut hasher = Hasher::default();
+        hasher.update(bytes);
+        (name.to_string(), hasher.sum())
+    });
+    inline.chain(result.stored_files.iter().map(|file| (file.name.clone(), file.sum))).collect()
+}
+
+/// Streams the files of these jobs, each in its folder.
+fn answer(context: ApiContext, id: JobId, jobs: Vec<(JobId, PathBuf)>) -> Reply {
+    let full = |_| {
+        Problem::new(ProblemKind::Full, format!("this node is sending {RESULT_ARCHIVES} archives already"))
+    };
+    let permit = Arc::clone(&context.result_archives).try_acquire_owned().map_err(full)?;
+    let ((out, parts), runtime) = (mpsc::channel(1), Handle::current());
+    let ledger = context.node.handle.routing.keep_ledger();
+    tokio::task::spawn_blocking(move || {
+        let _held = (permit, ledger);
+        let body = BodyWriter { out: out.clone(), runtime: runtime.clone() };
+        let archive = tar::Builder::new(BufWriter::with_capacity(FILE_PIECE_BYTES, body));
+        let mut writer = ArchiveWriter { context, runtime, archive, written: BTreeSet::new() };
+        let written = jobs.iter().try_for_each(|(id, folder)| writer.add_job(*id, folder));
+        // An error closes the connection, so that the client does not take the part for the whole.
+        if let Err(error) =
+            written.and_then(|()| writer.archive.finish()).and_then(|()| writer.archive.get_mut().flush())
+        {
+            let _ = writer.runtime.block_on(out.send_timeout(Err(error), ARCHIVE_READER_PATIENCE));
+        }
+    });
+    let headers = [
+        (header::CONTENT_TYPE, "application/x-tar".to_string()),
+        (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{id}.tar\"")),
+    ];
+    Ok((headers, Body::from_stream(ReceiverStream::new(parts))).into_response())
+}
+
+/// Blocks.
+struct ArchiveWriter {
+    context: ApiContext,
+    runtime: Handle,
+    archive: tar::Builder<BufWriter<BodyWriter>>,
+    /// Files that several jobs have are written once.
+    written: BTreeSet<PathBuf>,
+}
+
+impl ArchiveWriter {
+    fn add_job(&mut self, id: JobId, folder: &Path) -> io::Result<()> {
+        let job = self
+            .runtime
+            .block_on(self.context.snapshot(id))
+            .ok_or_else(|| io::Error::other("a job is gone"))?
+            .job;
+        let Some(result) = &job.result else { return Ok(()) };
+        let ended_s = job.finished_wall_ms.unwrap_or_default() / 1_000;
+        let header = |is_executable, bytes| {
+            let mut header = entry_header(EntryKind::File { is_executable }, bytes);
+            header.set_mtime(ended_s);
+            header
+        };
+        if !folder.as_os_str().is_empty() {
+            self.written.clear();
+        }
+        for (name, bytes) in result.result_files().filter(|(name, _)| self.written.insert(folder.join(name)))
+        {
+            self.archive.append_data(
+                &mut header(false, bytes.len() as u64),
+                folder.join(name),
+                &bytes[..],
+            )?;
+        }
+        for file in result.stored_files.iter().filter(|file| self.written.insert(folder.join(&file.name))) {
+            let store = self
+                .context
+                .node
+                .handle
+                .files
+                .now()
+                .ok_or_else(|| io::Error::other("the node is stopped"))?;
+            let (content, path) = (StoredReader::open(&self.runtime, &store, file)?, folder.join(&file.name));
+            match file.kind {
+                FileKind::Archive => add_entries(&mut self.archive, content, &path, ended_s)?,
+                kind => self.archive.append_data(
+                    &mut header(kind == FileKind::Executable, file.bytes),
+                    path,
+                    content,
+                )?,
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Copies the entries of a stored archive into `folder` of another one.
+fn add_entries(
+    out: &mut tar::Builder<impl Write>,
+    archive: impl Read,
+    folder: &Path,
+    time_s: u64,
+) -> io::Result<()> {
+    for entry in tar::Archive::new(archive).entries()? {
+        let entry = entry?;
+        let (mut header, path) = (entry.header().clone(), folder.join(entry.path()?));
+        header.set_mtime(time_s);
+        match entry.link_name()?.map(std::borrow::Cow::into_owned) {
+            Some(target) => out.append_link(&mut header, path, target)?,
+            None => out.append_data(&mut header, path, entry)?,
+        }
+    }
+    Ok(())
+}
+
+struct BodyWriter {
+    out: mpsc::Sender<io::Result<Bytes>>,
+    runtime: Handle,
+}
+
+impl Write for BodyWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let sent = self
+            .runtime
+            .block_on(self.out.send_timeout(Ok(Bytes::copy_from_slice(bytes)), ARCHIVE_READER_PATIENCE));
+        sent.map(|()| bytes.len()).map_err(|_| io::Error::other("the client has gone"))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+struct StoredReader {
+    runtime: Handle,
+    pieces: Pin<Box<dyn Stream<Item = io::Result<Bytes>> + Send>>,
+    piece: Bytes,
+}
+
+impl StoredReader {
+    fn open(runtime: &Handle, store: &FileStore, file: &StoredFile) -> io::Result<Self> {
+        let found = runtime.block_on(store.find(file.sum)).map_err(io::Error::other)?;
+        Ok(Self {
+            runtime: runtime.clone(),
+            pieces: store.read(found, 0..file.bytes).fuse().boxed(),
+            piece: Bytes::new(),
+        })
+    }
+}
+
+impl Read for StoredReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.piece.is_empty() {
+            self.piece = self.runtime.block_on(self.pieces.next()).transpose()?.unwrap_or_default();
+        }
+        let count = buffer.len().min(self.piece.len());
+        buffer[..count].copy_from_slice(&self.piece.split_to(count));
+        Ok(count)
+    }
+}

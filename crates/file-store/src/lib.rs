@@ -1,0 +1,36 @@
+//! The file store of a node: one folder with content under its SHA-256, and the transfers to and from other nodes.
+//!
+//! ```text
+//!   upload ──▶ Part ──sum is right, synced──▶ FileFolder ◀──Have, Read── other nodes
+//!   result ──────────moved──────────────────▶     │
+//!                                                 ├─▶ place: until enough nodes have it
+//!                                                 └─▶ comparison: hourly; copies and deletes
+//! ```
+//!
+//! **Decides:** how content is written, checked and read, in pieces. [`archive`] says how a folder becomes one file.
+//! **May not touch:** which nodes get a file and when it may go (`files`), what names a file ([`Cluster`]).
+
+pub mod archive;
+mod comparison;
+mod content;
+mod fetch;
+mod folder;
+mod limits;
+mod pacing;
+mod part;
+mod place;
+mod read;
+mod result;
+mod store;
+mod upload;
+
+pub use content::{CancelFlag, Hasher, sum_of};
+pub use pacing::PacedWriter;
+pub use place::PlaceError;
+pub use read::FoundFile;
+pub use result::ResultFile;
+pub use store::{Cluster, FileStore, StoreSettings, StoreUsage};
+pub use upload::{Upload, UploadError};
+
+/// The folder of the store in a data folder, unless a setting names another one.
+pub const FOLDER: &str = "files";

@@ -1,0 +1,282 @@
+//! `--input`: small files go into the submission itself. Larger ones and folders are sent to the cluster first, and named by their sums.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Component, Path};
+
+use api_types::{InputFile, JobFields, StandardInput};
+use base64::Engine as _;
+use file_store::CancelFlag;
+use file_store::archive::{self, Entry, EntryKind};
+use protocol::limits::{BATCH_BODY_BYTES, JOB_FILES, PAYLOAD_BYTES, STORED_FILES};
+use protocol::pattern::matches;
+use protocol::stored_file::TOP_FOLDER;
+
+use super::upload::{self, Source};
+use crate::client::Client;
+use crate::exit::Failure;
+use crate::notes;
+use crate::output::{self, quoted, safe, size};
+
+/// About what the name and sum of a stored file take in a submission.
+const NAME_BYTES: usize = 200;
+/// Most files of a job's folders that travel by themselves. Each is open until it is sent.
+const LARGE_FILES: usize = 200;
+/// Of a folder of this size, the largest parts are named. It takes about 2 s in a local network.
+const LARGE_FOLDER_BYTES: u64 = 100 << 20;
+
+/// One `--input`.
+pub(super) struct Input {
+    path: String,
+    /// Its name in the job's folder.
+    name: String,
+    found: fs::Metadata,
+}
+
+impl Input {
+    pub(super) fn of(path: &str) -> Result<Self, Failure> {
+        let found = fs::metadata(path).map_err(|cause| unusable(path, &cause))?;
+        let plain = path.trim_end_matches('/');
+        let name = match found.is_dir() {
+            true if Path::new(path).components().all(|part| part == Component::CurDir) => TOP_FOLDER,
+            true => super::name_in_folder(plain.strip_suffix("/.").unwrap_or(plain))?,
+            false => super::name_in_folder(path)?,
+        };
+        Ok(Self { path: path.to_string(), name: name.to_string(), found })
+    }
+
+    fn is_executable(&self) -> bool {
+        self.found.permissions().mode() & 0o100 != 0
+    }
+
+    /// The content for the submission itself.
+    fn inline(&self) -> Result<InputFile, Failure> {
+        // The size of a pipe is not known before.
+        let mut bytes = Vec::new();
+        let read = File::open(&self.path).and_then(|file| {
+            io::Read::read_to_end(&mut io::Read::take(file, PAYLOAD_BYTES as u64 + 1), &mut bytes)
+        });
+        if read.map_err(|cause| unusable(&self.path, &cause))? > PAYLOAD_BYTES {
+            return Err(unusable(
+                &self.path,
+                &io::Error::other("is no regular file, and has over 1 MiB; save it to a file first"),
+            ));
+        }
+        let text = base64::engine::general_purpose::STANDARD.encode(&bytes);
+        // Servers of the first release only accept text. On these, a file that begins with `#!` becomes executable by itself.
+        let is_program = !bytes.starts_with(b"#!") && self.is_executable();
+        Ok(if is_program {
+            InputFile::WithMode { base64: text, executable: true }
+        } else {
+            InputFile::Plain(text)
+        })
+    }
+}
+
+fn unusable(path: &str, cause: &io::Error) -> Failure {
+    Failure::usage(format!("--input {}: {cause}", safe(path)))
+}
+
+/// Adds the inputs to a submission that stands for so many jobs, and has its payload and standard input.
+pub(super) async fn add(
+    client: &Client,
+    inputs: Vec<Input>,
+    excluded: &[String],
+    job: &mut JobFields,
+    jobs: usize,
+) -> Result<(), Failure> {
+    let mut paths = BTreeMap::new();
+    for input in &inputs {
+        let same = |other: &&str| fs::canonicalize(other).ok() == fs::canonicalize(&input.path).ok();
+        if let Some(other) =
+            paths.insert(input.name.as_str(), input.path.as_str()).filter(|other| !same(other))
+        {
+            let text = format!(
+                "--input {other} and --input {} would both be {} in the job's folder",
+                input.path, input.name
+            );
+            return Err(Failure::usage(safe(&text)));
+        }
+    }
+    let bytes: u64 = inputs.iter().map(|input| input.found.len()).sum();
+    let fits = inputs.len() <= JOB_FILES
+        && !inputs.iter().any(|input| input.found.is_dir())
+        && bytes + inline_bytes(job) <= PAYLOAD_BYTES as u64;
+    // Each job of a batch would have its own copy, in the request and in the ledger.
+    let is_small = bytes.saturating_mul(jobs as u64) <= (BATCH_BODY_BYTES / 2) as u64;
+    let is_inline = fits && (is_small || !upload::is_supported(client).await);
+    let mut free_names = (BATCH_BODY_BYTES / 2 / NAME_BYTES / jobs.max(1))
+        .min(STORED_FILES)
+        .saturating_sub(inputs.len())
+        .min(LARGE_FILES);
+    let mut sources = Vec::new();
+    for input in inputs {
+        if input.found.is_dir() {
+            sources.extend(of_folder(&input, excluded, &mut free_names, job).await?);
+        } else if is_inline || !input.found.is_file() {
+            job.files.insert(input.name.clone(), input.inline()?);
+        } else {
+            sources.push(of_file(&input.path, input.name.clone(), input.is_executable(), job).await?);
+        }
+    }
+    upload::send_all(client, &sources).await
+}
+
+/// Size of payload and standard input in a submission.
+pub(crate) fn inline_bytes(job: &JobFields) -> u64 {
+    let stdin = if let Some(StandardInput::Text(text)) = &job.stdin { text.len() } else { 0 };
+    let encoded = [&job.payload_base64, &job.stdin_base64]
+        .into_iter()
+        .flatten()
+        .map(|text| text.trim_end_matches('=').len() * 3 / 4);
+    (job.payload.as_ref().map_or(0, String::len) + stdin + encoded.sum::<usize>()) as u64
+}
+
+/// Sends a standard input that does not fit into a submission.
+pub(crate) async fn add_stdin(client: &Client, file: File, job: &mut JobFields) -> Result<(), Failure> {
+    let source = Source::of(file, "standard input", "")
+        .await
+        .map_err(|cause| Failure::error(format!("reading standard input: {cause}")))?;
+    job.stdin = Some(StandardInput::Stored { file: source.sum.to_string(), bytes: None });
+    upload::send_all(client, &[source]).await
+}
+
+async fn of_file(path: &str, name: String, executable: bool, job: &mut JobFields) -> Result<Source, Failure> {
+    let file = File::open(path).map_err(|cause| unusable(path, &cause))?;
+    let source = Source::of(file, path, "--input ").await.map_err(|cause| unusable(path, &cause))?;
+    job.files.insert(name, InputFile::Stored { file: source.sum.to_string(), executable, bytes: None });
+    Ok(source)
+}
+
+/// The archive of a folder, and its large files.
+async fn of_folder(
+    input: &Input,
+    excluded: &[String],
+    free_names: &mut usize,
+    job: &mut JobFields,
+) -> Result<Vec<Source>, Failure> {
+    let (folder, failed) = (Path::new(&input.path), |cause: io::Error| unusable(&input.path, &cause));
+    let is_named = |path: &Path| {
+        excluded.iter().any(|pattern| {
+            is_excluded(pattern, path) || is_excluded(pattern, &Path::new(&input.name).join(path))
+        })
+    };
+    let mut entries = archive::list(folder, is_named).map_err(failed)?;
+    describe(&input.path, &entries);
+    let large = archive::take_large(&mut entries, &input.name, *free_names);
+    *free_names -= large.len();
+    let own = folder.to_path_buf();
+    let pack = move |cancel: &CancelFlag| {
+        let file = tempfile::tempfile()?;
+        let full = |cause: io::Error| match cause.kind() {
+            io::ErrorKind::StorageFull => io::Error::other(format!(
+                "no room for its archive in {}; TMPDIR names another folder",
+                std::env::temp_dir().display()
+            )),
+            _ => cause,
+        };
+        archive::pack(&own, &entries, &file, cancel).map(|()| file).map_err(full)
+    };
+    let archive = Source::of(CancelFlag::run(pack).await.map_err(failed)?, &input.path, "--input ")
+        .await
+        .map_err(failed)?;
+    job.files
+        .insert(input.name.clone(), InputFile::Archive { archive: archive.sum.to_string(), bytes: None });
+    let mut sources = vec![archive];
+    for (name, entry) in large {
+        let is_executable = entry.kind == EntryKind::File { is_executable: true };
+        sources.push(of_file(&folder.join(&entry.path).to_string_lossy(), name, is_executable, job).await?);
+    }
+    Ok(sources)
+}
+
+/// A pattern without `/` matches a name at any depth, and another one the whole path.
+fn is_excluded(pattern: &str, path: &Path) -> bool {
+    let pattern = pattern.trim_end_matches('/');
+    let parts: Vec<&str> = pattern.trim_start_matches("./").split('/').collect();
+    let names: Vec<_> = path.iter().map(|name| name.to_string_lossy()).filter(|name| name != ".").collect();
+    let names = if pattern.contains('/') { &names[..] } else { &names[names.len().saturating_sub(1)..] };
+    parts.len() == names.len() && parts.iter().zip(names).all(|(part, name)| matches(part, name))
+}
+
+/// Names the largest parts of a large folder, and warns of what the job will not find as it is here.
+fn describe(folder: &str, entries: &[Entry]) {
+    let path_of = |entry: &Entry| Path::new(folder).join(&entry.path);
+    let is_special = |entry: &&Entry| entry.kind == EntryKind::Special;
+    if let Some(first) = entries.iter().find(is_special) {
+        let text =
+            format!("warning: sockets, pipes and devices are not sent, such as {}", path_of(first).display());
+        output::print_notice(&safe(&text));
+    }
+    let leads_out = |entry: &&Entry| {
+        entry.kind == EntryKind::Link
+            && fs::read_link(path_of(entry)).is_ok_and(|target| !stays_inside(&entry.path, &target))
+    };
+    if let Some(first) = entries.iter().find(leads_out) {
+        let text = format!(
+            "warning: links are sent as links, and {} leads out of its folder",
+            path_of(first).display()
+        );
+        output::print_notice(&safe(&text));
+    }
+    let mut parts = BTreeMap::new();
+    entries.iter().for_each(|entry| {
+        *parts.entry(entry.path.iter().next().unwrap_or_default()).or_insert(0) += entry.bytes
+    });
+    let mut parts: Vec<(u64, String)> =
+        parts.into_iter().map(|(name, bytes)| (bytes, name.to_string_lossy().into_owned())).collect();
+    parts.sort_by(|one, other| other.cmp(one));
+    let bytes: u64 = parts.iter().map(|(bytes, _)| bytes).sum();
+    if let Some((_, largest)) = parts.first().filter(|_| bytes >= LARGE_FOLDER_BYTES) {
+        let named: Vec<String> =
+            parts.iter().take(3).map(|(bytes, name)| format!("{name} {}", size(*bytes))).collect();
+        notes::print(&safe(&format!(
+            "{folder} has {}: {}; --exclude {} leaves it out",
+            size(bytes),
+            named.join(", "),
+            quoted(largest)
+        )));
+    }
+}
+
+/// Whether a link at `path` below a folder leads to a place in that folder, whatever other links it passes.
+pub(crate) fn stays_inside(path: &Path, target: &Path) -> bool {
+    let parts: Vec<Component<'_>> = target.components().filter(|part| *part != Component::CurDir).collect();
+    let up = parts.iter().take_while(|part| **part == Component::ParentDir).count();
+    up < path.components().count() && parts[up..].iter().all(|part| matches!(part, Component::Normal(_)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_is_excluded_at_any_depth_and_a_path_only_there() {
+        for (pattern, path, is_out) in [
+            (".git", "a/.git", true),
+            (".git/", ".git", true),
+            ("*.pyc", "a/b.pyc", true),
+            ("./build", "./build", true),
+            ("./build", "a/build", false),
+            ("a/*.o", "a/b.o", true),
+            ("a/*.o", "c/a/b.o", false),
+        ] {
+            assert_eq!(is_excluded(pattern, Path::new(path)), is_out, "{pattern} {path}");
+        }
+    }
+
+    #[test]
+    fn a_link_may_go_up_only_as_far_as_its_folder() {
+        for (path, target, stays) in [
+            ("a", "b", true),
+            ("a/b", "../c", true),
+            ("a", "../b", false),
+            ("a", "/etc", false),
+            ("a/b", "c/../..", false),
+        ] {
+            assert_eq!(stays_inside(Path::new(path), Path::new(target)), stays, "{path} {target}");
+        }
+    }
+}
