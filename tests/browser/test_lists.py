@@ -1,5 +1,7 @@
 """A batch in the list of batches, and the order of lines in the log store."""
 
+import json
+import re
 import unittest
 
 from playwright.sync_api import expect
@@ -39,6 +41,20 @@ class Lists(BrowserTest):
         live = lines.all_text_contents()
         page.reload()
         expect(lines).to_have_text(live)
+
+    def test_late_lines_of_a_client_stand_before_those_of_the_same_millisecond(self):
+        host, port = self.url.rsplit(":", 1)
+        steps = [("accepted", "Received payload: J1"), ("dispatched", "other J2"), ("accepted", "Created payload: J1"), ("forwarded", "Sent payload: J1")]
+        records = [{"n": n, "time": "2099-01-01T00:00:00.000Z", "event": event, "message": text, "job": text[-2:]} for n, (event, text) in enumerate(steps)]
+        page = self.context().new_page()
+
+        def follow(route):
+            head = {"incarnation": page.get_attribute("#log", "data-incarnation")}
+            route.fulfill(body="".join(json.dumps(line) + "\n" for line in [head, *records]))
+
+        page.route(re.compile("follow=1"), follow, times=1)
+        page.goto(f"{host}:{int(port) + 2}/logging")
+        expect(page.locator("#log li", has_text="2099-")).to_contain_text(["Created", "Sent", "Received", "other"], timeout=PATIENCE_MS)
 
 
 if __name__ == "__main__":

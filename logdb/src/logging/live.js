@@ -10,6 +10,20 @@
 
   const atEnd = () => window.innerHeight + window.scrollY >= document.body.scrollHeight - 40;
 
+  // A line that arrives late stands where it happened. These times sort as texts. A client's lines come before those that nodes have
+  // about its job in the same millisecond.
+  function lineBefore(record, isOfClient) {
+    const timeOf = (line) => line.firstElementChild.textContent;
+    let before = list.lastElementChild;
+    while (before && timeOf(before) > record.time) before = before.previousElementSibling;
+    for (let other = before; isOfClient && other && timeOf(other) === record.time; other = other.previousElementSibling) {
+      if (!other.textContent.includes(record.job)) continue;
+      if ("client" in other.dataset || other.textContent.includes(": Created payload")) break;
+      before = other.previousElementSibling;
+    }
+    return before;
+  }
+
   function add(record) {
     const stay = atEnd();
     const line = document.createElement("li");
@@ -24,9 +38,8 @@
       const time = document.createElement("time");
       time.textContent = record.time;
       line.append(time, ` <Log ${record.n}, Container ${record.container ?? "-"}: ${record.message}>`);
-      // A line that arrives late stands where it happened. These times sort as texts.
-      let before = list.lastElementChild;
-      while (before && before.firstElementChild.textContent > record.time) before = before.previousElementSibling;
+      if (record.event === "forwarded" || record.message.startsWith("Created payload")) line.dataset.client = "";
+      const before = lineBefore(record, "client" in line.dataset);
       if (before) before.after(line); else list.prepend(line);
     }
     while (list.children.length > most) list.firstElementChild.remove();
