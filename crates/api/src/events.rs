@@ -260,7 +260,8 @@ impl EventStream {
             voters_alive += usize::from(state.alive && view.voters.contains(&member.id));
         }
         let nodes = format!("{:x}", nodes.finish());
-        let electing = api_types::is_electing(view.leaderless_ms, (voters_alive, view.voters.len()));
+        let electing =
+            api_types::is_electing(crate::nodes::leaderless_ms(&view), (voters_alive, view.voters.len()));
         let beat = json!({
             "node": node, "leader": leader, "term": view.term, "quorum": quorum, "electing": electing, "rev": rev, "nodes": nodes,
         });

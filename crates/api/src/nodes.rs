@@ -50,7 +50,7 @@ pub(super) async fn status(context: ApiContext, call: Call) -> Reply {
         leaders: leaders(&view),
         nodes: all(&context, &view).await,
         jobs: counts(&view),
-        leaderless_ms: view.leaderless_ms,
+        leaderless_ms: leaderless_ms(&view),
     });
     Ok(with_age(response, Some(view.leaderless_ms).filter(|age_ms| *age_ms > 0)))
 }
@@ -151,4 +151,9 @@ pub(super) async fn set_stopped(context: ApiContext, call: Call, stopped: bool) 
     peers::refuse_loop(call.headers())?;
     let member = member_named(&context.view().await?, call.name())?;
     peers::forward(&context, &member.http, &call).await
+}
+
+/// At least 1 without a leader. The node counts only from its next tick, and 0 would read as a lost majority instead of an election.
+pub(super) fn leaderless_ms(view: &NodeView) -> u64 {
+    view.leaderless_ms.max(u64::from(!view.has_quorum()))
 }
