@@ -115,7 +115,9 @@ async fn the_files_of_a_batch_are_collected_and_none_replaces_a_different_one() 
     assert_eq!([shell.printed(collect), shell.printed(collect)], [all, all]);
     assert_eq!(std::fs::read(shell.folder.path().join("my results/d/a b.bin")).expect("a file"), b"\xffa b");
 
-    shell.printed("u submit sh 'echo {} > both' --output both --each list --name differ");
+    shell.printed(
+        "u submit sh 'echo {} > both' --output both --each list --name differ; u wait --name differ",
+    );
     shell.fails("u output latest --files 'my results' --follow", 1, "--overwrite");
     assert_eq!(shell.printed("cat my*/both"), "same\n");
     shell.fails("u output latest --files 'my results' --follow --overwrite", 1, "--by-job");

@@ -22,6 +22,7 @@ pub(super) async fn write(
     flags: &ResultFlags,
     follow: bool,
 ) -> Outcome {
+    let follow = follow && runs.iter().any(|run| !run.job.has_ended());
     // What a failed job has left is not mixed with the results of others.
     let (names, takes_failed) = (names(&runs), flags.by_job || runs.len() == 1);
     let (target, turn) = (Mutex::new(Target::collection(path, flags.overwrite)), watch::Sender::new(0));
@@ -33,7 +34,7 @@ pub(super) async fn write(
         } else {
             ResultFiles::default()
         };
-        // In the order of submission, or with `follow` in that of their ends. The sender lives as long as this.
+        // In the order of submission, or while some are awaited in that of their ends. The sender lives as long as this.
         let _ = turn.subscribe().wait_for(|turn| follow || *turn == index).await;
         target.lock().await.add(client, &job.id, files).await?;
         turn.send_modify(|turn| *turn += 1);
