@@ -2,6 +2,7 @@
 "use strict";
 (() => {
   const form = document.getElementById("submit");
+  if (!form) return;
   let focused = null;
   document.addEventListener("understudy:fresh", () => { focused = form.contains(document.activeElement) ? document.activeElement : null; });
   document.addEventListener("understudy:merged", () => {

@@ -78,7 +78,13 @@ impl Api {
     }
 
     async fn call(&self, request: axum::http::request::Builder, body: Body) -> Answer {
-        let Ok(request) = request.body(body) else {
+        // The API checks the token of whoever has asked for the page.
+        let caller = crate::visit::Visit::current().caller;
+        let request = caller
+            .bearer()
+            .into_iter()
+            .fold(request, |request, token| request.header(header::AUTHORIZATION, token));
+        let Ok(request) = request.extension(caller).body(body) else {
             return Answer { status: StatusCode::BAD_REQUEST, node: String::new(), body: Bytes::new() };
         };
         let Ok(response) = self.0.clone().oneshot(request).await;

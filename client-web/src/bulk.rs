@@ -91,9 +91,10 @@ impl BulkAction {
         let jobs = |count: u64| text::counted(count, "job");
         // Jobs that only follow others may have been chosen too.
         let all = done + dependents;
+        let foreign = if crate::visit::is_admin() { "" } else { "are not yours, or " };
         match asked.unwrap_or(done).max(done) {
             asked if asked > all => {
-                format!("{} of {} {past}; the others {others}", text::count(all), jobs(asked))
+                format!("{} of {} {past}; the others {foreign}{others}", text::count(all), jobs(asked))
             }
             asked if asked < all => {
                 format!("{} {past}, and {} that waited for them", jobs(asked), text::count(all - asked))
@@ -141,7 +142,12 @@ fn back(fields: &str) -> String {
 async fn confirm(api: Api, action: BulkAction, query: String) -> Shown {
     let list = ListAddress::read(Some(&query));
     let frame = Frame::load(&api, "jobs").await;
-    let chosen = action.narrowed(&list.fixed(frame.now_ms))?;
+    let mut chosen = action.narrowed(&list.fixed(frame.now_ms))?;
+    // The count is of the jobs that the API will change.
+    if let Some(own) = frame.visit.caller.only_submitter().filter(|_| chosen.get("submitter").is_empty()) {
+        chosen = chosen.with("submitter", own);
+    }
+    let list = list.with("submitter", chosen.get("submitter"));
     let path = format!("/api/v1/jobs/summary?{}", chosen.query(&[("limit", &GROUP_ROWS.to_string())]));
     let summary: JobSummary =
         api.get(&path).await.map_err(|error| match jobs::is_of_earlier_node(&error) {

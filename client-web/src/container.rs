@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use http_service::{AccessRules, GuardedService, MetricsText, StopSwitch, Token};
+use http_service::{AccessRules, GuardedService, HttpSecurity, MetricsText, StopSwitch};
 use logdb::{Log, LogStoreClient};
 use tokio::sync::watch;
 
@@ -26,8 +26,8 @@ pub struct ClientWeb {
     pub port: u16,
     /// Whether `/stop` is enabled.
     pub chaos: bool,
-    /// The token that requests must present. It is also presented to nodes and log store.
-    pub token: Option<Token>,
+    /// Tokens and TLS of the HTTP port, and of calls to nodes and log store.
+    pub security: HttpSecurity,
     /// The container's own log, for `/logging`.
     pub log: Log,
     /// The switch that `/stop` operates.
@@ -39,16 +39,15 @@ pub struct ClientWeb {
 /// # Errors
 /// The list of servers or the address of the log store is invalid.
 pub fn app(client_web: ClientWeb) -> Result<GuardedService, String> {
-    let ClientWeb { servers, logdb, hosts, port, chaos, token, log, stop_switch } = client_web;
-    let log_store =
-        logdb.map(|url| LogStoreClient::new(&url, token.as_ref(), stop_switch.watch())).transpose()?;
-    let proxy = ApiProxy::new(&servers, token.as_ref(), log.clone(), port, Arc::clone(&stop_switch))?;
+    let ClientWeb { servers, logdb, hosts, port, chaos, security, log, stop_switch } = client_web;
+    let log_store = logdb.map(|url| LogStoreClient::new(&url, &security, stop_switch.watch())).transpose()?;
+    let proxy = ApiProxy::new(&servers, &security, log.clone(), port, Arc::clone(&stop_switch))?;
     tokio::spawn(proxy.clone().follow_leader());
     // Subscribes before the task starts, so that no change is missed.
     tokio::spawn(follow_stop_switch(stop_switch.watch(), Arc::clone(&stop_switch), log.clone()));
-    let access = AccessRules::new(log.name(), hosts, chaos, stop_switch).with_token(token);
+    let access = AccessRules::new(log.name(), hosts, chaos, stop_switch).with_security(security);
     let api = proxy.api();
-    let routes = crate::router(api.clone())
+    let routes = crate::router(access.guard_calls(api.clone()))
         .merge(api)
         // `self` means this container, not the node that receives forwarded requests.
         .merge(access.stop_routes())
@@ -100,7 +99,7 @@ mod tests {
             hosts: vec!["client".to_string()],
             port: 3001,
             chaos,
-            token: None,
+            security: HttpSecurity::default(),
             log: Log::in_memory("client"),
             stop_switch: Arc::new(StopSwitch::default()),
         };

@@ -101,6 +101,7 @@ pub(crate) fn refusal(status: &Status) -> Option<&'static str> {
     let leader = status.nodes.iter().find(|node| Some(&node.name) == status.leader.as_ref());
     let (answering, voters) = status.voters_alive();
     match leader {
+        _ if !crate::visit::is_admin() => Some("Stopping the leader needs the role admin."),
         None => Some("There is no leader now."),
         Some(_) if status.losses_survived == 0 => {
             Some("A cluster needs three voters to survive the loss of one.")

@@ -3,7 +3,7 @@
 use api_types::{OPENAPI, Operation, Parameter, ROUTES, Route};
 use askama::Template;
 use axum::extract::{Path, Query, State};
-use axum::http::{HeaderMap, header};
+use axum::http::header;
 use axum::response::IntoResponse;
 use form_urlencoded::Serializer;
 use serde::Deserialize;
@@ -15,7 +15,7 @@ use crate::schedules::encoded;
 
 /// The groups of operations, each with the beginnings of its paths. The last one has all others.
 const TOPICS: [(&str, &[&str]); 4] = [
-    ("Jobs", &["/api/v1/jobs", "/api/v1/failures"]),
+    ("Jobs", &["/api/v1/jobs", "/api/v1/failures", "/run/"]),
     ("Batches", &["/api/v1/batches"]),
     ("Schedules", &["/api/v1/schedule"]),
     ("Cluster and logs", &["/"]),
@@ -50,14 +50,10 @@ pub(crate) async fn description() -> impl IntoResponse {
     ([(header::CONTENT_TYPE, "application/json")], OPENAPI)
 }
 
-pub(crate) async fn page(
-    State(api): State<Api>,
-    Query(address): Query<DocsAddress>,
-    headers: HeaderMap,
-) -> Shown {
+pub(crate) async fn page(State(api): State<Api>, Query(address): Query<DocsAddress>) -> Shown {
     let shows_objects = address.show == "objects";
     let document: Value = serde_json::from_str(OPENAPI).unwrap_or_default();
-    let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or("localhost:3001");
+    let origin = crate::visit::Visit::current().origin;
     let operation = |route: &'static Route| {
         let path = route.path.replace('*', "");
         let described = &document["paths"][&path][route.method.to_lowercase()];
@@ -66,13 +62,18 @@ pub(crate) async fn page(
         };
         let body = object(&described["requestBody"]);
         let answer = object(described["responses"].get("200").unwrap_or(&described["responses"]["201"]));
-        let method = if route.method == "GET" { String::new() } else { format!("-X {} ", route.method) };
+        let method = match route.method {
+            "GET" => String::new(),
+            _ if route.operation == api_types::Operation::RunJob => "-T job.sh ".to_string(),
+            method => format!("-X {method} "),
+        };
         let path = path
             .replace("{id}", "ID")
+            .replace("{class}", "sh")
             .replace("{name}", "NAME")
             .replace("{node}", "NODE")
             .replace("{kind}", "KIND");
-        let command = format!("curl -sN {method}'http://{host}{path}'{}", example(&body));
+        let command = format!("curl -sN {method}'{origin}{path}'{}", example(&body));
         OperationView { route, body, answer, command }
     };
     let text = |schema: &Value| schema["description"].as_str().unwrap_or_default().to_string();
@@ -106,6 +107,7 @@ fn example(body: &str) -> String {
         "JobFields" => r#"{"class": "echo", "payload": "hello"}"#,
         "BatchFields" => r#"{"jobs": [{"class": "echo", "payload": "hello"}]}"#,
         "ScheduleFields" => r#"{"name": "NAME", "cron": "30 2 * * *", "job": {"class": "echo"}}"#,
+        "JobIds" => r#"{"ids": ["ID"]}"#,
         "WebhookFields" => r#"{"url": "https://hooks.example.org/x"}"#,
         "MessageFields" => r#"{"kind": "weather", "name": "hall", "value": 21.5}"#,
         _ => return String::new(),

@@ -11,7 +11,7 @@ use logdb::record::now_ms;
 use crate::api::Api;
 use crate::hidden_characters;
 use crate::text::When;
-use crate::theme::Visit;
+use crate::visit::Visit;
 
 /// The navigation: section, address, word.
 pub(crate) const SECTIONS: [(&str, &str, &str); 6] = [

@@ -12,7 +12,7 @@ mod relatives;
 use api_types::{Dependencies, Failures, Job, LogLine, Logs, Retries, Why};
 use askama::Template;
 use axum::extract::{Path, Query, State};
-use axum::http::{HeaderMap, Method, header};
+use axum::http::Method;
 use protocol::parse_time;
 use serde::Deserialize;
 use serde_json::{Map, Value};
@@ -102,7 +102,6 @@ pub(crate) async fn page(
     State(api): State<Api>,
     Path(id): Path<String>,
     Query(address): Query<Address>,
-    headers: HeaderMap,
 ) -> Shown {
     let path = path_of(&id)?;
     // A node that knows the job answers at once, also without a majority. The page follows what changes.
@@ -122,7 +121,7 @@ pub(crate) async fn page(
     let payload = api.send(Method::GET, &part("payload")).await;
     let retries: Retries =
         if may_retry(&job) { api.get_or_default(&part("retries")).await } else { Retries::default() };
-    let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or("localhost:3001");
+    let origin = crate::visit::Visit::current().origin;
     let most = address.most();
     let line = |line: &LogLine| match address.is_whole() {
         true => text::log_line(line.clone()),
@@ -136,7 +135,7 @@ pub(crate) async fn page(
         dependents: dependencies.dependents.iter().take(most).map(Relative::new).collect(),
         logs: logs.items.iter().take(most).rev().map(line).collect(),
         log_lines: logs.items.len(),
-        command: command::curl(&format!("http://{host}"), &job.id, &fields),
+        command: command::curl(&origin, &job.id, &fields),
         retries: retries.ids,
         alike: alike(&api, &job, frame.now_ms).await,
         dependencies,

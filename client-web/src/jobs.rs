@@ -213,6 +213,9 @@ impl JobsPage {
 
     /// What can be done to all jobs of this list: words and address.
     fn bulk_links(&self) -> Vec<(String, String)> {
+        if !crate::visit::may_submit() {
+            return Vec::new();
+        }
         let states = self.address.states();
         let is_listed = |state: &str| states.is_empty() || states.contains(&state);
         let count = |action: BulkAction| -> u64 {

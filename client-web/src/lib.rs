@@ -40,7 +40,7 @@ mod schedules;
 mod screen;
 mod submit;
 mod text;
-mod theme;
+mod visit;
 
 use std::convert::Infallible;
 
@@ -69,7 +69,7 @@ where
     Router::new()
         .route("/", get(home::page).layer(from_fn(address::lead_to_list)))
         .route("/failures/retry", post(causes::retry))
-        .route("/theme", post(theme::choose))
+        .route("/theme", post(visit::choose_theme))
         .route("/jobs", get(jobs::page))
         .route("/jobs/new", get(submit::page))
         .route("/jobs/rows", get(rows::held))
@@ -96,7 +96,7 @@ where
         .route("/docs", get(docs::page))
         .route("/docs/{operation}", get(docs::send))
         .layer(map_response_with_state(api.clone(), frame::show_errors))
-        .layer(from_fn(theme::note_visit))
+        .layer(from_fn(visit::note_visit))
         .with_state(api)
 }
 

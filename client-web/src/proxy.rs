@@ -13,7 +13,7 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use http_service::proxy::{CONNECT_PATIENCE, CallResult, Forwarder, ProxiedCall, READ_PATIENCE};
-use http_service::{CLIENT_PORT_HEADER, MetricsText, Origin, StopSwitch, Token};
+use http_service::{CLIENT_PORT_HEADER, ClusterClient, HttpSecurity, MetricsText, Origin, StopSwitch};
 use logdb::Log;
 use logdb::record::now_ms;
 use tokio::time::timeout;
@@ -43,7 +43,7 @@ struct ProxyState {
     awaited: AwaitedJobs,
     /// The HTTP port of this container, for log lines of the nodes.
     port: u16,
-    client: reqwest::Client,
+    client: ClusterClient,
     log: Log,
     stop_switch: Arc<StopSwitch>,
     counts: ProxyStats,
@@ -51,14 +51,14 @@ struct ProxyState {
 }
 
 impl ApiProxy {
-    /// Creates a proxy for these servers (`http://HOST:PORT`). It starts with the first one and presents `token` to all. `log`
+    /// Creates a proxy for these servers (`http://HOST:PORT`). It starts with the first one. `log`
     /// receives lines about jobs submitted through the proxy, which listens on `port`. While `stop_switch` is stopped, nothing is forwarded.
     ///
     /// # Errors
     /// An address is invalid, or there are no servers or too many.
     pub fn new(
         servers: &[String],
-        token: Option<&Token>,
+        security: &HttpSecurity,
         log: Log,
         port: u16,
         stop_switch: Arc<StopSwitch>,
@@ -72,8 +72,7 @@ impl ApiProxy {
             return Err(format!("{} servers are given, it must be 1 to {SERVERS}", servers.len()));
         }
         // A caller's own token takes precedence. The access rules have checked it, or require none.
-        let client = http_service::cluster_client(token).connect_timeout(CONNECT_PATIENCE).build();
-        let client = client.map_err(|error| format!("making the HTTP client: {error}"))?;
+        let client = ClusterClient::new(security, |limits| limits.connect_timeout(CONNECT_PATIENCE));
         Ok(Self(Arc::new(ProxyState {
             forwarder: Forwarder::new(client.clone(), Arc::clone(&stop_switch)),
             names: ServerNames::new(servers.len()),
@@ -88,14 +87,16 @@ impl ApiProxy {
         })))
     }
 
-    /// Creates a router that forwards every path under `/api/`.
+    /// Creates a router that forwards every path under `/api/` and `/run/`.
     pub fn api(&self) -> Router {
         let proxy = self.clone();
         let call = move |request: Request| {
             let proxy = proxy.clone();
             async move { proxy.call(request).await }
         };
-        Router::new().route("/api/{*rest}", axum::routing::any(call))
+        Router::new()
+            .route("/api/{*rest}", axum::routing::any(call.clone()))
+            .route("/run/{class}", axum::routing::put(call))
     }
 
     /// Returns the metrics of the proxy.

@@ -143,7 +143,7 @@ async fn main() -> Outcome<()> {
         file: None,
         chaos: false,
         allowed_hosts: Vec::new(),
-        token: None,
+        security: Default::default(),
         sources: Vec::new(),
     };
     let store = LogStore::open(&settings, None).await?;

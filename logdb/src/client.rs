@@ -9,7 +9,7 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use futures_util::StreamExt as _;
-use http_service::{Origin, Problem, ProblemKind, Token, read_body};
+use http_service::{ClusterClient, HttpSecurity, Origin, Problem, ProblemKind, read_body};
 use protocol::JobId;
 use serde::Deserialize;
 use tokio::sync::watch;
@@ -23,7 +23,7 @@ use crate::record::Record;
 pub struct LogStoreClient {
     /// `http://HOST:PORT` without a path.
     base: String,
-    client: reqwest::Client,
+    client: ClusterClient,
     stopped: watch::Receiver<bool>,
 }
 
@@ -37,14 +37,12 @@ impl LogStoreClient {
     /// Creates a client for the store at `base` (`http://HOST:PORT`). Open responses end when `stopped` becomes true.
     ///
     /// # Errors
-    /// `base` is no such address or the HTTP client cannot be created.
-    pub fn new(base: &str, token: Option<&Token>, stopped: watch::Receiver<bool>) -> Result<Self, String> {
+    /// `base` is no such address.
+    pub fn new(base: &str, security: &HttpSecurity, stopped: watch::Receiver<bool>) -> Result<Self, String> {
         let shown = format!("{base:.200}");
         let invalid = || format!("log store {shown:?} is no address such as http://127.0.0.1:3003");
         let base = Origin::parse(base).ok_or_else(invalid)?.base;
-        let client =
-            http_client(token).map_err(|why| format!("making the HTTP client for the log store: {why}"))?;
-        Ok(Self { base, client, stopped })
+        Ok(Self { base, client: http_client(security), stopped })
     }
 
     /// Routes `GET /api/v1/logs`, which forwards requests to the store.
@@ -101,12 +99,12 @@ impl LogStoreClient {
 }
 
 /// Creates the client with which log stores and containers ask each other.
-pub(crate) fn http_client(token: Option<&Token>) -> Result<reqwest::Client, String> {
-    http_service::cluster_client(token)
-        .connect_timeout(Duration::from_millis(limits::REMOTE_CONNECT_MS))
-        .read_timeout(Duration::from_millis(limits::REMOTE_SILENCE_MS))
-        .build()
-        .map_err(|error| error.to_string())
+pub(crate) fn http_client(security: &HttpSecurity) -> ClusterClient {
+    ClusterClient::new(security, |limits| {
+        limits
+            .connect_timeout(Duration::from_millis(limits::REMOTE_CONNECT_MS))
+            .read_timeout(Duration::from_millis(limits::REMOTE_SILENCE_MS))
+    })
 }
 
 /// Returns the innermost cause, which is the most specific one, such as `connection refused`.

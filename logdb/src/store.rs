@@ -62,8 +62,8 @@ pub struct LogStoreSettings {
     pub chaos: bool,
     /// Allowed `Host` names in addition to IP addresses, `localhost` and the container's own names.
     pub allowed_hosts: Vec<String>,
-    /// The token that HTTP requests must present. It is also presented to the sources.
-    pub token: Option<http_service::Token>,
+    /// Tokens and TLS of the HTTP port, and of calls to the sources.
+    pub security: http_service::HttpSecurity,
     /// Containers that are asked for missing lines (`http://HOST:PORT`). The members that nodes among them name are asked too.
     pub sources: Vec<String>,
 }
@@ -137,11 +137,14 @@ impl LogStore {
         let fetcher = match &directory {
             Some(directory) => {
                 let (lines, stopped) = (lines.downgrade(), stop_switch.watch());
-                let token = settings.token.as_ref();
-                let fetcher =
-                    Fetcher::new(&settings.sources, token, tables.clone(), lines, Arc::clone(directory));
-                let failed = |why| StepError::new("preparing to ask the sources for lines", why);
-                Some(tokio::spawn(fetcher.map_err(failed)?.serve(stopped)))
+                let fetcher = Fetcher::new(
+                    &settings.sources,
+                    &settings.security,
+                    tables.clone(),
+                    lines,
+                    Arc::clone(directory),
+                );
+                Some(tokio::spawn(fetcher.serve(stopped)))
             }
             None => None,
         };
@@ -150,7 +153,7 @@ impl LogStore {
         let mut hosts = settings.allowed_hosts.clone();
         hosts.push(settings.listen_host.clone());
         let access = AccessRules::new(&settings.name, hosts, settings.chaos, Arc::clone(&stop_switch));
-        let access = access.with_token(settings.token.clone());
+        let access = access.with_security(settings.security.clone());
         let router = access.guard(reader.router().merge(access.stop_routes()));
         let log =
             StoreLog { source: Arc::from(format!("{}/{:x}", settings.name, now_ms())), last_seq: 0, lines };

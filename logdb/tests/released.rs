@@ -20,7 +20,7 @@ async fn open(folder: &Path) -> LogStore {
         file: None,
         chaos: false,
         allowed_hosts: Vec::new(),
-        token: None,
+        security: Default::default(),
         sources: Vec::new(),
     };
     LogStore::open(&settings, None).await.expect("the store opens")

@@ -148,5 +148,34 @@ class EndedLogin(BrowserTest):
             self.assertTrue(page.url.endswith("/schedules"), page.url)
 
 
+class Roles(BrowserTest):
+    def test_each_role_sees_its_buttons_on_pages_that_work_and_can_log_out(self):
+        tokens = {role: f"a-token-that-is-long-enough-for-{role}" for role in ("admin", "submit", "read")}
+        with tempfile.NamedTemporaryFile("w") as file:
+            file.write("".join(f"{role}-user {role} {token}\n" for role, token in tokens.items()))
+            file.flush()
+            cluster = Cluster("--token-file", file.name, workers=0)
+            self.addCleanup(cluster.end)
+            self.url = cluster.url
+            page = self.page()
+            page.goto(self.url)
+            for role, token in tokens.items():
+                page.get_by_label("Token").fill(token)
+                page.get_by_role("button", name="Log in").click()
+                expect(page.locator("#caller")).to_contain_text(f"{role}-user, role {role}")
+                for path, button, is_shown in [
+                    ("/", page.get_by_role("button", name="Submit job"), role != "read"),
+                    ("/jobs", page.get_by_role("link", name="New job"), role != "read"),
+                    ("/schedules", page.get_by_role("link", name="New schedule"), role != "read"),
+                    ("/cluster", page.get_by_role("button", name="Drain master"), role == "admin"),
+                ]:
+                    self.live(page, path)
+                    expect(button).to_have_count(int(is_shown))
+                page.goto(self.url + "/docs")
+                page.get_by_role("button", name="Log out").click()
+                page.wait_for_url("**/login")
+                page.goto(self.url + "/jobs")
+
+
 if __name__ == "__main__":
     unittest.main(verbosity=2)

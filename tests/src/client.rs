@@ -111,10 +111,21 @@ impl Client {
     }
 }
 
+/// Starts an HTTP client that trusts no certificate, and so reads none from the machine.
+pub fn plain_http() -> reqwest::ClientBuilder {
+    let tls = rustls::ClientConfig::builder_with_provider(calls::https::cryptography())
+        .with_safe_default_protocol_versions();
+    let tls = tls
+        .expect("versions of TLS")
+        .with_root_certificates(rustls::RootCertStore::empty())
+        .with_no_client_auth();
+    reqwest::Client::builder().tls_backend_preconfigured(tls)
+}
+
 /// An HTTP client whose requests have a time limit.
 #[must_use]
 pub fn http() -> reqwest::Client {
-    reqwest::Client::builder()
+    plain_http()
         .connect_timeout(Duration::from_secs(2))
         .timeout(Duration::from_secs(30))
         .no_proxy()

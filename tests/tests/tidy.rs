@@ -38,7 +38,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("executor", &["file-store", "protocol", "system", "worker"]),
     ("file-store", &["files", "protocol", "system"]),
     ("files", &["protocol"]),
-    ("http-service", &["api-types", "protocol", "system"]),
+    ("http-service", &["api-types", "calls", "protocol", "system"]),
     ("lab", &["broker", "logdb", "master", "node-core", "protocol", "system", "worker"]),
     ("logdb", &["broker", "http-service", "protocol", "system"]),
     ("master", &["protocol"]),

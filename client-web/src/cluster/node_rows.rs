@@ -153,7 +153,7 @@ fn actions(node: &Node, status: &Status) -> Vec<NodeAction> {
         (NodeAction::Resume, node.stopped),
         (NodeAction::Stop, node.chaos && !node.stopped && node.alive),
     ];
-    all.into_iter().filter(|(_, fits)| *fits).map(|(action, _)| action).collect()
+    all.into_iter().filter(|(_, fits)| *fits && crate::visit::is_admin()).map(|(action, _)| action).collect()
 }
 
 #[cfg(test)]

@@ -46,6 +46,7 @@ impl NodeCard {
     /// What its button does. `None`: it cannot be stopped.
     pub(super) fn action(&self) -> Option<NodeAction> {
         match self.node {
+            _ if !crate::visit::is_admin() => None,
             Node { stopped: true, .. } => Some(NodeAction::Resume),
             Node { chaos: true, alive: true, .. } => Some(NodeAction::Stop),
             _ => None,

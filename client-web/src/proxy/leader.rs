@@ -65,7 +65,11 @@ impl ApiProxy {
     /// Returns true if this server names a leader that is known among the servers.
     async fn ask_leader(&self, at: usize) -> bool {
         // Every answer of the API names the leader, also in 0.1.0, and a 404 costs the node least.
-        let request = self.0.client.head(format!("{}/api/v1/leader", self.0.servers[at].base)).send();
+        let request = self
+            .0
+            .client
+            .request(axum::http::Method::HEAD, format!("{}/api/v1/leader", self.0.servers[at].base))
+            .send();
         match timeout(LEADER_PATIENCE, request).await {
             Ok(Ok(answer)) if !answer.status().is_server_error() => self.on_answer(at, answer.headers()),
             _ => {

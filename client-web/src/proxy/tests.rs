@@ -92,7 +92,8 @@ struct TestProxy {
 fn test_proxy(servers: &[&str]) -> TestProxy {
     let servers: Vec<String> = servers.iter().map(|url| (*url).to_string()).collect();
     let (log, stop_switch) = (Log::in_memory("client-web"), Arc::new(StopSwitch::default()));
-    let proxy = ApiProxy::new(&servers, None, log.clone(), 3001, Arc::clone(&stop_switch)).unwrap();
+    let proxy =
+        ApiProxy::new(&servers, &Default::default(), log.clone(), 3001, Arc::clone(&stop_switch)).unwrap();
     TestProxy { proxy, log, stop_switch }
 }
 
@@ -195,11 +196,12 @@ async fn a_stream_comes_through_as_it_comes_and_ends_with_the_soft_crash() {
 fn a_list_of_servers_is_one_to_many_addresses_without_a_path() {
     let proxy = |given: &[&str]| {
         let given: Vec<String> = given.iter().map(|one| (*one).to_string()).collect();
-        ApiProxy::new(&given, None, Log::in_memory("x"), 3001, Arc::new(StopSwitch::default())).map(drop)
+        ApiProxy::new(&given, &Default::default(), Log::in_memory("x"), 3001, Arc::new(StopSwitch::default()))
+            .map(drop)
     };
-    assert_eq!(proxy(&["http://127.0.0.1:3002", "http://server:3002/", "http://[::1]:1"]), Ok(()));
+    assert_eq!(proxy(&["http://127.0.0.1:3002", "https://server:3002/", "http://[::1]:1"]), Ok(()));
     assert_eq!(proxy(&[]), Err("0 servers are given, it must be 1 to 64".into()));
-    for bad in ["server:3002", "https://a:1", "http://a:1/x", "http://u@a:1", "ftp://a", "", "http://a:1?x"] {
+    for bad in ["server:3002", "http://a:1/x", "http://u@a:1", "ftp://a", "", "http://a:1?x"] {
         assert!(proxy(&[bad]).is_err_and(|text| text.contains("is no address")), "{bad}");
     }
 }

@@ -7,6 +7,14 @@ use serde_json::Number;
 use crate::is_default;
 
 objects! {
+    /// Who has sent a request.
+    pub struct Identity {
+        /// Null if the token has no name, or none is needed.
+        pub name: Option<String>,
+        /// `read`, `submit` or `admin`.
+        pub role: String,
+    }
+
     /// The cluster as one node sees it.
     pub struct Status {
         pub cluster: String,

@@ -132,6 +132,12 @@ requests! {
         whole_output: Option<bool>,
     }
 
+    /// The jobs to wait for.
+    pub struct JobIds {
+        /// At most 10,000.
+        ids: Vec<String>;
+    }
+
     /// The new priority of waiting jobs.
     pub struct PriorityFields {
         /// 0 to 9, 9 first.

@@ -79,6 +79,14 @@ objects! {
         pub retried_as: Option<String>,
     }
 
+    /// Those of the awaited jobs that have ended. Both lists are empty if the time is over first.
+    pub struct EndedJobs {
+        /// As many as fit into about 8 MiB.
+        pub items: Vec<Job>,
+        /// Ids that no job has, or has no more.
+        pub unknown: Vec<String>,
+    }
+
     /// A job or batch that must end before another job starts.
     pub struct Parent {
         pub job: String,

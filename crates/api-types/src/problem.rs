@@ -29,6 +29,7 @@ kinds! {
     Malformed "malformed" 400 "The request cannot be read"
     Unauthorized "unauthorized" 401 "The token is missing or wrong"
     Forbidden "forbidden" 403 "The request is not allowed"
+    TlsRequired "tls-required" 403 "The request must use TLS"
     CrossSite "cross-site" 403 "The request comes from another site"
     ChaosOff "chaos-off" 403 "Stopping is not enabled here"
     NotFound "not-found" 404 "Not found"

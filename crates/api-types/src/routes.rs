@@ -24,6 +24,8 @@ pub struct Parameter {
 pub const PAGE_SCHEDULES: u64 = 100;
 /// Most jobs that one call changes by a filter, and the default.
 pub const BULK_JOBS: u64 = 10_000;
+/// Most jobs that one call waits for.
+pub const WAITED_JOBS: usize = 10_000;
 /// Most parts in the summary of a batch, and the default.
 pub const BATCH_PARTS: u64 = 1_000;
 /// Most log lines of a job in one answer, and the default.
@@ -106,6 +108,20 @@ parameters! {
     BYTES "bytes" Number(0, u64::MAX), "Refuse as an upload of this size would be refused"
     BY_JOB "by_job" Flag, "A folder for each job. Without it, only if jobs have different files of one name"
     FILES_ONLY "files_only" Flag, "Keep the jobs, and delete only their stored files"
+    ARG "arg" Text, "An argument of the script. Can be repeated"
+    ENV "env" Text, "A variable of the program: `NAME=VALUE`. Can be repeated"
+    NEW_LABEL "label" Text, "A label of the job: `name=value`. Can be repeated"
+    REQUIRE "require" Text, "A condition on a header of the node: `name=condition`. Can be repeated"
+    RESOURCE "resource" Text, "A resource to reserve: `name=number`. Can be repeated"
+    JOB_NAME "name" Text, "Name of the job"
+    WORKDIR "workdir" Text, "An existing folder of the node to run in"
+    CPU "cpu" Text, "Cores to reserve"
+    MEMORY "memory" Text, "Bytes to reserve, such as `512MiB`"
+    TIMEOUT "timeout" Text, "Time limit of one attempt"
+    PRIORITY "priority" Number(0, 9), "9 first"
+    MAX_ATTEMPTS "max_attempts" Number(1, 1_000), "Attempts that may fail; 1 if it is not given"
+    AT_MOST_ONCE "at_most_once" Flag, "No second attempt, even if the worker is lost"
+    IF_UNSATISFIABLE "if_unsatisfiable" Text, "`wait` or `fail` if no present node could run the job; `fail` if it is not given"
     FILES "files" Flag, "With the content of stored files; on if it is not given"
 }
 
@@ -127,7 +143,7 @@ macro_rules! operations {
         $name:ident: $method:ident $path:literal $summary:literal
         [$($parameter:ident),*] $($body:ty)? => $($status:literal)+ $(: $answer:ty)? $(, or [$($problem:ident),*])?;
     )*) => {
-        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Operation {
             $(#[doc = $summary] $name,)*
         }
@@ -160,6 +176,10 @@ operations! {
         [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, LIMIT, AFTER] => 200: JobSummary;
     SubmitBatch: POST "/api/v1/jobs/batch" "Submit several jobs, all or none"
         [NAME] BatchFields => 201 200: AcceptedBatch;
+    WaitForJobs: POST "/api/v1/jobs/wait" "Wait until one of many jobs has ended"
+        [WAIT] JobIds => 200: EndedJobs;
+    RunJob: PUT "/run/{class}" "Run the body as a job and send its output; the transfer is cut unless it succeeds"
+        [ARG, ENV, JOB_NAME, NEW_LABEL, WORKDIR, REQUIRE, RESOURCE, CPU, MEMORY, TIMEOUT, PRIORITY, MAX_ATTEMPTS, AT_MOST_ONCE, IF_UNSATISFIABLE] Bytes => 200: Bytes;
     RetryJobs: POST "/api/v1/jobs/retry" "Run the failed and cancelled jobs again that match a filter"
         [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, BULK_LIMIT, AFTER] RetryChanges => 200: ChangedJobs;
     CancelJobs: POST "/api/v1/jobs/cancel" "Cancel the jobs that match a filter"
@@ -254,6 +274,8 @@ operations! {
 
     TestWebhook: POST "/api/v1/webhooks/test" "Call an address once, as if a job had failed"
         [] WebhookFields => 200: WebhookTest;
+    GetCaller: GET "/api/v1/self" "Read name and role of the token that is sent"
+        [] => 200: Identity;
     GetStatus: GET "/api/v1/status" "Read leader, nodes and the number of jobs by state"
         [] => 200: Status;
     ListNodes: GET "/api/v1/nodes" "List the nodes"

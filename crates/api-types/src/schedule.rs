@@ -31,6 +31,9 @@ objects! {
         /// The times in English, such as `Every day at 02:30`. Absent for rare forms of `cron`.
         #[serde(skip_serializing_if = "is_default")]
         pub description: Option<String>,
+        /// The submitter of its jobs, who owns it. Absent if there is none.
+        #[serde(skip_serializing_if = "is_default")]
+        pub submitter: String,
     }
 
     /// Schedules with their last runs, sorted by name.

@@ -17,7 +17,7 @@ pub(super) fn rules(settings: &Settings, handle: &NodeHandle) -> AccessRules {
     let mut hosts = settings.allowed_hosts.clone();
     hosts.extend([settings.advertise.clone(), settings.listen_host.clone()]);
     AccessRules::of_node(&settings.name, hosts, settings.chaos, handle.stop_switch.clone())
-        .with_token(settings.token.clone())
+        .with_security(settings.security.clone())
 }
 
 /// Whether a member of the cluster has this host.
@@ -28,7 +28,7 @@ pub(super) async fn is_member_host(context: ApiContext, host: String) -> bool {
     has_host(context.cached_view()) || has_host(context.recent_view().await)
 }
 
-/// Adds the same headers to calls of the API within the process, which bypass the access rules.
+/// Adds the same headers to calls of the API within the process, which pass only the check of their token.
 pub(super) async fn stamp_response(
     State(context): State<ApiContext>,
     request: Request,

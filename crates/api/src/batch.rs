@@ -11,7 +11,7 @@ use protocol::{Answer, Batch, BatchRound, JobId, JobSpec, Request, RoundStart, l
 use serde_json::{Value, json};
 use system::clock::wall_ms;
 
-use super::{body, parents, problem, response, webhooks};
+use super::{body, owners, parents, problem, response, webhooks};
 use crate::call::Call;
 use crate::context::ApiContext;
 use crate::feasibility;
@@ -31,7 +31,8 @@ struct BatchRequest {
 pub(super) async fn submit(context: ApiContext, call: Call, body: Body) -> Reply {
     let key = call.key().map_err(Problem::not_accepted)?;
     let read = read(call.headers(), call.get("name").map(str::to_string), body).await;
-    let request = read.map_err(Problem::not_accepted)?;
+    let mut request = read.map_err(Problem::not_accepted)?;
+    request.items.iter_mut().chain(&mut request.last).try_for_each(|job| owners::sign(call.caller(), job))?;
     drop(call);
     let has_record = context.allows(LEVEL).await;
     if !has_record {

@@ -144,6 +144,10 @@ impl JobSelection {
             return Err(Problem::invalid("state", detail));
         }
         let mut filter = read_filter(call)?;
+        if let Some(own) = call.caller().only_submitter() {
+            call.caller().check_owner("the submitter is", filter.submitter.as_deref().unwrap_or(own))?;
+            filter.submitter = Some(own.to_string());
+        }
         if filter.states.iter().any(|state| !states.contains(state)) {
             let detail = format!("must be one of {} here", allowed());
             return Err(Problem::invalid("state", detail));

@@ -5,9 +5,10 @@ use std::time::Duration;
 use api_types::{Operation, Route, ValueKind};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName};
-use http_service::{Problem, ProblemKind};
+use http_service::{Caller, Problem, ProblemKind};
 use protocol::submit::{FieldError, check_key, suggestion};
 use protocol::{JobId, limits, prefer};
+use sha2::{Digest as _, Sha256};
 
 const PREFER: HeaderName = HeaderName::from_static("prefer");
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
@@ -43,12 +44,17 @@ impl Call {
             return Ok(Self { head, route, path, query });
         }
         let problem = Problem::fields(ProblemKind::Invalid, unknown);
-        let makes = matches!(route.operation, SubmitJob | SubmitBatch | CreateSchedule | PutSchedule);
+        let makes =
+            matches!(route.operation, SubmitJob | RunJob | SubmitBatch | CreateSchedule | PutSchedule);
         Err(if makes { problem.not_accepted() } else { problem })
     }
 
     pub(super) fn operation(&self) -> Operation {
         self.route.operation
+    }
+
+    pub(super) fn caller(&self) -> &Caller {
+        Caller::of(&self.head.extensions)
     }
 
     pub(super) fn headers(&self) -> &HeaderMap {
@@ -128,7 +134,7 @@ impl Call {
         }
     }
 
-    /// Reads the `Idempotency-Key` header, if there is one.
+    /// Reads the `Idempotency-Key` header, if there is one. Each name of a token has keys of its own.
     pub(super) fn key(&self) -> Result<Option<String>, Problem> {
         let mut values = self.headers().get_all(IDEMPOTENCY_KEY).iter();
         let Some(value) = values.next() else { return Ok(None) };
@@ -136,7 +142,11 @@ impl Call {
             return Err(Problem::field(ProblemKind::Invalid, "Idempotency-Key", "must come once", Some(1)));
         }
         check_key(value.as_bytes()).map_err(|error| Problem::fields(ProblemKind::Invalid, vec![error]))?;
-        Ok(Some(String::from_utf8_lossy(value.as_bytes()).into_owned()))
+        let key = String::from_utf8_lossy(value.as_bytes());
+        Ok(Some(match self.caller().name() {
+            Some(name) => format!("{:x}", Sha256::digest(format!("{name} {key}"))),
+            None => key.into_owned(),
+        }))
     }
 }
 

@@ -146,7 +146,7 @@ fn record(context: &ApiContext, view: &NodeView, id: NodeId, reply: Reply) {
 
 /// Asks a member whether it is ready. Returns `None` if the time is over first.
 async fn ask(context: &ApiContext, member: &Member, patience: Duration) -> Option<Reply> {
-    let url = format!("http://{}/readyz", member.http);
+    let url = format!("{}/readyz", member.http);
     let mut answer = match context.client.get(url).timeout(patience).header(FORWARDED, "1").send().await {
         Ok(answer) => answer,
         Err(error) => return (!error.is_timeout()).then_some(Reply::Silent),

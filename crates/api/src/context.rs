@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use axum::http::{HeaderName, HeaderValue};
 use http_service::proxy::{CONNECT_PATIENCE, Forwarder};
-use http_service::{AccessRules, Problem, ProblemKind};
+use http_service::{AccessRules, ClusterClient, Problem, ProblemKind};
 use node::webhooks::WebhookClient;
 use node::{
     JobSnapshot, LedgerDigest, NodeContext, NodeEvent, NodeRequest, NodeView, RefusalLog, RequestOutcome,
@@ -41,7 +41,7 @@ pub(super) struct ApiState {
     /// Access rules for every request; they also stop and resume the node.
     pub(super) access_rules: AccessRules,
     /// HTTP client for other nodes.
-    pub(super) client: reqwest::Client,
+    pub(super) client: ClusterClient,
     /// Sends requests to a replica while this node is a worker.
     pub(super) forwarder: Forwarder,
     /// Client for the log store, if one is configured.
@@ -93,24 +93,17 @@ pub(super) struct CachedView {
 
 impl ApiContext {
     pub(super) fn new(node: NodeContext) -> Self {
-        let client = http_service::cluster_client(node.settings.token.as_ref())
-            .connect_timeout(Duration::from_secs(2))
-            .timeout(PEER_PATIENCE)
-            .build()
-            .unwrap_or_default();
+        let security = &node.settings.security;
+        let client = ClusterClient::new(security, |limits| {
+            limits.connect_timeout(Duration::from_secs(2)).timeout(PEER_PATIENCE)
+        });
         // The address is valid: the settings were checked at the start.
         let log_store = node.settings.logdb.as_deref();
-        let log_store = log_store.and_then(|url| {
-            logdb::LogStoreClient::new(url, node.settings.token.as_ref(), node.handle.stop_switch.watch())
-                .ok()
-        });
-        let to_replicas =
-            http_service::cluster_client(node.settings.token.as_ref()).connect_timeout(CONNECT_PATIENCE);
+        let log_store = log_store
+            .and_then(|url| logdb::LogStoreClient::new(url, security, node.handle.stop_switch.watch()).ok());
+        let to_replicas = ClusterClient::new(security, |limits| limits.connect_timeout(CONNECT_PATIENCE));
         Self(Arc::new(ApiState {
-            forwarder: Forwarder::new(
-                to_replicas.build().unwrap_or_default(),
-                Arc::clone(&node.handle.stop_switch),
-            ),
+            forwarder: Forwarder::new(to_replicas, Arc::clone(&node.handle.stop_switch)),
             access_rules: access::rules(&node.settings, &node.handle),
             node,
             log_store,

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use futures_util::future::join_all;
-use http_service::Problem;
+use http_service::{Caller, Problem};
 use node::NodeView;
 use protocol::limits::PAGE_JOBS;
 use protocol::{FailureReason, Job, JobId, JobState, Parent, ParentsVerdict};
@@ -31,7 +31,7 @@ pub(super) async fn follow(
         return Ok(Vec::new());
     }
     let view = settled_view(context).await?;
-    let mut steps = Steps::read(context, &view, retried, call).await?;
+    let mut steps = Steps::read(context, &view, retried, (call, &options.caller)).await?;
     let mut waiting = steps.dependents();
     let mut followed = Vec::new();
     loop {
@@ -97,7 +97,7 @@ impl Steps {
         context: &ApiContext,
         view: &NodeView,
         retried: &[(JobId, JobId)],
-        call: CallMark,
+        (call, caller): (CallMark, &Caller),
     ) -> Result<Self, Problem> {
         let (mut steps, mut orders, mut from_ms) = (Self::default(), BTreeMap::new(), u64::MAX);
         for (old, _) in retried {
@@ -118,7 +118,10 @@ impl Steps {
             newer.filter(|job| job.spec.extensions.retry_of.is_some()).collect::<Vec<_>>()
         };
         let retries = tokio::task::spawn_blocking(scan).await.unwrap_or_default();
-        retries.iter().filter(|job| is_other(job)).for_each(|job| steps.add(job, &mut orders));
+        retries
+            .iter()
+            .filter(|job| is_other(job) && caller.may_change(&job.spec.submitter))
+            .for_each(|job| steps.add(job, &mut orders));
         let filter =
             JobFilter { states: vec![JobState::Failed], from_ms: Some(from_ms), ..JobFilter::default() };
         let (history, mut below) = (context.node.handle.history.now(), None);
@@ -129,7 +132,12 @@ impl Steps {
             let page =
                 storage::list_jobs(view.ledger.clone(), history.clone(), filter.clone(), below, PAGE_JOBS);
             let page = page.await.map_err(|error| problem::history(&error))?;
-            let failed = page.jobs.iter().map(|listed| &*listed.job);
+            // Jobs of others do not follow.
+            let failed = page
+                .jobs
+                .iter()
+                .map(|listed| &*listed.job)
+                .filter(|job| caller.may_change(&job.spec.submitter));
             failed.filter(|job| is_other(job)).for_each(|job| steps.add(job, &mut orders));
             below = page.next;
             if below.is_none() {

@@ -10,6 +10,7 @@ use futures_util::future::join_all;
 use http_service::{Problem, ProblemKind};
 use node::NodeView;
 use protocol::Member;
+use reqwest::header::HeaderMap;
 use reqwest::{Method, StatusCode};
 
 pub(super) use clean::clean;
@@ -46,7 +47,7 @@ pub(super) async fn list(context: ApiContext) -> Reply {
     };
     let file_owners = owners.into_iter().flatten().map(shown).collect();
     Ok(response::json(&Disks {
-        items: ask_all(&context, &view, DiskRequest::Show).await,
+        items: ask_all(&context, &view, (DiskRequest::Show, &HeaderMap::new())).await,
         finished_jobs,
         file_owners,
     }))
@@ -95,8 +96,8 @@ async fn own(context: &ApiContext, request: DiskRequest) -> Result<NodeDisk, Pro
     })
 }
 
-/// Asks all members at once. Each has an item, also if it does not answer.
-async fn ask_all(context: &ApiContext, view: &NodeView, request: DiskRequest) -> Vec<NodeDisk> {
+/// Asks all members at once, with the token in the headers. Each has an item, also if it does not answer.
+async fn ask_all(context: &ApiContext, view: &NodeView, request: (DiskRequest, &HeaderMap)) -> Vec<NodeDisk> {
     let mut members: Vec<&Member> = view.ledger.members().collect();
     members.sort_by_key(|member| member.number);
     let mut asked = Vec::new();
@@ -106,9 +107,14 @@ async fn ask_all(context: &ApiContext, view: &NodeView, request: DiskRequest) ->
     join_all(asked).await
 }
 
-async fn ask(context: &ApiContext, view: &NodeView, member: &Member, request: DiskRequest) -> NodeDisk {
+async fn ask(
+    context: &ApiContext,
+    view: &NodeView,
+    member: &Member,
+    request: (DiskRequest, &HeaderMap),
+) -> NodeDisk {
     let answer = match member.id == view.node {
-        true => own(context, request).await.map_err(|_| "cannot be asked".to_string()),
+        true => own(context, request.0).await.map_err(|_| "cannot be asked".to_string()),
         false => ask_peer(context, member, request).await,
     };
     answer.unwrap_or_else(|error| {
@@ -125,12 +131,23 @@ async fn ask(context: &ApiContext, view: &NodeView, member: &Member, request: Di
     })
 }
 
-async fn ask_peer(context: &ApiContext, member: &Member, request: DiskRequest) -> Result<NodeDisk, String> {
+async fn ask_peer(
+    context: &ApiContext,
+    member: &Member,
+    (request, headers): (DiskRequest, &HeaderMap),
+) -> Result<NodeDisk, String> {
     let (method, action) =
         if request == DiskRequest::Shrink { (Method::POST, "/shrink") } else { (Method::GET, "") };
-    let url = format!("http://{}/api/v1/nodes/self/disk{action}", member.http);
+    let url = format!("{}/api/v1/nodes/self/disk{action}", member.http);
     let silent = |_| "is silent".to_string();
-    let answer = context.client.request(method, url).timeout(DISK_PATIENCE).send().await.map_err(silent)?;
+    let answer = context
+        .client
+        .request(method, url)
+        .with_token_of(headers)
+        .timeout(DISK_PATIENCE)
+        .send()
+        .await
+        .map_err(silent)?;
     match answer.status() {
         StatusCode::OK => {
             let disk: NodeDisk = answer.json().await.map_err(silent)?;

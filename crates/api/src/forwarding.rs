@@ -46,7 +46,9 @@ pub(super) fn asked_node(headers: &HeaderMap) -> Option<&str> {
 pub(super) fn need_of(context: &ApiContext, operation: Operation, headers: &HeaderMap, name: &str) -> Need {
     use Operation::*;
     match operation {
-        CheckReadiness | GetMetrics | PublishMessage | TestWebhook | PreviewSchedule => Need::Nothing,
+        CheckReadiness | GetMetrics | GetCaller | PublishMessage | TestWebhook | PreviewSchedule => {
+            Need::Nothing
+        }
         PostFile | PutFile | UploadFile | GetStoredFile | GetFileRoom => Need::Nothing,
         SearchLogs if context.log_store.is_some() => Need::Nothing,
         StopNode | ResumeNode | GetDigest | GetDisk | ShrinkDisk | GetView
@@ -114,14 +116,14 @@ pub(super) async fn forward(context: &ApiContext, request: Request, mut replicas
 /// Sends a request to one replica. A machine that has failed closes no connection, so the attempt ends when the leader no longer
 /// names the replica.
 async fn send(context: &ApiContext, replica: &str, call: &mut ProxiedCall) -> Option<Response> {
-    let (is_repeatable, base) = (call.is_repeatable(), format!("http://{replica}"));
+    let is_repeatable = call.is_repeatable();
     let lost = async {
         let is_lost =
             |route: &Route| route.is_led_worker && !route.replicas.iter().any(|live| live == replica);
         if is_repeatable { context.node.handle.routing.until(is_lost).await } else { pending().await }
     };
     let answered = tokio::select! {
-        result = context.forwarder.send(&base, call) => Some(result),
+        result = context.forwarder.send(replica, call) => Some(result),
         () = lost => None,
     };
     let result = answered.unwrap_or_else(|| call.unanswered());

@@ -81,7 +81,7 @@ pub(super) async fn metrics(context: ApiContext) -> Reply {
     let lookups = [("hit", &cache.hits), ("miss", &cache.misses)]
         .map(|(result, count)| (format!("{{result=\"{result}\"}}"), count.load(Ordering::Relaxed)));
     let missing = progress.missing.iter().map(|range| range.last + 1 - range.first).sum();
-    Ok(with_files(&context, intake_metrics(&context, &view))
+    Ok(with_files(&context, with_work(&context, &view, intake_metrics(&context, &view)))
         .await
         .gauge("archive_backlog_bytes", "Bytes of history that wait to be written.", backlog_bytes)
         .gauge("archive_applied_index", "Everything up to this entry is in the archive.", progress.applied)
@@ -179,5 +179,39 @@ async fn with_files(context: &ApiContext, metrics: MetricsText) -> MetricsText {
             "files_fetched_bytes_total",
             "Bytes of files that this node has copied from nodes.",
             files.fetched_bytes,
+        )
+}
+
+/// Adds attempts, slots, elections, requests and writes.
+fn with_work(context: &ApiContext, view: &NodeView, metrics: MetricsText) -> MetricsText {
+    let work = &context.node.handle.metrics;
+    let attempts = work.attempts().map(|(state, count)| (format!("{{state=\"{}\"}}", state.name()), count));
+    let own = view.roster.iter().find(|entry| entry.id == view.node);
+    context
+        .access_rules
+        .requests()
+        .add_to(metrics)
+        .counters("attempts_total", "Attempts that have ended on this node, by state.", &attempts)
+        .histogram("attempt_duration_seconds", "How long they ran.", &work.attempt_durations)
+        .histogram(
+            "job_wait_seconds",
+            "Time until the first attempt of jobs that this node has assigned as the leader.",
+            &work.job_waits,
+        )
+        .counter(
+            "leader_changes_total",
+            "How often this node has become the leader.",
+            work.promotions.load(Ordering::Relaxed),
+        )
+        .gauge("slots", "Jobs that this node can run at once.", context.node.settings.slots.into())
+        .gauge(
+            "slots_used",
+            "Attempts on this node, as the leader has last counted them.",
+            own.map_or(0, |own| own.running.into()),
+        )
+        .histogram(
+            "log_sync_duration_seconds",
+            "Time for one sync of the consensus log.",
+            &storage::LOG_SYNCS,
         )
 }

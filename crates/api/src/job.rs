@@ -42,7 +42,7 @@ impl FoundJob {
 
 /// Finds a job. With `stale`, or if no majority can be reached, returns a known job with its age. Reports a job as unknown only
 /// after a majority confirmed the state.
-async fn find(context: &ApiContext, id: JobId, stale: bool) -> Result<FoundJob, Problem> {
+pub(super) async fn find(context: &ApiContext, id: JobId, stale: bool) -> Result<FoundJob, Problem> {
     let since = Instant::now();
     let confirmed = if stale { None } else { context.confirmed_view(CONFIRM_PATIENCE).await };
     if let Some(view) = confirmed {
@@ -193,7 +193,7 @@ pub(super) async fn output(context: ApiContext, call: Call) -> Reply {
         }
         return output::answer(
             context,
-            OutputQuery { job: id, is_stderr, attempt: wanted, from, is_forwarded },
+            OutputQuery { job: id, is_stderr, attempt: wanted, from, is_forwarded, is_exact: false },
         );
     }
     let tail = call.number("tail")?.map_or(usize::MAX, |tail| tail as usize);

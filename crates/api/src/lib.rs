@@ -43,6 +43,7 @@ mod messages;
 mod node_json;
 mod nodes;
 mod output;
+mod owners;
 mod parents;
 mod peers;
 mod problem;
@@ -50,11 +51,13 @@ mod recent;
 mod response;
 mod retry;
 mod router;
+mod run;
 mod schedules;
 mod series;
 mod submit;
 mod summary;
 mod transfer;
+mod wait;
 mod webhooks;
 mod whole_output;
 
@@ -76,7 +79,7 @@ pub fn service(node: NodeContext, pages: impl FnOnce(Router) -> Router) -> Guard
     let logging = logdb::logging_router(context.node.log.clone(), Some(cluster_log.source()));
     let logging = logging.route_layer(from_fn_with_state(context.clone(), forwarding::cluster_log));
     let internal_api = api.clone().layer(from_fn_with_state(context.clone(), access::stamp_response));
-    let routes = pages(internal_api).merge(api).merge(logging);
+    let routes = pages(context.access_rules.guard_calls(internal_api)).merge(api).merge(logging);
     let (for_headers, for_hosts) = (context.clone(), context.clone());
     let rules = context
         .access_rules

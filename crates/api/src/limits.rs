@@ -151,3 +151,6 @@ pub(super) const PLACED_FILES: usize = 16;
 pub(super) const RESULT_ARCHIVES: usize = 8;
 /// How long the reader of such an archive may take nothing.
 pub(super) const ARCHIVE_READER_PATIENCE: Duration = Duration::from_secs(300);
+/// After so many bytes no further job is added to the answer about ended ones. A job counts with its output and so many more.
+pub(super) const ENDED_BYTES: usize = 8 << 20;
+pub(super) const ENDED_JOB_BYTES: usize = 1 << 10;

@@ -21,7 +21,7 @@ pub(super) fn node(context: &ApiContext, member: &Member, view: &NodeView) -> No
         id: member.id.to_string(),
         name: member.name.clone(),
         number: Some(member.number),
-        url: format!("http://{}", member.http),
+        url: context.client.url_of(&member.http),
         role: role(alive && view.leader == Some(member.id)),
         voter: view.voters.contains(&member.id),
         replica: Some(view.replicas.as_ref().is_none_or(|replicas| replicas.contains(&member.id))),

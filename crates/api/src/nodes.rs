@@ -134,7 +134,8 @@ pub(super) async fn forget(context: ApiContext, call: Call) -> Reply {
 
 /// `POST /nodes/{name}/drain` and `/undrain`: whether the node gets new attempts; running ones continue. The setting is stored in the
 /// ledger, so it survives a change of leader and restarts of the node.
-pub(super) async fn set_draining(context: ApiContext, call: Call, draining: bool) -> Reply {
+pub(super) async fn set_draining(context: ApiContext, call: Call) -> Reply {
+    let draining = call.operation() == api_types::Operation::DrainNode;
     let node = id_of(&context, &context.view().await?, call.node(call.name()))?;
     context.request(protocol::Request::Drain { node, draining }).await?;
     let name = call.node(call.name());
@@ -142,7 +143,8 @@ pub(super) async fn set_draining(context: ApiContext, call: Call, draining: bool
     Ok(response::json(&NodeChange { node, draining: Some(draining), ..NodeChange::default() }))
 }
 
-pub(super) async fn set_stopped(context: ApiContext, call: Call, stopped: bool) -> Reply {
+pub(super) async fn set_stopped(context: ApiContext, call: Call) -> Reply {
+    let stopped = call.operation() == api_types::Operation::StopNode;
     if is_self(&context, call.name()) {
         context.access_rules.set_stopped(stopped).await?;
         let node = context.node.settings.name.clone();

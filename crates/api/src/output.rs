@@ -42,28 +42,23 @@ pub(super) struct OutputQuery {
     pub(super) from: u64,
     /// Whether another node forwarded the request, to read an attempt that runs here.
     pub(super) is_forwarded: bool,
+    /// Only what one attempt prints while it runs: the stream ends with the job, or before the output of another attempt.
+    pub(super) is_exact: bool,
+}
+
+/// Takes one of the streams that may be open.
+pub(super) fn permit(context: &ApiContext) -> Result<OwnedSemaphorePermit, Problem> {
+    context
+        .streams
+        .clone()
+        .try_acquire_owned()
+        .map_err(|_| Problem::new(ProblemKind::Full, "too many streams are open already"))
 }
 
 /// Answers with the output stream.
 pub(super) fn answer(context: ApiContext, query: OutputQuery) -> Reply {
-    let Ok(permit) = context.streams.clone().try_acquire_owned() else {
-        return Err(Problem::new(ProblemKind::Full, "too many streams are open already"));
-    };
-    // Subscribes before reading the job, so that no event is missed in between.
-    let (events, started) = (context.events(), context.node.handle.outputs.started());
-    let reader = OutputReader {
-        _ledger: (!query.is_forwarded).then(|| context.node.handle.routing.keep_ledger()),
-        context,
-        query,
-        events,
-        started,
-        source: OutputSource::Unknown,
-        attempt: query.attempt.unwrap_or(0),
-        sent: query.from,
-        is_over: false,
-        line_open: false,
-        _permit: permit,
-    };
+    let permit = permit(&context)?;
+    let reader = OutputReader::new(context, query, permit);
     let chunks = futures_util::stream::unfold(reader, |mut reader| async move {
         let context = reader.context.clone();
         let chunk = tokio::select! {
@@ -79,7 +74,7 @@ pub(super) fn answer(context: ApiContext, query: OutputQuery) -> Reply {
 }
 
 /// The output stream of one client.
-struct OutputReader {
+pub(super) struct OutputReader {
     context: ApiContext,
     query: OutputQuery,
     events: broadcast::Receiver<NodeEvent>,
@@ -120,8 +115,30 @@ enum ReadStep {
 }
 
 impl OutputReader {
+    pub(super) fn new(context: ApiContext, query: OutputQuery, permit: OwnedSemaphorePermit) -> Self {
+        Self {
+            // Subscribes before reading the job, so that no event is missed in between.
+            events: context.events(),
+            started: context.node.handle.outputs.started(),
+            _ledger: (!query.is_forwarded).then(|| context.node.handle.routing.keep_ledger()),
+            context,
+            query,
+            source: OutputSource::Unknown,
+            attempt: query.attempt.unwrap_or(0),
+            sent: query.from,
+            is_over: false,
+            line_open: false,
+            _permit: permit,
+        }
+    }
+
+    /// The attempt that was read last.
+    pub(super) fn attempt(&self) -> u32 {
+        self.attempt
+    }
+
     /// Returns the next bytes, or `None` at the end of the stream.
-    async fn next(&mut self) -> Option<Bytes> {
+    pub(super) async fn next(&mut self) -> Option<Bytes> {
         loop {
             let chunk = match &mut self.source {
                 OutputSource::Unknown => match self.next_step().await? {
@@ -212,29 +229,24 @@ impl OutputReader {
             return self.query.is_forwarded.then_some(ReadStep::Wait(None));
         };
         if job.state.is_terminal() && !self.query.is_forwarded {
-            return Some(self.remaining_output(&job, &view));
+            return (!self.query.is_exact).then(|| self.remaining_output(&job, &view));
         }
         let wanted = match self.query.attempt {
             Some(number) => job.attempts.iter().find(|attempt| attempt.number == number),
             None => job.attempts.last(),
         };
         let Some(attempt) = wanted else { return Some(ReadStep::Wait(None)) };
-        if let Some(line) = self.switch_attempt(&job, attempt, &view) {
+        if self.query.is_exact && self.sent > 0 && self.attempt != attempt.number {
+            return None;
+        }
+        if let Some(line) = self.switch_attempt(&job, attempt, &view).filter(|_| !self.query.is_exact) {
             return Some(ReadStep::Announce(line));
         }
         if attempt.state != AttemptState::Running {
-            return Some(if self.query.attempt.is_some() {
-                ReadStep::End(Bytes::new())
-            } else {
-                ReadStep::Wait(None)
-            });
+            return Some(end_or_wait(self.query.attempt.is_some()));
         }
         if self.is_over {
-            return Some(if self.query.is_forwarded {
-                ReadStep::End(Bytes::new())
-            } else {
-                ReadStep::Wait(None)
-            });
+            return Some(end_or_wait(self.query.is_forwarded));
         }
         let attempt_ref = AttemptRef { job: job.id, attempt: attempt.number };
         if attempt.node == view.node {
@@ -330,6 +342,10 @@ async fn next_job_event(
             Err(RecvError::Closed) => std::future::pending().await,
         }
     }
+}
+
+fn end_or_wait(is_end: bool) -> ReadStep {
+    if is_end { ReadStep::End(Bytes::new()) } else { ReadStep::Wait(None) }
 }
 
 fn is_running(job: &Job, attempt: u32) -> bool {

@@ -40,7 +40,8 @@ pub(super) async fn forward_as(context: &ApiContext, http: &str, call: &Call, pa
     };
     let answer = context
         .client
-        .request(call.head.method.clone(), format!("http://{http}{path}"))
+        .request(call.head.method.clone(), format!("{http}{path}"))
+        .with_token_of(call.headers())
         .header(FORWARDED, "1")
         .send()
         .await
@@ -64,12 +65,8 @@ pub(super) async fn follow(
     http: &str,
     path: &str,
 ) -> Result<reqwest::Response, Problem> {
-    let request = context
-        .client
-        .get(format!("http://{http}{path}"))
-        .header(FORWARDED, "1")
-        .timeout(FOLLOW_LIMIT)
-        .send();
+    let request =
+        context.client.get(format!("{http}{path}")).header(FORWARDED, "1").timeout(FOLLOW_LIMIT).send();
     let failed = || {
         Problem::new(
             ProblemKind::OutcomeUnknown,

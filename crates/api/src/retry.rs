@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use api_types::Operation;
 use axum::body::Body;
-use http_service::{Problem, ProblemKind};
+use http_service::{Caller, Problem, ProblemKind};
 use protocol::submit::{CLIENT_FIELDS, ClientFields, JobChanges, fingerprint};
 use protocol::{CacheRule, Job, JobExtensions, JobSpec, JobState, Request, StartTime, limits};
 use serde_json::{Map, Value, json};
@@ -32,6 +32,7 @@ pub(super) struct RetryOptions {
     pub(super) text: String,
     /// Whether jobs that failed because of the old ones run again too.
     pub(super) with_dependents: bool,
+    pub(super) caller: Caller,
 }
 
 pub(super) async fn one(context: ApiContext, call: Call, body: Body) -> Reply {
@@ -80,7 +81,7 @@ impl RetryOptions {
         let invalid = |errors| problem::submission(errors).not_accepted();
         let client = ClientFields::parse(&client).map_err(invalid)?;
         let changes = JobChanges::parse(changes, wall_ms()).map_err(invalid)?;
-        Ok(Self { client, changes, text, with_dependents })
+        Ok(Self { client, changes, text, with_dependents, caller: call.caller().clone() })
     }
 
     /// The new job for one that the call names.
@@ -90,7 +91,9 @@ impl RetryOptions {
             return Ok(spec);
         }
         let changed = self.changes.apply(&spec, wall_ms());
-        changed.map_err(|errors| problem::submission(errors).about(Some(job.id)).not_accepted())
+        let changed =
+            changed.map_err(|errors| problem::submission(errors).about(Some(job.id)).not_accepted())?;
+        self.caller.check_owner("the new job would belong to", &changed.submitter).map(|()| changed)
     }
 
     /// The new job for one that only follows others: the changes are not meant for it.

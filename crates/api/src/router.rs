@@ -1,10 +1,10 @@
 //! Makes the router from the list of routes.
 
 use api_types::{Operation, ROUTES, Route};
-use axum::Router;
 use axum::body::Body;
 use axum::extract::{RawPathParams, Request, State};
 use axum::routing::{MethodFilter, any, get, on, post};
+use axum::{Extension, Router};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use http_service::{unknown, wrong_method};
@@ -12,11 +12,11 @@ use http_service::{unknown, wrong_method};
 use crate::call::Call;
 use crate::context::ApiContext;
 use crate::disk::DiskRequest;
-use crate::forwarding::{self, Place};
+use crate::forwarding::{self, Need, Place};
 use crate::response::Reply;
 use crate::{
     adjust, backup, batch, batches, bulk, digest, disk, events, files, health, job, jobs, logs, membership,
-    messages, nodes, retry, schedules, submit, summary, transfer, webhooks,
+    messages, nodes, owners, retry, schedules, submit, summary, transfer, webhooks,
 };
 
 pub(super) type Handler = fn(ApiContext, Call, Body) -> BoxFuture<'static, Reply>;
@@ -28,6 +28,8 @@ fn handler(operation: Operation) -> Option<Handler> {
         SubmitJob => |context, call, body| submit::submit(context, call, body).boxed(),
         ListJobs => |context, call, _| jobs::list(context, call).boxed(),
         SubmitBatch => |context, call, body| batch::submit(context, call, body).boxed(),
+        WaitForJobs => |context, call, body| crate::wait::wait(context, call, body).boxed(),
+        RunJob => |context, call, body| crate::run::run(context, call, body).boxed(),
         SummarizeJobs => |context, call, _| summary::get(context, call).boxed(),
         RetryJobs | ResubmitJobs => |context, call, body| bulk::retry(context, call, body).boxed(),
         CancelJobs => |context, call, _| bulk::cancel(context, call).boxed(),
@@ -62,20 +64,18 @@ fn handler(operation: Operation) -> Option<Handler> {
         PutSchedule => |context, call, body| schedules::put(context, call, body).boxed(),
         RemoveSchedule => |context, call, _| schedules::remove(context, call).boxed(),
         RunSchedule => |context, call, _| schedules::run(context, call).boxed(),
-        PauseSchedule => |context, call, _| schedules::set_paused(context, call, true).boxed(),
-        ResumeSchedule => |context, call, _| schedules::set_paused(context, call, false).boxed(),
+        PauseSchedule | ResumeSchedule => |context, call, _| schedules::set_paused(context, call).boxed(),
         ListScheduleRuns => |context, call, _| schedules::runs::list(context, call).boxed(),
         PreviewSchedule => |_, call, _| schedules::preview::get(call).boxed(),
         TestWebhook => |context, call, body| webhooks::test(context, call, body).boxed(),
+        GetCaller => |_, call, _| owners::identity(call).boxed(),
         GetStatus => |context, call, _| nodes::status(context, call).boxed(),
         ListNodes => |context, _, _| nodes::list(context).boxed(),
         ListLosses => |context, _, _| crate::losses::list(context).boxed(),
         GetNode => |context, call, _| nodes::one(context, call).boxed(),
         ForgetNode => |context, call, _| nodes::forget(context, call).boxed(),
-        DrainNode => |context, call, _| nodes::set_draining(context, call, true).boxed(),
-        UndrainNode => |context, call, _| nodes::set_draining(context, call, false).boxed(),
-        StopNode => |context, call, _| nodes::set_stopped(context, call, true).boxed(),
-        ResumeNode => |context, call, _| nodes::set_stopped(context, call, false).boxed(),
+        DrainNode | UndrainNode => |context, call, _| nodes::set_draining(context, call).boxed(),
+        StopNode | ResumeNode => |context, call, _| nodes::set_stopped(context, call).boxed(),
         GetDigest => |context, call, _| digest::digest(context, call).boxed(),
         ListDisks => |context, _, _| disk::list(context).boxed(),
         CleanDisks => |context, call, _| disk::clean(context, call).boxed(),
@@ -114,7 +114,11 @@ async fn answer(
         Place::At(replicas) => return Ok(Box::pin(forwarding::forward(&context, request, replicas)).await),
     };
     let (head, body) = request.into_parts();
-    handler(context, Call::read(route, head, path)?, body).await
+    let call = Call::read(route, head, path)?;
+    if call.caller().only_submitter().is_some() && need == Need::Ledger {
+        Box::pin(owners::check(&context, &call)).await?;
+    }
+    handler(context, call, body).await
 }
 
 /// Lists full paths, because a nested router copies the path of every request.
@@ -135,6 +139,7 @@ pub(super) fn router(context: ApiContext) -> Router {
                 path.iter().map(|(_, value)| value.to_string()).collect(),
                 request,
             )
+            .map(|reply| (Extension(route.operation), reply))
         };
         router.route(route.path, on(method, handle))
     };

@@ -24,7 +24,7 @@ use system::clock::wall_ms;
 
 use super::limits::APPLY_PATIENCE;
 use super::submit::{self, ReplyMode};
-use super::{body, problem, response, webhooks};
+use super::{body, owners, problem, response, webhooks};
 use crate::call::Call;
 use crate::context::ApiContext;
 use crate::response::Reply;
@@ -51,7 +51,8 @@ pub(super) async fn list(context: ApiContext, call: Call) -> Reply {
 /// `POST /schedules`: makes a schedule, whose name must be free.
 pub(super) async fn create(context: ApiContext, call: Call, body: Body) -> Reply {
     let key = call.key().map_err(Problem::not_accepted)?;
-    let fields = read(call.headers(), body).await.map_err(Problem::not_accepted)?;
+    let mut fields = read(call.headers(), body).await.map_err(Problem::not_accepted)?;
+    fields.get_mut("job").map_or(Ok(()), |job| owners::sign(call.caller(), job))?;
     let schedule = parse(&context, &fields, None).map_err(Problem::not_accepted)?;
     let (name, mut value) = (schedule.name.clone(), Value::Object(fields));
     value.get_mut("job").into_iter().for_each(protocol::submit::remove_client_fields);
@@ -70,11 +71,25 @@ pub(super) async fn put(context: ApiContext, call: Call, body: Body) -> Reply {
     let pause = sent_back::take_state(&mut fields, &name, wall_ms()).map_err(Problem::not_accepted)?;
     let addresses = stored.as_ref().map_or(&[][..], |stored| &stored.spec.job.extensions.webhooks);
     sent_back::complete_addresses(&mut fields, addresses).map_err(Problem::not_accepted)?;
+    let caller = call.caller();
+    match (fields.get_mut("job"), stored.as_ref().filter(|_| caller.name().is_some())) {
+        // A change by an admin leaves the schedule with its owner.
+        (Some(Value::Object(job)), Some(stored)) if job.get("submitter").is_none_or(Value::is_null) => {
+            job.insert("submitter".to_string(), json!(stored.spec.job.submitter));
+        }
+        (Some(job), _) => owners::sign(caller, job)?,
+        (None, _) => {}
+    }
+    stored
+        .iter()
+        .try_for_each(|stored| caller.check_owner("the schedule belongs to", &stored.spec.job.submitter))?;
+    // Somebody else may take the name meanwhile.
+    let is_new = stored.is_none() && caller.only_submitter().is_some();
     let schedule = parse(&context, &fields, Some(&name)).map_err(Problem::not_accepted)?;
     if matches!(pause, Some(ScheduleOrder::PauseUntil { .. })) {
         check_pause_end(&context, "paused_until").await?;
     }
-    send(&context, ScheduleOrder::Put { schedule: Arc::new(schedule), is_new: false, request: None }).await?;
+    send(&context, ScheduleOrder::Put { schedule: Arc::new(schedule), is_new, request: None }).await?;
     if let Some(order) = pause {
         let sent = send(&context, order).await;
         sent.map_err(|problem| problem.in_part("the definition is stored; repeat the request for `paused`"))?;
@@ -100,7 +115,8 @@ pub(super) async fn remove(context: ApiContext, call: Call) -> Reply {
 }
 
 /// `POST /schedules/{name}/pause` and `/resume`. A repetition has the same effect.
-pub(super) async fn set_paused(context: ApiContext, call: Call, paused: bool) -> Reply {
+pub(super) async fn set_paused(context: ApiContext, call: Call) -> Reply {
+    let paused = call.operation() == api_types::Operation::PauseSchedule;
     call.key()?;
     let name = call.name().to_string();
     let order = match call.get("until") {

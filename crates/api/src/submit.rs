@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use system::clock::wall_ms;
 
-use super::{body, logs, parents, problem, response, webhooks};
+use super::{body, logs, owners, parents, problem, response, webhooks};
 use crate::call::{Call, prefer_minimal};
 use crate::context::ApiContext;
 use crate::feasibility;
@@ -197,6 +197,7 @@ async fn read(
                 return Err(Problem::invalid("class", detail));
             }
             let mut value = body::json(&bytes)?;
+            owners::sign(call.caller(), &mut value)?;
             let Value::Object(fields) = &value else {
                 return Err(Problem::invalid("body", "must be a JSON object"));
             };
@@ -215,7 +216,8 @@ async fn read(
             let payload = body::read(headers, body, "payload", limits::PAYLOAD_BYTES).await?;
             let hash = |payload: &[u8]| json!(<[u8; 32]>::from(Sha256::digest(payload)));
             let fingerprint = if has_key { submit::fingerprint(query, &hash(&payload)) } else { [0; 32] };
-            let spec = submit::raw(class, body::compact(payload)).map_err(problem::submission)?;
+            let mut spec = submit::raw(class, body::compact(payload)).map_err(problem::submission)?;
+            spec.submitter.push_str(call.caller().name().unwrap_or_default());
             Ok(Submission { spec, fingerprint })
         }
     }

@@ -6,11 +6,13 @@ use std::sync::Arc;
 
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
-use axum::response::{IntoResponse, Response};
 
+use crate::caller::Peer;
 use crate::login::TokenAuth;
+use crate::metrics::RequestMetrics;
 use crate::page;
 use crate::problem::{Problem, ProblemKind};
+use crate::security::HttpSecurity;
 use crate::stop::StopSwitch;
 
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
@@ -28,8 +30,10 @@ pub struct AccessRules {
     pub(crate) state: Arc<AccessState>,
     pub(crate) host_lookup: Option<Arc<HostLookup>>,
     pub(crate) header_stamp: Option<Arc<HeaderStamp>>,
-    /// The token that requests must present. `None`: no token is needed.
+    /// The tokens of which requests must present one. `None`: no token is needed.
     pub(crate) token_auth: Option<Arc<TokenAuth>>,
+    pub(crate) security: HttpSecurity,
+    pub(crate) requests: Arc<RequestMetrics>,
 }
 
 #[derive(Debug)]
@@ -55,7 +59,7 @@ impl AccessRules {
     #[must_use]
     pub fn new(name: &str, hosts: Vec<String>, chaos: bool, stop_switch: Arc<StopSwitch>) -> Self {
         let state = AccessState { word: "process", name: name.to_string(), hosts, chaos, stop_switch };
-        Self { state: Arc::new(state), host_lookup: None, header_stamp: None, token_auth: None }
+        Self::of(state)
     }
 
     /// Creates the rules of a node. While stopped, a node also answers `/api/v1/nodes/{name}/stop` and `/resume` under its own
@@ -63,7 +67,35 @@ impl AccessRules {
     #[must_use]
     pub fn of_node(name: &str, hosts: Vec<String>, chaos: bool, stop_switch: Arc<StopSwitch>) -> Self {
         let state = AccessState { word: "node", name: name.to_string(), hosts, chaos, stop_switch };
-        Self { state: Arc::new(state), host_lookup: None, header_stamp: None, token_auth: None }
+        Self::of(state)
+    }
+
+    fn of(state: AccessState) -> Self {
+        let (security, requests) = Default::default();
+        Self {
+            state: Arc::new(state),
+            host_lookup: None,
+            header_stamp: None,
+            token_auth: None,
+            security,
+            requests,
+        }
+    }
+
+    /// Adds tokens and TLS. A token is then required for all paths except `/livez`, `/readyz`, `/stop`, login and the style of pages.
+    #[must_use]
+    pub fn with_security(self, security: HttpSecurity) -> Self {
+        Self {
+            token_auth: security.tokens.clone().map(|tokens| Arc::new(TokenAuth::new(tokens))),
+            security,
+            ..self
+        }
+    }
+
+    /// Numbers and durations of the requests that these rules have seen.
+    #[must_use]
+    pub fn requests(&self) -> &RequestMetrics {
+        &self.requests
     }
 
     /// Adds a lookup for host names that can change while the process runs.
@@ -86,15 +118,20 @@ impl AccessRules {
         Self { header_stamp: Some(Arc::new(move |headers| Box::pin(stamp(headers)))), ..self }
     }
 
-    /// Returns the error response of the first rule that the request breaks, or `None` if the request may pass.
-    pub(crate) async fn refuses(&self, request: &Parts) -> Option<Response> {
-        if let Some(problem) = self.refuses_stopped(request) {
-            return Some(problem.into_response());
+    /// Returns the error of the first rule that the request breaks, or `None` if its token is to be checked next.
+    pub(crate) async fn refuses(&self, request: &Parts, peer: Peer) -> Option<Problem> {
+        if let Some(problem) = self.refuses_plain(peer).or_else(|| self.refuses_stopped(request)) {
+            return Some(problem);
         }
-        if let Some(problem) = self.refuses_host(request).await {
-            return Some(problem.into_response());
-        }
-        self.refuses_cross_site(request).map(Problem::into_response).or_else(|| self.check_token(request))
+        self.refuses_host(request).await.or_else(|| self.refuses_cross_site(request))
+    }
+
+    /// A process with a certificate takes plain HTTP only from its own machine.
+    fn refuses_plain(&self, peer: Peer) -> Option<Problem> {
+        let is_refused = self.security.requires_tls() && !peer.has_tls && !peer.address.is_loopback();
+        let detail =
+            || format!("this {} takes plain HTTP only from its own machine: use https://", self.state.word);
+        is_refused.then(|| Problem::new(ProblemKind::TlsRequired, detail()).not_accepted())
     }
 
     /// While stopped, only `/stop`, `/livez`, the log, the style of pages and the API's stop and resume calls are answered.

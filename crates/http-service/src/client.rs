@@ -1,7 +1,6 @@
 //! Client of the HTTP API for bridges and the command line. Fails over between nodes. Repeats of a write carry the same key, so
 //! they never create a second job.
 
-use std::net::IpAddr;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -12,7 +11,11 @@ use reqwest::{Method, Response, StatusCode, Url, header};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+pub use error::ApiError;
+use error::sentence;
+
 use crate::text::safe;
+use crate::tls::{self, Authorities};
 
 /// Time limit for connecting to a node, after which the next one is tried.
 const CONNECT_PATIENCE: Duration = Duration::from_secs(2);
@@ -28,8 +31,6 @@ const WAIT_SLICE: Duration = Duration::from_secs(20);
 const WAIT_PAUSE: Duration = Duration::from_millis(100);
 /// Most characters that are kept of an answer that is no problem document.
 const PLAIN_CHARS: usize = 600;
-/// Beginning of the system's error for a port at which nothing listens.
-const REFUSED: &str = "Connection refused";
 /// Beginning of the line of a failed check in the answer of `/readyz?verbose`.
 pub const FAILED_CHECK: &str = "[-] ";
 /// How long writes (with the same key) and waiting reads are retried while no node can answer.
@@ -133,7 +134,7 @@ pub enum ServerListError {
     #[error("--server names no server")]
     None,
     /// An entry is not an HTTP address.
-    #[error("--server {text:?}: must be http://HOST:PORT")]
+    #[error("--server {text:?}: must be http://HOST:PORT or https://HOST:PORT")]
     NotHttp {
         /// The given text.
         text: String,
@@ -153,74 +154,6 @@ pub struct RandomKeyError {
     why: String,
 }
 
-impl ApiError {
-    /// The kind of the problem, if a node has refused the request.
-    #[must_use]
-    pub fn kind(&self) -> Option<ProblemKind> {
-        if let Self::Refused(problem) = self { problem.kind() } else { None }
-    }
-
-    /// Returns true if all servers are on this machine, and nothing listens at any of them.
-    #[must_use]
-    pub fn is_absent_here(&self) -> bool {
-        let is_local = |host: &str| {
-            let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
-            host == "localhost" || address.is_ok_and(|address| address.is_loopback())
-        };
-        let is_absent =
-            |(url, why): &(Url, String)| url.host_str().is_some_and(is_local) && why.starts_with(REFUSED);
-        matches!(self, Self::NoAnswer { tried } if tried.iter().all(is_absent))
-    }
-
-    /// Returns true if repeating the request with the same key may succeed.
-    #[must_use]
-    pub fn is_retryable(&self) -> bool {
-        match self {
-            Self::NoAnswer { .. } | Self::BadAnswer { .. } => true,
-            // 429: the queue is full. 5xx: no leader can decide, or the outcome is unknown.
-            Self::Refused(problem) => problem.status >= 500 || problem.status == 429,
-        }
-    }
-}
-
-/// A request failed.
-#[derive(Debug, thiserror::Error)]
-pub enum ApiError {
-    /// No server answered.
-    #[error("no node answered{}", tried.iter().map(|(at, why)| format!("\n  {at}: {why}")).collect::<String>())]
-    NoAnswer {
-        /// Each server and its error.
-        tried: Vec<(Url, String)>,
-    },
-    /// A node refused the request.
-    #[error("{}", text(.0))]
-    Refused(Box<Problem>),
-    /// The answer cannot be read.
-    #[error("reading the answer of {server}: {detail}")]
-    BadAnswer {
-        /// The server that answered.
-        server: String,
-        /// The cause.
-        detail: String,
-    },
-}
-
-/// The detail with status and type.
-fn sentence(problem: &Problem) -> String {
-    format!("{} ({} {})", safe(&problem.detail), problem.status, safe(problem.word()))
-}
-
-/// The text for users. If single fields are invalid, their messages replace the general one.
-fn text(problem: &Problem) -> String {
-    let faults = problem.errors.iter().map(|fault| safe(&format!("{} {}", fault.field, fault.detail)));
-    let text = match (problem.errors.is_empty(), problem.detail.is_empty()) {
-        (true, true) => format!("{} {}", problem.status, safe(&problem.title)),
-        (true, false) => sentence(problem),
-        (false, _) => faults.collect::<Vec<_>>().join("\n"),
-    };
-    text + &problem.id.as_ref().map(|id| format!("\n  job {}", safe(id))).unwrap_or_default()
-}
-
 /// Generates an idempotency key.
 ///
 /// # Errors
@@ -237,11 +170,20 @@ impl ApiClient {
     /// # Errors
     /// [`ServerListError`] if the list is empty, an entry is invalid, or the HTTP client cannot be created.
     pub fn new(servers: Vec<String>) -> Result<Self, ServerListError> {
+        Self::trusting(servers, &Authorities::default())
+    }
+
+    /// The same with other authorities than those of the machine.
+    ///
+    /// # Errors
+    /// As for [`ApiClient::new`].
+    pub fn trusting(servers: Vec<String>, authorities: &Authorities) -> Result<Self, ServerListError> {
         let parsed = servers.iter().map(|server| parse_server(server)).collect::<Result<Vec<_>, _>>()?;
         if parsed.is_empty() {
             return Err(ServerListError::None);
         }
-        let http = crate::cluster_client(None)
+        let http = authorities
+            .client()
             .connect_timeout(CONNECT_PATIENCE)
             .user_agent(concat!("understudy/", env!("CARGO_PKG_VERSION")))
             .build();
@@ -344,7 +286,7 @@ impl ApiClient {
                 Err(failure) => failure,
             };
             let is_final = match &failure {
-                ApiError::NoAnswer { .. } => false,
+                ApiError::NoAnswer { tried } => tried.iter().all(|(_, why)| tls::is_lasting(why)),
                 ApiError::Refused(problem) => !problem.is_temporary(),
                 ApiError::BadAnswer { .. } => true,
             };
@@ -434,7 +376,7 @@ impl ApiClient {
 fn parse_server(text: &str) -> Result<Url, ServerListError> {
     let with_scheme = if text.contains("://") { text.to_string() } else { format!("http://{text}") };
     match Url::parse(&with_scheme) {
-        Ok(url) if url.scheme() == "http" && url.has_host() => Ok(url),
+        Ok(url) if matches!(url.scheme(), "http" | "https") && url.has_host() => Ok(url),
         _ => Err(ServerListError::NotHttp { text: text.to_string() }),
     }
 }
@@ -461,14 +403,15 @@ fn plain_detail(text: &str) -> String {
 }
 
 /// The innermost cause, which is the most specific one.
-fn root_cause(error: &reqwest::Error) -> String {
+pub(crate) fn root_cause(error: &reqwest::Error) -> String {
     let mut cause: &dyn std::error::Error = error;
     while let Some(inner) = cause.source() {
         cause = inner;
     }
-    if error.is_timeout() { "no answer in time".to_string() } else { cause.to_string() }
+    if error.is_timeout() { "no answer in time".to_string() } else { tls::explained(&cause.to_string()) }
 }
 
 mod direct;
+mod error;
 #[cfg(test)]
 mod tests;

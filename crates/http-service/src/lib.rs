@@ -1,7 +1,7 @@
 //! HTTP rules that every container shares, and the client for the cluster's API.
 //!
 //! ```text
-//!   TCP ─▶ server ─▶ service ─▶ access rules: stopped? host, site, token ─▶ routes of the container
+//!   TCP ─▶ server ─▶ service ─▶ access rules: TLS? stopped? host, site, token, role ─▶ routes of the container
 //!          (limits)                 │
 //!                              StopSwitch ◀── GET /stop    ──▶ the owner of the sockets
 //! ```
@@ -12,34 +12,47 @@
 //! **May not touch:** jobs, apart from the answers that the client reads.
 
 mod access;
+mod caller;
 mod client;
+pub mod cut;
 mod login;
 mod metrics;
 mod neighbour;
 mod page;
 mod problem;
 pub mod proxy;
+mod reloaded;
+mod role;
+mod security;
 mod server;
 mod service;
 mod stop;
 mod text;
 mod text_file;
+mod tls;
 mod token;
+mod token_list;
 
 /// The request header in which client-web names its HTTP port, for log lines about its jobs.
 pub const CLIENT_PORT_HEADER: &str = "x-understudy-client-port";
 
 pub use access::AccessRules;
+pub use caller::Caller;
 pub use client::{
     ApiClient, ApiError, ApiRequest, FAILED_CHECK, PATIENCE, RandomKeyError, ServerListError, new_key,
 };
-pub use metrics::MetricsText;
-pub use neighbour::{Origin, cluster_client, read_body};
+pub use metrics::{MetricsText, RequestMetrics};
+pub use neighbour::{ClusterClient, ClusterRequest, Origin, read_body};
 pub use page::{asset, escape as escape_html, read_in_debug_build, sentence};
 pub use problem::{Problem, ProblemKind};
+pub use reloaded::Reloaded;
+pub use role::Role;
+pub use security::HttpSecurity;
 pub use server::{listen, serve, shutdown_signal};
 pub use service::{GuardedService, unknown, wrong_method};
 pub use stop::StopSwitch;
 pub use text::safe;
 pub use text_file::read_text;
-pub use token::{TOKEN_LEAST_BYTES, TOKEN_MOST_BYTES, Token, TokenError};
+pub use tls::{Authorities, Certificate};
+pub use token::{TOKEN_LEAST_BYTES, TOKEN_MOST_BYTES, Token};
+pub use token_list::TokenList;

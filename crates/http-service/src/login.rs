@@ -1,11 +1,14 @@
 //! Token checks: programs send the token in a header, people enter it once on the page `/login`.
 //!
 //! ```text
-//!   Authorization: Bearer TOKEN ──▶ allowed       wrong ─▶ 401, after several of them 429
+//!   Authorization: Bearer TOKEN ──▶ its role ──▶ allowed, or 403       wrong ─▶ 401, after several of them 429
 //!   browser without a cookie ──303──▶ /login ──TOKEN──▶ session cookie, valid for 12 hours
 //! ```
 //! The right token is always accepted, so failed attempts of others cannot lock out its holder. The token's length protects it
 //! against guessing.
+//!
+//! A request with a cookie gets the header of its token. So whatever handles it next, a page's call of the API or another process,
+//! checks the same token again, and none has to trust a claim about who has logged in.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
@@ -13,16 +16,20 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Form, Query, State};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::http::{Extensions, HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
-use axum::routing::get;
+use axum::routing::{get, post};
 use parking_lot::Mutex;
 use serde::Deserialize;
 
 use crate::access::AccessRules;
+use crate::caller::{AuditLine, Caller, Peer};
 use crate::page;
 use crate::problem::{Problem, ProblemKind};
+use crate::reloaded::Reloaded;
+use crate::role::Act;
 use crate::token::Token;
+use crate::token_list::TokenList;
 
 /// Failed attempts in a row before further ones are answered with 429.
 const MAX_FAILURES: u32 = 10;
@@ -32,6 +39,8 @@ const FORGET_EVERY: Duration = Duration::from_secs(6);
 const SESSION_S: u64 = 12 * 3600;
 /// Name of the session cookie.
 const COOKIE: &str = "understudy_page";
+/// Most cookies of that name that are checked.
+const MARKS: usize = 4;
 /// Maximum size of the login form's body.
 const FORM_BYTES: usize = 4 << 10;
 /// Maximum length of the address that a login leads to.
@@ -42,10 +51,10 @@ fn now_s() -> u64 {
     UNIX_EPOCH.elapsed().map_or(0, |time| time.as_secs())
 }
 
-/// The required token and the recent failed attempts.
+/// The accepted tokens and the recent failed attempts.
 #[derive(Debug)]
 pub(crate) struct TokenAuth {
-    token: Token,
+    tokens: Reloaded<TokenList>,
     failed_logins: Mutex<FailedLogins>,
 }
 
@@ -71,32 +80,35 @@ impl FailedLogins {
 }
 
 /// What the credentials of a request are worth.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Credentials {
-    Valid,
+    Valid(Token),
     Invalid,
     Missing,
 }
 
 impl TokenAuth {
-    pub(crate) fn new(token: Token) -> Self {
-        Self { token, failed_logins: Mutex::new(FailedLogins { count: 0, since: Instant::now() }) }
+    pub(crate) fn new(tokens: Reloaded<TokenList>) -> Self {
+        Self { tokens, failed_logins: Mutex::new(FailedLogins { count: 0, since: Instant::now() }) }
     }
 
-    fn check(&self, headers: &HeaderMap) -> Credentials {
+    fn check(&self, headers: &mut HeaderMap) -> Credentials {
+        let tokens = self.tokens.now();
         if let Some(given) = headers.get(header::AUTHORIZATION) {
             let token = given.as_bytes().split_first_chunk::<7>();
             let token = token.filter(|(scheme, _)| scheme.eq_ignore_ascii_case(b"Bearer "));
-            let is_right = token.is_some_and(|(_, token)| self.token.is(token.trim_ascii()));
-            return if is_right { Credentials::Valid } else { Credentials::Invalid };
+            let token = token.and_then(|(_, token)| tokens.find(token.trim_ascii()));
+            return token.cloned().map_or(Credentials::Invalid, Credentials::Valid);
         }
-        let now_s = now_s();
         let cookies = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());
-        let mut pairs =
-            cookies.flat_map(|value| value.split(';')).filter_map(|pair| pair.trim().split_once('='));
+        let pairs = cookies.flat_map(|value| value.split(';')).filter_map(|pair| pair.trim().split_once('='));
+        let mut marks = pairs.filter(|(name, _)| *name == COOKIE).take(MARKS);
         // An expired cookie does not count as a failed attempt.
-        let has_session = pairs.any(|(name, mark)| name == COOKIE && self.token.is_valid_mark(mark, now_s));
-        if has_session { Credentials::Valid } else { Credentials::Missing }
+        let Some(token) = marks.find_map(|(_, mark)| tokens.of_mark(mark, now_s())) else {
+            return Credentials::Missing;
+        };
+        drop(marks);
+        headers.insert(header::AUTHORIZATION, token.bearer());
+        Credentials::Valid(token.clone())
     }
 
     /// Counts a failed attempt and returns the error for it.
@@ -111,33 +123,53 @@ impl TokenAuth {
 }
 
 impl AccessRules {
-    /// Checks the token or session cookie of a request. Returns `None` if the request may pass. Browsers without either are
-    /// redirected to the login page.
-    pub(crate) fn check_token(&self, request: &Parts) -> Option<Response> {
-        let auth = self.token_auth.as_ref()?;
+    /// Checks the token or session cookie of a request and its role, and adds the [`Caller`] to it. Returns the refusal, if there is
+    /// one. Browsers without token or cookie are redirected to the login page.
+    pub(crate) fn check_token(
+        &self,
+        request: &mut Parts,
+        peer: Peer,
+    ) -> (Option<Response>, Option<AuditLine>) {
         // `/stop` has its own rules: it must be enabled, and pages of other sites cannot use it.
         let path = request.uri.path();
-        if matches!(path, "/livez" | "/readyz" | "/stop" | "/login") || page::is_public_file(path) {
-            return None;
-        }
-        match auth.check(&request.headers) {
-            Credentials::Valid => None,
-            Credentials::Invalid => Some(auth.count_failure().into_response()),
+        let is_public = || {
+            matches!(path, "/livez" | "/readyz" | "/stop" | "/login" | "/logout")
+                || page::is_public_file(path)
+        };
+        let Some(auth) = self.token_auth.as_ref().filter(|_| !is_public()) else {
+            if peer.has_tls {
+                request.extensions.insert(Caller::new(None, peer));
+            }
+            return (None, None);
+        };
+        let act = Act::of(&request.method, path);
+        let refusal = match auth.check(&mut request.headers) {
+            Credentials::Valid(token) => {
+                let (caller, needed) = (Caller::new(Some(token), peer), act.least_role());
+                let refusal =
+                    (caller.role() < needed).then(|| caller.refusal("this", needed).into_response());
+                let audit = AuditLine::begin(&caller, act, request);
+                request.extensions.insert(caller);
+                return (refusal, audit);
+            }
+            Credentials::Invalid => {
+                let problem = auth.count_failure();
+                // Only attempts within the limit get a line, so that strangers cannot fill the log.
+                let is_logged = act == Act::Administer && problem.kind == ProblemKind::Unauthorized;
+                let audit =
+                    is_logged.then(|| AuditLine::begin(&Caller::new(None, peer), act, request)).flatten();
+                return (Some(problem.into_response()), audit);
+            }
             Credentials::Missing if accepts_html(request) => {
                 let path = request.uri.path_and_query().map_or("/", |path| path.as_str());
-                Some(see_other(&format!("/login?to={}", percent_encode(path))))
+                see_other(&format!("/login?to={}", percent_encode(path)))
             }
             Credentials::Missing => {
                 let detail = "send the token: Authorization: Bearer TOKEN";
-                Some(Problem::new(ProblemKind::Unauthorized, detail).not_accepted().into_response())
+                Problem::new(ProblemKind::Unauthorized, detail).not_accepted().into_response()
             }
-        }
-    }
-
-    /// Requires this token for all paths except `/livez`, `/readyz`, `/stop`, `/login` and the style of pages. `None` requires no token.
-    #[must_use]
-    pub fn with_token(self, token: Option<Token>) -> Self {
-        Self { token_auth: token.map(|token| Arc::new(TokenAuth::new(token))), ..self }
+        };
+        (Some(refusal), None)
     }
 }
 
@@ -146,11 +178,12 @@ fn accepts_html(request: &Parts) -> bool {
     request.method == axum::http::Method::GET && accept.is_some_and(|accept| accept.contains("text/html"))
 }
 
-/// Routes `/login` if a token is required. Part of [`AccessRules::guard`].
+/// Routes `/login` and `/logout` if a token is required. Part of [`AccessRules::guard`].
 pub(crate) fn routes(access: &AccessRules) -> Router {
     let Some(auth) = &access.token_auth else { return Router::new() };
     Router::new()
         .route("/login", get(show).post(log_in))
+        .route("/logout", post(log_out))
         .layer(DefaultBodyLimit::max(FORM_BYTES))
         .with_state(Arc::clone(auth))
 }
@@ -168,22 +201,27 @@ async fn show(Query(login): Query<LoginForm>) -> Response {
 
 async fn log_in(
     State(auth): State<Arc<TokenAuth>>,
+    extensions: Extensions,
     login: Result<Form<LoginForm>, axum::extract::rejection::FormRejection>,
 ) -> Response {
     let Ok(Form(login)) = login else {
         return Problem::new(ProblemKind::Malformed, "the form cannot be read").into_response();
     };
-    if !auth.token.is(login.token.trim().as_bytes()) {
+    // People paste their whole line of the token file, too.
+    let given = login.token.split_whitespace().next_back().unwrap_or_default();
+    let Some(token) = auth.tokens.now().find(given.as_bytes()).cloned() else {
         let problem = auth.count_failure();
         let (status, alert) = match problem.kind {
             ProblemKind::RateLimited => return problem.into_response(),
             _ => (StatusCode::UNAUTHORIZED, "<p role=\"alert\">The token is wrong.</p>"),
         };
         return (status, form(&login.to, alert)).into_response();
-    }
-    let mark = auth.token.session_mark(now_s() + SESSION_S);
-    let cookie =
-        mark.map(|mark| format!("{COOKIE}={mark}; Path=/; Max-Age={SESSION_S}; HttpOnly; SameSite=Strict"));
+    };
+    let mark = token.session_mark(now_s() + SESSION_S);
+    let secure = if Caller::of(&extensions).has_tls() { "; Secure" } else { "" };
+    let cookie = mark.map(|mark| {
+        format!("{COOKIE}={mark}; Path=/; Max-Age={SESSION_S}; HttpOnly; SameSite=Strict{secure}")
+    });
     let Some(cookie) = cookie.and_then(|cookie| HeaderValue::try_from(cookie).ok()) else {
         return Problem::new(
             ProblemKind::Internal,
@@ -194,6 +232,11 @@ async fn log_in(
     let mut response = see_other(safe_target(&login.to));
     response.headers_mut().insert(header::SET_COOKIE, cookie);
     response
+}
+
+async fn log_out() -> Response {
+    let cookie = format!("{COOKIE}=; Path=/; Max-Age=0; HttpOnly; SameSite=Strict");
+    ([(header::SET_COOKIE, cookie)], see_other("/login")).into_response()
 }
 
 fn see_other(location: &str) -> Response {
@@ -220,7 +263,7 @@ fn form(to: &str, alert: &str) -> Html<String> {
          <input type=\"hidden\" name=\"to\" value=\"{to}\">\
          <p><label for=\"token\">Token</label>\
          <input id=\"token\" type=\"password\" name=\"token\" autocomplete=\"current-password\" required autofocus></p>\
-         <p class=\"hint\">It is in the file that the nodes were started with (<code>--token-file</code>). A login lasts 12 hours.</p>\
+         <p class=\"hint\">Yours is in the file that the nodes were started with (<code>--token-file</code>). A login lasts 12 hours.</p>\
          <p><button class=\"main\">Log in</button></p></form>"
     );
     page::page("Log in", &body)

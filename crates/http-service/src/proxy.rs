@@ -27,13 +27,13 @@ pub use limits::{CONNECT_PATIENCE, READ_PATIENCE};
 pub use request::ProxiedCall;
 pub use upload::is_upload;
 
-use crate::{Problem, ProblemKind, StopSwitch};
+use crate::{ClusterClient, Problem, ProblemKind, StopSwitch};
 use limits::{BODY_UNITS, CALL_PATIENCE, CALLS};
 
 /// Sends requests on, and limits how many are open.
 #[derive(Debug)]
 pub struct Forwarder {
-    client: reqwest::Client,
+    client: ClusterClient,
     stop_switch: Arc<StopSwitch>,
     calls: Arc<Semaphore>,
     bodies: Arc<Semaphore>,
@@ -57,7 +57,7 @@ impl Attempts {
 impl Forwarder {
     /// While `stop_switch` is stopped, nothing is forwarded.
     #[must_use]
-    pub fn new(client: reqwest::Client, stop_switch: Arc<StopSwitch>) -> Self {
+    pub fn new(client: ClusterClient, stop_switch: Arc<StopSwitch>) -> Self {
         let (calls, bodies) = (Arc::new(Semaphore::new(CALLS)), Arc::new(Semaphore::new(BODY_UNITS)));
         Self { client, stop_switch, calls, bodies }
     }
@@ -89,7 +89,7 @@ impl Forwarder {
             && (!call.may_have_effect() || call.is_repeatable())
     }
 
-    /// Sends a request to the node at `http://HOST:PORT`.
+    /// Sends a request to the node at this address, see [`ClusterClient`].
     pub async fn send(&self, base: &str, call: &mut ProxiedCall) -> CallResult {
         let request = self
             .client

@@ -20,18 +20,20 @@ use hyper::body::{Frame, Incoming, SizeHint};
 use hyper::service::Service;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
-use hyper_util::server::graceful::GracefulShutdown;
+use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use parking_lot::Mutex;
 use system::open_files::http_connections;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
-use tower::Service as _;
+use tokio_rustls::TlsAcceptor;
 
 use crate::access::make_safe;
+use crate::caller::Peer;
 use crate::problem::{Problem, ProblemKind};
 use crate::service::{GuardedService, head_of};
+use crate::tls;
 
 /// Maximum number of open connections. Further ones wait in the kernel's queue.
 const CONNECTIONS: usize = 4_096;
@@ -141,7 +143,9 @@ pub async fn serve(listener: TcpListener, app: GuardedService, shutdown: impl Fu
     let slots = Arc::new(Semaphore::new(connections));
     let clients = ClientTable::default();
     let closing = GracefulShutdown::new();
-    let protocols = detect_protocol();
+    let protocols = Arc::new(detect_protocol());
+    let acceptor = app.security().certificate.as_ref().map(tls::acceptor);
+    let following = tokio::spawn(app.security().clone().follow_files());
     let mut shutdown = std::pin::pin!(shutdown);
     loop {
         let accepted = tokio::select! {
@@ -152,10 +156,10 @@ pub async fn serve(listener: TcpListener, app: GuardedService, shutdown: impl Fu
         let Some(client_permit) = ConnectionPermit::take(&clients, address, of_address) else { continue };
         // Sends small responses without delay. The socket also works if this option fails.
         let _ = stream.set_nodelay(true);
-        let service = ConnectionService::new(app.clone(), Arc::clone(&client_permit.requests));
+        let service = ConnectionService::new(app.clone(), address, Arc::clone(&client_permit.requests));
         let no_request = service.first_request_timeout(HEAD_PATIENCE);
         let connection =
-            closing.watch(protocols.serve_connection(TokioIo::new(stream), service).into_owned());
+            serve_connection(stream, service, (Arc::clone(&protocols), acceptor.clone()), closing.watcher());
         tokio::spawn(async move {
             tokio::select! {
                 // A connection fails whenever its client disconnects, so errors are ignored.
@@ -166,8 +170,29 @@ pub async fn serve(listener: TcpListener, app: GuardedService, shutdown: impl Fu
             drop((client_permit, permit));
         });
     }
+    following.abort();
     // Event streams never end by themselves, so they are cut after the timeout.
     let _ = timeout(CLOSE_PATIENCE, closing.shutdown()).await;
+}
+
+/// Serves one connection. Its first byte says whether it speaks TLS.
+async fn serve_connection(
+    stream: TcpStream,
+    mut service: ConnectionService,
+    (protocols, acceptor): (Arc<auto::Builder<TokioExecutor>>, Option<TlsAcceptor>),
+    closing: Watcher,
+) -> Result<(), axum::BoxError> {
+    let mut first = [0];
+    if let Some(acceptor) = acceptor
+        && stream.peek(&mut first).await? == 1
+        && first == [tls::HANDSHAKE_BYTE]
+    {
+        service.peer.has_tls = true;
+        // Boxed, so that a connection without TLS needs no room for its state.
+        let stream = Box::new(Box::pin(acceptor.accept(stream)).await?);
+        return Box::pin(closing.watch(protocols.serve_connection(TokioIo::new(stream), service))).await;
+    }
+    closing.watch(protocols.serve_connection(TokioIo::new(stream), service)).await
 }
 
 /// Waits for SIGTERM or SIGINT.
@@ -189,7 +214,7 @@ async fn accept(
 ) -> Option<(TcpStream, IpAddr, tokio::sync::OwnedSemaphorePermit)> {
     let permit = Arc::clone(slots).acquire_owned().await.ok()?;
     match listener.accept().await {
-        Ok((stream, address)) => Some((stream, address.ip(), permit)),
+        Ok((stream, address)) => Some((stream, address.ip().to_canonical(), permit)),
         Err(_) => {
             sleep(ACCEPT_PAUSE).await;
             None
@@ -200,6 +225,7 @@ async fn accept(
 /// Passes the requests of one connection on to the container's service.
 pub(crate) struct ConnectionService {
     app: GuardedService,
+    peer: Peer,
     /// Whether the connection has sent a request.
     has_requested: Arc<AtomicBool>,
     /// Permits for HTTP/2 requests, shared by all connections of the address. HTTP/1.1 requests are limited by the number of
@@ -208,8 +234,8 @@ pub(crate) struct ConnectionService {
 }
 
 impl ConnectionService {
-    pub(crate) fn new(app: GuardedService, request_slots: Arc<Semaphore>) -> Self {
-        Self { app, has_requested: Arc::default(), request_slots }
+    pub(crate) fn new(app: GuardedService, address: IpAddr, request_slots: Arc<Semaphore>) -> Self {
+        Self { app, peer: Peer { address, has_tls: false }, has_requested: Arc::default(), request_slots }
     }
 
     /// Completes after `patience` if no request has come by then. Otherwise it never completes.
@@ -235,15 +261,17 @@ impl Service<Request<Incoming>> for ConnectionService {
     fn call(&self, request: Request<Incoming>) -> Self::Future {
         self.has_requested.store(true, Ordering::Relaxed);
         let is_http2 = request.version() == Version::HTTP_2;
-        let mut app = self.app.clone();
+        let (app, peer, request) = (&self.app, self.peer, request.map(Body::new));
         if !is_http2 {
-            return app.call(request);
+            return app.call_from(peer, request);
         }
         match Arc::clone(&self.request_slots).try_acquire_owned() {
-            Ok(permit) => Box::pin(async move {
-                let answer = app.call(request).await;
-                answer.map(|answer| answer.map(|body| Body::new(CountedBody::new(body, permit))))
-            }),
+            Ok(permit) => {
+                let answer = app.call_from(peer, request);
+                Box::pin(async move {
+                    answer.await.map(|answer| answer.map(|body| Body::new(CountedBody::new(body, permit))))
+                })
+            }
             Err(_) => {
                 let detail = "too many requests of this address are open";
                 let mut refused = Problem::new(ProblemKind::Full, detail).not_accepted().into_response();

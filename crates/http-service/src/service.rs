@@ -5,11 +5,14 @@ use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Instant;
 
+use api_types::Operation;
 use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
-use axum::extract::Request;
+use axum::extract::{Request, State};
 use axum::http::{Method, Uri, header};
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use percent_encoding::percent_decode_str;
@@ -17,8 +20,10 @@ use tower::{BoxError, Service, ServiceExt as _, service_fn};
 use tower_http::catch_panic::CatchPanic;
 
 use crate::access::{AccessRules, make_safe};
+use crate::caller::{Caller, Peer};
 use crate::problem::{Problem, ProblemKind};
-use crate::{login, page, stop};
+use crate::security::HttpSecurity;
+use crate::{cut, login, page, role, stop};
 
 impl AccessRules {
     /// Wraps the routes of a container in these rules. Adds `/stop`, `/livez`, `/login`, the style of all pages and the errors for unknown paths and
@@ -32,6 +37,22 @@ impl AccessRules {
             .fallback(unknown)
             .method_not_allowed_fallback(wrong_method);
         GuardedService::new(self.clone(), routes)
+    }
+
+    /// Wraps the API for the calls of pages within the process: their tokens and roles are checked as those of any client.
+    pub fn guard_calls(&self, api: Router) -> Router {
+        let check = async |State(access): State<Self>, request: Request, next: Next| {
+            let (mut head, body) = request.into_parts();
+            let peer = Caller::of(&head.extensions).peer;
+            let (refusal, audit) = access.check_token(&mut head, peer);
+            let response = match refusal {
+                Some(refusal) => refusal,
+                None => next.run(Request::from_parts(head, body)).await,
+            };
+            audit.into_iter().for_each(|mut audit| audit.status = Some(response.status()));
+            response
+        };
+        api.layer(from_fn_with_state(self.clone(), check))
     }
 }
 
@@ -63,6 +84,21 @@ impl GuardedService {
     pub(crate) fn new(access: AccessRules, routes: Router) -> Self {
         Self { state: Arc::new(ServiceState { access, routes }) }
     }
+
+    pub(crate) fn security(&self) -> &HttpSecurity {
+        &self.state.access.security
+    }
+
+    pub(crate) fn call_from(&self, peer: Peer, request: Request) -> <Self as Service<Request>>::Future {
+        let state = Arc::clone(&self.state);
+        Box::pin(async move {
+            let checked = service_fn(|request| async { Ok(state.answer(request, peer).await) });
+            let is_head = request.method() == Method::HEAD;
+            let answer = CatchPanic::custom(checked, internal_error).oneshot(request).await;
+            let answer = answer.map(|response| response.map(Body::new));
+            if is_head { answer.map(head_of) } else { answer }
+        })
+    }
 }
 
 impl<B> Service<Request<B>> for GuardedService
@@ -79,27 +115,25 @@ where
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
-        let state = Arc::clone(&self.state);
-        Box::pin(async move {
-            let checked = service_fn(|request| async { Ok(state.answer(request).await) });
-            let is_head = request.method() == Method::HEAD;
-            let answer = CatchPanic::custom(checked, internal_error).oneshot(request.map(Body::new)).await;
-            let answer = answer.map(|response| response.map(Body::new));
-            if is_head { answer.map(head_of) } else { answer }
-        })
+        self.call_from(Peer::default(), request.map(Body::new))
     }
 }
 
 impl ServiceState {
     /// Checks the access rules, calls the routes and adds the security headers.
-    async fn answer(&self, request: Request) -> Response {
-        let (mut head, body) = request.into_parts();
+    async fn answer(&self, request: Request, peer: Peer) -> Response {
+        let (began, (mut head, body)) = (Instant::now(), request.into_parts());
         if let Some(uri) = without_last_slash(&head.uri) {
             head.uri = uri;
         }
-        let wants_page = page::wants_page(&head);
-        let mut response = match self.access.refuses(&head).await {
-            Some(refused) => refused,
+        let (wants_page, is_run_by_curl) =
+            (page::wants_page(&head), role::is_run(head.uri.path()) && cut::is_curl(&head.headers));
+        let (refusal, audit) = match self.access.refuses(&head, peer).await {
+            Some(problem) => (Some(problem.into_response()), None),
+            None => self.access.check_token(&mut head, peer),
+        };
+        let mut response = match refusal {
+            Some(refusal) => refusal,
             None if percent_decode_str(head.uri.path()).decode_utf8().is_err() => {
                 Problem::new(ProblemKind::Malformed, "the path is not UTF-8").into_response()
             }
@@ -113,8 +147,17 @@ impl ServiceState {
                 response
             }
         };
+        audit.into_iter().for_each(|mut audit| audit.status = Some(response.status()));
+        self.access.requests.count(
+            response.extensions().get::<Operation>().copied(),
+            response.status(),
+            began.elapsed(),
+        );
         if wants_page {
             response = page::problem_page(response);
+        }
+        if is_run_by_curl && !response.status().is_success() {
+            response = cut::refusal(response);
         }
         make_safe(response.headers_mut());
         response

@@ -66,6 +66,7 @@ pub(crate) struct Driver {
     snapshots: SnapshotManager,
     senders: EventSenders,
     observer: Observer,
+    pub(crate) meter: crate::metrics::WorkMeter,
     lab: LabPorts,
     /// `None` without settings for ReCodEx.
     recodex: Option<RecodexPorts>,
@@ -154,6 +155,7 @@ impl Driver {
             snapshots,
             senders,
             observer,
+            meter: crate::metrics::WorkMeter::new(Arc::clone(&context.handle.metrics)),
             lab,
             recodex,
             last_retry: Instant::now(),
@@ -256,6 +258,7 @@ impl Driver {
     pub(crate) fn immediate_outcome(&mut self, dispatch: &protocol::Dispatch) -> Option<Outcome> {
         let outcome = Executor::immediate_outcome(dispatch)?;
         self.observer.ran_at_once(dispatch.attempt.job);
+        self.meter.ran_at_once(&outcome);
         Some(outcome)
     }
 
@@ -292,6 +295,7 @@ impl Driver {
         let mut outbox = Outbox::default();
         let mut writes = Vec::new();
         for output in outputs {
+            self.meter.on_output(core, &output);
             match output {
                 Output::Peer(message) => messages.entry(message.to()).or_default().push(message),
                 Output::Write(write) => writes.push(write),

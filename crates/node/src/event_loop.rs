@@ -265,6 +265,7 @@ impl EventLoop {
         self.deliver_idle_ticks(wall_ms);
         self.driver.reject_overdue(inputs);
         for input in inputs.drain(..) {
+            self.driver.meter.on_input(&input);
             self.core.handle(input, wall_ms);
         }
         let now = Instant::now();

@@ -46,6 +46,8 @@ pub struct NodeHandle {
     pub pubsub: pubsub::PubSubState,
     /// Whether this node answers requests itself.
     pub routing: crate::Routing,
+    /// Counts attempts, waiting times and elections.
+    pub metrics: Arc<crate::WorkMetrics>,
 }
 
 impl NodeHandle {
@@ -66,6 +68,7 @@ impl NodeHandle {
             client_ports: crate::log_lines::ClientPorts::default(),
             pubsub: pubsub::PubSubState::default(),
             routing: crate::Routing::default(),
+            metrics: Arc::default(),
         }
     }
 }

@@ -23,6 +23,7 @@ pub mod json;
 pub mod lifecycle;
 pub mod log_lines;
 pub mod membership;
+mod metrics;
 mod observer;
 mod requests;
 mod routing;
@@ -39,6 +40,7 @@ pub use error::NodeError;
 pub use executor::supervisor::lower_thread_priority;
 pub use executor::{CapturedOutput, DISK_SPACE, OutputFollower};
 pub use handle::{NodeContext, NodeHandle};
+pub use metrics::WorkMetrics;
 pub use pubsub;
 pub use recodex::callbacks;
 pub use requests::{

@@ -5,6 +5,7 @@ mod join_order;
 use std::time::Duration;
 
 use axum::http::header::CONTENT_TYPE;
+use http_service::ClusterClient;
 use protocol::{ClusterId, Member, NodeId};
 use serde::{Deserialize, Serialize};
 use storage::Identity;
@@ -117,8 +118,8 @@ impl ClusterInfo {
 }
 
 /// HTTP client for requests to other nodes: no proxies, no redirects, and a short time limit.
-fn client(settings: &Settings) -> Result<reqwest::Client, StepError> {
-    http_service::cluster_client(settings.token.as_ref()).timeout(ANSWER_TIMEOUT).build().map_err(setup_error)
+fn client(settings: &Settings) -> ClusterClient {
+    ClusterClient::new(&settings.security, |limits| limits.timeout(ANSWER_TIMEOUT))
 }
 
 fn setup_error(cause: impl std::error::Error) -> StepError {
@@ -129,9 +130,9 @@ fn setup_error(cause: impl std::error::Error) -> StepError {
 /// it waits.
 ///
 /// # Errors
-/// No random numbers or no HTTP client are available.
+/// No random numbers are available.
 pub async fn find(settings: &Settings) -> Result<(Identity, Vec<Member>), StepError> {
-    let client = client(settings)?;
+    let client = client(settings);
     let node = NodeId(random_u64().map_err(setup_error)?);
     let began = Instant::now();
     let mut reasons = RefusalLog::default();
@@ -184,8 +185,8 @@ impl NoInfo {
     }
 }
 
-async fn fetch_info(client: &reqwest::Client, address: &str) -> Result<ClusterInfo, NoInfo> {
-    let request = client.get(format!("http://{address}/internal/v1/cluster"));
+async fn fetch_info(client: &ClusterClient, address: &str) -> Result<ClusterInfo, NoInfo> {
+    let request = client.get(format!("{address}/internal/v1/cluster"));
     let response = request.send().await.map_err(|_| NoInfo::Silent)?;
     match response.status() {
         status if status.is_success() => response.json().await.map_err(|_| NoInfo::Unusable(status)),
@@ -238,7 +239,7 @@ pub(crate) async fn recovered_at(
     settings: &Settings,
     address: &str,
 ) -> Option<StepError> {
-    let client = client(settings).ok()?;
+    let client = client(settings);
     for _ in 0..RECOVERED_ROUNDS {
         if let Ok(info) = fetch_info(&client, address).await {
             let was_ours = info.had_id(identity.cluster);
@@ -253,7 +254,7 @@ pub(crate) async fn recovered_at(
 /// learn this before it meets other nodes that missed the recovery too.
 async fn recovered_anywhere(
     returning: &ReturningMember<'_>,
-    client: &reqwest::Client,
+    client: &ClusterClient,
     addresses: &[String],
 ) -> Option<StepError> {
     let requests =
@@ -275,7 +276,7 @@ pub(crate) async fn join(
     addresses: &[String],
 ) -> Result<Vec<Member>, StepError> {
     let settings = returning.settings;
-    let client = client(settings)?;
+    let client = client(settings);
     if let Some(recovered) = recovered_anywhere(&returning, &client, addresses).await {
         return Err(recovered);
     }
@@ -333,15 +334,15 @@ enum JoinResult {
 }
 
 async fn ask_to_join(
-    client: &reqwest::Client,
+    client: &ClusterClient,
     address: &str,
     member: &Member,
     key: Option<&ClusterKey>,
 ) -> Result<JoinResult, StepError> {
-    let url = format!("http://{address}/internal/v1/join");
+    let url = format!("{address}/internal/v1/join");
     let request = JoinRequest { member: MemberInfo::from(member), level: protocol::LEVEL };
     let Ok(body) = serde_json::to_vec(&request) else { return Ok(JoinResult::NotYet) };
-    let mut request = client.post(url).header(CONTENT_TYPE, "application/json");
+    let mut request = client.request(reqwest::Method::POST, url).header(CONTENT_TYPE, "application/json");
     if let Some(proof) = key.and_then(|key| key.sign(&body)) {
         request = request.header(PROOF, proof);
     }

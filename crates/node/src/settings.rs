@@ -84,8 +84,8 @@ pub struct Settings {
     pub policy: Policy,
     /// Key that encrypts and authenticates the links between nodes. `None` leaves them unprotected.
     pub cluster_key: Option<transport::ClusterKey>,
-    /// Token that the HTTP interface requires, and that the node sends to others. `None` admits everybody.
-    pub token: Option<http_service::Token>,
+    /// Tokens and TLS of the HTTP interface, and of calls to others.
+    pub security: http_service::HttpSecurity,
     /// Whether addresses beyond loopback are allowed although a cluster key or a token is missing.
     pub insecure: bool,
     /// Whether `/stop` is enabled.
@@ -120,8 +120,10 @@ impl Settings {
                 let key = "links between nodes are not encrypted, so whoever reaches their ports can join as a node \
                            (--cluster-key-file)";
                 let token = "its HTTP requires no token, so whoever reaches it can control the cluster (--token-file)";
-                let missing =
-                    [self.cluster_key.is_none().then_some(key), self.token.is_none().then_some(token)];
+                let missing = [
+                    self.cluster_key.is_none().then_some(key),
+                    self.security.tokens.is_none().then_some(token),
+                ];
                 missing.into_iter().flatten().collect()
             }
             // Only ReCodEx's ports are beyond loopback. If the node's own ports are too, there is no separate warning for these.

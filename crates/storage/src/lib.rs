@@ -46,4 +46,4 @@ pub use recovery::{RecoveryError, RecoveryPlan, RecoveryResult, RecoverySource, 
 pub use replace::{set_aside, would_set_aside};
 pub use snapshot_files::{PendingSnapshot, SnapshotDir};
 pub use wal::closing::ClosingWal;
-pub use wal::{DiskEvent, WalWriter};
+pub use wal::{DiskEvent, LOG_SYNCS, WalWriter};

@@ -34,6 +34,9 @@ use crate::error::DiskError;
 use closing::ClosingWal;
 use segments::SegmentFiles;
 
+/// How long the syncs of the log have taken in this process.
+pub static LOG_SYNCS: system::Histogram = system::Histogram::short();
+
 /// Maximum bytes of queued writes. (Their commands are shared with the log in memory, not copied.)
 pub(crate) const DISK_QUEUE_BYTES: usize = 128 << 20;
 /// Fixed cost of a write and of each of its entries, counted towards [`DISK_QUEUE_BYTES`].

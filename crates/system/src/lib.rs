@@ -1,13 +1,15 @@
 //! Small helpers around the operating system that several packages need: threads whose end is noticed, clocks, folders, free
-//! space, ids, the limit of open files, name look-up and pauses between retries.
+//! space, ids, the limit of open files, name look-up, pauses between retries, and measurements for metrics.
 
 mod backoff;
 pub mod clock;
 pub mod folders;
 mod free_space;
+mod histogram;
 mod ids;
 pub mod name_lookup;
 pub mod open_files;
+mod process_usage;
 mod random;
 mod step_error;
 pub mod threads;
@@ -15,7 +17,9 @@ mod waker;
 
 pub use backoff::Backoff;
 pub use free_space::{FreeSpace, free_space};
+pub use histogram::Histogram;
 pub use ids::{IdError, IdGenerator};
+pub use process_usage::ProcessUsage;
 pub use random::{random_u64, random_u128};
 pub use step_error::StepError;
 pub use waker::Waker;

@@ -51,7 +51,7 @@ impl Cli {
         }
         let mut cli = Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
         cli.common.server_is_given = source.is_some_and(|source| source != ValueSource::DefaultValue);
-        let typed = [("server", "--server"), ("token_file", "--token-file")]
+        let typed = [("server", "--server"), ("token_file", "--token-file"), ("ca_file", "--ca-file")]
             .into_iter()
             .filter(|(id, _)| matches.value_source(id) == Some(ValueSource::CommandLine))
             .flat_map(|(id, flag)| {

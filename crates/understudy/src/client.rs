@@ -3,11 +3,12 @@
 pub(crate) use http_service::{ApiClient, PATIENCE, new_key};
 
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use api_types::{Answer, FieldError, Page, ProblemKind};
 use clap::Args;
-use http_service::{ApiError, ApiRequest, RandomKeyError, ServerListError, Token};
+use http_service::{ApiError, ApiRequest, Authorities, RandomKeyError, ServerListError, Token, TokenList};
 use serde::de::DeserializeOwned;
 
 use crate::exit::{Exit, Failure, Outcome};
@@ -30,6 +31,9 @@ pub(crate) const LARGE_FILES: &str =
 const OLDER_NODE: &str =
     "\nnothing was done: the node has an older version than this command; update it first";
 
+/// The value of `--ca-file`.
+static CA_FILE: OnceLock<Option<PathBuf>> = OnceLock::new();
+
 /// Flags that every command accepts.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ClientFlags {
@@ -44,9 +48,12 @@ pub(crate) struct ClientFlags {
         hide_default_value = true
     )]
     pub(crate) server: Vec<String>,
-    /// File with the HTTP token of the cluster
+    /// File with your HTTP token
     #[arg(long, global = true, env = "UNDERSTUDY_TOKEN_FILE", value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
+    /// Certificates of the authority that https is checked with [default: those of the machine]
+    #[arg(long, global = true, env = "UNDERSTUDY_CA_FILE", value_name = "FILE")]
+    pub(crate) ca_file: Option<PathBuf>,
     /// Print JSON instead of text
     #[arg(long, global = true)]
     pub(crate) json: bool,
@@ -161,13 +168,25 @@ pub(crate) fn encoded(name: &str) -> String {
 /// Creates a client for these servers that sends the token in this file, if one is named.
 pub(crate) fn create(servers: Vec<String>, token_file: Option<&Path>) -> Result<ApiClient, Failure> {
     let token = token_file.map(|file| token("--token-file", file)).transpose()?;
-    let client = ApiClient::new(servers)?.with_authorization(token.map(|token| token.bearer()));
+    let client = without_token(servers)?.with_authorization(token.map(|token| token.bearer()));
     Ok(client.with_notice(notes::print).with_advice_if_absent(NO_CLUSTER))
+}
+
+/// Lets all clients of this process trust the authorities in this file.
+pub(crate) fn trust(ca_file: Option<PathBuf>) {
+    CA_FILE.get_or_init(|| ca_file);
+}
+
+/// Creates a client for these servers that sends no token and prints no notices.
+pub(crate) fn without_token(servers: Vec<String>) -> Result<ApiClient, Failure> {
+    let authorities = CA_FILE.get().and_then(Option::as_deref).map(Authorities::read).transpose();
+    let authorities = authorities.map_err(|why| Failure::usage(format!("--ca-file: {why}")))?;
+    Ok(ApiClient::trusting(servers, &authorities.unwrap_or_default())?)
 }
 
 /// Reads a token file. `setting` names the flag in the error.
 pub(crate) fn token(setting: &str, file: &Path) -> Result<Token, Failure> {
-    Token::read(file).map_err(|error| Failure::usage(format!("{setting}: {}: {error}", file.display())))
+    TokenList::of_client(file).map_err(|why| Failure::usage(format!("{setting}: {why}")))
 }
 
 /// Returns true if the node does not know the route of a request.

@@ -66,6 +66,7 @@ fn main() -> ExitCode {
 
 fn run_command(cli: Cli) -> Outcome {
     cli.check_variables()?;
+    client::trust(cli.common.ca_file.clone());
     match cli.command {
         Command::Master(flags) => commands::start::run(&flags, settings::Role::Master),
         Command::Worker(flags) => commands::start::run(&flags, settings::Role::Worker),

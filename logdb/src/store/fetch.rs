@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use http_service::Token;
+use http_service::HttpSecurity;
 use serde::Deserialize;
 use tokio::sync::{mpsc, watch};
 
@@ -107,15 +107,15 @@ struct StatusNode {
 impl Fetcher {
     pub(super) fn new(
         sources: &[String],
-        token: Option<&Token>,
+        security: &HttpSecurity,
         tables: LogTables,
         lines: mpsc::WeakSender<Vec<StoreInput>>,
         directory: Arc<Directory>,
-    ) -> Result<Self, String> {
-        let context = FetchContext { client: SourceClient(http_client(token)?), tables, lines, directory };
+    ) -> Self {
+        let context = FetchContext { client: SourceClient(http_client(security)), tables, lines, directory };
         let sources: Vec<String> = sources.iter().filter_map(|source| base(source)).collect();
         context.directory.set_bases(sources.iter().cloned().collect());
-        Ok(Self {
+        Self {
             context,
             sources,
             members: Vec::new(),
@@ -123,7 +123,7 @@ impl Fetcher {
             newest: HashMap::new(),
             turns: Turns::default(),
             seeks_source: false,
-        })
+        }
     }
 
     /// Asks until the store ends. A stopped store asks nobody.

@@ -31,7 +31,7 @@ impl StoreFolder {
             file: Some(self.file()),
             chaos: true,
             allowed_hosts: Vec::new(),
-            token: None,
+            security: Default::default(),
             sources: Vec::new(),
         };
         LogStore::open(&settings, None).await.unwrap()

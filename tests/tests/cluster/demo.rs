@@ -25,7 +25,9 @@ async fn demo(servers: Vec<String>, flags: &[&str]) -> ProcessOutput {
 async fn relay(node: String) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let url = format!("http://{}", listener.local_addr().expect("an address"));
-    let app = Router::new().fallback(pass_on).with_state((reqwest::Client::new(), node));
+    let app = Router::new()
+        .fallback(pass_on)
+        .with_state((tests::client::plain_http().build().expect("a client"), node));
     tokio::spawn(async move { axum::serve(listener, app).await });
     url
 }

@@ -165,7 +165,7 @@ async fn the_form_submits_a_job_without_any_script_and_the_page_lists_it() {
         .map(|(name, value)| format!("&{name}={value}"))
         .collect();
     let client =
-        reqwest::Client::builder().redirect(reqwest::redirect::Policy::none()).build().expect("a client");
+        tests::client::plain_http().redirect(reqwest::redirect::Policy::none()).build().expect("a client");
     let submit = client
         .post(format!("{}/submit", cluster.node(1).url()))
         .header("Content-Type", "application/x-www-form-urlencoded")

@@ -6,8 +6,14 @@ use std::fs;
 use tests::source::{self, root};
 
 /// Methods that add metrics to an answer, and the types of these metrics.
-const METRIC_CALLS: [(&str, &str); 4] =
-    [("gauge", "gauge"), ("gauges", "gauge"), ("counter", "counter"), ("counters", "counter")];
+const METRIC_CALLS: [(&str, &str); 6] = [
+    ("gauge", "gauge"),
+    ("gauges", "gauge"),
+    ("counter", "counter"),
+    ("counters", "counter"),
+    ("histogram", "histogram"),
+    ("histograms", "histogram"),
+];
 
 fn none_of(faults: &[String]) {
     assert!(faults.is_empty(), "\n  {}\n", faults.join("\n  "));
@@ -65,6 +71,12 @@ fn metrics() -> BTreeMap<String, &'static str> {
             let names = calls.iter().filter_map(|rest| rest.trim_start().strip_prefix('"'));
             found.extend(names.map(|name| (format!("understudy_{}", word(name)), kind)));
         }
+        let of_process =
+            text.split(".process(").skip(1).filter_map(|rest| rest.trim_start().strip_prefix('"')).map(word);
+        found.extend(
+            of_process
+                .map(|name| (name.to_string(), if name.ends_with("_total") { "counter" } else { "gauge" })),
+        );
     }
     found
 }

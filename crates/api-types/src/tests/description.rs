@@ -118,7 +118,7 @@ impl Description {
         *self.current() = json!({
             "operationId": format!("{operation:?}"),
             "summary": route.summary,
-            "tags": [part.unwrap_or("process")],
+            "tags": [part.unwrap_or(if operation == Operation::RunJob { "jobs" } else { "process" })],
             "parameters": parameters(route),
             "responses": responses,
         });
@@ -163,8 +163,8 @@ impl Description {
 fn is_common(kind: ProblemKind, route: Route) -> bool {
     use ProblemKind::*;
     match kind {
-        Malformed | Unauthorized | WrongHost | Invalid | Full | RateLimited | Internal | Stopped
-        | Starting | NoQuorum => true,
+        Malformed | Unauthorized | Forbidden | TlsRequired | WrongHost | Invalid | Full | RateLimited
+        | Internal | Stopped | Starting | NoQuorum => true,
         CrossSite | TooLarge | UnsupportedEncoding | KeyReused | OutcomeUnknown => route.method != "GET",
         NotFound => route.path.contains('{'),
         _ => false,
@@ -189,5 +189,8 @@ fn parameters(route: Route) -> Vec<Value> {
         "name": "Idempotency-Key", "in": "header", "description": "With the same key, the request can be repeated safely",
         "schema": {"type": "string", "minLength": 1, "maxLength": protocol::limits::KEY_BYTES},
     });
-    in_path.chain(in_query).chain((route.method == "POST").then_some(key)).collect()
+    in_path
+        .chain(in_query)
+        .chain((route.method == "POST" || route.operation == Operation::RunJob).then_some(key))
+        .collect()
 }

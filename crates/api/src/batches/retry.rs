@@ -99,6 +99,7 @@ async fn specs(
             let detail = format!("job {id} of the batch is past its retention, so it cannot be retried");
             Problem::new(ProblemKind::Forgotten, detail).not_accepted()
         })?;
+        options.caller.check_owner("the batch has a job of", &job.spec.submitter)?;
         // A job that was retried by itself waited for no other one.
         let original = match graph.original(id) {
             same if same == id => None,

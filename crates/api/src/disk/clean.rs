@@ -51,7 +51,7 @@ pub(crate) async fn clean(context: ApiContext, call: Call) -> Reply {
         cleaning.jobs -= cleaning.remaining_jobs;
         cleaning.bytes = bytes.saturating_mul(cleaning.jobs) / (upto - floor).max(1);
         if cleaning.remaining_jobs == 0 {
-            cleaning.nodes = ask_all(&context, &view, DiskRequest::Shrink).await;
+            cleaning.nodes = ask_all(&context, &view, (DiskRequest::Shrink, call.headers())).await;
         }
     }
     Ok(response::json(&cleaning))

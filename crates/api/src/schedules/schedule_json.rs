@@ -53,6 +53,7 @@ pub(super) async fn listed(context: &ApiContext, view: &NodeView, schedule: &Sch
         job: None,
         paused_until: schedule.paused_until_ms.map(text_of_time),
         description: cron.and_then(|cron| cron.words()),
+        submitter: spec.job.submitter.clone(),
     }
 }
 

@@ -334,7 +334,7 @@ fn settings(chaos: bool, logdb: Option<String>) -> Settings {
         runs_jobs: RunsJobs::Auto,
         policy: node::settings::Policy::Single,
         cluster_key: None,
-        token: None,
+        security: Default::default(),
         insecure: false,
         chaos,
         allowed_hosts: vec!["allowed.test".into()],

@@ -100,7 +100,11 @@ impl ServiceDiscovery {
 
 async fn task_of(address: &str, app: &str) -> Result<String, String> {
     let error_text = |error: reqwest::Error| error.without_url().to_string();
-    let client = reqwest::Client::builder().no_proxy().build().map_err(error_text)?;
+    let client = http_service::Authorities::default()
+        .client()
+        .redirect(reqwest::redirect::Policy::default())
+        .build()
+        .map_err(error_text)?;
     let request =
         client.get(format!("http://{address}/v2/apps/{app}/tasks")).header("accept", "application/json");
     let response = request.send().await.and_then(reqwest::Response::error_for_status).map_err(error_text)?;

@@ -9,7 +9,8 @@ use tower::ServiceExt as _;
 
 use super::*;
 use crate::service::GuardedService;
-use crate::token::Token;
+use crate::{HttpSecurity, TokenList};
+use axum::response::Response;
 
 struct Reply {
     status: StatusCode,
@@ -21,7 +22,12 @@ fn app(chaos: bool) -> GuardedService {
     app_with_token(chaos, None)
 }
 
-fn app_with_token(chaos: bool, token: Option<Token>) -> GuardedService {
+fn app_with_token(chaos: bool, token: Option<&str>) -> GuardedService {
+    let read = |text: &str| {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, text).unwrap();
+        TokenList::of_server(file.path()).unwrap()
+    };
     let stop_switch = Arc::new(StopSwitch::default());
     let (follower, mut requested) = (Arc::clone(&stop_switch), stop_switch.watch());
     tokio::spawn(async move {
@@ -30,7 +36,8 @@ fn app_with_token(chaos: bool, token: Option<Token>) -> GuardedService {
         }
     });
     let routes = Router::new().route("/thing", get(async || "thing")).route("/write", post(async || "done"));
-    let access = AccessRules::new("client-web", Vec::new(), chaos, stop_switch).with_token(token);
+    let access = AccessRules::new("client-web", Vec::new(), chaos, stop_switch)
+        .with_security(HttpSecurity { tokens: token.map(read), ..HttpSecurity::default() });
     access.guard(routes.merge(access.stop_routes()))
 }
 
@@ -176,7 +183,7 @@ async fn answer(app: &GuardedService, request: axum::http::request::Builder, bod
 
 #[tokio::test]
 async fn where_a_token_is_asked_for_nothing_but_the_signs_of_life_is_answered_without_it() {
-    let app = app_with_token(true, Some(Token::parse(TOKEN).unwrap()));
+    let app = app_with_token(true, Some(TOKEN));
     for (method, path) in [("GET", "/thing"), ("POST", "/write"), ("GET", "/nothing"), ("GET", "/logging")] {
         let refused = send(&app, method, path, &[]).await;
         assert_eq!(refused.status, StatusCode::UNAUTHORIZED, "{path}");
@@ -197,7 +204,7 @@ async fn where_a_token_is_asked_for_nothing_but_the_signs_of_life_is_answered_wi
 
 #[tokio::test]
 async fn wrong_tokens_are_401_then_429_and_do_not_lock_the_right_one_out() {
-    let app = app_with_token(true, Some(Token::parse(TOKEN).unwrap()));
+    let app = app_with_token(true, Some(TOKEN));
     let wrong = format!("Bearer {}", TOKEN.to_uppercase());
     let mut statuses = Vec::new();
     for _ in 0..12 {
@@ -219,7 +226,7 @@ async fn wrong_tokens_are_401_then_429_and_do_not_lock_the_right_one_out() {
 
 #[tokio::test]
 async fn people_log_in_once_and_their_browser_is_let_in_from_then_on() {
-    let app = app_with_token(true, Some(Token::parse(TOKEN).unwrap()));
+    let app = app_with_token(true, Some(TOKEN));
     let redirect = answer(&app, Request::get("/thing?a=b").header("accept", "text/html"), "").await;
     assert_eq!(
         (redirect.status(), &redirect.headers()["location"]),

@@ -116,5 +116,5 @@ fn stream_body(
                 Err(error) => Err(error),
             }
         });
-    Body::from_stream(parts)
+    crate::cut::body(parts)
 }

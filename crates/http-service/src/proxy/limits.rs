@@ -24,5 +24,7 @@ pub(super) const CALL_PATIENCE: Duration = Duration::from_secs(60);
 pub(super) const EVENT_SILENCE: Duration = Duration::from_secs(40);
 /// Maximum time without data in other responses. Long, because a job's output may pause.
 pub(super) const ANSWER_SILENCE: Duration = Duration::from_secs(600);
+/// The same while a client waits for the end of its job. A lost machine is noticed by TCP keep-alive.
+pub(super) const RUN_SILENCE: Duration = Duration::from_secs(366 * 24 * 3600);
 /// Maximum bytes read of a 503 response.
 pub(super) const PROBLEM_BYTES: usize = 64 << 10;

@@ -13,8 +13,9 @@ use tokio::time::timeout;
 use super::answer::BodyMode;
 use super::limits::{
     ANSWER_SILENCE, BODY_BYTES, BODY_PATIENCE, BODY_UNIT, BODY_UNITS, EVENT_SILENCE, READ_PATIENCE,
-    WRITE_PATIENCE,
+    RUN_SILENCE, WRITE_PATIENCE,
 };
+use crate::role::is_run;
 use crate::{CLIENT_PORT_HEADER, Problem, ProblemKind};
 
 /// Request headers that are forwarded. Browser headers for host and origin are not, because this process has already checked them
@@ -35,7 +36,7 @@ const FORWARDED_HEADERS: [HeaderName; 10] = [
 /// A request to forward.
 pub struct ProxiedCall {
     pub(super) method: Method,
-    /// Path and query, starting with `/api/` or `/logging`.
+    /// Path and query, starting with `/api/`, `/run/` or `/logging`.
     pub(super) path: String,
     /// The headers to send.
     pub headers: HeaderMap,
@@ -108,7 +109,8 @@ impl ProxiedCall {
     /// Returns how to forward the response body.
     pub(super) fn body_mode(&self) -> BodyMode {
         let is_endless = self.path.starts_with("/api/v1/events");
-        BodyMode { silence: if is_endless { EVENT_SILENCE } else { ANSWER_SILENCE }, is_endless }
+        let silence = if is_run(&self.path) { RUN_SILENCE } else { ANSWER_SILENCE };
+        BodyMode { silence: if is_endless { EVENT_SILENCE } else { silence }, is_endless }
     }
 }
 
@@ -116,7 +118,7 @@ impl ProxiedCall {
 fn path_of(uri: &Uri) -> Result<String, Problem> {
     let plain = uri.path().to_ascii_lowercase().replace("%2e", ".").replace('\\', "/");
     if plain.split('/').any(|part| matches!(part, "." | ".."))
-        || !(plain.starts_with("/api/") || plain == "/logging")
+        || !(plain.starts_with("/api/") || plain == "/logging" || is_run(&plain))
     {
         return Err(
             Problem::new(ProblemKind::Malformed, "the path must not have . or .. as a part").not_accepted()

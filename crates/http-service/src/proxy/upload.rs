@@ -36,11 +36,10 @@ impl Forwarder {
             request.headers().get(header::CONTENT_LENGTH).and_then(|bytes| bytes.to_str().ok()?.parse().ok());
         let mut refusal = None;
         for base in bases {
-            let mut question =
-                self.client.get(format!("{base}/api/v1/file-room?bytes={}", bytes.unwrap_or(0_u64)));
-            if let Some(token) = request.headers().get(header::AUTHORIZATION) {
-                question = question.header(header::AUTHORIZATION, token);
-            }
+            let question = self
+                .client
+                .get(format!("{base}/api/v1/file-room?bytes={}", bytes.unwrap_or(0_u64)))
+                .with_token_of(request.headers());
             match question.timeout(WRITE_PATIENCE).send().await {
                 Ok(room) if room.status().is_success() => return self.send_upload(base, request).await,
                 Ok(refused) if refusal.is_none() || refused.status() != StatusCode::SERVICE_UNAVAILABLE => {

@@ -159,7 +159,9 @@ impl SegmentFiles {
     fn sync(&mut self) -> Result<(), DiskError> {
         let Some(open) = self.open.as_mut().filter(|open| open.dirty) else { return Ok(()) };
         let path = path(&self.data, open.number);
+        let began = std::time::Instant::now();
         open.file.sync_data().map_err(DiskError::system("syncing", &path))?;
+        super::LOG_SYNCS.observe(began.elapsed());
         self.syncs += 1;
         open.dirty = false;
         if open.unnamed {

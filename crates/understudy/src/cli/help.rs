@@ -48,13 +48,13 @@ const CONNECTION: &str = "Connection";
 /// Commands that send no requests to a running cluster, and what they use of the flags for that.
 const LOCAL_COMMANDS: [(&str, &[&str]); 16] = [
     ("up", &["token_file", "json"]),
-    ("master", &["token_file"]),
-    ("worker", &["token_file"]),
-    ("client-web", &["token_file"]),
-    ("logdb", &["token_file"]),
+    ("master", &["token_file", "ca_file"]),
+    ("worker", &["token_file", "ca_file"]),
+    ("client-web", &["token_file", "ca_file"]),
+    ("logdb", &["token_file", "ca_file"]),
     ("listen", &[]),
     ("bridge lab", &[]),
-    ("config", &["token_file", "json"]),
+    ("config", &["token_file", "ca_file", "json"]),
     ("restore", &["json"]),
     ("repair", &[]),
     ("recover", &[]),
@@ -71,7 +71,7 @@ const WITH_VARIABLES: [&str; 7] =
 const VARIABLES: &str = "Each flag has an environment variable: UNDERSTUDY_LISTEN is that of --listen.";
 
 /// What `--token-file` means in a command that starts servers or describes them.
-const SERVER_TOKEN: &str = "File with the HTTP token that clients must send";
+const SERVER_TOKEN: &str = "File with the HTTP tokens that clients must send";
 
 /// Texts of flags that mean something special in one command: the command, the flag and its text.
 const SPECIAL_TEXTS: [(&str, &str, &str); 10] = [
@@ -165,6 +165,7 @@ fn with_local_flags(command: Command, used: &[&str], globals: &[Arg]) -> Command
         match flag.get_id() == "token_file" {
             true if has_access => flag.help(SERVER_TOKEN).help_heading(ACCESS_TITLE),
             true => flag.help(SERVER_TOKEN),
+            false if flag.get_id() == "ca_file" && has_access => flag.help_heading(ACCESS_TITLE),
             false => flag,
         }
     });

@@ -20,7 +20,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
 /// Serves until a signal.
 pub(crate) fn run(flags: &ClientWebFlags) -> Outcome {
     let settings = flags.read()?;
-    if settings.service.insecure && settings.service.token.is_none() {
+    if settings.service.insecure && settings.service.security.tokens.is_none() {
         output::print_notice("understudy: --insecure: whoever reaches this port can control the cluster");
     }
     if flags.leash() {
@@ -60,7 +60,7 @@ async fn serve_until_signal(settings: ClientWebSettings) -> Outcome {
         hosts: service.hosts,
         port: service.port,
         chaos: service.chaos,
-        token: service.token,
+        security: service.security,
         log: log.clone(),
         stop_switch,
     };

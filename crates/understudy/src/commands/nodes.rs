@@ -96,7 +96,7 @@ pub(crate) async fn transfer(client: &Client, flags: &TransferFlags) -> Outcome 
 /// Runs `health`. Asks only the first of the given servers.
 pub(crate) async fn health(client: &Client) -> Outcome {
     let server = client.api.server().to_string();
-    let first_server = client::ApiClient::new(vec![server.clone()])?;
+    let first_server = client::without_token(vec![server.clone()])?;
     let why = match first_server.send(ApiRequest::get("/readyz?verbose")).await {
         Ok(_) => return Ok(Exit::Ok),
         Err(ApiError::Refused(problem)) if problem.detail.starts_with(FAILED_CHECK) => {

@@ -1,22 +1,30 @@
 //! `wait`: waits until jobs or batches have ended. For a batch or several jobs, a terminal shows the progress.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write as _;
 use std::time::Duration;
 
+use api_types::{Answer, Job, WAITED_JOBS};
 use clap::Args;
 use futures_util::{StreamExt as _, stream};
+use http_service::{ApiError, ApiRequest};
 use protocol::JobId;
+use serde_json::json;
+use tokio::time::Instant;
 
-use crate::client::Client;
+use crate::client::{self, Client};
 use crate::commands::batch::{self, JobOrBatch};
 use crate::commands::job;
-use crate::commands::selection::{MAX_WAITED_JOBS, SomeJobs};
+use crate::commands::selection::{MAX_WAITED_JOBS, SomeJobs, parse_id};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output::{self, cell, safe};
 use crate::{interrupt, notes};
 
-/// Most jobs that are waited for at the same time.
+/// Longest wait of one request for many jobs.
+const WAIT_SLICE: Duration = Duration::from_secs(20);
+/// Shortest time between two such requests, so that each brings many ends.
+const WAIT_PAUSE: Duration = Duration::from_millis(50);
+/// Most jobs that are waited for at the same time, with a request for each.
 const CONCURRENCY: usize = 64;
 /// Width of the progress bar in characters.
 const BAR_WIDTH: usize = 30;
@@ -101,35 +109,91 @@ fn not_ended(ids: &[JobId]) -> String {
     }
 }
 
+/// What has ended so far, of how many.
+struct Ends {
+    ended: BTreeMap<JobId, JobOrBatch>,
+    all: usize,
+    failed: usize,
+    is_shown: bool,
+}
+
+impl Ends {
+    fn add(&mut self, id: JobId, ended: JobOrBatch) {
+        self.failed += usize::from(!has_succeeded(&ended));
+        self.ended.insert(id, ended);
+    }
+
+    fn show(&self) {
+        if self.is_shown {
+            // Errors are ignored: the progress bar is not essential.
+            let _ = write!(std::io::stderr(), "\r{}", bar(self.ended.len(), self.failed, self.all));
+        }
+    }
+}
+
 /// Waits for all jobs and returns them in the given order.
 async fn wait_for_all(client: &Client, ids: &[JobId]) -> Result<Vec<JobOrBatch>, Failure> {
-    let wait = |(index, id): (usize, JobId)| async move {
+    let open: BTreeSet<JobId> = ids.iter().copied().collect();
+    let is_shown = open.len() > 1 && !client.json && notes::shows_progress();
+    let mut ends = Ends { ended: BTreeMap::new(), all: open.len(), failed: 0, is_shown };
+    let others = if open.len() > 1 { wait_together(client, open, &mut ends).await? } else { open };
+    let wait = |id: JobId| async move {
         match client.api.wait_for_end(id, None).await {
-            Ok(job) => Ok::<_, Failure>((index, JobOrBatch::Job(Box::new(job.unwrap_or_default())))),
+            Ok(job) => Ok::<_, Failure>((id, JobOrBatch::Job(Box::new(job.unwrap_or_default())))),
             Err(error) if batch::is_unknown(&error) => {
                 let ended = batch::wait_for_end(client, id, ids.len() == 1).await?;
-                ended.map(|batch| (index, JobOrBatch::Batch(batch))).ok_or_else(|| error.into())
+                ended.map(|batch| (id, JobOrBatch::Batch(batch))).ok_or_else(|| error.into())
             }
             Err(error) => Err(error.into()),
         }
     };
-    let mut results = stream::iter(ids.iter().copied().enumerate().map(wait)).buffer_unordered(CONCURRENCY);
-    let is_shown = ids.len() > 1 && !client.json && notes::shows_progress();
-    let (mut ended, mut failed) = (Vec::new(), 0);
-    while let Some(result) = results.next().await {
-        let (index, job) = result?;
-        failed += usize::from(!has_succeeded(&job));
-        ended.push((index, job));
-        if is_shown {
-            // Errors are ignored: the progress bar is not essential.
-            let _ = write!(std::io::stderr(), "\r{}", bar(ended.len(), failed, ids.len()));
-        }
+    let mut results = stream::iter(others).map(wait).buffer_unordered(CONCURRENCY);
+    while let Some((id, ended)) = results.next().await.transpose()? {
+        ends.add(id, ended);
+        ends.show();
     }
     if is_shown {
         output::print_notice("");
     }
-    ended.sort_by_key(|(index, _)| *index);
-    Ok(ended.into_iter().map(|(_, job)| job).collect())
+    Ok(ids.iter().filter_map(|id| ends.ended.get(id).cloned()).collect())
+}
+
+/// Waits for many jobs with one request at a time. Returns the ids that are left when one is unknown, which may be that of a batch, or
+/// when the node is too old for this request.
+async fn wait_together(
+    client: &Client,
+    mut open: BTreeSet<JobId>,
+    ends: &mut Ends,
+) -> Result<BTreeSet<JobId>, Failure> {
+    #[derive(serde::Deserialize)]
+    struct Ended {
+        items: Vec<Answer<Job>>,
+        unknown: Vec<String>,
+    }
+    let (path, key) = (format!("/api/v1/jobs/wait?wait={}s", WAIT_SLICE.as_secs()), client::new_key()?);
+    while !open.is_empty() {
+        let (sent_at, body) = (
+            Instant::now(),
+            json!({"ids": open.iter().take(WAITED_JOBS).map(JobId::to_string).collect::<Vec<_>>()}),
+        );
+        let request =
+            ApiRequest::post(&path, &key).body(&body).with_wait(WAIT_SLICE).with_patience(client::PATIENCE);
+        let ended: Ended = match client.api.json(request).await {
+            Err(error) if client::lacks_route(&error) || matches!(error, ApiError::BadAnswer { .. }) => break,
+            answer => answer?,
+        };
+        for job in ended.items {
+            let id = parse_id(&job.id)?;
+            open.remove(&id);
+            ends.add(id, JobOrBatch::Job(Box::new(job)));
+        }
+        ends.show();
+        if !ended.unknown.is_empty() {
+            break;
+        }
+        tokio::time::sleep_until(sent_at + if open.is_empty() { Duration::ZERO } else { WAIT_PAUSE }).await;
+    }
+    Ok(open)
 }
 
 fn bar(ended: usize, failed: usize, all: usize) -> String {
@@ -140,7 +204,6 @@ fn bar(ended: usize, failed: usize, all: usize) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
 
     use super::*;
 

@@ -82,12 +82,13 @@ pub(super) fn addresses(addresses: Vec<String>) -> Result<Vec<String>, String> {
     addresses.into_iter().map(|address| host_and_port(&address).map(|_| address)).collect()
 }
 
-/// `http://HOST:PORT`, without a `/` at its end.
+/// `http://HOST:PORT` or `https://HOST:PORT`, without a `/` at its end.
 pub(super) fn http_address(url: String) -> Result<String, String> {
-    let rest =
-        url.strip_prefix("http://").ok_or_else(|| format!("must be http://HOST:PORT, this is {url:?}"))?;
+    let parts = url.split_once("://").filter(|(scheme, _)| matches!(*scheme, "http" | "https"));
+    let (scheme, rest) =
+        parts.ok_or_else(|| format!("must be http://HOST:PORT or https://HOST:PORT, this is {url:?}"))?;
     let address = rest.strip_suffix('/').unwrap_or(rest);
-    host_and_port(address).map(|_| format!("http://{address}"))
+    host_and_port(address).map(|_| format!("{scheme}://{address}"))
 }
 
 /// The host of `tcp://HOST:PORT`.

@@ -15,7 +15,7 @@ use std::path::PathBuf;
 
 use clap::Arg;
 use executor::ProgramClass;
-use http_service::Token;
+use http_service::{Authorities, Reloaded, TokenList};
 use node::pubsub::{SharedKinds, share_all};
 use node::settings::{AnswerTimeouts, Policy, RunsJobs, Secret, Times};
 use node::webhooks::AllowList;
@@ -86,9 +86,17 @@ rows! {
     ALLOWED_HOSTS: Vec<String> = setting("http.allowed_hosts").default(Vec::new());
     /// Let other machines connect without cluster key or token
     INSECURE: bool = setting("http.insecure").flag(ACCESS, "insecure", "true|false").default(false);
-    // `--token-file` is a flag of every subcommand.
-    TOKEN: Option<Token> = setting::<PathBuf>("http.token_file").global_flag("token_file")
-        .check_if_set(|file| crate::client::token("http.token_file", &file));
+    // `--token-file` and `--ca-file` are flags of every subcommand.
+    TOKEN: Option<Reloaded<TokenList>> = setting::<PathBuf>("http.token_file").global_flag("token_file")
+        .check_if_set(|file| TokenList::of_server(&file));
+    TLS_CA: Option<Authorities> = setting::<PathBuf>("http.tls_ca").global_flag("ca_file")
+        .check_if_set(|file| Authorities::read(&file));
+    /// Certificate chain in PEM; with it, other machines must use https
+    TLS_CERT: Option<PathBuf> = setting("http.tls_cert").flag(ACCESS, "tls-cert", "FILE");
+    /// Private key of that certificate, in PEM
+    TLS_KEY: Option<PathBuf> = setting("http.tls_key").flag(ACCESS, "tls-key", "FILE");
+    /// Still accept plain HTTP, while the nodes get certificates one by one
+    TLS_OPTIONAL: bool = setting("http.tls_optional").flag(ACCESS, "tls-optional", "true|false").default(false);
 
     /// Jobs that run at once [default: 2 for each core, at least 4]
     SLOTS: u32 = setting("worker.slots").flag(JOBS, "slots", "N").check(check::slots);

@@ -142,7 +142,7 @@ fn build(values: &Values, role: Role) -> Result<Settings, Failure> {
         runs_jobs: values.get(&row::RUNS_JOBS)?,
         policy: values.get(&row::POLICY)?,
         cluster_key: values.get(&row::CLUSTER_KEY)?,
-        token: values.get(&row::TOKEN)?,
+        security: super::services::security(values)?,
         insecure: values.get(&row::INSECURE)?,
         chaos: values.get(&row::CHAOS)?,
         allowed_hosts: values.get(&row::ALLOWED_HOSTS)?,

@@ -2,13 +2,15 @@
 
 use std::path::PathBuf;
 
-use http_service::Token;
+use http_service::{Certificate, HttpSecurity};
 use logdb::LogStoreSettings;
 use node::settings::is_loopback;
 
 use super::check;
 use super::flags::Flags;
-use super::node_rows::{ALLOWED_HOSTS, LOGGER_URL, TOKEN, logger_url};
+use super::node_rows::{
+    ALLOWED_HOSTS, LOGGER_URL, TLS_CA, TLS_CERT, TLS_KEY, TLS_OPTIONAL, TOKEN, logger_url,
+};
 use super::row::{ACCESS, OPTIONS};
 use super::row::{FlagValue as _, Given, flag, rows, setting};
 use super::values::Values;
@@ -34,6 +36,10 @@ rows! {
     /// Let other machines connect without a token
     INSECURE: bool = setting("http.insecure").flag(ACCESS, "insecure", "true|false").default(false);
     TOKEN;
+    TLS_CA;
+    TLS_CERT;
+    TLS_KEY;
+    TLS_OPTIONAL;
     /// Log store in which the pages search
     LOG_STORE: Option<String> = setting("logs.store").flag(OPTIONS, "logdb", "http://HOST:PORT")
         .check_if_set(check::http_address);
@@ -67,6 +73,10 @@ rows! {
     ALLOWED_HOSTS;
     INSECURE;
     TOKEN;
+    TLS_CA;
+    TLS_CERT;
+    TLS_KEY;
+    TLS_OPTIONAL;
     CHAOS;
 }
 
@@ -90,8 +100,8 @@ pub(crate) struct ServiceSettings {
     pub(crate) insecure: bool,
     /// If true, `/stop` is enabled.
     pub(crate) chaos: bool,
-    /// The token that clients must send, and that this service sends to others.
-    pub(crate) token: Option<Token>,
+    /// Tokens and TLS.
+    pub(crate) security: HttpSecurity,
 }
 
 /// The settings of client-web.
@@ -127,7 +137,7 @@ impl LogdbFlags {
     /// Reads and checks the settings. The second value is true if addresses beyond loopback are allowed.
     pub(crate) fn read(&self) -> Result<(LogStoreSettings, bool), Failure> {
         let values = self.values(vec![(LISTEN.row.key.into(), "127.0.0.1:3003".into())])?;
-        let ServiceSettings { name, host, port, hosts, insecure, chaos, token } = service(&values)?;
+        let ServiceSettings { name, host, port, hosts, insecure, chaos, security } = service(&values)?;
         let pull = values.get(&PULL)?;
         check::tcp_host(&pull)
             .and_then(|host| on_loopback(&host, "this port has no access control", insecure))
@@ -141,7 +151,7 @@ impl LogdbFlags {
             file: values.get(&FILE)?,
             chaos,
             allowed_hosts: hosts,
-            token,
+            security,
             sources: [values.get(&SERVERS)?, values.get(&SOURCES)?].concat(),
         };
         Ok((settings, insecure))
@@ -150,13 +160,31 @@ impl LogdbFlags {
 
 fn service(values: &Values) -> Result<ServiceSettings, Failure> {
     let (host, port) = values.get(&LISTEN)?;
-    let (insecure, token) = (values.get(&INSECURE)?, values.get(&TOKEN)?);
-    on_loopback(&host, "its HTTP requires no token (--token-file)", insecure || token.is_some())
+    let (insecure, security) = (values.get(&INSECURE)?, security(values)?);
+    on_loopback(&host, "its HTTP requires no token (--token-file)", insecure || security.tokens.is_some())
         .map_err(|why| LISTEN.invalid(why))?;
     let name = values.get(&NAME)?;
     let mut hosts = vec![name.clone(), check::host_name().unwrap_or_default(), host.clone()];
     hosts.extend(values.get(&ALLOWED_HOSTS)?);
-    Ok(ServiceSettings { name, host, port, hosts, insecure, chaos: values.get(&CHAOS)?, token })
+    Ok(ServiceSettings { name, host, port, hosts, insecure, chaos: values.get(&CHAOS)?, security })
+}
+
+/// Tokens and TLS, which nodes have too.
+pub(super) fn security(values: &Values) -> Result<HttpSecurity, Failure> {
+    let certificate = match (values.get(&TLS_CERT)?, values.get(&TLS_KEY)?) {
+        (Some(chain), Some(key)) => {
+            Some(Certificate::read(&chain, &key).map_err(|why| TLS_CERT.invalid(why))?)
+        }
+        (Some(_), None) => {
+            return Err(TLS_CERT.invalid("needs its private key: --tls-key, or http.tls_key".to_string()));
+        }
+        (None, Some(_)) => {
+            return Err(TLS_KEY.invalid("needs its certificate: --tls-cert, or http.tls_cert".to_string()));
+        }
+        (None, None) => None,
+    };
+    let (tokens, authorities) = (values.get(&TOKEN)?, values.get(&TLS_CA)?.unwrap_or_default());
+    Ok(HttpSecurity { tokens, certificate, is_tls_optional: values.get(&TLS_OPTIONAL)?, authorities })
 }
 
 /// Refuses a host beyond loopback unless it `is_allowed`, because the whole network could use the port.

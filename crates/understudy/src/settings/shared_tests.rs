@@ -61,7 +61,7 @@ fn a_flag_beats_the_file_and_the_file_beats_the_default() {
 fn every_flag_has_its_variable() {
     for command in [Line::<ClientWebFlags>::command(), Line::<LogdbFlags>::command()] {
         for flag in command.get_arguments().filter(|flag| !flag.is_hide_set()) {
-            let name = flag.get_long().unwrap().to_uppercase();
+            let name = flag.get_long().unwrap().to_uppercase().replace('-', "_");
             let variable = flag.get_env().unwrap_or_else(|| panic!("{name} has no variable"));
             assert_eq!(variable.to_str().unwrap(), format!("UNDERSTUDY_{name}"));
         }
@@ -130,8 +130,10 @@ fn a_flag_of_a_later_version_is_an_error() {
 fn a_token_opens_addresses_beyond_loopback_and_a_bad_one_is_named() {
     let (kept, _) = file("0123456789abcdef0123456789abcdef\n");
     let token = kept.path().to_str().unwrap();
-    assert!(web(&["--listen", "0.0.0.0:3001", "--token-file", token]).unwrap().service.token.is_some());
-    assert!(store(&["--listen", "0.0.0.0:3003", "--token-file", token]).unwrap().token.is_some());
+    assert!(
+        web(&["--listen", "0.0.0.0:3001", "--token-file", token]).unwrap().service.security.tokens.is_some()
+    );
+    assert!(store(&["--listen", "0.0.0.0:3003", "--token-file", token]).unwrap().security.tokens.is_some());
     let (short, _) = file("secret\n");
     let message =
         web(&["--listen", "0.0.0.0:3001", "--token-file", short.path().to_str().unwrap()]).unwrap_err();

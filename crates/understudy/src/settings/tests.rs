@@ -11,7 +11,9 @@ use super::*;
 pub(super) struct Line<F: clap::Args> {
     #[command(flatten)]
     flags: F,
-    /// The program has this flag for all subcommands.
+    /// The program has these flags for all subcommands.
+    #[arg(long, hide = true)]
+    ca_file: Option<std::path::PathBuf>,
     #[arg(long, hide = true)]
     token_file: Option<std::path::PathBuf>,
 }
@@ -236,7 +238,7 @@ fn beyond_loopback_a_key_and_a_token_are_needed_and_what_is_missing_is_named() {
         read(&flags(&args), Role::Master).map_err(|failure| failure.message)
     };
     let settings = read_with(true, true, &[]).unwrap();
-    assert!(settings.cluster_key.is_some() && settings.token.is_some());
+    assert!(settings.cluster_key.is_some() && settings.security.tokens.is_some());
     assert!(settings.missing_beyond_loopback().is_empty());
     let (no_key, no_token) =
         (read_with(false, true, &[]).unwrap_err(), read_with(true, false, &[]).unwrap_err());

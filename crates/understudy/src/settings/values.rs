@@ -18,15 +18,8 @@ use crate::similar_names::hint;
 pub(super) const FILE_BYTES: u64 = 256 << 10;
 
 /// Documented settings that this version does not support yet. A table stands for all its keys.
-const UNSUPPORTED: [&str; 7] = [
-    "http.tls_cert",
-    "http.tls_key",
-    "queue.max_jobs",
-    "queue.max_bytes",
-    "logs.keep_bytes",
-    "logs.keep_days",
-    "limits",
-];
+const UNSUPPORTED: [&str; 5] =
+    ["queue.max_jobs", "queue.max_bytes", "logs.keep_bytes", "logs.keep_days", "limits"];
 
 /// Tables that exist only if a source has them, because an empty one differs from a missing one: `[recodex]` switches that
 /// service on. All other tables always exist.

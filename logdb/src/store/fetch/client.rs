@@ -20,7 +20,7 @@ pub(super) struct Page {
 }
 
 #[derive(Clone)]
-pub(super) struct SourceClient(pub(super) reqwest::Client);
+pub(super) struct SourceClient(pub(super) http_service::ClusterClient);
 
 impl SourceClient {
     /// Reads a page of `/logging`, which is empty if the container has no such lines. `None`: it gives none now.
@@ -48,10 +48,10 @@ impl SourceClient {
     }
 }
 
-/// Returns `http://HOST:PORT` of an address, or `None` if it is none.
+/// Returns scheme, host and port of an address, or `None` if it is none.
 pub(super) fn base(address: &str) -> Option<String> {
-    let url = Url::parse(address.trim()).ok().filter(|url| url.scheme() == "http")?;
-    Some(format!("http://{}:{}", url.host_str()?, url.port_or_known_default()?))
+    let url = Url::parse(address.trim()).ok().filter(|url| matches!(url.scheme(), "http" | "https"))?;
+    Some(format!("{}://{}:{}", url.scheme(), url.host_str()?, url.port_or_known_default()?))
 }
 
 /// Reads a head line and the block behind it.

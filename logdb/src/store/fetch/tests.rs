@@ -57,7 +57,7 @@ async fn store(folder: &Path, sources: Vec<String>) -> LogStore {
         file: None,
         chaos: true,
         allowed_hosts: Vec::new(),
-        token: None,
+        security: Default::default(),
         sources,
     };
     LogStore::open(&settings, None).await.unwrap()

@@ -87,7 +87,7 @@ impl Source {
         self.servers.retain(|(url, _)| urls.contains(&url));
         for url in urls {
             if self.servers.iter().all(|(known, _)| known != url)
-                && let Ok(api) = ApiClient::new(vec![url.clone()])
+                && let Ok(api) = client::without_token(vec![url.clone()])
             {
                 let api = api.with_authorization(self.token.as_ref().map(Token::bearer));
                 self.servers.push((url.clone(), api));

@@ -1,0 +1,194 @@
+//! TLS of HTTP: the certificate of a server, and the authorities that a client trusts. Both follow their files.
+
+use std::path::Path;
+use std::sync::{Arc, LazyLock};
+
+use calls::https::{cryptography, machine_authorities};
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
+use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, ServerConfig, SignatureScheme};
+use tokio_rustls::TlsAcceptor;
+
+use crate::reloaded::Reloaded;
+
+/// The first byte of a TLS connection. No HTTP request begins with it.
+pub(crate) const HANDSHAKE_BYTE: u8 = 0x16;
+/// How rustls begins the text of a certificate that it refuses.
+pub(crate) const BAD_CERTIFICATE: &str = "invalid peer certificate";
+const NO_TLS: &str = "it speaks no TLS: use http://, or give it a certificate";
+
+/// A chain of certificates with its private key.
+#[derive(Debug)]
+pub struct Certificate(Arc<CertifiedKey>);
+
+impl Certificate {
+    /// Reads two files in PEM, which may be the same.
+    ///
+    /// # Errors
+    /// The file and what is wrong with it.
+    pub fn read(chain_file: &Path, key_file: &Path) -> Result<Reloaded<Self>, String> {
+        Reloaded::read(&[chain_file, key_file], |files, texts| {
+            let (chain, (chain_file, key_file)) =
+                (certificates(&files[0], &texts[0])?, (files[0].display(), files[1].display()));
+            let key = PrivateKeyDer::from_pem_slice(texts[1].as_bytes());
+            let key =
+                key.map_err(|_| format!("{key_file}: it has no private key in PEM without a passphrase"))?;
+            match CertifiedKey::from_der(chain, key, &cryptography()) {
+                Ok(certified) => Ok(Self(Arc::new(certified))),
+                Err(Error::InconsistentKeys(_)) => {
+                    Err(format!("{key_file} is not the key of the first certificate in {chain_file}"))
+                }
+                Err(error) => Err(format!("{chain_file} with {key_file}: {}", explained(&error.to_string()))),
+            }
+        })
+    }
+}
+
+fn certificates(file: &Path, text: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
+    let none = || {
+        format!(
+            "{}: it must have whole certificates in PEM, from -----BEGIN CERTIFICATE----- on",
+            file.display()
+        )
+    };
+    found.ok().filter(|found| !found.is_empty()).ok_or_else(none)
+}
+
+impl ResolvesServerCert for Reloaded<Certificate> {
+    fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        Some(Arc::clone(&self.now().0))
+    }
+}
+
+pub(crate) fn acceptor(certificate: &Reloaded<Certificate>) -> TlsAcceptor {
+    let builder = ServerConfig::builder_with_provider(cryptography()).with_safe_default_protocol_versions();
+    let builder = builder.unwrap_or_else(|error| unreachable!("ring has the default versions: {error}"));
+    let mut config = builder.with_no_client_auth().with_cert_resolver(Arc::new(certificate.clone()));
+    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    Arc::new(config).into()
+}
+
+/// The certificate authorities of one file, or by default those of the machine.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Authorities(pub(crate) Option<Reloaded<OwnAuthorities>>);
+
+#[derive(Debug)]
+pub(crate) struct OwnAuthorities {
+    roots: RootCertStore,
+    certificates: Vec<CertificateDer<'static>>,
+}
+
+impl Authorities {
+    /// Reads a file in PEM.
+    ///
+    /// # Errors
+    /// The file and what is wrong with it.
+    pub fn read(file: &Path) -> Result<Self, String> {
+        let own = Reloaded::read(&[file], |files, texts| {
+            let (certificates, mut roots) = (certificates(&files[0], &texts[0])?, RootCertStore::empty());
+            match roots.add_parsable_certificates(certificates.iter().cloned()) {
+                (0, _) => Err(format!("{}: none of its certificates can be read", files[0].display())),
+                _ => Ok(OwnAuthorities { roots, certificates }),
+            }
+        });
+        own.map(|own| Self(Some(own)))
+    }
+
+    /// Starts a client that trusts these authorities. The processes are in the local network, so a proxy set in the environment is
+    /// ignored, and none of them redirects.
+    pub fn client(&self) -> reqwest::ClientBuilder {
+        let verifier = Verifier {
+            authorities: self.clone(),
+            algorithms: cryptography().signature_verification_algorithms,
+        };
+        let builder =
+            ClientConfig::builder_with_provider(cryptography()).with_safe_default_protocol_versions();
+        let builder = builder.unwrap_or_else(|error| unreachable!("ring has the default versions: {error}"));
+        let tls =
+            builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth();
+        reqwest::Client::builder()
+            .no_proxy()
+            .redirect(reqwest::redirect::Policy::none())
+            .tls_backend_preconfigured(tls)
+    }
+}
+
+/// Makes the usual checks of rustls with the authorities of the moment. Those of the machine are read at the first need, so that
+/// a command without TLS starts no later for them.
+#[derive(Debug)]
+struct Verifier {
+    authorities: Authorities,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        _: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        static MACHINE: LazyLock<RootCertStore> = LazyLock::new(machine_authorities);
+        let (parsed, trusted) =
+            (ParsedCertificate::try_from(own)?, self.authorities.0.as_ref().map(Reloaded::now));
+        let roots = trusted.as_ref().map_or_else(|| &*MACHINE, |trusted| &trusted.roots);
+        let is_listed = || trusted.as_ref().is_some_and(|trusted| trusted.certificates.contains(own));
+        match verify_server_cert_signed_by_trust_anchor(&parsed, roots, chain, now, self.algorithms.all) {
+            // `openssl req -x509` marks a self-signed certificate as an authority. Its dates are checked before this error.
+            Err(error) if error.to_string().contains("CaUsedAsEndEntity") && is_listed() => {}
+            checked => checked?,
+        }
+        verify_server_name(&parsed, name).map(|()| ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        own: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls12_signature(message, own, signature, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        own: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls13_signature(message, own, signature, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
+
+/// Replaces the texts of rustls that name only a code. Others stay as they are.
+pub(crate) fn explained(text: &str) -> String {
+    let has = |codes: &[&str]| codes.iter().any(|code| text.contains(code));
+    if has(&["UnknownIssuer", "CaUsedAsEndEntity", "BadSignature"]) {
+        format!("{BAD_CERTIFICATE}: no trusted authority has signed it; --ca-file names your own")
+    } else if has(&["UnsupportedCertVersion"]) {
+        format!("{BAD_CERTIFICATE}: it has no subjectAltName, which must name the host")
+    } else if has(&["InvalidContentType"]) {
+        NO_TLS.to_string()
+    } else if has(&["certificate expired"]) {
+        format!("{BAD_CERTIFICATE}: it has expired")
+    } else {
+        text.to_string()
+    }
+}
+
+/// Returns true if such a text says that connecting again does not help.
+pub(crate) fn is_lasting(text: &str) -> bool {
+    text.starts_with(BAD_CERTIFICATE) || text == NO_TLS
+}

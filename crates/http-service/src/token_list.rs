@@ -1,0 +1,204 @@
+//! The token file. A line is `NAME ROLE TOKEN`, or a token alone, which has all rights. Errors never quote a line: it has a secret.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use sha2::{Digest as _, Sha256};
+
+use crate::reloaded::{Reloaded, texts_of};
+use crate::role::Role;
+use crate::token::{TOKEN_LEAST_BYTES, TOKEN_MOST_BYTES, Token};
+
+/// Most tokens in a file.
+const TOKENS: usize = 1_000;
+/// Most tokens without a name: the old and the new one, while it is being changed.
+const UNNAMED_TOKENS: usize = 2;
+const NAME_BYTES: usize = 64;
+const LINE_FORM: &str = "a line is NAME ROLE TOKEN with spaces between them, or a token alone";
+
+/// The tokens that a process accepts.
+#[derive(Debug)]
+pub struct TokenList {
+    /// By the hash of their text, so that the time of a search says nothing about the text.
+    tokens: BTreeMap<[u8; 32], Token>,
+    /// The one that is sent to others: the first with the role `admin`, or else the first.
+    own: Token,
+}
+
+impl TokenList {
+    /// Reads the file of a server, which reads it again when it changes.
+    ///
+    /// # Errors
+    /// The file and what is wrong with it.
+    pub fn of_server(file: &Path) -> Result<Reloaded<Self>, String> {
+        Reloaded::read(&[file], |files, texts| match Self::of_file(files, texts)? {
+            list if list.own.role() == Role::Admin => Ok(list),
+            _ => Err(format!(
+                "{}: no token has the role admin, which processes need to call each other",
+                files[0].display()
+            )),
+        })
+    }
+
+    /// Reads the token that a client sends.
+    ///
+    /// # Errors
+    /// The file and what is wrong with it.
+    pub fn of_client(file: &Path) -> Result<Token, String> {
+        let files = [file.to_path_buf()];
+        Ok(Self::of_file(&files, &texts_of(&files)?)?.own)
+    }
+
+    fn of_file(files: &[PathBuf], texts: &[String]) -> Result<Self, String> {
+        Self::parse(&texts[0]).map_err(|why| format!("{}: {why}", files[0].display()))
+    }
+
+    fn parse(text: &str) -> Result<Self, String> {
+        // The only token of a file may begin with `#`.
+        let only = Token::new(text.trim(), None, Role::Admin).filter(|token| token.text().starts_with('#'));
+        let mut listed = Vec::from_iter(only.map(|token| (1, token)));
+        for (number, line) in (1..).zip(text.lines()) {
+            listed.extend(
+                parse_line(line).map_err(|why| format!("line {number}: {why}"))?.map(|token| (number, token)),
+            );
+            if listed.len() > TOKENS {
+                return Err(format!("it has more than {TOKENS} tokens"));
+            }
+        }
+        if listed.iter().filter(|(_, token)| token.name().is_none()).count() > UNNAMED_TOKENS {
+            return Err(format!("it has more than {UNNAMED_TOKENS} tokens without a name: {LINE_FORM}"));
+        }
+        let own = listed.iter().find(|(_, token)| token.role() == Role::Admin).or(listed.first());
+        let own = own.ok_or_else(|| format!("it has no token: {}", token_form()))?.1.clone();
+        let mut tokens = BTreeMap::new();
+        for (number, token) in &listed {
+            let earlier = tokens.insert(Sha256::digest(token.text()).into(), token.clone());
+            if earlier.is_some_and(|earlier| (earlier.name(), earlier.role()) != (token.name(), token.role()))
+            {
+                return Err(format!("line {number}: an earlier line has the same token"));
+            }
+        }
+        Ok(Self { tokens, own })
+    }
+
+    pub(crate) fn own(&self) -> &Token {
+        &self.own
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.tokens.len()
+    }
+
+    pub(crate) fn find(&self, given: &[u8]) -> Option<&Token> {
+        self.tokens.get(&<[u8; 32]>::from(Sha256::digest(given)))
+    }
+
+    /// The token that has made a session mark which has not expired.
+    pub(crate) fn of_mark(&self, mark: &str, now_s: u64) -> Option<&Token> {
+        self.tokens.values().find(|token| token.is_valid_mark(mark, now_s))
+    }
+}
+
+fn token_form() -> String {
+    format!(
+        "a token must be {TOKEN_LEAST_BYTES} to {TOKEN_MOST_BYTES} printable characters without spaces: head -c 32 /dev/urandom | base64"
+    )
+}
+
+/// Returns `None` for an empty line or a comment.
+fn parse_line(line: &str) -> Result<Option<Token>, String> {
+    let is_before_comment = |(at, word): &(usize, &str)| *at == 2 || !word.starts_with('#');
+    let words: Vec<&str> =
+        line.split_whitespace().enumerate().take_while(is_before_comment).map(|(_, word)| word).collect();
+    // A row of a spreadsheet would otherwise be one long token with all rights.
+    let is_row = |text: &str| {
+        text.split([',', ';', ':', '|']).any(|cell| Role::parse(cell.trim_matches('"')).is_some())
+    };
+    let (text, name, role) = match words[..] {
+        [] => return Ok(None),
+        [text] if !is_row(text) => (text, None, Role::Admin),
+        [name, role, text] => {
+            (text, Some(name), Role::parse(role).ok_or("the second word must be read, submit or admin")?)
+        }
+        _ => return Err(LINE_FORM.to_string()),
+    };
+    let is_name = |name: &str| {
+        name.len() <= NAME_BYTES && name.chars().all(|c| c.is_alphanumeric() || "._-@".contains(c))
+    };
+    if !name.is_none_or(is_name) {
+        return Err(format!("a name has up to {NAME_BYTES} bytes of letters, digits and . _ - @"));
+    }
+    Token::new(text, name, role).map(Some).ok_or_else(token_form)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const A: &str = "0123456789abcdef0123456789abcdef";
+    const B: &str = "1123456789abcdef0123456789abcdef";
+
+    fn holder(list: &TokenList, text: &str) -> Option<(Option<String>, Role)> {
+        list.find(text.as_bytes()).map(|token| (token.name().map(String::from), token.role()))
+    }
+
+    #[test]
+    fn a_token_alone_has_all_rights_and_is_only_itself() {
+        for text in [A, &format!("#{A}")] {
+            let list = TokenList::parse(&format!(" {text}\n")).unwrap();
+            assert_eq!(holder(&list, text), Some((None, Role::Admin)));
+            for wrong in [&text[1..], &format!("{text}0"), "", &text.to_uppercase()] {
+                assert_eq!(holder(&list, wrong), None, "{wrong}");
+            }
+        }
+    }
+
+    #[test]
+    fn of_two_tokens_both_are_accepted_and_the_first_is_sent() {
+        let both = TokenList::parse(&format!("{B}\r\n\n {A}\n")).unwrap();
+        assert!(holder(&both, A).is_some() && both.own().text() == B);
+        let mark = both.own().session_mark(1_000).unwrap();
+        assert!(TokenList::parse(&format!("{A}\n{B}")).unwrap().of_mark(&mark, 999).is_some());
+        let without = TokenList::parse(&format!("{A}\n#{B}")).unwrap();
+        assert!(without.of_mark(&mark, 999).is_none() && without.len() == 1, "logins end with their token");
+    }
+
+    #[test]
+    fn lines_give_names_and_roles_and_the_first_admin_is_sent() {
+        let list =
+            TokenList::parse(&format!("# name role token\njiří\tSubmit\t{A} # laptop\n\nops admin {B}"))
+                .unwrap();
+        assert_eq!(holder(&list, A), Some((Some("jiří".to_string()), Role::Submit)));
+        assert_eq!(list.own().text(), B);
+    }
+
+    #[test]
+    fn a_fault_is_named_with_its_line_and_without_the_secret() {
+        for (text, why) in [
+            (String::new(), "it has no token"),
+            (format!("{A}\nshort"), "line 2: a token must be 32 to 512"),
+            (format!("{A}\n{B}\n{A}0"), "more than 2 tokens without a name"),
+            (format!("anna;submit;{A}"), "line 1: a line is NAME ROLE TOKEN"),
+            (format!("\"anna\",\"Read\",\"{A}\""), "line 1: a line is NAME ROLE TOKEN"),
+            (format!("anna {A}"), "line 1: a line is NAME ROLE TOKEN"),
+            (format!("anna {A} submit"), "line 1: the second word"),
+            (format!("anna, submit {A}"), "line 1: a name has"),
+            (format!("anna read {A}\nops admin {A}"), "line 2: an earlier line has the same token"),
+            ((0..=TOKENS).map(|k| format!("n read {A}{k}\n")).collect(), "more than 1000 tokens"),
+        ] {
+            let said = TokenList::parse(&text).unwrap_err();
+            assert!(said.contains(why) && !said.contains(A), "{said}");
+        }
+    }
+
+    #[test]
+    fn a_file_is_read_as_editors_save_it_and_a_server_needs_an_admin() {
+        let folder = tempfile::tempdir().unwrap();
+        let (file, saved) = (folder.path().join("token"), format!("\u{feff}anna submit {A}\r\n\r\n"));
+        for bytes in [saved.encode_utf16().flat_map(u16::to_le_bytes).collect(), saved.into_bytes()] {
+            std::fs::write(&file, bytes).unwrap();
+            assert_eq!(TokenList::of_client(&file).unwrap().name(), Some("anna"));
+            assert!(TokenList::of_server(&file).unwrap_err().contains("no token has the role admin"));
+        }
+    }
+}
