@@ -122,7 +122,11 @@ fn steps(page: &str) -> Vec<Step> {
                 Step { prints, code, ..step(block.line + at, text) }
             })),
             _ => {
-                let program = format!("python3 - <<'END OF PROGRAM'\n{}END OF PROGRAM", block.text);
+                // From a file, because the Python client reads the source of functions.
+                let program = format!(
+                    "cat > example.py <<'END OF PROGRAM' && python3 example.py\n{}END OF PROGRAM",
+                    block.text
+                );
                 steps.push(step(block.line, program));
             }
         }

@@ -78,7 +78,12 @@ fn the_commands_of_the_manual_work_beside_a_cluster() {
         let desk = folder.path().join(name.trim_end_matches(".md"));
         std::fs::create_dir(&desk).expect("a folder");
         let terminal = Terminal {
-            environment: vec![path_with(&programs), variable("HOME", &desk), variable("CHECKOUT", &root())],
+            environment: vec![
+                path_with(&programs),
+                variable("HOME", &desk),
+                variable("CHECKOUT", &root()),
+                variable("PYTHONPATH", &root().join("clients/python/src")),
+            ],
             folder: desk,
             patience: PAGE_PATIENCE,
         };

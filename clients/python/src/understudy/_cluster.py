@@ -1,0 +1,262 @@
+"""The entry to the client: submits jobs, batches and schedules."""
+
+from __future__ import annotations
+
+import concurrent.futures
+import contextlib
+import os
+import time
+import warnings
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from types import TracebackType
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypeVar, overload
+from urllib.parse import quote
+
+from ._batch import Batch
+from ._errors import UnderstudyError
+from ._fields import JobFields, StrPath, converted
+from ._files import Sender
+from ._http import Nodes, encode, read_token
+from ._job import Job
+from ._programs import Function, Script
+from ._schedule import Schedule, local_zone
+from ._waiter import Waiter
+
+if TYPE_CHECKING:
+    from typing_extensions import Self, TypeVarTuple, Unpack
+
+    Args = TypeVarTuple("Args")
+
+T = TypeVar("T")
+Program: TypeAlias = "str | bytes | os.PathLike[str] | Sequence[str | float | os.PathLike[str]]"
+Argument: TypeAlias = "str | float | os.PathLike[str]"
+
+#: The limits of one batch of the cluster, with room for its name.
+BATCH_JOBS = 10_000
+BATCH_BYTES = (8 << 20) - (64 << 10)
+#: Files up to this size are part of their job. Those of a batch would be repeated in each job.
+JOB_INLINE_BYTES = 256 << 10
+BATCH_INLINE_BYTES = 1 << 10
+
+
+class Cluster(concurrent.futures.Executor):
+    """A cluster, reached through whichever of `servers` answers.
+
+    Positional arguments of a submission go to its program, and keywords are fields of the job. A text is a shell
+    script, a list is a command, a `Path` is a script file, and a callable is a function.
+
+    Without `servers`, `token`, `token_file` and `ca_file`, the variables UNDERSTUDY_SERVER, UNDERSTUDY_TOKEN_FILE and
+    UNDERSTUDY_CA_FILE count. `patience` is for how many seconds a request is repeated while no node can take it.
+    `trust_results` lets functions return objects of any class, and so lets the cluster run code in this program.
+    """
+
+    def __init__(
+        self,
+        *servers: str | Iterable[str],
+        token: str | None = None,
+        token_file: StrPath | None = None,
+        ca_file: StrPath | None = None,
+        patience: float = 30,
+        trust_results: bool = False,
+    ) -> None:
+        named = [one for given in servers for one in ([given] if isinstance(given, str) else given)]
+        token_file = token_file or os.environ.get("UNDERSTUDY_TOKEN_FILE")
+        token = read_token(token_file) if token is None and token_file else token
+        authorities = os.fspath(ca_file or os.environ.get("UNDERSTUDY_CA_FILE", ""))
+        self._nodes = Nodes(named or [os.environ.get("UNDERSTUDY_SERVER", "")], token, authorities, patience)
+        self._waiter = Waiter(self._nodes)
+        self._trusts_results = trust_results
+        self._open_jobs: set[Job[Any]] = set()
+        self._is_shut_down = False
+
+    @overload  # type: ignore[override]
+    def submit(
+        self, program: Callable[[Unpack[Args]], T], /, *args: Unpack[Args], **fields: Unpack[JobFields]
+    ) -> Job[T]: ...
+    @overload
+    def submit(self, program: Program, /, *args: Argument, **fields: Unpack[JobFields]) -> Job[str]: ...
+    def submit(self, program: object, /, *args: object, **fields: Any) -> Job[Any]:
+        """Submits one job. It is on the disks of a majority when this returns."""
+        submission = self._submission(program, fields, JOB_INLINE_BYTES)
+        info = self._nodes.json("POST", "/api/v1/jobs", submission.job(args), key=submission.key)
+        _warn(info)
+        return self._follow([info["id"]], submission.module)[0]
+
+    @overload
+    def batch(
+        self, program: Callable[..., T], /, *iterables: Iterable[Any], **fields: Unpack[JobFields]
+    ) -> Batch[T]: ...
+    @overload
+    def batch(self, program: Program, /, *iterables: Iterable[Argument], **fields: Unpack[JobFields]) -> Batch[str]: ...
+    def batch(self, program: object, /, *iterables: Iterable[Any], **fields: Any) -> Batch[Any]:
+        """Submits a job for each item, with one argument from each iterable. A `webhook` is told of the whole batch."""
+        if not iterables:
+            raise TypeError("batch and map need the items: batch(program, items)")
+        submission = self._submission(program, fields, BATCH_INLINE_BYTES)
+        batch: Batch[Any] = Batch(self._nodes, submission.shared.get("labels", {}).get("name", ""))
+        common = {"name": batch.name or None, "webhook": submission.shared.pop("webhook", None)}
+        # All jobs are made first, so that a wrong argument leaves nothing submitted.
+        parts = list(_parts(submission.job(args) for args in zip(*iterables, strict=False)))
+        for number, jobs in enumerate(parts):
+            key = submission.key and f"{submission.key}/{number}"
+            accepted = self._nodes.json("POST", "/api/v1/jobs/batch", {**common, "jobs": jobs}, key=key)
+            _warn(accepted)
+            batch.ids.append(accepted["batch"])
+            batch._jobs += self._follow(accepted["ids"], submission.module)
+        return batch
+
+    @overload  # type: ignore[override]
+    def map(
+        self, program: Callable[..., T], /, *iterables: Iterable[Any], chunksize: int = 1, **fields: Unpack[JobFields]
+    ) -> Iterator[T]: ...
+    @overload
+    def map(
+        self, program: Program, /, *iterables: Iterable[Argument], chunksize: int = 1, **fields: Unpack[JobFields]
+    ) -> Iterator[str]: ...
+    def map(self, program: Any, /, *iterables: Iterable[Any], chunksize: int = 1, **fields: Any) -> Iterator[Any]:
+        """As `Executor.map`: submits all jobs, and yields their results in order. The first failure cancels the rest.
+
+        A number in `timeout` limits the wait for all results, as there; a text or `timedelta` the time of each job.
+        """
+        is_timed = isinstance(fields.get("timeout"), (int, float))
+        deadline = time.monotonic() + fields.pop("timeout") if is_timed else None
+        return _results(self.batch(program, *iterables, **fields), deadline)
+
+    @overload
+    def schedule(
+        self,
+        cron: str,
+        program: Callable[[Unpack[Args]], T],
+        /,
+        *args: Unpack[Args],
+        timezone: str | None = None,
+        overlap: Literal["skip", "queue", "replace"] | None = None,
+        catch_up: Literal["none", "last", "all"] | None = None,
+        **fields: Unpack[JobFields],
+    ) -> Schedule[T]: ...
+    @overload
+    def schedule(
+        self,
+        cron: str,
+        program: Program,
+        /,
+        *args: Argument,
+        timezone: str | None = None,
+        overlap: Literal["skip", "queue", "replace"] | None = None,
+        catch_up: Literal["none", "last", "all"] | None = None,
+        **fields: Unpack[JobFields],
+    ) -> Schedule[str]: ...
+    def schedule(self, cron: str, program: object, /, *args: object, **fields: Any) -> Schedule[Any]:
+        """Makes the schedule `name`, or replaces its definition. Its times are in this machine's zone by default."""
+        name = fields.get("name")
+        if not name:
+            raise TypeError("a schedule needs a name: name=…")
+        options = {option: fields.pop(option, None) for option in ("timezone", "overlap", "catch_up")}
+        options["timezone"] = options["timezone"] or (None if "TZ=" in cron else local_zone())
+        submission = self._submission(program, {"whole_output": False, **fields}, JOB_INLINE_BYTES)
+        schedule = Schedule(self._nodes, name, lambda info: self._follow([info["id"]], submission.module)[0])
+        given = {option: value for option, value in options.items() if value is not None}
+        self._nodes.json("PUT", schedule._path, {"cron": cron, "job": submission.job(args), **given})
+        return schedule
+
+    def job(self, id: str) -> Job[Any]:
+        """The job with this id, whoever has submitted it. Raises `NotFound` if there is none."""
+        path = f"/api/v1/jobs/{quote(id, safe='')}"
+        info = self._nodes.json("GET", path)
+        is_function = "\ndef _understudy_run(" in (self._nodes.json("GET", f"{path}/fields").get("payload") or "")
+        job: Job[Any] = Job(self._nodes, info["id"], "__main__" if is_function else None, self._trusts_results)
+        job._end(info)
+        self._waiter.add([] if job.done() else [job])
+        return job
+
+    def status(self) -> dict[str, Any]:
+        """Leader, nodes and the number of jobs by state."""
+        return self._nodes.json("GET", "/api/v1/status")
+
+    def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
+        """Takes no more jobs, and waits for those submitted here. `cancel_futures` cancels those that wait."""
+        self._is_shut_down = True
+        jobs = list(self._open_jobs)
+        for job in sorted(jobs, key=lambda job: job.id, reverse=True) if cancel_futures else ():
+            if not job.running():
+                job.cancel()
+        if wait:
+            concurrent.futures.wait(jobs)
+        self._nodes.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        # After Ctrl-C the program ends at once, and the jobs go on.
+        self.shutdown(wait=kind is None or issubclass(kind, Exception))
+
+    def __repr__(self) -> str:
+        return f"Cluster({', '.join(map(repr, self._nodes.servers))})"
+
+    def _submission(self, program: object, fields: Mapping[str, object], inline_bytes: int) -> _Submission:
+        if self._is_shut_down:
+            raise RuntimeError("cannot submit jobs after shutdown")
+        return _Submission(self._nodes, program, converted(fields), inline_bytes)
+
+    def _follow(self, ids: Sequence[str], module: str | None) -> list[Job[Any]]:
+        jobs: list[Job[Any]] = [Job(self._nodes, id, module, self._trusts_results) for id in ids]
+        self._open_jobs.update(jobs)
+        for job in jobs:
+            job.add_done_callback(self._open_jobs.discard)
+        self._waiter.add(jobs)
+        return jobs
+
+
+class _Submission:
+    """What the jobs of one call share. Their files are sent once, when it is made."""
+
+    def __init__(self, nodes: Nodes, program: object, fields: dict[str, Any], inline_bytes: int) -> None:
+        self._nodes = nodes
+        self._program = Function(program, fields) if callable(program) else Script(program, fields)
+        self.module = self._program.module if isinstance(self._program, Function) else None
+        self.key: str | None = fields.pop("key", None)
+        if self.key is not None and not (self.key and self.key.isascii() and self.key.isprintable()):
+            raise ValueError("key must be printable ASCII, and not empty")
+        sender = Sender(nodes, inline_bytes)
+        if "files" in fields:
+            fields["files"] = sender.files(fields["files"])
+        if "stdin" in fields:
+            fields.update(sender.stdin(fields.pop("stdin")))
+        self.shared = fields
+
+    def job(self, args: Sequence[object]) -> dict[str, Any]:
+        return {**self.shared, **self._program.job(args, Sender(self._nodes, JOB_INLINE_BYTES))}
+
+
+def _parts(jobs: Iterable[dict[str, Any]]) -> Iterator[list[dict[str, Any]]]:
+    """Divides jobs into batches that the cluster takes."""
+    part: list[dict[str, Any]] = []
+    part_bytes = 0
+    for job in jobs:
+        job_bytes = len(encode(job)) + 1
+        if part and (len(part) == BATCH_JOBS or part_bytes + job_bytes > BATCH_BYTES):
+            yield part
+            part, part_bytes = [], 0
+        part.append(job)
+        part_bytes += job_bytes
+    if part:
+        yield part
+
+
+def _results(batch: Batch[T], deadline: float | None) -> Iterator[T]:
+    try:
+        for job in batch:
+            yield job.result(None if deadline is None else deadline - time.monotonic())
+    except (Exception, GeneratorExit):
+        # Not after Ctrl-C: interrupting a cell leaves its jobs running.
+        with contextlib.suppress(UnderstudyError):
+            batch.cancel()
+        raise
+
+
+def _warn(accepted: Mapping[str, Any]) -> None:
+    if warning := accepted.get("warning"):
+        warnings.warn(warning, RuntimeWarning, stacklevel=3)

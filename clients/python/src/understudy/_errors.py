@@ -1,0 +1,91 @@
+"""The exceptions of this package."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from ._job import Job
+
+SHOWN_STDERR_LINES = 20
+
+
+class UnderstudyError(Exception):
+    """The base of all exceptions here."""
+
+
+class Refused(UnderstudyError):
+    """A node has refused a request. `type` is the word of the problem, such as `full`."""
+
+    def __init__(self, message: str, type: str = "", status: int = 0) -> None:
+        super().__init__(message)
+        self.type = type
+        self.status = status
+
+
+class Invalid(Refused, ValueError):
+    """A field is wrong, or something is too large."""
+
+
+class NotFound(Refused, LookupError):
+    """There is no such job or schedule, or its retention is over."""
+
+
+class Unauthorized(Refused):
+    """The token is missing or wrong, or its role does not allow this."""
+
+
+class Unavailable(UnderstudyError, ConnectionError):
+    """No node has answered, or none could decide. A submission may still have been accepted: `key=` finds it again."""
+
+
+class UnreadableResult(UnderstudyError):
+    """The job has succeeded, but its result cannot be had here."""
+
+
+class JobFailed(UnderstudyError):
+    """A job has failed. That of a function is also an instance of the class that the function has raised."""
+
+    job: Job[Any]
+    #: `exit`, `signal`, `timeout`, `quiet`, `memory`, `lost`, `unsatisfiable`, `expired` or `dependency`.
+    reason: str
+    exit_code: int | None
+    #: The end of standard error.
+    stderr: str
+    #: The node of the last attempt.
+    node: str | None
+
+    def __str__(self) -> str:
+        return str(self.args[0]) if self.args else ""
+
+
+def refusal(status: int, problem: dict[str, Any]) -> Refused:
+    """The exception for an error answer."""
+    word = str(problem.get("type", "")).rsplit("/", 1)[-1]
+    message = str(problem.get("detail") or problem.get("title") or f"HTTP status {status}")
+    if status == 401 or word == "rate-limited":
+        advice = "give Cluster(token_file=…) or Cluster(token=…), or set UNDERSTUDY_TOKEN_FILE"
+        return Unauthorized(f"the token is missing or wrong: {advice}", word, status)
+    kinds = {400: Invalid, 413: Invalid, 422: Invalid, 404: NotFound, 410: NotFound}
+    return (Unauthorized if word == "forbidden" else kinds.get(status, Refused))(message, word, status)
+
+
+def job_failure(job: Job[Any], info: dict[str, Any], raised: tuple[type[Exception], ...] = ()) -> JobFailed:
+    """The exception for a failed job. It gets the first class of `raised` that can be a base of it."""
+    failure = JobFailed()
+    for base in raised:
+        try:
+            kind: type[JobFailed] = type("JobFailed", (JobFailed, base), {"__module__": "understudy"})
+            # The constructor of the base wants arguments that only the worker has.
+            failure = kind.__new__(kind)
+            break
+        except TypeError:
+            continue
+    result = info.get("result") or {}
+    failure.job, failure.reason, failure.exit_code = job, info.get("reason") or "", result.get("exit_code")
+    failure.stderr = result.get("stderr_tail") or ""
+    failure.node = info["attempts"][-1]["node"] if info.get("attempts") else None
+    place = f" on {failure.node}" if failure.node else ""
+    first_line = f"job {job.id} failed{place}: {result.get('error') or failure.reason}"
+    failure.args = ("\n".join([first_line, *failure.stderr.splitlines()[-SHOWN_STDERR_LINES:]]),)
+    return failure

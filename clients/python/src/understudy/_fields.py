@@ -1,0 +1,140 @@
+"""The keywords of a submission, and how their Python values become the fields of a job."""
+
+from __future__ import annotations
+
+import difflib
+import getpass
+import os
+import sys
+from collections.abc import Iterable, Mapping, Sequence
+from datetime import datetime, timedelta
+from pathlib import Path
+from typing import Any, Literal, TypeAlias, TypedDict
+
+from ._batch import Batch
+from ._job import Job
+
+StrPath: TypeAlias = "str | os.PathLike[str]"
+#: Seconds, or a text such as `10m`.
+Duration: TypeAlias = "float | str | timedelta"
+Parent: TypeAlias = "Job[Any] | Batch[Any] | str"
+ParentEnd: TypeAlias = "Parent | tuple[Parent, Literal['succeeded', 'failed', 'ended']]"
+
+
+class JobFields(TypedDict, total=False):
+    """The keywords of `submit`, `map`, `batch` and `schedule`. docs/jobs.md explains the fields."""
+
+    #: What runs the payload, if not `sh` or `python`.
+    class_: str
+    #: The label `name`.
+    name: str
+    #: With the same key, the same submission gives the same job.
+    key: str
+    stdin: str | bytes | os.PathLike[str]
+    env: Mapping[str, object]
+    #: Files and folders to send, or their paths or contents by the names that they get.
+    files: StrPath | Iterable[StrPath] | Mapping[str, StrPath | bytes]
+    workdir: StrPath
+    outputs: StrPath | Iterable[StrPath]
+    labels: Mapping[str, object]
+    requires: Mapping[str, object]
+    cpu: float | str
+    memory: int | str
+    resources: Mapping[str, float]
+    if_unsatisfiable: Literal["wait", "fail"]
+    delay: Duration
+    run_at: datetime | str
+    expires: datetime | Duration
+    priority: int
+    submitter: str
+    user: str
+    client_env: Mapping[str, str]
+    home: Literal["node"]
+    whole_output: bool
+    limits: Mapping[str, object]
+    timeout: Duration
+    quiet_limit: Duration
+    nice: int
+    #: 1 unless `retry` is given.
+    max_attempts: int
+    max_lost: int
+    retry: Mapping[str, object]
+    at_most_once: bool
+    after: ParentEnd | Sequence[ParentEnd]
+    webhook: str | Mapping[str, object] | Sequence[str | Mapping[str, object]]
+    cache: bool | Duration
+
+
+def converted(given: Mapping[str, object]) -> dict[str, Any]:
+    """The fields for the API, with the defaults of this client. `class_`, `key`, `stdin` and `files` stay as given."""
+    fields: dict[str, Any] = {"whole_output": True, **_of_user()}
+    for name, value in given.items():
+        if name not in JobFields.__annotations__:
+            close = difflib.get_close_matches(name, JobFields.__annotations__, 1, 0.75)
+            advice = f"did you mean {close[0]}?" if close else "functools.partial gives keywords to a function"
+            raise TypeError(f"{name} is no field of a job; {advice}")
+        if value is not None:
+            fields[name] = _converted(name, value)
+    if "retry" not in fields:
+        fields.setdefault("max_attempts", 1)
+    if "name" in fields:
+        fields["labels"] = {"name": fields.pop("name"), **fields.get("labels", {})}
+    return fields
+
+
+def _converted(name: str, value: Any) -> Any:
+    if name in ("timeout", "quiet_limit", "delay", "run_at", "expires", "cache"):
+        return time_text(value)
+    if name in ("env", "labels", "requires"):
+        return {key: argument(one, name) for key, one in value.items()}
+    if name == "retry":
+        return {key: time_text(one) if key in ("base", "max") else one for key, one in value.items()}
+    if name == "workdir":
+        return str(Path(value).expanduser().absolute())
+    if name == "outputs":
+        return [os.fspath(one) for one in ([value] if isinstance(value, (str, os.PathLike)) else value)]
+    return _parents(value) if name == "after" else value
+
+
+def time_text(value: object) -> object:
+    """A duration or a time as the API takes it. A time without a zone is in that of this machine."""
+    if isinstance(value, datetime):
+        return value.astimezone().isoformat(timespec="milliseconds")
+    if isinstance(value, timedelta):
+        value = value.total_seconds()
+    if isinstance(value, (int, float)) and not isinstance(value, bool):
+        return f"{round(value * 1000)}ms"
+    return value
+
+
+def argument(value: object, what: str = "an argument of a program") -> str:
+    """The text that a program gets for a value."""
+    if isinstance(value, os.PathLike):
+        return os.fsdecode(value)
+    # The text of any other object is rarely what was meant. Numbers of NumPy have `__float__`, and so have its arrays.
+    if isinstance(value, str) or (hasattr(value, "__float__") and not hasattr(value, "__len__")):
+        return str(value)
+    raise TypeError(f"{what} must be text, a number or a path, not {type(value).__name__}")
+
+
+def _parents(after: Any, on: str = "succeeded") -> list[dict[str, str]]:
+    if isinstance(after, (str, Job)):
+        return [{"job": after if isinstance(after, str) else after.id, "on": on}]
+    if isinstance(after, Batch):
+        return [{"job": batch, "on": on} for batch in after.ids]
+    if isinstance(after, tuple) and len(after) == 2 and after[1] in ("succeeded", "failed", "ended"):
+        return _parents(*after)
+    return [parent for one in after for parent in _parents(one, on)]
+
+
+def _of_user() -> dict[str, Any]:
+    """Who submits, and from which environment: a node that has the same one uses its Python and its packages."""
+    fields: dict[str, Any] = {}
+    if sys.prefix != sys.base_prefix:
+        fields["client_env"] = {"VIRTUAL_ENV": sys.prefix}
+    elif Path(sys.prefix, "conda-meta").is_dir():
+        fields["client_env"] = {"CONDA_PREFIX": sys.prefix}
+    try:
+        return {**fields, "user": getpass.getuser()}
+    except (OSError, KeyError):
+        return fields

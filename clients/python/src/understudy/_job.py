@@ -1,0 +1,182 @@
+"""A job as a future."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import html
+import io
+import os
+import threading
+from collections.abc import Generator
+from concurrent.futures import Future, wait
+from pathlib import Path
+from typing import Any, TypeVar, cast
+
+from . import _files
+from ._errors import Refused, UnderstudyError, UnreadableResult, job_failure
+from ._http import Nodes
+from ._pickles import RESULT_FILE, unpickled
+from ._reports import raised_classes, split_report
+
+T = TypeVar("T")
+SHOWN_OUTPUT_BYTES = 2_000
+END_STATES = ("succeeded", "failed", "cancelled")
+
+
+class Job(Future[T]):
+    """A job that the cluster has accepted. It goes on whatever happens to this program.
+
+    `result()` gives what a function has returned, or what another program has printed, without the last newlines.
+    It raises `JobFailed`, or `CancelledError`.
+    """
+
+    def __init__(self, nodes: Nodes, id: str, module: str | None, trusts_results: bool) -> None:
+        """`module` is that of the job's function, if it runs one."""
+        super().__init__()
+        self.id = id
+        self._nodes = nodes
+        self._module = module
+        self._trusts_results = trusts_results
+        self._path = f"/api/v1/jobs/{id}"
+        self._ended: dict[str, Any] | None = None
+        self._ending = threading.Lock()
+
+    def info(self) -> dict[str, Any]:
+        """The job as the HTTP API shows it now: attempts, times, progress."""
+        return self._ended or self._nodes.json("GET", self._path)
+
+    @property
+    def state(self) -> str:
+        """`scheduled`, `blocked`, `queued`, `running`, `succeeded`, `failed` or `cancelled`."""
+        return str(self.info()["state"])
+
+    @property
+    def url(self) -> str:
+        """The page of the job."""
+        return f"{self._nodes.preferred}/jobs/{self.id}"
+
+    @property
+    def output(self) -> bytes:
+        """All that the job has printed so far."""
+        printed = self._whole_output(self._ended) if self._ended else self._read("/output")
+        return self._without_reports(printed)
+
+    @property
+    def stderr(self) -> str:
+        """The last 16 KiB that the job has written to standard error."""
+        return self._read("/output?stream=stderr").decode(errors="replace")
+
+    def running(self) -> bool:
+        return not self.done() and self.state == "running"
+
+    def cancel(self) -> bool:
+        """Cancels the job, also if it runs. Returns false if it has succeeded or failed already."""
+        if not self.done():
+            try:
+                self._end(self._nodes.json("POST", f"{self._path}/cancel"))
+            except Refused as refused:
+                if refused.type != "ended":
+                    raise
+                self._end(self.info())
+        return self.cancelled()
+
+    def save(self, folder: str | os.PathLike[str] = ".") -> list[Path]:
+        """Waits for the end, and writes the files of `outputs` to this folder. It replaces those of the same name."""
+        self.result()
+        return _files.save(self._nodes, f"{self._path}/files.tar", Path(folder).expanduser())
+
+    def __await__(self) -> Generator[Any, None, T]:
+        # Imported late because it takes long. `asyncio.wrap_future` would cancel the job with the task.
+        import asyncio
+
+        loop = asyncio.get_running_loop()
+        ended = asyncio.Event()
+
+        def wake(_: Future[T]) -> None:
+            with contextlib.suppress(RuntimeError):
+                loop.call_soon_threadsafe(ended.set)
+
+        self.add_done_callback(wake)
+        yield from ended.wait().__await__()
+        return self.result()
+
+    def __repr__(self) -> str:
+        return f"<Job {self.id} {self._ended['state'] if self._ended else 'open'}>"
+
+    def _repr_html_(self) -> str:
+        """What a notebook shows."""
+        try:
+            info = self.info()
+            printed = self._without_reports(self._read(f"/output?tail={128 * SHOWN_OUTPUT_BYTES}"))
+        except UnderstudyError as error:
+            return f"<p>{html.escape(f'{self!r}: {error}')}</p>"
+        node = f" on {info['attempts'][-1]['node']}" if info["attempts"] else ""
+        said = html.escape(f"{info['labels'].get('name', '')}: {info['state']}{node}")
+        shown = printed[-SHOWN_OUTPUT_BYTES:].decode(errors="replace") + (
+            (info["result"] or {}).get("stderr_tail") or ""
+        )
+        link = f'<a href="{html.escape(self.url)}" target="_blank">{html.escape(self.id)}</a>'
+        return f"<p>Job {link} {said}</p><pre>{html.escape(shown)}</pre>"
+
+    def _read(self, part: str) -> bytes:
+        content = io.BytesIO()
+        self._nodes.download(self._path + part, content)
+        return content.getvalue()
+
+    def _without_reports(self, printed: bytes) -> bytes:
+        return printed if self._module is None else split_report(split_report(printed, "result")[0], "raised")[0]
+
+    def _whole_output(self, info: dict[str, Any]) -> bytes:
+        if not (info["result"] or {}).get("truncated"):
+            return _recorded_output(info)
+        try:
+            return self._read("/output?whole=1")
+        except Refused as refused:
+            advice = "write large results to a file, and name it in outputs"
+            raise UnreadableResult(f"job {self.id} has printed more than 1 MiB, and {refused}; {advice}") from None
+
+    def _end(self, info: dict[str, Any]) -> None:
+        """Completes the future if the job has ended. Several threads may learn of the end; the first one counts."""
+        if info["state"] not in END_STATES:
+            return
+        with self._ending:
+            is_first, self._ended = self._ended is None, self._ended or info
+        if not is_first:
+            wait([self])
+        elif info["state"] == "cancelled":
+            super().cancel()
+            self.set_running_or_notify_cancel()
+        else:
+            try:
+                value = self._value(info)
+            except Exception as error:
+                # The lines of this thread say nothing about a failed job.
+                self.set_exception(error.with_traceback(None) if isinstance(error, UnderstudyError) else error)
+            else:
+                self.set_result(value)
+
+    def _fail(self, error: Exception) -> None:
+        """Completes the future of a job whose end cannot be learned."""
+        with self._ending:
+            is_first, self._ended = self._ended is None, self._ended or {}
+        if is_first:
+            self.set_exception(error)
+
+    def _value(self, info: dict[str, Any]) -> T:
+        if info["state"] == "failed":
+            report = split_report(_recorded_output(info), "raised")[1] if self._module else None
+            raise job_failure(self, info, raised_classes(report, self._module or ""))
+        if self._module is None:
+            return cast(T, self._whole_output(info).decode(errors="replace").rstrip("\n"))
+        # With a result file, the report is short enough for the end of the output that is always recorded.
+        has_file = any(file["name"] == RESULT_FILE for file in info["result"].get("files") or [])
+        report = split_report(_recorded_output(info) if has_file else self._whole_output(info), "result")[1]
+        if report is None:
+            raise UnreadableResult(f"job {self.id} has exited before its function returned")
+        return cast(T, unpickled(report or self._read(f"/files/{RESULT_FILE}"), self._module, self._trusts_results))
+
+
+def _recorded_output(info: dict[str, Any]) -> bytes:
+    result = info["result"] or {}
+    return base64.b64decode(result.get("output_base64") or "") or str(result.get("output") or "").encode()

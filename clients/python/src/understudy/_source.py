@@ -1,0 +1,177 @@
+"""The source text of a function with all that it uses. Text, unlike bytecode, runs on other versions of Python."""
+
+from __future__ import annotations
+
+import ast
+import inspect
+import symtable
+import sys
+import sysconfig
+from collections.abc import Iterator
+from pathlib import Path
+from types import FunctionType, ModuleType
+from typing import Any
+
+from ._pickles import is_plain, pickled
+
+#: The largest constant that is sent as part of the source.
+CONSTANT_BYTES = 64 << 10
+#: Annotations are not evaluated, so the worker needs none of their names.
+HEAD = "from __future__ import annotations\n"
+#: Modules that come with the job are in its folder.
+OWN_MODULES = "__import__('sys').path.insert(0, __import__('os').getcwd())\n"
+
+
+def is_installed(value: object) -> bool:
+    """Whether something belongs to Python or to an installed package, so that a worker imports it."""
+    name = getattr(value, "__module__", None)
+    if name == "__main__":
+        return False
+    file = getattr(sys.modules.get(name or ""), "__file__", None)
+    if file is None:
+        return True
+    is_in_packages = not {"site-packages", "dist-packages"}.isdisjoint(Path(file).parts)
+    return is_in_packages or Path(file).is_relative_to(sysconfig.get_path("stdlib"))
+
+
+class Source:
+    """Collects definitions of one module or notebook, each after those that it needs."""
+
+    def __init__(self, module: str, names: dict[str, Any]) -> None:
+        self.module = module
+        self._names = names
+        self._seen: set[str] = set()
+        self._imports: set[str] = set()
+        self._definitions: list[str] = []
+
+    def text(self) -> str:
+        return "\n".join([HEAD + OWN_MODULES + "\n".join(sorted(self._imports)), *self._definitions])
+
+    def owns(self, value: object) -> bool:
+        """Whether this is a function or class that was written in the module."""
+        return callable(value) and hasattr(value, "__qualname__") and getattr(value, "__module__", None) == self.module
+
+    def add_definition(self, value: Any) -> str:
+        """Adds a function or class of the module, and returns its name."""
+        inner = inspect.unwrap(value)
+        name: str = inner.__name__
+        if name in self._seen:
+            return name
+        if name == "<lambda>":
+            raise TypeError("a lambda cannot be sent: write it with def")
+        if isinstance(inner, FunctionType) and inner.__closure__:
+            used = ", ".join(inner.__code__.co_freevars)
+            raise TypeError(f"{name} uses {used} of the function around it: pass that as an argument")
+        self._seen.add(name)
+        text = self._text_of(inner)
+        self._add_uses(text, name)
+        self._definitions.append(text)
+        return name
+
+    def _text_of(self, value: Any) -> str:
+        try:
+            text = inspect.getsource(value)
+        except (OSError, TypeError):
+            text = self._class_in_cells(value.__name__) if inspect.isclass(value) else ""
+        # Removing the indentation would change texts of several lines.
+        text = f"if True:\n{text}" if text[:1].isspace() else text
+        try:
+            node: Any = ast.parse(text).body[0]
+        except (SyntaxError, IndexError):
+            node = None
+        if getattr(node.body[0] if isinstance(node, ast.If) else node, "name", None) != value.__name__:
+            raise TypeError(
+                f"the source of {value.__name__} cannot be read: it must stand as def or class in a notebook, "
+                "or in a file that has not changed since it was imported"
+            )
+        return text.rstrip() + "\n"
+
+    def _class_in_cells(self, name: str) -> str:
+        """Python does not know where a class of a notebook stands, but IPython keeps the cells."""
+        for cell in reversed(self._names.get("_ih", [])):
+            try:
+                nodes = ast.parse(cell).body
+            except SyntaxError:
+                continue
+            for node in reversed(nodes):
+                if isinstance(node, ast.ClassDef) and node.name == name:
+                    return ast.unparse(node)
+        return ""
+
+    def _add_uses(self, text: str, user: str) -> None:
+        needed = set(_global_names(symtable.symtable(HEAD + text, user, "exec")))
+        nodes = list(ast.walk(ast.parse(text)))
+        for name in sorted(needed & self._names.keys()):
+            self._add_name(name, user)
+        for node in nodes:
+            # A dataclass recognises `ClassVar` only if it is imported.
+            if isinstance(node, ast.Name) and self._is_of_annotations(node.id):
+                self._add_name(node.id, user)
+            elif isinstance(node, ast.Attribute):
+                first, _, rest = ast.unparse(node).partition(".")
+                module = self._names.get(first) if first in needed else None
+                # `import xml` alone does not give `xml.dom`.
+                if isinstance(module, ModuleType) and (inner := f"{module.__name__}.{rest}") in sys.modules:
+                    self._imports.add(f"__import__({inner!r})")
+
+    def _is_of_annotations(self, name: str) -> bool:
+        return name in ("ClassVar", "InitVar", "KW_ONLY", "typing", "dataclasses") and name in self._names
+
+    def _add_name(self, name: str, user: str) -> None:
+        if name in self._seen or name in ("__name__", "__file__"):
+            return
+        value = self._names[name]
+        if self.owns(value) and not inspect.ismethod(value):
+            if (defined := self.add_definition(value)) != name:
+                self._definitions.append(f"{name} = {defined}\n")
+        elif isinstance(value, ModuleType):
+            self._imports.add(f"import {value.__name__}" + ("" if value.__name__ == name else f" as {name}"))
+        elif is_plain(value) and len(constant := _constant(value)) <= CONSTANT_BYTES:
+            self._definitions.append(f"{name} = {constant}\n")
+        elif statement := self._import_of(name, value):
+            self._imports.add(statement)
+        else:
+            raise TypeError(f"{user} uses {name}, which is computed ({type(value).__name__}): pass it as an argument")
+        self._seen.add(name)
+
+    def _import_of(self, name: str, value: object) -> str | None:
+        """The statement that gives this object of another module. Public modules are preferred, as they stay."""
+        own_name = getattr(value, "__name__", None)
+        found = [
+            (
+                any(part.startswith("_") for part in where.split(".")),
+                where != getattr(value, "__module__", None),
+                len(where),
+                where,
+                known,
+            )
+            for where, module in list(sys.modules.items())
+            if where not in (self.module, "__main__", "__mp_main__") and isinstance(module, ModuleType)
+            for known in (name, own_name)
+            if isinstance(known, str) and known != "_" and vars(module).get(known) is value
+        ]
+        if not found:
+            return None
+        *_, where, known = min(found)
+        return f"from {where} import {known}" + ("" if known == name else f" as {name}")
+
+
+def _global_names(table: symtable.SymbolTable) -> Iterator[str]:
+    for symbol in table.get_symbols():
+        # The body of a class may read a global before it binds the same name.
+        if symbol.is_referenced() and (symbol.is_global() or isinstance(table, symtable.Class)):
+            yield symbol.get_name()
+    for child in table.get_children():
+        if "annotation" not in str(child.get_type()).lower():
+            yield from _global_names(child)
+
+
+def _constant(value: object) -> str:
+    if isinstance(value, Path):
+        return f"__import__('pathlib').Path({str(value)!r})"
+    try:
+        if ast.literal_eval(text := repr(value)) == value:
+            return text
+    except (ValueError, SyntaxError, MemoryError, RecursionError):
+        pass
+    return f"__import__('pickle').loads({pickled(value)!r})"

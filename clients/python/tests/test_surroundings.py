@@ -1,0 +1,67 @@
+"""A notebook, tokens and TLS, and what the package says about itself."""
+
+import json
+import re
+import subprocess
+from pathlib import Path
+
+import nbclient
+import nbformat
+import pytest
+from conftest import Nodes
+
+import understudy
+from understudy import Cluster, JobFields, Unauthorized, Unavailable
+
+ROOT = Path(__file__).parents[3]
+
+
+def test_the_example_of_the_readme_runs_in_a_fresh_notebook(cluster, nodes, monkeypatch):
+    monkeypatch.setenv("UNDERSTUDY_SERVER", ",".join([nodes.leader(), *nodes.urls]))
+    cluster.submit("true")
+    cells = [
+        re.search(r"```python\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL)[1],
+        "from dataclasses import dataclass\n%time UNIT = 2\n@dataclass\nclass Circle:\n    radius: float",
+        "def size(circle):\n    return round(area(circle.radius * UNIT))",
+        "job = Cluster().submit(size, Circle(1))\nprint(await job)\njob",
+    ]
+    notebook = nbformat.v4.new_notebook(cells=[nbformat.v4.new_code_cell(cell) for cell in cells])
+    first, *_, last = nbclient.execute(notebook, timeout=90).cells
+    assert "".join(output.text for output in first.outputs).startswith("42\n[0.0, 3.14")
+    assert last.outputs[0].text.startswith("13") and "size: succeeded on n" in last.outputs[-1].data["text/html"]
+
+
+def test_token_and_authority_come_from_files_and_their_lack_is_explained(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    made = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=n -keyout key -out cert"
+    subprocess.run(
+        ["openssl", *made.split(), "-addext", "subjectAltName=IP:127.0.0.1"], check=True, capture_output=True
+    )
+    Path("tokens").write_text(f"ops admin {'o' * 32}\nanna submit {'a' * 32}\ngrafana read {'g' * 32}\n")
+    Path("mine").write_text(f"# mine\r\nanna submit {'a' * 32}\r\n", encoding="utf-16")
+    nodes = Nodes(tmp_path, 1, "--token-file=tokens", "--tls-cert=cert", "--tls-key=key")
+    try:
+        url = nodes.urls[0].replace("http:", "https:")
+        with Cluster(url, token_file="mine", ca_file="cert") as cluster:
+            job = cluster.submit("echo 1")
+        assert (job.result(), job.info()["submitter"]) == ("1", "anna")
+        for error, text, options in [
+            (Unavailable, "ca_file", {"token_file": "mine"}),
+            (Unauthorized, "token_file", {"ca_file": "cert"}),
+            (Unauthorized, "needs the role submit", {"ca_file": "cert", "token": "g" * 32}),
+        ]:
+            with pytest.raises(error, match=text):
+                Cluster(url, **options).submit("true")
+    finally:
+        nodes.end()
+    with pytest.raises(ConnectionError, match="refused"):
+        Cluster(url).submit("true")
+
+
+def test_fields_and_version_are_those_of_the_program():
+    description = json.loads((ROOT / "crates/api-types/openapi.json").read_text())
+    of_api = set(description["components"]["schemas"]["JobFields"]["properties"])
+    made_here = {"class", "payload", "payload_base64", "stdin_base64", "args", "ref"}
+    assert set(JobFields.__annotations__) - {"class_", "name", "key"} == of_api - made_here
+    assert understudy.__version__ == description["info"]["version"]
+    assert f'version = "{understudy.__version__}"' in (ROOT / "clients/python/pyproject.toml").read_text()
