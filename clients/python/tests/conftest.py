@@ -73,9 +73,7 @@ class Nodes:
     def leader(self):
         def ask():
             status = json.loads(self.get(f"{self.urls[0]}/api/v1/status") or "{}")
-            is_whole = status.get("level", 0) >= 2 and all(
-                node["classes"] and node["voter"] and node["alive"] for node in status["nodes"]
-            )
+            is_whole = status.get("level", 0) >= 2 and all(node["voter"] and node["alive"] for node in status["nodes"])
             return is_whole and next((node["url"] for node in status["nodes"] if node["role"] == "leader"), None)
 
         return eventually("all nodes follow a leader", ask)

@@ -38,9 +38,7 @@ def test_a_failure_is_raised_after_one_attempt_with_its_standard_error(cluster):
 
 
 def test_mistakes_are_named_before_anything_runs(cluster):
-    # First, because a cluster with a silent node does not know which classes there are.
-    with pytest.warns(RuntimeWarning, match="bash"):
-        cluster.submit("true", class_="bash").cancel()
+    cluster.submit("true").result()
     before = sum(cluster.status()["jobs"].values())
     for error, text, mistake in [
         (TypeError, "did you mean timeout", lambda: cluster.submit("true", timeot="5m")),
@@ -72,7 +70,7 @@ def test_jobs_are_futures(cluster):
     later = cluster.submit("true", run_at=datetime.now() + timedelta(hours=1))
     last = cluster.submit("sleep 0.3")
     eventually("it has started", lambda: last.state != "queued")
-    # The cancelled jobs of `map` would make this wait.
+    # This would wait for the jobs of `map`, had its timeout not cancelled them.
     cluster.shutdown(cancel_futures=True)
     assert later.cancelled() and last.done() and last.result() == ""
     with pytest.raises(RuntimeError):

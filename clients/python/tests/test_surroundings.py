@@ -8,7 +8,7 @@ from pathlib import Path
 import nbclient
 import nbformat
 import pytest
-from conftest import Nodes
+from conftest import Nodes, eventually
 
 import understudy
 from understudy import Cluster, JobFields, Unauthorized, Unavailable
@@ -44,6 +44,10 @@ def test_token_and_authority_come_from_files_and_their_lack_is_explained(tmp_pat
         url = nodes.urls[0].replace("http:", "https:")
         with Cluster(url, token_file="mine", ca_file="cert") as cluster:
             job = cluster.submit("echo 1")
+            # Here, because a cluster that has just lost a node gives no such warning.
+            eventually("the node has reported its classes", lambda: cluster.status()["nodes"][0]["classes"])
+            with pytest.warns(RuntimeWarning, match="bash"):
+                cluster.submit("true", class_="bash").cancel()
         assert (job.result(), job.info()["submitter"]) == ("1", "anna")
         for error, text, options in [
             (Unavailable, "ca_file", {"token_file": "mine"}),
