@@ -11,6 +11,7 @@ use tar::{EntryType, Header};
 
 use crate::content::CancelFlag;
 use crate::limits::{ARCHIVED_BYTES, FOLDER_ENTRIES};
+use crate::pacing::FolderWriteback;
 
 /// What an entry of a folder is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -192,8 +193,12 @@ pub fn unpack(archive: File, top: &Path, name: &str, cancel: &CancelFlag) -> io:
         Some(_) => error,
         None => io::Error::new(ErrorKind::InvalidData, "it is no tar archive, or a compressed one"),
     };
-    let put = |mut entry: tar::Entry<'_, _>| match entry.unpack_in(&folder) {
-        Ok(true) => cancel.check(),
+    let mut writeback = FolderWriteback::default();
+    let mut put = |mut entry: tar::Entry<'_, _>| match entry.unpack_in(&folder) {
+        Ok(true) => cancel.check().and_then(|()| {
+            let path = || entry.path().ok().filter(|path| path.is_relative());
+            writeback.on_written(entry.size(), || open_file(&folder.join(path()?)).ok())
+        }),
         Ok(false) => {
             Err(io::Error::new(ErrorKind::InvalidData, "a name in the archive leads out of its folder"))
         }

@@ -10,13 +10,13 @@ pub(crate) const TRANSFERS: usize = 8;
 /// Downloads at once. Their speed is that of the client.
 pub(crate) const DOWNLOADS: usize = 32;
 /// Written bytes after which a file is synced. A sync of the log waits for about one step of each transfer.
-pub(crate) const STEP_BYTES: RangeInclusive<u64> = 256 << 10..=16 << 20;
+pub(crate) const STEP_BYTES: RangeInclusive<u64> = 512 << 10..=16 << 20;
 /// Size of a step for each microsecond that the fastest sync has taken: about what a disk writes in that time.
 pub(crate) const STEP_BYTES_A_US: u64 = 256;
-/// Bytes of a result that are sent to the disk at a time.
+/// Bytes of a result or a folder that are sent to the disk at a time.
 pub(crate) const WRITEBACK_BYTES: u64 = 2 << 20;
-/// Up to this size a job's copy of a file stays in memory until the system writes it. It is mostly deleted before.
-pub(crate) const UNPACED_BYTES: u64 = 1 << 30;
+/// Inputs of jobs are copied without a sync as long as the whole machine has at most so much that is not synced.
+pub(crate) const UNSYNCED_BYTES: u64 = 1 << 30;
 /// Room that a file of unknown size reserves at a time.
 pub(crate) const RESERVE_BYTES: u64 = 4 << 20;
 /// Largest file of a folder that is part of its archive. Larger ones travel by themselves, and not again while they are unchanged.

@@ -14,7 +14,7 @@ use nix::libc;
 use parking_lot::Mutex;
 
 use crate::content::CancelFlag;
-use crate::limits::{STEP_BYTES, STEP_BYTES_A_US, UNPACED_BYTES, WRITEBACK_BYTES};
+use crate::limits::{STEP_BYTES, STEP_BYTES_A_US, UNSYNCED_BYTES, WRITEBACK_BYTES};
 
 /// Syncs a file that is being appended to. A step is as small as the disk allows: one whose syncs are slow anyway gets larger ones.
 #[derive(Debug)]
@@ -139,7 +139,11 @@ pub(crate) fn copy(from: &File, mut to: &File, cancel: &CancelFlag) -> io::Resul
     if rustix::fs::ioctl_ficlone(to, from).is_ok() {
         return Ok(());
     }
-    let (is_paced, mut steps) = (from.metadata()?.len() > UNPACED_BYTES, Steps::new());
+    // One unsynced copy at a time, so that each is counted before the next one is allowed.
+    static UNSYNCED_COPY: Mutex<()> = Mutex::new(());
+    let bytes = from.metadata()?.len();
+    let unsynced = Some(UNSYNCED_COPY.lock()).filter(|_| bytes <= unsynced_room_bytes());
+    let (is_paced, mut steps) = (unsynced.is_none(), Steps::new());
     loop {
         cancel.check()?;
         let most_bytes = if is_paced { steps.left_bytes() } else { *STEP_BYTES.end() };
@@ -147,6 +151,46 @@ pub(crate) fn copy(from: &File, mut to: &File, cancel: &CancelFlag) -> io::Resul
             0 => return steps.wait(),
             count if is_paced => steps.on_written(to, count)?,
             _ => {}
+        }
+    }
+}
+
+/// How much more may be written without a sync. That is fastest for the inputs of a job, which are mostly deleted before they reach the
+/// disk. But above a threshold the system writes at full speed, and the log waits behind it. All processes of the machine count.
+fn unsynced_room_bytes() -> u64 {
+    let counters = std::fs::read_to_string("/proc/vmstat").unwrap_or_default();
+    room_bytes(&counters, rustix::param::page_size() as u64).unwrap_or(UNSYNCED_BYTES)
+}
+
+fn room_bytes(counters: &str, page_bytes: u64) -> Option<u64> {
+    let bytes = |name: &str| {
+        let pages = counters.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))?;
+        pages.parse::<u64>().ok()?.checked_mul(page_bytes)
+    };
+    // The other half is for programs, and for other nodes that begin a copy at the same moment.
+    let most_bytes = UNSYNCED_BYTES.min(bytes("nr_dirty_background_threshold")? / 2);
+    Some(most_bytes.saturating_sub(bytes("nr_dirty")?).saturating_sub(bytes("nr_writeback")?))
+}
+
+/// Sends the files of a folder that is being filled to the disk, while the machine has too much that is not synced.
+#[derive(Debug, Default)]
+pub(crate) struct FolderWriteback {
+    step_bytes: u64,
+    is_paced: bool,
+}
+
+impl FolderWriteback {
+    /// Counts a file that is whole. One that `open` cannot open is left to the system.
+    pub(crate) fn on_written(&mut self, bytes: u64, open: impl FnOnce() -> Option<File>) -> io::Result<()> {
+        self.step_bytes += bytes;
+        let ends_step = self.step_bytes >= WRITEBACK_BYTES;
+        if ends_step {
+            *self = Self { step_bytes: 0, is_paced: unsynced_room_bytes() == 0 };
+        }
+        match self.is_paced.then(open).flatten() {
+            Some(file) if ends_step => file.sync_data(),
+            Some(file) => sync_range(&file, 0, bytes, libc::SYNC_FILE_RANGE_WRITE),
+            None => Ok(()),
         }
     }
 }
@@ -194,14 +238,31 @@ mod tests {
     use super::*;
 
     #[test]
+    fn what_the_machine_has_not_synced_counts_against_a_copy() {
+        // In MiB: not sent to the disk, on its way, the threshold of the system; and the room.
+        for (dirty, writeback, threshold, room) in
+            [(0, 0, 25_000, 1_024), (500, 100, 25_000, 424), (100, 0, 800, 300), (2_000, 0, 2_400, 0)]
+        {
+            let [dirty, writeback, threshold] = [dirty, writeback, threshold].map(|mib: u64| mib * 256);
+            let counters = format!(
+                "nr_dirty_threshold 9\nnr_writeback_temp 9\nnr_dirty {dirty}\nnr_writeback {writeback}\n\
+                 nr_dirty_background_threshold {threshold}\n"
+            );
+            assert_eq!(room_bytes(&counters, 4_096), Some(room << 20), "{counters}");
+        }
+        let own = std::fs::read_to_string("/proc/vmstat").unwrap();
+        assert!(room_bytes(&own, 4_096).is_some(), "the system has these counters");
+    }
+
+    #[test]
     fn steps_are_small_on_a_fast_disk_and_grow_on_one_whose_syncs_are_slow() {
         // The time of an empty sync in µs, bytes a µs, and the step in KiB.
         for (sync_us, speed, step_kib) in
-            [(300, 500, 256), (3_000, 400, 768), (12_000, 150, 3_328), (900_000, 10, 16_384)]
+            [(300, 500, 512), (3_000, 400, 768), (12_000, 150, 3_328), (900_000, 10, 16_384)]
         {
             let mut steps = Steps::new();
             steps.on_synced(Duration::from_secs(5));
-            assert_eq!(steps.step_bytes, 512 << 10);
+            assert_eq!(steps.step_bytes, 1 << 20);
             for _ in 0..20 {
                 steps.on_synced(Duration::from_micros(sync_us + steps.step_bytes / speed));
             }
