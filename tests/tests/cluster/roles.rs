@@ -354,6 +354,12 @@ async fn a_changed_token_file_counts_without_a_restart_and_a_faulty_one_does_not
     anna.may("POST", "/jobs", json!({"class": "echo"})).await;
     std::fs::write(&team.file, token_file(&[USERS[0], USERS[2]])).expect("a file");
     all_answer("anna", 401).await;
-    assert_eq!(anna.send("GET", "/api/v1/status", Value::Null).await.0, 401, "her login has ended");
+    // Until client-web has read the file too, it passes on the refusal of a node.
+    eventually("her login has ended", async || {
+        let (status, problem) = anna.send("GET", "/api/v1/status", Value::Null).await;
+        assert!(matches!(status, 401 | 429), "{status}: {problem}");
+        (status == 401 && problem["detail"].as_str()?.starts_with("send the token")).then_some(())
+    })
+    .await;
     assert_eq!(ops.may("GET", "/self", Value::Null).await["name"], "ops");
 }
