@@ -27,8 +27,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("api-types", &["protocol"]),
-    ("bench", &["bench-flags", "system"]),
-    ("bench-flags", &["protocol"]),
+    ("bench", &["protocol", "system"]),
     ("bridge", &["api-types", "http-service", "protocol", "system"]),
     ("broker", &["protocol", "system"]),
     ("calendar", &["protocol"]),
@@ -80,7 +79,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         &[
             "api",
             "api-types",
-            "bench-flags",
+            "bench",
             "bridge",
             "calendar",
             "client-web",

@@ -5,10 +5,10 @@ pub(crate) mod broker;
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use bench_flags::LabFlags;
 use serde_json::json;
 use zmq::{Context, Socket};
 
+use crate::flags::LabFlags;
 use crate::limits::{POLL_MS, TIMEOUT};
 use crate::load::RunResult;
 use crate::zeromq::{self, Addresses, Round, Threads};

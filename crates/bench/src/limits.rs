@@ -10,7 +10,7 @@ pub(crate) const CONTEXT_WORKERS: usize = 1_000;
 /// not be realistic.
 pub(crate) const UNDECIDED: usize = 256;
 /// Capacity of the queue of finished evaluations. Larger than the maximum number of open ones.
-pub(crate) const DONE_UNREAD: usize = 2 * bench_flags::OUTSTANDING;
+pub(crate) const DONE_UNREAD: usize = 2 * crate::flags::OUTSTANDING;
 /// Time without progress after which a measurement fails.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of messages in a libzmq queue. Larger than the maximum number of open requests.

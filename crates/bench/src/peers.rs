@@ -26,7 +26,7 @@ const WORKERS: usize = 4;
 
 /// A running system, and how long it is measured. `scripts/compare` starts and stops it.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Peer {
+pub struct Peer {
     #[arg(value_parser = ["etcd", "rabbitmq"])]
     system: String,
     /// Address of each node
@@ -50,13 +50,20 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
+    /// Runs all measurements of the system, and prints the figures.
+    ///
+    /// # Errors
+    /// The step that failed, and why.
+    pub fn measure(&self) -> Result<()> {
+        crate::block_on(run_all(self))
+    }
+
     fn run(&self) -> Duration {
         Duration::from_millis(self.run_ms)
     }
 }
 
-/// Runs all measurements of a system.
-pub(crate) async fn run_all(peer: &Peer) -> Result<()> {
+async fn run_all(peer: &Peer) -> Result<()> {
     let report = &mut Report::new(&peer.system, "fsync on a majority", peer.addresses.len(), &peer.scratch)?;
     report.add(Row::of("idle", "MiB, three nodes", vec![machine::memory_kib(&peer.processes) / 1_024]));
     let gap_ms = if peer.system == "etcd" {

@@ -7,10 +7,10 @@ mod workers;
 
 use std::time::{Duration, Instant};
 
-use bench_flags::RecodexFlags;
 use serde_json::json;
 use zmq::{Context, Socket};
 
+use crate::flags::RecodexFlags;
 use crate::limits::{SETTLE_INTERVAL, TIMEOUT, UNDECIDED};
 use crate::load::per_second;
 use crate::zeromq::{self, Addresses, Round};

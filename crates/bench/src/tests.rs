@@ -17,7 +17,7 @@ fn every_request_gets_its_own_answer_from_the_bare_broker() {
 fn every_evaluation_is_done_once_by_workers_of_the_bare_broker_and_pings_are_answered_meanwhile() {
     let bare = BareBroker::start::<recodex::broker::Broker>().unwrap();
     let (clients, workers_at) = (Vec::new(), Vec::new());
-    let load = bench_flags::RecodexFlags {
+    let load = crate::flags::RecodexFlags {
         clients,
         workers_at,
         evaluations: 2_000,

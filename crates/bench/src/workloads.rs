@@ -7,10 +7,9 @@ pub(crate) mod slots;
 use std::path::Path;
 use std::time::Duration;
 
-use bench_flags::{Http, HttpFlags, Workload};
-
 use crate::cluster::{Cluster, leader_first};
 use crate::failover::longest_gap_ms;
+use crate::flags::{Http, HttpFlags, Workload};
 use crate::limits::{FILLERS, NODES};
 use crate::load::{LoadSlot, RunResult, StopRule, run};
 use crate::machine::{self, Processors};

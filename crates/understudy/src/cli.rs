@@ -116,7 +116,7 @@ pub(crate) enum Command {
     Client(ClientCommand),
     /// Measure the speed of a cluster
     #[command(subcommand)]
-    Bench(bench_flags::BenchCommand),
+    Bench(bench::flags::BenchCommand),
     /// Run clusters in virtual time with injected faults
     Simulate(simulate::SimulateFlags),
     /// Print or check the settings of a node

@@ -4,7 +4,6 @@ mod adjust;
 mod after;
 pub(crate) mod backup;
 pub(crate) mod batch;
-pub(crate) mod bench;
 pub(crate) mod bridge;
 pub(crate) mod cache;
 mod client_fields;

@@ -9,7 +9,7 @@
 //!                ├─▶ up ──▶ child processes of this program         serves until Ctrl-C
 //!                ├─▶ demo ──▶ the same, and the HTTP API of its nodes      stops the leader, then ends
 //!                ├─▶ run, submit, status … ──▶ http_service::client (HTTP) ──▶ any node
-//!                ├─▶ bench ──▶ the program understudy-bench             measures, then ends
+//!                ├─▶ bench ──▶ bench::run                           measures, then ends
 //!                └─▶ simulate ──▶ simulator;  keeper ──▶ executor::supervisor
 //! ```
 //!
@@ -83,7 +83,10 @@ fn run_command(cli: Cli) -> Outcome {
             block_on(interrupt::until_ctrl_c(demo::run(&flags, servers, token_file, json)))
         }
         Command::Bridge(command) => commands::bridge::run(&command, cli.common),
-        Command::Bench(_) => commands::bench::run(),
+        Command::Bench(command) => {
+            let own = std::env::current_exe().map_err(|error| Failure::error(format!("bench: {error}")))?;
+            bench::run(&command, &own).map(|()| Exit::Ok).map_err(|error| Failure::error(error.to_string()))
+        }
         Command::Simulate(flags) => commands::simulate::run(&flags, cli.common.json),
         Command::Config(command) => commands::config::run(&command, cli.common.json),
         Command::Restore(flags) => commands::restore::run(&flags, cli.common.json),

@@ -3,12 +3,12 @@
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
-use bench_flags::{Http, HttpFlags};
 use tokio::time::sleep;
 
 use super::queue::fill;
 use super::slots::{IDLE_CLASS, Submission};
 use crate::cluster::{Cluster, status};
+use crate::flags::{Http, HttpFlags};
 use crate::limits::{DRAIN_TIMEOUT, POLL_INTERVAL};
 use crate::load::{StopRule, run};
 use crate::report::{Report, Row, median};

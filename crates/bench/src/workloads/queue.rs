@@ -3,13 +3,13 @@
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use bench_flags::{Http, HttpFlags};
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 use tokio::time::sleep;
 
 use super::slots::{Submission, idle_fields, payload_field};
 use crate::cluster::{Cluster, status};
+use crate::flags::{Http, HttpFlags};
 use crate::limits::{
     DRAIN_SLOTS, DRAIN_TIMEOUT, FILLERS, POLL_INTERVAL, PROGRAMS, SETTLE_INTERVAL, SETTLE_SAMPLES,
     SETTLED_SAMPLES,

@@ -1,11 +1,11 @@
 //! Slots that submit jobs over HTTP. Each slot has its own connection, or the slots of a node share one.
 
-use bench_flags::Http;
 use bytes::Bytes;
 use hyper::http::HeaderValue;
 use hyper::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use hyper::{Method, Request, StatusCode, Uri};
 
+use crate::flags::Http;
 use crate::http1::HttpConnection;
 use crate::http2::Http2Connection;
 use crate::limits::{BATCH_JOBS, SHARED_REQUESTS};

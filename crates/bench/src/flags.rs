@@ -1,5 +1,4 @@
-//! The command line of the load generator, `understudy-bench`. `understudy` has it too, as its command `bench`: so help,
-//! completions and manual pages describe it, although that program contains no load generator.
+//! The command line of `understudy bench` and `understudy-bench`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -230,11 +229,4 @@ fn bounded(max: usize) -> impl Fn(&str) -> Result<usize, String> + Clone {
         let number = text.parse().ok().filter(|number| (1..=max).contains(number));
         number.ok_or_else(|| format!("must be a whole number from 1 to {max}"))
     }
-}
-
-/// Returns the program of this name in the folder of the running one. If there is none, returns the name, to be searched in `PATH`.
-#[must_use]
-pub fn find_program(name: &str) -> PathBuf {
-    let beside = std::env::current_exe().ok().map(|own| own.with_file_name(name));
-    beside.filter(|file| file.is_file()).unwrap_or_else(|| name.into())
 }
