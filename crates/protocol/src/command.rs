@@ -378,7 +378,7 @@ impl Command {
             Self::Adjust { .. } => crate::adjustment::LEVEL,
             Self::ForgetFiles { .. } => crate::stored_file::LEVEL,
             #[cfg(feature = "next-level")]
-            Self::Note { .. } => 3,
+            Self::Note { .. } => crate::LEVEL,
         }
     }
 

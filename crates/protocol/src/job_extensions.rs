@@ -94,7 +94,7 @@ extensions! {
     StoredFiles stored_files: Vec<StoredFile>, level crate::stored_file::LEVEL, cached true, as "files";
     /// Any text.
     [feature "next-level"]
-    Note note: Option<String>, level 3, cached false;
+    Note note: Option<String>, level crate::LEVEL, cached false;
 }
 
 impl JobExtensions {

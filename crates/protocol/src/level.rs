@@ -21,6 +21,7 @@
 //! | 2 | [`crate::Outcome::stderr_runs`] |
 //! | 2 | [`crate::stored_file`]: stored files of jobs and results, [`crate::Command::ForgetFiles`], connections for files |
 //! | 2 | [`WORKERS_LEVEL`]: [`crate::ToMaster::ReportWithLedger`], [`crate::ToNode::ExpectedWithSummary`] |
+//! | 3 | all that 0.4.0 adds |
 //!
 //! The ledger holds the level of its cluster. The leader raises it when all members know the next one. **Whatever is new is
 //! used only after that:** a command, a field of a job, a kind of fact, a piece of a snapshot, a message or a request. So
@@ -32,7 +33,7 @@
 //! [`crate::job_extensions`], and no change of anything that earlier levels write.
 
 /// The newest level that this program knows.
-pub const LEVEL: u16 = if cfg!(feature = "next-level") { 3 } else { 2 };
+pub const LEVEL: u16 = if cfg!(feature = "next-level") { 4 } else { 3 };
 
 /// From this level on, the calendar time of the cluster goes back when a clock that was ahead is corrected. Below it, time stands still
 /// until the clocks have caught up.

@@ -241,10 +241,10 @@ pub(crate) struct ClusterConfig {
 }
 
 /// The newest level that the program of this run knows. In every fourth simulation, the nodes that form the cluster begin with
-/// an older program and are updated when they restart.
+/// a program of one or two levels less, and are updated when they restart.
 pub(crate) fn level(config: ClusterConfig, node: &Node) -> u16 {
     let is_old = config.seed % 4 == 2 && host_of(node.id) < FIRST_NODES && node.boot == Boot(1);
-    if is_old { protocol::LEVEL - 1 } else { protocol::LEVEL }
+    if is_old { protocol::LEVEL - 1 - u16::from(config.seed % 8 == 6) } else { protocol::LEVEL }
 }
 
 /// Creates the settings of a run.

@@ -99,7 +99,7 @@ impl Master {
                 self.delayed_jobs.add_ended_parent(*batch);
             }
             #[cfg(feature = "next-level")]
-            FactKind::Upgraded { level: 3.. } => {
+            FactKind::Upgraded { level: protocol::LEVEL.. } => {
                 self.push(protocol::Command::Note { text: "upgraded".into() })
             }
             _ => {}

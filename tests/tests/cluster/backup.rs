@@ -279,7 +279,7 @@ async fn a_backup_made_before_all_nodes_are_updated_keeps_the_level() {
     eventually("the level rises after the restore", async || {
         let told = new.request(Method::GET, 1, "/logging?source=cluster&limit=10000").send().await.ok()?;
         let told = told.text().await.ok()?;
-        told.rsplit_once("Recovered by hand")?.1.contains("level 2").then_some(())
+        told.rsplit_once("Recovered by hand")?.1.contains(&format!("level {}", protocol::LEVEL)).then_some(())
     })
     .await;
 }
