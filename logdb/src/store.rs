@@ -84,7 +84,7 @@ pub fn run(settings: LogStoreSettings) -> Result<(), StepError> {
             http_service::listen(&format!("{}:{}", settings.listen_host, settings.http_port)).await?;
         let store = LogStore::open(&settings, Some(crate::stdout_console())).await?;
         store.record_reports();
-        http_service::serve(listener, store.router(), http_service::shutdown_signal()).await;
+        http_service::serve(listener, store.router(), Box::pin(http_service::shutdown_signal())).await;
         store.end().await;
         Ok(())
     });

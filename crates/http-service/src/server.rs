@@ -16,6 +16,7 @@ use std::time::Duration;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::http::{Method, Request, Version};
 use axum::response::IntoResponse as _;
+use futures_util::future::BoxFuture;
 use hyper::body::{Frame, Incoming, SizeHint};
 use hyper::service::Service;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -136,7 +137,14 @@ pub async fn listen(address: &str) -> Result<TcpListener, system::StepError> {
 }
 
 /// Serves `app` on `listener` until `shutdown` completes. Open responses then have two seconds to finish.
-pub async fn serve(listener: TcpListener, app: GuardedService, shutdown: impl Future<Output = ()> + Send) {
+///
+/// Neither generic nor `async`: each package that awaits such a function compiles it again, and all of hyper's server with it.
+#[inline(never)]
+pub fn serve(listener: TcpListener, app: GuardedService, shutdown: BoxFuture<'_, ()>) -> BoxFuture<'_, ()> {
+    Box::pin(accept_until(listener, app, shutdown))
+}
+
+async fn accept_until(listener: TcpListener, app: GuardedService, mut shutdown: BoxFuture<'_, ()>) {
     let connections = http_connections(CONNECTIONS);
     // If file descriptors are scarce, one address cannot take all connections.
     let of_address = CONNECTIONS_ADDRESS.min(connections - connections / 8);
@@ -146,7 +154,6 @@ pub async fn serve(listener: TcpListener, app: GuardedService, shutdown: impl Fu
     let protocols = Arc::new(detect_protocol());
     let acceptor = app.security().certificate.as_ref().map(tls::acceptor);
     let following = tokio::spawn(app.security().clone().follow_files());
-    let mut shutdown = std::pin::pin!(shutdown);
     loop {
         let accepted = tokio::select! {
             () = &mut shutdown => break,

@@ -125,10 +125,14 @@ async fn serve(
     let (close, mut closing) = watch::channel(false);
     let data = settings.data.clone();
     let context = NodeContext { handle, settings, log: log.clone() };
-    let http = tokio::spawn(http_service::serve(listener, service(context.clone()), async move {
-        // An error means that the sender is dropped. The server closes then too.
-        let _ = closing.wait_for(|closed| *closed).await;
-    }));
+    let http = tokio::spawn(http_service::serve(
+        listener,
+        service(context.clone()),
+        Box::pin(async move {
+            // An error means that the sender is dropped. The server closes then too.
+            let _ = closing.wait_for(|closed| *closed).await;
+        }),
+    ));
     tokio::spawn(crate::host_names::watch(context.clone()));
     let stopping = context.handle.stop_switch.watch();
     let signals = NodeSignals { requests: receiver, shutdown: shutdown_receiver, stopping };

@@ -65,7 +65,7 @@ pub fn run(settings: RelaySettings) -> Result<(), StepError> {
                 name = threads::failed() => { ended_by.get_or_init(|| name); }
             }
         };
-        http_service::serve(listener, relay.router(settings.allowed_hosts), end).await;
+        http_service::serve(listener, relay.router(settings.allowed_hosts), Box::pin(end)).await;
         let fault = |name| StepError::new("listening", format!("the thread \"{name}\" ended by a fault"));
         failed_thread.get().map_or(Ok(()), |name| Err(fault(name)))
     })

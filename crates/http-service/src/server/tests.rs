@@ -24,7 +24,7 @@ async fn start_server(routes: Router, shutdown: impl Future<Output = ()> + Send 
     let address = listener.local_addr().unwrap();
     let app =
         AccessRules::new("client-web", Vec::new(), false, Arc::new(StopSwitch::default())).guard(routes);
-    tokio::spawn(serve(listener, app, shutdown));
+    tokio::spawn(serve(listener, app, Box::pin(shutdown)));
     address
 }
 

@@ -70,7 +70,7 @@ async fn serve_until_signal(settings: ClientWebSettings) -> Outcome {
         shutdown_signal().await;
         closing_log.close();
     };
-    http_service::serve(listener, app, shutdown).await;
+    http_service::serve(listener, app, Box::pin(shutdown)).await;
     if let Some(shipper) = shipper {
         shipper.end(SHUTDOWN_TIMEOUT);
     }
