@@ -12,9 +12,9 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 150
+    timeout-minutes: 120
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: .ci/in-debian bash -c 'cargo install cargo-nextest --locked && .ci/run'
+      - run: .ci/in-debian bash -c 'cargo install cargo-nextest@0.9.143 --locked && .ci/run'
