@@ -34,19 +34,6 @@ async fn get(store: &LogStore, path: &str) -> String {
     String::from_utf8(body.to_vec()).expect("text")
 }
 
-/// The store has the lines of three nodes that ran a batch of twelve jobs, so that five kinds of lines share rows.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_store_of_format_3_holds_every_line() {
-    let folder = tempfile::tempdir().expect("a folder");
-    std::fs::write(folder.path().join("logs.sqlite"), include_bytes!("format-3/logs.sqlite"))
-        .expect("a copy");
-    let store = open(folder.path()).await;
-    assert_eq!(get(&store, "/logging?format=jsonl").await, include_str!("format-3/lines.jsonl"));
-    let found = get(&store, "/api/v1/logs?q=source:cluster%20result").await;
-    assert_eq!(found.matches("Received result").count(), 12, "{found}");
-    store.end().await;
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn the_folder_of_a_released_log_store_holds_every_line() {
     for release in V0_1_0.and_later() {
@@ -67,6 +54,10 @@ async fn the_folder_of_a_released_log_store_holds_every_line() {
                     found["items"].as_array().expect("lines").iter().map(|line| line["n"].clone()).collect();
                 assert_eq!(found, *lines, "{query}");
             }
+        }
+        // From 0.3.0 on, the store has the lines of a batch, of which many share a row.
+        if let Some(jsonl) = expected.get("jsonl") {
+            assert_eq!(get("/logging?format=jsonl").await.lines().collect::<Value>(), *jsonl);
         }
         let lines = get("/logging?limit=10000").await;
         assert_eq!(Value::from(lines.lines().collect::<Vec<_>>()), expected["lines"]);

@@ -1,10 +1,12 @@
 //! Data written by released versions: messages between peers, and changes of members in the log.
 
 use bytes::Bytes;
-use fixtures::V0_1_0;
+use fixtures::{V0_1_0, V0_3_0};
 
 use crate::members::{self, ChangePart};
-use crate::{Entry, Kind, Message, MessageKind, MessageRead, PeerId, SnapshotMeta};
+use crate::{
+    Config, Consensus, Entry, InitialState, Kind, Message, MessageKind, MessageRead, PeerId, SnapshotMeta,
+};
 
 const KINDS: [MessageKind; 12] = [
     MessageKind::Append,
@@ -72,4 +74,25 @@ fn a_change_of_members_is_read() {
     let parts = [ChangePart::Voter(5), ChangePart::Learner(u64::MAX), ChangePart::Removed(300)];
     let bytes = V0_1_0.check("change of members", &parts.to_vec());
     assert_eq!(members::decode(&bytes), Some(members::change(&parts)));
+}
+
+#[test]
+fn a_heartbeat_to_a_worker_tells_it_that_it_is_outside() {
+    let heartbeat = Message {
+        log_term: 0,
+        index: 0,
+        commit: 0,
+        commit_term: 0,
+        reject: false,
+        reject_hint: 0,
+        context: Bytes::from_static(b"outside"),
+        entries: Vec::new(),
+        ..message(MessageKind::Heartbeat)
+    };
+    V0_3_0.check("heartbeat to a node outside", &heartbeat);
+    let config = Config { id: heartbeat.to, seed: 1, heartbeat_ticks: 1, election_ticks: 10, mutant: None };
+    let state = InitialState { base: SnapshotMeta::initial(heartbeat.from), ..InitialState::default() };
+    let mut worker = Consensus::open(config, state).unwrap();
+    worker.step(heartbeat).unwrap();
+    assert_eq!(worker.outside_ticks(), Some(0));
 }

@@ -85,6 +85,25 @@ pub fn ending_newer() -> Vec<Case> {
     ]
 }
 
+/// Jobs that end without further requests, with what level 2 added.
+pub fn ending_of_level_2() -> Vec<Case> {
+    let in_turns = "echo jedna; sleep 0.5; echo dvě >&2; sleep 0.5; echo tři";
+    vec![
+        (
+            "fields of its user",
+            json!({
+                "class": "sh", "payload": "echo $GREETING; nice", "user": "zoë", "client_env": {"GREETING": "Ahoj světe"},
+                "home": "node", "whole_output": true, "nice": 5,
+            }),
+        ),
+        ("both streams", json!({"class": "sh", "payload": in_turns})),
+        (
+            "final failure",
+            json!({"class": "sh", "payload": "exit 127", "requires": {"at": "master"}, "max_attempts": 5}),
+        ),
+    ]
+}
+
 /// A job that is answered with an earlier result if there is one.
 pub fn cached() -> Value {
     let script = "echo jednou; echo výsledek > out.txt";

@@ -1,4 +1,4 @@
-//! The data folder of `understudy logdb`: lines of a node, of one that is away, and of a program that sends plain text.
+//! The data folder of `understudy logdb`: lines of a cluster, of nodes, of one that is away, and of a program that sends plain text.
 
 use std::path::Path;
 use std::time::Duration;
@@ -7,6 +7,8 @@ use serde_json::{Map, Value, json};
 use tests::client::{answer, http, id, job};
 use tests::ports::Ports;
 use tests::{Cluster, LogStore, Plan, eventually};
+
+use crate::log_blocks;
 
 /// Lines in the format of a container without a node.
 const PLAIN: [&str; 2] = ["7,Grüße aus Container 7 \u{1b}[31m", "žádné číslo"];
@@ -48,6 +50,7 @@ impl Relay {
 
 pub async fn write(release: &Path) {
     let (ports, folder) = (Ports::take(), tempfile::tempdir().expect("a temporary folder"));
+    let (packed_job, blocks) = log_blocks::run_batch(folder.path()).await;
     let store = LogStore::start(&ports, folder.path());
     let (mut relay, logger) = Relay::start(&LogStore::logger(&ports));
     let cluster = Cluster::start(Plan::of(1).flag(format!("--logger={logger}"))).await;
@@ -74,9 +77,22 @@ pub async fn write(release: &Path) {
     let mut expected = quiet(&store, &mut relay).await;
     // Grüße, node:dílna, and lines with one word and without another.
     let job = format!("job={}", id(&done));
-    let searches = ["q=Gr%C3%BC%C3%9Fe", "q=node%3Ad%C3%ADlna", "level=warn", "q=result%20-hello", &job];
+    let packed = format!("job={packed_job}");
+    let searches = [
+        "q=Gr%C3%BC%C3%9Fe",
+        "q=node%3Ad%C3%ADlna",
+        "level=warn",
+        "q=result%20-hello",
+        &job,
+        &packed,
+        log_blocks::RESULTS,
+    ];
     expected["searches"] = found(&store, &searches).await;
     expected["frames"] = json!(relay.frames);
+    expected["blocks"] = log_blocks::expected(&blocks).await;
+    let (_, jsonl) =
+        answer(http().get(format!("{}/logging?format=jsonl", store.url()))).await.expect("an answer");
+    expected["jsonl"] = jsonl.as_str().expect("several lines").lines().collect();
     drop(store);
     let files: Vec<String> = std::fs::read_dir(folder.path())
         .expect("the folder")
@@ -87,7 +103,7 @@ pub async fn write(release: &Path) {
     crate::keep(release, "logdb", folder.path(), &files, &expected);
 }
 
-async fn search(store: &LogStore, query: &str) -> Value {
+pub async fn search(store: &LogStore, query: &str) -> Value {
     let asked = answer(http().get(format!("{}/api/v1/logs?limit=500&{query}", store.url()))).await;
     let (status, found) = asked.expect("the store answers");
     assert_eq!(status, 200, "{query}: {found}");

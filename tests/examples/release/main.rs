@@ -1,11 +1,15 @@
 //! Writes the data folders of a release by using its program. `tests/fixtures/README.md` describes how to start it.
 
 mod batches;
+mod clock;
+mod holds;
 mod jobs;
+mod log_blocks;
 mod log_store;
 mod node;
 mod node_log;
 mod schedules;
+mod stored_files;
 mod webhooks;
 
 use std::path::{Path, PathBuf};

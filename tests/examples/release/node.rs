@@ -1,4 +1,4 @@
-//! The data folder of a node that has founded a cluster of two and is killed while jobs wait and run.
+//! The data folder of a node that has founded a cluster of three and is killed while jobs wait and run.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,7 +11,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use tests::client::{answer, id, job};
 use tests::recodex::{Backend, FrontEnd, Worker};
-use tests::{Cluster, Plan, eventually};
+use tests::{Clocks, Cluster, Plan, eventually};
 
 use crate::batches::SubmittedBatch;
 use crate::jobs::{self, Case};
@@ -33,34 +33,46 @@ pub struct Submitted {
 /// Uses a cluster, and remembers what it must find again.
 pub struct Writer {
     backend: Backend,
+    pub clocks: Clocks,
     pub receivers: Receivers,
     pub jobs: Vec<Submitted>,
     pub batches: Vec<SubmittedBatch>,
-    /// The key and the definition of each schedule.
-    pub schedules: Vec<(String, Value)>,
+    /// The key and the definition of each schedule. One that has changed since has no key.
+    pub schedules: Vec<(Option<String>, Value)>,
 }
 
-pub async fn write(release: &Path) {
+/// A voter and a learner. Node 3 joins later, as a worker outside consensus.
+fn plan() -> Plan {
     let headers = |name: &str| format!("env=c,threads=8,at={name}");
-    let plan = Plan::of(2)
+    Plan::of(2)
+        .flag("--voters=1")
+        .flag("--replicas=2")
         .flag("--snapshot-bytes=4194304")
         .flag("--resource=gpu=2")
         .flag("--webhook-allow=127.0.0.1")
         .settings("[retention]\ncount = 2\n")
         .environment_of(1, "UNDERSTUDY_HEADER", &headers("master"))
-        .environment_of(2, "UNDERSTUDY_HEADER", &headers("worker1"));
+        .environment_of(2, "UNDERSTUDY_HEADER", &headers("worker1"))
+        .environment_of(3, "UNDERSTUDY_HEADER", &headers("worker2"))
+}
+
+pub async fn write(release: &Path) {
+    let clocks = Clocks::new(1);
     let mut writer = Writer {
-        backend: Backend::with(plan, |_| {}).await,
+        backend: Backend::with(clocks.of(plan()), |_| {}).await,
+        clocks,
         receivers: Receivers::start(),
         jobs: Vec::new(),
         batches: Vec::new(),
         schedules: Vec::new(),
     };
-    let forgotten = writer.forget().await;
+    let mut forgotten = writer.forget().await;
     writer.has_level().await;
     let packed = writer.pack_lines().await;
     writer.recover().await;
     writer.has_level().await;
+    forgotten.extend(writer.clean().await);
+    writer.correct_time_and_schedule().await;
     // Segments that are covered by snapshots are kept as `.old` and later reused with their old bytes. Only the first one, which
     // the recovery created, is emptied.
     let mut retired = BTreeSet::new();
@@ -74,6 +86,8 @@ pub async fn write(release: &Path) {
     writer.end_by_hand().await;
     writer.end_by_others().await;
     writer.lose_node().await;
+    writer.add_worker().await;
+    writer.use_level_2("brzy").await;
     let lab = writer.lab().await;
     let _evaluations = writer.evaluate().await;
     writer.submit_all(jobs::waiting()).await;
@@ -84,6 +98,7 @@ pub async fn write(release: &Path) {
     writer.make_other_schedules().await;
     writer.begin(jobs::running("worker1")).await;
     writer.drain().await;
+    writer.schedule_corrected().await;
     while writer.log_files(".seg").last().is_none_or(|newest| !retired.iter().any(|old| old.1 == newest.1)) {
         writer.fill().await;
     }
@@ -92,16 +107,25 @@ pub async fn write(release: &Path) {
     writer.begin(jobs::running("master")).await;
     let expected = writer.expected(&forgotten, &packed).await;
     let cluster = &mut writer.backend.cluster;
+    println!("The block of ports begins at {}", cluster.node(1).url());
     cluster.kill(1);
     drop(lab);
     let data = cluster.node(1).data.clone();
-    let files = ["archive", "boot", "identity", "lab-workers", "log", "logging", "snap"];
+    let files = ["archive", "boot", "files", "identity", "lab-workers", "log", "logging", "snap"];
     crate::keep(release, "node", &data, &files, &expected);
 }
 
 impl Writer {
     pub fn cluster(&self) -> &Cluster {
         &self.backend.cluster
+    }
+
+    /// Sends a request below `/api/v1` that must succeed.
+    pub async fn post(&self, path: &str, body: &Value) -> Value {
+        let (status, answer) =
+            self.cluster().post(1, &format!("/api/v1{path}"), body).await.expect("an answer");
+        assert!(status.is_success(), "{path}: {answer}");
+        answer
     }
 
     /// Waits until the cluster knows that all nodes have the new program.
@@ -247,6 +271,27 @@ impl Writer {
         self.call_webhooks().await;
         self.submit_batches().await;
         self.make_due_schedules("pozdě").await;
+        self.use_level_2("pozdě").await;
+        self.correct_time().await;
+    }
+
+    /// The names of the schedules begin with `name`.
+    async fn use_level_2(&mut self, name: &str) {
+        self.end_all(jobs::ending_of_level_2()).await;
+        let reader = self.reader_of_files().await;
+        self.end_with_files(&reader).await;
+        self.adjust(&reader).await;
+        self.pause_schedules(name, &reader).await;
+        self.retry_schedule(name).await;
+    }
+
+    async fn add_worker(&mut self) {
+        let cluster = &mut self.backend.cluster;
+        let k = cluster.add();
+        // That has written the short retention of the plan again.
+        fs::write(cluster.folder().join("understudy.toml"), "").expect("the settings can be changed");
+        cluster.restart(k);
+        cluster.whole().await;
     }
 
     async fn lose_node(&mut self) {
@@ -317,9 +362,7 @@ impl Writer {
     }
 
     async fn drain(&self) {
-        let (status, answer) =
-            self.cluster().post(1, "/api/v1/nodes/worker1/drain", &json!({})).await.expect("an answer");
-        assert!(status.is_success(), "{answer}");
+        self.post("/nodes/worker1/drain", &json!({})).await;
     }
 
     async fn digest(&self) -> Value {
@@ -339,17 +382,23 @@ impl Writer {
             };
             let files = job["result"]["files"].as_array().cloned().unwrap_or_default();
             let mut content = serde_json::Map::new();
-            for file in files.iter().filter_map(|file| file["name"].as_str()) {
+            // The job has the sums of the stored ones.
+            let inline = files.iter().filter(|file| file["file"].is_null());
+            for file in inline.filter_map(|file| file["name"].as_str()) {
                 content.insert(file.to_string(), json!(text(&format!("files/{file}")).await));
             }
+            let stderr = text("output?stream=stderr").await;
+            let (_, streams) = self.cluster().get(1, &format!("{path}/streams")).await.expect("an answer");
+            let streams = (!stderr.is_empty() && streams["output_bytes"] != 0).then_some(streams);
             jobs.push(json!({
                 "name": name, "key": key, "submission": submission, "job": job, "fields": fields,
-                "payload": text("payload").await, "stderr": text("output?stream=stderr").await, "files": content,
+                "payload": text("payload").await, "stderr": stderr, "streams": streams, "files": content,
             }));
         }
         let mut gone = serde_json::Map::new();
         for id in forgotten {
             let (status, _) = self.cluster().get(1, &format!("/api/v1/jobs/{id}")).await.expect("an answer");
+            assert!(status.is_client_error(), "{id}: {status}");
             gone.insert(id.clone(), json!(status.as_u16()));
         }
         let status = self.cluster().status(1).await.expect("an answer");

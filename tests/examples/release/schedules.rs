@@ -66,20 +66,42 @@ impl Writer {
         self.make_schedule(nightly).await;
     }
 
+    /// One schedule of `job` whose pause ends in 100 days, and one whose pause has ended by itself.
+    pub async fn pause_schedules(&mut self, name: &str, job: &Value) {
+        let (paused, resumed) = (format!("{name}-paused"), format!("{name}-resumed"));
+        self.make_schedule(json!({"name": paused, "cron": "@monthly", "job": job})).await;
+        self.change_schedule(&paused, "pause?until=100d").await;
+        self.make_schedule(json!({"name": resumed, "cron": "@yearly", "job": {"class": "echo"}})).await;
+        self.change_schedule(&resumed, "pause?until=2s").await;
+        self.schedules.last_mut().expect("a schedule").0 = None;
+        eventually("the pause ends", async || {
+            (self.schedule(&resumed).await["paused"] == false).then_some(())
+        })
+        .await;
+    }
+
+    /// A schedule whose last job is a retry.
+    pub async fn retry_schedule(&mut self, name: &str) {
+        let name = format!("{name}-retried");
+        self.make_schedule(json!({"name": name, "cron": "@yearly", "job": {"class": NOBODY}})).await;
+        let made = self.change_schedule(&name, "run").await;
+        self.post(&format!("/jobs/{}/cancel", id(&made)), &json!({})).await;
+        let retry = self.post(&format!("/jobs/{}/retry", id(&made)), &json!({})).await;
+        self.note("repeats the job of a schedule", None, json!(null), id(&retry));
+        assert_eq!(self.schedule(&name).await["last_job"]["id"], retry["id"]);
+    }
+
     pub async fn make_schedule(&mut self, schedule: Value) {
         let key = format!("schedule {}", self.schedules.len());
         let post =
             self.cluster().request(Method::POST, 1, "/api/v1/schedules").header("Idempotency-Key", &key);
         let (status, made) = answer(post.json(&schedule)).await.expect("an answer");
         assert_eq!(status, 201, "{made}");
-        self.schedules.push((key, schedule));
+        self.schedules.push((Some(key), schedule));
     }
 
     async fn change_schedule(&self, name: &str, change: &str) -> Value {
-        let path = format!("/api/v1/schedules/{name}/{change}");
-        let (status, answer) = self.cluster().post(1, &path, &json!({})).await.expect("an answer");
-        assert!(status.is_success(), "{answer}");
-        answer
+        self.post(&format!("/schedules/{name}/{change}"), &json!({})).await
     }
 
     async fn schedule(&self, name: &str) -> Value {

@@ -1,13 +1,16 @@
 //! Data folders of released versions: this version opens them, finds all data in them, and continues.
 
-use fixtures::{Release, V0_1_0, V0_2_0};
+use fixtures::{Release, V0_1_0, V0_2_0, V0_3_0};
 use reqwest::Method;
 use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
 use tests::client::{answer, attempts, http, id, job};
 use tests::ports::Ports;
 use tests::{Clocks, Cluster, LogStore, Plan, eventually};
 
 const DAY_S: i64 = 86_400;
+/// What a job prints that reads a stored file of each kind.
+const READ_FILES: &str = "spuštěno\nvstup\nsoubor\nsložka\n";
 
 /// The items of a list. A release that did not know them has none.
 fn items(list: &Value) -> &[Value] {
@@ -59,6 +62,10 @@ async fn check_kept(cluster: &Cluster, jobs: &[Value]) {
         if expected["fields"].is_object() {
             let (_, fields) = cluster.get(1, &format!("{path}/fields")).await.expect("an answer");
             assert!(holds(&fields, &expected["fields"]), "{name}: {fields} were {}", expected["fields"]);
+        }
+        if expected["streams"].is_object() {
+            let (_, streams) = cluster.get(1, &format!("{path}/streams")).await.expect("an answer");
+            assert!(holds(&streams, &expected["streams"]), "{name}: {streams} were {}", expected["streams"]);
         }
         for (file, content) in expected["files"].as_object().expect("files by name") {
             assert_eq!(&text(cluster, &format!("{path}/files/{file}")).await, content, "{name}: {file}");
@@ -132,9 +139,11 @@ async fn check_batches(cluster: &Cluster, batches: &Value) {
 /// Checks that schedules are unchanged, and that each is still the one that its request made.
 async fn check_schedules(cluster: &Cluster, schedules: &Value) {
     for expected in items(schedules) {
-        let (shown, key) = (&expected["schedule"], expected["key"].as_str().expect("a key"));
+        let shown = &expected["schedule"];
         // The request counts until the schedule changes.
-        if shown["paused"] == false {
+        if shown["paused"] == false
+            && let Some(key) = expected["key"].as_str()
+        {
             let request =
                 cluster.request(Method::POST, 1, "/api/v1/schedules").header("Idempotency-Key", key);
             let (status, again) = answer(request.json(&expected["request"])).await.expect("an answer");
@@ -191,6 +200,53 @@ async fn check_times(cluster: &mut Cluster, clocks: &Clocks, recorded_s: i64, jo
     assert_eq!(made.count(), 1, "{nightly}");
 }
 
+/// The ids of the two jobs with this name: one is in the snapshot, and one in the log behind it.
+fn both<'a>(jobs: &'a [Value], name: &str) -> [&'a str; 2] {
+    let ids: Vec<&str> = jobs.iter().filter(|job| job["name"] == name).map(|job| id(&job["job"])).collect();
+    ids.try_into().expect("two jobs")
+}
+
+/// Checks that the content of stored inputs and results is served.
+async fn check_stored_files(cluster: &Cluster, jobs: &[Value]) {
+    for id in both(jobs, "stored files") {
+        assert_eq!(text(cluster, &format!("/api/v1/jobs/{id}/files/scéna")).await, "soubor\n");
+    }
+    for id in [both(jobs, "stored files"), both(jobs, "leaves a folder")].concat() {
+        let job = cluster.client(1).get_job(id).await;
+        let file = items(&job["result"]["files"])
+            .iter()
+            .find(|file| file["file"].is_string())
+            .expect("a stored file");
+        let path = format!("/api/v1/jobs/{id}/files/{}", file["name"].as_str().expect("a name"));
+        let asked = cluster.request(Method::GET, 1, &path).send().await;
+        let content = asked.expect("an answer").bytes().await.expect("a body");
+        assert_eq!(file["file"], format!("sha256:{}", fixtures::to_hex(&Sha256::digest(&content))), "{path}");
+    }
+}
+
+/// Checks, after [`check_times`], that pauses have ended and holds have not. The jobs of both find their stored files.
+async fn check_pauses_and_holds(cluster: &Cluster, jobs: &[Value]) {
+    let client = cluster.client(1);
+    for name in ["brzy-paused", "pozdě-paused"] {
+        let resumed = eventually("the schedule makes a job after its pause", async || {
+            Some(schedule(cluster, name).await).filter(|found| found["last_job"].is_object())
+        })
+        .await;
+        assert!(resumed["paused"] == false && resumed["paused_until"].is_null(), "{resumed}");
+        assert_eq!(client.ended(id(&resumed["last_job"])).await["result"]["output"], READ_FILES);
+    }
+    for id in both(jobs, "held") {
+        let held = client.get_job(id).await;
+        assert!(
+            holds(&held, &json!({"state": "queued", "held": true, "priority": 8, "attempts": []})),
+            "{held}"
+        );
+        let released = cluster.post(1, &format!("/api/v1/jobs/{id}/release"), &json!({})).await;
+        assert!(released.expect("an answer").0.is_success());
+        assert_eq!(client.ended(id).await["result"]["output"], READ_FILES);
+    }
+}
+
 #[tokio::test]
 async fn a_node_on_the_folder_of_a_released_version_has_every_job_and_takes_new_ones() {
     for release in V0_1_0.and_later() {
@@ -204,6 +260,8 @@ async fn check_node(release: Release) {
     let jobs = items(&expected["jobs"]);
     // Ended jobs leave the ledger when another job ends. From then on, they are only in the history.
     let plan = Plan::of(1).flag("--ended-jobs=1");
+    // With room for more replicas, the leader would make one of the worker.
+    let plan = plan.flag("--voters=1").flag("--replicas=2");
     let plan = plan.environment_of(1, "UNDERSTUDY_HEADER", "env=c,threads=8,at=master");
     // Some jobs wait for a time, which has not come while the clock shows that of the recording.
     let clocks = Clocks::new(1);
@@ -238,6 +296,12 @@ async fn check_node(release: Release) {
     }
     if let Some(recorded_s) = recorded_s {
         check_times(&mut cluster, &clocks, recorded_s, jobs).await;
+    }
+    if expected["level"].as_u64() >= Some(2) {
+        let outside = json!({"name": "worker2", "replica": false});
+        assert!(items(&status["nodes"]).iter().any(|node| holds(node, &outside)), "{status}");
+        check_stored_files(&cluster, jobs).await;
+        check_pauses_and_holds(&cluster, jobs).await;
     }
 }
 
@@ -287,6 +351,8 @@ async fn a_log_store_understands_the_lines_of_a_released_node() {
             push.send(frame, 0).expect("a line can be sent");
             let mut sent: Value = serde_json::from_str(frame).expect("JSON");
             let number = sent.as_object_mut().expect("a line").remove("number");
+            // This tells the store that it may drop the line if it has the fact. It is not kept.
+            sent.as_object_mut().expect("a line").remove("redundant");
             let found = eventually("the line is kept", async || {
                 let same = |line: &Value| line["source"] == sent["source"] && line["seq"] == sent["seq"];
                 records(&store).await?.into_iter().find(same)
@@ -297,5 +363,27 @@ async fn a_log_store_understands_the_lines_of_a_released_node() {
                 "{found} was {sent}"
             );
         }
+    }
+}
+
+#[tokio::test]
+async fn a_log_store_understands_the_blocks_of_a_released_node() {
+    for release in V0_3_0.and_later() {
+        let (ports, folder) = (Ports::take(), tempfile::tempdir().expect("a temporary folder"));
+        let store = LogStore::start(&ports, folder.path());
+        let push = push_to(&ports);
+        let blocks = &release.expected("logdb")["blocks"];
+        for block in items(&blocks["sent"]) {
+            push.send(fixtures::from_hex(block.as_str().expect("text")), 0).expect("a block can be sent");
+        }
+        let lines = items(&blocks["lines"]);
+        assert!(lines.iter().any(|line| line["job"].is_string()), "{release:?}");
+        let found = eventually("the lines are kept", async || {
+            let mut found = records(&store).await?;
+            found.retain(|line| line["node"] == "master");
+            (found.len() >= lines.len()).then_some(Value::from(found))
+        })
+        .await;
+        assert!(holds(&found, &blocks["lines"]), "{found} were {lines:?}");
     }
 }

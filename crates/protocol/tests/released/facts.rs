@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use fixtures::{Release, V0_1_0, V0_2_0};
+use fixtures::{Release, V0_1_0, V0_2_0, V0_3_0};
 use protocol::{
     AttemptRef, CallLoss, Fact, FactKind, FailureReason, JobState, LeaderTerm, LossCause, Revision,
     ScheduleChange,
 };
 
 use crate::level_1::{COUNTS, call_subjects, recent_slots};
+use crate::level_2::ADJUSTMENTS;
 use crate::{JOB, NODE, OTHER_JOB, OTHER_NODE, WALL_MS};
 
 const ATTEMPT: AttemptRef = AttemptRef { job: JOB, attempt: 1 };
@@ -76,6 +77,20 @@ fn of_level_1() -> Vec<FactKind> {
     kinds
 }
 
+fn of_level_2() -> Vec<FactKind> {
+    let mut kinds = vec![
+        FactKind::Upgraded { level: 2 },
+        FactKind::TimeCorrected { back_ms: 3_600_000 },
+        FactKind::ScheduleChanged { name: "záloha".to_string(), change: ScheduleChange::Corrected },
+    ];
+    kinds.extend(ADJUSTMENTS.map(|adjustment| FactKind::Adjusted {
+        job: JOB,
+        adjustment,
+        priority_before: 4,
+    }));
+    kinds
+}
+
 /// Checks a block of facts of these kinds, which `first` was the first release to write.
 fn check(first: Release, name: &str, kinds: Vec<FactKind>) {
     let fact = |(kind, n): (FactKind, u32)| {
@@ -94,4 +109,5 @@ fn blocks_of_facts_are_read() {
     let causes = [LossCause::OutOfMemory, LossCause::Unsupervised];
     check(V0_2_0, "newer losses", causes.map(lost).to_vec());
     check(V0_2_0, "level 1", of_level_1());
+    check(V0_3_0, "level 2", of_level_2());
 }

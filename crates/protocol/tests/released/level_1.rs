@@ -55,7 +55,7 @@ pub(crate) fn full_spec_of_level_1() -> JobSpec {
     JobSpec { extensions, ..full_spec() }
 }
 
-fn with(extensions: JobExtensions) -> JobSpec {
+pub(crate) fn with(extensions: JobExtensions) -> JobSpec {
     JobSpec { extensions, ..submit::defaults("echo") }
 }
 

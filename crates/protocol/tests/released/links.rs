@@ -18,7 +18,7 @@ use crate::{BOOT, JOB, NODE, OTHER_JOB, OTHER_NODE, WALL_MS};
 
 const OTHER_ATTEMPT: AttemptRef = AttemptRef { job: OTHER_JOB, attempt: 1 };
 
-fn envelope<Body>(body: Body) -> Envelope<Body> {
+pub(crate) fn envelope<Body>(body: Body) -> Envelope<Body> {
     Envelope { from: NODE, boot: BOOT, session: 4, term: 12, body }
 }
 
@@ -99,7 +99,7 @@ fn progress() -> Progress {
     Progress { attempt: ATTEMPT, permille: 400, text: "zwei von fünf".to_string() }
 }
 
-fn report() -> WorkerReport {
+pub(crate) fn report() -> WorkerReport {
     WorkerReport {
         number: 70,
         last_answer: 69,
@@ -158,8 +158,7 @@ fn refusals() -> [Refusal; 14] {
     ]
 }
 
-#[test]
-fn messages_to_a_node_are_read() {
+pub(crate) fn expected_attempts() -> ExpectedAttempts {
     let roster = NodeLoad {
         id: OTHER_NODE,
         alive: true,
@@ -169,8 +168,12 @@ fn messages_to_a_node_are_read() {
         progress: vec![progress()],
         level: Some(1),
     };
-    let answered = ExpectedAttempts { number: 71, report: 70, expected: vec![ATTEMPT], roster: vec![roster] };
-    V0_2_0.check("to node: expected attempts", &envelope(ToNode::Expected(answered)));
+    ExpectedAttempts { number: 71, report: 70, expected: vec![ATTEMPT], roster: vec![roster] }
+}
+
+#[test]
+fn messages_to_a_node_are_read() {
+    V0_2_0.check("to node: expected attempts", &envelope(ToNode::Expected(expected_attempts())));
     let dispatch = Dispatch { attempt: ATTEMPT, term: 11, spec: Arc::new(full_spec()) };
     V0_1_0.check("to node: dispatch", &envelope(ToNode::Dispatch(dispatch.clone())));
     let dispatch = Dispatch { spec: Arc::new(full_spec_of_level_1()), ..dispatch };

@@ -3,6 +3,7 @@
 mod commands;
 mod facts;
 mod level_1;
+mod level_2;
 mod links;
 
 use protocol::{Boot, JobId, NodeId};

@@ -1,8 +1,8 @@
 //! Reads the data folder of a killed node of a released version: identity, snapshot, log and history.
 
-use fixtures::{Release, V0_1_0};
+use fixtures::{Release, V0_1_0, V0_3_0};
 use protocol::submit::fields_of;
-use protocol::{Fact, Job, JobId, JobState};
+use protocol::{Adjustment, Fact, FactKind, Job, JobId, JobState, ScheduleChange, ScheduleOrder};
 use serde_json::{Value, json};
 
 use super::*;
@@ -45,6 +45,7 @@ fn check_job(job: &Job, expected: &Value) {
     assert_eq!(job.spec.submitter, shown["submitter"], "{name:?}");
     assert_eq!(serde_json::to_value(&job.spec.labels).unwrap(), shown["labels"], "{name:?}");
     assert_eq!(text(&job.spec.payload), expected["payload"], "{name:?}");
+    assert_eq!(job.spec.extensions.held, shown["held"] == true, "{name:?}");
     let fields = fields_of(&job.spec);
     let recorded = expected["fields"].as_object().into_iter().flatten();
     let lost: Vec<_> = recorded.filter(|(field, value)| fields.get(*field) != Some(value)).collect();
@@ -68,6 +69,10 @@ fn check_job(job: &Job, expected: &Value) {
     assert_eq!(text(&result.stderr), expected["stderr"], "{name:?}");
     let files = result.result_files().map(|(name, bytes)| (name.to_owned(), text(bytes)));
     assert_eq!(Value::Object(files.collect()), expected["files"], "{name:?}");
+    let stored: Vec<String> = result.stored_files.iter().map(|file| file.sum.to_string()).collect();
+    let shown_sums = items(&shown["result"]["files"]).iter().filter_map(|file| file["file"].as_str());
+    assert_eq!(stored, shown_sums.collect::<Vec<_>>(), "{name:?}");
+    assert_eq!(!result.stderr_runs.is_empty(), expected["streams"]["ordered"] == true, "{name:?}");
     assert_eq!(json!(result.left_behind()), json!(items(&shown["result"]["left_behind"])), "{name:?}");
 }
 
@@ -94,6 +99,7 @@ fn check_ledger(ledger: &Ledger, expected: &Value) {
             (json!(schedule.spec.cron), json!(schedule.paused)),
             (shown["cron"].clone(), shown["paused"].clone())
         );
+        assert_eq!(schedule.paused_until_ms.is_some(), shown["paused_until"].is_string(), "{shown}");
         let slots = schedule.recent.iter().rev();
         let jobs: Vec<Value> =
             slots.map(|slot| json!(slot.outcome.job().map(|job| job.to_string()))).collect();
@@ -134,4 +140,63 @@ async fn check_folder(release: Release) {
         ledger.facts_after(first).take(facts.len()).map(|fact| Fact::clone(fact)).collect();
     assert!(facts.len() > 100 && facts == replayed, "{facts:?}, {replayed:?}");
     history.close().await;
+}
+
+#[tokio::test]
+async fn snapshot_and_history_of_a_released_version_have_what_level_2_added() {
+    for release in V0_3_0.and_later() {
+        let data = release.unpack("node");
+        let mut data_dir = lock(data.path()).unwrap();
+        let (identity, ..) = data_dir.inspect().unwrap().unwrap();
+        let (base, ledger) = data_dir.take_snapshot().expect("a snapshot");
+        let (worker, base) = (json!(ledger.member_named("worker2").expect("a member").id.0), json!(base));
+        let peers = [items(&base["voters"]), items(&base["learners"])].concat();
+        assert!(peers.len() == 2 && !peers.contains(&worker), "{base}");
+        assert!(ledger.files_floor() > ledger.retention_floor().upto);
+        assert!(ledger.schedule("brzy-paused").unwrap().paused_until_ms > Some(ledger.wall_ms()));
+        let retry = ledger.job(ledger.schedule("brzy-retried").unwrap().last_job.unwrap()).unwrap();
+        assert!(retry.spec.extensions.retry_of.is_some());
+        // The snapshot has the right time, which has not caught up with the wrong clock.
+        assert!(retry.submitted_wall_ms + retry.spec.extensions.clock_lead_ms > ledger.wall_ms());
+        assert!(ledger.jobs_with_files().any(|job| job.spec.extensions.held));
+        assert_eq!(ledger.schedules_with_files().count(), 1);
+
+        let history = History::open(data.path(), identity.cluster).await.unwrap();
+        let kept = history.kept_files(ledger.files_floor()).await.unwrap();
+        let ended = ledger.jobs_with_files().find(|job| job.ending.is_some()).expect("a job with files");
+        assert!(ended.stored_files().all(|file| kept[&file.sum].0 == file.bytes), "{kept:?}");
+        let facts = history.facts_after(0, usize::MAX).await.unwrap().facts;
+        let has = |is_it: fn(&FactKind) -> bool| facts.iter().any(|fact| is_it(&fact.kind));
+        assert!(has(|kind| matches!(kind, FactKind::TimeCorrected { .. })));
+        assert!(has(|kind| matches!(
+            kind,
+            FactKind::ScheduleChanged { change: ScheduleChange::Corrected, .. }
+        )));
+        assert!(has(|kind| matches!(kind, FactKind::Adjusted { adjustment: Adjustment::Priority(8), .. })));
+        history.close().await;
+    }
+}
+
+/// So the digest of the ledger shows that these commands still have the same effect.
+#[test]
+fn the_log_of_a_released_version_has_commands_of_level_2_behind_the_snapshot() {
+    for release in V0_3_0.and_later() {
+        let data = release.unpack("node");
+        let mut data_dir = lock(data.path()).unwrap();
+        let (_, _, recovered) = data_dir.inspect().unwrap().unwrap();
+        let (base, _) = data_dir.take_snapshot().expect("a snapshot");
+        let entries = recovered.entries.iter().filter(|entry| entry.index > base.index);
+        let entries = entries.filter(|entry| entry.kind == Kind::Normal && !entry.data.is_empty());
+        let commands: Vec<Command> =
+            entries.flat_map(|entry| codec::decode::<CommandBatch>(&entry.data).unwrap().commands).collect();
+        let has = |is_it: fn(&Command) -> bool| commands.iter().any(is_it);
+        assert!(has(|command| matches!(command, Command::FinishFinal { .. })));
+        assert!(has(|command| matches!(command, Command::CorrectTime { .. })));
+        assert!(has(|command| matches!(command, Command::Adjust { .. })));
+        assert!(has(|command| matches!(
+            command,
+            Command::Schedule { order: ScheduleOrder::PauseUntil { .. }, .. }
+        )));
+        assert!(has(|command| matches!(command, Command::Fire(fire) if fire.name == "pozdě-resumed")));
+    }
 }

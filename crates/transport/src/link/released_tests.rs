@@ -1,7 +1,7 @@
 //! Checks that messages of released versions on the consensus link can be read, apart from the handshake.
 
 use broker::KEY_BYTES;
-use fixtures::V0_1_0;
+use fixtures::{V0_1_0, V0_3_0};
 use protocol::{Boot, ClusterId, NodeId, codec};
 
 use crate::handshake::{ConnectionPurpose, Hello, HelloReply, PeerAddresses};
@@ -30,6 +30,7 @@ fn hello(purpose: ConnectionPurpose) -> Hello {
 fn hellos_and_replies_are_read() {
     V0_1_0.check("link: hello for messages", &hello(ConnectionPurpose::Messages));
     V0_1_0.check("link: hello for bulk data", &hello(ConnectionPurpose::Bulk));
+    V0_3_0.check("link: hello for files", &hello(ConnectionPurpose::Files));
     V0_1_0.check("link: welcome", &HelloReply::Welcome(hello(ConnectionPurpose::Messages)));
     V0_1_0.check("link: refusal", &HelloReply::Refused("another cluster".to_owned()));
     V0_1_0.check("link: key taken", &ListenerMessage::KeyConfirmed { tag: u64::MAX - 5 });

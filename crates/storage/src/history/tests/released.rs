@@ -1,9 +1,10 @@
 //! Checks that rows and messages of released versions can still be read: job rows, and answers to other nodes.
 
-use fixtures::{Release, V0_1_0, V0_2_0};
+use fixtures::{Release, V0_1_0, V0_2_0, V0_3_0};
 use protocol::{
-    Attempt, AttemptDetails, AttemptState, CacheRule, EarlierResult, EndRecord, JobExtensions, Parent,
-    PlacementReason, Revision, StartTime, WantedEnd, Webhook, codec,
+    Attempt, AttemptDetails, AttemptState, CacheRule, EarlierResult, EndRecord, FileKind, FileSum,
+    JobExtensions, Parent, PlacementReason, Revision, StartTime, StderrRun, StoredFile, WantedEnd, Webhook,
+    codec,
 };
 
 use super::*;
@@ -141,6 +142,38 @@ fn rows_of_jobs_with_fields_of_level_1_are_read() {
         ..answered.clone()
     };
     check_row(V0_2_0, "a job that never ran", &never_ran);
+}
+
+#[test]
+fn rows_of_jobs_with_fields_of_level_2_are_read() {
+    let stored = |name: &str, kind| StoredFile {
+        name: name.to_owned(),
+        kind,
+        sum: FileSum([0xa5; 32]),
+        bytes: 5 << 30,
+    };
+    let mut job = full_job(JobState::Succeeded);
+    let result = Arc::make_mut(job.result.as_mut().unwrap());
+    result.stderr_runs = vec![StderrRun { after_output_bytes: 1, bytes: 6 }];
+    result.stored_files = vec![stored("snímky", FileKind::Archive)];
+    check_row(V0_3_0, "a job with a result of level 2", &job);
+    Arc::make_mut(&mut job.spec).extensions = JobExtensions {
+        user: "zoë".to_owned(),
+        client_env: BTreeMap::from([("LANG".to_owned(), "cs_CZ.UTF-8".to_owned())]),
+        node_home: true,
+        whole_output: true,
+        clock_lead_ms: 3_600_000,
+        nice: 19,
+        stored_files: vec![
+            stored("", FileKind::Stdin),
+            stored("run", FileKind::Executable),
+            stored("scéna", FileKind::Plain),
+        ],
+        ..full_job_of_level_1().spec.extensions.clone()
+    };
+    check_row(V0_3_0, "a job of level 2", &job);
+    add_files(&mut job);
+    check_row(V0_3_0, "a job of level 2 with files", &job);
 }
 
 #[test]
