@@ -331,16 +331,13 @@ fn a_hundred_thousand_queued_jobs_do_not_make_a_turn_slow() {
     let (mut short, mut long) = (with_queued(1_000), with_queued(100_000));
     // Changing a ledger that was copied copies a part of its maps, which grows with the queue.
     for (is_copied, most) in [(false, 10), (true, 100)] {
-        // In turn, so that a busy machine slows down both. The median leaves out interruptions.
+        // In turn, so that a busy machine slows down both. The quickest counts: there most long turns are interrupted, and few short ones.
         let mut turns: [Vec<std::time::Duration>; 2] = [Vec::new(), Vec::new()];
         for _ in 0..101 {
             turns[0].push(turn(&mut short, is_copied));
             turns[1].push(turn(&mut long, is_copied));
         }
-        let [short, long] = turns.map(|mut times| {
-            times.sort_unstable();
-            times[times.len() / 2]
-        });
+        let [short, long] = turns.map(|times| times.into_iter().min().unwrap());
         assert!(long < short * most, "{long:?} with 100,000 queued jobs, {short:?} with 1,000: {is_copied}");
     }
 }
