@@ -29,7 +29,7 @@ impl Ledger {
             // The compact form of an unchanged job has no fields that could be wrong.
             if let Some(job) = stored.changed() {
                 assert!(job.id == *id, "acked_survives: {id} has its place");
-                check_job(job);
+                check_job(job, self.is_mutant());
             }
         }
         self.check_ends(&found, ended, ended_bytes);
@@ -110,16 +110,16 @@ impl Ledger {
     }
 }
 
-fn check_job(job: &Job) {
+fn check_job(job: &Job, is_mutant: bool) {
     let id = job.id;
     // With mutants, the simulator must find this fault itself.
     assert!(
-        cfg!(feature = "mutants") || !job.spec.extensions.at_most_once || job.attempts.len() <= 1,
+        is_mutant || !job.spec.extensions.at_most_once || job.attempts.len() <= 1,
         "at_most_once: {id} has one attempt at most"
     );
     let waits = !job.state.is_terminal() && job.state != JobState::Running;
     assert!(
-        cfg!(feature = "mutants") || waits || !job.spec.extensions.held,
+        is_mutant || waits || !job.spec.extensions.held,
         "held_never_starts: {id} is held only while it waits"
     );
     let count = |state: AttemptState| job.attempts.iter().filter(|a| a.state == state).count();
