@@ -121,7 +121,7 @@ impl Containers {
     #[must_use]
     pub fn laid_out(changes: &str) -> Option<Self> {
         if let Some(what) = missing() {
-            println!("not run: {what}");
+            crate::needs::not_run(what);
             return None;
         }
         let folder = TempDir::with_prefix("understudy-test-").expect("a temporary folder");

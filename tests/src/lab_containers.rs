@@ -34,7 +34,7 @@ impl LabContainers {
                 .then_some("no images of the lab (scripts/container-tests builds them)")
         });
         if let Some(what) = lacks {
-            println!("not run: {what}");
+            crate::needs::not_run(what);
             return None;
         }
         let ports = Ports::take();

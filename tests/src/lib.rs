@@ -1,7 +1,7 @@
 //! Tests of the whole program, and the tools that they use.
 //!
 //! ```text
-//!   tests/tidy.rs        rules for the code: allowed dependencies, sizes, forbidden names, documents
+//!   tests/tidy/          rules for the code: allowed dependencies, sizes, forbidden names, documents
 //!   tests/cluster/       processes of the real program on loopback, with real disks and signals
 //!   tests/lab/           the same, used by the ZeroMQ programs of examples/lab
 //!   tests/queue/         the same, fed by a queue of a real RabbitMQ
@@ -41,6 +41,7 @@ pub mod loop_disk;
 pub mod machines;
 pub mod manual;
 pub mod marathon;
+pub mod needs;
 pub mod ports;
 pub mod process;
 pub mod queue_components;

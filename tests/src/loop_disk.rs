@@ -17,7 +17,7 @@ pub fn missing() -> Option<&'static str> {
     static MISSING: OnceLock<Option<&'static str>> = OnceLock::new();
     *MISSING.get_or_init(|| {
         if !nix::unistd::geteuid().is_root() {
-            return Some("not root, so no disk can be mounted");
+            return Some("no root");
         }
         let has = |tool: &str| Command::new(tool).arg("--version").output().is_ok();
         if !TOOLS.iter().all(|tool| has(tool)) {
@@ -37,7 +37,7 @@ pub fn can_run() -> bool {
     match missing() {
         None => true,
         Some(what) => {
-            println!("not run: {what}");
+            crate::needs::not_run(what);
             false
         }
     }

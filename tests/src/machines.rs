@@ -34,7 +34,9 @@ pub fn can_run() -> bool {
     let tried = Command::new("unshare").args(["--net", "--mount", "--uts", "sh", "-c", script]).output();
     let works = tried.is_ok_and(|tried| tried.status.success());
     if !works {
-        println!("not run: no network namespaces, or one of unshare, nsenter, setpriv, ip, curl is missing");
+        crate::needs::not_run(
+            "no network namespaces, or one of unshare, nsenter, setpriv, ip, curl is missing",
+        );
     }
     works
 }

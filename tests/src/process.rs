@@ -27,7 +27,7 @@ pub fn program() -> &'static Path {
         let me = std::env::current_exe().expect("a test knows its own file");
         let profile = me.parent().and_then(Path::parent).expect("TARGET/PROFILE/deps/test");
         let target = profile.parent().expect("TARGET/PROFILE");
-        let built = Command::new(root().join("scripts/program")).env("CARGO_TARGET_DIR", target).output();
+        let built = without_settings(root().join("scripts/program")).env("CARGO_TARGET_DIR", target).output();
         let built = built.expect("bash runs");
         assert!(built.status.success(), "building it: {}", String::from_utf8_lossy(&built.stderr));
         PathBuf::from(String::from_utf8_lossy(&built.stdout).trim())
@@ -41,11 +41,17 @@ pub fn understudy() -> Command {
 }
 
 /// Any program without `UNDERSTUDY_*` variables in its environment. Understudy refuses unknown ones.
+///
+/// The variables by which cargo describes this package are left out too. The build script of `ring` watches them, so a cargo that
+/// inherits them compiles `ring` again, and everything that depends on it.
 #[must_use]
 pub fn without_settings(program: impl AsRef<std::ffi::OsStr>) -> Command {
     let mut command = Command::new(program);
     for (name, _) in std::env::vars_os() {
-        if name.to_string_lossy().starts_with("UNDERSTUDY_") {
+        if ["UNDERSTUDY_", "CARGO_PKG_", "CARGO_MANIFEST_"]
+            .iter()
+            .any(|start| name.to_string_lossy().starts_with(start))
+        {
             command.env_remove(name);
         }
     }

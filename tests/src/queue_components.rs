@@ -75,7 +75,7 @@ impl Components {
     #[must_use]
     pub fn laid_out() -> Option<Self> {
         if let Some(what) = lacking() {
-            println!("not run: {what}");
+            crate::needs::not_run(what);
             return None;
         }
         let folder = TempDir::with_prefix("understudy-queue-").expect("a temporary folder");

@@ -26,7 +26,7 @@ impl QueueCompose {
                 .then_some("no image of the queue's workers (scripts/container-tests builds it)")
         });
         if let Some(what) = lacks {
-            println!("not run: {what}");
+            crate::needs::not_run(what);
             return None;
         }
         let ports = Ports::take();

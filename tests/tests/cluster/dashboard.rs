@@ -25,6 +25,9 @@ fn sum(metrics: &str, series: &str) -> u64 {
 
 #[tokio::test]
 async fn metrics_follow_the_conventions_count_each_attempt_once_and_have_all_that_the_dashboard_asks_for() {
+    if !tests::needs::installed("promtool") {
+        return;
+    }
     let cluster = Cluster::start(Plan::of(3)).await;
     let client = cluster.client(1);
     for one in

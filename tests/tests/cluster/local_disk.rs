@@ -11,7 +11,7 @@ const WARNING: &str = "is on a network file system (nfs4)";
 #[tokio::test]
 async fn a_node_and_a_log_store_on_nfs_warn_and_run() {
     if !Command::new("unshare").args(["--mount", "true"]).status().is_ok_and(|status| status.success()) {
-        println!("not run: only root has mounts of its own");
+        tests::needs::not_run("no root");
         return;
     }
     let mut cluster = Cluster::laid_out(Plan::of(1));

@@ -30,8 +30,7 @@ fn make(command: &mut Command) {
 
 #[test]
 fn names_are_looked_up_without_modules_of_the_system() {
-    if !nix::unistd::geteuid().is_root() {
-        println!("not run: not root, so no other root folder can be entered");
+    if !tests::needs::root() {
         return;
     }
     let folder = tempfile::tempdir().expect("a folder");

@@ -16,7 +16,7 @@ const FAREWELL: Duration = Duration::from_secs(30);
 fn next_program() -> Option<PathBuf> {
     let next = std::env::var_os("UNDERSTUDY_NEXT_BIN").map(PathBuf::from);
     if next.is_none() {
-        println!("skipped: UNDERSTUDY_NEXT_BIN names no newer program");
+        tests::needs::not_run("UNDERSTUDY_NEXT_BIN names no newer program");
     }
     next
 }

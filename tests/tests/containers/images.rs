@@ -40,7 +40,7 @@ fn builders(config: &str) -> BTreeMap<String, Vec<String>> {
 #[test]
 fn no_two_services_build_the_same_image() {
     if let Some(what) = missing() {
-        println!("not run: {what}");
+        tests::needs::not_run(what);
         return;
     }
     for (folder, built) in [(".", 1), ("examples/lab", 3), ("examples/queue", 2)] {
@@ -58,7 +58,7 @@ fn no_two_services_build_the_same_image() {
 #[test]
 fn compose_builds_an_image_that_holds_the_licences_of_what_is_in_it() {
     if let Some(what) = missing() {
-        println!("not run: {what}");
+        tests::needs::not_run(what);
         return;
     }
     let folder = tempfile::tempdir().expect("a folder");

@@ -33,7 +33,7 @@ echo done
 #[test]
 fn a_bare_debian_installs_it_runs_a_first_job_and_purges_it() {
     if let Some(what) = missing() {
-        println!("not run: {what}");
+        tests::needs::not_run(what);
         return;
     }
     let output = |command: &mut Command| {

@@ -95,7 +95,7 @@ impl Drop for Machine {
 #[test]
 fn the_service_sends_mail_as_the_manual_says_and_is_restarted_however_often_it_fails() {
     if let Some(what) = missing() {
-        println!("not run: {what}");
+        tests::needs::not_run(what);
         return;
     }
     let given = tempfile::tempdir().expect("a folder");

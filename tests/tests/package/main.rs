@@ -40,14 +40,6 @@ fn check_service(unit: &str, control: &str) {
     assert!(control.lines().any(|line| line == "Recommends: ca-certificates"), "{control}");
 }
 
-fn is_root() -> bool {
-    let is_root = nix::unistd::Uid::effective().is_root();
-    if !is_root {
-        println!("not run: only root installs packages");
-    }
-    is_root
-}
-
 /// Creates a root folder without packages and users for dpkg.
 fn bare_system(folder: &Path) -> PathBuf {
     let system = folder.join("system");

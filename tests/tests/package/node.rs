@@ -6,7 +6,7 @@ use std::process::Command;
 
 use tests::process::without_settings;
 
-use crate::{bare_system, check_service, is_root, of_unit, output, package};
+use crate::{bare_system, check_service, of_unit, output, package};
 
 #[test]
 fn the_package_has_a_service_settings_that_the_program_understands_manual_pages_and_completions() {
@@ -67,7 +67,7 @@ fn the_package_has_a_service_settings_that_the_program_understands_manual_pages_
 
 #[test]
 fn removal_keeps_settings_and_data_and_purging_deletes_them_with_the_user() {
-    if !is_root() {
+    if !tests::needs::root() {
         return;
     }
     let folder = tempfile::tempdir().expect("a folder");

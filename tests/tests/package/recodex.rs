@@ -7,7 +7,7 @@ use std::process::Command;
 
 use tests::process::without_settings;
 
-use crate::{bare_system, check_service, is_root, of_unit, output};
+use crate::{bare_system, check_service, of_unit, output};
 
 /// The package of the tested program.
 fn package(folder: &Path) -> PathBuf {
@@ -48,7 +48,7 @@ fn the_package_has_program_unit_and_the_brokers_settings_file_which_the_program_
 
 #[test]
 fn its_installation_makes_a_user_without_a_shell_who_owns_settings_and_log() {
-    if !is_root() {
+    if !tests::needs::root() {
         return;
     }
     let folder = tempfile::tempdir().expect("a folder");

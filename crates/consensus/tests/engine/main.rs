@@ -1,5 +1,7 @@
-//! Each seed gives one history, byte by byte, and no history violates the promises of consensus.
+//! Each seed gives one history, byte by byte, and no history violates the promises of consensus. Also the files of the log.
 
+#[cfg(test)]
+mod compaction;
 #[cfg(test)]
 mod corruption;
 #[cfg(test)]
@@ -8,6 +10,8 @@ mod leadership;
 mod membership;
 #[cfg(test)]
 mod rng;
+#[cfg(test)]
+mod segments;
 #[cfg(test)]
 mod snapshots;
 #[cfg(test)]

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use simulator::limits::{FIRST_SEED_WITH_FILES, FIRST_SEED_WITH_HOLDS, FIRST_SEED_WITH_WORKERS};
 use simulator::{Fault, Plan, Summary, Violation, run};
 
-/// Number of simulations by default. `UNDERSTUDY_SEEDS` overrides it.
-const SEEDS: u64 = 500;
+/// Number of simulations by default. `UNDERSTUDY_SEEDS` overrides it, as `scripts/test all` does.
+const SEEDS: u64 = 60;
 /// For so many of these simulations there is another one in which jobs are held, one with workers, and one with stored files.
 const SEEDS_PER_OTHER_SEED: u64 = 4;
 /// Time limit in minutes, whatever the number of simulations. `UNDERSTUDY_SIMULATION_MINUTES` overrides it.

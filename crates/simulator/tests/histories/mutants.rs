@@ -1,5 +1,4 @@
 //! Tests that the simulator finds every rule broken on purpose, by the invariant that the rule protects.
-#![cfg(feature = "mutants")]
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};

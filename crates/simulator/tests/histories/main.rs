@@ -1,0 +1,6 @@
+//! Simulated histories of whole clusters.
+
+mod determinism;
+mod mutants;
+mod regressions;
+mod seeds;

@@ -1,0 +1,5 @@
+//! Scenarios for the state machines of this package.
+
+mod attached;
+mod guests;
+mod minds;
