@@ -172,8 +172,6 @@ fn nonce(direction: Direction, number: u64) -> Nonce {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Instant;
-
     use super::*;
 
     fn key(session: u64, tag: u64) -> SessionKey {
@@ -271,22 +269,13 @@ mod tests {
         assert_eq!(leader.decrypt(&header, &mut body.clone()), Ok(b"a message of some length".as_slice()));
     }
 
-    /// Checks no limit. Prints the cost of encryption (`cargo test --release -p node sealing_costs -- --nocapture`).
     #[test]
-    fn sealing_costs_so_much() {
+    fn small_and_large_messages_are_sealed_and_opened() {
         let (mut node, mut leader) = both_ends(Some(&[3; KEY_BYTES]));
-        for bytes in [100_usize, 10_000, 1_000_000] {
-            let rounds = (20_000_000 / (bytes + 1_000)).max(10);
-            let mut body = Vec::with_capacity(bytes + AUTH_TAG_BYTES);
-            let began = Instant::now();
-            for _ in 0..rounds {
-                body.clear();
-                body.resize(bytes, 7);
-                let header = node.header();
-                assert!(node.encrypt(&mut body) && leader.decrypt(&header, &mut body).is_ok());
-            }
-            let each = began.elapsed().as_nanos() / u128::try_from(rounds).unwrap();
-            println!("broker link: {bytes} bytes sealed and opened in {each} ns");
+        for bytes in [100, 10_000, 1_000_000] {
+            let mut body = vec![7; bytes];
+            let header = node.header();
+            assert!(node.encrypt(&mut body) && leader.decrypt(&header, &mut body).is_ok());
         }
     }
 }

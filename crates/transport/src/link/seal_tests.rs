@@ -1,7 +1,6 @@
 //! Tests of encrypted connections: single pieces, differing keys, and what can be read on the wire.
 
 use std::sync::Mutex;
-use std::time::Instant;
 
 use broker::SessionKey;
 use bytes::BytesMut;
@@ -84,24 +83,15 @@ fn a_piece_that_is_changed_repeated_moved_or_left_out_is_refused() {
     assert_eq!(decrypted(&mut decryptor, end), Ok(b"two".to_vec()));
 }
 
-/// Checks nothing. Prints the cost of encryption (`cargo test --release -p node sealing -- --nocapture`).
 #[test]
-fn sealing_a_connection_costs_so_much() {
-    for bytes in [100_usize, 10_000, 1_000_000] {
-        let (mut encryptor, mut decryptor) = one_direction();
-        let (plain, rounds) = (vec![7; bytes], (20_000_000 / (bytes + 1_000)).max(10));
-        let (mut wire, mut out) = (Vec::new(), BytesMut::new());
-        let began = Instant::now();
-        for _ in 0..rounds {
-            wire.clear();
-            out.clear();
-            encryptor.encrypt(&plain, &mut wire).unwrap();
-            decryptor.encrypted.extend_from_slice(&wire);
-            decryptor.decrypt(&mut out).unwrap();
-            assert_eq!(out.len(), bytes);
-        }
-        let each = began.elapsed().as_nanos() / u128::try_from(rounds).unwrap();
-        println!("consensus link: {bytes} bytes sealed and opened in {each} ns");
+fn small_and_large_writes_are_sealed_and_opened() {
+    let (mut encryptor, mut decryptor) = one_direction();
+    for bytes in [100, 10_000, 1_000_000] {
+        let (plain, mut wire, mut out) = (vec![7; bytes], Vec::new(), BytesMut::new());
+        encryptor.encrypt(&plain, &mut wire).unwrap();
+        decryptor.encrypted.extend_from_slice(&wire);
+        decryptor.decrypt(&mut out).unwrap();
+        assert!(out == plain, "{bytes} bytes");
     }
 }
 
