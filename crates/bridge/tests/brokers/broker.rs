@@ -116,6 +116,7 @@ impl Drop for Broker {
 }
 
 /// A free port below the range that the kernel uses for outgoing connections, so that a restarted broker finds its port free.
+/// The UDP port with the same number stays bound until the process ends, so that no other test takes it meanwhile.
 pub(crate) fn free_port() -> u16 {
     const FIRST: u32 = 5_000;
     const COUNT: u32 = 6_900;
@@ -124,7 +125,10 @@ pub(crate) fn free_port() -> u16 {
     for _ in 0..COUNT {
         let step = NEXT.fetch_add(1, Ordering::Relaxed) as u32;
         let port = u16::try_from(FIRST + start.wrapping_add(step) % COUNT).unwrap();
-        if std::net::TcpListener::bind(("127.0.0.1", port)).is_ok() {
+        if let Ok(reservation) = std::net::UdpSocket::bind(("127.0.0.1", port))
+            && std::net::TcpListener::bind(("127.0.0.1", port)).is_ok()
+        {
+            std::mem::forget(reservation);
             return port;
         }
     }
