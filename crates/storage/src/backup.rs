@@ -10,6 +10,7 @@
 //! can start on the folder.
 
 mod archive;
+mod at_most_once;
 mod files;
 mod folder;
 mod restore;
@@ -21,7 +22,8 @@ use master::BadSnapshot;
 use serde::{Deserialize, Serialize};
 
 pub use archive::BackupReader;
-pub use restore::{check_backup, restore};
+pub use at_most_once::PreventedRepeats;
+pub use restore::{check_backup, files_named_by, restore};
 pub use write::{BackupSource, write_backup};
 
 use crate::error::{DiskError, HistoryError};
@@ -85,6 +87,9 @@ pub struct BackupSummary {
     pub totals: BackupTotals,
     /// Its size.
     pub bytes: u64,
+    /// Present after a restore.
+    #[serde(flatten)]
+    pub prevented: Option<PreventedRepeats>,
 }
 
 /// A backup cannot be made, read or restored.

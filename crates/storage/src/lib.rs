@@ -24,8 +24,8 @@ mod snapshot_files;
 mod wal;
 
 pub use backup::{
-    BackupError, BackupHead, BackupReader, BackupSource, BackupSummary, BackupTotals, check_backup, restore,
-    write_backup,
+    BackupError, BackupHead, BackupReader, BackupSource, BackupSummary, BackupTotals, PreventedRepeats,
+    check_backup, files_named_by, restore, write_backup,
 };
 pub use data_dir::{DataDir, Identity, LoadedState};
 pub use error::{DiskError, HistoryError, is_disk_failure};

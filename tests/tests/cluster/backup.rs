@@ -270,11 +270,14 @@ async fn a_backup_made_before_all_nodes_are_updated_keeps_the_level() {
     V0_2_0.unpack_to("node", &data);
     cluster.restart(1);
     cluster.whole().await;
+    let once = succeeds(&cluster, "understudy submit waits x --at-most-once").await;
     succeeds(&cluster, "understudy backup before").await;
     let ended = typed(&cluster, "understudy restore before --data back --json").await;
     let summary: Value = serde_json::from_str(&ended.out).expect("JSON");
     assert_eq!(summary["level"], 1, "{summary}");
+    assert_eq!(summary["cancelled_jobs"][0], once.trim(), "level 1 has no holds");
     let new = restored(&cluster.folder().join("before"), Plan::of(1).slots(0)).await;
+    assert_eq!(new.client(1).ended(once.trim()).await["state"], "cancelled");
     // Only this program, by starting on the folder, raises the level.
     eventually("the level rises after the restore", async || {
         let told = new.request(Method::GET, 1, "/logging?source=cluster&limit=10000").send().await.ok()?;
@@ -306,7 +309,125 @@ async fn up_begins_with_a_backup_but_not_in_the_folder_of_a_cluster() {
     fails(&cluster, "understudy restore monday --data again", 1, "understudy up --restore monday").await;
 }
 
-/// `up`, whose nodes end with it.
+/// A cluster whose folder `nightly` has one backup, with a stored file that the cluster no longer needs.
+async fn with_nightly_backup() -> Cluster {
+    let cluster = Cluster::start(Plan::of(1)).await;
+    let line = "head -c 1100000 /dev/urandom > scene && understudy schedule add @yearly sh true --input scene --name render && \
+                understudy backup nightly/ && understudy schedule remove render";
+    succeeds(&cluster, line).await;
+    cluster
+}
+
+#[tokio::test]
+async fn a_backup_without_its_stored_files_fails_the_check() {
+    let cluster = with_nightly_backup().await;
+    succeeds(&cluster, "understudy restore nightly/*.backup && cp nightly/*.backup copy").await;
+    for (line, hint) in [
+        ("understudy restore copy", "needs understudy-files/ next to it"),
+        ("understudy restore copy --json", "lacks 1 stored file"),
+        ("understudy restore - < copy", "given as a file"),
+        ("truncate -s 9 nightly/*/*[0-9a-f]; understudy restore nightly/*.backup", "missing or damaged in"),
+    ] {
+        fails(&cluster, line, 1, hint).await;
+    }
+    assert!(succeeds(&cluster, "understudy restore copy --partial").await.starts_with("copy is incomplete"));
+}
+
+#[tokio::test]
+async fn a_renamed_copied_or_compressed_backup_keeps_its_stored_files_until_it_is_deleted() {
+    let cluster = with_nightly_backup().await;
+    let stored = |folder: &str| {
+        names(&cluster.folder().join(folder).join("understudy-files"))
+            .iter()
+            .filter(|name| name.len() == 64)
+            .count()
+    };
+    let rotate = "understudy backup . --keep 1";
+    for (folder, change, deletion) in [
+        ("renamed", "mv *.backup 'before upgrade'", "rm before*"),
+        ("latin1", r"mv *.backup $(printf 'gr\374n')", "rm gr*"),
+        ("copied", "cp *.backup kept", "cp *.backup kept"),
+        ("compressed", "gzip *.backup", "rm *.gz"),
+        ("both", "mv *.backup kept && gzip kept", "rm kept.gz"),
+        ("encoded", "base64 *.backup > $(ls *.backup).asc", "rm *.asc"),
+    ] {
+        let line = format!(
+            "cp -a nightly {folder} && cd {folder} && echo x > notes && {change} && {rotate} && {rotate}"
+        );
+        succeeds(&cluster, &line).await;
+        assert_eq!(stored(folder), 1, "{change}");
+        succeeds(&cluster, &format!("cd {folder} && {deletion} && {rotate}")).await;
+        assert_eq!(stored(folder), 0, "{deletion}");
+    }
+}
+
+#[tokio::test]
+async fn a_backup_deletes_the_drafts_of_killed_backups_but_not_of_running_ones() {
+    let cluster = with_nightly_backup().await;
+    let folder = cluster.folder().join("nightly");
+    let drafts = || names(&folder).into_iter().filter(|name| name.ends_with(".part")).collect::<Vec<_>>();
+    let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let mut command = without_settings(program());
+    command.args(["backup", "slow", "--server", &silent.local_addr().expect("an address").to_string()]);
+    let running = Killed(command.current_dir(&folder).spawn().expect("the program starts"));
+    let _connection = tokio::time::timeout(PATIENCE, silent.accept()).await.expect("it connects");
+    succeeds(&cluster, "understudy backup nightly/other").await;
+    assert_eq!(drafts().len(), 1);
+    drop(running);
+    let (of_result, of_stored_file) =
+        (".understudy-0123456789abcdef.part", format!("understudy-files/{:064}.part", 0));
+    succeeds(&cluster, &format!("cd nightly && touch {of_result} {of_stored_file} && understudy backup ."))
+        .await;
+    assert_eq!(drafts(), [of_result]);
+    assert!(!folder.join(of_stored_file).exists());
+}
+
+#[tokio::test]
+async fn each_restore_holds_the_at_most_once_jobs_that_were_waiting() {
+    let mut cluster = Cluster::start(Plan::of(1).slots(0)).await;
+    let line = "plain=$(understudy submit echo x) && for flags in '' '--in 1h' \"--after $plain\"; do \
+                understudy submit echo x --name once --at-most-once $flags; done";
+    let once = succeeds(&cluster, line).await;
+    for _ in 0..2 {
+        let said =
+            succeeds(&cluster, "understudy backup night && understudy restore night --data tried 2>&1").await;
+        assert!(
+            said.contains("held 3 at-most-once jobs") && once.lines().all(|id| said.contains(id)),
+            "{said}"
+        );
+        cluster = restored(&cluster.folder().join("night"), Plan::of(1).slots(0)).await;
+        let jobs = listed(&cluster, 1, "class=echo").await;
+        assert!(jobs.iter().filter(|job| job["held"] == true).map(id).eq(once.lines()), "{jobs:?}");
+        succeeds(&cluster, "understudy release --name once --yes").await;
+    }
+}
+
+#[tokio::test]
+async fn a_restored_at_most_once_schedule_does_not_repeat_the_times_since_the_backup() {
+    let mut old = Cluster::start(Plan::of(1)).await;
+    let file = old.folder().join("paid");
+    let paid = || fs::read_to_string(&file).unwrap_or_default().lines().map(String::from).collect::<Vec<_>>();
+    let pays_twice_more = async || {
+        let before = paid().len();
+        eventually("the schedule runs", async || (paid().len() >= before + 2).then_some(())).await;
+    };
+    let job = format!("sh 'echo $UNDERSTUDY_TIME >> {}' --at-most-once", file.display());
+    let line = format!(
+        "understudy schedule add '* * * * * *' {job} --name pay --catch-up all && understudy backup night"
+    );
+    succeeds(&old, &line).await;
+    pays_twice_more().await;
+    old.kill(1);
+    let new = restored(&old.folder().join("night"), Plan::of(1)).await;
+    // A job that was waiting during the backup is held, and would keep later ones waiting.
+    for job in listed(&new, 1, "").await.iter().filter(|job| job["held"] == true) {
+        succeeds(&new, &format!("understudy cancel {}", id(job))).await;
+    }
+    pays_twice_more().await;
+    assert!(paid().is_sorted_by(|one, next| one < next), "{:?}", paid());
+}
+
+/// A process that is killed when dropped. The nodes of `up` end with it.
 struct Killed(std::process::Child);
 
 impl Drop for Killed {

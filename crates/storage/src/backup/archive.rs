@@ -175,6 +175,11 @@ impl BackupReader {
         &self.files
     }
 
+    /// Whether [`Self::files`] has all that the head announces.
+    pub(super) fn has_all_names(&self) -> bool {
+        self.head.as_ref().is_some_and(|head| head.files == self.files.len() as u64)
+    }
+
     /// Returns what the backup holds, after its last byte.
     ///
     /// # Errors
@@ -183,7 +188,7 @@ impl BackupReader {
         let bytes = self.offset + self.buffer.len() as u64;
         match (self.head, self.totals, self.checked_bytes) {
             (Some(head), Some(totals), Some(checked)) if bytes >= checked + END_BYTES as u64 => {
-                Ok(BackupSummary { head, totals, bytes })
+                Ok(BackupSummary { head, totals, bytes, prevented: None })
             }
             _ if bytes == 0 => Err(BackupError::Empty),
             _ if self.offset == 0 => Err(foreign(&self.buffer).unwrap_or(BackupError::Incomplete(bytes))),

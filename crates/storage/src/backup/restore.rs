@@ -9,11 +9,12 @@ use std::path::Path;
 use consensus::{PeerId, SnapshotMeta};
 use master::{Ledger, LedgerBuilder};
 use protocol::limits::FORGET_JOBS;
-use protocol::{Boot, ClusterChange, ClusterId, Command, CommandBatch, NodeId};
+use protocol::{Boot, ClusterChange, ClusterId, Command, CommandBatch, FileSum, NodeId};
 use system::clock::wall_ms;
 use system::{random_u64, random_u128};
 
 use super::archive::{BackupReader, MemberKind};
+use super::at_most_once::prevent_repeats;
 use super::files::FileRestore;
 use super::folder::RestoreFolder;
 use super::{BackupError, BackupSummary};
@@ -33,6 +34,20 @@ const STEP_BYTES: usize = 256 << 10;
 /// [`BackupError`] if it could not be restored.
 pub fn check_backup(backup: impl Read, beside: Option<&Path>) -> Result<BackupSummary, BackupError> {
     read(backup, (&mut FileRestore::new(None), beside), |_| Ok(())).map(|(summary, _)| summary)
+}
+
+/// The stored files that a backup names. Reads only as far as their list.
+///
+/// # Errors
+/// [`BackupError`] if it cannot be read that far.
+pub fn files_named_by(mut backup: impl Read) -> Result<Vec<FileSum>, BackupError> {
+    let (mut reader, mut buffer) = (BackupReader::default(), Vec::new());
+    while !reader.has_all_names() && backup.by_ref().take(STEP_BYTES as u64).read_to_end(&mut buffer)? > 0 {
+        reader.check(&buffer)?;
+        buffer.clear();
+    }
+    let named = reader.files().keys().copied().collect();
+    if reader.has_all_names() { Ok(named) } else { reader.finish().map(|_| named) }
 }
 
 /// Makes `data` the folder of the only voter of a new cluster, which has everything of the backup and its level.
@@ -57,8 +72,11 @@ pub fn restore(backup: impl Read, beside: Option<&Path>, data: &Path) -> Result<
     let BackupSummary { head, totals, .. } = &summary;
     let held = HistoryBatch { forgotten_facts: totals.forgotten_facts, ..HistoryBatch::of_ledger(&ledger) };
     let (index, term, epoch) = (head.index + 1, head.term + 1, ledger.epoch() + 1);
-    let commands = first_commands(&ledger, &summary, epoch);
-    let entry = CommandBatch { clock_ms: ledger.clock_ms(), wall_ms: wall_ms(), term, commands };
+    let wall_ms = wall_ms();
+    let (preventing, prevented) = prevent_repeats(&ledger, wall_ms);
+    let mut commands = first_commands(&ledger, &summary, epoch);
+    commands.extend(preventing);
+    let entry = CommandBatch { clock_ms: ledger.clock_ms(), wall_ms, term, commands };
     let last = apply(&mut ledger, index, &entry);
     runtime.block_on(history.complete(vec![held, last], cluster))?;
     if ledger.epoch() != epoch {
@@ -70,7 +88,7 @@ pub fn restore(backup: impl Read, beside: Option<&Path>, data: &Path) -> Result<
     replace::write(&folder.draft(), &state)?;
     folder.publish()?;
     files.keep();
-    Ok(summary)
+    Ok(BackupSummary { prevented: Some(prevented), ..summary })
 }
 
 /// The commands that begin the new cluster. Every level has them.

@@ -1,5 +1,6 @@
 //! `backup`: writes a backup of the running cluster to a file, into a folder or to standard output, and checks it on the way.
 
+mod drafts;
 mod shared_files;
 
 use std::collections::BTreeMap;
@@ -128,10 +129,12 @@ async fn to_disk(client: &Client, flags: &BackupFlags) -> Result<(PathBuf, Backu
         return Err(Failure::error(format!("writing {target}: there is no folder {folder}")));
     }
     let _lock = if is_folder { shared_files::lock(folder).await } else { None };
+    drafts::delete_abandoned(folder);
     let (draft, (mut summary, files)) = draft(client, flags, folder, !flags.no_files && !is_folder).await?;
     let file = if is_folder { folder.join(name_of(&summary)) } else { target.clone() };
     if is_folder && !flags.no_files {
         summary.totals.missing_files = shared_files::add(client, &file, &files).await?;
+        shared_files::delete_drafts(folder);
     }
     draft.as_file().sync_all().map_err(unwritten(&file))?;
     draft.persist(&file).map_err(|error| unwritten(&file)(error.error))?;
@@ -140,7 +143,7 @@ async fn to_disk(client: &Client, flags: &BackupFlags) -> Result<(PathBuf, Backu
     let is_whole = summary.totals.missing_files == 0 || flags.no_files || flags.partial;
     if let Some(keep) = flags.keep.filter(|_| is_whole) {
         delete_older(folder, &summary, keep as usize)
-            .and_then(|()| shared_files::delete_unused(folder))
+            .and_then(|deleted| shared_files::delete_unused(folder, &deleted))
             .map_err(|error| {
                 Failure::error(format!("{} is written, but deleting older backups: {error}", file.display()))
             })?;
@@ -157,8 +160,7 @@ async fn draft(
 ) -> Result<(NamedTempFile, Transferred), Failure> {
     let mut tries = 0;
     loop {
-        let draft = tempfile::Builder::new().prefix(".understudy-").suffix(".part").tempfile_in(folder);
-        let draft = draft.map_err(|error| unwritten(&flags.target)(error.kind().into()))?;
+        let draft = drafts::create(folder).map_err(|error| unwritten(&flags.target)(error.kind().into()))?;
         tries += 1;
         let transferred = transfer(client, flags, has_files, &mut draft.as_file()).await;
         match transferred {
@@ -231,16 +233,22 @@ fn name_of(summary: &BackupSummary) -> String {
     format!("{NAME_PREFIX}{}{}", made.unwrap_or_default().strftime(NAME_TIME), name_suffix(summary))
 }
 
+/// The end of a name that [`name_of`] has made, after the time. `None` for any other name.
+fn generated_suffix(name: &str) -> Option<&str> {
+    let rest = name.strip_prefix(NAME_PREFIX)?;
+    let (time, suffix) = rest.split_at(rest.rfind('-')?);
+    jiff::civil::DateTime::strptime(NAME_TIME, time).is_ok().then_some(suffix)
+}
+
 /// Deletes all but the newest backups. Those of other clusters stay, so that a cluster that began empty does not displace those of
-/// the lost one. So does the new one, whatever the clocks say.
-fn delete_older(folder: &Path, newest: &BackupSummary, keep: usize) -> io::Result<()> {
+/// the lost one. So does the new one, whatever the clocks say. Returns the deleted names.
+fn delete_older(folder: &Path, newest: &BackupSummary, keep: usize) -> io::Result<Vec<String>> {
     let (own, suffix) = (name_of(newest), name_suffix(newest));
-    let is_older = |name: &String| {
-        let time = name.strip_prefix(NAME_PREFIX).and_then(|rest| rest.strip_suffix(&suffix));
-        *name != own && time.is_some_and(|time| jiff::civil::DateTime::strptime(NAME_TIME, time).is_ok())
-    };
+    let is_older = |name: &String| *name != own && generated_suffix(name) == Some(&suffix);
     let names = fs::read_dir(folder)?.flatten().filter_map(|entry| entry.file_name().into_string().ok());
     let mut older: Vec<String> = names.filter(is_older).collect();
     older.sort_unstable();
-    older.iter().rev().skip(keep - 1).try_for_each(|name| fs::remove_file(folder.join(name)))
+    older.truncate(older.len().saturating_sub(keep - 1));
+    older.iter().try_for_each(|name| fs::remove_file(folder.join(name)))?;
+    Ok(older)
 }

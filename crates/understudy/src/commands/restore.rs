@@ -5,11 +5,14 @@ use std::io::{self, IsTerminal as _, Read};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use storage::{BackupError, BackupSummary, DiskError, RecoveryError, RecoveryPlan};
+use storage::{BackupError, BackupSummary, DiskError, PreventedRepeats, RecoveryError, RecoveryPlan};
 
 use super::folder_owner::FolderOwner;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output::{self, quoted};
+
+/// Most jobs or schedules that a message lists.
+const LISTED: usize = 20;
 
 /// The backup, and where it goes.
 #[derive(Clone, Debug, Args)]
@@ -20,26 +23,14 @@ pub(crate) struct RestoreFlags {
     /// New or empty data folder to restore into; without this flag, only check the backup
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
+    /// Pass the check even if stored files or finished jobs are missing
+    #[arg(long, conflicts_with = "data")]
+    partial: bool,
 }
 
 pub(crate) fn run(flags: &RestoreFlags, json: bool) -> Outcome {
     let backup = &flags.backup;
-    let Some(data) = &flags.data else {
-        let summary = storage::check_backup(open(backup)?, beside(backup).as_deref())
-            .map_err(|error| unusable(backup, &error))?;
-        if json {
-            return print_json(&summary, "file", backup).map(|()| Exit::Ok);
-        }
-        output::line(&format!("{} is whole: {}", shown(backup), describe(&summary)))?;
-        if io::stderr().is_terminal() {
-            output::print_notice(&format!(
-                "nothing was changed. To restore it for a node: understudy restore {0} --data DIR\n\
-                 To start a cluster on this machine from it: understudy up --restore {0} --dir DIR",
-                word(backup)
-            ));
-        }
-        return Ok(Exit::Ok);
-    };
+    let Some(data) = &flags.data else { return check(backup, flags.partial, json) };
     let summary = into_folder(backup, data)?;
     if json {
         return print_json(&summary, "data", data).map(|()| Exit::Ok);
@@ -47,6 +38,75 @@ pub(crate) fn run(flags: &RestoreFlags, json: bool) -> Outcome {
     output::line(&format!("restored into {}: {}", data.display(), describe(&summary)))?;
     output::print_notice(&next_steps(&summary, data));
     Ok(Exit::Ok)
+}
+
+fn check(backup: &Path, may_be_partial: bool, json: bool) -> Outcome {
+    let summary = storage::check_backup(open(backup)?, beside(backup).as_deref())
+        .map_err(|error| unusable(backup, &error))?;
+    let gaps = gaps(backup, &summary);
+    if json {
+        print_json(&summary, "file", backup)?;
+    } else {
+        let verdict = if gaps.is_empty() { "whole" } else { "incomplete" };
+        output::line(&format!("{} is {verdict}: {}", shown(backup), describe(&summary)))?;
+    }
+    if !gaps.is_empty() && !may_be_partial {
+        return Err(Failure::error(format!(
+            "{}\nThe rest can be restored. If the backup was made with --no-files or --partial, check it with --partial",
+            gaps.join("\n")
+        )));
+    }
+    if !json && io::stderr().is_terminal() {
+        output::print_notice(&format!(
+            "nothing was changed. To restore it for a node: understudy restore {0} --data DIR\n\
+             To start a cluster on this machine from it: understudy up --restore {0} --dir DIR",
+            word(backup)
+        ));
+    }
+    Ok(Exit::Ok)
+}
+
+/// A message for each kind of data that a backup lacks.
+fn gaps(backup: &Path, summary: &BackupSummary) -> Vec<String> {
+    let mut gaps = Vec::new();
+    if let missing @ 1.. = summary.totals.missing_jobs {
+        gaps.push(format!("the backup lacks {}", counted(missing, "finished job")));
+    }
+    if let missing @ 1.. = summary.totals.missing_files {
+        let folder = super::backup::FILES_FOLDER;
+        let hint = match beside(backup) {
+            Some(path) if path.is_dir() => format!("missing or damaged in {}", path.display()),
+            Some(_) => format!("a backup that was written into a folder needs {folder}/ next to it"),
+            None => format!("{folder}/ is only found if the backup is given as a file"),
+        };
+        gaps.push(format!("the backup lacks {} ({hint})", counted(missing, "stored file")));
+    }
+    gaps
+}
+
+fn report_prevented(prevented: &PreventedRepeats) {
+    let listed = |names: &[String]| {
+        let lines: String =
+            names.iter().take(LISTED).map(|name| format!("\n  {}", output::safe(name))).collect();
+        if names.len() > LISTED { format!("{lines}\n  and {} more", names.len() - LISTED) } else { lines }
+    };
+    for (jobs, done, undo) in
+        [(&prevented.held_jobs, "held", "release"), (&prevented.cancelled_jobs, "cancelled", "retry")]
+    {
+        if !jobs.is_empty() {
+            output::print_notice(&format!(
+                "{done} {} that may have run since the backup:{}\nto run one that has not: understudy {undo} ID",
+                counted(jobs.len() as u64, "at-most-once job"),
+                listed(jobs)
+            ));
+        }
+    }
+    if !prevented.skipping_schedules.is_empty() {
+        output::print_notice(&format!(
+            "at-most-once schedules do not catch up on times before the restore:{}\nto run one now: understudy schedule run NAME",
+            listed(&prevented.skipping_schedules)
+        ));
+    }
 }
 
 /// Restores a backup into a data folder.
@@ -70,12 +130,11 @@ pub(crate) fn into_folder(backup: &Path, data: &Path) -> Result<BackupSummary, F
     // The folder has the payloads and passwords of jobs now, whatever its mode was.
     let private = system::folders::keep_private(data);
     private.map_err(|error| Failure::error(format!("closing {} to other users: {error}", data.display())))?;
-    if let missing @ 1.. = restored.totals.missing_files {
-        output::print_notice(&format!(
-            "warning: the backup lacks {}; open jobs that need one wait until it is sent again",
-            counted(missing, "stored file")
-        ));
+    gaps(backup, &restored).iter().for_each(|gap| output::print_notice(&format!("warning: {gap}")));
+    if restored.totals.missing_files > 0 {
+        output::print_notice("open jobs that need a missing file wait until it is sent again");
     }
+    restored.prevented.iter().for_each(report_prevented);
     Ok(restored)
 }
 
@@ -140,10 +199,13 @@ fn next_steps(summary: &BackupSummary, data: &Path) -> String {
          It is the only member of a new cluster. Other nodes join it with empty folders",
         word(data)
     );
-    if head.open_jobs + head.schedules > 0 {
+    let stopped =
+        summary.prevented.as_ref().map_or(0, |jobs| jobs.held_jobs.len() + jobs.cancelled_jobs.len());
+    let open_jobs = head.open_jobs.saturating_sub(stopped as u64);
+    if open_jobs + head.schedules > 0 {
         text += &format!(
             "\nwhen it starts, {} and {} go on; to look around only, start it with --slots 0 and without webhooks.allow",
-            counted(head.open_jobs, "open job"),
+            counted(open_jobs, "open job"),
             counted(head.schedules, "schedule")
         );
     }
@@ -158,7 +220,7 @@ fn next_steps(summary: &BackupSummary, data: &Path) -> String {
 
 /// What a backup holds, in one line.
 pub(crate) fn describe(summary: &BackupSummary) -> String {
-    let BackupSummary { head, totals, bytes } = summary;
+    let BackupSummary { head, totals, bytes, .. } = summary;
     let missing = match totals.missing_jobs {
         0 => String::new(),
         count => format!(" ({count} more are missing)"),

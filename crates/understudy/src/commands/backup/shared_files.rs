@@ -1,15 +1,19 @@
 //! The stored files of the backups in one folder. They lie once in a folder beside the backups, so each backup copies only new ones.
-//! `NAME.list` there has the sums that the backup `NAME` needs.
+//! `NAME.list` there has the sums that the backup `NAME` needs. It saves reading the backup, and still holds after that has been
+//! compressed or encrypted.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::{OsStr, OsString};
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Write as _};
+use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::DirBuilderExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use protocol::FileSum;
+use storage::BackupError;
 
-use super::{FILES_FOLDER, unwritten};
+use super::{FILES_FOLDER, generated_suffix, unwritten};
 use crate::client::Client;
 use crate::commands::files::download::{DownloadError, download};
 use crate::exit::Failure;
@@ -48,36 +52,89 @@ pub(super) async fn add(
             Err(DownloadError::Other(failure)) => return Err(failure),
         }
     }
-    let list = folder.join(format!("{}{LIST_SUFFIX}", backup.file_name().unwrap_or_default().display()));
-    let write = || {
-        let mut file = File::create(&list)?;
-        file.write_all(files.keys().map(|sum| sum.digits() + "\n").collect::<String>().as_bytes())?;
-        file.sync_data()?;
-        File::open(&folder)?.sync_all()
-    };
-    write().map_err(unwritten(&list))?;
+    let list = list_path(&folder, backup.file_name().unwrap_or_default());
+    write_list(&list, files.keys())
+        .and_then(|()| File::open(&folder)?.sync_all())
+        .map_err(unwritten(&list))?;
     Ok(missing)
 }
 
-/// Deletes the files that no backup in the folder needs.
-pub(super) fn delete_unused(backups: &Path) -> io::Result<()> {
+fn list_path(folder: &Path, backup: &OsStr) -> PathBuf {
+    folder.join(OsString::from_iter([backup, OsStr::new(LIST_SUFFIX)]))
+}
+
+fn write_list<'a>(list: &Path, sums: impl Iterator<Item = &'a FileSum>) -> io::Result<()> {
+    let mut file = File::create(list)?;
+    file.write_all(sums.map(|sum| sum.digits() + "\n").collect::<String>().as_bytes())?;
+    file.sync_data()
+}
+
+fn names_in(folder: &Path) -> io::Result<Vec<OsString>> {
+    match fs::read_dir(folder) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+        entries => entries?.map(|entry| Ok(entry?.file_name())).collect(),
+    }
+}
+
+/// Deletes the interrupted downloads that [`add`] has not continued. One that cannot be deleted does not fail the backup.
+pub(super) fn delete_drafts(backups: &Path) {
     let folder = backups.join(FILES_FOLDER);
-    let names: Vec<String> = match fs::read_dir(&folder) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-        entries => entries?
-            .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
-            .collect::<io::Result<_>>()?,
-    };
-    let mut needed = BTreeSet::new();
-    for (list, backup) in
-        names.iter().filter_map(|name| Some((folder.join(name), name.strip_suffix(LIST_SUFFIX)?)))
-    {
-        match backups.join(backup).try_exists()? {
-            true => needed.extend(fs::read_to_string(list)?.lines().map(String::from)),
-            false => fs::remove_file(list)?,
+    for name in names_in(&folder).unwrap_or_default() {
+        if name
+            .to_str()
+            .and_then(|name| name.strip_suffix(".part"))
+            .is_some_and(|sum| sum.parse::<FileSum>().is_ok())
+        {
+            let _ = fs::remove_file(folder.join(name));
+        }
+    }
+}
+
+/// Writes the lists of backups that were renamed or copied, whatever their names. Returns false if some file may be such a backup but
+/// cannot be read.
+fn update_lists(backups: &Path, names: &[OsString]) -> io::Result<bool> {
+    let mut knows_all = true;
+    for name in names {
+        let (backup, list) = (backups.join(name), list_path(&backups.join(FILES_FOLDER), name));
+        // A name that a user has chosen may stand for another backup than last time.
+        if !backup.is_file() || (name.to_str().and_then(generated_suffix).is_some() && list.exists()) {
+            continue;
+        }
+        match File::open(backup).map_err(BackupError::from).and_then(storage::files_named_by) {
+            Ok(sums) => write_list(&list, sums.iter())?,
+            Err(BackupError::Empty | BackupError::NoBackup) => {}
+            Err(_) => knows_all = false,
+        }
+    }
+    Ok(knows_all)
+}
+
+/// Deletes the files that no backup in the folder needs. `deleted` names the backups that `--keep` has just deleted.
+pub(super) fn delete_unused(backups: &Path, deleted: &[String]) -> io::Result<()> {
+    let folder = backups.join(FILES_FOLDER);
+    if !folder.try_exists()? {
+        return Ok(());
+    }
+    let present = names_in(backups)?;
+    let knows_all = update_lists(backups, &present)?;
+    let (names, mut needed) = (names_in(&folder)?, BTreeSet::new());
+    for list in &names {
+        let Some(backup) = list.as_bytes().strip_suffix(LIST_SUFFIX.as_bytes()) else { continue };
+        // `NAME.gz` and `NAME.gpg` count as `NAME`.
+        let is_present =
+            present.iter().any(|name| matches!(name.as_bytes().strip_prefix(backup), Some([] | [b'.', ..])));
+        let may_be_renamed = !knows_all && !deleted.iter().any(|name| name.as_bytes() == backup);
+        if is_present || may_be_renamed {
+            needed.extend(fs::read_to_string(folder.join(list))?.lines().map(String::from));
+        } else {
+            fs::remove_file(folder.join(list))?;
         }
     }
     let is_unused =
-        |name: &&String| name.trim_end_matches(".part").parse::<FileSum>().is_ok() && !needed.contains(*name);
-    names.iter().filter(is_unused).try_for_each(|name| fs::remove_file(folder.join(name)))
+        |name: &&str| name.trim_end_matches(".part").parse::<FileSum>().is_ok() && !needed.contains(*name);
+    names
+        .iter()
+        .filter_map(|name| name.to_str())
+        .filter(is_unused)
+        .try_for_each(|name| fs::remove_file(folder.join(name)))
 }
