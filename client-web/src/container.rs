@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use http_service::{AccessRules, GuardedService, HttpSecurity, MetricsText, StopSwitch};
+use http_service::{AccessRules, GuardedService, HttpSecurity, StopSwitch};
 use logdb::{Log, LogStoreClient};
 use tokio::sync::watch;
 
@@ -45,7 +45,9 @@ pub fn app(client_web: ClientWeb) -> Result<GuardedService, String> {
     tokio::spawn(proxy.clone().follow_leader());
     // Subscribes before the task starts, so that no change is missed.
     tokio::spawn(follow_stop_switch(stop_switch.watch(), Arc::clone(&stop_switch), log.clone()));
-    let access = AccessRules::new(log.name(), hosts, chaos, stop_switch).with_security(security);
+    let access = AccessRules::new(log.name(), hosts, chaos, stop_switch).with_security(security.clone());
+    let metrics =
+        move |State(proxy): State<ApiProxy>| std::future::ready(security.add_metrics(proxy.metrics()));
     let api = proxy.api();
     let routes = crate::router(access.guard_calls(api.clone()))
         .merge(api)
@@ -72,11 +74,6 @@ async fn readyz(State(proxy): State<ApiProxy>) -> Response {
         return "ok\n".into_response();
     }
     (StatusCode::SERVICE_UNAVAILABLE, "not ready: no node is\n").into_response()
-}
-
-/// Answers with metrics in the text format of Prometheus.
-async fn metrics(State(proxy): State<ApiProxy>) -> MetricsText {
-    proxy.metrics()
 }
 
 #[cfg(test)]

@@ -154,7 +154,7 @@ impl LogStore {
         hosts.push(settings.listen_host.clone());
         let access = AccessRules::new(&settings.name, hosts, settings.chaos, Arc::clone(&stop_switch));
         let access = access.with_security(settings.security.clone());
-        let router = access.guard(reader.router().merge(access.stop_routes()));
+        let router = access.guard(reader.router(settings.security.clone()).merge(access.stop_routes()));
         let log =
             StoreLog { source: Arc::from(format!("{}/{:x}", settings.name, now_ms())), last_seq: 0, lines };
         let (source, own_lines) = (Arc::clone(&log.source), log.lines.downgrade());

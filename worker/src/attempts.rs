@@ -233,6 +233,14 @@ impl Worker {
         self.may_idle = may_idle;
     }
 
+    /// Sets the expiry of the node's certificate that reports announce, in milliseconds since 1970.
+    pub fn set_certificate_expiry(&mut self, expiry_ms: Option<u64>) {
+        match expiry_ms.map(protocol::text_of_time) {
+            Some(time) => self.offer.headers.insert(protocol::CERTIFICATE_HEADER.to_string(), [time].into()),
+            None => self.offer.headers.remove(protocol::CERTIFICATE_HEADER),
+        };
+    }
+
     /// Whether the node may idle, and neither attempts nor attached workers need it.
     fn is_idle(&self) -> bool {
         let holds_nothing =

@@ -100,6 +100,9 @@ objects! {
         /// Why it cannot write to its disk, if it takes no part for that reason.
         #[serde(skip_serializing_if = "is_default")]
         pub disk_error: Option<String>,
+        /// When its TLS certificate expires or has expired. Absent until that time is near.
+        #[serde(skip_serializing_if = "is_default")]
+        pub certificate_expires_at: Option<String>,
         pub slots: u32,
         pub running: u32,
         pub classes: BTreeSet<String>,

@@ -190,7 +190,7 @@ fn with_work(context: &ApiContext, view: &NodeView, metrics: MetricsText) -> Met
     context
         .access_rules
         .requests()
-        .add_to(metrics)
+        .add_to(context.node.settings.security.add_metrics(metrics))
         .counters("attempts_total", "Attempts that have ended on this node, by state.", &attempts)
         .histogram("attempt_duration_seconds", "How long they ran.", &work.attempt_durations)
         .histogram(

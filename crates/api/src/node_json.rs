@@ -4,7 +4,7 @@ use api_types::Node;
 
 use node::NodeView;
 use node::json::amounts;
-use protocol::{CHAOS_HEADER, LACKS_HEADER, Load, Member, NodeLoad, text_of_time};
+use protocol::{CERTIFICATE_HEADER, CHAOS_HEADER, LACKS_HEADER, Load, Member, NodeLoad, text_of_time};
 
 use crate::contacts::{self, MemberState};
 use crate::context::ApiContext;
@@ -39,13 +39,17 @@ pub(super) fn node(context: &ApiContext, member: &Member, view: &NodeView) -> No
         disk_total_bytes: load.disk_total_bytes,
         disk_nearly_full: context.node.settings.disk.thresholds().is_nearly_full(&load),
         disk_error,
+        certificate_expires_at: offer
+            .headers
+            .get(CERTIFICATE_HEADER)
+            .and_then(|times| times.first().cloned()),
         slots: offer.slots,
         running: entry.map_or(0, |entry| entry.running),
         classes: offer.served_classes().map(String::from).collect(),
         headers: offer
             .headers
             .into_iter()
-            .filter(|(name, _)| name != LACKS_HEADER && name != CHAOS_HEADER)
+            .filter(|(name, _)| ![LACKS_HEADER, CHAOS_HEADER, CERTIFICATE_HEADER].contains(&name.as_str()))
             .collect(),
         resources: amounts(&offer.resources),
         version: is_self.then_some(env!("CARGO_PKG_VERSION").into()),

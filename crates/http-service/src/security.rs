@@ -1,10 +1,19 @@
 //! What protects the HTTP of a process, towards its clients and towards the processes that it calls.
 
-use futures_util::future::OptionFuture;
+use std::time::{Duration, Instant};
 
+use futures_util::future::OptionFuture;
+use system::clock::wall_ms;
+
+use crate::metrics::MetricsText;
 use crate::reloaded::Reloaded;
 use crate::tls::{Authorities, Certificate};
 use crate::token_list::TokenList;
+
+/// Time between two checks of the certificate.
+const CHECK_EVERY: Duration = Duration::from_secs(10);
+/// Time after which the log repeats what is wrong with it.
+const REMIND_EVERY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The default admits everybody, by plain HTTP.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -24,8 +33,54 @@ impl HttpSecurity {
         self.certificate.is_some() && !self.is_tls_optional
     }
 
-    /// Takes over the changes of the files.
+    /// Checks the certificate as a client would, and with `advertised` also as a node that calls this host. Returns warnings.
+    ///
+    /// # Errors
+    /// Why it would be refused.
+    pub fn check_certificate(&self, advertised: Option<&str>) -> Result<Vec<String>, String> {
+        let Some(certificate) = &self.certificate else { return Ok(Vec::new()) };
+        certificate.now().check(&self.authorities, advertised, wall_ms())
+    }
+
+    /// When the certificate or one of its issuers expires, in milliseconds since 1970. `None` until that time is near.
+    #[must_use]
+    pub fn near_expiry_ms(&self) -> Option<u64> {
+        self.certificate.as_ref()?.now().near_expiry_ms(&self.authorities, wall_ms())
+    }
+
+    /// Adds the expiry of the certificate, if there is one.
+    #[must_use]
+    pub fn add_metrics(&self, metrics: MetricsText) -> MetricsText {
+        match self.certificate.as_ref().and_then(|own| own.now().expiry_ms(&self.authorities)) {
+            Some(expiry_ms) => metrics.gauge(
+                "tls_certificate_expiry_timestamp_seconds",
+                "When the certificate or one of its issuers expires.",
+                expiry_ms / 1000,
+            ),
+            None => metrics,
+        }
+    }
+
+    async fn log_certificate_problems(self) {
+        let (mut logged, mut logged_at) = (Ok(Vec::new()), Instant::now());
+        loop {
+            let found = self.check_certificate(None);
+            if found != logged || logged_at.elapsed() >= REMIND_EVERY {
+                match &found {
+                    Ok(warnings) => {
+                        warnings.iter().for_each(|text| tracing::warn!(name: "tls", "TLS: {text}"))
+                    }
+                    Err(why) => tracing::error!(name: "tls", "TLS: {why}"),
+                }
+                (logged, logged_at) = (found, Instant::now());
+            }
+            tokio::time::sleep(CHECK_EVERY).await;
+        }
+    }
+
+    /// Takes over the changes of the files, and logs what is wrong with the certificate.
     pub(crate) async fn follow_files(self) {
+        let problems = self.certificate.is_some().then(|| self.clone().log_certificate_problems());
         let tokens = self.tokens.map(|tokens| {
             tokens.follow(|read| match read {
                 Ok(list) => {
@@ -49,6 +104,7 @@ impl HttpSecurity {
             })
         });
         tokio::join!(
+            OptionFuture::from(problems),
             OptionFuture::from(tokens),
             OptionFuture::from(certificate),
             OptionFuture::from(authorities)

@@ -1,5 +1,7 @@
 //! TLS of HTTP: the certificate of a server, and the authorities that a client trusts. Both follow their files.
 
+mod check;
+
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
 
@@ -11,20 +13,48 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
-use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, ServerConfig, SignatureScheme};
+use rustls::{
+    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, ServerConfig,
+    SignatureScheme,
+};
 use tokio_rustls::TlsAcceptor;
 
 use crate::reloaded::Reloaded;
+use check::Fields;
 
 /// The first byte of a TLS connection. No HTTP request begins with it.
 pub(crate) const HANDSHAKE_BYTE: u8 = 0x16;
 /// How rustls begins the text of a certificate that it refuses.
 pub(crate) const BAD_CERTIFICATE: &str = "invalid peer certificate";
 const NO_TLS: &str = "it speaks no TLS: use http://, or give it a certificate";
+const NO_NAMES: &str = "it has no subjectAltName, which must name the host";
+const BAD_ALGORITHM: &str = "it or an intermediate certificate is signed with an unsupported algorithm, such as SHA-1 or ECDSA with SHA-512; \
+     sign it with SHA-256 or SHA-384, by an RSA, P-256 or P-384 key";
+/// Parts of the texts in which rustls refuses a certificate, and what they mean.
+const REFUSALS: [(&str, &str); 12] = [
+    ("UnknownIssuer", "no trusted authority has signed it; --ca-file names your own"),
+    (
+        "BadSignature",
+        "no trusted authority has signed it; --ca-file names your own. A trusted one has the name of its issuer, but another key, or an RSA key under 2048 bits",
+    ),
+    ("CaUsedAsEndEntity", "it is marked as an authority (CA:TRUE); issue it with basicConstraints=CA:FALSE"),
+    ("EndEntityUsedAsCa", "its issuer is not marked as an authority (CA:TRUE)"),
+    ("UnsupportedSignatureAlgorithm", BAD_ALGORITHM),
+    ("UnsupportedCertVersion", NO_NAMES),
+    ("not valid for any names", NO_NAMES),
+    ("UnsupportedCriticalExtension", "it has an unsupported extension that is marked as critical"),
+    ("NameConstraintViolation", "it names a host that the nameConstraints of its authority do not permit"),
+    ("extended key usage", "its extendedKeyUsage lacks serverAuth"),
+    ("certificate expired", "it has expired"),
+    ("certificate not valid yet", "it is not valid yet; check the clocks"),
+];
 
 /// A chain of certificates with its private key.
 #[derive(Debug)]
-pub struct Certificate(Arc<CertifiedKey>);
+pub struct Certificate {
+    key: Arc<CertifiedKey>,
+    fields: Vec<Fields>,
+}
 
 impl Certificate {
     /// Reads two files in PEM, which may be the same.
@@ -38,8 +68,12 @@ impl Certificate {
             let key = PrivateKeyDer::from_pem_slice(texts[1].as_bytes());
             let key =
                 key.map_err(|_| format!("{key_file}: it has no private key in PEM without a passphrase"))?;
+            let fields = chain.iter().map_while(Fields::of).collect();
             match CertifiedKey::from_der(chain, key, &cryptography()) {
-                Ok(certified) => Ok(Self(Arc::new(certified))),
+                Ok(certified) => Ok(Self { key: Arc::new(certified), fields }),
+                Err(Error::General(why)) if why.contains("private key") => Err(format!(
+                    "{key_file}: unsupported key; use RSA with 2048 to 4096 bits, P-256, P-384 or Ed25519"
+                )),
                 Err(Error::InconsistentKeys(_)) => {
                     Err(format!("{key_file} is not the key of the first certificate in {chain_file}"))
                 }
@@ -62,7 +96,7 @@ fn certificates(file: &Path, text: &str) -> Result<Vec<CertificateDer<'static>>,
 
 impl ResolvesServerCert for Reloaded<Certificate> {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(Arc::clone(&self.now().0))
+        Some(Arc::clone(&self.now().key))
     }
 }
 
@@ -82,20 +116,33 @@ pub struct Authorities(pub(crate) Option<Reloaded<OwnAuthorities>>);
 pub(crate) struct OwnAuthorities {
     roots: RootCertStore,
     certificates: Vec<CertificateDer<'static>>,
+    fields: Vec<Fields>,
+}
+
+impl OwnAuthorities {
+    fn new(certificates: Vec<CertificateDer<'static>>) -> Self {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(certificates.iter().cloned());
+        Self { roots, fields: certificates.iter().filter_map(Fields::of).collect(), certificates }
+    }
 }
 
 impl Authorities {
+    fn now(&self) -> Option<Arc<OwnAuthorities>> {
+        self.0.as_ref().map(Reloaded::now)
+    }
+
     /// Reads a file in PEM.
     ///
     /// # Errors
     /// The file and what is wrong with it.
     pub fn read(file: &Path) -> Result<Self, String> {
         let own = Reloaded::read(&[file], |files, texts| {
-            let (certificates, mut roots) = (certificates(&files[0], &texts[0])?, RootCertStore::empty());
-            match roots.add_parsable_certificates(certificates.iter().cloned()) {
-                (0, _) => Err(format!("{}: none of its certificates can be read", files[0].display())),
-                _ => Ok(OwnAuthorities { roots, certificates }),
+            let own = OwnAuthorities::new(certificates(&files[0], &texts[0])?);
+            if own.roots.is_empty() {
+                return Err(format!("{}: none of its certificates can be read", files[0].display()));
             }
+            Ok(own)
         });
         own.map(|own| Self(Some(own)))
     }
@@ -136,17 +183,8 @@ impl ServerCertVerifier for Verifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        static MACHINE: LazyLock<RootCertStore> = LazyLock::new(machine_authorities);
-        let (parsed, trusted) =
-            (ParsedCertificate::try_from(own)?, self.authorities.0.as_ref().map(Reloaded::now));
-        let roots = trusted.as_ref().map_or_else(|| &*MACHINE, |trusted| &trusted.roots);
-        let is_listed = || trusted.as_ref().is_some_and(|trusted| trusted.certificates.contains(own));
-        match verify_server_cert_signed_by_trust_anchor(&parsed, roots, chain, now, self.algorithms.all) {
-            // `openssl req -x509` marks a self-signed certificate as an authority. Its dates are checked before this error.
-            Err(error) if error.to_string().contains("CaUsedAsEndEntity") && is_listed() => {}
-            checked => checked?,
-        }
-        verify_server_name(&parsed, name).map(|()| ServerCertVerified::assertion())
+        verify_chain(own, chain, self.authorities.now().as_deref(), now)?;
+        verify_server_name(&ParsedCertificate::try_from(own)?, name).map(|()| ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -172,19 +210,38 @@ impl ServerCertVerifier for Verifier {
     }
 }
 
+/// Checks all but the name. Without `trusted`, the authorities of the machine count.
+fn verify_chain(
+    own: &CertificateDer<'_>,
+    chain: &[CertificateDer<'_>],
+    trusted: Option<&OwnAuthorities>,
+    now: UnixTime,
+) -> Result<(), Error> {
+    static MACHINE: LazyLock<RootCertStore> = LazyLock::new(machine_authorities);
+    let roots = trusted.map_or_else(|| &*MACHINE, |trusted| &trusted.roots);
+    let (parsed, algorithms) =
+        (ParsedCertificate::try_from(own)?, cryptography().signature_verification_algorithms);
+    match verify_server_cert_signed_by_trust_anchor(&parsed, roots, chain, now, algorithms.all) {
+        // `openssl req -x509` marks a self-signed certificate as an authority. Its dates are checked before this error.
+        Err(error) if error.to_string().contains("CaUsedAsEndEntity") => {
+            if trusted.is_some_and(|trusted| trusted.certificates.contains(own)) {
+                Ok(())
+            } else if Fields::of(own).is_some_and(|fields| fields.is_self_signed()) {
+                Err(CertificateError::UnknownIssuer.into())
+            } else {
+                Err(error)
+            }
+        }
+        checked => checked,
+    }
+}
+
 /// Replaces the texts of rustls that name only a code. Others stay as they are.
 pub(crate) fn explained(text: &str) -> String {
-    let has = |codes: &[&str]| codes.iter().any(|code| text.contains(code));
-    if has(&["UnknownIssuer", "CaUsedAsEndEntity", "BadSignature"]) {
-        format!("{BAD_CERTIFICATE}: no trusted authority has signed it; --ca-file names your own")
-    } else if has(&["UnsupportedCertVersion"]) {
-        format!("{BAD_CERTIFICATE}: it has no subjectAltName, which must name the host")
-    } else if has(&["InvalidContentType"]) {
-        NO_TLS.to_string()
-    } else if has(&["certificate expired"]) {
-        format!("{BAD_CERTIFICATE}: it has expired")
-    } else {
-        text.to_string()
+    match REFUSALS.iter().find(|(code, _)| text.contains(code)) {
+        Some((_, why)) => format!("{BAD_CERTIFICATE}: {why}"),
+        None if text.contains("InvalidContentType") => NO_TLS.to_string(),
+        None => text.to_string(),
     }
 }
 

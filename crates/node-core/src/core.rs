@@ -219,6 +219,7 @@ impl NodeCore {
             Input::SnapshotLost { index } => self.consensus.snapshot_failed(index),
             Input::BatchReady => self.batch_ready(),
             Input::Load(load) => self.worker.set_load(load),
+            Input::CertificateExpiry(expiry_ms) => self.worker.set_certificate_expiry(expiry_ms),
             Input::Progress(progress) => self.worker.set_progress(progress),
             Input::Overloaded(overloaded) => {
                 self.overloaded = overloaded;

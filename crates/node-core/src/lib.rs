@@ -151,6 +151,8 @@ pub enum Input {
     },
     /// A new measurement of this node's load.
     Load(Load),
+    /// When this node's certificate expires, in milliseconds since 1970. `None` until that time is near.
+    CertificateExpiry(Option<u64>),
     /// The progress that programs on this node report: a complete list.
     Progress(Vec<protocol::Progress>),
     /// A snapshot begun by [`NodeCore::begin_snapshot`] is safe on disk. The log before it may leave memory, except for a margin.

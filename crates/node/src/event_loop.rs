@@ -196,7 +196,7 @@ impl EventLoop {
                 Some(event) = receivers.snapshots.recv() => self.driver.on_snapshot_event(event, inputs),
                 Ok(()) = receivers.load.changed() => {
                     let load = *receivers.load.borrow_and_update();
-                    self.driver.on_load(load, inputs);
+                    self.driver.on_load(load, self.core.level(), inputs);
                     let mut progress = self.context.handle.outputs.progress();
                     progress.extend(self.driver.recodex_progress(self.core.ledger()));
                     inputs.push(Input::Progress(progress));

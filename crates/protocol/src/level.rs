@@ -21,7 +21,8 @@
 //! | 2 | [`crate::Outcome::stderr_runs`] |
 //! | 2 | [`crate::stored_file`]: stored files of jobs and results, [`crate::Command::ForgetFiles`], connections for files |
 //! | 2 | [`WORKERS_LEVEL`]: [`crate::ToMaster::ReportWithLedger`], [`crate::ToNode::ExpectedWithSummary`] |
-//! | 3 | all that 0.4.0 adds |
+//! | 3 | [`CERTIFICATE_LEVEL`]: [`crate::CERTIFICATE_HEADER`] |
+//! | 3 | [`crate::file_metadata`]: modes and times of inputs and results |
 //!
 //! The ledger holds the level of its cluster. The leader raises it when all members know the next one. **Whatever is new is
 //! used only after that:** a command, a field of a job, a kind of fact, a piece of a snapshot, a message or a request. So
@@ -47,6 +48,9 @@ pub const CLEANING_LEVEL: u16 = 2;
 
 /// From this level on, members may be outside the consensus configuration ([`crate::replica`]).
 pub const WORKERS_LEVEL: u16 = 2;
+
+/// From this level on, nodes report that their certificate is about to expire.
+pub const CERTIFICATE_LEVEL: u16 = 3;
 
 /// The data or the cluster has a higher level than a program knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -26,6 +26,7 @@ pub mod codec;
 pub mod command;
 mod evaluation;
 pub mod fact;
+pub mod file_metadata;
 pub mod ids;
 pub mod job;
 pub mod job_extensions;
@@ -37,7 +38,6 @@ pub mod message;
 mod mutant;
 mod outcome;
 pub mod parents;
-pub mod pattern;
 mod plain_text;
 pub mod prefer;
 pub mod recodex;
@@ -59,13 +59,14 @@ pub use batch::{Batch, BatchRecord, BatchRound, FinalJob, RoundStart};
 pub use cache_rule::{CacheKey, CacheRule, EarlierResult};
 pub use command::{ClusterChange, Command, CommandBatch, Fire, ForwardId, LossCause};
 pub use fact::{Fact, FactKind};
+pub use file_metadata::FileMetadata;
 pub use ids::{AttemptRef, Boot, ClusterId, JobId, NodeId, Revision};
 pub use job::{Attempt, EndRecord, IfUnsatisfiable, Job, JobSpec};
 pub use job_extensions::{JobExtensions, KeyLimits, RetryRule};
 pub use level::LEVEL;
 pub use member::{
-    CHAOS_HEADER, FileLack, LAB_HEADER, LACKS_FOLDER_HEADER, LACKS_HEADER, LeaderTerm, Load, Member,
-    NodeLoad, Offer, Progress, RESERVES_HEADER, closed_classes, outdated_nodes,
+    CERTIFICATE_HEADER, CHAOS_HEADER, FileLack, LAB_HEADER, LACKS_FOLDER_HEADER, LACKS_HEADER, LeaderTerm,
+    Load, Member, NodeLoad, Offer, Progress, RESERVES_HEADER, closed_classes, outdated_nodes,
 };
 pub use message::{
     Dispatch, Envelope, ExpectedAttempts, Forward, LedgerCheckpoint, ResultVerdict, ToMaster, ToNode,

@@ -213,6 +213,9 @@ pub const LACKS_HEADER: &str = "lacks";
 /// Header by which a node reports that `/stop` works on it.
 pub const CHAOS_HEADER: &str = "chaos";
 
+/// Header with the time at which the TLS certificate of a node expires, once that is near.
+pub const CERTIFICATE_HEADER: &str = "tls-certificate-expiry";
+
 /// Header with folders that jobs were to run in and that do not exist on the node.
 pub const LACKS_FOLDER_HEADER: &str = "lacks-folder";
 

@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
 use broker::StatsReader;
 use futures_util::stream;
-use http_service::MetricsText;
+use http_service::{HttpSecurity, MetricsText};
 use serde_json::Value;
 use tokio::sync::{Semaphore, watch};
 
@@ -59,13 +59,13 @@ impl StoreReader {
     }
 
     /// Creates the routes, without access rules.
-    pub(crate) fn router(self) -> Router {
+    pub(crate) fn router(self, security: HttpSecurity) -> Router {
         Router::new()
             .route("/", get(async || Redirect::to("/logging")))
             .route("/logging", get(logging))
             .route("/api/v1/logs", get(search_routes::logs))
             .route("/readyz", get(readyz))
-            .route("/metrics", get(metrics))
+            .route("/metrics", get(move |State(reader)| metrics(reader, security)))
             .with_state(self)
             .merge(page::assets())
     }
@@ -190,7 +190,7 @@ async fn readyz(State(reader): State<StoreReader>) -> Response {
 }
 
 /// Answers with metrics in the text format of Prometheus.
-async fn metrics(State(reader): State<StoreReader>) -> MetricsText {
+async fn metrics(reader: StoreReader, security: HttpSecurity) -> MetricsText {
     let count = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed);
     let health = &reader.health;
     let port = health.port.lock().as_ref().map(StatsReader::stats);
@@ -200,7 +200,8 @@ async fn metrics(State(reader): State<StoreReader>) -> MetricsText {
     // Without the database there is nothing to count, and `log_store_ready` tells it.
     let (behind, lost) = search_routes::missing(&reader).await.unwrap_or_default();
     let connections = port.as_ref().map_or(0, |counts| counts.connections);
-    MetricsText::default()
+    security
+        .add_metrics(MetricsText::default())
         .counter("log_store_kept_total", "Lines kept since the start.", count(&health.stored))
         .counter("log_store_repeated_total", "Records that were kept before.", count(&health.repeated))
         .counter("log_store_dropped_total", "Messages that were no line.", count(&health.dropped))

@@ -7,12 +7,20 @@ use tests::process::{program, without_settings};
 use tests::{Cluster, Machines, Plan, eventually};
 
 /// Makes the authorities `ca` and `foreign`, and defines `issue AUTHORITY DAYS NAMES`, which writes `cert.pem` and `key.pem`.
+/// `$request` and `$signing` are further flags for its two steps. `dated FROM UNTIL` does the same for times that `date` reads.
 const OPENSSL: &str = r#"
 key='-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes'
 for ca in ca foreign; do [ -e $ca.pem ] || openssl req -x509 $key -subj /CN=$ca -keyout $ca.key -out $ca.pem 2>/dev/null; done
 issue() {
-  openssl req $key -subj /CN=node -addext "subjectAltName=$3" -keyout key.pem 2>/dev/null |
-    openssl x509 -req -CA $1.pem -CAkey $1.key -days $2 -copy_extensions copy -out cert.pem 2>/dev/null
+  openssl req $key $request -subj /CN=node -addext "subjectAltName=$3" -keyout key.pem 2>/dev/null |
+    openssl x509 -req $signing -CA $1.pem -CAkey $1.key -days $2 -copy_extensions copy -out cert.pem 2>/dev/null
+  chmod 644 key.pem
+}
+dated() {
+  : > index; printf '[own]\ndatabase=index\nserial=serial\npolicy=any\ncopy_extensions=copy\n[any]\nCN=supplied\n' > ca.cnf
+  openssl req $key -subj /CN=node -addext subjectAltName=IP:127.0.0.1 -keyout key.pem -out request.pem 2>/dev/null
+  openssl ca -batch -config ca.cnf -name own -cert ca.pem -keyfile ca.key -md sha256 -rand_serial -outdir . -in request.pem -out cert.pem \
+    -startdate $(date -ud "$1" +%y%m%d%H%M%SZ) -enddate $(date -ud "$2" +%y%m%d%H%M%SZ) 2>/dev/null
   chmod 644 key.pem
 }
 "#;
@@ -85,6 +93,81 @@ async fn a_certificate_is_renewed_without_a_restart_and_an_expired_or_foreign_on
     says(at, self_signed, true, "").await;
     says(at, &format!("u --server {node} --ca-file cert.pem run echo hello"), true, "hello").await;
     assert!(!shell(at, &run).0);
+}
+
+#[test]
+fn config_check_refuses_the_certificates_that_clients_refuse_and_names_the_cause() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let check = |made: &str, flags: &str, succeeds: bool, text: &str| {
+        let script = format!(
+            "good() {{ issue ${{1:-ca}} 1 IP:127.0.0.1; }}; {made}; u config check --tls-cert cert.pem --tls-key key.pem {flags}"
+        );
+        let said = shell(folder.path(), &script);
+        let first_line = said.1.lines().next().unwrap_or_default();
+        assert!(said.0 == succeeds && first_line.contains(text), "{made}, {flags}: {said:?}");
+    };
+    let ca = "--ca-file ca.pem";
+    let self_signed = "openssl req -x509 $key -subj /CN=node -keyout key.pem -out cert.pem 2>/dev/null";
+    let middle = |days: i32| {
+        format!(
+            "openssl req $key -subj /CN=middle -addext basicConstraints=CA:TRUE -keyout middle.key 2>/dev/null |
+             openssl x509 -req -CA ca.pem -CAkey ca.key -days {days} -copy_extensions copy -out middle.pem 2>/dev/null
+             good middle; cat middle.pem >> cert.pem"
+        )
+    };
+    for (made, why) in [
+        ("dated '-2 days' '-1 day'", "\"CN=node\" expired on"),
+        ("dated '1 day' '2 days'", "is not valid before"),
+        (&middle(0), "\"CN=middle\" expired on"),
+        ("request='-addext basicConstraints=CA:TRUE' good", "issue it with basicConstraints=CA:FALSE"),
+        ("request='-addext extendedKeyUsage=clientAuth' good", "lacks serverAuth"),
+        ("request='-addext 1.2.3.4=critical,ASN1:NULL' good", "marked as critical"),
+        ("signing=-sha512 good", "unsupported algorithm"),
+        ("signing=-sha1 good", "unsupported algorithm"),
+        ("key=${key/256/521} good", "unsupported key"),
+        (self_signed, "no subjectAltName"),
+    ] {
+        check(made, ca, false, why);
+        check("true", "", false, why);
+    }
+    check("good foreign", ca, false, "its issuer is \"CN=foreign\"");
+    check("good", "", true, "warning: no trusted authority");
+    check("issue ca 1 DNS:a.example", ca, true, "warning: the certificate is not valid for 127.0.0.1");
+    check("dated '-80 days' '10 days'", ca, true, "warning: the certificate \"CN=node\" expires on");
+    for made in ["good", "signing=-sha384 good", &middle(1)] {
+        check(made, ca, true, "the settings are good");
+    }
+    check(
+        &format!("{self_signed} -addext subjectAltName=IP:127.0.0.1"),
+        "--ca-file cert.pem",
+        true,
+        "are good",
+    );
+    check("true", "", true, "warning: no trusted authority");
+}
+
+#[tokio::test]
+async fn log_status_and_metrics_announce_the_expiry_of_a_certificate_until_it_is_replaced() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let at = folder.path();
+    says(at, "dated '-80 days' '10 days'", true, "").await;
+    let flags = [("tls-cert", "cert"), ("tls-key", "key"), ("ca-file", "ca")]
+        .map(|(flag, file)| format!("--{flag}={}/{file}.pem", at.display()));
+    let cluster = Cluster::start(flags.iter().fold(Plan::of(2), Plan::flag)).await;
+    let mut web = cluster.client_web(&flags.each_ref().map(String::as_str));
+    web.start();
+    let (_, expiry) = shell(at, "date +%s -d \"$(openssl x509 -in cert.pem -noout -enddate | cut -d= -f2)\"");
+    for url in [cluster.node(1).url(), web.url()] {
+        let metric = format!("understudy_tls_certificate_expiry_timestamp_seconds {expiry}");
+        says(at, &format!("curl -s {url}/metrics | grep tls"), true, &metric).await;
+        says(at, &format!("curl -s {url}/logging | grep TLS"), true, "expires on").await;
+    }
+    let status = format!("u --server {} status", cluster.node(2).url());
+    says(at, &status, true, "the certificate of master expires on").await;
+    says(at, "request='-addext basicConstraints=CA:TRUE' issue ca 1 IP:127.0.0.1", true, "").await;
+    says(at, &format!("{status} > said; ! grep certificate said"), true, "").await;
+    let over_tls = format!("{} --ca-file ca.pem", status.replace("http:", "https:"));
+    says(at, &over_tls, false, "it is marked as an authority (CA:TRUE)").await;
 }
 
 #[tokio::test]

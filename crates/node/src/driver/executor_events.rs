@@ -31,7 +31,7 @@ impl Driver {
     }
 
     /// Handles a load measurement. Logs once when the disk becomes nearly full, and once when it has space again.
-    pub(crate) fn on_load(&mut self, load: Load, inputs: &mut Vec<Input>) {
+    pub(crate) fn on_load(&mut self, load: Load, level: u16, inputs: &mut Vec<Input>) {
         let low = self.settings.disk.thresholds().is_nearly_full(&load);
         if std::mem::replace(&mut self.disk_low, low) != low {
             let (free, total) = (load.disk_free_bytes >> 20, load.disk_total_bytes >> 20);
@@ -49,6 +49,9 @@ impl Driver {
             self.executor.disk_is_full();
         }
         inputs.push(Input::Load(load));
+        if level >= protocol::level::CERTIFICATE_LEVEL {
+            inputs.push(Input::CertificateExpiry(self.settings.security.near_expiry_ms()));
+        }
     }
 }
 

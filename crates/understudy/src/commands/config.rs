@@ -43,6 +43,10 @@ pub(crate) fn run(command: &ConfigCommand, json: bool) -> Outcome {
             for warning in settings.recodex_warnings() {
                 output::print_notice(&format!("understudy: {warning}"));
             }
+            let checked = settings.security.check_certificate(Some(&settings.advertise));
+            for warning in checked.map_err(|why| Failure::usage(format!("setting http.tls_cert: {why}")))? {
+                output::print_notice(&format!("warning: {warning}"));
+            }
             output::print_notice("the settings are good");
         }
         ConfigCommand::Show(ShowFlags { origin: true, config }) => {

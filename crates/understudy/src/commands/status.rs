@@ -51,6 +51,11 @@ pub(super) fn lines(status: &Status) -> Vec<String> {
     for node in &status.nodes {
         let name = &node.name;
         lines.extend(node.disk_error.iter().map(|why| format!("{name} cannot write to its disk: {why}")));
+        if let Some(time) = &node.certificate_expires_at {
+            let is_past = time.parse().is_ok_and(|time: jiff::Timestamp| time < jiff::Timestamp::now());
+            let verb = if is_past { "expired" } else { "expires" };
+            lines.push(format!("the certificate of {name} {verb} on {}", output::local_time(Some(time))));
+        }
         if node.alive && node.disk_nearly_full {
             let (free, total) = (node.disk_free_bytes >> 20, node.disk_total_bytes >> 20);
             lines.push(format!("the disk of {name} is nearly full: {free} MiB free of {total} MiB"));
