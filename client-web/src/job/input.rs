@@ -6,8 +6,17 @@ use crate::limits::PAYLOAD_CHARS;
 use crate::{screen, text};
 
 /// Fields that the page shows in another place.
-const SHOWN: [&str; 8] =
-    ["class", "payload", "payload_base64", "labels", "submitter", "priority", "files", "after"];
+const SHOWN: [&str; 9] = [
+    "class",
+    "payload",
+    "payload_base64",
+    "labels",
+    "submitter",
+    "priority",
+    "files",
+    "file_metadata",
+    "after",
+];
 /// Fields that are part of the input, with their words. All others are details.
 const INPUTS: [(&str, &str); 7] = [
     ("args", "Arguments"),

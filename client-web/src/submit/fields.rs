@@ -200,6 +200,7 @@ pub(super) fn kept(job: &JobFields) -> Vec<String> {
         ("stdin" | "stdin_base64", _) => shown.stdin.is_none().then(|| "standard input".to_string()),
         ("payload_base64", _) => Some("the payload, which is not text".to_string()),
         ("env" | "client_env", _) => Some(format!("variables {}", names(value))),
+        ("file_metadata", _) => None,
         ("files", _) => Some(format!("files {}", names(value))),
         ("webhook" | "after", _) | (_, Value::Bool(_)) => Some(name.clone()),
         (_, Value::String(text)) => Some(format!("{name} {text}")),

@@ -120,6 +120,23 @@ def test_files_and_folders_go_in_and_results_come_back(cluster, tmp_path):
     assert [(path.name, path.read_text()) for path in sorted(parts.save("parts"))] == [("a.txt", "x"), ("b.txt", "x")]
 
 
+def test_modes_and_times_travel_and_saving_loses_no_edit(cluster):
+    Path("case").mkdir()
+    for name in ("key", "notes", "both"):
+        Path("case", name).write_text("sent")
+    Path("case/key").chmod(0o600)
+    os.utime("case/key", ns=(0, 1_500_000_000_123_456_789))
+    job = cluster.submit("cd case; cp -p key copy; printf job > both", files="case", outputs="case")
+    for name in ("notes", "both"):
+        Path("case", name).write_text("edited")
+    with pytest.warns(UserWarning, match="both.local|notes changed here"):
+        job.save()
+    found = {path.name: path.read_text() for path in Path("case").iterdir()}
+    assert found == {"key": "sent", "copy": "sent", "notes": "edited", "both": "job", "both.local": "edited"}
+    key, copy = Path("case/key").stat(), Path("case/copy").stat()
+    assert (copy.st_mode, copy.st_mtime_ns) == (key.st_mode, key.st_mtime_ns)
+
+
 def test_the_same_key_gives_the_same_job_and_a_schedule_can_be_declared_twice(cluster):
     first, again = (cluster.submit("echo $$", key="invoice-2027-03") for _ in range(2))
     assert (first.id, first.result()) == (again.id, again.result())

@@ -39,9 +39,11 @@ requests! {
         env: BTreeMap<String, String>,
         /// Files for the job's folder, by name.
         files: BTreeMap<String, InputFile>,
+        /// Modes and times of `files`, by name. They count neither for the cache nor for the idempotency key.
+        file_metadata: BTreeMap<String, FileMetadata>,
         /// An existing folder of the node to run in.
         workdir: Option<String>,
-        /// Files, folders and patterns (`*`, `?`, `**`) that belong to the result.
+        /// Files, folders and patterns (`*`, `?`, `**`, `[a-z]`, `{a,b}`) that belong to the result.
         outputs: Vec<String>,
         labels: BTreeMap<String, String>,
         /// Conditions on the headers of the node.
@@ -91,6 +93,18 @@ requests! {
         r#ref: Option<String>,
         /// `true`, or the greatest age of an earlier result that may answer the job.
         cache: Option<Value>,
+    }
+
+    /// Mode and modification time of a file or folder.
+    pub struct FileMetadata {
+        /// Octal, such as `644`.
+        mode: String,
+        /// Seconds since 1970, with up to nine decimals.
+        mtime: String;
+        /// For a folder: the sum of a stored file with modes and times of its entries, as `find DIR -printf '%m %T@ %P\0'` prints them.
+        entries: Option<String>,
+        /// In results: the size of that file.
+        entries_bytes: u64,
     }
 
     /// After which failures a job is tried again, and when.
@@ -183,6 +197,13 @@ requests! {
         kind: String,
         name: String,
         value: Value;
+    }
+}
+
+impl From<protocol::FileMetadata> for FileMetadata {
+    fn from(metadata: protocol::FileMetadata) -> Self {
+        let (mode, mtime) = metadata.texts();
+        Self { mode, mtime, ..Self::default() }
     }
 }
 

@@ -166,6 +166,9 @@ objects! {
         pub archive: bool,
         #[serde(skip_serializing_if = "is_default")]
         pub executable: bool,
+        /// Missing in results from before 0.4.0.
+        #[serde(skip_serializing_if = "is_default")]
+        pub metadata: Option<crate::FileMetadata>,
     }
 
     /// Why a job does not run yet, or why it runs on its node.

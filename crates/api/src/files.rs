@@ -2,6 +2,7 @@
 
 pub(super) mod inputs;
 pub(super) mod results;
+pub(super) mod single;
 
 use std::io;
 use std::ops::Range;
@@ -11,7 +12,7 @@ use api_types::Operation;
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
-use file_store::{FileStore, FoundFile, PlaceError, Upload, UploadError};
+use file_store::{FileStore, PlaceError, Upload, UploadError};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use http_service::{Problem, ProblemKind};
 use protocol::FileSum;
@@ -174,19 +175,20 @@ fn extent(headers: &HeaderMap) -> Result<(u64, Option<u64>), Problem> {
 async fn get(context: ApiContext, call: Call) -> Reply {
     let (sum, store) = (sum(&call)?, store(&context).await?);
     match store.find(sum).await {
-        Ok(found) => Ok(content(&store, found, &call, "application/octet-stream")),
+        Ok(found) => Ok(content(&call, found.bytes, "application/octet-stream", |range| {
+            Body::from_stream(store.read(found, range))
+        })),
         Err(error) => Ok(with_offset(place_problem("this file", &error), store.upload_offset(sum, &error))),
     }
 }
 
 /// Answers with a file, or with the part that `Range` names.
-pub(super) fn content(
-    store: &FileStore,
-    found: FoundFile,
+fn content(
     call: &Call,
+    bytes: u64,
     media_type: &'static str,
+    read: impl FnOnce(Range<u64>) -> Body,
 ) -> Response {
-    let bytes = found.bytes;
     let text = |text: String| HeaderValue::try_from(text).unwrap_or(HeaderValue::from_static(""));
     let part = call.headers().get(header::RANGE).and_then(|range| part_of(range.to_str().ok()?, bytes));
     if part.as_ref().is_some_and(Range::is_empty) {
@@ -199,11 +201,7 @@ pub(super) fn content(
         (header::ACCEPT_RANGES, HeaderValue::from_static("bytes")),
         (header::CONTENT_LENGTH, HeaderValue::from(range.end - range.start)),
     ];
-    let body = if call.head.method == Method::HEAD {
-        Body::empty()
-    } else {
-        Body::from_stream(store.read(found, range))
-    };
+    let body = if call.head.method == Method::HEAD { Body::empty() } else { read(range) };
     let mut response = (headers, body).into_response();
     if let Some(Range { start, end }) = part {
         *response.status_mut() = StatusCode::PARTIAL_CONTENT;

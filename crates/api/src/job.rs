@@ -16,7 +16,7 @@ use http_service::{Problem, ProblemKind};
 use node::NodeView;
 use node::json::{self, JobDetail};
 use protocol::submit::fields_of;
-use protocol::{AttemptRef, FileKind, Job, JobId, StoredFile, limits};
+use protocol::{AttemptRef, Job, JobId, limits};
 use tokio::time::Instant;
 
 use super::limits::{CONFIRM_PATIENCE, SCANNED_JOBS};
@@ -136,34 +136,8 @@ pub(super) async fn retries(context: ApiContext, call: Call) -> Reply {
 /// `GET /jobs/{id}/files/{name}`: a file of the result, or else a file that was submitted with the job.
 pub(super) async fn file(context: ApiContext, call: Call) -> Reply {
     let found = named(&context, &call).await?;
-    let result = found.job.result.as_ref();
-    let made = result.and_then(|outcome| outcome.result_files().find(|(made, _)| *made == call.rest()));
-    let (name, job) = (call.rest(), &found.job);
-    let has_name = |file: &&StoredFile| file.name == name;
-    let stored = result.and_then(|outcome| outcome.stored_files.iter().find(has_name));
-    let given = job.spec.extensions.files.get(name).filter(|_| stored.is_none());
-    if let Some(bytes) = made.map(|(_, bytes)| bytes).or(given) {
-        return Ok(found.answer(raw(bytes.clone())));
-    }
-    let Some(file) = stored.or_else(|| job.spec.extensions.stored_files.iter().find(has_name)) else {
-        let is_above = |file: &&StoredFile| {
-            file.kind == FileKind::Archive && name.starts_with(&format!("{}/", file.name))
-        };
-        let hint = job
-            .stored_files()
-            .find(is_above)
-            .map(|folder| format!(" by itself; the folder {} is one tar archive", folder.name));
-        return Err(Problem::new(
-            ProblemKind::NotFound,
-            format!("the job has no such file{}", hint.unwrap_or_default()),
-        ));
-    };
-    files::results::check_kept(&found.view, job, name)?;
-    let store = files::store(&context).await?;
-    let content = store.find(file.sum).await.map_err(|error| files::place_problem(name, &error))?;
-    let media_type =
-        if file.kind == FileKind::Archive { "application/x-tar" } else { "application/octet-stream" };
-    Ok(found.answer(files::content(&store, content, &call, media_type)))
+    let response = files::single::of_job(&context, &found.view, &found.job, &call).await?;
+    Ok(found.answer(response))
 }
 
 fn wants_stderr(call: &Call) -> Result<bool, Problem> {
@@ -254,11 +228,12 @@ pub(super) fn decides(job: &Job, number: u32) -> bool {
 
 /// Answers with data from users. It is never sent as HTML, so no browser runs it.
 fn raw(bytes: Bytes) -> Response {
-    let kind = match std::str::from_utf8(&bytes) {
-        Ok(_) => "text/plain; charset=utf-8",
-        Err(_) => "application/octet-stream",
-    };
-    ([(header::CONTENT_TYPE, HeaderValue::from_static(kind))], Body::from(bytes)).into_response()
+    ([(header::CONTENT_TYPE, HeaderValue::from_static(media_type(&bytes)))], Body::from(bytes))
+        .into_response()
+}
+
+pub(super) fn media_type(bytes: &[u8]) -> &'static str {
+    if str::from_utf8(bytes).is_ok() { "text/plain; charset=utf-8" } else { "application/octet-stream" }
 }
 
 pub(super) async fn why(context: ApiContext, call: Call) -> Reply {

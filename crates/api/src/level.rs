@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use http_service::{Problem, ProblemKind};
 use protocol::level::CLIENT_FIELDS_LEVEL;
 use protocol::submit::{CLIENT_FIELDS, FieldError};
-use protocol::{Batch, JobSpec, Request, ScheduleOrder};
+use protocol::{Batch, JobSpec, Request, ScheduleOrder, file_metadata};
 
 use super::limits::APPLY_PATIENCE;
 use crate::context::ApiContext;
@@ -39,7 +39,7 @@ fn asked_fields(spec: &JobSpec) -> impl Iterator<Item = (&'static str, u16)> + u
 
 /// Whether some job of a request has fields that its program added by itself.
 pub(super) fn has_client_fields(request: &Request) -> bool {
-    let has_some = |spec: &Arc<JobSpec>| spec.extensions.has_client_fields();
+    let has_some = |spec: &Arc<JobSpec>| spec.extensions.has_client_fields() || has_metadata(spec);
     match request {
         Request::Submit { spec, .. } => has_some(spec),
         Request::SubmitAll(batch) => batch.specs.iter().any(has_some),
@@ -47,6 +47,10 @@ pub(super) fn has_client_fields(request: &Request) -> bool {
         Request::Schedule(ScheduleOrder::Put { schedule, .. }) => has_some(&schedule.job),
         _ => false,
     }
+}
+
+fn has_metadata(spec: &Arc<JobSpec>) -> bool {
+    !spec.extensions.file_metadata.is_empty()
 }
 
 /// All jobs of a request.
@@ -98,6 +102,12 @@ impl ApiContext {
 
     /// Removes the fields that programs added by themselves from a request, until all nodes know them.
     pub(super) async fn fit_client_fields(&self, request: &mut Request) {
+        if specs_mut(request).iter().any(has_metadata) && !self.allows(file_metadata::LEVEL).await {
+            for spec in specs_mut(request) {
+                let job = &mut Arc::make_mut(spec).extensions;
+                file_metadata::clear(&mut job.file_metadata, &mut job.stored_files);
+            }
+        }
         if self.level.load(Ordering::Relaxed) >= CLIENT_FIELDS_LEVEL {
             return;
         }

@@ -77,7 +77,9 @@ impl RetryOptions {
         let fields = fields(call, body, has_changes).await.map_err(Problem::not_accepted)?;
         let is_change = |(name, _): &(String, Value)| has_changes && !CLIENT_FIELDS.contains(&name.as_str());
         let (changes, client): (Map<_, _>, Map<_, _>) = fields.into_iter().partition(is_change);
-        let text = if changes.is_empty() { String::new() } else { json!(changes).to_string() };
+        let mut asked = json!(changes);
+        protocol::submit::remove_client_fields(&mut asked);
+        let text = if changes.is_empty() { String::new() } else { asked.to_string() };
         let invalid = |errors| problem::submission(errors).not_accepted();
         let client = ClientFields::parse(&client).map_err(invalid)?;
         let changes = JobChanges::parse(changes, wall_ms()).map_err(invalid)?;

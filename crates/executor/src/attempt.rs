@@ -45,9 +45,9 @@ impl RunningAttempt {
         let _ = self.stop_level.subscribe().wait_for(|current| *current >= level).await;
     }
 
-    /// Returns true if the node has asked the attempt to stop.
-    pub(super) fn is_cancelled(&self) -> bool {
-        *self.stop_level.borrow() >= StopLevel::Cancel
+    /// Returns true if the node does not need the outcome.
+    pub(super) fn is_stopped(&self) -> bool {
+        *self.stop_level.borrow() == StopLevel::Stop
     }
 
     /// Waits until the attempt is cancelled, and returns the outcome of one that runs no program at that time.

@@ -343,18 +343,16 @@ impl ExecutorShared {
         let whole = spec.extensions.whole_output.then(|| self.settings.scratch.clone());
         let capture = self.outputs.open(attempt, whole);
         let mut prepared = None;
-        if !spec.extensions.stored_files.is_empty() {
-            let Some(store) = &self.settings.files else {
-                return Ok(Outcome::failure(FailureReason::Exit, "this node has no file store".into()));
-            };
+        if !spec.extensions.stored_files.is_empty() || !spec.extensions.file_metadata.is_empty() {
+            let store = self.settings.files.as_ref();
             let serial = self.next_serial.fetch_add(1, Ordering::Relaxed);
             let folder =
                 prepared.insert(PreparedFolder(self.scratch.attempts.join(format!("inputs-{serial}"))));
             tokio::select! {
                 outcome = running.cancelled() => return Ok(outcome),
-                done = input_files::prepare(store, folder, &spec.extensions.stored_files, &mut program, &capture) => match done {
+                done = input_files::prepare(store, folder, &spec.extensions, &mut program, &capture) => match done {
                     Ok(()) => {}
-                    Err(InputError::Lacks(file)) => return Err(NoOutcome::NotStarted(NotStarted::File(file))),
+                    Err(InputError::Lacks(what)) => return Err(NoOutcome::NotStarted(what)),
                     Err(InputError::Invalid(error)) => return Ok(Outcome::failure(FailureReason::Exit, error)),
                 },
             }

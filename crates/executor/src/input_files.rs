@@ -1,17 +1,19 @@
-//! Prepares the folder of an attempt with stored inputs. That happens before the program starts, so its time limits do not count it.
+//! Prepares the folder of an attempt whose inputs are stored, or have modes and times. That happens before the program starts, so its
+//! time limits do not count it.
 
 use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use file_store::{CancelFlag, FileStore, archive};
+use file_store::{CancelFlag, FileStore, archive, metadata};
 use protocol::limits::DISK_LOW_BYTES;
-use protocol::{FileKind, FileLack, StoredFile};
+use protocol::stored_file::TOP_FOLDER;
+use protocol::{FileKind, FileLack, JobExtensions, StoredFile};
 use system::{folders, free_space};
 
 use crate::control::{STDIN, WORK};
-use crate::lacks::NeededFile;
+use crate::lacks::{NeededFile, NotStarted, lacking};
 use crate::output::OutputCapture;
 use crate::program::ProgramSpec;
 use crate::supervisor::start::write_inputs;
@@ -19,7 +21,7 @@ use crate::supervisor::start::write_inputs;
 /// Why a folder could not be prepared.
 pub(super) enum InputError {
     /// Another node, or this one later, may be able to.
-    Lacks(NeededFile),
+    Lacks(NotStarted),
     /// The fault of the job. The text is its error.
     Invalid(String),
 }
@@ -44,37 +46,65 @@ pub(super) fn has_room(folder: &Path, bytes: u64) -> bool {
 
 /// Fills `folder` with private copies of the inputs, and lets the program start there.
 pub(super) async fn prepare(
+    store: Option<&FileStore>,
+    folder: &PreparedFolder,
+    job: &JobExtensions,
+    program: &mut ProgramSpec,
+    capture: &OutputCapture,
+) -> Result<(), InputError> {
+    let failed = |error: io::Error| match lacking(&error) {
+        Some(what) => InputError::Lacks(NotStarted::Lacks(what.to_string())),
+        None => InputError::Invalid(format!("its inputs cannot be written: {error}")),
+    };
+    let (work, inline, executables) =
+        (folder.0.join(WORK), std::mem::take(&mut program.request.files), job.executables.clone());
+    let begin = move |_: &CancelFlag| {
+        DirBuilder::new().recursive(true).mode(0o700).create(&work)?;
+        write_inputs(&work, &inline, &executables)
+    };
+    CancelFlag::run(begin).await.map_err(failed)?;
+    if !job.stored_files.is_empty() {
+        let store = store.ok_or_else(|| InputError::Invalid("this node has no file store".into()))?;
+        add_stored(store, folder, &job.stored_files, capture).await?;
+    }
+    let (work, named) = (folder.0.join(WORK), job.file_metadata.clone());
+    let finish = move |_: &CancelFlag| {
+        // The job's folder itself stays private.
+        for (name, wanted) in named.into_iter().filter(|(name, _)| name != TOP_FOLDER) {
+            metadata::apply(&work, &archive::Entry::of(&work, name.into())?, wanted)?;
+        }
+        Ok(fs::read_dir(&work)?.flatten().filter_map(|entry| entry.file_name().into_string().ok()).collect())
+    };
+    program.given = CancelFlag::run(finish).await.map_err(failed)?;
+    program.options.prepared = Some(folder.0.clone());
+    Ok(())
+}
+
+async fn add_stored(
     store: &FileStore,
     folder: &PreparedFolder,
     inputs: &[StoredFile],
-    program: &mut ProgramSpec,
     capture: &OutputCapture,
 ) -> Result<(), InputError> {
     let (top, work) = (folder.0.clone(), folder.0.join(WORK));
     let folder_bytes = inputs.iter().map(|file| file.bytes).fold(0, u64::saturating_add);
     let lacks = |file: &StoredFile, lack| {
-        InputError::Lacks(NeededFile {
+        InputError::Lacks(NotStarted::File(NeededFile {
             sum: file.sum,
             name: file.shown_name().to_string(),
             lack,
             folder_bytes,
-        })
+        }))
     };
     let failed = |file: &StoredFile, error: io::Error| match error.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => lacks(file, FileLack::NoRoom),
         _ => InputError::Invalid(format!("its input {:?} cannot be written: {error}", file.shown_name())),
     };
-    // Archives come last, so that nothing is written through a link in one of them.
+    // Archives come after files, so that nothing is written through a link in one of them. Times are set when all is written.
     let mut inputs: Vec<&StoredFile> = inputs.iter().collect();
-    inputs.sort_by_key(|file| (file.kind == FileKind::Archive, std::cmp::Reverse(file.bytes)));
-    let Some(first) = inputs.first().copied() else { return Ok(()) };
-    let (own, inline, executables) =
-        (work.clone(), std::mem::take(&mut program.request.files), program.options.executables.clone());
-    let begin = move |_: &CancelFlag| {
-        DirBuilder::new().recursive(true).mode(0o700).create(&own)?;
-        write_inputs(&own, &inline, &executables)
-    };
-    CancelFlag::run(begin).await.map_err(|error| failed(first, error))?;
+    inputs.sort_by_key(|file| {
+        (file.kind == FileKind::Metadata, file.kind == FileKind::Archive, std::cmp::Reverse(file.bytes))
+    });
     for file in inputs {
         let show = |bytes: u64| {
             capture.show(Some((
@@ -92,14 +122,14 @@ pub(super) async fn prepare(
             FileKind::Archive => {
                 CancelFlag::run(move |cancel| archive::unpack(content, &folder, &name, cancel)).await
             }
+            FileKind::Metadata => {
+                CancelFlag::run(move |cancel| metadata::apply_list(&folder.join(name), content, cancel)).await
+            }
             FileKind::Stdin => FileStore::private_copy(content, top.join(STDIN), false).await,
             kind => FileStore::private_copy(content, folder.join(name), kind == FileKind::Executable).await,
         }
         .map_err(|error| failed(file, error))?;
     }
     capture.show(None);
-    let names = fs::read_dir(&work).into_iter().flatten().flatten();
-    program.given = names.filter_map(|entry| entry.file_name().into_string().ok()).collect();
-    program.options.prepared = Some(top);
     Ok(())
 }

@@ -5,19 +5,21 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use file_store::archive::{self, Entry, EntryKind};
-use file_store::{CancelFlag, FileStore, PacedWriter, ResultFile};
+use file_store::{CancelFlag, FileStore, PacedWriter, ResultFile, metadata};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use protocol::lasting_failure::over_limit;
 use protocol::limits::{RESULT_FILES_BYTES, STORED_FILES};
 use protocol::stored_file::TOP_FOLDER;
 use protocol::submit::is_file_name;
-use protocol::{AttemptEnd, FailureReason, FileKind, Outcome, StoredFile};
+use protocol::{AttemptEnd, FailureReason, FileKind, FileMetadata, Outcome, StoredFile};
+use tokio::sync::Notify;
 
-use crate::attempt::RunningAttempt;
+use crate::attempt::{CANCELLED, RunningAttempt, StopLevel};
 use crate::input_files::has_room;
 use crate::output::OutputCapture;
 use crate::output_names::{self, unreadable};
@@ -28,6 +30,8 @@ pub(super) const ARCHIVES: &str = "archives";
 const CONCURRENCY: usize = 4;
 /// Pause before the room for an archive is looked at again.
 const ROOM_PAUSE: Duration = Duration::from_secs(1);
+/// How long a cancelled attempt keeps its slot to store what it has saved.
+const CANCELLED_PATIENCE: Duration = Duration::from_secs(600);
 /// What an entry takes in an archive beside its content, at most about.
 const ENTRY_BYTES: u64 = 2_048;
 
@@ -47,6 +51,8 @@ enum Content {
     File(Entry),
     /// Entries of this folder, as an archive.
     Archive(PathBuf, Vec<Entry>),
+    /// Modes and times of the entries of an archive.
+    Metadata(Vec<Entry>),
 }
 
 /// The outputs of an attempt.
@@ -54,6 +60,7 @@ enum Content {
 struct Collected {
     inline: BTreeMap<String, Bytes>,
     to_store: Vec<(String, Content)>,
+    metadata: BTreeMap<String, FileMetadata>,
     left_behind: Vec<String>,
     /// Why the attempt fails although its program has succeeded.
     error: Option<String>,
@@ -61,7 +68,7 @@ struct Collected {
 
 impl ExpectedFiles {
     /// Adds the output files, and the names of unrequested files, to an outcome. A missing output file turns a success into a failure.
-    /// After a failure, what exists is kept. `work` is the program's folder, which is empty if `is_clean`.
+    /// After a failure or a cancel, what exists is kept. `work` is the program's folder, which is empty if `is_clean`.
     pub(super) async fn add_to(
         self,
         outcome: Outcome,
@@ -74,7 +81,7 @@ impl ExpectedFiles {
         let has_left_files = is_own && !is_clean;
         let is_wanted = match has_succeeded {
             true => has_left_files || !names.is_empty(),
-            false => has_left_files && !names.is_empty() && !running.is_cancelled(),
+            false => has_left_files && !names.is_empty() && !running.is_stopped(),
         };
         if !is_wanted {
             return outcome;
@@ -84,20 +91,20 @@ impl ExpectedFiles {
         let own = folder.clone();
         let collected =
             CancelFlag::run(move |_| Ok(collect(&own, &names, is_own.then_some(&given), can_store))).await;
-        let Collected { inline, to_store, left_behind, mut error } =
+        let Collected { inline, to_store, metadata, left_behind, mut error } =
             collected.unwrap_or_else(|error| Collected {
                 error: Some(format!("its output files cannot be read: {error}")),
                 ..Collected::default()
             });
-        let mut outcome = Outcome { files: inline, ..outcome };
+        let mut outcome = Outcome { files: inline, file_metadata: metadata, ..outcome };
         if let Some(store) = store.filter(|_| !to_store.is_empty()) {
-            let results = ResultStore { store, folder, is_own, archives, capture };
+            let results = ResultStore { store, folder, is_own, archives, capture, no_room: Notify::new() };
             tokio::select! {
                 stored = results.keep_all(to_store) => match stored {
                     Ok(stored) => outcome.stored_files = stored,
                     Err(text) => error = Some(text),
                 },
-                cancelled = running.cancelled() => return Outcome { end: cancelled.end, error: cancelled.error, ..outcome },
+                cancelled = results.given_up(running) => return Outcome { end: cancelled.end, error: cancelled.error, ..outcome },
             }
         }
         match error {
@@ -112,7 +119,9 @@ impl ExpectedFiles {
 
 /// Reads the small outputs, and lists the others. `given` is `None` for a folder that is not removed.
 fn collect(folder: &Path, names: &[String], given: Option<&Vec<String>>, can_store: bool) -> Collected {
-    let (entries, error) = output_names::find(folder, names);
+    let (mut entries, error) = output_names::find(folder, names);
+    // Links need an archive. Without one, they are named as left behind.
+    entries.retain(|entry| can_store || entry.kind != EntryKind::Link);
     let left_behind = given.map_or_else(Vec::new, |given| output_names::left_behind(folder, &entries, given));
     let mut collected = Collected { left_behind, error, ..Collected::default() };
     if let Err(error) = collected.add(folder, entries, can_store) {
@@ -127,11 +136,13 @@ impl Collected {
         let is_small = entries.iter().map(|entry| entry.bytes).sum::<u64>() <= RESULT_FILES_BYTES as u64;
         let (mut free_names, mut left_bytes) =
             (STORED_FILES.saturating_sub(entries.len() + 1), RESULT_FILES_BYTES);
-        // What has no name of its own in the result: too many files, or names that no job may have.
+        // What has no name of its own in the result: links, too many files, or names that no job may have.
         let mut others = Vec::new();
         for (index, entry) in entries.into_iter().enumerate() {
             let name = entry.path.to_string_lossy().into_owned();
-            let has_name = index + 1 < STORED_FILES && entry.path.to_str().is_some_and(is_file_name);
+            let has_name = index + 1 < STORED_FILES
+                && entry.kind != EntryKind::Link
+                && entry.path.to_str().is_some_and(is_file_name);
             let (path, is_folder) = (folder.join(&entry.path), entry.kind == EntryKind::Folder);
             let failed = |error: io::Error| unreadable(&name, &error);
             if !can_store && (is_folder || !has_name) {
@@ -140,17 +151,19 @@ impl Collected {
                 )));
             }
             let mut below =
-                if is_folder { archive::list(&path, |_| false).map_err(failed)? } else { Vec::new() };
+                if is_folder { archive::list(&path, |_, _| false).map_err(failed)? } else { Vec::new() };
             let in_top = |inner: Entry| Entry { path: entry.path.join(&inner.path), ..inner };
+            self.metadata.extend(has_name.then(|| (name.clone(), entry.metadata)));
             if !has_name {
                 others.push(entry.clone());
                 others.extend(below.into_iter().map(in_top));
             } else if is_folder {
                 let large = archive::take_large(&mut below, &name, free_names);
                 free_names -= large.len();
+                self.metadata.extend(large.iter().map(|(name, inner)| (name.clone(), inner.metadata)));
                 self.to_store
                     .extend(large.into_iter().map(|(name, inner)| (name, Content::File(in_top(inner)))));
-                self.to_store.push((name, Content::Archive(path, below)));
+                self.add_archive(name, path, below);
             } else if is_small || !can_store {
                 let bytes = read(&path, left_bytes).map_err(failed)?.ok_or_else(|| over_limit(&name))?;
                 left_bytes -= bytes.len();
@@ -160,9 +173,16 @@ impl Collected {
             }
         }
         if !others.is_empty() {
-            self.to_store.push((TOP_FOLDER.to_string(), Content::Archive(folder.to_path_buf(), others)));
+            let top = folder.metadata().map_err(|error| unreadable(TOP_FOLDER, &error))?;
+            self.metadata.insert(TOP_FOLDER.to_string(), metadata::of(&top));
+            self.add_archive(TOP_FOLDER.to_string(), folder.to_path_buf(), others);
         }
         Ok(())
+    }
+
+    fn add_archive(&mut self, name: String, folder: PathBuf, entries: Vec<Entry>) {
+        self.to_store.push((name.clone(), Content::Archive(folder, entries.clone())));
+        self.to_store.extend((!entries.is_empty()).then_some((name, Content::Metadata(entries))));
     }
 }
 
@@ -181,14 +201,27 @@ struct ResultStore<'a> {
     is_own: bool,
     archives: PathBuf,
     capture: &'a OutputCapture,
+    /// Told each time that a file has found no room.
+    no_room: Notify,
 }
 
 impl ResultStore<'_> {
+    /// Completes when a cancelled attempt has to end without its stored files. It does not wait for room.
+    async fn given_up(&self, running: &RunningAttempt) -> Outcome {
+        let cancelled = running.cancelled().await;
+        tokio::select! {
+            () = self.no_room.notified() => {}
+            () = running.wait_for_stop(StopLevel::Stop) => {}
+            () = tokio::time::sleep(CANCELLED_PATIENCE) => {}
+        }
+        Outcome { error: Some(format!("{CANCELLED} before its output files were stored")), ..cancelled }
+    }
+
     async fn keep_all(&self, all: Vec<(String, Content)>) -> Result<Vec<StoredFile>, String> {
         let kept = stream::iter(all.into_iter().enumerate())
             .map(|(index, (name, content))| self.keep(index, name, content));
         let mut files: Vec<StoredFile> = kept.buffer_unordered(CONCURRENCY).try_collect().await?;
-        files.sort_by(|one, other| one.name.cmp(&other.name));
+        files.sort_by(|one, other| (&one.name, one.kind).cmp(&(&other.name, other.kind)));
         Ok(files)
     }
 
@@ -196,24 +229,28 @@ impl ResultStore<'_> {
         let show = |text: String| self.capture.show(Some((1_000, text)));
         let failed = |error: io::Error| unreadable(&name, &error);
         show(format!("storing {name}"));
-        let (path, kind) = match content {
+        let wait_for_room = |text: String| {
+            self.no_room.notify_waiters();
+            show(text);
+        };
+        let made = self.archives.join(index.to_string());
+        let (path, kind) = match &content {
             Content::File(Entry { path, kind: EntryKind::File { is_executable: true }, .. }) => {
                 (self.folder.join(path), FileKind::Executable)
             }
-            Content::File(entry) => (self.folder.join(entry.path), FileKind::Plain),
-            Content::Archive(folder, entries) => {
-                let path = self.archives.join(index.to_string());
-                while !pack(&folder, &entries, &path).await.map_err(failed)? {
-                    show(format!("waits for room on its node for the archive of {name}"));
-                    tokio::time::sleep(ROOM_PAUSE).await;
-                }
-                (path, FileKind::Archive)
-            }
+            Content::File(entry) => (self.folder.join(&entry.path), FileKind::Plain),
+            Content::Archive(..) => (made, FileKind::Archive),
+            Content::Metadata(_) => (made, FileKind::Metadata),
         };
+        let (is_made, content) = (!matches!(content, Content::File(_)), Arc::new(content));
+        while is_made && !make(Arc::clone(&content), path.clone()).await.map_err(failed)? {
+            wait_for_room(format!("waits for room on its node for the archive of {name}"));
+            tokio::time::sleep(ROOM_PAUSE).await;
+        }
         let file = archive::open_file(&path).map_err(failed)?;
-        let result = ResultFile { file, movable: (self.is_own || kind == FileKind::Archive).then_some(path) };
+        let result = ResultFile { file, movable: (self.is_own || is_made).then_some(path) };
         let on_wait = |lacks_room: bool, states: String| match lacks_room {
-            true => show(format!("waits for room for {name}: {states}")),
+            true => wait_for_room(format!("waits for room for {name}: {states}")),
             false => show(format!("waits for copies of {name}: {states}")),
         };
         let (sum, bytes) = self.store.keep(result, &on_wait).await.map_err(failed)?;
@@ -221,16 +258,19 @@ impl ResultStore<'_> {
     }
 }
 
-/// Writes an archive. Returns false if there is no room for it now.
-async fn pack(folder: &Path, entries: &[Entry], to: &Path) -> io::Result<bool> {
-    let (folder, entries, to) = (folder.to_path_buf(), entries.to_vec(), to.to_path_buf());
+/// Writes an archive or its metadata. Returns false if there is no room for it now.
+async fn make(content: Arc<Content>, to: PathBuf) -> io::Result<bool> {
     CancelFlag::run(move |cancel| {
         let above = to.parent().unwrap_or(&to);
-        let written = std::fs::create_dir_all(above).and_then(|()| {
-            if !has_room(above, entries.iter().map(|entry| entry.bytes + ENTRY_BYTES).sum()) {
-                return Err(ErrorKind::StorageFull.into());
+        let written = std::fs::create_dir_all(above).and_then(|()| match &*content {
+            Content::Archive(folder, entries) => {
+                if !has_room(above, entries.iter().map(|entry| entry.bytes + ENTRY_BYTES).sum()) {
+                    return Err(ErrorKind::StorageFull.into());
+                }
+                archive::pack(folder, entries, PacedWriter::new(File::create(&to)?, 0), cancel)
             }
-            archive::pack(&folder, &entries, PacedWriter::new(File::create(&to)?, 0), cancel)
+            Content::Metadata(entries) => metadata::write_list(entries, File::create(&to)?),
+            Content::File(_) => Ok(()),
         });
         match written {
             Err(error) if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {
@@ -299,7 +339,9 @@ mod tests {
         (0..STORED_FILES + 5)
             .for_each(|number| fs::write(folder.path().join(format!("{number}.png")), "1").unwrap());
         let Collected { inline, to_store, error, .. } = collected(folder.path(), &["*.png"], true);
-        let [(name, Content::Archive(_, others))] = &to_store[..] else { panic!("no single archive") };
+        let [(name, Content::Archive(_, others)), (_, Content::Metadata(_))] = &to_store[..] else {
+            panic!("no single archive")
+        };
         assert_eq!(
             (inline.len(), name.as_str(), others.len(), error),
             (STORED_FILES - 1, TOP_FOLDER, 6, None)

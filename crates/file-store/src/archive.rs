@@ -1,16 +1,20 @@
 //! A folder as one file: a tar archive with sorted names, without times and owners, so that the same content has the same sum.
+//! Modes and times travel beside it ([`crate::metadata`]).
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufWriter, ErrorKind, Read, Write};
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use nix::libc;
+use protocol::file_metadata::{SECOND_NS, parse_mtime};
 use protocol::limits::FILE_PIECE_BYTES;
+use protocol::{FileMetadata, FileSum};
 use tar::{EntryType, Header};
 
-use crate::content::CancelFlag;
+use crate::content::{CancelFlag, Hasher};
 use crate::limits::{ARCHIVED_BYTES, FOLDER_ENTRIES};
+use crate::metadata;
 use crate::pacing::FolderWriteback;
 
 /// What an entry of a folder is.
@@ -38,6 +42,8 @@ pub struct Entry {
     pub kind: EntryKind,
     /// The size of a file, else 0.
     pub bytes: u64,
+    /// Its mode and time.
+    pub metadata: FileMetadata,
 }
 
 impl Entry {
@@ -55,7 +61,12 @@ impl Entry {
             kind if kind.is_symlink() => EntryKind::Link,
             _ => EntryKind::Special,
         };
-        Ok(Self { path, kind, bytes: if found.is_file() { found.len() } else { 0 } })
+        Ok(Self {
+            path,
+            kind,
+            bytes: if found.is_file() { found.len() } else { 0 },
+            metadata: metadata::of(&found),
+        })
     }
 }
 
@@ -63,16 +74,18 @@ fn at(path: &Path) -> impl Fn(io::Error) -> io::Error {
     move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
-/// All that lies below a folder, sorted, without the paths that `is_excluded` names and what is below them.
+/// All that lies below a folder, sorted, without the paths that `is_excluded` names and what is below them. That is also told whether
+/// the path is a folder.
 ///
 /// # Errors
 /// An entry cannot be read, or there are too many.
-pub fn list(folder: &Path, is_excluded: impl Fn(&Path) -> bool) -> io::Result<Vec<Entry>> {
+pub fn list(folder: &Path, is_excluded: impl Fn(&Path, bool) -> bool) -> io::Result<Vec<Entry>> {
     let (mut entries, mut open) = (Vec::new(), vec![PathBuf::new()]);
     while let Some(below) = open.pop() {
         for found in fs::read_dir(folder.join(&below)).map_err(at(&below))? {
-            let path = below.join(found?.file_name());
-            if is_excluded(&path) {
+            let found = found?;
+            let path = below.join(found.file_name());
+            if is_excluded(&path, found.file_type()?.is_dir()) {
                 continue;
             }
             if entries.len() == FOLDER_ENTRIES {
@@ -141,19 +154,35 @@ pub fn header(kind: EntryKind, bytes: u64) -> Header {
     header
 }
 
+/// Adds a link with its target as it is written. The `tar` crate would shorten `a/./b` and `a//b` if they fit into the header.
+///
+/// # Errors
+/// `out` cannot be written.
+pub fn append_link(
+    out: &mut tar::Builder<impl Write>,
+    header: &mut Header,
+    path: &Path,
+    target: &Path,
+) -> io::Result<()> {
+    match header.set_link_name_literal(target.as_os_str().as_encoded_bytes()) {
+        Ok(()) => out.append_data(header, path, io::empty()),
+        Err(_) => out.append_link(header, path, target),
+    }
+}
+
 /// Writes the archive of these entries.
 ///
 /// # Errors
 /// An entry cannot be read or has changed its size, or `out` cannot be written.
 pub fn pack(folder: &Path, entries: &[Entry], out: impl Write, cancel: &CancelFlag) -> io::Result<()> {
     let mut archive = tar::Builder::new(BufWriter::with_capacity(FILE_PIECE_BYTES, out));
-    for Entry { path, kind, bytes } in entries {
+    for Entry { path, kind, bytes, .. } in entries {
         cancel.check()?;
         let (mut header, source) = (header(*kind, *bytes), folder.join(path));
         match kind {
             EntryKind::Folder => archive.append_data(&mut header, path, io::empty()),
             EntryKind::Link => {
-                fs::read_link(source).and_then(|target| archive.append_link(&mut header, path, target))
+                fs::read_link(source).and_then(|target| append_link(&mut archive, &mut header, path, &target))
             }
             EntryKind::Special => Ok(()),
             EntryKind::File { .. } => open_file(&source).and_then(|file| {
@@ -166,6 +195,40 @@ pub fn pack(folder: &Path, entries: &[Entry], out: impl Write, cancel: &CancelFl
         .map_err(at(path))?;
     }
     archive.into_inner()?.flush()
+}
+
+/// The path of each entry of an archive, with the sum of its content, or of its target if it is a link.
+///
+/// # Errors
+/// It cannot be read.
+pub fn sums(archive: impl Read) -> io::Result<Vec<(PathBuf, FileSum)>> {
+    let mut archive = tar::Archive::new(io::BufReader::with_capacity(FILE_PIECE_BYTES, archive));
+    let sums = archive.entries()?.map(|entry| {
+        let (mut entry, mut hasher) = (entry?, Hasher::default());
+        hasher.update(&entry.link_name_bytes().unwrap_or_default());
+        io::copy(&mut entry, &mut hasher)?;
+        Ok((entry.path()?.into_owned(), hasher.sum()))
+    });
+    sums.collect()
+}
+
+/// The modification time of an entry, if it has one.
+///
+/// # Errors
+/// It is a sparse file in pax format, which the `tar` crate would unpack with the wrong name and content.
+fn checked_mtime(entry: &mut tar::Entry<'_, impl Read>) -> io::Result<Option<i64>> {
+    let seconds = entry.header().mtime().ok().and_then(|seconds| i64::try_from(seconds).ok());
+    let mut mtime_ns = seconds.map(|seconds| seconds.saturating_mul(SECOND_NS));
+    for extension in entry.pax_extensions()?.into_iter().flatten().flatten() {
+        if extension.key_bytes().starts_with(b"GNU.sparse.") {
+            let text = "sparse files in pax archives are not supported; pack it with tar --format=gnu, or without --sparse";
+            return Err(io::Error::new(ErrorKind::InvalidData, text));
+        }
+        if extension.key_bytes() == b"mtime" {
+            mtime_ns = extension.value().ok().and_then(parse_mtime).or(mtime_ns);
+        }
+    }
+    Ok(mtime_ns.filter(|mtime_ns| *mtime_ns != 0))
 }
 
 /// Unpacks an archive into the folder `name` below `top`. Nothing is written outside of it, whatever the archive holds.
@@ -194,15 +257,21 @@ pub fn unpack(archive: File, top: &Path, name: &str, cancel: &CancelFlag) -> io:
         None => io::Error::new(ErrorKind::InvalidData, "it is no tar archive, or a compressed one"),
     };
     let mut writeback = FolderWriteback::default();
-    let mut put = |mut entry: tar::Entry<'_, _>| match entry.unpack_in(&folder) {
-        Ok(true) => cancel.check().and_then(|()| {
-            let path = || entry.path().ok().filter(|path| path.is_relative());
-            writeback.on_written(entry.size(), || open_file(&folder.join(path()?)).ok())
-        }),
-        Ok(false) => {
-            Err(io::Error::new(ErrorKind::InvalidData, "a name in the archive leads out of its folder"))
+    let mut put = |mut entry: tar::Entry<'_, _>| {
+        let mtime_ns = checked_mtime(&mut entry)?;
+        if !entry.unpack_in(&folder)? {
+            return Err(io::Error::new(
+                ErrorKind::InvalidData,
+                "a name in the archive leads out of its folder",
+            ));
         }
-        Err(error) => Err(error),
+        // Without `/` at either end: it would lead to the root, or through a link.
+        let below: PathBuf =
+            entry.path()?.components().filter(|part| matches!(part, Component::Normal(_))).collect();
+        let path = folder.join(below);
+        mtime_ns.map_or(Ok(()), |mtime_ns| metadata::set_mtime(&path, mtime_ns))?;
+        cancel.check()?;
+        writeback.on_written(entry.size(), || open_file(&path).ok())
     };
     // Folders get their modes last, because one that is read-only could not be filled.
     let mut folders = Vec::new();
@@ -211,8 +280,38 @@ pub fn unpack(archive: File, top: &Path, name: &str, cancel: &CancelFlag) -> io:
             entry if entry.header().entry_type().is_dir() && folders.len() < FOLDER_ENTRIES => {
                 folders.push(entry)
             }
+            entry if entry.header().entry_type().is_pax_global_extensions() => {}
             entry => put(entry)?,
         }
     }
     folders.into_iter().rev().try_for_each(put)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Unpacks what GNU tar makes of a sparse file, and returns its size and time.
+    fn through_tar(options: &str) -> io::Result<(u64, i64)> {
+        let top = tempfile::tempdir()?;
+        let script =
+            format!("truncate -s 1M holes; echo >>holes; touch -d @7.5 holes; tar cf a.tar {options} holes");
+        assert!(
+            std::process::Command::new("sh").args(["-ec", &script]).current_dir(&top).status()?.success()
+        );
+        unpack(File::open(top.path().join("a.tar"))?, top.path(), "out", &CancelFlag::default())?;
+        Entry::of(top.path(), "out/holes".into()).map(|entry| (entry.bytes, entry.metadata.mtime_ns))
+    }
+
+    #[test]
+    fn archives_of_tar_are_unpacked_with_their_times_or_refused() {
+        let bytes = (1 << 20) + 1;
+        assert_eq!(through_tar("--format=gnu --sparse").unwrap(), (bytes, 7_000_000_000));
+        assert_eq!(through_tar("--format=pax --pax-option=comment=x").unwrap(), (bytes, 7_500_000_000));
+        for version in ["0.0", "0.1", "1.0"] {
+            let error =
+                through_tar(&format!("--format=pax --sparse --sparse-version={version}")).unwrap_err();
+            assert!(error.to_string().contains("--format=gnu"), "{version}: {error}");
+        }
+    }
 }

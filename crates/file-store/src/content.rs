@@ -20,7 +20,26 @@ impl Default for Hasher {
     }
 }
 
+impl io::Write for Hasher {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.update(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
 impl Hasher {
+    /// The sum of these bytes.
+    #[must_use]
+    pub fn digest(bytes: &[u8]) -> FileSum {
+        let mut hasher = Self::default();
+        hasher.update(bytes);
+        hasher.sum()
+    }
+
     /// Adds the next bytes.
     pub fn update(&mut self, bytes: &[u8]) {
         self.0.update(bytes);

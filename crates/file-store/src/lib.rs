@@ -13,11 +13,14 @@
 pub mod archive;
 mod comparison;
 mod content;
+pub mod exclude;
 mod fetch;
 mod folder;
 mod limits;
+pub mod metadata;
 mod pacing;
 mod part;
+pub mod pattern;
 mod place;
 mod read;
 mod result;

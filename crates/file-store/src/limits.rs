@@ -23,6 +23,10 @@ pub(crate) const RESERVE_BYTES: u64 = 4 << 20;
 pub(crate) const ARCHIVED_BYTES: u64 = 8 << 20;
 /// Most entries of a folder.
 pub(crate) const FOLDER_ENTRIES: usize = 1_000_000;
+/// Largest list of the modes and times of a folder's entries. It is read into memory.
+pub(crate) const METADATA_BYTES: u64 = 512 << 20;
+/// Most patterns that the braces in one pattern stand for.
+pub(crate) const ALTERNATIVES: usize = 256;
 /// Files in one question about names.
 pub(crate) const NAMED_FILES: usize = 20_000;
 /// Files whose copies are looked for at once.

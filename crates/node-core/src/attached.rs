@@ -19,6 +19,10 @@ const LAST_REQUEST_ID: u64 = u64::MAX;
 
 /// An event of an attached worker.
 #[derive(Clone, Debug)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "most events are results, and a box would cost each an allocation"
+)]
 pub enum AttachedEvent {
     /// A lab worker registered for this class, or reported again that it is connected and free.
     Free(String),

@@ -79,7 +79,7 @@ pub fn listed_job(listed: &ListedJob, view: &NodeView) -> api::Job {
 }
 
 fn cause(cause: &Cause) -> api::Cause {
-    api::Cause { key: cause.key.to_string(), text: cause.text.clone() }
+    api::Cause { key: cause.key.to_string(), text: cause.text.clone(), last_line: cause.last_line.clone() }
 }
 
 /// Converts a job that came with the members of its time.
@@ -239,9 +239,19 @@ fn stderr_tail(stderr: &[u8], detail: JobDetail) -> Option<String> {
 }
 
 fn files(outcome: &Outcome) -> Vec<ResultFile> {
+    let metadata = |name: &str| {
+        let entries = protocol::file_metadata::entries_of(&outcome.stored_files, name);
+        Some(api_types::FileMetadata {
+            entries: entries.map(|file| file.sum.to_string()),
+            entries_bytes: entries.map_or(0, |file| file.bytes),
+            ..(*outcome.file_metadata.get(name)?).into()
+        })
+    };
     let shown = |(name, bytes): (&str, &bytes::Bytes)| ResultFile {
         name: name.to_owned(),
         bytes: bytes.len() as u64,
+        executable: outcome.file_metadata.get(name).is_some_and(|metadata| metadata.is_executable()),
+        metadata: metadata(name),
         ..ResultFile::default()
     };
     let stored = |file: &protocol::StoredFile| ResultFile {
@@ -250,15 +260,16 @@ fn files(outcome: &Outcome) -> Vec<ResultFile> {
         file: Some(file.sum.to_string()),
         archive: file.kind == protocol::FileKind::Archive,
         executable: file.kind == protocol::FileKind::Executable,
+        metadata: metadata(&file.name),
     };
-    let mut files: Vec<ResultFile> =
-        outcome.result_files().map(shown).chain(outcome.stored_files.iter().map(stored)).collect();
+    let named = outcome.stored_files.iter().filter(|file| file.is_in_folder());
+    let mut files: Vec<ResultFile> = outcome.result_files().map(shown).chain(named.map(stored)).collect();
     files.sort_by(|one, other| one.name.cmp(&other.name));
     files
 }
 
 /// The script that `understudy exec` sends. It runs its arguments as a command.
-const EXEC: &[u8] = b"exec \"$@\"\n";
+pub const EXEC: &[u8] = b"exec \"$@\"\n";
 
 /// The first line of the payload that is neither empty nor a comment, and the arguments. `None` if there is neither.
 fn command(spec: &JobSpec) -> Option<String> {

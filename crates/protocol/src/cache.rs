@@ -30,6 +30,7 @@ impl JobSpec {
     pub fn cache_key(&self) -> CacheKey {
         let Self { class, payload, args, env, stdin, requires, submitter, .. } = self;
         let mut later = self.extensions.cached();
+        crate::file_metadata::clear(&mut later.file_metadata, &mut later.stored_files);
         let (files, executables) = (take(&mut later.files), take(&mut later.executables));
         let (workdir, outputs) = (take(&mut later.workdir), take(&mut later.outputs));
         let program = (class, payload, args, env, stdin, files, executables);

@@ -28,6 +28,7 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use crate::cache_rule::CacheRule;
 use crate::evaluation::Evaluation;
+use crate::file_metadata::{self, FileMetadata};
 use crate::ids::JobId;
 use crate::level::{CLIENT_FIELDS_LEVEL, CORRECTION_LEVEL};
 use crate::parents::{Parent, ParentsVerdict};
@@ -92,6 +93,8 @@ extensions! {
     Held held: bool, level crate::adjustment::LEVEL, cached false;
     /// Files, folders and standard input whose content is in the file store, sorted by name.
     StoredFiles stored_files: Vec<StoredFile>, level crate::stored_file::LEVEL, cached true, as "files";
+    /// Modes and times of the files and folders that come with the job, by name.
+    FileMetadata file_metadata: BTreeMap<String, FileMetadata>, level file_metadata::LEVEL, cached false;
     /// Any text.
     [feature "next-level"]
     Note note: Option<String>, level crate::LEVEL, cached false;
@@ -155,7 +158,14 @@ impl JobExtensions {
         let client_env: usize =
             self.client_env.iter().map(|(name, value)| name.len() + value.len() + 48).sum();
         let stored: usize = self.stored_files.iter().map(StoredFile::weight_bytes).sum();
-        given + after + cache + webhooks + self.user.len() + client_env + stored
+        given
+            + after
+            + cache
+            + webhooks
+            + self.user.len()
+            + client_env
+            + stored
+            + file_metadata::weight_bytes(&self.file_metadata)
     }
 }
 

@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::file_metadata::{self, FileMetadata};
 use crate::states::{AttemptEnd, FailureReason};
 use crate::stored_file::{self, StoredFile};
 
@@ -59,6 +60,8 @@ pub struct Outcome {
     pub stderr_runs: Vec<StderrRun>,
     /// The output files and folders whose content is in the file store, sorted by name.
     pub stored_files: Vec<StoredFile>,
+    /// Modes and times of the output files and folders, by name.
+    pub file_metadata: BTreeMap<String, FileMetadata>,
 }
 
 impl Outcome {
@@ -67,6 +70,7 @@ impl Outcome {
     pub fn weight_bytes(&self) -> usize {
         let files: usize = self.files.iter().map(|(name, bytes)| name.len() + bytes.len() + 64).sum();
         let files = files + self.stored_files.iter().map(StoredFile::weight_bytes).sum::<usize>();
+        let files = files + file_metadata::weight_bytes(&self.file_metadata);
         let runs = size_of_val(self.stderr_runs.as_slice());
         self.output.len() + self.stderr.len() + self.error.as_ref().map_or(0, String::len) + files + runs
     }
@@ -74,13 +78,19 @@ impl Outcome {
     /// The lowest level of a cluster at which this outcome may be written or sent ([`crate::level`]).
     #[must_use]
     pub fn level(&self) -> u16 {
+        if !self.file_metadata.is_empty() {
+            return file_metadata::LEVEL;
+        }
         let of_runs = if self.stderr_runs.is_empty() { 0 } else { STDERR_RUNS_LEVEL };
         if self.stored_files.is_empty() { of_runs } else { of_runs.max(stored_file::LEVEL) }
     }
 
     /// Leaves out what a cluster of this level does not know. No node stores files before the level allows it.
     #[must_use]
-    pub fn for_level(self, level: u16) -> Self {
+    pub fn for_level(mut self, level: u16) -> Self {
+        if level < file_metadata::LEVEL {
+            file_metadata::clear(&mut self.file_metadata, &mut self.stored_files);
+        }
         if self.level() <= level { self } else { Self { stderr_runs: Vec::new(), ..self } }
     }
 
@@ -112,6 +122,7 @@ impl Outcome {
             files: BTreeMap::new(),
             stderr_runs: Vec::new(),
             stored_files: Vec::new(),
+            file_metadata: BTreeMap::new(),
         }
     }
 
@@ -153,6 +164,7 @@ enum OutcomeExtension {
     Files(BTreeMap<String, Bytes>),
     StderrRuns(Vec<StderrRun>),
     StoredFiles(Vec<StoredFile>),
+    FileMetadata(BTreeMap<String, FileMetadata>),
 }
 
 impl Serialize for Outcome {
@@ -172,10 +184,11 @@ impl Serialize for Outcome {
             files,
             stderr_runs,
             stored_files,
+            file_metadata,
         } = self;
         // Postcard encodes a tuple like a structure.
         let first = (end, output, output_bytes, truncated, stderr, exit_code, signal, error, cpu_ms);
-        if files.is_empty() && stderr_runs.is_empty() && stored_files.is_empty() {
+        if files.is_empty() && stderr_runs.is_empty() && stored_files.is_empty() && file_metadata.is_empty() {
             // Encoded as an option, not as the variant with the same bytes: the ledger's digest distinguishes them.
             return (first, memory_peak_bytes).serialize(serializer);
         }
@@ -183,7 +196,9 @@ impl Serialize for Outcome {
         let files = (!files.is_empty()).then(|| OutcomeExtension::Files(files.clone()));
         let runs = (!stderr_runs.is_empty()).then(|| OutcomeExtension::StderrRuns(stderr_runs.clone()));
         let stored = (!stored_files.is_empty()).then(|| OutcomeExtension::StoredFiles(stored_files.clone()));
-        let extensions = [peak, files, runs, stored].into_iter().flatten().collect();
+        let metadata =
+            (!file_metadata.is_empty()).then(|| OutcomeExtension::FileMetadata(file_metadata.clone()));
+        let extensions = [peak, files, runs, stored, metadata].into_iter().flatten().collect();
         (first, OutcomeTail::Extensions(extensions)).serialize(serializer)
     }
 }
@@ -193,7 +208,7 @@ impl<'de> Deserialize<'de> for Outcome {
         let (end, output, output_bytes, truncated, stderr, exit_code, signal, error, cpu_ms, last) =
             Deserialize::deserialize(deserializer)?;
         let (mut memory_peak_bytes, mut files, mut stderr_runs) = (None, BTreeMap::new(), Vec::new());
-        let mut stored_files = Vec::new();
+        let (mut stored_files, mut file_metadata) = (Vec::new(), BTreeMap::new());
         match last {
             OutcomeTail::Nothing => {}
             OutcomeTail::MemoryPeak(peak) => memory_peak_bytes = Some(peak),
@@ -204,6 +219,7 @@ impl<'de> Deserialize<'de> for Outcome {
                         OutcomeExtension::Files(read) => files = read,
                         OutcomeExtension::StderrRuns(runs) => stderr_runs = runs,
                         OutcomeExtension::StoredFiles(stored) => stored_files = stored,
+                        OutcomeExtension::FileMetadata(read) => file_metadata = read,
                     }
                 }
             }
@@ -222,6 +238,7 @@ impl<'de> Deserialize<'de> for Outcome {
             files,
             stderr_runs,
             stored_files,
+            file_metadata,
         })
     }
 }

@@ -79,6 +79,8 @@ pub enum FileKind {
     Archive,
     /// The standard input of the program. It has no name.
     Stdin,
+    /// Modes and times of the entries of the archive with the same name ([`crate::file_metadata`]).
+    Metadata,
 }
 
 /// Stored content under the name that it has in the folder of a job.
@@ -95,6 +97,12 @@ pub struct StoredFile {
 }
 
 impl StoredFile {
+    /// Whether this is a file or folder that the program sees under its name.
+    #[must_use]
+    pub fn is_in_folder(&self) -> bool {
+        !matches!(self.kind, FileKind::Stdin | FileKind::Metadata)
+    }
+
     /// The name for messages.
     #[must_use]
     pub fn shown_name(&self) -> &str {

@@ -29,8 +29,9 @@ async fn files_come_with_a_job_and_leave_with_its_result_on_every_node_and_over_
     });
     let ended = client.run(&with(job("sh", script), &more)).await;
     assert_eq!(ended["state"], "succeeded", "{ended}");
-    let listed = json!([{"name": "out/twice", "bytes": 6}, {"name": "text", "bytes": 8}]);
-    assert_eq!(ended["result"]["files"], listed, "{ended}");
+    let listed = ended["result"]["files"].as_array().expect("a list").iter();
+    let listed: Value = listed.map(|file| json!([file["name"], file["bytes"], file["file"]])).collect();
+    assert_eq!(listed, json!([["out/twice", 6, null], ["text", 8, null]]), "{ended}");
     assert_eq!(
         ended["result"]["output"], "in\nout\ntext\n",
         "its folder holds what was given and made, no more"

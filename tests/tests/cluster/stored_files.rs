@@ -132,7 +132,8 @@ async fn a_folder_goes_in_and_out_as_it_is_and_is_not_sent_again() {
         &["src/ is there already", "and 303 more are there already"],
     )
     .await;
-    assert_eq!(metric(&cluster, 1, "files_uploaded_bytes_total").await, before);
+    let uploaded = metric(&cluster, 1, "files_uploaded_bytes_total").await - before;
+    assert!(uploaded < 310 * 40, "{uploaded} bytes are more than the list of times");
     assert_eq!(
         succeeds(&cluster, "cd src/a; understudy run --input . -- ls").await,
         "empty\nlarge\nlink\nü $(x)\n"

@@ -12,7 +12,7 @@ from collections.abc import Generator, Iterator, Sequence
 from pathlib import Path
 from typing import Any, TypeVar, overload
 
-from . import _files
+from . import _saving
 from ._errors import Refused
 from ._http import Nodes
 from ._job import Job
@@ -85,7 +85,7 @@ class Batch(Sequence[Job[T]]):
         written = []
         for number, id in enumerate(self.ids, 1):
             part = Path(folder, str(number) if len(self.ids) > 1 else "").expanduser()
-            written += _files.save(self._nodes, f"/api/v1/batches/{id}/files.tar", part)
+            written += _saving.save(self._nodes, f"/api/v1/batches/{id}/files.tar", part, self._jobs[0]._sent)
         self.results()
         return written
 

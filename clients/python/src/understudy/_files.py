@@ -1,4 +1,4 @@
-"""Files and folders on their way to jobs, and back."""
+"""Files and folders on their way to jobs."""
 
 from __future__ import annotations
 
@@ -6,19 +6,21 @@ import base64
 import hashlib
 import io
 import os
-import shutil
+import stat
 import tarfile
 import tempfile
 from collections.abc import Iterator, Mapping
-from pathlib import Path, PurePosixPath
+from decimal import Decimal
+from pathlib import Path, PurePath
 from typing import IO, Any
 
-from ._errors import UnreadableResult
 from ._http import CHUNK_BYTES, Answer, Nodes
-from ._pickles import RESULT_FILE
 
 #: Files of a job that may be part of its submission.
 INLINE_FILES = 64
+
+#: Content and mode of the inputs as they were sent, by their places on this machine.
+Sent = dict[Path, tuple[str, int]]
 
 
 class Sender:
@@ -28,17 +30,34 @@ class Sender:
         self._nodes = nodes
         self._left_bytes = inline_bytes
         self._left_files = INLINE_FILES
+        self.sent: Sent = {}
 
-    def files(self, given: Any) -> dict[str, Any]:
-        if isinstance(given, Mapping):
-            return {name: self._file(source) for name, source in given.items()}
+    def files(self, given: Any, has_outputs: bool) -> dict[str, Any]:
+        files, metadata = {}, {}
+        for name, source in (given if isinstance(given, Mapping) else self._named(given)).items():
+            path = None if isinstance(source, bytes) else Path(source).expanduser()
+            if path and (path.is_dir() or path.is_file()):
+                metadata[name] = self._describe(path.resolve(), has_outputs)
+            files[name] = self._file(source)
+        return {"files": files, "file_metadata": metadata} if metadata else {"files": files}
+
+    def _describe(self, path: Path, has_outputs: bool) -> dict[str, str]:
+        """Modes and times. They travel beside the content, so that they count neither for `key` nor for `cache`."""
+        entries = sorted(path.rglob("*")) if path.is_dir() else []
+        for one in [path, *entries] if has_outputs else []:
+            self.sent[one] = (content_id(one), one.lstat().st_mode & 0o777)
+        listed = ("{mode} {mtime} {path}\0".format(**_metadata(one), path=one.relative_to(path)) for one in entries)
+        below = {"entries": self._store(io.BytesIO(os.fsencode("".join(listed))))} if entries else {}
+        return {**_metadata(path), **below}
+
+    def _named(self, given: Any) -> dict[str, Path]:
         paths: dict[str, Path] = {}
         for path in map(Path, [given] if isinstance(given, (str, os.PathLike)) else given):
             path = path.expanduser()
-            name = Path(os.path.normpath(path.absolute())).name if _leaves(path) else path.as_posix()
+            name = Path(os.path.normpath(path.absolute())).name if leaves(path) else path.as_posix()
             if paths.setdefault(name, path) != path:
                 raise ValueError(f"{paths[name]} and {path} would both be {name}: name them with files={{NAME: PATH}}")
-        return {name: self._file(path) for name, path in paths.items()}
+        return paths
 
     def stdin(self, given: str | bytes | os.PathLike[str]) -> dict[str, Any]:
         with _opened(given.encode() if isinstance(given, str) else given) as content:
@@ -68,10 +87,8 @@ class Sender:
 
     def _store(self, content: IO[bytes]) -> str:
         """Sends what the cluster lacks of a file, and returns its sum."""
-        size, digest = content.seek(0, os.SEEK_END), hashlib.sha256()
-        for chunk in _chunks(content, 0, size):
-            digest.update(chunk)
-        path, nodes = f"/api/v1/files/{digest.hexdigest()}", self._nodes
+        size, digest = content.seek(0, os.SEEK_END), sum_of(content)
+        path, nodes = f"/api/v1/files/{digest}", self._nodes
 
         def send(server: str) -> Answer:
             known = nodes.send(server, "HEAD", path)
@@ -92,14 +109,40 @@ class Sender:
             return sent
 
         nodes.ask(send)
-        return f"sha256:{digest.hexdigest()}"
+        return f"sha256:{digest}"
+
+
+def sum_of(content: IO[bytes]) -> str:
+    digest = hashlib.sha256()
+    for chunk in _chunks(content, 0, content.seek(0, os.SEEK_END)):
+        digest.update(chunk)
+    return digest.hexdigest()
+
+
+def content_id(path: Path) -> str:
+    """A text that differs if the content of a file or the target of a link does. Empty for anything else."""
+    if path.is_symlink():
+        return f"-> {_target(path)}"
+    if not path.is_file():
+        return ""
+    with path.open("rb") as content:
+        return sum_of(content)
+
+
+def _target(link: Path) -> str:
+    return os.readlink(link)  # noqa: PTH115 (Path would shorten `./a/`)
+
+
+def _metadata(path: Path) -> dict[str, str]:
+    found = path.lstat()
+    return {"mode": f"{stat.S_IMODE(found.st_mode):o}", "mtime": f"{Decimal(f'{found.st_mtime_ns}e-9'):f}"}
 
 
 def _opened(source: str | bytes | os.PathLike[str]) -> IO[bytes]:
     return io.BytesIO(source) if isinstance(source, bytes) else Path(source).expanduser().open("rb")
 
 
-def _leaves(path: Path | PurePosixPath) -> bool:
+def leaves(path: PurePath) -> bool:
     return path.is_absolute() or ".." in path.parts
 
 
@@ -120,7 +163,7 @@ def _pack(folder: Path, archive: IO[bytes]) -> None:
             entry = tarfile.TarInfo(path.relative_to(folder).as_posix())
             entry.mode = 0o755 if path.lstat().st_mode & 0o100 else 0o644
             if path.is_symlink():
-                entry.type, entry.linkname = tarfile.SYMTYPE, str(path.readlink())
+                entry.type, entry.linkname = tarfile.SYMTYPE, _target(path)
                 tar.addfile(entry)
             elif path.is_dir():
                 entry.type = tarfile.DIRTYPE
@@ -129,38 +172,3 @@ def _pack(folder: Path, archive: IO[bytes]) -> None:
                 entry.size = path.stat().st_size
                 with path.open("rb") as content:
                     tar.addfile(entry, content)
-
-
-def save(nodes: Nodes, address: str, folder: Path) -> list[Path]:
-    """Unpacks the archive at this address. Nothing is written outside the folder, and no link leads out of it."""
-    folder.mkdir(parents=True, exist_ok=True)
-    top, written = folder.resolve(), []
-    with tempfile.TemporaryFile(dir=folder) as archive:
-        nodes.download(address, archive)
-        with tarfile.open(fileobj=archive) as tar:
-            for entry in tar:
-                path = folder / entry.name
-                if _leaves(PurePosixPath(entry.name)) or not (
-                    path if entry.isdir() else path.parent
-                ).resolve().is_relative_to(top):
-                    raise UnreadableResult(f"{entry.name} would lead out of {folder}")
-                if entry.isdir():
-                    path.mkdir(parents=True, exist_ok=True)
-                elif path.name != RESULT_FILE and _unpack(tar, entry, path, top):
-                    written.append(path)
-    return written
-
-
-def _unpack(tar: tarfile.TarFile, entry: tarfile.TarInfo, path: Path, top: Path) -> bool:
-    content = tar.extractfile(entry) if entry.isfile() else None
-    if content is None and not (entry.issym() and (path.parent / entry.linkname).resolve().is_relative_to(top)):
-        return False
-    path.parent.mkdir(parents=True, exist_ok=True)
-    path.unlink(missing_ok=True)
-    if content is None:
-        path.symlink_to(entry.linkname)
-        return True
-    mode = 0o777 if entry.mode & 0o100 else 0o666
-    with open(path, "xb", opener=lambda name, flags: os.open(name, flags, mode)) as file:
-        shutil.copyfileobj(content, file, CHUNK_BYTES)
-    return True

@@ -13,7 +13,7 @@ from concurrent.futures import Future, wait
 from pathlib import Path
 from typing import Any, TypeVar, cast
 
-from . import _files
+from . import _files, _saving
 from ._errors import Refused, UnderstudyError, UnreadableResult, job_failure
 from ._http import Nodes
 from ._pickles import RESULT_FILE, unpickled
@@ -40,6 +40,7 @@ class Job(Future[T]):
         self._trusts_results = trusts_results
         self._path = f"/api/v1/jobs/{id}"
         self._ended: dict[str, Any] | None = None
+        self._sent: _files.Sent = {}
         self._ending = threading.Lock()
 
     def info(self) -> dict[str, Any]:
@@ -84,7 +85,7 @@ class Job(Future[T]):
     def save(self, folder: str | os.PathLike[str] = ".") -> list[Path]:
         """Waits for the end, and writes the files of `outputs` to this folder. It replaces those of the same name."""
         self.result()
-        return _files.save(self._nodes, f"{self._path}/files.tar", Path(folder).expanduser())
+        return _saving.save(self._nodes, f"{self._path}/files.tar", Path(folder).expanduser(), self._sent)
 
     def __await__(self) -> Generator[Any, None, T]:
         # Imported late because it takes long. `asyncio.wrap_future` would cancel the job with the task.

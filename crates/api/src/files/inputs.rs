@@ -75,10 +75,10 @@ async fn place_one(
             match store.place(file.sum, &on_wait).await {
                 Ok(bytes) => return Ok((file.sum, bytes)),
                 Err(PlaceError::Missing { may_exist: false, .. }) => {
-                    let field = if file.kind == FileKind::Stdin {
-                        "stdin".to_string()
-                    } else {
-                        format!("files.{name}")
+                    let field = match file.kind {
+                        FileKind::Stdin => "stdin".to_string(),
+                        FileKind::Metadata => format!("file_metadata.{name}"),
+                        _ => format!("files.{name}"),
                     };
                     let detail = format!(
                         "is on no node: {} was never sent, or its retention is over. Send it again",

@@ -10,15 +10,18 @@ use axum::body::Body;
 use axum::http::header;
 use axum::response::IntoResponse as _;
 use bytes::Bytes;
-use file_store::archive::{EntryKind, header as entry_header};
+use file_store::archive::{EntryKind, append_link, header as entry_header};
+use file_store::metadata::{EntryMetadata, read_list};
 use file_store::{FileStore, Hasher};
 use futures_util::{Stream, StreamExt as _};
 use http_service::{Problem, ProblemKind};
 use node::NodeView;
+use protocol::file_metadata::{FileMetadata, SECOND_NS, entries_of};
 use protocol::limits::{BATCH_JOBS, FILE_PIECE_BYTES};
+use protocol::stored_file::TOP_FOLDER;
 use protocol::{FileKind, FileSum, Job, JobId, JobState, StoredFile};
 use tokio::runtime::Handle;
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::batches::items::Items;
@@ -90,20 +93,22 @@ pub(crate) async fn of_batch(context: ApiContext, call: Call) -> Reply {
 
 fn sums(job: &Job) -> Vec<(String, FileSum)> {
     let Some(result) = &job.result else { return Vec::new() };
-    let inline = result.result_files().map(|(name, bytes)| {
-        let mut hasher = Hasher::default();
-        hasher.update(bytes);
-        (name.to_string(), hasher.sum())
-    });
-    inline.chain(result.stored_files.iter().map(|file| (file.name.clone(), file.sum))).collect()
+    let inline = result.result_files().map(|(name, bytes)| (name.to_string(), Hasher::digest(bytes)));
+    let stored = result.stored_files.iter().filter(|file| file.is_in_folder());
+    inline.chain(stored.map(|file| (file.name.clone(), file.sum))).collect()
+}
+
+/// Allows one thread to read or write an archive.
+pub(super) fn archive_permit(context: &ApiContext) -> Result<OwnedSemaphorePermit, Problem> {
+    let full = |_| {
+        Problem::new(ProblemKind::Full, format!("this node is sending {RESULT_ARCHIVES} archives already"))
+    };
+    Arc::clone(&context.result_archives).try_acquire_owned().map_err(full)
 }
 
 /// Streams the files of these jobs, each in its folder.
 fn answer(context: ApiContext, id: JobId, jobs: Vec<(JobId, PathBuf)>) -> Reply {
-    let full = |_| {
-        Problem::new(ProblemKind::Full, format!("this node is sending {RESULT_ARCHIVES} archives already"))
-    };
-    let permit = Arc::clone(&context.result_archives).try_acquire_owned().map_err(full)?;
+    let permit = archive_permit(&context)?;
     let ((out, parts), runtime) = (mpsc::channel(1), Handle::current());
     let ledger = context.node.handle.routing.keep_ledger();
     tokio::task::spawn_blocking(move || {
@@ -144,42 +149,64 @@ impl ArchiveWriter {
             .job;
         let Some(result) = &job.result else { return Ok(()) };
         let ended_s = job.finished_wall_ms.unwrap_or_default() / 1_000;
-        let header = |is_executable, bytes| {
-            let mut header = entry_header(EntryKind::File { is_executable }, bytes);
-            header.set_mtime(ended_s);
-            header
+        let append = |out: &mut tar::Builder<_>, name: &str, kind, bytes, content: &mut dyn Read| {
+            let mut header = entry_header(kind, bytes);
+            describe(out, &mut header, result.file_metadata.get(name), ended_s)?;
+            out.append_data(&mut header, folder.join(name), content)
+        };
+        let open = |file| {
+            let store = self.context.node.handle.files.now();
+            StoredReader::open(
+                &self.runtime,
+                &store.ok_or_else(|| io::Error::other("the node is stopped"))?,
+                file,
+            )
         };
         if !folder.as_os_str().is_empty() {
             self.written.clear();
         }
+        let out = &mut self.archive;
         for (name, bytes) in result.result_files().filter(|(name, _)| self.written.insert(folder.join(name)))
         {
-            self.archive.append_data(
-                &mut header(false, bytes.len() as u64),
-                folder.join(name),
-                &bytes[..],
-            )?;
+            append(out, name, EntryKind::File { is_executable: false }, bytes.len() as u64, &mut &bytes[..])?;
         }
-        for file in result.stored_files.iter().filter(|file| self.written.insert(folder.join(&file.name))) {
-            let store = self
-                .context
-                .node
-                .handle
-                .files
-                .now()
-                .ok_or_else(|| io::Error::other("the node is stopped"))?;
-            let (content, path) = (StoredReader::open(&self.runtime, &store, file)?, folder.join(&file.name));
-            match file.kind {
-                FileKind::Archive => add_entries(&mut self.archive, content, &path, ended_s)?,
-                kind => self.archive.append_data(
-                    &mut header(kind == FileKind::Executable, file.bytes),
-                    path,
-                    content,
-                )?,
+        let mut stored: Vec<&StoredFile> =
+            result.stored_files.iter().filter(|file| file.is_in_folder()).collect();
+        // When tar leaves a folder, it sets its mode and time. Its large files must be there by then.
+        stored.sort_by_key(|file| file.kind == FileKind::Archive);
+        for file in stored.into_iter().filter(|file| self.written.insert(folder.join(&file.name))) {
+            if file.kind != FileKind::Archive {
+                let kind = EntryKind::File { is_executable: file.kind == FileKind::Executable };
+                append(out, &file.name, kind, file.bytes, &mut open(file)?)?;
+                continue;
             }
+            let mut path = folder.to_path_buf();
+            if file.name != TOP_FOLDER {
+                path.push(&file.name);
+                append(out, &file.name, EntryKind::Folder, 0, &mut io::empty())?;
+            }
+            let listed = entries_of(&result.stored_files, &file.name).map(|list| read_list(open(list)?));
+            let listed = listed.transpose()?.unwrap_or_default();
+            add_entries(out, open(file)?, &path, &listed, ended_s)?;
         }
         Ok(())
     }
+}
+
+/// Gives the next entry its mode and time, or else the time at which its job ended. Parts of a second need a pax header.
+fn describe(
+    out: &mut tar::Builder<impl Write>,
+    header: &mut tar::Header,
+    metadata: Option<&FileMetadata>,
+    ended_s: u64,
+) -> io::Result<()> {
+    let Some(metadata) = metadata else {
+        header.set_mtime(ended_s);
+        return Ok(());
+    };
+    header.set_mode(metadata.mode);
+    header.set_mtime(u64::try_from(metadata.mtime_ns / SECOND_NS).unwrap_or(0));
+    out.append_pax_extensions([("mtime", metadata.texts().1.as_bytes())])
 }
 
 /// Copies the entries of a stored archive into `folder` of another one.
@@ -187,14 +214,15 @@ fn add_entries(
     out: &mut tar::Builder<impl Write>,
     archive: impl Read,
     folder: &Path,
-    time_s: u64,
+    listed: &EntryMetadata,
+    ended_s: u64,
 ) -> io::Result<()> {
     for entry in tar::Archive::new(archive).entries()? {
         let entry = entry?;
         let (mut header, path) = (entry.header().clone(), folder.join(entry.path()?));
-        header.set_mtime(time_s);
+        describe(out, &mut header, listed.get(&*entry.path()?), ended_s)?;
         match entry.link_name()?.map(std::borrow::Cow::into_owned) {
-            Some(target) => out.append_link(&mut header, path, target)?,
+            Some(target) => append_link(out, &mut header, &path, &target)?,
             None => out.append_data(&mut header, path, entry)?,
         }
     }
@@ -219,14 +247,15 @@ impl Write for BodyWriter {
     }
 }
 
-struct StoredReader {
+/// Blocks.
+pub(super) struct StoredReader {
     runtime: Handle,
     pieces: Pin<Box<dyn Stream<Item = io::Result<Bytes>> + Send>>,
     piece: Bytes,
 }
 
 impl StoredReader {
-    fn open(runtime: &Handle, store: &FileStore, file: &StoredFile) -> io::Result<Self> {
+    pub(super) fn open(runtime: &Handle, store: &FileStore, file: &StoredFile) -> io::Result<Self> {
         let found = runtime.block_on(store.find(file.sum)).map_err(io::Error::other)?;
         Ok(Self {
             runtime: runtime.clone(),

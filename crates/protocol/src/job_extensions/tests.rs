@@ -51,6 +51,7 @@ fn all(retry_of: Option<JobId>) -> JobExtensions {
             sum: crate::FileSum([2; 32]),
             bytes: 9,
         }],
+        file_metadata: [("scene".to_string(), FileMetadata { mode: 0o600, mtime_ns: 1 })].into(),
         #[cfg(feature = "next-level")]
         note: Some("x".to_string()),
     }

@@ -66,12 +66,13 @@ impl JobChanges {
             fields.retain(|name, _| !["max_attempts", "max_lost", "cache"].contains(&name.as_str()));
         }
         // A file is replaced as a whole: the members of the old one may not fit the new one.
-        if let (Some(Value::Object(old)), Some(Value::Object(new))) =
-            (fields.get_mut("files"), self.0.get("files"))
-        {
-            let has_content =
-                |file: &Value| ["base64", "file", "archive"].iter().any(|member| file.get(member).is_some());
-            old.retain(|name, _| !new.get(name).is_some_and(has_content));
+        let has_content = |file: &Value| {
+            file.is_string() || ["base64", "file", "archive"].iter().any(|member| file.get(member).is_some())
+        };
+        for field in ["files", crate::file_metadata::FIELD] {
+            if let (Some(Value::Object(old)), Some(new)) = (fields.get_mut(field), self.0.get("files")) {
+                old.retain(|name, _| !new.get(name).is_some_and(has_content));
+            }
         }
         merge(&mut fields, &self.0);
         let mut new = parse(&fields, now_ms)?;

@@ -21,10 +21,11 @@ pub const CLIENT_FIELDS: [&str; 4] = ["user", "client_env", "home", "whole_outpu
 /// The value of `home` for the home folder of the node's user.
 pub(super) const NODE_HOME: &str = "node";
 
-/// Removes these fields from a job, for the [fingerprint](super::fingerprint) of its request.
+/// Removes these fields and the [metadata of files](crate::file_metadata) from a job, for the [fingerprint](super::fingerprint) of its request.
 pub fn remove_client_fields(job: &mut Value) {
     if let Value::Object(fields) = job {
-        fields.retain(|name, _| !CLIENT_FIELDS.contains(&name.as_str()));
+        fields
+            .retain(|name, _| !CLIENT_FIELDS.contains(&name.as_str()) && name != crate::file_metadata::FIELD);
     }
 }
 

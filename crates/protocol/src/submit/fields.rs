@@ -34,6 +34,7 @@ const FIELDS: &[Field] = &[
     Field("stdin", |r, job| r.stdin(job), stdin),
     Field("stdin_base64", WITH_EARLIER, |job| json!(job.stdin.as_deref().map(base64))),
     Field("files", |r, job| r.files(&mut job.extensions), files),
+    Field("file_metadata", |r, job| r.file_metadata(&mut job.extensions), file_metadata),
     Field("workdir", |r, job| job.extensions.workdir = r.workdir(), |job| json!(job.extensions.workdir)),
     Field("outputs", |r, job| { job.extensions.outputs = r.outputs(); r.check_payload(job) }, |job| json!(job.extensions.outputs)),
     Field("args", |r, job| job.args = r.list("args"), |job| json!(job.args)),
@@ -115,8 +116,20 @@ fn files(job: &JobSpec) -> Value {
         (content, true) => (name.clone(), json!({"base64": content, "executable": true})),
         (content, false) => (name.clone(), json!(content)),
     };
-    let named = job.extensions.stored_files.iter().filter(|file| file.kind != FileKind::Stdin);
+    let named = job.extensions.stored_files.iter().filter(|file| file.is_in_folder());
     job.extensions.files.iter().map(file).chain(named.map(|file| (file.name.clone(), stored(file)))).collect()
+}
+
+fn file_metadata(job: &JobSpec) -> Value {
+    let written = job.extensions.file_metadata.iter().map(|(name, metadata)| {
+        let (mode, mtime) = metadata.texts();
+        let mut value = json!({"mode": mode, "mtime": mtime});
+        if let Some(entries) = crate::file_metadata::entries_of(&job.extensions.stored_files, name) {
+            value["entries"] = json!(entries.sum.to_string());
+        }
+        (name.clone(), value)
+    });
+    written.collect()
 }
 
 fn stdin(job: &JobSpec) -> Value {
@@ -127,7 +140,7 @@ fn stdin(job: &JobSpec) -> Value {
 fn stored(file: &StoredFile) -> Value {
     let (sum, bytes) = (file.sum.to_string(), file.bytes);
     match file.kind {
-        FileKind::Plain | FileKind::Stdin => json!({"file": sum, "bytes": bytes}),
+        FileKind::Plain | FileKind::Stdin | FileKind::Metadata => json!({"file": sum, "bytes": bytes}),
         FileKind::Executable => json!({"file": sum, "bytes": bytes, "executable": true}),
         FileKind::Archive => json!({"archive": sum, "bytes": bytes}),
     }
@@ -200,7 +213,8 @@ mod tests {
                 "retry": {"on": ["exit", "memory"], "not_exit_codes": [3], "base": "2s", "max": "1h"},
                 "if_unsatisfiable": "fail", "resources": {"gpu": 0.25}, "outputs": ["out.txt"],
                 "limits": {"key": "shop", "concurrency": 2, "rate": "5/m"}, "delay": "10m", "expires": "2h",
-                "files": {"run.sh": {"base64": "aGk=", "executable": true}, "in/a.txt": "aGk="}, "cache": true}),
+                "files": {"run.sh": {"base64": "aGk=", "executable": true}, "in/a.txt": "aGk="}, "cache": true,
+                "file_metadata": {"run.sh": {"mode": "750", "mtime": "1.500000000"}}}),
             json!({"class": "sh", "payload_base64": "//4=", "stdin_base64": "//4=", "at_most_once": true,
                 "workdir": "/srv", "after": [{"job": "01ARZ3NDEKTSV4RRFFQ69G5FAV", "on": "ended"}],
                 "run_at": "2027-03-01T02:30:00Z", "expires": "2027-03-01T03:30:00Z"}),

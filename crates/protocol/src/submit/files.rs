@@ -8,6 +8,7 @@ use bytes::Bytes;
 use serde_json::Value;
 
 use super::reader::FieldReader;
+use crate::file_metadata::{self, FileMetadata};
 use crate::job::JobSpec;
 use crate::job_extensions::JobExtensions;
 use crate::limits::{FILE_NAME_BYTES, JOB_FILES, STORED_FILES, WORKDIR_BYTES};
@@ -60,6 +61,27 @@ impl FieldReader<'_> {
             self.add_error(&format!("files.{name}"), "is also the folder of another one".to_string(), None);
         }
         job.executables.sort();
+        job.stored_files.sort_by(|one, other| one.name.cmp(&other.name));
+    }
+
+    /// Reads `file_metadata`, after `files`. That of other names is ignored, so that a file can be removed from a job by itself.
+    pub(super) fn file_metadata(&mut self, job: &mut JobExtensions) {
+        let Some(value) = self.get(file_metadata::FIELD) else { return };
+        let Some(object) = value.as_object().filter(|object| object.len() <= STORED_FILES) else {
+            let detail = format!("must be an object of at most {STORED_FILES} names");
+            return self.add_error(file_metadata::FIELD, detail, Some(STORED_FILES as u64));
+        };
+        for (name, value) in object {
+            let Some(file) = self.get("files").and_then(|files| files.get(name)) else { continue };
+            let Some((metadata, entries)) = given_metadata(value) else {
+                let detail = r#"must be like {"mode": "644", "mtime": "1767225600.5"}, for a folder also with "entries": "sha256:…""#;
+                self.add_error(&format!("{}.{name}", file_metadata::FIELD), detail.to_string(), None);
+                continue;
+            };
+            job.file_metadata.insert(name.clone(), metadata);
+            let stored = |sum| StoredFile { name: name.clone(), kind: FileKind::Metadata, sum, bytes: 0 };
+            job.stored_files.extend(entries.filter(|_| file.get("archive").is_some()).map(stored));
+        }
         job.stored_files.sort_by(|one, other| one.name.cmp(&other.name));
     }
 
@@ -170,4 +192,16 @@ fn given_file(value: &Value) -> Option<(&str, bool)> {
     let is_executable = object.get("executable").map_or(Some(false), Value::as_bool)?;
     let text = object.get("base64")?.as_str()?;
     is_known.then_some((text, is_executable))
+}
+
+/// Reads mode and time of an input, and the sum of those of its entries.
+fn given_metadata(value: &Value) -> Option<(FileMetadata, Option<FileSum>)> {
+    let is_known = value
+        .as_object()?
+        .keys()
+        .all(|name| matches!(name.as_str(), "mode" | "mtime" | "entries" | "entries_bytes"));
+    let entries =
+        value.get("entries").map(|sum| sum.as_str().unwrap_or_default().parse()).transpose().ok()?;
+    let metadata = FileMetadata::parse(value["mode"].as_str()?, value["mtime"].as_str()?)?;
+    is_known.then_some((metadata, entries))
 }

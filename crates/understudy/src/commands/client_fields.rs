@@ -2,6 +2,7 @@
 
 use api_types::JobFields;
 use http_service::{ApiError, ApiRequest};
+use protocol::file_metadata;
 use protocol::submit::{CLIENT_FIELDS, remove_client_fields};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -58,27 +59,38 @@ pub(super) async fn send_as<'a, T: DeserializeOwned>(
         Err(ApiError::Refused(problem))
             if is_about_them(problem.errors.iter().map(|error| &*error.field)) =>
         {
-            remove_from(&mut body);
+            // 0.3.0 knows the others.
+            let is_metadata = problem.errors.iter().all(|error| error.field.ends_with(file_metadata::FIELD));
+            remove_from(&mut body, if is_metadata { remove_metadata } else { remove_client_fields });
             post(&body).await
         }
         answered => answered,
     }
 }
 
+pub(super) fn remove_metadata(job: &mut Value) {
+    job.as_object_mut().and_then(|fields| fields.remove(file_metadata::FIELD));
+}
+
 /// Returns true if a refusal names only these fields, such as `user` or `[17].home`.
 fn is_about_them<'a>(mut refused: impl Iterator<Item = &'a str>) -> bool {
-    let is_one = |field: &str| field.rsplit('.').next().is_some_and(|name| CLIENT_FIELDS.contains(&name));
+    let is_one = |field: &str| {
+        field
+            .rsplit('.')
+            .next()
+            .is_some_and(|name| CLIENT_FIELDS.contains(&name) || name == file_metadata::FIELD)
+    };
     refused.next().is_some_and(is_one) && refused.all(is_one)
 }
 
 /// Removes the fields from a job, from those of a batch, and from that of a schedule.
-fn remove_from(body: &mut Value) {
-    remove_client_fields(body);
+fn remove_from(body: &mut Value, remove: fn(&mut Value)) {
+    remove(body);
     if let Some(job) = body.get_mut("job") {
-        remove_client_fields(job);
+        remove(job);
     }
     if let Some(jobs) = body.get_mut("jobs").and_then(Value::as_array_mut) {
-        jobs.iter_mut().for_each(remove_client_fields);
+        jobs.iter_mut().for_each(remove);
     }
 }
 
@@ -98,7 +110,7 @@ mod tests {
     fn every_job_of_a_request_loses_them() {
         let job = json!({"class": "sh", "user": "a", "home": "node", "whole_output": true});
         let mut body = json!({"jobs": [job], "job": job, "user": "a", "name": "x"});
-        remove_from(&mut body);
+        remove_from(&mut body, remove_client_fields);
         assert_eq!(body, json!({"jobs": [{"class": "sh"}], "job": {"class": "sh"}, "name": "x"}));
     }
 }

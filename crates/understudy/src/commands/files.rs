@@ -6,9 +6,11 @@ pub(super) mod inputs;
 mod meter;
 pub(super) mod sums;
 mod upload;
+pub(super) mod version;
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 
 use api_types::JobFields;
 use clap::Args;
@@ -19,6 +21,7 @@ use protocol::text_file;
 use crate::client::Client;
 use crate::exit::Failure;
 use inputs::Input;
+use version::SentFiles;
 
 /// Number of words in a script that are checked for file names.
 const MAX_WORDS: usize = 1_000;
@@ -31,7 +34,7 @@ pub(crate) struct FileFlags {
     /// File or folder to send along, of any size; the program finds it under the same name (repeatable)
     #[arg(long = "input", value_name = "PATH")]
     inputs: Vec<String>,
-    /// What to leave out of the folders of --input, such as .git or '*.pyc' (repeatable)
+    /// What to leave out of the folders of --input, written as in .gitignore: .git, /build, '*.pyc' (repeatable)
     #[arg(long, value_name = "PATTERN", requires = "inputs")]
     exclude: Vec<String>,
     /// File, folder or pattern such as 'frames/*.png' to keep with the result; `run` writes it to this folder (repeatable)
@@ -43,6 +46,8 @@ pub(crate) struct FileFlags {
     /// Run in the current folder, on a node that has it
     #[arg(long, conflicts_with_all = ["inputs", "workdir"])]
     here: bool,
+    #[arg(skip)]
+    sent: OnceLock<Arc<SentFiles>>,
 }
 
 impl FileFlags {
@@ -67,6 +72,8 @@ impl FileFlags {
         self.inputs.iter().try_for_each(|path| Input::of(path).map(drop))?;
         for name in &self.outputs {
             let plain = Some(name.trim_end_matches('/')).filter(|plain| !plain.is_empty()).unwrap_or(name);
+            file_store::pattern::expand_braces(plain)
+                .map_err(|cause| Failure::usage(format!("--output {name}: {cause}")))?;
             job.outputs.push(check_name("output", plain)?.to_string());
         }
         job.workdir = self.folder()?;
@@ -81,7 +88,14 @@ impl FileFlags {
         jobs: usize,
     ) -> Result<(), Failure> {
         let inputs: Vec<Input> = self.inputs.iter().map(|path| Input::of(path)).collect::<Result<_, _>>()?;
-        inputs::add(client, inputs, &self.exclude, job, jobs).await
+        let sent = inputs::add(client, inputs, &self.exclude, job, jobs).await?;
+        self.sent.get_or_init(|| sent.into());
+        Ok(())
+    }
+
+    /// What [`Self::add_inputs`] has sent.
+    pub(super) fn sent(&self) -> Arc<SentFiles> {
+        self.sent.get().cloned().unwrap_or_default()
     }
 
     /// The absolute path of the job's working folder. Returns `None` if the job gets a folder of its own.

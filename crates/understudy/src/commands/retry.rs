@@ -92,6 +92,7 @@ impl JobChangeFlags {
         options.files.add_to(&mut job)?;
         let mut payload = script.as_deref().map(read_script).transpose()?.or(payload.map(String::into_bytes));
         if payload.is_none() && !command.is_empty() {
+            super::shell_text::warning(&command).inspect(|warning| crate::output::print_notice(warning));
             (job.class, payload) = ("sh".to_string(), Some(exec::SCRIPT.into()));
         }
         (job.payload, job.payload_base64) = payload.map(text_or_base64).unwrap_or_default();
@@ -126,11 +127,21 @@ pub(crate) async fn run(client: &Client, flags: RetryCommand) -> Outcome {
     if changes.is_empty() && !dependents {
         return jobs::retry(client, &jobs).await;
     }
-    let (route, body) =
+    let (route, mut body) =
         (if no_dependents { "resubmit?dependents=0" } else { "resubmit" }, Value::Object(changes));
-    match jobs.are_named() {
-        true => resubmit_named(client, &jobs, route, &body).await,
-        false => jobs::change_all(client, &jobs.filters, route, Some(&body)).await,
+    let send = async |body: &Value| match jobs.are_named() {
+        true => resubmit_named(client, &jobs, route, body).await,
+        false => jobs::change_all(client, &jobs.filters, route, Some(body)).await,
+    };
+    match send(&body).await {
+        // A node of 0.3.0 refuses this field by name.
+        Err(failure)
+            if failure.exit == Exit::Usage && failure.message.contains(protocol::file_metadata::FIELD) =>
+        {
+            super::client_fields::remove_metadata(&mut body);
+            send(&body).await
+        }
+        sent => sent,
     }
 }
 

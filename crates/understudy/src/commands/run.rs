@@ -25,6 +25,7 @@ const FILE_REASONS: [&str; 2] = ["room for", "no present node has"];
 pub(crate) async fn run(client: &Client, flags: &JobFlags) -> Outcome {
     let submitted = submit(client, flags, StdinNotice::Print).await?;
     let id = selection::parse_id(&submitted.id)?;
+    let mut target = Target::current_folder(flags.options.files.sent());
     interrupt::waits_for(&[id]);
     notes::print(&format!("job {id}"));
     print_start(&submitted);
@@ -61,8 +62,7 @@ pub(crate) async fn run(client: &Client, flags: &JobFlags) -> Outcome {
         print_problems(&ended);
     }
     if ended.has_succeeded() {
-        let mut target = Target::current_folder();
-        target.add(client, &ended.id, ResultFiles::of(client, &ended, "").await?).await?;
+        target.add(client, &ended, ResultFiles::of(client, &ended, "").await?).await?;
         target.print_written();
         print_removed_files(&ended);
     } else {

@@ -2,26 +2,26 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io;
-use std::os::unix::fs::PermissionsExt as _;
+use std::io::{self, Seek as _};
 use std::path::{Component, Path};
 
 use api_types::{InputFile, JobFields, StandardInput};
 use base64::Engine as _;
-use file_store::CancelFlag;
 use file_store::archive::{self, Entry, EntryKind};
+use file_store::exclude::Exclusions;
+use file_store::{CancelFlag, Hasher, metadata};
 use protocol::limits::{BATCH_BODY_BYTES, JOB_FILES, PAYLOAD_BYTES, STORED_FILES};
-use protocol::pattern::matches;
 use protocol::stored_file::TOP_FOLDER;
 
 use super::upload::{self, Source};
+use super::version::{SentFiles, Version};
 use crate::client::Client;
 use crate::exit::Failure;
 use crate::notes;
 use crate::output::{self, quoted, safe, size};
 
-/// About what the name and sum of a stored file take in a submission.
-const NAME_BYTES: usize = 200;
+/// About what the name, sum and metadata of a stored file take in a submission.
+const NAME_BYTES: usize = 300;
 /// Most files of a job's folders that travel by themselves. Each is open until it is sent.
 const LARGE_FILES: usize = 200;
 /// Of a folder of this size, the largest parts are named. It takes about 2 s in a local network.
@@ -48,11 +48,17 @@ impl Input {
     }
 
     fn is_executable(&self) -> bool {
-        self.found.permissions().mode() & 0o100 != 0
+        metadata::of(&self.found).is_executable()
+    }
+
+    /// Whether a result with its name would replace it.
+    fn is_in_place(&self) -> bool {
+        fs::canonicalize(&self.name)
+            .is_ok_and(|named| fs::canonicalize(&self.path).is_ok_and(|path| path == named))
     }
 
     /// The content for the submission itself.
-    fn inline(&self) -> Result<InputFile, Failure> {
+    fn read(&self) -> Result<Vec<u8>, Failure> {
         // The size of a pipe is not known before.
         let mut bytes = Vec::new();
         let read = File::open(&self.path).and_then(|file| {
@@ -64,14 +70,18 @@ impl Input {
                 &io::Error::other("is no regular file, and has over 1 MiB; save it to a file first"),
             ));
         }
-        let text = base64::engine::general_purpose::STANDARD.encode(&bytes);
+        Ok(bytes)
+    }
+
+    fn inline(&self, bytes: &[u8]) -> InputFile {
+        let text = base64::engine::general_purpose::STANDARD.encode(bytes);
         // Servers of the first release only accept text. On these, a file that begins with `#!` becomes executable by itself.
         let is_program = !bytes.starts_with(b"#!") && self.is_executable();
-        Ok(if is_program {
+        if is_program {
             InputFile::WithMode { base64: text, executable: true }
         } else {
             InputFile::Plain(text)
-        })
+        }
     }
 }
 
@@ -86,7 +96,13 @@ pub(super) async fn add(
     excluded: &[String],
     job: &mut JobFields,
     jobs: usize,
-) -> Result<(), Failure> {
+) -> Result<SentFiles, Failure> {
+    let mut exclusions = Exclusions::default();
+    for pattern in excluded {
+        exclusions
+            .add(pattern)
+            .map_err(|cause| Failure::usage(safe(&format!("--exclude {pattern}: {cause}"))))?;
+    }
     let mut paths = BTreeMap::new();
     for input in &inputs {
         let same = |other: &&str| fs::canonicalize(other).ok() == fs::canonicalize(&input.path).ok();
@@ -107,21 +123,29 @@ pub(super) async fn add(
     // Each job of a batch would have its own copy, in the request and in the ledger.
     let is_small = bytes.saturating_mul(jobs as u64) <= (BATCH_BODY_BYTES / 2) as u64;
     let is_inline = fits && (is_small || !upload::is_supported(client).await);
-    let mut free_names = (BATCH_BODY_BYTES / 2 / NAME_BYTES / jobs.max(1))
+    let free_names = (BATCH_BODY_BYTES / 2 / NAME_BYTES / jobs.max(1))
         .min(STORED_FILES)
         .saturating_sub(inputs.len())
         .min(LARGE_FILES);
-    let mut sources = Vec::new();
+    let mut added = Added { job, free_names, sources: Vec::new(), lists: Vec::new(), sent: SentFiles::new() };
     for input in inputs {
-        if input.found.is_dir() {
-            sources.extend(of_folder(&input, excluded, &mut free_names, job).await?);
-        } else if is_inline || !input.found.is_file() {
-            job.files.insert(input.name.clone(), input.inline()?);
-        } else {
-            sources.push(of_file(&input.path, input.name.clone(), input.is_executable(), job).await?);
+        match input.found.is_dir() {
+            true => added.folder(&input, &exclusions).await?,
+            false => added.file(&input, is_inline).await?,
         }
     }
-    upload::send_all(client, &sources).await
+    let Added { sources, lists, sent, .. } = added;
+    if jobs > 1
+        && !job.file_metadata.is_empty()
+        && api_types::to_json(&*job).to_string().len() * jobs > BATCH_BODY_BYTES / 4 * 3
+    {
+        output::print_notice(
+            "warning: the batch is too large to keep the modes and times of its inputs; put them into one folder",
+        );
+        job.file_metadata.clear();
+    }
+    upload::send_all(client, &sources).await?;
+    upload::send_quietly(client, &lists).await.map(|()| sent)
 }
 
 /// Size of payload and standard input in a submission.
@@ -143,62 +167,97 @@ pub(crate) async fn add_stdin(client: &Client, file: File, job: &mut JobFields) 
     upload::send_all(client, &[source]).await
 }
 
-async fn of_file(path: &str, name: String, executable: bool, job: &mut JobFields) -> Result<Source, Failure> {
-    let file = File::open(path).map_err(|cause| unusable(path, &cause))?;
-    let source = Source::of(file, path, "--input ").await.map_err(|cause| unusable(path, &cause))?;
-    job.files.insert(name, InputFile::Stored { file: source.sum.to_string(), executable, bytes: None });
-    Ok(source)
+/// The inputs that a submission has so far.
+struct Added<'a> {
+    job: &'a mut JobFields,
+    /// How many more files of folders can travel by themselves.
+    free_names: usize,
+    sources: Vec<Source>,
+    /// Modes and times of the entries of each folder.
+    lists: Vec<Source>,
+    sent: SentFiles,
 }
 
-/// The archive of a folder, and its large files.
-async fn of_folder(
-    input: &Input,
-    excluded: &[String],
-    free_names: &mut usize,
-    job: &mut JobFields,
-) -> Result<Vec<Source>, Failure> {
-    let (folder, failed) = (Path::new(&input.path), |cause: io::Error| unusable(&input.path, &cause));
-    let is_named = |path: &Path| {
-        excluded.iter().any(|pattern| {
-            is_excluded(pattern, path) || is_excluded(pattern, &Path::new(&input.name).join(path))
-        })
-    };
-    let mut entries = archive::list(folder, is_named).map_err(failed)?;
-    describe(&input.path, &entries);
-    let large = archive::take_large(&mut entries, &input.name, *free_names);
-    *free_names -= large.len();
-    let own = folder.to_path_buf();
-    let pack = move |cancel: &CancelFlag| {
-        let file = tempfile::tempfile()?;
-        let full = |cause: io::Error| match cause.kind() {
-            io::ErrorKind::StorageFull => io::Error::other(format!(
-                "no room for its archive in {}; TMPDIR names another folder",
-                std::env::temp_dir().display()
-            )),
-            _ => cause,
+impl Added<'_> {
+    async fn file(&mut self, input: &Input, is_inline: bool) -> Result<(), Failure> {
+        let (is_executable, failed) =
+            (input.is_executable(), |cause: io::Error| unusable(&input.path, &cause));
+        let (file, sum, bytes) = if is_inline || !input.found.is_file() {
+            let content = input.read()?;
+            (input.inline(&content), Hasher::digest(&content), content.len() as u64)
+        } else {
+            let source = Source::of(File::open(&input.path).map_err(failed)?, &input.path, "--input ");
+            let source = source.await.map_err(failed)?;
+            let (sum, bytes) = (source.sum, source.bytes);
+            self.sources.push(source);
+            (InputFile::Stored { file: sum.to_string(), executable: is_executable, bytes: None }, sum, bytes)
         };
-        archive::pack(&own, &entries, &file, cancel).map(|()| file).map_err(full)
-    };
-    let archive = Source::of(CancelFlag::run(pack).await.map_err(failed)?, &input.path, "--input ")
-        .await
-        .map_err(failed)?;
-    job.files
-        .insert(input.name.clone(), InputFile::Archive { archive: archive.sum.to_string(), bytes: None });
-    let mut sources = vec![archive];
-    for (name, entry) in large {
-        let is_executable = entry.kind == EntryKind::File { is_executable: true };
-        sources.push(of_file(&folder.join(&entry.path).to_string_lossy(), name, is_executable, job).await?);
+        self.job.files.insert(input.name.clone(), file);
+        if input.found.is_file() {
+            let metadata = metadata::of(&input.found);
+            self.job.file_metadata.insert(input.name.clone(), metadata.into());
+            let version =
+                Version { kind: EntryKind::File { is_executable }, sum, bytes, metadata: Some(metadata) };
+            self.sent.extend(input.is_in_place().then(|| (input.name.clone().into(), version)));
+        }
+        Ok(())
     }
-    Ok(sources)
+
+    /// Adds the archive of a folder, and its large files.
+    async fn folder(&mut self, input: &Input, exclusions: &Exclusions) -> Result<(), Failure> {
+        let (folder, failed) = (Path::new(&input.path), |cause: io::Error| unusable(&input.path, &cause));
+        let is_excluded =
+            |path: &Path, is_folder| exclusions.excludes(&[&input.name, &input.path], path, is_folder);
+        let mut entries = archive::list(folder, is_excluded).map_err(failed)?;
+        describe(&input.path, &entries);
+        entries.retain(|entry| entry.kind != EntryKind::Special);
+        let large = archive::take_large(&mut entries, &input.name, self.free_names);
+        self.free_names -= large.len();
+        let (own, may_return) = (folder.to_path_buf(), !self.job.outputs.is_empty() && input.is_in_place());
+        let top = Path::new(if input.name == TOP_FOLDER { "" } else { &input.name }).to_path_buf();
+        let pack = move |cancel: &CancelFlag| {
+            let (mut file, list) = (tempfile::tempfile()?, tempfile::tempfile()?);
+            archive::pack(&own, &entries, &file, cancel).map_err(explain_full)?;
+            metadata::write_list(&entries, &list).map_err(explain_full)?;
+            file.rewind()?;
+            let sums = if may_return { archive::sums(&file)? } else { Vec::new() };
+            let sent = entries
+                .iter()
+                .zip(sums)
+                .map(|(entry, (path, sum))| (top.join(path), Version::of_entry(entry, sum)));
+            Ok((file, (!entries.is_empty()).then_some(list), sent.collect::<Vec<_>>()))
+        };
+        let (archive, list, sent) = CancelFlag::run(pack).await.map_err(failed)?;
+        self.sent.extend(sent);
+        let archive = Source::of(archive, &input.path, "--input ").await.map_err(failed)?;
+        self.job
+            .files
+            .insert(input.name.clone(), InputFile::Archive { archive: archive.sum.to_string(), bytes: None });
+        self.sources.push(archive);
+        let mut metadata = api_types::FileMetadata::from(metadata::of(&input.found));
+        if let Some(list) = list {
+            let list = Source::of(list, &input.path, "--input ").await.map_err(failed)?;
+            metadata.entries = Some(list.sum.to_string());
+            self.lists.push(list);
+        }
+        self.job.file_metadata.insert(input.name.clone(), metadata);
+        for (name, entry) in large {
+            let path = folder.join(&entry.path).to_string_lossy().into_owned();
+            let found = fs::metadata(&path).map_err(|cause| unusable(&path, &cause))?;
+            self.file(&Input { path, name, found }, false).await?;
+        }
+        Ok(())
+    }
 }
 
-/// A pattern without `/` matches a name at any depth, and another one the whole path.
-fn is_excluded(pattern: &str, path: &Path) -> bool {
-    let pattern = pattern.trim_end_matches('/');
-    let parts: Vec<&str> = pattern.trim_start_matches("./").split('/').collect();
-    let names: Vec<_> = path.iter().map(|name| name.to_string_lossy()).filter(|name| name != ".").collect();
-    let names = if pattern.contains('/') { &names[..] } else { &names[names.len().saturating_sub(1)..] };
-    parts.len() == names.len() && parts.iter().zip(names).all(|(part, name)| matches(part, name))
+fn explain_full(cause: io::Error) -> io::Error {
+    match cause.kind() {
+        io::ErrorKind::StorageFull => io::Error::other(format!(
+            "no room for its archive in {}; TMPDIR names another folder",
+            std::env::temp_dir().display()
+        )),
+        _ => cause,
+    }
 }
 
 /// Names the largest parts of a large folder, and warns of what the job will not find as it is here.
@@ -251,21 +310,6 @@ pub(crate) fn stays_inside(path: &Path, target: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_name_is_excluded_at_any_depth_and_a_path_only_there() {
-        for (pattern, path, is_out) in [
-            (".git", "a/.git", true),
-            (".git/", ".git", true),
-            ("*.pyc", "a/b.pyc", true),
-            ("./build", "./build", true),
-            ("./build", "a/build", false),
-            ("a/*.o", "a/b.o", true),
-            ("a/*.o", "c/a/b.o", false),
-        ] {
-            assert_eq!(is_excluded(pattern, Path::new(path)), is_out, "{pattern} {path}");
-        }
-    }
 
     #[test]
     fn a_link_may_go_up_only_as_far_as_its_folder() {

@@ -38,7 +38,7 @@ pub(super) struct Source {
     flag: &'static str,
     version: String,
     pub(super) sum: FileSum,
-    bytes: u64,
+    pub(super) bytes: u64,
 }
 
 impl Source {
@@ -126,6 +126,15 @@ pub(super) async fn send_all(client: &Client, sources: &[Source]) -> Result<(), 
         send(client, &mut servers, source).await?;
     }
     notes::print(&format!("sent {rest}{what}, {} in {}", size(bytes), output::duration(began.elapsed())));
+    Ok(())
+}
+
+/// Sends small files that the user has not named, without a message. Call it after [`send_all`], which finds a node.
+pub(super) async fn send_quietly(client: &Client, sources: &[Source]) -> Result<(), Failure> {
+    let mut servers = client.api.servers();
+    for source in sources {
+        send(client, &mut servers, source).await?;
+    }
     Ok(())
 }
 

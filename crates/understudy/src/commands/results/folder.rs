@@ -1,6 +1,7 @@
 //! `output --files`: writes the result files of jobs to a folder. No file replaces a different one of another job.
 
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use api_types::Job;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -13,6 +14,10 @@ use super::{CONCURRENCY, ResultFlags, Run, counted, whole};
 use crate::client::Client;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output::{self, safe};
+
+/// How long the files of a cancelled job are awaited, and the pause between questions.
+const STOP_PATIENCE: Duration = Duration::from_secs(10);
+const STOP_POLL: Duration = Duration::from_millis(100);
 
 /// Writes the files of all jobs that have succeeded. Fails afterwards if others are among them.
 pub(super) async fn write(
@@ -28,7 +33,10 @@ pub(super) async fn write(
     let (target, turn) = (Mutex::new(Target::collection(path, flags.overwrite)), watch::Sender::new(0));
     let write = async |(index, (run, name)): (usize, (Run, String))| {
         let mut job = whole(client, run.job, follow).await?;
-        let is_wanted = job.has_succeeded() || (takes_failed && job.state == "failed");
+        if takes_failed {
+            job = stopped(client, job).await?;
+        }
+        let is_wanted = job.has_succeeded() || (takes_failed && job.has_ended());
         let files = if is_wanted {
             files_of(client, &job, &name, flags.by_job).await?
         } else {
@@ -36,7 +44,7 @@ pub(super) async fn write(
         };
         // In the order of submission, or while some are awaited in that of their ends. The sender lives as long as this.
         let _ = turn.subscribe().wait_for(|turn| follow || *turn == index).await;
-        target.lock().await.add(client, &job.id, files).await?;
+        target.lock().await.add(client, &job, files).await?;
         turn.send_modify(|turn| *turn += 1);
         job.result.iter_mut().for_each(|result| (result.output, result.output_base64) = (None, None));
         Ok::<_, Failure>((index, job))
@@ -78,6 +86,28 @@ pub(super) async fn write(
     }
 }
 
+/// A job is cancelled at once, and what its program has saved follows. Waits for that, unless it is long overdue.
+async fn stopped(client: &Client, mut job: Job) -> Result<Job, Failure> {
+    let is_stopping = |job: &Job| {
+        let is_open =
+            |attempt: &api_types::Attempt| attempt.state == "cancelled" && attempt.finished_at.is_none();
+        job.attempts.last().is_some_and(is_open)
+    };
+    let began = Instant::now();
+    while is_stopping(&job) {
+        if began.elapsed() > STOP_PATIENCE {
+            output::print_notice(&format!(
+                "warning: the node of job {} has not reported its end; files may follow",
+                safe(&job.id)
+            ));
+            break;
+        }
+        tokio::time::sleep(STOP_POLL).await;
+        job = client.get(&format!("/api/v1/jobs/{}", job.id)).await?;
+    }
+    Ok(job)
+}
+
 /// A name for each job: its place if all are of one batch, otherwise its id. The place is the same whichever jobs are selected.
 fn names(runs: &[Run]) -> Vec<String> {
     let batch = runs.first().and_then(|run| run.job.batch.as_ref());
@@ -105,10 +135,11 @@ async fn files_of(client: &Client, job: &Job, job_name: &str, by_job: bool) -> R
                 safe(&name)
             ));
         }
-        files.small.push((
+        files.add_small(
             name.into(),
             result.bytes().map_err(|cause| Failure::error(format!("reading the output: {cause}")))?,
-        ));
+            None,
+        );
     }
     Ok(files)
 }

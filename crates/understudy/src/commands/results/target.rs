@@ -1,75 +1,50 @@
 //! A folder to which result files are written. A file gets its name only when it is whole, and one that is there already is left alone.
 
-use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::PermissionsExt as _;
-use std::path::{Path, PathBuf};
+mod attributes;
+mod disk;
+mod result_files;
 
-use api_types::{Job, ProblemKind, ResultFile};
-use file_store::CancelFlag;
-use file_store::archive::{self, EntryKind};
-use http_service::ApiRequest;
-use protocol::FileSum;
+use std::collections::BTreeMap;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use api_types::Job;
+use file_store::archive::EntryKind;
+use file_store::metadata;
 use protocol::stored_file::TOP_FOLDER;
-use protocol::submit::is_file_name;
 
 use crate::client::Client;
-use crate::commands::files::download::{DownloadError, download, path_of, small_file};
 use crate::commands::files::inputs::stays_inside;
-use crate::commands::files::sums;
+use crate::commands::files::version::{SentFiles, Version};
 use crate::exit::Failure;
 use crate::notes;
 use crate::output::{self, safe, size};
+use attributes::{Attributes, Change};
+use result_files::Fetch;
+pub(crate) use result_files::ResultFiles;
 
 /// Of more files, `run` names only the first and the last.
 const NAMED_FILES: usize = 3;
-
-/// The files of one result, each with its path below the folder.
-#[derive(Default)]
-pub(crate) struct ResultFiles {
-    pub(super) small: Vec<(PathBuf, Vec<u8>)>,
-    stored: Vec<(PathBuf, FileSum, ResultFile)>,
-}
-
-impl ResultFiles {
-    /// Reads the small files. The paths begin with `folder`.
-    pub(crate) async fn of(client: &Client, job: &Job, folder: &str) -> Result<Self, Failure> {
-        let mut files = Self::default();
-        for file in job.result.iter().flat_map(|result| result.files.iter().flatten()) {
-            let is_top = file.archive && file.name == TOP_FOLDER;
-            let sum = file.file.as_deref().map(str::parse).transpose();
-            // Names come from a node, and must not lead out of the folder.
-            let Some(sum) = sum.ok().filter(|_| is_top || is_file_name(&file.name)) else {
-                return Err(Failure::error(format!(
-                    "reading the answer: {} is no name of a file",
-                    safe(&file.name)
-                )));
-            };
-            let path = Path::new(folder).join(if is_top { "" } else { &file.name });
-            match sum {
-                Some(sum) => files.stored.push((path, sum, file.clone())),
-                None => files.small.push((path, small_file(client, &job.id, &file.name).await?)),
-            }
-        }
-        Ok(files)
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.small.is_empty() && self.stored.is_empty()
-    }
-}
 
 /// The folder that is written to.
 pub(crate) struct Target {
     path: PathBuf,
     overwrite: bool,
-    /// Small files are written as a program would write them: through links, and with the mode that they have.
-    is_in_place: bool,
+    /// For `run`: when the job was submitted. Files that it names are then written as a program would write them, through links.
+    submitted_at: Option<SystemTime>,
+    sent: Arc<SentFiles>,
+    attributes: Attributes,
     /// The first job that had each file.
     owners: BTreeMap<PathBuf, String>,
     /// Those of them that were not there before, with their sizes.
     written: BTreeMap<PathBuf, u64>,
+    /// Inputs that have changed here, and not in the job.
+    edited: Vec<PathBuf>,
+    /// Links whose target is not in the same archive, and so may not have come.
+    single_links: Vec<PathBuf>,
 }
 
 impl Target {
@@ -78,118 +53,198 @@ impl Target {
         Self {
             path: path.to_path_buf(),
             overwrite,
-            is_in_place: false,
+            submitted_at: None,
+            sent: Arc::default(),
+            attributes: Attributes::new(),
             owners: BTreeMap::new(),
             written: BTreeMap::new(),
+            edited: Vec::new(),
+            single_links: Vec::new(),
         }
     }
 
-    /// The current folder, for `run`.
-    pub(crate) fn current_folder() -> Self {
-        Self { is_in_place: true, ..Self::collection(Path::new(""), true) }
+    /// The current folder, for a job that `run` has just submitted.
+    pub(crate) fn current_folder(sent: Arc<SentFiles>) -> Self {
+        Self { submitted_at: Some(SystemTime::now()), sent, ..Self::collection(Path::new(""), true) }
     }
 
     /// Writes the files of a job.
     pub(crate) async fn add(
         &mut self,
         client: &Client,
-        job: &str,
+        job: &Job,
         files: ResultFiles,
     ) -> Result<(), Failure> {
-        for (name, bytes) in files.small {
-            let path = self.path.join(name);
-            let is_same = compare(&path, bytes.len() as u64, async || Ok(fs::read(&path)? == bytes)).await?;
-            if self.claim(&path, job, is_same, bytes.len() as u64)? {
-                let written =
-                    if self.is_in_place { fs::write(&path, &bytes) } else { replace(&path, &bytes) };
-                written.map_err(unwritten(&path))?;
+        let added = self.add_content(client, &job.id, files).await;
+        // The clock by which files get their times.
+        let now = nix::time::ClockId::CLOCK_REALTIME_COARSE.now().ok().filter(|_| job.answered_by.is_some());
+        self.attributes.apply(now.map(|now| nix::sys::time::TimeValLike::num_nanoseconds(&now)));
+        if let Some(link) = self.single_links.drain(..).find(|link| !link.exists()) {
+            warn(&format!("{} is a link to a file that no --output has kept", link.display()));
+        }
+        added
+    }
+
+    async fn add_content(&mut self, client: &Client, job: &str, files: ResultFiles) -> Result<(), Failure> {
+        let is_run = self.submitted_at.is_some();
+        for (name, version, bytes) in files.small {
+            if let Some((path, mode)) = self.make_way(&self.path.join(name), job, version, is_run).await? {
+                let write = if is_run { disk::write_in_place } else { disk::replace };
+                write(&path, &bytes, mode).map_err(unwritten(&path))?;
             }
         }
-        for (name, sum, file) in files.stored {
-            let path = self.path.join(name);
+        let mut folders = Vec::new();
+        for (name, version, file) in files.stored {
+            let (path, fetch) = (
+                self.path.join(name),
+                Fetch { client, job, file: &file, folder: Path::new(".").join(&self.path) },
+            );
             if file.archive {
-                let draft = self.fetch(client, job, sum, &file).await?;
-                self.add_folder(job, &draft, &path).await?;
-                fs::remove_file(&draft).map_err(unwritten(&draft))?;
-            } else if self.claim(&path, job, has_sum(&path, sum, file.bytes).await?, file.bytes)? {
-                let draft = self.fetch(client, job, sum, &file).await?;
-                move_in(&draft, &path, file.executable).map_err(unwritten(&path))?;
+                self.add_archive(&fetch, &path, version).await?;
+                folders.extend((file.name != TOP_FOLDER).then_some(path));
+                continue;
             }
-        }
-        Ok(())
-    }
-
-    fn folder(&self) -> PathBuf {
-        Path::new(".").join(&self.path)
-    }
-
-    /// Downloads a stored file under a name that the next command finds again.
-    async fn fetch(
-        &self,
-        client: &Client,
-        job: &str,
-        sum: FileSum,
-        file: &ResultFile,
-    ) -> Result<PathBuf, Failure> {
-        fs::create_dir_all(self.folder()).map_err(unwritten(&self.path))?;
-        let draft = self.folder().join(format!(".understudy-{:016x}.part", sum.short()));
-        match download(client, (sum, file.bytes), &draft, &file.name).await {
-            Ok(_) => Ok(draft),
-            Err(DownloadError::Other(failure)) => Err(failure),
-            // The job knows whether its retention is over.
-            Err(DownloadError::Missing(failure)) => {
-                match client.api.send(ApiRequest::get(&path_of(job, &file.name))).await {
-                    Err(error) if error.kind() == Some(ProblemKind::Forgotten) => Err(error.into()),
-                    _ => Err(failure),
+            // The download comes first, because the user may edit the file meanwhile.
+            let is_same = version.is_at(&disk::behind_links(&path)).await.map_err(unwritten(&path))?;
+            let is_needed =
+                !self.is_as_sent(&path, &version) && is_same.is_none_or(|is_same| !is_same && self.overwrite);
+            if is_needed {
+                fetch.draft(version.sum, version.bytes).await?;
+            }
+            let follows_links = is_run && !folders.iter().any(|folder| path.starts_with(folder));
+            match self.make_way(&path, job, version, follows_links).await {
+                Ok(Some((path, mode))) => {
+                    let draft = if is_needed {
+                        fetch.draft_path(version.sum)
+                    } else {
+                        fetch.draft(version.sum, version.bytes).await?
+                    };
+                    disk::move_in(&draft, &path, mode).map_err(unwritten(&path))?;
+                }
+                unneeded => {
+                    let _ = is_needed.then(|| fs::remove_file(fetch.draft_path(version.sum)));
+                    unneeded?;
                 }
             }
         }
+        Ok(())
     }
 
     /// Unpacks an archive beside its place, and moves in what is new.
-    async fn add_folder(&mut self, job: &str, archive: &Path, to: &Path) -> Result<(), Failure> {
-        let failed = unwritten(to);
-        let unpacked =
-            tempfile::Builder::new().prefix(".understudy-").tempdir_in(self.folder()).map_err(&failed)?;
-        let (file, top) = (File::open(archive).map_err(&failed)?, unpacked.path().to_path_buf());
-        let unpack = move |cancel: &CancelFlag| {
-            archive::unpack(file, &top, TOP_FOLDER, cancel).and_then(|()| archive::list(&top, |_| false))
-        };
-        let entries = CancelFlag::run(unpack).await.map_err(&failed)?;
-        fs::create_dir_all(Path::new(".").join(to)).map_err(&failed)?;
-        for entry in entries {
-            let (from, path) = (unpacked.path().join(&entry.path), to.join(&entry.path));
-            let is_same = match entry.kind {
-                EntryKind::Folder => {
-                    fs::create_dir_all(&path).map_err(unwritten(&path))?;
+    async fn add_archive(&mut self, fetch: &Fetch<'_>, to: &Path, folder: Version) -> Result<(), Failure> {
+        let ((unpacked, entries), is_top) =
+            (fetch.unpacked(folder.sum).await?, fetch.file.name == TOP_FOLDER);
+        if !is_top {
+            self.add_folder(to, folder).await.map_err(unwritten(to))?;
+        }
+        // A link may lead to another output, unless a local link has moved this folder away from them.
+        let is_moved = to.ancestors().take(fetch.file.name.split('/').count()).any(Path::is_symlink);
+        let below_top = Path::new(if is_top || is_moved { "" } else { &fetch.file.name });
+        for (name, version) in entries {
+            let (from, path) = (unpacked.path().join(&name), to.join(&name));
+            if version.kind == EntryKind::Folder {
+                self.add_folder(&path, version).await.map_err(unwritten(&path))?;
+                continue;
+            }
+            if version.kind == EntryKind::Link && !self.is_as_sent(&path, &version) {
+                let target = fs::read_link(&from).map_err(unwritten(&path))?;
+                // Later files would be written through it.
+                if !stays_inside(&below_top.join(&name), &target) {
+                    warn(&format!(
+                        "the link {} to {} is left out: it leads out of its folder",
+                        path.display(),
+                        target.display()
+                    ));
                     continue;
                 }
-                EntryKind::Link => {
-                    let target = fs::read_link(&from).map_err(&failed)?;
-                    // Later files would be written through it.
-                    if !stays_inside(&entry.path, &target) {
-                        let text = format!(
-                            "warning: the link {} to {} is left out: it leads out of its folder",
-                            path.display(),
-                            target.display()
-                        );
-                        output::print_notice(&safe(&text));
-                        continue;
-                    }
-                    fs::symlink_metadata(&path)
-                        .ok()
-                        .map(|_| fs::read_link(&path).is_ok_and(|found| found == target))
-                }
-                _ => {
-                    compare(&path, entry.bytes, async || Ok(sum_at(&path).await? == sum_at(&from).await?))
-                        .await?
-                }
-            };
-            if self.claim(&path, job, is_same, entry.bytes)? {
-                move_in(&from, &path, false).map_err(unwritten(&path))?;
+                self.single_links.extend((is_top || !stays_inside(&name, &target)).then(|| path.clone()));
+            }
+            if let Some((path, mode)) = self.make_way(&path, fetch.job, version, false).await? {
+                disk::move_in(&from, &path, mode).map_err(unwritten(&path))?;
             }
         }
         Ok(())
+    }
+
+    async fn add_folder(&mut self, path: &Path, result: Version) -> io::Result<()> {
+        let sent = self.sent.get(path).copied();
+        match sent {
+            Some(sent) if sent.kind == EntryKind::Folder && !path.is_dir() => return Ok(()),
+            Some(sent) if sent.kind != EntryKind::Folder && sent.is_at(path).await? == Some(true) => {
+                fs::remove_file(path)?
+            }
+            _ => {}
+        }
+        let local_mode = path.metadata().ok().map(|found| metadata::of(&found).mode);
+        fs::create_dir_all(path)?;
+        let sent = sent.and_then(|sent| sent.metadata);
+        let change = Change {
+            path: disk::behind_links(path),
+            result,
+            sent,
+            local_mode,
+            is_written: local_mode.is_none(),
+        };
+        // Writable until its files are in. Whatever fails here fails again then.
+        let _ = attributes::set_mode(path, &path.metadata()?, self.attributes.mode_of(&change) | 0o700);
+        self.attributes.push(change);
+        Ok(())
+    }
+
+    fn is_as_sent(&self, path: &Path, result: &Version) -> bool {
+        self.sent.get(path).is_some_and(|sent| sent.has_content_of(result))
+    }
+
+    /// Decides about a file or link of a result. Returns where to write it and with which mode, unless it is not to be written.
+    async fn make_way(
+        &mut self,
+        name: &Path,
+        job: &str,
+        result: Version,
+        follows_links: bool,
+    ) -> Result<Option<(PathBuf, u32)>, Failure> {
+        let (sent, failed) = (self.sent.get(name).copied(), unwritten(name));
+        let is_link = result.kind == EntryKind::Link || sent.is_some_and(|sent| sent.kind == EntryKind::Link);
+        let seen = if is_link { name.to_path_buf() } else { disk::behind_links(name) };
+        let is_same = result.is_at(&seen).await.map_err(&failed)?;
+        if is_same != Some(true) && self.is_as_sent(name, &result) {
+            self.edited.push(name.to_path_buf());
+            return Ok(None);
+        }
+        let is_written = self.claim(name, job, is_same, result.bytes)?;
+        let has_conflict = is_same == Some(false) && self.has_changed(&seen, sent).await.map_err(&failed)?;
+        let path = if follows_links { seen } else { name.to_path_buf() };
+        let local_mode =
+            path.symlink_metadata().ok().filter(fs::Metadata::is_file).map(|found| metadata::of(&found).mode);
+        if has_conflict {
+            let aside = disk::set_aside(&path).map_err(&failed)?;
+            warn(&format!(
+                "{} was changed both here and by the job; your version is now {}",
+                name.display(),
+                aside.display()
+            ));
+        }
+        let change = Change {
+            path: path.clone(),
+            result,
+            sent: sent.and_then(|sent| sent.metadata),
+            local_mode,
+            is_written,
+        };
+        let mode = self.attributes.mode_of(&change);
+        self.attributes.push(change);
+        Ok(is_written.then_some((path, mode)))
+    }
+
+    /// Whether a local file has changed while `run` waited for the job.
+    async fn has_changed(&self, path: &Path, sent: Option<Version>) -> io::Result<bool> {
+        Ok(match (sent, self.submitted_at, path.symlink_metadata()?) {
+            (Some(sent), ..) => sent.is_at(path).await? == Some(false),
+            (None, Some(since), found) => {
+                found.is_file() && (since..SystemTime::now()).contains(&found.modified()?)
+            }
+            (None, None, _) => false,
+        })
     }
 
     /// Notes that a job has this file, and returns true if it is to be written. `is_same` is `None` if there is none yet.
@@ -240,6 +295,17 @@ impl Target {
     /// What `run` says at its end.
     pub(crate) fn print_written(&self) {
         let shown = |path: &PathBuf| safe(&path.display().to_string());
+        if let Some(first) = self.edited.first() {
+            let more = if self.edited.len() > 1 {
+                format!(" and {} more", self.edited.len() - 1)
+            } else {
+                String::new()
+            };
+            warn(&format!(
+                "{}{more} changed here while the job ran; your changes are kept, but the job did not see them",
+                first.display()
+            ));
+        }
         let (count, mut paths) = (self.written.len(), self.written.keys().map(shown));
         match paths.next().zip(paths.next_back()).filter(|_| count > NAMED_FILES) {
             Some((first, last)) => notes::print(&format!(
@@ -269,54 +335,6 @@ fn unwritten(path: &Path) -> impl Fn(io::Error) -> Failure {
     move |cause| Failure::error(format!("writing {}: {cause}", safe(&path.display().to_string())))
 }
 
-/// Whether a file has this size, and `is_same` says so too. `None` if there is no such file.
-async fn compare(
-    path: &Path,
-    bytes: u64,
-    is_same: impl AsyncFnOnce() -> io::Result<bool>,
-) -> Result<Option<bool>, Failure> {
-    match fs::metadata(path) {
-        Err(cause) if cause.kind() == ErrorKind::NotFound => Ok(None),
-        Ok(file) if file.is_file() && file.len() == bytes => is_same().await.map(Some),
-        found => found.map(|_| Some(false)),
-    }
-    .map_err(unwritten(path))
-}
-
-async fn has_sum(path: &Path, sum: FileSum, bytes: u64) -> Result<Option<bool>, Failure> {
-    compare(path, bytes, async || Ok(sum_at(path).await? == sum)).await
-}
-
-async fn sum_at(path: &Path) -> io::Result<FileSum> {
-    Ok(sums::of(&File::open(path)?, &path.to_string_lossy()).await?.0)
-}
-
-/// Writes a file under another name first, so that an interruption leaves no part that the next call would take for a different file.
-fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut file = draft_beside(path)?;
-    file.write_all(bytes)?;
-    file.persist(path).map(drop).map_err(|error| error.error)
-}
-
-fn draft_beside(path: &Path) -> io::Result<tempfile::NamedTempFile> {
-    let folder = Path::new(".").join(path.parent().unwrap_or(path));
-    tempfile::Builder::new().permissions(fs::Permissions::from_mode(0o666)).tempfile_in(folder)
-}
-
-/// Gives a file its name, also in a folder on another disk.
-fn move_in(from: &Path, to: &Path, makes_executable: bool) -> io::Result<()> {
-    if makes_executable {
-        // For all who may read it, as the user's mask has decided.
-        let mode = fs::metadata(from)?.permissions().mode();
-        fs::set_permissions(from, fs::Permissions::from_mode(mode | (mode & 0o444) >> 2))?;
-    }
-    match fs::rename(from, to) {
-        Err(cause) if cause.kind() == ErrorKind::CrossesDevices => {
-            let draft = draft_beside(to)?;
-            fs::copy(from, draft.path())?;
-            draft.persist(to).map_err(|error| error.error)?;
-            fs::remove_file(from)
-        }
-        moved => moved,
-    }
+fn warn(text: &str) {
+    output::print_notice(&safe(&format!("warning: {text}")));
 }

@@ -203,6 +203,7 @@ impl AddCommand {
         {
             self.words.extend(self.job.remove(field).map(|_| flag.to_string()));
         }
+        self.job.remove("file_metadata");
         if let Value::Object(files) = self.take("files") {
             files.keys().for_each(|name| self.add("input", name));
             self.notes.push("It needs the files of --input, which --json shows as job.files.".to_string());

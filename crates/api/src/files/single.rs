@@ -1,0 +1,93 @@
+//! One file of a job by its name, wherever it lies: in the job itself, in the file store, or in the archive of a folder.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use axum::body::Body;
+use bytes::Bytes;
+use file_store::{CancelFlag, FileStore};
+use http_service::{Problem, ProblemKind};
+use node::NodeView;
+use protocol::stored_file::TOP_FOLDER;
+use protocol::submit::is_file_name;
+use protocol::{FileKind, Job, StoredFile};
+use tokio::runtime::Handle;
+
+use super::results::{StoredReader, archive_permit, check_kept};
+use super::{content, place_problem, store};
+use crate::call::Call;
+use crate::context::ApiContext;
+use crate::response::Reply;
+
+/// A file of the result, or else an input.
+pub(crate) async fn of_job(context: &ApiContext, view: &NodeView, job: &Job, call: &Call) -> Reply {
+    let (name, given) = (call.rest(), &job.spec.extensions);
+    let mut sides: Vec<(&BTreeMap<String, Bytes>, &[StoredFile])> = Vec::new();
+    sides.extend(job.result.as_ref().map(|result| (&result.files, &result.stored_files[..])));
+    sides.push((&given.files, &given.stored_files));
+    for (inline, stored) in sides {
+        if let Some(bytes) = inline.get(name).filter(|_| is_file_name(name)) {
+            let read = |range: Range<u64>| bytes.slice(range.start as usize..range.end as usize).into();
+            return Ok(content(call, bytes.len() as u64, crate::job::media_type(bytes), read));
+        }
+        for (file, entry) in candidates(stored, name) {
+            check_kept(view, job, name)?;
+            let store = store(context).await?;
+            let found = store.find(file.sum).await.map_err(|error| place_problem(name, &error))?;
+            let is_tar = file.kind == FileKind::Archive && entry.is_none();
+            let extent = match entry {
+                Some(path) => find_entry(context, store.clone(), file.clone(), path).await?,
+                None => Some(0..found.bytes),
+            };
+            if let Some(Range { start, end }) = extent {
+                let read = |range: Range<u64>| {
+                    Body::from_stream(store.read(found, start + range.start..start + range.end))
+                };
+                let media_type = if is_tar { "application/x-tar" } else { "application/octet-stream" };
+                return Ok(content(call, end - start, media_type, read));
+            }
+        }
+    }
+    Err(Problem::new(ProblemKind::NotFound, "the job has no such file"))
+}
+
+/// The stored file of this name, or else the archives that may hold it, each with the path in it.
+fn candidates<'a>(stored: &'a [StoredFile], name: &str) -> Vec<(&'a StoredFile, Option<PathBuf>)> {
+    if let Some(file) = stored.iter().find(|file| file.is_in_folder() && file.name == name) {
+        return vec![(file, None)];
+    }
+    let below = |archive: &'a StoredFile| {
+        let folder = if archive.name == TOP_FOLDER { "" } else { &archive.name };
+        Some((archive, Some(Path::new(name).strip_prefix(folder).ok()?.to_path_buf())))
+    };
+    stored.iter().rev().filter(|file| file.kind == FileKind::Archive).filter_map(below).collect()
+}
+
+/// Where the content of a file lies in an archive. Archives have no index, so this reads up to there.
+async fn find_entry(
+    context: &ApiContext,
+    store: FileStore,
+    archive: StoredFile,
+    path: PathBuf,
+) -> Result<Option<Range<u64>>, Problem> {
+    let (permit, runtime) = (archive_permit(context)?, Handle::current());
+    let search = move |cancel: &CancelFlag| {
+        let _held = permit;
+        for entry in tar::Archive::new(StoredReader::open(&runtime, &store, &archive)?).entries()? {
+            cancel.check()?;
+            let entry = entry?;
+            if entry.header().entry_type().is_file()
+                && Path::new(".").join(entry.path()?) == Path::new(".").join(&path)
+            {
+                let start = entry.raw_file_position();
+                return Ok(Some(start..start.saturating_add(entry.size()))
+                    .filter(|extent| extent.end <= archive.bytes));
+            }
+        }
+        Ok(None)
+    };
+    CancelFlag::run(search)
+        .await
+        .map_err(|error| crate::problem::unavailable(format!("reading the archive of its folder: {error}")))
+}
