@@ -117,7 +117,7 @@ fn interpreter(index: usize) -> Option<String> {
 }
 
 /// Returns the variables that every program gets: `PATH`, language, time zone, proxies, those named by the operator in
-/// `inherited`, and `PYTHONUNBUFFERED`, so that Python's output is visible at once.
+/// `inherited`, those of a login, and `PYTHONUNBUFFERED`, so that Python's output is visible at once.
 fn base_env(inherited: &[String]) -> BTreeMap<String, String> {
     let mut env: BTreeMap<String, String> = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
@@ -126,6 +126,7 @@ fn base_env(inherited: &[String]) -> BTreeMap<String, String> {
     env.insert("PATH".into(), search_path());
     env.entry("LANG".into()).or_insert_with(|| "C.UTF-8".into());
     env.entry("PYTHONUNBUFFERED".into()).or_insert_with(|| "1".into());
+    crate::login_env::add_to(&mut env);
     env
 }
 

@@ -14,7 +14,7 @@ use protocol::{FileLack, FileSum, LossCause};
 use system::{Backoff, free_space};
 use worker::MissingResources;
 
-use crate::executor::{ExecutorEvent, ExecutorShared};
+use crate::executor::{ExecutorEvent, ExecutorShared, find_program, is_program};
 
 /// Free disk space below which a node starts no programs. It starts programs again when twice as much is free.
 pub const MIN_FREE_BYTES: u64 = 4 << 20;
@@ -75,8 +75,15 @@ pub(crate) fn lacking(error: &Error) -> Option<&'static str> {
 }
 
 /// Returns true if the path is a folder in which programs can run.
-pub(super) fn is_folder(path: &str) -> bool {
+#[must_use]
+pub fn is_folder(path: &str) -> bool {
     fs::metadata(path).is_ok_and(|found| found.is_dir()) && access(path, AccessFlags::X_OK).is_ok()
+}
+
+/// Returns true if a job could start this program: a path, or a name in the node's `PATH`.
+#[must_use]
+pub fn has_program(program: &str) -> bool {
+    if program.contains('/') { is_program(program) } else { find_program(program).is_some() }
 }
 
 /// What the node lacks now, and the state of the repeated checks.

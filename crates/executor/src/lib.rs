@@ -18,6 +18,7 @@ mod head_and_tail;
 mod input_files;
 mod lacks;
 mod load;
+mod login_env;
 mod node_cgroup;
 mod orphans;
 mod output;
@@ -34,6 +35,6 @@ mod whole_stream;
 
 pub use captured::CapturedOutput;
 pub use executor::{Executor, ExecutorEvent, ExecutorSettings, ProgramClass};
-pub use lacks::{DISK_SPACE, MIN_FREE_BYTES};
+pub use lacks::{DISK_SPACE, MIN_FREE_BYTES, has_program, is_folder};
 pub use load::LoadMeter;
 pub use output::{AttemptOutputs, OutputFollower};

@@ -307,12 +307,16 @@ fn a_program_sees_nothing_of_the_node() {
         "CARGO_MANIFEST_DIR",
         "HOME",
         "LANG",
+        "LOGNAME",
         "MINE",
         "PATH",
         "PYTHONUNBUFFERED",
+        "SHELL",
+        "TMPDIR",
         "UNDERSTUDY_ATTEMPT",
         "UNDERSTUDY_DIR",
         "UNDERSTUDY_JOB",
+        "USER",
     ];
     assert_eq!(names, expected);
     assert_eq!(lines[1], format!("yes {} 1", JobId(7)));

@@ -37,6 +37,13 @@ impl AttemptFolder {
         self.path.join("script")
     }
 
+    /// Creates a folder for temporary files, which is removed after the attempt.
+    pub(super) fn create_temporary(&self) -> Result<PathBuf> {
+        let path = self.path.join("tmp");
+        DirBuilder::new().recursive(true).mode(0o700).create(&path)?;
+        Ok(path)
+    }
+
     /// Creates the program's folder if it is missing, and remembers its state.
     pub(super) fn prepare(&mut self) -> Result<()> {
         self.before = None;

@@ -44,6 +44,9 @@ pub(super) fn start(
     let runs_in = options.workdir.as_deref().unwrap_or(work);
     command.args(&request.args).env_clear().env("HOME", work);
     command.envs(&request.env).env("UNDERSTUDY_DIR", work);
+    if !request.env.contains_key("TMPDIR") {
+        command.env("TMPDIR", folder.create_temporary()?);
+    }
     if let Some((stdout, stderr)) = start.outputs.take() {
         command.stdout(stdout).stderr(stderr);
     }
