@@ -34,6 +34,9 @@ objects! {
         /// The submitter of its jobs, who owns it. Absent if there is none.
         #[serde(skip_serializing_if = "is_default")]
         pub submitter: String,
+        /// Why no present node could run its job. Not in lists.
+        #[serde(skip_serializing_if = "is_default")]
+        pub warning: Option<String>,
     }
 
     /// Schedules with their last runs, sorted by name.

@@ -90,11 +90,37 @@ pub(super) async fn of_batch(context: &ApiContext, specs: &[Arc<JobSpec>]) -> Op
     })
 }
 
+/// The present nodes that could run this job by what they have reported, or why there is none. Empty if the nodes are unknown.
+pub(super) fn able_nodes(
+    context: &ApiContext,
+    view: &NodeView,
+    spec: &JobSpec,
+) -> Result<Vec<NodeId>, String> {
+    let nodes = KnownNodes::of(view);
+    if !nodes.is_complete() {
+        return Ok(Vec::new());
+    }
+    warn(context, &nodes, spec).map_or(Ok(()), Err)?;
+    let is_able = |node: &&NodeLoad| {
+        node.alive && warn_among(context, &nodes, std::slice::from_ref(node), spec).is_none()
+    };
+    Ok(nodes.roster.iter().filter(is_able).map(|node| node.id).collect())
+}
+
 fn warn(context: &ApiContext, nodes: &KnownNodes, spec: &JobSpec) -> Option<String> {
+    warn_among(context, nodes, &nodes.roster, spec)
+}
+
+fn warn_among(
+    context: &ApiContext,
+    nodes: &KnownNodes,
+    roster: &[NodeLoad],
+    spec: &JobSpec,
+) -> Option<String> {
     let settings = &context.node.settings;
     let name = |id: NodeId| nodes.names.get(&id).cloned().unwrap_or_else(|| id.to_string());
     let cluster = ClusterView {
-        roster: &nodes.roster,
+        roster,
         leader: nodes.leader,
         runs_jobs: settings.runs_jobs,
         policy: settings.policy,

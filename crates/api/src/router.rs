@@ -148,6 +148,7 @@ pub(super) fn router(context: ApiContext) -> Router {
         .fold(Router::new(), add)
         .route(membership::JOIN_PATH, post(membership::join))
         .route(membership::CLUSTER_PATH, get(membership::cluster))
+        .route(schedules::runnable::PATH, get(schedules::runnable::get))
         .route("/api/{*rest}", any(unknown))
         .method_not_allowed_fallback(wrong_method)
         .with_state(context)

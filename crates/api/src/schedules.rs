@@ -3,6 +3,7 @@
 
 mod definition;
 pub(super) mod preview;
+pub(super) mod runnable;
 pub(super) mod runs;
 mod schedule_json;
 mod sent_back;

@@ -38,7 +38,7 @@ pub mod webhooks;
 pub use broker::DropReason;
 pub use error::NodeError;
 pub use executor::supervisor::lower_thread_priority;
-pub use executor::{CapturedOutput, DISK_SPACE, OutputFollower};
+pub use executor::{CapturedOutput, DISK_SPACE, OutputFollower, has_program, is_folder};
 pub use handle::{NodeContext, NodeHandle};
 pub use metrics::WorkMetrics;
 pub use pubsub;

@@ -36,6 +36,7 @@ pub(crate) mod say;
 pub(crate) mod schedule;
 pub(crate) mod script_name;
 pub(crate) mod selection;
+mod shell_text;
 pub(crate) mod simulate;
 mod since;
 pub(crate) mod start;

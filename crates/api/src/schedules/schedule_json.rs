@@ -7,7 +7,7 @@ use protocol::submit::fields_of;
 use protocol::{Job, JobId, RecentSlot, Schedule, SlotOutcome, text_of_time};
 use system::clock::wall_ms;
 
-use super::runs;
+use super::{runnable, runs};
 use crate::context::ApiContext;
 
 /// Number of future slots that are shown.
@@ -15,7 +15,12 @@ const NEXT_SLOTS: usize = 5;
 
 /// A schedule with everything.
 pub(super) async fn whole(context: &ApiContext, view: &NodeView, schedule: &Schedule) -> api::Schedule {
-    api::Schedule { job: Some(fields_of(&schedule.spec.job)), ..with_runs(context, view, schedule).await }
+    let warning = runnable::warning(context, view, &schedule.spec.job).await;
+    api::Schedule {
+        job: Some(fields_of(&schedule.spec.job)),
+        warning,
+        ..with_runs(context, view, schedule).await
+    }
 }
 
 /// A schedule with its last times, and what became of their jobs.
@@ -54,6 +59,7 @@ pub(super) async fn listed(context: &ApiContext, view: &NodeView, schedule: &Sch
         paused_until: schedule.paused_until_ms.map(text_of_time),
         description: cron.and_then(|cron| cron.words()),
         submitter: spec.job.submitter.clone(),
+        warning: None,
     }
 }
 

@@ -9,7 +9,7 @@ use protocol::{ScheduleOrder, Webhook};
 use serde_json::{Map, Value};
 
 /// Fields that only the cluster sets.
-const IGNORED: [&str; 6] = ["next", "last_job", "missed", "recent", "description", "submitter"];
+const IGNORED: [&str; 7] = ["next", "last_job", "missed", "recent", "description", "submitter", "warning"];
 
 /// Removes what is no part of the definition. Returns the order that `paused` asks for, if it is given.
 pub(super) fn take_state(

@@ -17,7 +17,7 @@ use crate::client::{self, Client, encoded, with_query};
 use crate::commands::job_options::JobOptions;
 use crate::commands::start_times::parse_until;
 use crate::commands::submit::{JobFlags, StdinNotice, is_program};
-use crate::commands::{client_fields, exec};
+use crate::commands::{client_fields, exec, shell_text};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output::{self, cell, row, safe};
 
@@ -100,7 +100,7 @@ pub(crate) async fn run(client: &Client, command: ScheduleCommand) -> Outcome {
         ScheduleCommand::Edit(flags) => edit::run(client, *flags).await,
         ScheduleCommand::List => list(client).await,
         ScheduleCommand::Show(ScheduleName { name }) => {
-            client.print(&client.get(&path(&name, "")).await?, show)
+            print_with_warning(client, &client.get(&path(&name, "")).await?, show)
         }
         ScheduleCommand::Run(ScheduleName { name }) => {
             client.print(&client.post(&path(&name, "/run")).await?, |job: &Job| output::line(&safe(&job.id)))
@@ -110,7 +110,7 @@ pub(crate) async fn run(client: &Client, command: ScheduleCommand) -> Outcome {
             client.print(&client.post(&path).await?, print_times)
         }
         ScheduleCommand::Resume(ScheduleName { name }) => {
-            client.print(&client.post(&path(&name, "/resume")).await?, print_times)
+            print_with_warning(client, &client.post(&path(&name, "/resume")).await?, print_times)
         }
         ScheduleCommand::Remove(ScheduleName { name }) => {
             let answer = client.api.json(ApiRequest::delete(&path(&name, ""))).await?;
@@ -154,7 +154,25 @@ async fn add(client: &Client, mut flags: AddFlags) -> Outcome {
         }
         _ => error.into(),
     })?;
-    client.print(&schedule, print_times)
+    print_with_warning(client, &schedule, print_times)
+}
+
+/// Prints a schedule, and then why its job cannot run.
+fn print_with_warning(
+    client: &Client,
+    schedule: &Answer<Schedule>,
+    print: fn(&Schedule) -> Result<(), Failure>,
+) -> Outcome {
+    let exit = client.print(schedule, print)?;
+    if let Some(warning) = &schedule.warning {
+        output::print_notice(&format!("warning: {}", safe(warning)));
+        if warning.contains("has the folder") {
+            let edit = format!("understudy schedule edit {}", safe(&output::quoted(&schedule.name)));
+            output::print_notice(&format!("  to run it in a folder of the nodes: {edit} --workdir DIR"));
+            output::print_notice(&format!("  to send its files along: {edit} --unset workdir --input PATH"));
+        }
+    }
+    Ok(exit)
 }
 
 impl AddFlags {
@@ -210,7 +228,7 @@ impl AddFlags {
                 .then(|| self.with_command(&words.join(" ")));
         }
         if !self.command.is_empty() {
-            return None;
+            return shell_text::advice(&self.command);
         }
         // A whole line of a crontab.
         let (times, command) = fields.split_at(fields.len().min(5 + usize::from(has_zone)));

@@ -17,7 +17,7 @@ use crate::commands::job_options::JobOptions;
 use crate::commands::start_times::start_notice;
 use crate::commands::stdin::{self, Source};
 use crate::commands::webhook::CalledPer;
-use crate::commands::{client_fields, each, script_name};
+use crate::commands::{client_fields, each, script_name, shell_text};
 use crate::exit::{Failure, Outcome};
 use crate::{client, notes, output};
 
@@ -279,8 +279,11 @@ impl JobFlags {
         format!("to run the command {}: understudy exec {}", words[0], words.join(" "))
     }
 
-    /// The advice for users who typed the name of a script as its text.
+    /// The advice for users who typed the name of a script as its text, or the text of one as a program.
     fn script_advice(&self) -> Option<String> {
+        if self.is_typed {
+            return shell_text::warning(&self.arguments);
+        }
         script_name::advice(&self.class, self.payload().ok()??, &self.arguments)
     }
 

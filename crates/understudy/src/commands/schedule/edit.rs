@@ -8,11 +8,11 @@ use clap::Args;
 use http_service::{ApiError, ApiRequest};
 use serde_json::{Map, Value};
 
-use super::{SCHEDULES, add_command, print_times};
+use super::{SCHEDULES, add_command, print_times, print_with_warning};
 use crate::client::{Client, encoded};
 use crate::commands::job_options::JobOptions;
 use crate::commands::submit::{JobFlags, StdinNotice, is_program};
-use crate::commands::{client_fields, exec};
+use crate::commands::{client_fields, exec, shell_text};
 use crate::exit::{Failure, Outcome};
 use crate::output::{quoted, safe};
 
@@ -76,7 +76,7 @@ pub(super) async fn run(client: &Client, flags: EditFlags) -> Outcome {
     }
     let body = flags.applied_to(client, stored).await?;
     let sent = client_fields::send_as(client, || ApiRequest::put(&path), body).await;
-    client.print(&sent.map_err(explained)?, |schedule| {
+    print_with_warning(client, &sent.map_err(explained)?, |schedule| {
         print_times(schedule)?;
         add_command::print(schedule)
     })
@@ -106,7 +106,9 @@ impl EditFlags {
         if self.options.work.key.is_some() {
             return Some("--key is not needed: the same change can be repeated".to_string());
         }
-        let class = self.class.as_deref()?;
+        let Some(class) = self.class.as_deref() else {
+            return shell_text::advice(&self.command).filter(|_| self.script.is_none());
+        };
         let is_cron_part =
             self.cron.as_ref().is_some_and(|cron| !cron.contains(' ') && !cron.starts_with('@'));
         let has_work = !self.words.is_empty() || self.script.is_some();

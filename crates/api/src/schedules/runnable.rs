@@ -1,0 +1,138 @@
+//! Warns of a schedule whose job no node could run. Nodes report a missing folder only after a job has needed it, which for a schedule
+//! may be at night, so they are asked.
+
+use std::time::Duration;
+
+use axum::extract::RawQuery;
+use axum::response::Response;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use node::NodeView;
+use protocol::{JobSpec, NodeId};
+use serde::{Deserialize, Serialize};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+use crate::context::ApiContext;
+use crate::limits::SMALL_BODY_BYTES;
+use crate::{feasibility, response};
+
+/// Path at which a node says whether it has the `folder` and the `program` of the query.
+pub(crate) const PATH: &str = "/internal/v1/runnable";
+/// Below this level some nodes lack that path, and refuse a schedule that is sent back with its warning.
+const LEVEL: u16 = 3;
+/// Most nodes that are asked.
+const ASKED_NODES: usize = 32;
+/// Longest wait for their answers. After it there is no warning.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Limits the threads that a hanging network file system can block.
+static LOOKUPS: Semaphore = Semaphore::const_new(4);
+
+/// How much a node has of what a job needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Found {
+    NoFolder,
+    NoProgram,
+    All,
+}
+
+/// What a job needs of the file system of its node.
+#[derive(Clone, Debug)]
+struct Needs {
+    folder: Option<String>,
+    /// An absolute path, or a name in the node's `PATH`.
+    program: Option<String>,
+}
+
+/// Why no present node could run this job. `None` if one could, or does not answer.
+pub(super) async fn warning(context: &ApiContext, view: &NodeView, spec: &JobSpec) -> Option<String> {
+    if view.ledger.level() < LEVEL {
+        return None;
+    }
+    let nodes = match feasibility::able_nodes(context, view, spec) {
+        Ok(nodes) => nodes,
+        Err(warning) => return Some(warning),
+    };
+    let needs = Needs { folder: spec.extensions.workdir.clone(), program: program_of(spec) };
+    if nodes.is_empty() || (needs.folder.is_none() && needs.program.is_none()) {
+        return None;
+    }
+    let missing = match timeout(ANSWER_TIMEOUT, best_of(context, view, &nodes, &needs)).await.ok()?? {
+        Found::NoFolder => format!("the folder {}", needs.folder?),
+        Found::NoProgram => format!("an executable file {}", needs.program?),
+        Found::All => return None,
+    };
+    Some(match nodes.len() {
+        ..=ASKED_NODES => format!("no present node that could run this job has {missing}"),
+        all => {
+            format!("none of the first {ASKED_NODES} of {all} nodes that could run this job has {missing}")
+        }
+    })
+}
+
+/// The program of a typed command. `None` for a script, and if the job brings the program or has a `PATH` of its own.
+fn program_of(spec: &JobSpec) -> Option<String> {
+    let is_typed = spec.class == "sh" && spec.payload == node::json::EXEC;
+    let program = spec.args.first().filter(|_| is_typed)?;
+    match program.find('/') {
+        Some(0) => Some(program.clone()),
+        Some(_) => Some(format!(
+            "{}/{}",
+            spec.extensions.workdir.as_ref()?.trim_end_matches('/'),
+            program.trim_start_matches("./")
+        )),
+        None => {
+            (!spec.env.contains_key("PATH") && spec.extensions.client_env.is_empty()).then(|| program.clone())
+        }
+    }
+}
+
+/// The best answer of these nodes. `None` if one gives none.
+async fn best_of(context: &ApiContext, view: &NodeView, nodes: &[NodeId], needs: &Needs) -> Option<Found> {
+    let mut best = if nodes.contains(&view.node) { look_up(needs.clone()).await? } else { Found::NoFolder };
+    let mut answers = FuturesUnordered::new();
+    for node in nodes.iter().take(ASKED_NODES).filter(|node| **node != view.node) {
+        answers.push(ask(context, &view.member(*node)?.http, needs));
+    }
+    while best != Found::All
+        && let Some(answer) = answers.next().await
+    {
+        best = best.max(answer?);
+    }
+    Some(best)
+}
+
+async fn ask(context: &ApiContext, http: &str, needs: &Needs) -> Option<Found> {
+    let pairs = [
+        needs.folder.as_ref().map(|folder| ("folder", folder)),
+        needs.program.as_ref().map(|program| ("program", program)),
+    ];
+    let query =
+        form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs.into_iter().flatten()).finish();
+    let answer = context.client.get(format!("{http}{PATH}?{query}")).send().await.ok()?;
+    serde_json::from_slice(&http_service::read_body(answer, SMALL_BODY_BYTES).await.ok()??).ok()
+}
+
+/// `GET /internal/v1/runnable`. The answer is null if the file system hangs.
+pub(crate) async fn get(RawQuery(query): RawQuery) -> Response {
+    let value = |name: &str| {
+        let mut pairs = form_urlencoded::parse(query.as_deref()?.as_bytes());
+        pairs.find(|(key, _)| key == name).map(|(_, value)| value.into_owned())
+    };
+    let needs = Needs { folder: value("folder"), program: value("program") };
+    response::json(&timeout(ANSWER_TIMEOUT, look_up(needs)).await.ok().flatten())
+}
+
+async fn look_up(Needs { folder, program }: Needs) -> Option<Found> {
+    let permit = LOOKUPS.acquire().await.ok()?;
+    let found = tokio::task::spawn_blocking(move || {
+        let _permit = permit;
+        match (folder, program) {
+            (Some(folder), _) if !node::is_folder(&folder) => Found::NoFolder,
+            (_, Some(program)) if !node::has_program(&program) => Found::NoProgram,
+            _ => Found::All,
+        }
+    });
+    found.await.ok()
+}
