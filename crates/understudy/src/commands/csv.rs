@@ -87,11 +87,48 @@ pub(super) fn row<T: AsRef<str>>(cells: impl IntoIterator<Item = T>, separator: 
     cells.into_iter().map(written).collect::<Vec<_>>().join(&separator.to_string())
 }
 
-/// The cell with an apostrophe in front if a spreadsheet would run it as a formula.
-pub(super) fn without_formula(cell: &str) -> String {
-    let text = cell.trim();
-    let is_formula = text.starts_with(['=', '+', '-', '@']) && !is_number(text) && !has_decimal_comma(text);
-    if is_formula { format!("'{cell}") } else { cell.to_string() }
+/// The cell with an apostrophe before all that a spreadsheet would run as a formula. One that expects another separator ignores the
+/// quotes, and splits the cell. A formula that has apostrophes already gets one more, so that [`without_apostrophes`] can undo this.
+pub(super) fn without_formula(cell: &str, separator: char) -> String {
+    let cell = with_inner_formulas(cell, |before, part| {
+        // Lists and `ls -l` have lines that begin with a sign and call nothing.
+        let is_harmless = before == separator || (before == '\n' && !part.contains(['=', '(', '|']));
+        if is_harmless && !part.starts_with('\'') { part.to_string() } else { format!("'{part}") }
+    });
+    if is_formula(&cell) { format!("'{cell}") } else { cell }
+}
+
+/// The cell as it was before [`without_formula`].
+pub(super) fn without_apostrophes(cell: &str) -> String {
+    let cell = cell.strip_prefix('\'').filter(|rest| is_formula(rest)).unwrap_or(cell);
+    with_inner_formulas(cell, |_, part| part.strip_prefix('\'').unwrap_or(part).to_string())
+}
+
+/// Replaces each formula that follows a separator or a line break. `replace` gets that character too.
+fn with_inner_formulas(cell: &str, replace: impl Fn(char, &str) -> String) -> String {
+    let is_break = |c: char| c == '\n' || SEPARATORS.contains(&c);
+    let mut text = String::with_capacity(cell.len());
+    for part in cell.split_inclusive(is_break) {
+        match text.chars().next_back() {
+            Some(before)
+                if is_formula(
+                    part.trim_start_matches('\'')
+                        .trim_start_matches('"')
+                        .trim_end_matches(|c| is_break(c) || ")]}".contains(c)),
+                ) =>
+            {
+                text.push_str(&replace(before, part))
+            }
+            _ => text.push_str(part),
+        }
+    }
+    text
+}
+
+/// Returns true for a formula, also behind apostrophes.
+fn is_formula(text: &str) -> bool {
+    let text = text.trim_start_matches('\'').trim();
+    text.starts_with(['=', '+', '-', '@']) && !is_number(text) && !has_decimal_comma(text)
 }
 
 /// Returns true for a number as programs write it: `-3`, `0.5`, `1e-3`.
@@ -115,15 +152,28 @@ mod tests {
 
     #[test]
     fn a_formula_becomes_text_and_a_number_stays() {
-        for formula in ["=1+1", "+A1", "-2+3", "@SUM(A1)", " =1", "\t=1", "--verbose", "-inf"] {
-            assert_eq!(without_formula(formula), format!("'{formula}"));
+        for formula in ["=1+1", "+A1", "-2+3", "@SUM(A1)", " =1", "'-x", "--verbose", "-inf"] {
+            assert_eq!(without_formula(formula, ','), format!("'{formula}"));
         }
-        for other in ["-1", "+0.5", "-0,5", "-1e-3", "a=b", ""] {
-            assert_eq!(without_formula(other), other);
+        for other in ["-1", "+0.5", "-0,5", "-1e-3", "a=b", "", "'a'", "a,-b", "[1;-2]", "a\n- b"] {
+            assert_eq!(without_formula(other, ','), other);
         }
     }
 
     proptest! {
+        #[test]
+        fn no_other_separator_finds_a_formula_and_the_cell_can_be_restored(
+            cell in "[a1 '\"=+(),;\t\n-]{0,8}",
+            separator in proptest::sample::select(&SEPARATORS[..]),
+        ) {
+            let written = without_formula(&cell, separator);
+            prop_assert_eq!(without_apostrophes(&written), cell);
+            for other in SEPARATORS.into_iter().filter(|other| *other != separator) {
+                let line = row(["x", &written], separator);
+                prop_assert!(!line.split([other, '\n']).any(|part| part.trim_start_matches('"').starts_with('=')), "{line:?}");
+            }
+        }
+
         #[test]
         fn a_written_row_is_read_back_as_it_was(
             cells in proptest::collection::vec("[a ä\",;\t\r\n]{0,6}", 0..5),

@@ -2,6 +2,7 @@
 
 mod columns;
 mod evaluators;
+mod odd_rows;
 mod placeholders;
 mod python;
 mod script;
@@ -76,7 +77,12 @@ pub(super) async fn read(path: &Path, flags: &FormatFlags) -> Result<Items, Fail
         _ => read_file(path),
     };
     let items = bytes.and_then(|bytes| parse(bytes, flags));
-    let items = items.map_err(|cause| Failure::usage(format!("--each {}: {cause}", path.display())))?;
+    let mut items = items.map_err(|cause| Failure::usage(format!("--each {}: {cause}", path.display())))?;
+    if let Items::Table(table) = &mut items {
+        for warning in table.restore_formulas().into_iter().chain(odd_rows::warnings(table)) {
+            output::print_notice(&safe(&format!("warning: --each {}: {warning}", path.display())));
+        }
+    }
     if let Items::Table(table) = &items
         && let Some((name, cell)) = table.first_decimal_comma()
     {
@@ -136,6 +142,9 @@ pub(super) fn batch(
     placeholders: &PlaceholderFlags,
     has_script: bool,
 ) -> Result<Value, Failure> {
+    if let Some(part) = unreplaced_part(job, items, placeholders) {
+        output::print_notice(&format!("warning: {} is replaced only with --replace-parts", safe(&part)));
+    }
     let placeholders = &items.placeholders(placeholders);
     let jobs = match items {
         Items::Lines(lines) => jobs_of_lines(job, lines, placeholders, has_script)?,
@@ -149,6 +158,21 @@ pub(super) fn batch(
         return Err(Failure::usage(text));
     }
     Ok(json!({ "jobs": jobs }))
+}
+
+/// A text in the job that would be a placeholder with `--replace-parts`, such as `{.}`.
+fn unreplaced_part(job: &Map<String, Value>, items: &Items, flags: &PlaceholderFlags) -> Option<String> {
+    let active = items.placeholders(flags);
+    let all = items.placeholders(&PlaceholderFlags { replace: flags.replace.clone(), replace_parts: true });
+    // `--replace` is the way to keep braces, and `${#}` belongs to the shell.
+    let is_meant = |text: &str, part: &str| {
+        (active.has_braces() || !part.starts_with('{'))
+            && text.match_indices(part).any(|(at, _)| !text[..at].ends_with('$'))
+    };
+    let mut texts = job.values().flat_map(texts);
+    texts.find_map(|text| {
+        all.used_in(text).find(|part| !active.are_in(part) && is_meant(text, part)).map(String::from)
+    })
 }
 
 /// Without a placeholder, the line becomes the last argument of a script, or the payload of a job that has none.
@@ -273,6 +297,23 @@ mod tests {
         assert_eq!(jobs["jobs"][1]["args"], json!(["two words"]));
         let jobs = filled(json!({"class": "own", "args": ["-v"]}), &lines, true).unwrap();
         assert_eq!(jobs["jobs"][0], json!({"class": "own", "args": ["-v", "one"]}));
+    }
+
+    #[test]
+    fn a_part_of_a_path_without_its_flag_is_noticed() {
+        let (lines, table) =
+            (Items::Lines(Vec::new()), Items::Table(Table::parse("in,No,No.\na,b,c").unwrap()));
+        for (items, text, replace_parts, part) in [
+            (&lines, "{} {/.}", false, Some("{/.}")),
+            (&lines, "{} {/.}", true, None),
+            (&lines, "{} ${#}", false, None),
+            (&table, "{in} {in.}", false, Some("{in.}")),
+            (&table, "{No.}", false, None),
+        ] {
+            let (job, flags) =
+                (json!({"outputs": [text]}), PlaceholderFlags { replace: None, replace_parts });
+            assert_eq!(unreplaced_part(job.as_object().unwrap(), items, &flags).as_deref(), part, "{text}");
+        }
     }
 
     #[test]

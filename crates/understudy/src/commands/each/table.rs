@@ -5,6 +5,9 @@ use protocol::limits::BATCH_JOBS;
 use crate::commands::csv::{self, Reader, Row, SEPARATORS};
 use crate::output::safe;
 
+/// Columns by which a table of `output --csv` is recognised.
+const RESULT_COLUMNS: [&str; 3] = ["state", "exit_code", "seconds"];
+
 /// The columns that have a name. Each row has a cell for each of them.
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::commands) struct Table {
@@ -57,6 +60,21 @@ impl Table {
             return Err("has no row below the names of its columns".to_string());
         }
         Ok(Self { names: header.names.into_iter().filter(|name| !name.is_empty()).collect(), rows })
+    }
+
+    /// In a table of `output --csv`, removes the apostrophes that it puts before formulas. Another table may mean them, so it gets a
+    /// warning.
+    pub(super) fn restore_formulas(&mut self) -> Option<String> {
+        if RESULT_COLUMNS.iter().all(|column| self.names.iter().any(|name| name == column)) {
+            let cells = self.rows.iter_mut().flat_map(|row| &mut row.cells).chain(&mut self.names);
+            cells.for_each(|cell| *cell = csv::without_apostrophes(cell));
+            return None;
+        }
+        let mut cells = self.rows.iter().flat_map(|row| row.cells.iter().map(|cell| (row.line, cell)));
+        let (line, cell) = cells.find(|(_, cell)| csv::without_apostrophes(cell) != **cell)?;
+        Some(format!(
+            "line {line}: {cell} is passed with its apostrophe; remove that if it only marks text for a spreadsheet"
+        ))
     }
 
     /// The first cell that is a number with a decimal comma: the name of its column, and its text.

@@ -103,7 +103,8 @@ fn seconds(job: &Job) -> Option<String> {
 /// Prints cells so that neither a spreadsheet nor a terminal acts on them.
 fn print_row(cells: &[String], separator: char) -> Result<(), Failure> {
     let visible = |c: char| if "\n\t".contains(c) { c.to_string() } else { output::safe(&c.to_string()) };
-    let text = |cell: &String| csv::without_formula(&cell.chars().map(visible).collect::<String>());
+    let text =
+        |cell: &String| csv::without_formula(&cell.chars().map(visible).collect::<String>(), separator);
     output::line(&csv::row(cells.iter().map(text), separator))
 }
 
