@@ -9,6 +9,7 @@
 
 mod console;
 mod first_job;
+mod ignored;
 mod left_out;
 mod plan;
 mod process;
@@ -151,6 +152,7 @@ pub(crate) async fn with_cluster(
     // The nodes' own warnings go to files.
     local_disk::warn_if_remote("the folder", cluster_dir.path());
     let plan = Plan::of(flags, cluster_dir.path())?;
+    flags.config.iter().for_each(|file| ignored::warn(file, &plan));
     plan.check_ports()?;
     left_out::check(cluster_dir.path(), flags.workers)?;
     // A restore has a runtime of its own, which cannot run inside this one.
