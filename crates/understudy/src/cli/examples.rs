@@ -22,13 +22,13 @@ pub(super) const EXAMPLES: &[(&str, &[&str])] = &[
         ],
     ),
     ("job", &["understudy job latest"]),
-    ("wait", &["understudy wait latest --timeout 1m", "understudy wait --name count"]),
+    ("wait", &["understudy wait latest --timeout 1m", "understudy wait --batch count"]),
     (
         "output",
         &[
             "understudy output latest --follow",
             "understudy output latest --csv > results.csv",
-            "understudy output --name count --files results",
+            "understudy output --batch count --files results",
         ],
     ),
     ("why", &["understudy why latest"]),

@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use crate::client::{self, Client, MAX_ITEMS};
 use crate::commands::list::{self, PageFlags};
 use crate::commands::retry::{self, JobChangeFlags};
-use crate::commands::selection::{JobRef, short_id};
+use crate::commands::selection::{JobRef, parse_id, short_id};
 use crate::exit::{Failure, Outcome};
 use crate::notes;
 use crate::output::{self, cell, local_time, row, safe};
@@ -46,9 +46,9 @@ pub(crate) enum BatchCommand {
 /// Names a batch.
 #[derive(Debug, Args)]
 pub(crate) struct BatchName {
-    /// Id of the batch, its beginning or end, or `latest`, the newest one
-    #[arg(value_name = "ID")]
-    id: JobRef,
+    /// Name of the batch (the newest of that name), its id, the beginning or end of that, or `latest`
+    #[arg(value_name = "BATCH", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    id: String,
 }
 
 /// Runs a subcommand of `batch`.
@@ -72,17 +72,21 @@ pub(crate) async fn run(client: &Client, command: BatchCommand) -> Outcome {
     }
 }
 
-async fn resolve(client: &Client, id: &JobRef) -> Result<JobId, Failure> {
-    let part = match id {
-        JobRef::Latest => "",
-        JobRef::Part(text) => match text.parse() {
-            Ok(id) => return Ok(id),
-            Err(_) => text,
-        },
-    };
+/// A name goes before a part of an id, because a short name may be the end of any id.
+async fn resolve(client: &Client, typed: &str) -> Result<JobId, Failure> {
+    let is_latest = typed.parse() == Ok(JobRef::Latest);
+    let part = &if is_latest { String::new() } else { typed.to_ascii_uppercase() };
+    if let Ok(id) = part.parse() {
+        return Ok(id);
+    }
+    if !is_latest && let Some(id) = find_name(client, typed).await? {
+        return parse_id(&id);
+    }
     match find_ids(client, part).await?.as_slice() {
         [] if part.is_empty() => Err(Failure::error("there is no batch yet")),
-        [] => Err(Failure::error(format!("no batch's id begins or ends with {part}"))),
+        [] => Err(Failure::error(safe(&format!(
+            "no batch's id begins or ends with {part}, and none has the name {typed}"
+        )))),
         [first, second, ..] if !part.is_empty() => Err(Failure::usage(format!(
             "several ids begin or end with {part}, such as {first} and {second}: type more of it"
         ))),
@@ -103,13 +107,19 @@ pub(super) async fn find_ids(client: &Client, part: &str) -> Result<Vec<String>,
 
 /// The id of the newest batch with this name, among the newest [`MAX_ITEMS`].
 pub(super) async fn newest_of_name(client: &Client, name: &str) -> Result<String, Failure> {
+    find_name(client, name)
+        .await?
+        .ok_or_else(|| Failure::error(format!("no batch has the name {}", safe(name))))
+}
+
+async fn find_name(client: &Client, name: &str) -> Result<Option<String>, Failure> {
     let mut found = None;
     let is_it = |batch: Batch| {
         found = (batch.name == name).then_some(batch.id);
         found.is_some()
     };
     client.scan(BATCHES, MAX_ITEMS, is_it).await?;
-    found.ok_or_else(|| Failure::error(format!("no batch has the name {}", safe(name))))
+    Ok(found)
 }
 
 /// The answer about an id: a job, or what is answered of a batch.

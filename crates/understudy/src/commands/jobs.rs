@@ -140,6 +140,8 @@ pub(super) async fn change_all(
     route: &str,
     body: Option<&Value>,
 ) -> Outcome {
+    let states = if route == "cancel" { "scheduled,blocked,queued,running" } else { "failed,cancelled" };
+    filters.clone().or_states(states).check_batches(client).await;
     let path = filters.with_batch_id(client).await?.path(&format!("/api/v1/jobs/{route}"));
     let ids = change_matching(client, &with_query(&path, [("limit", Some(BATCH_JOBS))]), body).await?;
     if client.json {

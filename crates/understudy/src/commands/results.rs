@@ -111,6 +111,7 @@ async fn newest_runs(client: &Client, filters: &Filters) -> Result<Vec<Run>, Fai
     if !client.scan(&filters.path("/api/v1/jobs"), MAX_JOBS, add).await? {
         return Err(Failure::usage(format!("more than {MAX_JOBS} jobs match: add a filter")));
     }
+    filters.warn_of_batches(&jobs.iter().filter_map(|job| job.batch.clone()).collect());
     let earlier = jobs.iter().map(|job| (job.id.clone(), job.retry_of.clone())).collect();
     let (mut runs, mut seen) = (Vec::new(), BTreeSet::new());
     // The list begins with the newest job.

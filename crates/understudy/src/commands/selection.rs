@@ -1,5 +1,6 @@
 //! Selects the jobs for a command: by id, or by filters.
 
+use std::collections::BTreeSet;
 use std::str::FromStr;
 
 use api_types::Job;
@@ -11,6 +12,7 @@ use crate::client::{Client, MAX_ITEMS, with_query};
 use crate::commands::since::parse_since;
 use crate::commands::{batch, client_fields};
 use crate::exit::Failure;
+use crate::output;
 
 /// Most jobs that one command waits for.
 pub(super) const MAX_WAITED_JOBS: usize = 1_000_000;
@@ -143,8 +145,9 @@ impl SomeJobs {
     /// The ids of at most `max` jobs that match the filters, the oldest first.
     pub(super) async fn matching(&self, client: &Client, max: usize) -> Result<Vec<JobId>, Failure> {
         let filters = self.filters.with_batch_id(client).await?;
-        let mut ids = Vec::new();
+        let (mut ids, mut batches) = (Vec::new(), BTreeSet::new());
         let add = |job: Job| {
+            batches.extend(job.batch);
             ids.extend(job.id.parse::<JobId>());
             false
         };
@@ -154,6 +157,7 @@ impl SomeJobs {
         if ids.is_empty() {
             return Err(Failure::error("no job matches"));
         }
+        filters.warn_of_batches(&batches);
         ids.reverse();
         Ok(ids)
     }
@@ -239,6 +243,31 @@ impl Filters {
             id => id.clone(),
         };
         Ok(Self { batch, ..self.clone() })
+    }
+
+    /// Warns if `--name` has selected jobs of several batches, as it does when a script runs a second time.
+    pub(super) fn warn_of_batches(&self, batches: &BTreeSet<String>) {
+        if let Some(name) = self.name.as_ref().filter(|_| batches.len() > 1) {
+            let (name, count) = (output::safe(&output::quoted(name)), batches.len());
+            output::print_notice(&format!(
+                "warning: --name {name} selects jobs of {count} batches; --batch {name} selects only the newest batch"
+            ));
+        }
+    }
+
+    /// The same for a command that does not read the jobs. Looks at the newest [`MAX_ITEMS`].
+    pub(super) async fn check_batches(&self, client: &Client) {
+        if self.name.is_none() || self.batch.is_some() {
+            return;
+        }
+        let mut batches = BTreeSet::new();
+        let add = |job: Job| {
+            batches.extend(job.batch);
+            false
+        };
+        // The command's own request reports what is wrong with the filters or the cluster.
+        let _ = client.scan(&self.path("/api/v1/jobs"), MAX_ITEMS, add).await;
+        self.warn_of_batches(&batches);
     }
 
     /// All jobs of a batch.
