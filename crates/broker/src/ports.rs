@@ -132,6 +132,11 @@ pub trait PortCodec: Send + 'static {
 
     /// Decodes a message. `frames` do not include the routing id.
     fn decode(&mut self, side: PortSide, peer: &RoutingId, frames: &[Bytes]) -> Decoded<Self::Message>;
+
+    /// Whether a message breaks a limit and cannot be answered. Its connection is closed after it has been decoded.
+    fn is_too_large(_side: PortSide, _frames: &[Bytes]) -> bool {
+        false
+    }
 }
 
 /// A port could not be opened.

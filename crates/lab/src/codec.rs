@@ -30,8 +30,8 @@ pub enum LabMessage {
     Unreadable(PortSide),
     /// Request of a client, with the id of the job that it becomes.
     Request(JobId, LabRequest),
-    /// Message of a worker.
-    Worker(LabWorkerMessage),
+    /// Message of a worker, with the frames before its first empty one.
+    Worker(Vec<Bytes>, LabWorkerMessage),
 }
 
 /// Decodes the lab's messages.
@@ -50,10 +50,18 @@ impl PortCodec for LabCodec {
             PortSide::Clients => self.client(frames),
             PortSide::Workers => {
                 let message = wire::parse_worker_message(frames)
-                    .map_or(LabMessage::Unreadable(side), LabMessage::Worker);
+                    .map_or(LabMessage::Unreadable(side), |(tags, message)| {
+                        LabMessage::Worker(tags, message)
+                    });
                 Decoded { message: Some(message), reply: None }
             }
         }
+    }
+
+    /// A worker would take an error reply for a job.
+    fn is_too_large(side: PortSide, frames: &[Bytes]) -> bool {
+        side == PortSide::Workers
+            && matches!(wire::split_envelope(frames), Err(LabRequestError::TooLarge { .. }))
     }
 }
 
@@ -69,6 +77,7 @@ impl LabCodec {
                 Err(error) => (request.envelope, error.to_string()),
             },
             Err(LabRequestError::Frames { envelope }) => (envelope, "frames".to_owned()),
+            Err(LabRequestError::TooLarge { envelope }) => (envelope, "too-large".to_owned()),
             Err(LabRequestError::NoEnvelope) => {
                 return Decoded { message: Some(LabMessage::Unreadable(PortSide::Clients)), reply: None };
             }

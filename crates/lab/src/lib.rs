@@ -35,7 +35,6 @@ use worker::RequestOutcome;
 
 use clients::LabClients;
 use codec::{LabCodec, LabMessage, rules};
-use wire::LabWorkerMessage;
 use workers::LabWorkerSessions;
 
 /// Events of one connection at the lab's ports.
@@ -137,12 +136,7 @@ impl LabPorts {
                     }
                     Err(message) => self.ports.send(message),
                 },
-                LabMessage::Worker(LabWorkerMessage::Registration { class }) => {
-                    workers.on_registration(&peer, class, closed, inputs)
-                }
-                LabMessage::Worker(LabWorkerMessage::Result { client, text, class }) => {
-                    workers.on_result(&peer, &client, text, class, closed, inputs);
-                }
+                LabMessage::Worker(tags, message) => workers.on_message(&peer, tags, message, closed, inputs),
             },
         }
         None
@@ -182,6 +176,11 @@ impl LabPorts {
     /// Removes disconnected workers whose attempts the node has given up. For a node that hears of no job's end.
     pub fn forget_lost_workers(&mut self, is_held: impl Fn(JobId) -> bool) {
         self.workers.end_disconnected(|job| !is_held(job));
+    }
+
+    /// Frees workers that have reconnected and whose jobs may have been lost on the way. To be called once a second.
+    pub fn check_reconnected(&mut self) -> Vec<Input> {
+        self.workers.check_reconnected()
     }
 
     /// Whether a client waits for a job, whose end only a ledger tells.

@@ -16,11 +16,31 @@ use serde::{Deserialize, Serialize};
 
 /// Name of the file in the data folder.
 const FILE: &str = "lab-workers";
+/// Most bytes of a worker's tags that are stored. `ZMQ_REQ_CORRELATE` needs four.
+const STORED_TAG_BYTES: usize = 32;
 
+/// What is needed to give a worker its next job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct WaitingWorker {
-    identity: Bytes,
-    class: String,
+pub(super) struct WaitingWorker {
+    pub(super) identity: Bytes,
+    pub(super) class: String,
+    /// The frames before the first empty one of its last message. A socket with `ZMQ_REQ_CORRELATE` drops a job without them. In the
+    /// file they follow the list of workers, where versions before 0.4.0 do not read.
+    #[serde(skip)]
+    pub(super) tags: Vec<Bytes>,
+}
+
+impl WaitingWorker {
+    fn stored_tags(&self) -> &[Bytes] {
+        if self.tags.iter().map(Bytes::len).sum::<usize>() <= STORED_TAG_BYTES { &self.tags } else { &[] }
+    }
+}
+
+fn decode(bytes: &[u8]) -> Option<Vec<WaitingWorker>> {
+    let (mut workers, rest) = postcard::take_from_bytes::<Vec<WaitingWorker>>(bytes).ok()?;
+    let tags: Vec<Vec<Bytes>> = postcard::from_bytes(rest).unwrap_or_default();
+    workers.iter_mut().zip(tags).for_each(|(worker, tags)| worker.tags = tags);
+    Some(workers)
 }
 
 /// All registrations.
@@ -38,8 +58,7 @@ impl WorkerRegistry {
     /// Loads the registrations of an earlier run. Starts empty if the file cannot be read.
     pub(super) fn open(data: &Path) -> Self {
         let file = data.join(FILE);
-        let disconnected: VecDeque<WaitingWorker> =
-            fs::read(&file).ok().and_then(|bytes| postcard::from_bytes(&bytes).ok()).unwrap_or_default();
+        let disconnected = fs::read(&file).ok().and_then(|bytes| decode(&bytes)).unwrap_or_default();
         let writer = RegistryWriter::start(&file)
             .inspect_err(|error| tracing::warn!(%error, "the names of lab workers are not kept"))
             .ok();
@@ -50,28 +69,28 @@ impl WorkerRegistry {
         }
     }
 
-    /// Handles a new connection. Returns the class that a disconnected worker with this
-    /// identity had registered, and removes that entry.
-    pub(super) fn connected(&mut self, identity: &Bytes) -> Option<String> {
-        let position = self.disconnected.iter().position(|worker| worker.identity == *identity)?;
-        self.disconnected.remove(position).map(|worker| worker.class)
+    /// Removes and returns the registration of the worker with this identity that has disconnected last.
+    pub(super) fn take_disconnected(&mut self, identity: &Bytes) -> Option<WaitingWorker> {
+        let position = self.disconnected.iter().rposition(|worker| worker.identity == *identity)?;
+        self.disconnected.remove(position)
     }
 
-    /// Stores the registration of a worker that is free.
-    pub(super) fn remember(&mut self, identity: &Bytes, class: &str) {
-        if identity.is_empty() {
+    /// Stores the registration of a worker that is free, in place of its `previous` one.
+    pub(super) fn remember(&mut self, worker: &WaitingWorker, previous: Option<&WaitingWorker>) {
+        if worker.identity.is_empty() || previous == Some(worker) {
             return;
         }
-        // A restarted worker registers again with the same identity, which replaces its old entry.
-        drop(self.connected(identity));
-        self.connected.push_back(WaitingWorker { identity: identity.clone(), class: class.to_owned() });
+        if let Some(position) = previous.and_then(|previous| self.position(previous)) {
+            self.connected.remove(position);
+        }
+        self.connected.push_back(worker.clone());
         self.connected.truncate(LAB_WORKERS);
         self.save();
     }
 
     /// Marks the worker as disconnected. When it reconnects, it keeps its class and need not register again.
-    pub(super) fn disconnected(&mut self, identity: &Bytes, class: &str) {
-        if let Some(position) = self.position(identity, class) {
+    pub(super) fn disconnected(&mut self, worker: &WaitingWorker) {
+        if let Some(position) = self.position(worker) {
             self.disconnected.extend(self.connected.remove(position));
             while self.disconnected.len() > LAB_WORKERS {
                 self.disconnected.pop_front();
@@ -79,21 +98,14 @@ impl WorkerRegistry {
         }
     }
 
-    /// Removes the registration of a worker that cannot be reached or that registers with another class.
-    pub(super) fn forget(&mut self, identity: &Bytes, class: &str) {
-        if let Some(position) = self.position(identity, class) {
-            self.connected.remove(position);
-            self.save();
-        }
-    }
-
-    fn position(&self, identity: &Bytes, class: &str) -> Option<usize> {
-        self.connected.iter().position(|worker| worker.identity == *identity && worker.class == class)
+    fn position(&self, worker: &WaitingWorker) -> Option<usize> {
+        self.connected.iter().position(|connected| connected == worker)
     }
 
     fn save(&self) {
         let all: Vec<&WaitingWorker> = self.disconnected.iter().chain(&self.connected).collect();
-        match (postcard::to_allocvec(&all), &self.writer) {
+        let tags: Vec<&[Bytes]> = all.iter().map(|worker| worker.stored_tags()).collect();
+        match (postcard::to_allocvec(&(all, tags)), &self.writer) {
             (Ok(bytes), Some(writer)) => writer.put(bytes),
             (Ok(_), None) => {}
             (Err(error), _) => tracing::warn!(%error, "keeping the names of lab workers"),
@@ -161,6 +173,18 @@ fn write(file: &PathBuf, newest: &LatestRegistry) {
 #[cfg(test)]
 mod writer_tests {
     use super::*;
+
+    #[test]
+    fn tags_survive_a_restart_in_a_file_that_earlier_versions_read_too() {
+        let dir = tempfile::tempdir().unwrap();
+        let worker = WaitingWorker { identity: "W".into(), class: "B".into(), tags: vec!["1234".into()] };
+        WorkerRegistry::open(dir.path()).remember(&worker, None);
+        let earlier: Vec<(Bytes, String)> =
+            postcard::from_bytes(&fs::read(dir.path().join(FILE)).unwrap()).unwrap();
+        let untagged = WaitingWorker { tags: Vec::new(), ..worker.clone() };
+        assert_eq!(decode(&postcard::to_allocvec(&earlier).unwrap()), Some(vec![untagged]));
+        assert_eq!(WorkerRegistry::open(dir.path()).take_disconnected(&worker.identity), Some(worker));
+    }
 
     #[test]
     fn the_last_content_is_there_at_the_end() {

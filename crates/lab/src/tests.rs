@@ -32,6 +32,14 @@ fn clients() -> LabClients {
     clients
 }
 
+fn registration(class: &'static str) -> wire::LabWorkerMessage {
+    wire::LabWorkerMessage::Registration { class: class.into() }
+}
+
+fn result(client: &'static str) -> wire::LabWorkerMessage {
+    wire::LabWorkerMessage::Result { client: client.into(), text: "Done!".into(), class: "B".into() }
+}
+
 fn dispatch(job: u128) -> Dispatch {
     let attempt = AttemptRef { job: JobId(job), attempt: 1 };
     Dispatch { attempt, term: 1, spec: Arc::new(submit::defaults("B")) }
@@ -112,16 +120,16 @@ fn a_worker_keeps_its_attempt_over_a_broken_connection_and_its_name_over_a_resta
     let mut inputs = Vec::new();
     let mut workers = LabWorkerSessions::open(data.path(), &log());
     workers.opened(peer("w1"), "W_anna".into(), &mut inputs);
-    workers.on_registration(&peer("w1"), "B".into(), &none, &mut inputs);
+    workers.on_message(&peer("w1"), Vec::new(), registration("B"), &none, &mut inputs);
     assert!(
         matches!(&inputs[..], [Input::Attached(WorkerId::Lab(1), AttachedEvent::Free(class))] if class == "B")
     );
     let message = workers.assign(WorkerId::Lab(1), &dispatch(7), "C_anna".into()).expect("a letter");
-    assert_eq!(message.frames, wire::job_frames("C_anna".into(), Bytes::new()));
+    assert_eq!(message.frames, wire::job_frames(&[], "C_anna".into(), Bytes::new()));
     inputs.clear();
     workers.closed(&peer("w1"), &mut inputs);
     workers.opened(peer("w2"), "W_anna".into(), &mut inputs);
-    workers.on_result(&peer("w2"), &"C_anna".into(), "Done!".into(), "B".into(), &none, &mut inputs);
+    workers.on_message(&peer("w2"), Vec::new(), result("C_anna"), &none, &mut inputs);
     let [
         Input::Attached(_, AttachedEvent::Disconnected),
         Input::Attached(WorkerId::Lab(1), AttachedEvent::Done(outcome, Some(_))),
@@ -140,7 +148,7 @@ fn a_worker_keeps_its_attempt_over_a_broken_connection_and_its_name_over_a_resta
     let named = Bytes::from(JobId(8).to_string());
     assert_eq!(
         message.frames,
-        wire::job_frames(named, Bytes::new()),
+        wire::job_frames(&[], named, Bytes::new()),
         "a result of before must not fit this one"
     );
     inputs.clear();
@@ -155,10 +163,10 @@ fn a_result_for_somebody_else_is_no_result_and_frees_the_worker() {
     let mut inputs = Vec::new();
     let mut workers = LabWorkerSessions::open(data.path(), &log());
     workers.opened(peer("w1"), Bytes::new(), &mut inputs);
-    workers.on_registration(&peer("w1"), "B".into(), &none, &mut inputs);
+    workers.on_message(&peer("w1"), Vec::new(), registration("B"), &none, &mut inputs);
     workers.assign(WorkerId::Lab(1), &dispatch(7), "C_anna".into()).expect("a letter");
     inputs.clear();
-    workers.on_result(&peer("w1"), &"C_bert".into(), "Done!".into(), "B".into(), &none, &mut inputs);
+    workers.on_message(&peer("w1"), Vec::new(), result("C_bert"), &none, &mut inputs);
     assert!(matches!(&inputs[..], [Input::Attached(WorkerId::Lab(1), AttachedEvent::Free(_))]));
 }
 
@@ -172,10 +180,10 @@ fn two_of_one_name_are_told_by_name_and_the_first_ones_job_is_offered_again() {
     for name in ["w1", "w2"] {
         workers.opened(peer(name), "Worker1".into(), &mut inputs);
     }
-    workers.on_registration(&peer("w1"), "B".into(), &none, &mut inputs);
+    workers.on_message(&peer("w1"), Vec::new(), registration("B"), &none, &mut inputs);
     workers.assign(WorkerId::Lab(1), &dispatch(7), "C_anna".into()).expect("a letter");
     inputs.clear();
-    workers.on_registration(&peer("w2"), "B".into(), &none, &mut inputs);
+    workers.on_message(&peer("w2"), Vec::new(), registration("B"), &none, &mut inputs);
     let first = Input::Attached(WorkerId::Lab(1), AttachedEvent::Disconnected);
     assert!(
         matches!(
@@ -198,6 +206,72 @@ fn a_closed_class_is_not_served_by_strangers() {
     let mut inputs = Vec::new();
     let mut workers = LabWorkerSessions::open(data.path(), &log());
     workers.opened(peer("w1"), "W_eve".into(), &mut inputs);
-    workers.on_registration(&peer("w1"), "sh".into(), &["sh".to_string()].into(), &mut inputs);
+    workers.on_message(&peer("w1"), Vec::new(), registration("sh"), &["sh".to_string()].into(), &mut inputs);
     assert!(inputs.is_empty());
+}
+
+/// What the node core is told in these steps, after a worker has registered on the connection `w1`.
+fn told_after(steps: &'static str) -> String {
+    let data = tempfile::tempdir().expect("a folder");
+    let (mut workers, none, mut inputs) =
+        (LabWorkerSessions::open(data.path(), &log()), BTreeSet::new(), Vec::new());
+    for step in ["open w1", "register w1"].into_iter().chain(steps.split(", ")) {
+        let (verb, word) = step.split_once(' ').expect("two words");
+        let number = || word.parse::<u64>().expect("a number");
+        match verb {
+            "open" => workers.opened(peer(word), "W_anna".into(), &mut inputs),
+            "close" => workers.closed(&peer(word), &mut inputs),
+            "undelivered" => workers.delivery_failed(&peer(word), &mut inputs),
+            "register" => workers.on_message(&peer(word), Vec::new(), registration("B"), &none, &mut inputs),
+            "result" => workers.on_message(&peer(word), Vec::new(), result("C_anna"), &none, &mut inputs),
+            "assign" => {
+                assert!(workers.assign(WorkerId::Lab(number()), &dispatch(7), "C_anna".into()).is_some())
+            }
+            "late" => workers.on_late(WorkerId::Lab(number()), dispatch(7).attempt),
+            "wait" => (0..number()).for_each(|_| inputs.extend(workers.check_reconnected())),
+            _ => panic!("{step}"),
+        }
+    }
+    let told = inputs[1..].iter().map(|input| match input {
+        Input::Attached(WorkerId::Lab(id), AttachedEvent::Free(_)) => format!("free {id}"),
+        Input::Attached(WorkerId::Lab(id), AttachedEvent::Done(..)) => format!("done {id}"),
+        Input::Attached(WorkerId::Lab(id), AttachedEvent::Disconnected) => format!("gone {id}"),
+        other => panic!("{other:?}"),
+    });
+    told.collect::<Vec<_>>().join(", ")
+}
+
+#[test]
+fn a_worker_that_reconnects_becomes_free_again_in_whichever_order_the_node_learns_of_it() {
+    for (steps, told) in [
+        ("open w2, close w1", "gone 1, free 2"),
+        ("assign 1, open w2, result w2, close w1", "done 1"),
+        ("assign 1, open w2, close w1, result w2, wait 20", "gone 1, done 1"),
+        ("open w2, assign 1, late 1, wait 2, close w1, wait 20", "gone 1, free 2"),
+        ("open w2, open w3, close w1, assign 2, late 2, wait 20, close w2", "gone 1, free 2"),
+        ("assign 1, undelivered w1, close w1, open w2", "gone 1, free 2"),
+        ("assign 1, close w1, open w2, wait 9", "gone 1"),
+        ("assign 1, close w1, open w2, wait 10", "gone 1, free 2"),
+        (
+            "assign 1, open w2, late 1, wait 2, assign 2, result w2, assign 1",
+            "gone 1, free 2, done 1, gone 2",
+        ),
+    ] {
+        assert_eq!(told_after(steps), told, "{steps}");
+    }
+}
+
+#[test]
+fn a_second_worker_of_one_name_is_not_taken_for_a_reconnect() {
+    for (steps, told) in [
+        ("open w2, assign 1, wait 20, result w1, register w2", "done 1, free 2"),
+        ("open w2, register w2, assign 1, late 1, wait 20", "free 2"),
+        ("open w2, register w2, assign 1, assign 2, open w3, late 1, wait 20, result w3", "free 2, free 3"),
+        (
+            "open w2, register w2, close w1, close w2, open w3, open w4",
+            "free 2, gone 1, gone 2, free 3, free 4",
+        ),
+    ] {
+        assert_eq!(told_after(steps), told, "{steps}");
+    }
 }

@@ -3,8 +3,8 @@
 //!
 //! ```text
 //!   client ── tags…, '', text[, class] ──▶ broker ──▶ client: tags…, '', reply
-//!   worker ── '', '', class ─────────────▶ broker ──▶ worker: '', client, '', text
-//!          ── '', client, '', reply[, class] ▶
+//!   worker ── tags…, '', '', class ──────▶ broker ──▶ worker: tags…, '', client, '', text
+//!          ── tags…, '', client, '', reply[, class] ▶
 //! ```
 //! The class is always the last frame. The basic form has none: a worker registers with three empty frames, and the
 //! class is empty for workers and clients.
@@ -27,8 +27,13 @@ pub struct LabRequest {
 /// The frames of a client are not a valid request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum LabRequestError {
-    /// There is no empty frame, or the envelope is too large. An answer is impossible.
+    /// There is no empty frame. An answer is impossible.
     NoEnvelope,
+    /// The envelope is too large to be kept until the job has ended.
+    TooLarge {
+        /// The envelope for the answer.
+        envelope: Vec<Bytes>,
+    },
     /// There is no frame after the envelope, or more than two. An answer is possible.
     Frames {
         /// The envelope for the answer.
@@ -41,17 +46,23 @@ pub(crate) enum LabRequestError {
 /// # Errors
 /// [`LabRequestError`], with the envelope if an answer is possible.
 pub(crate) fn parse_request(frames: &[Bytes]) -> Result<LabRequest, LabRequestError> {
-    let empty = frames.iter().position(Bytes::is_empty).ok_or(LabRequestError::NoEnvelope)?;
-    let (envelope, body) = frames.split_at(empty + 1);
-    if envelope.iter().map(Bytes::len).sum::<usize>() > LAB_ENVELOPE_BYTES {
-        return Err(LabRequestError::NoEnvelope);
-    }
+    let (envelope, body) = split_envelope(frames)?;
     let envelope = envelope.to_vec();
     match body {
         [text] => Ok(LabRequest { envelope, text: text.clone(), class: Bytes::new() }),
         [text, class] => Ok(LabRequest { envelope, text: text.clone(), class: class.clone() }),
         _ => Err(LabRequestError::Frames { envelope }),
     }
+}
+
+/// Splits a message after its first empty frame.
+pub(crate) fn split_envelope(frames: &[Bytes]) -> Result<(&[Bytes], &[Bytes]), LabRequestError> {
+    let empty = frames.iter().position(Bytes::is_empty).ok_or(LabRequestError::NoEnvelope)?;
+    let (envelope, body) = frames.split_at(empty + 1);
+    if envelope.iter().map(Bytes::len).sum::<usize>() > LAB_ENVELOPE_BYTES {
+        return Err(LabRequestError::TooLarge { envelope: envelope.to_vec() });
+    }
+    Ok((envelope, body))
 }
 
 /// Creates a reply, without the client's routing id.
@@ -80,13 +91,14 @@ pub enum LabWorkerMessage {
     },
 }
 
-/// Parses a worker's message, without its routing id. `None` if it is invalid.
-pub(crate) fn parse_worker_message(frames: &[Bytes]) -> Option<LabWorkerMessage> {
-    let (first, rest) = frames.split_first()?;
-    if !first.is_empty() {
-        return None;
-    }
-    match rest {
+/// Parses a worker's message, without its routing id. Returns the frames before the first empty one too. `None` if it is invalid.
+pub(crate) fn parse_worker_message(frames: &[Bytes]) -> Option<(Vec<Bytes>, LabWorkerMessage)> {
+    let (envelope, body) = split_envelope(frames).ok()?;
+    Some((envelope.split_last()?.1.to_vec(), parse_worker_body(body)?))
+}
+
+fn parse_worker_body(body: &[Bytes]) -> Option<LabWorkerMessage> {
+    match body {
         [empty, class] if empty.is_empty() => Some(LabWorkerMessage::Registration { class: class.clone() }),
         [client, empty, text] if client.is_empty() && empty.is_empty() && text.is_empty() => {
             Some(LabWorkerMessage::Registration { class: Bytes::new() })
@@ -100,8 +112,8 @@ pub(crate) fn parse_worker_message(frames: &[Bytes]) -> Option<LabWorkerMessage>
 }
 
 /// Creates the message that gives a worker a job, without its routing id. The worker returns `client` with the result.
-pub(crate) fn job_frames(client: Bytes, text: Bytes) -> Vec<Bytes> {
-    vec![Bytes::new(), client, Bytes::new(), text]
+pub(crate) fn job_frames(tags: &[Bytes], client: Bytes, text: Bytes) -> Vec<Bytes> {
+    tags.iter().cloned().chain([Bytes::new(), client, Bytes::new(), text]).collect()
 }
 
 #[cfg(test)]
@@ -135,11 +147,13 @@ mod tests {
             Err(LabRequestError::Frames { envelope: frames(&[""]) })
         );
         let long = [Bytes::from(vec![b'x'; LAB_ENVELOPE_BYTES + 1]), Bytes::new(), Bytes::new()];
-        assert_eq!(parse_request(&long), Err(LabRequestError::NoEnvelope));
+        assert_eq!(parse_request(&long), Err(LabRequestError::TooLarge { envelope: long[..2].to_vec() }));
     }
 
     #[test]
     fn registrations_and_results_are_told_apart_in_both_forms() {
+        assert_eq!(parse_worker_message(&frames(&["7", "", "", "B"])).unwrap().0, frames(&["7"]));
+        let parse_worker_message = |frames: &[Bytes]| Some(parse_worker_message(frames)?.1);
         let registers = |class: &'static str| Some(LabWorkerMessage::Registration { class: class.into() });
         let returns = |class: &'static str| {
             Some(LabWorkerMessage::Result { client: "C_a".into(), text: "Done!".into(), class: class.into() })

@@ -1,5 +1,7 @@
 //! Lab workers connected to this node: their connections and the attempts they hold.
 
+mod reconnect;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
@@ -10,8 +12,8 @@ use protocol::limits::{CLASS_BYTES, OUTPUT_BYTES};
 use protocol::{AttemptRef, Dispatch, FailureReason, JobId, Outcome};
 
 use crate::peers::{Peers, display_name};
-use crate::registry::WorkerRegistry;
-use crate::wire;
+use crate::registry::{WaitingWorker, WorkerRegistry};
+use crate::wire::{self, LabWorkerMessage};
 
 /// All lab workers of one node.
 #[derive(Debug)]
@@ -23,22 +25,37 @@ pub(super) struct LabWorkerSessions {
     last_id: u64,
     /// Disconnected workers that hold an attempt.
     disconnected: BTreeSet<WorkerId>,
+    /// Connections that have the identity of an earlier one and have sent nothing yet, with their age in seconds.
+    silent: BTreeMap<RoutingId, u64>,
 }
 
 #[derive(Debug)]
 struct LabWorkerSession {
     peer: RoutingId,
-    identity: Bytes,
-    class: String,
-    /// True if the worker registered in an earlier run of this node and may still work on an old attempt. Its first attempt in
-    /// this run then carries the job's id instead of the client's name, so that an old result is not taken for the new one.
-    from_earlier_run: bool,
+    worker: WaitingWorker,
+    /// True if the worker may still work on an old attempt, such as one of an earlier run of this node. Its next attempt
+    /// then carries the job's id instead of the client's name, so that an old result is not taken for the new one.
+    may_be_busy: bool,
     assigned: Option<(AttemptRef, Bytes)>,
+    /// The time window of that attempt has ended.
+    is_late: bool,
+    /// The id under which the worker held an attempt on its previous connection, and the client that its result would name.
+    previous: Option<(WorkerId, Bytes)>,
+}
+
+impl LabWorkerSession {
+    fn new(peer: RoutingId, worker: WaitingWorker, may_be_busy: bool) -> Self {
+        Self { peer, worker, may_be_busy, assigned: None, is_late: false, previous: None }
+    }
+
+    fn works_for(&self, client: &Bytes) -> bool {
+        self.assigned.as_ref().is_some_and(|(_, given_for)| given_for == client)
+    }
 }
 
 impl LabWorkerSessions {
     pub(super) fn open(data: &Path, log: &logdb::Log) -> Self {
-        let (sessions, by_peer, disconnected) = Default::default();
+        let (sessions, by_peer, disconnected, silent) = Default::default();
         Self {
             peers: Peers::new(log),
             registry: WorkerRegistry::open(data),
@@ -46,6 +63,7 @@ impl LabWorkerSessions {
             by_peer,
             last_id: 0,
             disconnected,
+            silent,
         }
     }
 
@@ -53,24 +71,27 @@ impl LabWorkerSessions {
     /// keeps its class or the attempt it holds.
     pub(super) fn opened(&mut self, peer: RoutingId, identity: Bytes, inputs: &mut Vec<Input>) {
         self.peers.opened(peer.clone(), identity.clone());
-        if identity.is_empty() {
-            return;
-        }
-        let mut sessions = self.sessions.iter_mut();
-        if let Some((id, session)) =
-            sessions.find(|(id, session)| session.identity == identity && self.disconnected.contains(id))
-        {
-            session.peer = peer.clone();
-            self.disconnected.remove(id);
-            self.by_peer.insert(peer, *id);
-        } else if let Some(class) = self.registry.connected(&identity) {
-            self.attach(peer, identity, class, true, inputs);
+        if !identity.is_empty() {
+            self.recognize(peer, &identity, inputs);
         }
     }
 
     /// Handles the end of a connection. A worker that holds an attempt may reconnect and return the result.
     pub(super) fn closed(&mut self, peer: &RoutingId, inputs: &mut Vec<Input>) {
+        self.disconnect(peer, inputs);
         self.peers.closed(peer);
+    }
+
+    /// Disconnects a worker that could not be reached with an attempt.
+    pub(super) fn delivery_failed(&mut self, peer: &RoutingId, inputs: &mut Vec<Input>) {
+        if let Some(session) = self.by_peer.get(peer).and_then(|id| self.sessions.get_mut(id)) {
+            session.assigned = None;
+        }
+        self.disconnect(peer, inputs);
+    }
+
+    fn disconnect(&mut self, peer: &RoutingId, inputs: &mut Vec<Input>) {
+        self.silent.remove(peer);
         let Some(id) = self.by_peer.remove(peer) else { return };
         inputs.push(Input::Attached(id, AttachedEvent::Disconnected));
         if self.sessions.get(&id).is_some_and(|session| session.assigned.is_some()) {
@@ -78,64 +99,63 @@ impl LabWorkerSessions {
         } else {
             self.end_session(id);
         }
+        self.hand_over(&self.peers.identity(peer), inputs);
     }
 
     /// Removes a disconnected worker. It keeps its class if it returns.
     fn end_session(&mut self, id: WorkerId) {
         self.disconnected.remove(&id);
         if let Some(session) = self.sessions.remove(&id) {
-            self.registry.disconnected(&session.identity, &session.class);
+            self.registry.disconnected(&session.worker);
         }
     }
 
-    /// Removes a worker that could not be reached with an attempt.
-    pub(super) fn delivery_failed(&mut self, peer: &RoutingId, inputs: &mut Vec<Input>) {
-        let Some(id) = self.by_peer.remove(peer) else { return };
-        inputs.push(Input::Attached(id, AttachedEvent::Disconnected));
-        if let Some(session) = self.sessions.remove(&id) {
-            self.registry.forget(&session.identity, &session.class);
-        }
-    }
-
-    /// Handles a worker's registration: the worker is free.
-    pub(super) fn on_registration(
+    /// Handles a worker's registration, or its result, however late. The worker is free afterwards.
+    pub(super) fn on_message(
         &mut self,
         peer: &RoutingId,
-        class: Bytes,
+        tags: Vec<Bytes>,
+        message: LabWorkerMessage,
         closed: &BTreeSet<String>,
         inputs: &mut Vec<Input>,
     ) {
-        let Some(class) = self.allowed(peer, &class, closed) else { return };
-        let identity = self.peers.identity(peer);
-        self.peers.info(None, "REGISTERING Worker", &identity, &class);
-        self.release_name(peer, &identity, inputs);
-        self.attach(peer.clone(), identity, class, false, inputs);
+        let was_silent = self.silent.remove(peer).is_some();
+        let (LabWorkerMessage::Registration { class } | LabWorkerMessage::Result { class, .. }) = &message;
+        let Some(class) = self.allowed(peer, class, closed) else { return };
+        let worker = WaitingWorker { identity: self.peers.identity(peer), class, tags };
+        match message {
+            LabWorkerMessage::Registration { .. } => {
+                self.peers.info(None, "REGISTERING Worker", &worker.identity, &worker.class);
+                self.release_name(peer, &worker.identity, inputs);
+                // A restarted worker registers again with the same identity, which replaces its old entry.
+                self.registry.take_disconnected(&worker.identity);
+                self.attach(LabWorkerSession::new(peer.clone(), worker, false), None, inputs);
+            }
+            LabWorkerMessage::Result { client, text, .. } => {
+                if was_silent {
+                    self.claim_attempt(peer, &worker.identity, &client);
+                }
+                self.on_result(peer, worker, &client, text, inputs);
+            }
+        }
     }
 
-    /// Handles a worker's result, however late. The worker is free afterwards.
-    pub(super) fn on_result(
+    fn on_result(
         &mut self,
         peer: &RoutingId,
+        worker: WaitingWorker,
         client: &Bytes,
         text: Bytes,
-        class: Bytes,
-        closed: &BTreeSet<String>,
         inputs: &mut Vec<Input>,
     ) {
-        let Some(class) = self.allowed(peer, &class, closed) else { return };
-        let identity = self.peers.identity(peer);
-        if let Some(worker) = self.by_peer.get(peer)
-            && let Some(session) = self.sessions.get_mut(worker)
-            && session.assigned.take().is_some_and(|(_, given_for)| given_for == client)
-        {
-            session.class.clone_from(&class);
-            self.peers.info(None, "QUEUEING Worker", &identity, &class);
-            inputs.push(Input::Attached(*worker, AttachedEvent::Done(outcome(text), Some(class))));
-        } else {
-            // The attempt is from an earlier run of this node, or another worker has the same
-            // identity. The result is not needed here.
-            self.attach(peer.clone(), identity, class, false, inputs);
-        }
+        let session = self.by_peer.get(peer).and_then(|id| self.sessions.get(id));
+        let is_current = session.is_some_and(|session| session.works_for(client));
+        let may_be_busy = !is_current && session.is_some_and(|session| session.assigned.is_some());
+        let interim = if is_current { None } else { self.restore_previous(peer, client) };
+        // Any other result is from an earlier run of this node, or for another worker with the same identity. It is not needed here.
+        let result = (is_current || interim.is_some()).then(|| outcome(text));
+        self.attach(LabWorkerSession::new(peer.clone(), worker, may_be_busy), result, inputs);
+        inputs.extend(interim.map(|id| Input::Attached(id, AttachedEvent::Disconnected)));
     }
 
     /// Assigns an attempt to a worker and returns the message for it. Returns `None` if the worker is gone.
@@ -147,22 +167,28 @@ impl LabWorkerSessions {
     ) -> Option<OutgoingMessage> {
         let session = self.sessions.get_mut(&id)?;
         let (job, class) = (Some(dispatch.attempt.job), &dispatch.spec.class);
-        self.peers.info(job, "UNQUEUEING Worker", &session.identity, class);
-        self.peers.info(job, "TO Worker", &session.identity, class);
-        self.peers.info(job, "TOUT HANDLER", &session.identity, "");
-        let client = match std::mem::take(&mut session.from_earlier_run) {
+        self.peers.info(job, "UNQUEUEING Worker", &session.worker.identity, class);
+        self.peers.info(job, "TO Worker", &session.worker.identity, class);
+        self.peers.info(job, "TOUT HANDLER", &session.worker.identity, "");
+        let client = match std::mem::take(&mut session.may_be_busy) {
             true => Bytes::from(dispatch.attempt.job.to_string()),
             false => client,
         };
         session.assigned = Some((dispatch.attempt, client.clone()));
-        let frames = wire::job_frames(client, dispatch.spec.payload.clone());
+        let frames = wire::job_frames(&session.worker.tags, client, dispatch.spec.payload.clone());
         Some(OutgoingMessage { side: PortSide::Workers, to: session.peer.clone(), frames })
     }
 
     /// Logs that a worker has exceeded its time window. The job is then offered to other workers too.
     pub(super) fn on_late(&mut self, id: WorkerId, attempt: AttemptRef) {
-        if let Some(session) = self.sessions.get(&id) {
-            self.peers.info(Some(attempt.job), "TOUT EXPIRED", &session.identity, &session.class);
+        if let Some(session) = self.sessions.get_mut(&id) {
+            session.is_late = session.assigned.as_ref().is_some_and(|(held, _)| *held == attempt);
+            self.peers.info(
+                Some(attempt.job),
+                "TOUT EXPIRED",
+                &session.worker.identity,
+                &session.worker.class,
+            );
         }
     }
 
@@ -190,7 +216,7 @@ impl LabWorkerSessions {
         if let Some(session) = self.sessions.remove(&id) {
             self.by_peer.remove(&session.peer);
             let most = protocol::limits::LAB_WORKERS;
-            let name = display_name(&session.identity);
+            let name = display_name(&session.worker.identity);
             self.peers.warn(&format!("worker {name} gets no jobs: {most} workers are attached already"));
         }
     }
@@ -204,7 +230,7 @@ impl LabWorkerSessions {
         let others = self
             .sessions
             .iter()
-            .filter(|(_, session)| session.identity == *identity && session.peer != *peer);
+            .filter(|(_, session)| session.worker.identity == *identity && session.peer != *peer);
         let mut is_shared = false;
         for (id, session) in others {
             is_shared |= !self.disconnected.contains(id);
@@ -218,25 +244,20 @@ impl LabWorkerSessions {
         }
     }
 
-    fn attach(
-        &mut self,
-        peer: RoutingId,
-        identity: Bytes,
-        class: String,
-        from_earlier_run: bool,
-        inputs: &mut Vec<Input>,
-    ) {
-        self.peers.info(None, "QUEUEING Worker", &identity, &class);
-        let id = *self.by_peer.entry(peer.clone()).or_insert_with(|| {
+    /// Makes the worker of a connection free, with the result of its attempt if there is one.
+    fn attach(&mut self, session: LabWorkerSession, result: Option<Outcome>, inputs: &mut Vec<Input>) {
+        let class = session.worker.class.clone();
+        self.peers.info(None, "QUEUEING Worker", &session.worker.identity, &class);
+        let id = *self.by_peer.entry(session.peer.clone()).or_insert_with(|| {
             self.last_id += 1;
             WorkerId::Lab(self.last_id)
         });
-        if let Some(previous) = self.sessions.get(&id) {
-            self.registry.forget(&previous.identity, &previous.class);
-        }
-        self.registry.remember(&identity, &class);
-        inputs.push(Input::Attached(id, AttachedEvent::Free(class.clone())));
-        let session = LabWorkerSession { peer, identity, class, from_earlier_run, assigned: None };
+        self.registry.remember(&session.worker, self.sessions.get(&id).map(|previous| &previous.worker));
+        let event = match result {
+            Some(outcome) => AttachedEvent::Done(outcome, Some(class)),
+            None => AttachedEvent::Free(class),
+        };
+        inputs.push(Input::Attached(id, event));
         self.sessions.insert(id, session);
     }
 

@@ -9,6 +9,7 @@ mod hostile;
 mod lines;
 mod patterns;
 mod promotion;
+mod socket_options;
 mod workers;
 
 use tests::{Cluster, eventually};

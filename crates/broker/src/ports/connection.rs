@@ -18,6 +18,7 @@ use crate::guard::ReadAck;
 use crate::guard::connections::ConnectionId;
 use crate::guard::port::{IdentifiedPeer, PeerService};
 use crate::guard::reader::CloseReason;
+use crate::guard::rules::Refusal;
 use crate::guard::zmtp::{MessageReader, PeerInput, ready};
 
 /// Most messages in a batch.
@@ -78,14 +79,19 @@ impl<W: PortCodec> PeerService for PortService<W> {
 impl<W: PortCodec> PortService<W> {
     /// Passes messages on until the connection ends.
     async fn read(&self, peer: &mut IdentifiedPeer<'_>, id: &RoutingId) -> CloseReason {
-        let mut messages = MessageReader::default();
+        let (mut messages, mut is_first, mut is_refused) = (MessageReader::default(), true, false);
         loop {
             let (input, began) = (std::mem::take(&mut peer.input), Instant::now());
             let (mut rest, mut batch) = (&input[..], Vec::new());
             let mut patience: Option<Duration> = None;
             while let Some(read) = messages.next(&mut rest) {
                 match read {
-                    PeerInput::Message(frames) => batch.push(frames),
+                    PeerInput::Message(frames) => {
+                        // With `ZMQ_PROBE_ROUTER`, libzmq begins with an empty message of which its program knows nothing.
+                        let is_probe = std::mem::take(&mut is_first) && frames == [Bytes::new()];
+                        is_refused |= W::is_too_large(self.side, &frames);
+                        batch.extend((!is_probe).then_some(frames));
+                    }
                     PeerInput::Ping { pong, time_to_live } => {
                         self.queues.push_command(peer.conn, pong);
                         patience = time_to_live.filter(|_| rest.is_empty());
@@ -97,6 +103,9 @@ impl<W: PortCodec> PortService<W> {
             }
             drop(input);
             self.deliver_messages(peer, id, batch).await;
+            if is_refused {
+                return CloseReason::Refused(Refusal::MessageBytes);
+            }
             peer.reader.exclude_wait_since(began);
             if let Some(patience) = patience
                 && timeout(patience, peer.reader.peer.peek(&mut [0])).await.is_err()

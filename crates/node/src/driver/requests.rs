@@ -59,6 +59,7 @@ impl Driver {
             self.join_cluster(core);
         }
         let commands = self.recodex.iter_mut().flat_map(recodex::RecodexPorts::resend_commands);
-        commands.chain(self.lab.begin_retry()).for_each(|input| core.handle(input, wall_ms));
+        let inputs = commands.chain(self.lab.begin_retry()).chain(self.lab.check_reconnected());
+        inputs.for_each(|input| core.handle(input, wall_ms));
     }
 }
