@@ -1,8 +1,12 @@
 //! The token file. A line is `NAME ROLE TOKEN`, or a token alone, which has all rights. Errors never quote a line: it has a secret.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use icu_normalizer::ComposingNormalizerBorrowed;
+use icu_properties::CodePointMapData;
+use icu_properties::props::{GeneralCategory, GeneralCategoryGroup};
 use sha2::{Digest as _, Sha256};
 
 use crate::reloaded::{Reloaded, texts_of};
@@ -122,13 +126,29 @@ fn parse_line(line: &str) -> Result<Option<Token>, String> {
         }
         _ => return Err(LINE_FORM.to_string()),
     };
-    let is_name = |name: &str| {
-        name.len() <= NAME_BYTES && name.chars().all(|c| c.is_alphanumeric() || "._-@".contains(c))
+    let name = name.map(parse_name).transpose()?;
+    Token::new(text, name.as_deref(), role).map(Some).ok_or_else(token_form)
+}
+
+/// Joins accents with their letters, as keyboards type them: both forms of `ü` are one owner of jobs.
+fn parse_name(word: &str) -> Result<Cow<'_, str>, String> {
+    let is_plain = |c: char| c.is_alphanumeric() || "._-@".contains(c);
+    // Some marks have no joined form, as in Hindi and Thai.
+    let is_mark =
+        |c: char| GeneralCategoryGroup::Mark.contains(CodePointMapData::<GeneralCategory>::new().get(c));
+    // Stored jobs have plain names as they are written.
+    let name = if word.chars().all(is_plain) {
+        word.into()
+    } else {
+        ComposingNormalizerBorrowed::new_nfc().normalize(word)
     };
-    if !name.is_none_or(is_name) {
+    if name.len() > NAME_BYTES
+        || !name.starts_with(is_plain)
+        || !name.chars().all(|c| is_plain(c) || is_mark(c))
+    {
         return Err(format!("a name has up to {NAME_BYTES} bytes of letters, digits and . _ - @"));
     }
-    Token::new(text, name, role).map(Some).ok_or_else(token_form)
+    Ok(name)
 }
 
 #[cfg(test)]
@@ -170,6 +190,18 @@ mod tests {
                 .unwrap();
         assert_eq!(holder(&list, A), Some((Some("jiří".to_string()), Role::Submit)));
         assert_eq!(list.own().text(), B);
+    }
+
+    #[test]
+    fn a_name_may_have_combining_marks_and_both_forms_of_a_letter_are_one_name() {
+        for (written, name) in [("ju\u{308}rgen", "j\u{fc}rgen"), ("लक्ष्मी", "लक्ष्मी"), ("ศักดิ์", "ศักดิ์")]
+        {
+            let list = TokenList::parse(&format!("{written} read {A}")).unwrap();
+            assert_eq!(list.own().name(), Some(name));
+        }
+        for wrong in ["\u{308}u", "a\u{202e}b", "a\u{200b}b"] {
+            assert!(parse_name(wrong).is_err(), "{wrong:?}");
+        }
     }
 
     #[test]
