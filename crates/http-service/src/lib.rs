@@ -22,6 +22,7 @@ mod page;
 mod problem;
 pub mod proxy;
 mod reloaded;
+mod removed_token;
 mod role;
 mod security;
 mod server;
@@ -39,7 +40,8 @@ pub const CLIENT_PORT_HEADER: &str = "x-understudy-client-port";
 pub use access::AccessRules;
 pub use caller::Caller;
 pub use client::{
-    ApiClient, ApiError, ApiRequest, FAILED_CHECK, PATIENCE, RandomKeyError, ServerListError, new_key,
+    ApiClient, ApiError, ApiRequest, FAILED_CHECK, ForwardProxy, PATIENCE, RandomKeyError, ServerListError,
+    new_key,
 };
 pub use metrics::{MetricsText, RequestMetrics};
 pub use neighbour::{ClusterClient, ClusterRequest, Origin, read_body};

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::RwLock;
+use tokio::sync::Notify;
 
 /// Time between two looks at the files.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
@@ -23,6 +24,7 @@ struct Source<T> {
     /// The texts that were read at the start.
     first_texts: Vec<String>,
     value: RwLock<Arc<T>>,
+    changed: Notify,
 }
 
 impl<T> Clone for Reloaded<T> {
@@ -51,13 +53,25 @@ impl<T> Reloaded<T> {
         let files: Vec<PathBuf> = files.iter().map(|file| file.to_path_buf()).collect();
         let first_texts = texts_of(&files)?;
         let value = RwLock::new(Arc::new(parse(&files, &first_texts)?));
-        Ok(Self(Arc::new(Source { files, parse, first_texts, value })))
+        Ok(Self(Arc::new(Source { files, parse, first_texts, value, changed: Notify::new() })))
     }
 
     /// The value of the last files that were valid.
     #[must_use]
     pub fn now(&self) -> Arc<T> {
         Arc::clone(&self.0.value.read())
+    }
+
+    /// Waits until `holds` is true of the value.
+    pub(crate) async fn until(&self, holds: impl Fn(&T) -> bool) {
+        loop {
+            // Changes from here on are not missed.
+            let changed = self.0.changed.notified();
+            if holds(&self.now()) {
+                return;
+            }
+            changed.await;
+        }
     }
 
     /// Reads the files again and again, and reports each change once. A pipe can be read only once, so it is left alone.
@@ -78,6 +92,7 @@ impl<T> Reloaded<T> {
             {
                 Ok(value) => {
                     *self.0.value.write() = Arc::new(value);
+                    self.0.changed.notify_waiters();
                     report(Ok(&self.now()));
                 }
                 Err(why) => report(Err(&why)),

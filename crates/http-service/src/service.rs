@@ -22,6 +22,7 @@ use tower_http::catch_panic::CatchPanic;
 use crate::access::{AccessRules, make_safe};
 use crate::caller::{Caller, Peer};
 use crate::problem::{Problem, ProblemKind};
+use crate::removed_token::TokenInUse;
 use crate::security::HttpSecurity;
 use crate::{cut, login, page, role, stop};
 
@@ -137,10 +138,17 @@ impl ServiceState {
             None if percent_decode_str(head.uri.path()).decode_utf8().is_err() => {
                 Problem::new(ProblemKind::Malformed, "the path is not UTF-8").into_response()
             }
+            None if role::is_run(head.uri.path()) && cut::is_repeated_by_wget(&head.headers) => {
+                Box::pin(cut::refuse_repeat(body)).await.into_response()
+            }
             None => {
                 let stamp =
                     self.access.header_stamp.as_ref().filter(|_| head.uri.path().starts_with("/api/"));
+                let token = TokenInUse::of(&self.access.security, &head);
                 let Ok(mut response) = self.routes.clone().call(Request::from_parts(head, body)).await;
+                if let Some(token) = token {
+                    response = token.guard(response);
+                }
                 if let Some(stamp) = stamp {
                     *response.headers_mut() = stamp(std::mem::take(response.headers_mut())).await;
                 }

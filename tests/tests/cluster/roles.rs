@@ -363,3 +363,53 @@ async fn a_changed_token_file_counts_without_a_restart_and_a_faulty_one_does_not
     .await;
     assert_eq!(ops.may("GET", "/self", Value::Null).await["name"], "ops");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_token_loses_its_open_streams_and_waits_and_others_keep_theirs() {
+    let team = Team::start(&token_file(&USERS)).await;
+    let ops = Visitor::with_token(&team.node(1), "ops");
+    let job = ops.may("POST", "/jobs", json!({"class": "sleep", "payload": "600"})).await;
+    let path = format!("/jobs/{}", id(&job));
+    let wait =
+        Visitor::with_token(&team.node(1), "grafana").request("GET", &format!("/api/v1{path}?wait=60s"));
+    let wait = tokio::spawn(wait.send());
+    let open = async |visitor: &Visitor| {
+        let stream = visitor.request("GET", "/api/v1/events").send().await.expect("an answer");
+        stream.error_for_status().expect("a stream")
+    };
+    let (mut kept, mut streams) = (open(&ops).await, Vec::new());
+    for url in [team.node(1), team.node(2), team.web.url()] {
+        streams.push(open(&Visitor::with_token(&url, "grafana")).await);
+        streams.push(open(&Visitor::logged_in(&url, "grafana").await).await);
+    }
+    std::fs::write(&team.file, token_file(&USERS[1..])).expect("a file");
+    for stream in streams {
+        let url = stream.url().clone();
+        let end = tokio::time::timeout(tests::wait::PATIENCE, stream.bytes()).await.expect("the stream ends");
+        assert!(end.is_err_and(|error| !error.is_timeout()), "{url} is cut");
+    }
+    ops.may("POST", &format!("{path}/cancel"), Value::Null).await;
+    assert_eq!(wait.await.expect("a task").expect("an answer").status(), 401);
+    let mut events = String::new();
+    while !events.contains("cancelled on request") {
+        events += &String::from_utf8_lossy(&kept.chunk().await.expect("it is not cut").expect("it goes on"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn with_tokens_the_events_port_publishes_no_command() {
+    let team = Team::start(&token_file(&USERS)).await;
+    let subscriber = zmq::Context::new().socket(zmq::SUB).expect("a socket");
+    subscriber.set_subscribe(b"job/").expect("a subscription");
+    subscriber.connect(&team.cluster.events_url(1)).expect("an address");
+    let anna = Visitor::with_token(&team.node(1), "anna");
+    let event = eventually("a job is published", async || {
+        let job = anna
+            .may("POST", "/jobs", json!({"class": "echo", "payload": "secret", "args": ["secret"]}))
+            .await;
+        assert_eq!(job["command"], "secret secret");
+        String::from_utf8(subscriber.recv_multipart(zmq::DONTWAIT).ok()?.pop()?).ok()
+    })
+    .await;
+    assert!(event.contains("anna") && !event.contains("secret"), "{event}");
+}

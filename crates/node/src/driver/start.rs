@@ -113,7 +113,15 @@ pub(crate) fn open_pubsub(
         events: context.handle.events.subscribe(),
         quiet_index,
         formats: JsonFormats {
-            job: |job, names| serde_json::to_string(&json::job_named(job, names, JobDetail::Event)).ok(),
+            job: if settings.security.tokens.is_some() {
+                // Subscribers have no token, and a command may contain a password.
+                |job, names| {
+                    let event = json::job_named(job, names, JobDetail::Event);
+                    serde_json::to_string(&api_types::Job { command: None, ..event }).ok()
+                }
+            } else {
+                |job, names| serde_json::to_string(&json::job_named(job, names, JobDetail::Event)).ok()
+            },
             amounts: |thousandths| serde_json::json!(json::amounts(thousandths)),
         },
     };
