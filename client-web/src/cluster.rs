@@ -21,6 +21,7 @@ use crate::{demo, text};
 use leaders::LeaderHistory;
 use node_rows::NodeRow;
 use verdict::Verdict;
+pub(crate) use verdict::spare_voters;
 
 /// The tabs above many nodes: the value of `show`, and the words.
 const GROUPS: [(&str, &str); 4] =

@@ -95,7 +95,8 @@ pub(crate) async fn page(State(api): State<Api>, Query(address): Query<HomeAddre
     let (class, payload) = match (is_new, has_shell) {
         (true, true) => ("sh", FIRST_SCRIPT),
         (true, false) => ("echo", "Hello"),
-        (false, _) => ("echo", ""),
+        // Also if no node has it: the form then warns, whereas `echo` would let any script succeed.
+        (false, _) => ("sh", ""),
     };
     let nodes = nodes.map_or_else(|_| status.nodes.clone(), |nodes| nodes.items);
     rendered(&HomePage {
@@ -168,11 +169,15 @@ impl HomePage {
             (alive, all) if alive == all => format!("all {all} answer"),
             (alive, all) => format!("{alive} of {all} answer"),
         };
-        match status.losses_survived {
+        match self.spare_voters() {
             0 => format!("{answer}; no voter may fail"),
             1 => format!("{answer}; one may fail"),
             losses => format!("{answer}; {losses} may fail"),
         }
+    }
+
+    fn spare_voters(&self) -> usize {
+        crate::cluster::spare_voters(&self.frame.status)
     }
 
     fn nodes_left_out(&self) -> usize {

@@ -90,6 +90,7 @@ fn said(job: &Job, now_ms: u64) -> (String, String) {
             (text::excerpt(error), String::new())
         }
         (Some(cause), Some(error)) => {
+            let last_line = cause.last_line.as_deref().map(text::excerpt);
             let (cause, error) = (text::excerpt(&cause.text), text::excerpt(error));
             let detail = match job.attempts.len() {
                 0 | 1 if error == cause => String::new(),
@@ -97,7 +98,7 @@ fn said(job: &Job, now_ms: u64) -> (String, String) {
                 attempts if error == cause => format!("after {attempts} attempts"),
                 attempts => format!("{error} after {attempts} attempts"),
             };
-            (cause, detail)
+            (last_line.map(|line| format!("{cause}: {line}")).unwrap_or(cause), detail)
         }
         _ if job.state == "cancelled" => (job.text.clone().unwrap_or_default(), String::new()),
         // The node has a column of its own.

@@ -104,7 +104,7 @@ impl Perform for Screen {
             letter if turns(letter) => {
                 let _ = write!(self.html, "<span class=\"turns\">⟨U+{:04X}⟩</span>", u32::from(letter));
             }
-            letter if letter.is_control() => {}
+            letter if letter.is_control() && letter != '\t' => {}
             letter => self.html.push(letter),
         }
     }
@@ -200,6 +200,11 @@ mod tests {
             "start\n<span class=\"t2 \">100 %</span>\n<span class=\"t2 \">done</span>"
         );
         assert_eq!(html("kept\r"), "kept");
+    }
+
+    #[test]
+    fn tabs_keep_columns_apart() {
+        assert_eq!([html("1\t23"), html("old\r\tnew"), line("1\t23")], ["1\t23", "\tnew", "1 23"]);
     }
 
     #[test]

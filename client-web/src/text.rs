@@ -154,7 +154,7 @@ pub(crate) fn said(job: &Job, now_ms: u64) -> String {
         }
         return excerpt(job.progress.text.as_deref().or(job.text.as_deref()).unwrap_or_default());
     };
-    if let Some((error, last_line)) = failure(outcome) {
+    if let Some((error, last_line)) = failure(job) {
         return last_line.map(|last| excerpt(&format!("{error}: {last}"))).unwrap_or(error);
     }
     // Lists leave out long outputs.
@@ -166,12 +166,14 @@ pub(crate) fn said(job: &Job, now_ms: u64) -> String {
 }
 
 /// The error of a job that has one, and the last line that it printed.
-pub(crate) fn failure(outcome: &Outcome) -> Option<(String, Option<String>)> {
+pub(crate) fn failure(job: &Job) -> Option<(String, Option<String>)> {
+    let outcome = job.result.as_ref()?;
     let error = excerpt(&plain_text(outcome.error.as_deref()?));
     let last_line = |printed: Option<&str>| {
         plain_text(printed?).lines().rev().find(|line| !line.trim().is_empty()).map(excerpt)
     };
-    Some((error, last_line(outcome.stderr_tail.as_deref()).or_else(|| last_line(outcome.text()))))
+    let of_cause = job.cause.as_ref().and_then(|cause| cause.last_line.as_deref());
+    Some((error, [of_cause, outcome.stderr_tail.as_deref(), outcome.text()].into_iter().find_map(last_line)))
 }
 
 /// Returns what a job printed. A few bytes may be no UTF-8, such as file names in an old encoding. `None` if it is not text.

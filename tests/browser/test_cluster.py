@@ -40,6 +40,8 @@ class ClusterPage(BrowserTest):
             self.until(lambda: page.evaluate("__served.at(-1)[0]") == "weak", page)
             shown, served = page.evaluate("[__shown, __served]")
             self.assertIn("A voter is missing", curl(self.url + "/demo"), "the demo would stop the cluster")
+            overview = curl(self.url + "/")
+            self.assertEqual(["no voter may fail" in overview, "one may fail" in overview], [True, False])
         finally:
             self.assertEqual(curl(urls[leader] + "/stop"), "False")
         self.assertIn("changing", [verdict for verdict, _ in served])

@@ -96,6 +96,25 @@ class Failures(OverviewTest):
         retried = {job["retry_of"] for job in self.all_jobs("")}
         self.assertEqual(retried & {*shown, follower, later}, {*shown, follower})
 
+    def test_a_script_in_the_form_is_run_and_its_page_keeps_tabs(self):
+        self.job(**{"class": "echo"})
+        page = self.home()
+        before = set(self.ids(page))
+        page.fill("#payload", r"printf '1\t%d\n' $((20 + 3))")
+        page.get_by_role("button", name="Submit job").click()
+        row = self.new_row(page, before)
+        self.succeeded(row, "1 23")
+        row.get_by_role("link").click()
+        self.assertIn("1\t23", page.locator(".output li").first.inner_text())
+
+    def test_the_row_of_a_job_that_timed_out_says_how_far_it_came(self):
+        # Lists leave out an output of this length.
+        job = self.job(**failing("seq -f 'step %g' 2000; sleep 600", timeout="2s"))["id"]
+        page = self.page()
+        for path in ("/", "/jobs"):
+            said = self.live(page, path).locator(f'[data-job-id="{job}"] .said').first
+            expect(said).to_have_text("ran longer than its timeout of 2000 ms: step 2000", timeout=PATIENCE_MS)
+
 
 class Numbers(OverviewTest):
     def test_every_number_leads_to_a_list_with_that_many(self):

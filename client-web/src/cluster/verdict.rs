@@ -11,6 +11,12 @@ pub(super) struct Verdict {
     pub(super) text: String,
 }
 
+/// How many more voters may fail now.
+pub(crate) fn spare_voters(status: &Status) -> usize {
+    let here = status.nodes.iter().filter(|node| node.voter && node.alive && !node.unconfirmed).count();
+    if status.quorum { here.saturating_sub(status.voters_alive().1 / 2 + 1) } else { 0 }
+}
+
 impl Verdict {
     pub(super) fn new(status: &Status, losses: &Losses) -> Self {
         let (alive, all) = status.voters_alive();
@@ -53,7 +59,7 @@ impl Verdict {
         }
         let is_safe = !losses.items.is_empty() && losses.items.iter().all(|loss| loss.failing == 0);
         let safe = if is_safe { " Nothing would be lost." } else { "" };
-        let title = match here - needed {
+        let title = match spare_voters(status) {
             0 => "No voter may fail now.".to_string(),
             1 => format!("One node may fail now.{safe}"),
             spare => format!("{spare} nodes may fail now.{safe}"),
@@ -121,6 +127,13 @@ mod tests {
                 "{voters} {leaderless_ms}: {verdict:?}"
             );
         }
+    }
+
+    #[test]
+    fn only_voters_that_answer_are_spare() {
+        let spare = ["a", "aaa", "aas", "aau", "ass", "aaaaa", "aaaas"]
+            .map(|voters| spare_voters(&status(voters, 0)));
+        assert_eq!(spare, [0, 1, 0, 0, 0, 2, 1]);
     }
 
     #[test]

@@ -48,7 +48,7 @@ fn failed(job: &Job) -> Outcome {
         let said = "A job that it depends on did not end as it had to.".into();
         return Outcome { title: "Did not start".into(), said, ..Outcome::default() };
     }
-    let (error, last_line) = job.result.as_ref().and_then(text::failure).unwrap_or_default();
+    let (error, last_line) = text::failure(job).unwrap_or_default();
     // Without a line of the program, the cause repeats the error.
     let cause = job.cause.as_ref().map(|cause| text::excerpt(&cause.text));
     let last_line = last_line.map(|last_line| cause.filter(|cause| *cause != error).unwrap_or(last_line));

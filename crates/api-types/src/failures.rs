@@ -1,6 +1,6 @@
 //! Failed jobs, grouped by their cause.
 
-use crate::Job;
+use crate::{Job, is_default};
 
 objects! {
     /// Why a job failed.
@@ -9,6 +9,9 @@ objects! {
         pub key: String,
         /// The last line of standard error that is no part of a stack trace, or else the error.
         pub text: String,
+        /// What a program printed last before it was stopped, for example at its time limit.
+        #[serde(skip_serializing_if = "is_default")]
+        pub last_line: Option<String>,
     }
 
     /// Failed jobs by cause.

@@ -73,6 +73,8 @@ pub struct Cause {
     pub key: CauseKey,
     /// One line, with the values of this job.
     pub text: String,
+    /// How far a program had come that was stopped from outside. No part of the key.
+    pub last_line: Option<String>,
 }
 
 impl Cause {
@@ -90,8 +92,25 @@ impl Cause {
         let text = text.unwrap_or_else(|| reason_text(reason).to_string());
         let digest = Sha256::digest(format!("{}\n{}", reason.name(), pattern(&text, &job.spec.args)));
         let key = digest.iter().take(8).fold(0, |key, byte| key << 8 | u64::from(*byte));
-        Some(Self { key: CauseKey(key), text })
+        let is_stopped = |result: &&Outcome| reason != FailureReason::Exit && result.signal != Some(SIGABRT);
+        Some(Self { key: CauseKey(key), text, last_line: result.filter(is_stopped).and_then(last_line) })
     }
+}
+
+/// The last line of the stream that was written last. If the order is unknown, standard error counts as that.
+fn last_line(result: &Outcome) -> Option<String> {
+    let before_stderr: u64 = result.stderr_runs.iter().map(|run| run.after_output_bytes).sum();
+    let is_output_last = !result.stderr_runs.is_empty() && before_stderr < result.output_bytes;
+    let streams =
+        if is_output_last { [&result.output, &result.stderr] } else { [&result.stderr, &result.output] };
+    streams.into_iter().find_map(|printed| {
+        let tail = &printed[printed.len().saturating_sub(CAUSE_TAIL_BYTES)..];
+        let text = plain_text(&String::from_utf8_lossy(tail));
+        // A shell reports the signal that has stopped its child.
+        let line =
+            text.lines().map(str::trim).rfind(|line| !matches!(*line, "" | "Terminated" | "Killed"))?;
+        Some(line.chars().take(CAUSE_CHARS).collect())
+    })
 }
 
 /// What a program said before it gave up. One that was stopped from outside was in the middle of something else.

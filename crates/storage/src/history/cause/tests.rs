@@ -147,3 +147,19 @@ fn a_key_reads_back_and_nothing_else_does() {
         assert!(bad.parse::<CauseKey>().is_err(), "{bad}");
     }
 }
+
+#[test]
+fn a_job_that_was_stopped_has_the_line_that_it_printed_last_beside_its_cause() {
+    let stopped = |after_output_bytes| {
+        let result = Outcome {
+            output: "step 1\nstep 2\n".into(),
+            output_bytes: 14,
+            stderr: "slow\n".into(),
+            stderr_runs: vec![protocol::StderrRun { after_output_bytes, bytes: 5 }],
+            ..Outcome::failure(FailureReason::Timeout, "too long".into())
+        };
+        Cause::of(&failed(FailureReason::Timeout, Some(result))).unwrap()
+    };
+    assert_eq!([7, 14].map(|at| stopped(at).last_line.unwrap()), ["step 2", "slow"]);
+    assert_eq!((stopped(7).key, cause("no").last_line), (stopped(14).key, None));
+}
