@@ -35,6 +35,7 @@ use crate::caller::Peer;
 use crate::problem::{Problem, ProblemKind};
 use crate::service::{GuardedService, head_of};
 use crate::tls;
+use socket::Socket;
 
 /// Maximum number of open connections. Further ones wait in the kernel's queue.
 const CONNECTIONS: usize = 4_096;
@@ -190,16 +191,23 @@ async fn serve_connection(
     closing: Watcher,
 ) -> Result<(), axum::BoxError> {
     let mut first = [0];
-    if let Some(acceptor) = acceptor
-        && stream.peek(&mut first).await? == 1
-        && first == [tls::HANDSHAKE_BYTE]
-    {
-        service.peer.has_tls = true;
-        // Boxed, so that a connection without TLS needs no room for its state.
-        let stream = Box::new(Box::pin(acceptor.accept(stream)).await?);
-        return Box::pin(closing.watch(protocols.serve_connection(TokioIo::new(stream), service))).await;
-    }
-    closing.watch(protocols.serve_connection(TokioIo::new(stream), service)).await
+    service.peer.has_tls =
+        acceptor.is_some() && stream.peek(&mut first).await? == 1 && first == [tls::HANDSHAKE_BYTE];
+    let socket = Socket::new(stream);
+    service.socket = Some(socket.clone());
+    let served = match acceptor.filter(|_| service.peer.has_tls) {
+        Some(acceptor) => {
+            // Boxed, so that a connection without TLS needs no room for its state.
+            let stream = Box::new(Box::pin(acceptor.accept(socket.clone())).await?);
+            let connection = protocols.serve_connection(TokioIo::new(stream), service);
+            let served = Box::pin(closing.watch(connection)).await;
+            socket.alert_if_incomplete().await;
+            served
+        }
+        None => closing.watch(protocols.serve_connection(TokioIo::new(socket.clone()), service)).await,
+    };
+    socket.drain().await;
+    served
 }
 
 /// Waits for SIGTERM or SIGINT.
@@ -233,6 +241,8 @@ async fn accept(
 pub(crate) struct ConnectionService {
     app: GuardedService,
     peer: Peer,
+    /// Set once the first byte has told whether the connection speaks TLS.
+    socket: Option<Socket>,
     /// Whether the connection has sent a request.
     has_requested: Arc<AtomicBool>,
     /// Permits for HTTP/2 requests, shared by all connections of the address. HTTP/1.1 requests are limited by the number of
@@ -242,7 +252,13 @@ pub(crate) struct ConnectionService {
 
 impl ConnectionService {
     pub(crate) fn new(app: GuardedService, address: IpAddr, request_slots: Arc<Semaphore>) -> Self {
-        Self { app, peer: Peer { address, has_tls: false }, has_requested: Arc::default(), request_slots }
+        Self {
+            app,
+            peer: Peer { address, has_tls: false },
+            socket: None,
+            has_requested: Arc::default(),
+            request_slots,
+        }
     }
 
     /// Completes after `patience` if no request has come by then. Otherwise it never completes.
@@ -267,6 +283,9 @@ impl Service<Request<Incoming>> for ConnectionService {
 
     fn call(&self, request: Request<Incoming>) -> Self::Future {
         self.has_requested.store(true, Ordering::Relaxed);
+        if let Some(socket) = self.socket.as_ref().filter(|_| request.version() == Version::HTTP_10) {
+            socket.reset_unless_complete();
+        }
         let is_http2 = request.version() == Version::HTTP_2;
         let (app, peer, request) = (&self.app, self.peer, request.map(Body::new));
         if !is_http2 {
@@ -339,5 +358,6 @@ impl HttpBody for CountedBody {
     }
 }
 
+mod socket;
 #[cfg(test)]
 mod tests;
