@@ -2,18 +2,21 @@
 //! they never create a second job.
 
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use api_types::{Answer, Job, Problem, ProblemKind};
+use api_types::{Answer, Job, ProblemKind};
 use protocol::JobId;
-use reqwest::{Method, Response, StatusCode, Url, header};
+use reqwest::{Method, Response, Url, header};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 pub use error::ApiError;
 use error::sentence;
+pub use forward_proxy::ForwardProxy;
+use refusal::{PROXY_LOGIN, READINESS, is_gateway_error, problem_of};
 
+use crate::proxy::goes_by_node;
 use crate::text::safe;
 use crate::tls::{self, Authorities};
 
@@ -29,8 +32,8 @@ const ROUND_PAUSE: Duration = Duration::from_millis(200);
 const WAIT_SLICE: Duration = Duration::from_secs(20);
 /// Shortest interval between two such requests, for servers that answer without waiting.
 const WAIT_PAUSE: Duration = Duration::from_millis(100);
-/// Most characters that are kept of an answer that is no problem document.
-const PLAIN_CHARS: usize = 600;
+/// How long a request without a patience of its own is retried while a proxy answers in place of the nodes.
+const GATEWAY_PATIENCE: Duration = Duration::from_secs(10);
 /// Beginning of the line of a failed check in the answer of `/readyz?verbose`.
 pub const FAILED_CHECK: &str = "[-] ";
 /// How long writes (with the same key) and waiting reads are retried while no node can answer.
@@ -104,6 +107,38 @@ impl<'a> ApiRequest<'a> {
     pub fn without_timeout(self) -> Self {
         Self { without_timeout: true, ..self }
     }
+
+    /// How long the request is retried after these answers.
+    fn patience_after(&self, answers: &Answers) -> Duration {
+        let is_extended =
+            self.patience.is_zero() && answers.has_gateway_error() && !self.path.starts_with(READINESS);
+        if is_extended { GATEWAY_PATIENCE } else { self.patience }
+    }
+
+    /// The path after these answers. A proxy may give up before a wait is over, every time. So the repeat does not wait, and its caller
+    /// asks again.
+    fn path_after(&self, answers: &Answers) -> String {
+        let only_reads = self.method == Method::GET || self.path.starts_with("/api/v1/jobs/wait?");
+        match self.path.split_once("?wait=") {
+            Some((path, wait)) if only_reads && answers.has_gateway_error() && !wait.contains('&') => {
+                format!("{path}?wait=1ms")
+            }
+            _ => self.path.to_string(),
+        }
+    }
+}
+
+/// What the servers have answered to one request so far.
+#[derive(Default)]
+struct Answers {
+    first_refusal: OnceLock<String>,
+    gateway_error: AtomicBool,
+}
+
+impl Answers {
+    fn has_gateway_error(&self) -> bool {
+        self.gateway_error.load(Ordering::Relaxed)
+    }
 }
 
 /// Client of a cluster that uses whichever server answers.
@@ -111,6 +146,7 @@ impl<'a> ApiRequest<'a> {
 pub struct ApiClient {
     servers: Vec<Url>,
     http: reqwest::Client,
+    proxy: Option<ForwardProxy>,
     /// Value of the `Authorization` header, if there is a token.
     token: Option<header::HeaderValue>,
     /// Index of the server that answered last, which is tried first.
@@ -170,14 +206,18 @@ impl ApiClient {
     /// # Errors
     /// [`ServerListError`] if the list is empty, an entry is invalid, or the HTTP client cannot be created.
     pub fn new(servers: Vec<String>) -> Result<Self, ServerListError> {
-        Self::trusting(servers, &Authorities::default())
+        Self::trusting(servers, &Authorities::default(), None)
     }
 
-    /// The same with other authorities than those of the machine.
+    /// The same with other authorities than those of the machine, and through a proxy if one is given.
     ///
     /// # Errors
     /// As for [`ApiClient::new`].
-    pub fn trusting(servers: Vec<String>, authorities: &Authorities) -> Result<Self, ServerListError> {
+    pub fn trusting(
+        servers: Vec<String>,
+        authorities: &Authorities,
+        proxy: Option<ForwardProxy>,
+    ) -> Result<Self, ServerListError> {
         let parsed = servers.iter().map(|server| parse_server(server)).collect::<Result<Vec<_>, _>>()?;
         if parsed.is_empty() {
             return Err(ServerListError::None);
@@ -185,12 +225,13 @@ impl ApiClient {
         let http = authorities
             .client()
             .connect_timeout(CONNECT_PATIENCE)
-            .user_agent(concat!("understudy/", env!("CARGO_PKG_VERSION")))
-            .build();
+            .user_agent(concat!("understudy/", env!("CARGO_PKG_VERSION")));
+        let http = proxy.iter().fold(http, |http, proxy| proxy.apply(http)).build();
         let http = http.map_err(|cause| ServerListError::Client { why: root_cause(&cause) })?;
         Ok(Self {
             servers: parsed,
             http,
+            proxy,
             token: None,
             preferred: AtomicUsize::new(0),
             notice: None,
@@ -267,17 +308,21 @@ impl ApiClient {
     /// [`ApiError`] if no server answered within the request's patience, or one refused the request.
     pub async fn send(&self, request: ApiRequest<'_>) -> Result<Response, ApiError> {
         let began = Instant::now();
-        let deadline = began + request.patience;
         // No notice for a request that the server answers late on purpose.
         let notice = self.notice.filter(|_| request.wait.is_zero() && !request.without_timeout);
         let mut notices = Notices { of_silence: notice, of_answer: notice };
-        let first_answer = OnceLock::new();
+        let answers = Answers::default();
         loop {
-            let mut round = std::pin::pin!(self.round(&request, &first_answer));
+            let mut round = std::pin::pin!(self.round(&request, &answers));
             let result = match tokio::time::timeout(NOTICE_AFTER, &mut round).await {
                 Ok(result) => result,
                 Err(_) => {
-                    self.notify(&mut notices, first_answer.get(), request.patience, "");
+                    self.notify(
+                        &mut notices,
+                        answers.first_refusal.get(),
+                        request.patience_after(&answers),
+                        "",
+                    );
                     round.await
                 }
             };
@@ -286,16 +331,19 @@ impl ApiClient {
                 Err(failure) => failure,
             };
             let is_final = match &failure {
-                ApiError::NoAnswer { tried } => tried.iter().all(|(_, why)| tls::is_lasting(why)),
+                ApiError::NoAnswer { tried } => {
+                    tried.iter().all(|(_, why)| tls::is_lasting(why) || why == PROXY_LOGIN)
+                }
                 ApiError::Refused(problem) => !problem.is_temporary(),
                 ApiError::BadAnswer { .. } => true,
             };
-            if is_final || Instant::now() + ROUND_PAUSE >= deadline {
+            let patience = request.patience_after(&answers);
+            if is_final || began.elapsed() + ROUND_PAUSE >= patience {
                 return Err(failure);
             }
             if matches!(failure, ApiError::NoAnswer { .. }) || began.elapsed() >= NOTICE_AFTER {
                 let advice = if failure.is_absent_here() { self.advice_if_absent } else { "" };
-                self.notify(&mut notices, first_answer.get(), request.patience, advice);
+                self.notify(&mut notices, answers.first_refusal.get(), patience, advice);
             }
             tokio::time::sleep(ROUND_PAUSE).await;
         }
@@ -321,17 +369,13 @@ impl ApiClient {
     }
 
     /// Tries the servers in turn, each once, until one accepts or refuses the request. A stopped node counts as one that does not
-    /// answer. A node that reaches no leader may be cut off alone, so the others are asked too. `first_answer` gets the first refusal.
-    async fn round(
-        &self,
-        request: &ApiRequest<'_>,
-        first_answer: &OnceLock<String>,
-    ) -> Result<Response, ApiError> {
+    /// answer, and so does one that its proxy cannot reach. A node that reaches no leader may be cut off alone, so the others are asked too.
+    async fn round(&self, request: &ApiRequest<'_>, answers: &Answers) -> Result<Response, ApiError> {
         let first = self.preferred.load(Ordering::Relaxed);
         let (mut tried, mut without_leader) = (Vec::new(), None);
         for at in (first..first + self.servers.len()).map(|at| at % self.servers.len()) {
             let server = &self.servers[at];
-            match self.send_to(request, server).await {
+            match self.send_to(request, server, &request.path_after(answers)).await {
                 Ok(answer) if answer.status().is_success() => {
                     self.preferred.store(at, Ordering::Relaxed);
                     return Ok(answer);
@@ -339,23 +383,31 @@ impl ApiClient {
                 Ok(answer) => {
                     let problem = Box::new(problem_of(answer).await);
                     let at = server.as_str().trim_end_matches('/');
-                    first_answer.get_or_init(|| format!("{at} answered: {}", sentence(&problem)));
+                    answers.first_refusal.get_or_init(|| format!("{at} answered: {}", sentence(&problem)));
                     match problem.kind() {
                         Some(ProblemKind::Stopped) => {
                             tried.push((server.clone(), format!("it is stopped: {}", safe(&problem.detail))))
                         }
                         Some(ProblemKind::NoQuorum | ProblemKind::Starting) => without_leader = Some(problem),
+                        None if is_gateway_error(&problem) && !goes_by_node(request.path) => {
+                            answers.gateway_error.store(true, Ordering::Relaxed);
+                            tried.push((server.clone(), sentence(&problem)));
+                        }
                         _ => return Err(ApiError::Refused(problem)),
                     }
                 }
-                Err(cause) => tried.push((server.clone(), root_cause(&cause))),
+                Err(cause) => {
+                    let why =
+                        self.proxy.as_ref().map_or_else(|| root_cause(&cause), |proxy| proxy.explain(&cause));
+                    tried.push((server.clone(), why));
+                }
             }
         }
         Err(without_leader.map_or(ApiError::NoAnswer { tried }, ApiError::Refused))
     }
 
-    async fn send_to(&self, request: &ApiRequest<'_>, server: &Url) -> reqwest::Result<Response> {
-        let url = format!("{}{}", server.as_str().trim_end_matches('/'), request.path);
+    async fn send_to(&self, request: &ApiRequest<'_>, server: &Url, path: &str) -> reqwest::Result<Response> {
+        let url = format!("{}{path}", server.as_str().trim_end_matches('/'));
         let mut builder = self.http.request(request.method.clone(), url);
         if let Some(token) = &self.token {
             builder = builder.header(header::AUTHORIZATION, token.clone());
@@ -381,27 +433,6 @@ fn parse_server(text: &str) -> Result<Url, ServerListError> {
     }
 }
 
-async fn problem_of(answer: Response) -> Problem {
-    let status = answer.status();
-    let text = answer.text().await.unwrap_or_default();
-    let read = serde_json::from_str::<Problem>(&text).ok().filter(|problem| !problem.r#type.is_empty());
-    read.unwrap_or_else(|| Problem {
-        status: status.as_u16(),
-        title: status.canonical_reason().unwrap_or("unknown status").to_string(),
-        r#type: if status == StatusCode::SERVICE_UNAVAILABLE { "unavailable".into() } else { String::new() },
-        detail: plain_detail(&text),
-        ..Problem::default()
-    })
-}
-
-/// What matters of an answer that is no problem document: the failed checks if it lists some, else its first line.
-fn plain_detail(text: &str) -> String {
-    let failed: Vec<&str> = text.lines().filter(|line| line.starts_with(FAILED_CHECK)).collect();
-    let detail =
-        if failed.is_empty() { text.lines().next().unwrap_or("").to_string() } else { failed.join(" ") };
-    detail.chars().take(PLAIN_CHARS).collect()
-}
-
 /// The innermost cause, which is the most specific one.
 pub(crate) fn root_cause(error: &reqwest::Error) -> String {
     let mut cause: &dyn std::error::Error = error;
@@ -413,5 +444,7 @@ pub(crate) fn root_cause(error: &reqwest::Error) -> String {
 
 mod direct;
 mod error;
+mod forward_proxy;
+mod refusal;
 #[cfg(test)]
 mod tests;

@@ -25,6 +25,7 @@ use tokio::time::{Instant, timeout};
 pub use answer::CallResult;
 pub use limits::{CONNECT_PATIENCE, READ_PATIENCE};
 pub use request::ProxiedCall;
+pub(crate) use request::goes_by_node;
 pub use upload::is_upload;
 
 use crate::{ClusterClient, Problem, ProblemKind, StopSwitch};

@@ -51,8 +51,11 @@ impl Cli {
         }
         let mut cli = Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
         cli.common.server_is_given = source.is_some_and(|source| source != ValueSource::DefaultValue);
+        // A password is not printed in hints.
+        let proxy = cli.common.proxy.as_ref().filter(|url| !url.contains('@')).map(|_| ("proxy", "--proxy"));
         let typed = [("server", "--server"), ("token_file", "--token-file"), ("ca_file", "--ca-file")]
             .into_iter()
+            .chain(proxy)
             .filter(|(id, _)| matches.value_source(id) == Some(ValueSource::CommandLine))
             .flat_map(|(id, flag)| {
                 let values = matches.get_raw(id).into_iter().flatten().map(|value| value.to_string_lossy());

@@ -30,7 +30,11 @@ pub(crate) const LARGE_FILES: &str =
 /// Follows the refusal of a parameter that a node does not know.
 const OLDER_NODE: &str =
     "\nnothing was done: the node has an older version than this command; update it first";
+/// What may help if no node answers and the environment names a proxy.
+const UNUSED_PROXY: &str = "\nhttp_proxy and https_proxy are ignored; if the cluster is behind a proxy, name it with --proxy URL or UNDERSTUDY_PROXY";
 
+/// The value of `--proxy`.
+static PROXY: OnceLock<String> = OnceLock::new();
 /// The value of `--ca-file`.
 static CA_FILE: OnceLock<Option<PathBuf>> = OnceLock::new();
 
@@ -54,6 +58,9 @@ pub(crate) struct ClientFlags {
     /// Certificates of the authority that https is checked with [default: those of the machine]
     #[arg(long, global = true, env = "UNDERSTUDY_CA_FILE", value_name = "FILE")]
     pub(crate) ca_file: Option<PathBuf>,
+    /// HTTP proxy through which the nodes are reached
+    #[arg(long, global = true, env = "UNDERSTUDY_PROXY", hide_env_values = true, value_name = "URL")]
+    pub(crate) proxy: Option<String>,
     /// Print JSON instead of text
     #[arg(long, global = true)]
     pub(crate) json: bool,
@@ -177,11 +184,27 @@ pub(crate) fn trust(ca_file: Option<PathBuf>) {
     CA_FILE.get_or_init(|| ca_file);
 }
 
+/// Sends the requests of all clients of this process through this proxy. An empty text means none.
+pub(crate) fn use_proxy(proxy: Option<&str>) {
+    if let Some(proxy) = proxy.filter(|proxy| !proxy.is_empty()) {
+        PROXY.get_or_init(|| proxy.to_string());
+    }
+}
+
+/// Returns true if other programs would use a proxy, and this one does not.
+fn ignores_proxy() -> bool {
+    let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+    PROXY.get().is_none()
+        && ["http_proxy", "https_proxy", "HTTP_PROXY", "HTTPS_PROXY"].into_iter().any(is_set)
+}
+
 /// Creates a client for these servers that sends no token and prints no notices.
 pub(crate) fn without_token(servers: Vec<String>) -> Result<ApiClient, Failure> {
     let authorities = CA_FILE.get().and_then(Option::as_deref).map(Authorities::read).transpose();
     let authorities = authorities.map_err(|why| Failure::usage(format!("--ca-file: {why}")))?;
-    Ok(ApiClient::trusting(servers, &authorities.unwrap_or_default())?)
+    let proxy = PROXY.get().map(|proxy| proxy.parse::<http_service::ForwardProxy>()).transpose();
+    let proxy = proxy.map_err(|why| Failure::usage(format!("--proxy: {why}")))?;
+    Ok(ApiClient::trusting(servers, &authorities.unwrap_or_default(), proxy)?)
 }
 
 /// Reads a token file. `setting` names the flag in the error.
@@ -223,6 +246,7 @@ impl From<ApiError> for Failure {
             ApiError::Refused(problem) if problem.errors.iter().any(is_large_file) => LARGE_FILES,
             ApiError::Refused(problem) if problem.errors.iter().any(is_unknown) => OLDER_NODE,
             _ if error.is_absent_here() => NO_CLUSTER,
+            ApiError::NoAnswer { .. } if ignores_proxy() => UNUSED_PROXY,
             _ => "",
         };
         Self { exit, message: format!("{error}{advice}") }

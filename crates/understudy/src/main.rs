@@ -67,6 +67,10 @@ fn main() -> ExitCode {
 fn run_command(cli: Cli) -> Outcome {
     cli.check_variables()?;
     client::trust(cli.common.ca_file.clone());
+    // A proxy cannot reach the cluster that a command starts on this machine.
+    let starts_cluster = matches!(cli.command, Command::Up(_))
+        || (matches!(cli.command, Command::Demo(_)) && !cli.common.server_is_given);
+    client::use_proxy(cli.common.proxy.as_deref().filter(|_| !starts_cluster));
     match cli.command {
         Command::Master(flags) => commands::start::run(&flags, settings::Role::Master),
         Command::Worker(flags) => commands::start::run(&flags, settings::Role::Worker),

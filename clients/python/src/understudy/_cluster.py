@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypeVar, overload
 from urllib.parse import quote
 
 from ._batch import Batch
-from ._errors import UnderstudyError
+from ._errors import Invalid, UnderstudyError
 from ._fields import JobFields, StrPath, converted
 from ._files import Sender
 from ._http import Nodes, encode, read_token
@@ -47,6 +47,7 @@ class Cluster(concurrent.futures.Executor):
 
     Without `servers`, `token`, `token_file` and `ca_file`, the variables UNDERSTUDY_SERVER, UNDERSTUDY_TOKEN_FILE and
     UNDERSTUDY_CA_FILE count. `patience` is for how many seconds a request is repeated while no node can take it.
+    `proxy`, or else UNDERSTUDY_PROXY, names an HTTP proxy for all requests. `http_proxy` and the like are ignored.
     `trust_results` lets functions return objects of any class, and so lets the cluster run code in this program.
     """
 
@@ -56,6 +57,7 @@ class Cluster(concurrent.futures.Executor):
         token: str | None = None,
         token_file: StrPath | None = None,
         ca_file: StrPath | None = None,
+        proxy: str | None = None,
         patience: float = 30,
         trust_results: bool = False,
     ) -> None:
@@ -63,7 +65,8 @@ class Cluster(concurrent.futures.Executor):
         token_file = token_file or os.environ.get("UNDERSTUDY_TOKEN_FILE")
         token = read_token(token_file) if token is None and token_file else token
         authorities = os.fspath(ca_file or os.environ.get("UNDERSTUDY_CA_FILE", ""))
-        self._nodes = Nodes(named or [os.environ.get("UNDERSTUDY_SERVER", "")], token, authorities, patience)
+        proxy = os.environ.get("UNDERSTUDY_PROXY", "") if proxy is None else proxy
+        self._nodes = Nodes(named or [os.environ.get("UNDERSTUDY_SERVER", "")], token, authorities, patience, proxy)
         self._waiter = Waiter(self._nodes)
         self._trusts_results = trust_results
         self._open_jobs: set[Job[Any]] = set()
@@ -78,9 +81,9 @@ class Cluster(concurrent.futures.Executor):
     def submit(self, program: object, /, *args: object, **fields: Any) -> Job[Any]:
         """Submits one job. It is on the disks of a majority when this returns."""
         submission = self._submission(program, fields, JOB_INLINE_BYTES)
-        info = self._nodes.json("POST", "/api/v1/jobs", submission.job(args), key=submission.key)
+        info = submission.send("POST", "/api/v1/jobs", submission.job(args), key=submission.key)
         _warn(info)
-        return self._follow([info["id"]], submission.module)[0]
+        return self._follow([info["id"]], submission)[0]
 
     @overload
     def batch(
@@ -99,10 +102,10 @@ class Cluster(concurrent.futures.Executor):
         parts = list(_parts(submission.job(args) for args in zip(*iterables, strict=False)))
         for number, jobs in enumerate(parts):
             key = submission.key and f"{submission.key}/{number}"
-            accepted = self._nodes.json("POST", "/api/v1/jobs/batch", {**common, "jobs": jobs}, key=key)
+            accepted = submission.send("POST", "/api/v1/jobs/batch", {**common, "jobs": jobs}, key=key)
             _warn(accepted)
             batch.ids.append(accepted["batch"])
-            batch._jobs += self._follow(accepted["ids"], submission.module)
+            batch._jobs += self._follow(accepted["ids"], submission)
         return batch
 
     @overload  # type: ignore[override]
@@ -154,9 +157,9 @@ class Cluster(concurrent.futures.Executor):
         options = {option: fields.pop(option, None) for option in ("timezone", "overlap", "catch_up")}
         options["timezone"] = options["timezone"] or (None if "TZ=" in cron else local_zone())
         submission = self._submission(program, {"whole_output": False, **fields}, JOB_INLINE_BYTES)
-        schedule = Schedule(self._nodes, name, lambda info: self._follow([info["id"]], submission.module)[0])
+        schedule = Schedule(self._nodes, name, lambda info: self._follow([info["id"]], submission)[0])
         given = {option: value for option, value in options.items() if value is not None}
-        self._nodes.json("PUT", schedule._path, {"cron": cron, "job": submission.job(args), **given})
+        submission.send("PUT", schedule._path, {"cron": cron, "job": submission.job(args), **given})
         return schedule
 
     def job(self, id: str) -> Job[Any]:
@@ -201,10 +204,11 @@ class Cluster(concurrent.futures.Executor):
             raise RuntimeError("cannot submit jobs after shutdown")
         return _Submission(self._nodes, program, converted(fields), inline_bytes)
 
-    def _follow(self, ids: Sequence[str], module: str | None) -> list[Job[Any]]:
-        jobs: list[Job[Any]] = [Job(self._nodes, id, module, self._trusts_results) for id in ids]
+    def _follow(self, ids: Sequence[str], submission: _Submission) -> list[Job[Any]]:
+        jobs: list[Job[Any]] = [Job(self._nodes, id, submission.module, self._trusts_results) for id in ids]
         self._open_jobs.update(jobs)
         for job in jobs:
+            job._sent = submission.sent
             job.add_done_callback(self._open_jobs.discard)
         self._waiter.add(jobs)
         return jobs
@@ -215,6 +219,7 @@ class _Submission:
 
     def __init__(self, nodes: Nodes, program: object, fields: dict[str, Any], inline_bytes: int) -> None:
         self._nodes = nodes
+        has_outputs = bool(fields.get("outputs"))
         self._program = Function(program, fields) if callable(program) else Script(program, fields)
         self.module = self._program.module if isinstance(self._program, Function) else None
         self.key: str | None = fields.pop("key", None)
@@ -222,10 +227,22 @@ class _Submission:
             raise ValueError("key must be printable ASCII, and not empty")
         sender = Sender(nodes, inline_bytes)
         if "files" in fields:
-            fields["files"] = sender.files(fields["files"])
+            fields.update(sender.files(fields["files"], has_outputs))
         if "stdin" in fields:
             fields.update(sender.stdin(fields.pop("stdin")))
         self.shared = fields
+        self.sent = sender.sent
+
+    def send(self, method: str, path: str, body: dict[str, Any], key: str | None = None) -> dict[str, Any]:
+        """Sends a job, batch or schedule: without modes and times to a node of 0.3.0, which refuses them by name."""
+        try:
+            return self._nodes.json(method, path, body, key=key)
+        except Invalid as error:
+            if "file_metadata" not in str(error):
+                raise
+        for job in body.get("jobs") or [body.get("job", body)]:
+            job.pop("file_metadata", None)
+        return self._nodes.json(method, path, body, key=key)
 
     def job(self, args: Sequence[object]) -> dict[str, Any]:
         return {**self.shared, **self._program.job(args, Sender(self._nodes, JOB_INLINE_BYTES))}

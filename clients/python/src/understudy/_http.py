@@ -20,6 +20,7 @@ from typing import IO, Any
 from urllib.parse import urlsplit
 
 from ._errors import Refused, Unavailable, refusal
+from ._proxies import UNUSED_PROXY, ForwardProxy, explanation, is_proxy_in_environment
 
 VERSION = "0.4.0"
 LOCAL_SERVERS = tuple(f"http://127.0.0.1:{port}" for port in (3002, 3004, 3005, 3006))
@@ -86,9 +87,16 @@ class Answer:
         is_full = self.status == 429 and self.json().get("type") != "/problems/rate-limited"
         return is_full or self.status in (500, 502, 503, 504)
 
+    def error(self) -> Refused:
+        """Nodes name the type of their errors, so an answer without one is that of a proxy."""
+        problem = self.json()
+        if "type" not in problem:
+            problem = {"detail": explanation(self.status, self.headers.get("Location"))}
+        return refusal(self.status, problem)
+
     def checked(self) -> Answer:
         if self.status >= 300:
-            raise refusal(self.status, self.json())
+            raise self.error()
         return self
 
 
@@ -128,10 +136,13 @@ def _server(text: str) -> str:
 class Nodes:
     """The addresses of a cluster, and the connections to them. Any thread may use it."""
 
-    def __init__(self, servers: Sequence[str], token: str | None, ca_file: str | None, patience_s: float) -> None:
+    def __init__(
+        self, servers: Sequence[str], token: str | None, ca_file: str | None, patience_s: float, proxy: str
+    ) -> None:
         self.servers = [_server(one) for given in servers for one in given.split(",") if one.strip()]
         self.servers = self.servers or list(LOCAL_SERVERS)
         self.patience_s = patience_s
+        self._proxy = ForwardProxy(proxy) if proxy else None
         self._headers = {"User-Agent": f"understudy-client/{VERSION}"}
         if token is not None:
             if not all("!" <= letter <= "~" for letter in token.strip()):
@@ -194,7 +205,7 @@ class Nodes:
                 if not answer.is_temporary():
                     self.preferred = server
                     return answer.checked()
-                failures[server] = refused = refusal(answer.status, answer.json())
+                failures[server] = refused = answer.error()
                 if refused.type == "copying":
                     # Copies of a large file take long, and the text says how far they are.
                     if str(refused) != progress:
@@ -203,7 +214,7 @@ class Nodes:
             # The patience begins with the first failure, so that a long transfer does not use it up.
             deadline = deadline or time.monotonic() + self.patience_s
             if time.monotonic() >= deadline or all(map(self._is_lasting, failures.values())):
-                raise _unavailable(failures)
+                raise _unavailable(failures, self._proxy)
             time.sleep(ROUND_PAUSE_S)
 
     def _is_lasting(self, error: Exception) -> bool:
@@ -224,12 +235,22 @@ class Nodes:
         interrupt: Interrupt | None = None,
     ) -> Answer:
         """Sends a request once."""
+        headers = {**self._headers, **(headers or {})}
+        if self._proxy and server.startswith("http:"):
+            path, headers = server + path, {**headers, **self._proxy.headers}
         connection = self._connection(server)
         try:
             assert connection.sock is not None
             connection.sock.settimeout(ANSWER_PATIENCE_S + wait_s)
             with (interrupt or Interrupt()).watching(connection.sock):
-                connection.request(method, path, body, {**self._headers, **(headers or {})})
+                try:
+                    connection.request(method, path, body, headers)
+                except (ConnectionError, ssl.SSLEOFError):
+                    # A proxy may refuse a large body and close the connection before all is sent.
+                    with contextlib.closing(connection), connection.getresponse() as early:
+                        if early.status == 413:
+                            return Answer(early.status, early.headers, _read(early, None))
+                    raise
                 response = connection.getresponse()
                 answer = Answer(response.status, response.headers, _read(response, sink))
         except BaseException:
@@ -249,6 +270,8 @@ class Nodes:
                     self._idle.remove(entry)
                     return entry[1]
         scheme, address = server.split("://")
+        if self._proxy:
+            return self._proxy.connect(address, self._tls if scheme == "https" else None)
         connection = (
             http.client.HTTPSConnection(address, timeout=CONNECT_PATIENCE_S, context=self._tls)
             if scheme == "https"
@@ -294,13 +317,17 @@ def _read(response: http.client.HTTPResponse, sink: IO[bytes] | None) -> bytes:
     return b""
 
 
-def _unavailable(failures: dict[str, Exception]) -> Exception:
+def _unavailable(failures: dict[str, Exception], proxy: ForwardProxy | None) -> Exception:
     for failure in failures.values():
         if isinstance(failure, Refused) and failure.type == "full":
             return failure
     lines = ["no node has taken the request", *(f"  {server}: {why}" for server, why in failures.items())]
     if any(isinstance(why, ssl.SSLCertVerificationError) for why in failures.values()):
         lines.append("Cluster(ca_file=…) or UNDERSTUDY_CA_FILE names your own certificate authority")
+    elif proxy:
+        lines.append(f"the requests were sent to the proxy {proxy.address}")
     elif list(failures) == list(LOCAL_SERVERS) and all(isinstance(why, OSError) for why in failures.values()):
         lines.append(NO_CLUSTER)
+    elif is_proxy_in_environment() and all(isinstance(why, OSError) for why in failures.values()):
+        lines.append(UNUSED_PROXY)
     return Unavailable("\n".join(lines))

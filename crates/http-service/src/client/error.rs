@@ -64,7 +64,8 @@ impl ApiError {
 
 /// The detail with status and type.
 pub(super) fn sentence(problem: &Problem) -> String {
-    format!("{} ({} {})", safe(&problem.detail), problem.status, safe(problem.word()))
+    let name = if problem.word().is_empty() { problem.title.as_str() } else { problem.word() };
+    format!("{} ({} {})", safe(&problem.detail), problem.status, safe(name))
 }
 
 /// The text for users. If single fields are invalid, their messages replace the general one.

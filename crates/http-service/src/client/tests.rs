@@ -96,7 +96,7 @@ async fn a_refusal_says_what_is_wrong_and_whether_a_repeat_may_help() {
     for (at, part, may_pass) in [
         (no_quorum, "no leader (503 no-quorum)", true),
         (invalid, "priority is 0 to 9", false),
-        (full, "busy (429 )", true),
+        (full, "busy (429 Too Many Requests)", true),
         (closed_address().await, "no node answered", true),
     ] {
         let error = ApiClient::new(vec![at]).unwrap().json::<Value>(ApiRequest::get("/x")).await.unwrap_err();
@@ -114,4 +114,25 @@ async fn a_refusal_says_what_is_wrong_and_whether_a_repeat_may_help() {
 fn keys_are_new_each_time_and_printable() {
     let (a, b) = (new_key().unwrap(), new_key().unwrap());
     assert!(a != b && a.len() == 32 && a.bytes().all(|byte| byte.is_ascii_hexdigit()));
+}
+
+const PAGE: &str = "<html>\r\n<head><title>Error</title></head>\r\n</html>\r\n";
+
+#[tokio::test]
+async fn after_the_error_of_a_proxy_all_servers_are_asked_again_with_the_same_key() {
+    let (first, first_keys) = server(&[(502, PAGE), (503, "no healthy upstream"), (201, "{}")]).await;
+    let (second, keys) = server(&[(504, r#"{"message":"timed out"}"#), (500, PAGE)]).await;
+    let api = ApiClient::new(vec![first, second]).unwrap();
+    api.json::<Value>(ApiRequest::post("/api/v1/jobs", "k")).await.unwrap();
+    assert_eq!(*first_keys.lock().unwrap(), ["k"; 3]);
+    assert_eq!(*keys.lock().unwrap(), ["k"; 2]);
+}
+
+#[tokio::test]
+async fn the_error_of_a_proxy_does_not_repeat_a_message_or_a_health_check() {
+    for request in [ApiRequest::post("/api/v1/messages", "k"), ApiRequest::get("/readyz?verbose")] {
+        let (at, _) = server(&[(504, PAGE), (200, "{}")]).await;
+        let error = ApiClient::new(vec![at]).unwrap().send(request).await.unwrap_err().to_string();
+        assert!(error.ends_with("a proxy got no answer from the node (504 Gateway Timeout)"), "{error}");
+    }
 }

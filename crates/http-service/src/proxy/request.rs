@@ -89,9 +89,7 @@ impl ProxiedCall {
     /// Returns true if the request may be repeated although a node may have received it.
     #[must_use]
     pub fn is_repeatable(&self) -> bool {
-        // Repeating these at another node would transfer leadership twice or publish a message twice.
-        let goes_by_node = ["/api/v1/leader/", "/api/v1/messages"].iter().any(|at| self.path.starts_with(at));
-        !self.is_write() || (self.key.is_some() && !goes_by_node)
+        !self.is_write() || (self.key.is_some() && !goes_by_node(&self.path))
     }
 
     /// Returns true if the request submits one job.
@@ -112,6 +110,11 @@ impl ProxiedCall {
         let silence = if is_run(&self.path) { RUN_SILENCE } else { ANSWER_SILENCE };
         BodyMode { silence: if is_endless { EVENT_SILENCE } else { silence }, is_endless }
     }
+}
+
+/// Returns true for writes that would take effect again at another node: they transfer leadership or publish a message.
+pub(crate) fn goes_by_node(path: &str) -> bool {
+    ["/api/v1/leader/", "/api/v1/messages"].iter().any(|at| path.starts_with(at))
 }
 
 /// Returns path and query of an API request. Refuses paths with `.` or `..`, which could lead out of the API.

@@ -1,0 +1,58 @@
+//! The forward proxy that a user names for a client.
+
+use std::str::FromStr;
+use std::time::Duration;
+
+use reqwest::{ClientBuilder, Proxy};
+
+use super::refusal::PROXY_LOGIN;
+use super::{parse_server, root_cause};
+use crate::tls;
+
+/// Time limit for connecting to the proxy, and through it to a node with TLS.
+const CONNECT_PATIENCE: Duration = Duration::from_secs(5);
+
+/// An HTTP proxy through which all requests of a client go.
+pub struct ForwardProxy {
+    proxy: Proxy,
+    /// Without user and password.
+    address: String,
+}
+
+impl FromStr for ForwardProxy {
+    type Err = &'static str;
+
+    /// The error does not repeat the text, which may have a password.
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        const FORM: &str = "must be http://HOST:PORT or http://USER:PASSWORD@HOST:PORT";
+        let url =
+            parse_server(text).ok().filter(|url| url.scheme() == "http" && url.path() == "/").ok_or(FORM)?;
+        Ok(Self { address: url.origin().ascii_serialization(), proxy: Proxy::all(url).map_err(|_| FORM)? })
+    }
+}
+
+impl std::fmt::Debug for ForwardProxy {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str(&self.address)
+    }
+}
+
+impl ForwardProxy {
+    pub(super) fn apply(&self, client: ClientBuilder) -> ClientBuilder {
+        client.proxy(self.proxy.clone()).connect_timeout(CONNECT_PATIENCE)
+    }
+
+    /// Why a request through this proxy got no answer.
+    pub(super) fn explain(&self, error: &reqwest::Error) -> String {
+        let address = &self.address;
+        match root_cause(error) {
+            why if tls::is_lasting(&why) => why,
+            // The type of these two errors is private to hyper-util.
+            why if why.ends_with("proxy authorization required") => PROXY_LOGIN.into(),
+            why if why == "tunnel error: unsuccessful" => {
+                format!("the proxy {address} cannot reach the node, or does not allow CONNECT to its port")
+            }
+            why => format!("through the proxy {address}: {why}"),
+        }
+    }
+}
