@@ -47,7 +47,10 @@ impl RabbitMq {
     /// # Panics
     /// If the package is not installed or the server does not start.
     pub async fn start_with(terms: &str) -> Self {
-        assert!(Path::new(SERVER).exists(), "rabbitmq-server is not installed: scripts/test does it");
+        assert!(
+            Path::new(SERVER).exists(),
+            "rabbitmq-server is not installed: `scripts/test rabbitmq` installs it"
+        );
         let ports = Ports::take();
         let folder = TempDir::with_prefix("understudy-rabbit-").expect("a temporary folder");
         let cookie = folder.path().join(".erlang.cookie");
@@ -179,7 +182,7 @@ impl RabbitMq {
     pub fn publish_lines(&self, queue: &str, lines: &[String]) {
         let mut tool = Command::new("amqp-publish");
         tool.args(["-u", &self.url(), "-r", queue, "-p", "-l"]).stdin(Stdio::piped());
-        let mut tool = tool.spawn().expect("amqp-publish runs: scripts/test installs it");
+        let mut tool = tool.spawn().expect("amqp-publish runs: `scripts/test rabbitmq` installs it");
         let mut input = tool.stdin.take().expect("its input");
         for line in lines {
             writeln!(input, "{line}").expect("it reads");

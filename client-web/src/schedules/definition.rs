@@ -229,6 +229,7 @@ pub(super) fn kept_fields(schedule: &Schedule) -> Vec<(String, String)> {
     let is_shown = |name: &str| match name {
         "payload" => has_payload,
         "args" => has_payload && typed_command(job).is_some(),
+        "file_metadata" => true,
         name => JOB_FIELDS.contains(&name),
     };
     let told = |(name, value): (&String, &Value)| {

@@ -14,6 +14,8 @@ struct Rule {
     glob: Glob,
     /// It matches the whole path, not a name at any depth.
     is_anchored: bool,
+    /// It begins with `/` and a name, so it may be an absolute path.
+    may_be_absolute: bool,
     is_for_folders: bool,
     excludes: bool,
 }
@@ -27,7 +29,13 @@ impl Exclusions {
         // As 0.3.0 read it: brackets and `!` stand for themselves, and `name/` is also a file. What it kept back may be a secret.
         let plain = pattern.trim_end_matches('/');
         let (glob, is_anchored) = (Glob::plain(plain.trim_start_matches("./")), plain.contains('/'));
-        self.0.push(Rule { glob, is_anchored, is_for_folders: false, excludes: true });
+        self.0.push(Rule {
+            glob,
+            is_anchored,
+            may_be_absolute: false,
+            is_for_folders: false,
+            excludes: true,
+        });
         self.0.extend(expand_braces(pattern)?.iter().map(|line| Rule::of(line)));
         Ok(())
     }
@@ -36,14 +44,11 @@ impl Exclusions {
     #[must_use]
     pub fn excludes(&self, names: &[&str], path: &Path, is_folder: bool) -> bool {
         let path = path.to_string_lossy();
-        let names = names.iter().map(|name| name.trim_start_matches("./").trim_matches('/'));
+        let names = names.iter().map(|name| name.trim_start_matches("./").trim_end_matches('/'));
         let names = names.filter(|name| !matches!(*name, "" | "."));
         let matches = |rule: &&Rule| match rule.is_anchored {
             _ if rule.is_for_folders && !is_folder => false,
-            true => {
-                rule.glob.matches(&path)
-                    || names.clone().any(|name| rule.glob.matches(&format!("{name}/{path}")))
-            }
+            true => rule.glob.matches(&path) || names.clone().any(|name| rule.matches_below(name, &path)),
             false => rule.glob.matches(path.rsplit('/').next().unwrap_or_default()),
         };
         self.0.iter().rev().find(matches).is_some_and(|rule| rule.excludes)
@@ -51,12 +56,19 @@ impl Exclusions {
 }
 
 impl Rule {
+    fn matches_below(&self, folder: &str, path: &str) -> bool {
+        // `**/build/**` does not mean the folders above the one that is sent.
+        (self.may_be_absolute || !folder.starts_with('/'))
+            && self.glob.matches(&format!("{}/{path}", folder.trim_start_matches('/')))
+    }
+
     fn of(line: &str) -> Self {
         let line = if line.ends_with(r"\ ") { line } else { line.trim_end_matches([' ', '\r']) };
         let path = line.strip_prefix('!').unwrap_or(line).trim_end_matches('/');
         Self {
             glob: Glob::new(path.trim_start_matches("./").trim_start_matches('/')),
             is_anchored: path.contains('/'),
+            may_be_absolute: path.starts_with('/') && !path.starts_with("/*"),
             is_for_folders: line.ends_with('/'),
             excludes: !line.starts_with('!'),
         }
@@ -85,6 +97,8 @@ mod tests {
             ("./app/*/key", "a/key", true),
             (".git/", "module/.git", true),
             ("take[1]*", "a/take[1].wav", true),
+            ("/srv/app/secrets", "secrets", true),
+            ("**/srv/**", "a", false),
             ("!notes", "!notes", true),
             ("#draft#", "#draft#", true),
             ("{a,b}", "{a,b}", true),
@@ -92,7 +106,11 @@ mod tests {
         ] {
             let mut exclusions = Exclusions::default();
             exclusions.add(pattern).unwrap();
-            assert_eq!(exclusions.excludes(&["app"], Path::new(path), false), is_out, "{pattern} {path}");
+            assert_eq!(
+                exclusions.excludes(&["app", "/srv/app"], Path::new(path), false),
+                is_out,
+                "{pattern} {path}"
+            );
         }
     }
 

@@ -126,6 +126,8 @@ async fn an_edit_during_a_run_is_kept_and_of_a_conflict_both_versions() {
             "{ended:?}"
         );
     }
+    let line = r#"cd home; understudy run --input case --output built -- touch built "$PWD/case/jobs""#;
+    fails(&cluster, line, 0, "case/jobs changed here").await;
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Seek as _};
-use std::path::{Component, Path};
+use std::path::{Component, Path, PathBuf};
 
 use api_types::{InputFile, JobFields, StandardInput};
 use base64::Engine as _;
@@ -206,8 +206,10 @@ impl Added<'_> {
     /// Adds the archive of a folder, and its large files.
     async fn folder(&mut self, input: &Input, exclusions: &Exclusions) -> Result<(), Failure> {
         let (folder, failed) = (Path::new(&input.path), |cause: io::Error| unusable(&input.path, &cause));
-        let is_excluded =
-            |path: &Path, is_folder| exclusions.excludes(&[&input.name, &input.path], path, is_folder);
+        let absolute: PathBuf =
+            super::current_folder().unwrap_or_default().join(folder).components().collect();
+        let names = [&*input.name, &*input.path, &*absolute.to_string_lossy()];
+        let is_excluded = |path: &Path, is_folder| exclusions.excludes(&names, path, is_folder);
         let mut entries = archive::list(folder, is_excluded).map_err(failed)?;
         describe(&input.path, &entries);
         entries.retain(|entry| entry.kind != EntryKind::Special);

@@ -41,8 +41,6 @@ pub(crate) struct Target {
     owners: BTreeMap<PathBuf, String>,
     /// Those of them that were not there before, with their sizes.
     written: BTreeMap<PathBuf, u64>,
-    /// Inputs that have changed here, and not in the job.
-    edited: Vec<PathBuf>,
     /// Links whose target is not in the same archive, and so may not have come.
     single_links: Vec<PathBuf>,
 }
@@ -58,7 +56,6 @@ impl Target {
             attributes: Attributes::new(),
             owners: BTreeMap::new(),
             written: BTreeMap::new(),
-            edited: Vec::new(),
             single_links: Vec::new(),
         }
     }
@@ -208,7 +205,6 @@ impl Target {
         let seen = if is_link { name.to_path_buf() } else { disk::behind_links(name) };
         let is_same = result.is_at(&seen).await.map_err(&failed)?;
         if is_same != Some(true) && self.is_as_sent(name, &result) {
-            self.edited.push(name.to_path_buf());
             return Ok(None);
         }
         let is_written = self.claim(name, job, is_same, result.bytes)?;
@@ -292,20 +288,29 @@ impl Target {
         Ok(())
     }
 
+    /// Names inputs that have changed here, and not in the job. The results are newer, so `make` would not notice.
+    fn warn_of_edits(&self) {
+        let is_edited = |(path, sent): &(&PathBuf, &Version)| {
+            let now = || path.metadata().ok().map(|found| metadata::of(&found).mtime_ns);
+            // An empty file may be where the output of this command goes.
+            sent.bytes > 0
+                && !self.owners.contains_key(*path)
+                && now() != sent.metadata.map(|sent| sent.mtime_ns)
+        };
+        let edited: Vec<&PathBuf> = self.sent.iter().filter(is_edited).map(|(path, _)| path).collect();
+        if let Some(first) = edited.iter().min().map(|path| path.display()) {
+            let more =
+                if edited.len() > 1 { format!(" and {} more", edited.len() - 1) } else { String::new() };
+            warn(&format!(
+                "{first}{more} changed here while the job ran; your changes are kept, but the results were made without them"
+            ));
+        }
+    }
+
     /// What `run` says at its end.
     pub(crate) fn print_written(&self) {
         let shown = |path: &PathBuf| safe(&path.display().to_string());
-        if let Some(first) = self.edited.first() {
-            let more = if self.edited.len() > 1 {
-                format!(" and {} more", self.edited.len() - 1)
-            } else {
-                String::new()
-            };
-            warn(&format!(
-                "{}{more} changed here while the job ran; your changes are kept, but the job did not see them",
-                first.display()
-            ));
-        }
+        self.warn_of_edits();
         let (count, mut paths) = (self.written.len(), self.written.keys().map(shown));
         match paths.next().zip(paths.next_back()).filter(|_| count > NAMED_FILES) {
             Some((first, last)) => notes::print(&format!(

@@ -206,7 +206,10 @@ impl AddCommand {
         self.job.remove("file_metadata");
         if let Value::Object(files) = self.take("files") {
             files.keys().for_each(|name| self.add("input", name));
-            self.notes.push("It needs the files of --input, which --json shows as job.files.".to_string());
+            self.notes.push(
+                "It needs the files of --input, which --json shows as job.files, and any --exclude again."
+                    .to_string(),
+            );
         }
     }
 
