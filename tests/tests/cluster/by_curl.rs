@@ -100,7 +100,8 @@ async fn curl_fails_when_a_node_is_lost_and_the_same_key_finds_the_job_again() {
 
 #[tokio::test]
 async fn ten_thousand_jobs_are_waited_for_while_the_leader_is_killed() {
-    let mut cluster = Cluster::start(Plan::of(3)).await;
+    // With few slots, the jobs would take thousands of log entries, one after the other.
+    let mut cluster = Cluster::start(Plan::of(3).slots(200)).await;
     let leader = cluster.leader().await;
     let client = cluster.client_of(cluster.all());
     let gate = client.submit(&json!({"class": "echo", "delay": "1h"})).await;

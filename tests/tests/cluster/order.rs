@@ -104,6 +104,7 @@ async fn of_a_key_no_more_jobs_run_than_it_allows_and_a_killed_leader_changes_no
     let leader = cluster.leader().await;
     let client = cluster.client(leader);
     let limits = json!({"key": "license", "concurrency": 2});
+    let holders = submitted(&client, 2, &json!({"class": "sleep", "payload": "600", "limits": limits})).await;
     let ids = submitted(&client, 10, &json!({"class": "sleep", "payload": "0.5", "limits": limits})).await;
     let last = ids.last().expect("ten");
     let (_, why) = cluster.get(leader, &format!("/api/v1/jobs/{last}/why")).await.expect("an answer");
@@ -113,6 +114,9 @@ async fn of_a_key_no_more_jobs_run_than_it_allows_and_a_killed_leader_changes_no
     let other = client.run(&job("echo", "free")).await;
     let waiting = client.get_job(last).await;
     assert!(other["state"] == "succeeded" && !has_ended(&waiting), "{waiting}");
+    for holder in holders {
+        cluster.post(leader, &format!("/api/v1/jobs/{holder}/cancel"), &json!({})).await.expect("an answer");
+    }
     client.ended(&ids[2]).await;
     cluster.kill(leader);
     let others = cluster.client_of(cluster.all().filter(|k| *k != leader).collect::<Vec<_>>());

@@ -386,7 +386,9 @@ async fn a_removed_token_loses_its_open_streams_and_waits_and_others_keep_theirs
     for stream in streams {
         let url = stream.url().clone();
         let end = tokio::time::timeout(tests::wait::PATIENCE, stream.bytes()).await.expect("the stream ends");
-        assert!(end.is_err_and(|error| !error.is_timeout()), "{url} is cut");
+        // If the replica reads the file first, whoever passes its events on ends them without an error.
+        let is_passed_on = !url.as_str().starts_with(&team.node(1));
+        assert!(end.map_or_else(|error| !error.is_timeout(), |_| is_passed_on), "{url} is cut");
     }
     ops.may("POST", &format!("{path}/cancel"), Value::Null).await;
     assert_eq!(wait.await.expect("a task").expect("an answer").status(), 401);
