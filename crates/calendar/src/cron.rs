@@ -9,7 +9,7 @@ use std::str::FromStr;
 
 use croner::parser::{CronParser, Year};
 use jiff::civil::{DateTime, date};
-use protocol::text_values::DurationError;
+use text::DurationError;
 
 /// Longest text, in bytes. A list of every minute has 169.
 const TEXT_BYTES: usize = 500;
@@ -62,13 +62,13 @@ pub enum CronError {
         cause: String,
     },
     /// Words or a time of day, for which there is this cron text.
-    #[error("this is no cron text; did you mean {0}?")]
+    #[error("not a cron expression; did you mean {0}?")]
     Meant(String),
     /// No day has such a date.
     #[error("this never fires: no date fits its day, month and weekday")]
     Never,
     /// `@reboot`, which is no time.
-    #[error("@reboot is no time: a cluster does not start as one machine does")]
+    #[error("@reboot is not supported: a cluster does not start as one machine does")]
     Reboot,
     /// An unknown word after `@`.
     #[error("after @ comes hourly, daily, weekly, monthly, yearly, or every with a duration: @every 10m")]
@@ -81,7 +81,7 @@ pub enum CronError {
     Fraction,
     /// A variable of a crontab before the times.
     #[error(
-        "{0}= is no time; a time zone is CRON_TZ=Europe/Prague before the times, other variables belong to the job"
+        "{0}= is not a cron field; a time zone is CRON_TZ=Europe/Prague before the times, other variables belong to the job"
     )]
     Variable(String),
     /// Longer than any list of times.
@@ -138,7 +138,7 @@ pub fn split_zone(text: &str) -> (Option<&str>, &str) {
 
 fn parse_shortcut(name: &str) -> Result<Rule, CronError> {
     if let Some(duration) = name.strip_prefix("every ") {
-        let ms = protocol::parse_ms(duration)?;
+        let ms = text::parse_ms(duration)?;
         let seconds = i64::try_from(ms / 1_000).unwrap_or(i64::MAX);
         return if ms % 1_000 == 0 && seconds > 0 {
             Ok(Rule::Every { seconds })

@@ -33,7 +33,7 @@ pub enum TimeError {
 /// [`TimeError`] if the text is none of these.
 pub fn parse_typed_time(text: &str, zone: &Zone, now_ms: u64) -> Result<Slot, TimeError> {
     let text = text.trim();
-    if let Some(at_ms) = protocol::parse_time(text) {
+    if let Some(at_ms) = text::parse_time(text) {
         return Ok(Slot { at_ms, note: None });
     }
     let text = text.to_ascii_lowercase();
@@ -69,7 +69,7 @@ pub fn parse_typed_time(text: &str, zone: &Zone, now_ms: u64) -> Result<Slot, Ti
 #[must_use]
 pub fn parse_past_time(text: &str, zone: &Zone, now_ms: u64) -> Option<u64> {
     let text = text.trim();
-    if let Some(at_ms) = protocol::parse_time(text) {
+    if let Some(at_ms) = text::parse_time(text) {
         return Some(at_ms);
     }
     let text = text.to_ascii_lowercase();

@@ -15,6 +15,25 @@
 //! The three states on the right are final (`terminal_is_final`). A success of *any* attempt ends an open job. A
 //! failure counts only for the current attempt.
 
+pub mod adjustment;
+pub mod attempt_details;
+pub mod batch;
+pub mod cache;
+pub(crate) mod cache_rule;
+pub(crate) mod evaluation;
+pub mod file_metadata;
+pub mod job_extensions;
+pub mod lasting_failure;
+pub(crate) mod outcome;
+pub mod parents;
+pub mod recodex;
+pub mod requires;
+pub mod schedule;
+pub mod start_time;
+pub(crate) mod states;
+pub mod stored_file;
+pub mod webhook;
+
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
@@ -25,9 +44,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::attempt_details::{AttemptDetails, ResultRejection};
 use crate::ids::{Boot, JobId, NodeId, Revision};
+use crate::job::outcome::Outcome;
+use crate::job::states::{AttemptState, FailureReason, JobState};
 use crate::job_extensions::JobExtensions;
-use crate::outcome::Outcome;
-use crate::states::{AttemptState, FailureReason, JobState};
+
+/// The classes that every node runs in its own process, without a program.
+pub const BUILT_IN_CLASSES: [&str; 4] = ["echo", "sleep", "burn", "hash"];
 
 /// The specification of a job, checked against the limits and with all defaults filled in. After the job is accepted, only the
 /// ends of its parents are added, and it can be [adjusted](crate::adjustment) while it waits.

@@ -17,72 +17,51 @@
 
 extern crate alloc;
 
-pub mod adjustment;
-pub mod attempt_details;
-pub mod batch;
-pub mod cache;
-mod cache_rule;
+mod cluster;
 pub mod codec;
-pub mod command;
-mod evaluation;
-pub mod fact;
-pub mod file_metadata;
 pub mod ids;
 pub mod job;
-pub mod job_extensions;
-pub mod lasting_failure;
-pub mod level;
 pub mod limits;
-pub mod member;
-pub mod message;
 mod mutant;
-mod outcome;
-pub mod parents;
-mod plain_text;
 pub mod prefer;
-pub mod recodex;
-pub mod replica;
-pub mod request;
-pub mod requires;
-pub mod schedule;
-pub mod start_time;
-mod states;
-pub mod stored_file;
 pub mod submit;
-pub mod text_file;
-pub mod text_values;
-pub mod webhook;
 
+pub use absence::{LostAfter, Silence};
 pub use adjustment::Adjustment;
 pub use attempt_details::{AttemptDetails, PlacementReason, ResultRejection};
 pub use batch::{Batch, BatchRecord, BatchRound, FinalJob, RoundStart};
-pub use cache_rule::{CacheKey, CacheRule, EarlierResult};
-pub use command::{ClusterChange, Command, CommandBatch, Fire, ForwardId, LossCause};
+pub use cluster::cluster_change::ClusterChange;
+pub use cluster::{absence, command, fact, level, member, message, replica, request};
+pub use command::{Command, CommandBatch, Fire, ForwardId, LossCause};
 pub use fact::{Fact, FactKind};
 pub use file_metadata::FileMetadata;
 pub use ids::{AttemptRef, Boot, ClusterId, JobId, NodeId, Revision};
-pub use job::{Attempt, EndRecord, IfUnsatisfiable, Job, JobSpec};
+pub use job::cache_rule::{CacheKey, CacheRule, EarlierResult};
+pub use job::outcome::{Outcome, StderrRun};
+pub use job::states::{AttemptEnd, AttemptState, BatchCounts, FailureReason, JobState};
+pub use job::{Attempt, BUILT_IN_CLASSES, EndRecord, IfUnsatisfiable, Job, JobSpec};
+pub use job::{
+    adjustment, attempt_details, batch, cache, file_metadata, job_extensions, lasting_failure, parents,
+    recodex, requires, schedule, start_time, stored_file, webhook,
+};
 pub use job_extensions::{JobExtensions, KeyLimits, RetryRule};
 pub use level::LEVEL;
 pub use member::{
     CERTIFICATE_HEADER, CHAOS_HEADER, FileLack, LAB_HEADER, LACKS_FOLDER_HEADER, LACKS_HEADER, LeaderTerm,
-    Load, Member, NodeLoad, Offer, Progress, RESERVES_HEADER, closed_classes, outdated_nodes,
+    Load, Member, NodeLoad, Offer, Progress, RESERVED_FOR_HEADER, RESERVES_HEADER, closed_classes,
+    outdated_nodes,
 };
 pub use message::{
     Dispatch, Envelope, ExpectedAttempts, Forward, LedgerCheckpoint, ResultVerdict, ToMaster, ToNode,
     WorkerReport,
 };
 pub use mutant::Mutant;
-pub use outcome::{Outcome, StderrRun};
 pub use parents::{Parent, ParentsVerdict, WantedEnd};
-pub use plain_text::plain_text;
 pub use replica::{ClusterSummary, LedgerStatus, WorkerSummary};
 pub use request::{Answer, Refusal, Request};
 pub use schedule::{
     CatchUp, Overlap, RecentSlot, Schedule, ScheduleChange, ScheduleOrder, ScheduleSpec, SlotOutcome,
 };
-pub use start_time::{StartTime, parse_time, text_of_time};
-pub use states::{AttemptEnd, AttemptState, BatchCounts, FailureReason, JobState};
+pub use start_time::StartTime;
 pub use stored_file::{FileKind, FileSum, StoredFile};
-pub use text_values::{parse_milli, parse_ms, parse_seconds_or_duration_ms, text_of_bytes, text_of_milli};
 pub use webhook::{BatchEnd, CallLoss, CallSubject, OwedCall, Webhook};

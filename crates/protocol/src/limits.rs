@@ -1,5 +1,7 @@
 //! All limits that several packages need. Each name contains the unit.
 
+pub use text::DURATION_MS;
+
 /// Maximum size of a job's decoded payload.
 pub const PAYLOAD_BYTES: usize = 1 << 20;
 /// Maximum size of a JSON request.
@@ -74,8 +76,6 @@ pub const BATCH_ERRORS: usize = 100;
 pub const BATCH_BODY_BYTES: usize = 8 << 20;
 /// How long a write request waits for a leader with a majority before it is answered with 503.
 pub const WRITE_TIMEOUT_MS: u64 = 10_000;
-/// Longest duration that any field accepts: a year.
-pub const DURATION_MS: u64 = 366 * 24 * 3600 * 1000;
 /// Maximum number of open jobs.
 pub const QUEUE_JOBS: u64 = 2_000_000;
 /// Maximum total size of the jobs in the ledger.
@@ -165,6 +165,10 @@ pub const MAX_LIVENESS: u64 = 10;
 pub const LIVENESS_MS: u64 = REPORT_MS * MAX_LIVENESS;
 /// Default time that running attempts have to end when their node exits.
 pub const DRAIN_DEADLINE_MS: u64 = 7_000;
+/// Default time between SIGTERM and SIGKILL for the program of a job.
+pub const DEFAULT_KILL_GRACE_MS: u64 = 2_000;
+/// Maximum of `kill_grace`.
+pub const KILL_GRACE_MS: u64 = 3_600_000;
 /// Interval at which a result or a forwarded request without an answer is repeated.
 pub const RESEND_MS: u64 = 1_000;
 /// After this time without a known leader, a node asks to join again: it may have been replaced by another node with its name.

@@ -60,8 +60,14 @@ mutants! {
     OverCapacity,
     /// A leader does not take attempts from a worker that restarted.
     ForgetsRestarts,
+    /// A leader requeues attempts when it sees a new run of their node, before that run can adopt them.
+    RequeuesHanded,
+    /// A leader does not wait for `lost_after`.
+    IgnoresLostAfter,
     /// A leader ignores the limits that jobs of one key share.
     IgnoresShares,
+    /// A leader reserves no node for a job that smaller ones overtake.
+    NeverReserves,
     /// A leader follows its own clock instead of the median of the voters' clocks.
     OwnClock,
     /// A new leader does not look for jobs that wait for their time to start.

@@ -38,8 +38,33 @@ pub use fields::{field_names, fields_of};
 pub use files::is_file_name;
 pub use final_job::{check_batch_name, parse_final};
 pub use placement::{check_resource, resource_range};
-pub use reader::parse_bytes;
 pub use webhooks::{parse_webhooks, shown_webhooks};
+
+/// An error that programs act on, so that they need not read its text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ErrorCode {
+    /// The node does not know the path.
+    UnknownRoute,
+    /// The route does not take this parameter.
+    UnknownParameter,
+    /// A webhook's address is given in the short form in which it is shown.
+    ShortenedAddress,
+    /// The settings do not allow a webhook's host.
+    AddressNotAllowed,
+}
+
+impl ErrorCode {
+    /// The value of `code` in an answer.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::UnknownRoute => "unknown-route",
+            Self::UnknownParameter => "unknown-parameter",
+            Self::ShortenedAddress => "shortened-address",
+            Self::AddressNotAllowed => "address-not-allowed",
+        }
+    }
+}
 
 /// One error in a submission.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,13 +75,21 @@ pub struct FieldError {
     pub detail: String,
     /// The limit that was exceeded, if any.
     pub limit: Option<u64>,
+    /// Set for errors that programs tell from others.
+    pub code: Option<ErrorCode>,
 }
 
 impl FieldError {
     /// An error that is not about a limit.
     #[must_use]
     pub fn new(field: impl Into<String>, detail: impl Into<String>) -> Self {
-        Self { field: field.into(), detail: detail.into(), limit: None }
+        Self { field: field.into(), detail: detail.into(), limit: None, code: None }
+    }
+
+    /// Adds a code.
+    #[must_use]
+    pub fn with_code(self, code: ErrorCode) -> Self {
+        Self { code: Some(code), ..self }
     }
 
     /// Adds the limit that was exceeded.
@@ -68,8 +101,8 @@ impl FieldError {
 
 /// Names that are no fields of a job, and what to use instead.
 const ELSEWHERE: [(&str, &str); 2] = [
-    ("batch", "is no field of a job; submit the jobs together, with POST /api/v1/jobs/batch"),
-    ("schedule", "is no field of a job; create a schedule, with POST /api/v1/schedules"),
+    ("batch", "is not a field of a job; submit the jobs together, with POST /api/v1/jobs/batch"),
+    ("schedule", "is not a field of a job; create a schedule, with POST /api/v1/schedules"),
 ];
 
 /// A job of this class with all defaults.
@@ -240,7 +273,7 @@ fn unknown(name: &str) -> String {
     if let Some((_, detail)) = ELSEWHERE.iter().find(|(other, _)| *other == name) {
         return (*detail).to_string();
     }
-    format!("is no field of a job{}", suggestion(name, field_names()))
+    format!("is not a field of a job{}", suggestion(name, field_names()))
 }
 
 /// Finds the known name that is most similar to a wrong one: at most two edits away, or with a common word. `None` if

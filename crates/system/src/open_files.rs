@@ -17,10 +17,11 @@ const GUARD_FILES: u64 = 3;
 /// The limit that the process was started with. Limits belong to the process, so this is global.
 static AT_START: OnceLock<u64> = OnceLock::new();
 
-/// Raises the limit as far as this user may. If the system refuses, the old limit stays.
-pub fn raise_limit() {
+/// Raises the limit as far as this user may. If the system refuses, the old limit stays. `at_start` is the limit before an
+/// earlier program in this process raised it.
+pub fn raise_limit(at_start: Option<u64>) {
     let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE) else { return };
-    AT_START.get_or_init(|| soft);
+    AT_START.get_or_init(|| at_start.unwrap_or(soft));
     if soft < hard {
         let _ = setrlimit(Resource::RLIMIT_NOFILE, hard, hard);
     }

@@ -50,17 +50,17 @@ fn a_refusal_names_the_field_and_the_cause() {
         ("30 2 * *", "4 fields, cron has 5: minute hour day month weekday"),
         ("0 0 1 1 * 2027 *", "7 fields, cron has 5: minute hour day month weekday"),
         ("", "0 fields, cron has 5: minute hour day month weekday"),
-        ("2:30", "this is no cron text; did you mean 30 2 * * *?"),
-        ("Every day at 18:05", "this is no cron text; did you mean 5 18 * * *?"),
-        ("every 10 minutes", "this is no cron text; did you mean @every 10m?"),
-        ("daily", "this is no cron text; did you mean @daily?"),
+        ("2:30", "not a cron expression; did you mean 30 2 * * *?"),
+        ("Every day at 18:05", "not a cron expression; did you mean 5 18 * * *?"),
+        ("every 10 minutes", "not a cron expression; did you mean @every 10m?"),
+        ("daily", "not a cron expression; did you mean @daily?"),
         ("25:00", "1 fields, cron has 5: minute hour day month weekday"),
         ("0 0 30 2 *", "this never fires: no date fits its day, month and weekday"),
         ("0 0 31 2,4,6,9,11 *", "this never fires: no date fits its day, month and weekday"),
-        ("@reboot", "@reboot is no time: a cluster does not start as one machine does"),
+        ("@reboot", "@reboot is not supported: a cluster does not start as one machine does"),
         ("@every 500ms", "@every: whole seconds, at least 1s"),
         ("@every 0s", "@every: whole seconds, at least 1s"),
-        ("@every soon", "@every: a duration is a number and a unit: 250ms, 10s, 5m, 2h, 1d or 1h30m"),
+        ("@every soon", "@every: must be a duration such as 250ms, 10s, 5m, 2h, 1d or 1h30m"),
         (
             "@fortnightly",
             "after @ comes hourly, daily, weekly, monthly, yearly, or every with a duration: @every 10m",
@@ -76,7 +76,7 @@ fn a_zone_may_stand_before_the_times_and_no_other_variable() {
     assert_eq!(split_zone("CRON_TZ=Europe/Prague 30 2 * * *"), (Some("Europe/Prague"), "30 2 * * *"));
     assert_eq!(split_zone(" TZ=\"UTC\"\r\n@daily"), (Some("UTC"), "@daily"));
     assert_eq!(split_zone("MAILTO=root 30 2 * * *"), (None, "MAILTO=root 30 2 * * *"));
-    assert!(fault("MAILTO=root 30 2 * * *").starts_with("MAILTO= is no time;"));
+    assert!(fault("MAILTO=root 30 2 * * *").starts_with("MAILTO= is not a cron field;"));
 }
 
 #[test]

@@ -14,7 +14,7 @@ fn zone(name: &str) -> Zone {
 }
 
 fn ms(time: &str) -> u64 {
-    protocol::parse_time(time).unwrap_or_else(|| panic!("{time}"))
+    text::parse_time(time).unwrap_or_else(|| panic!("{time}"))
 }
 
 /// Checks the slots that follow a moment. `*` after a time stands for a note.

@@ -8,7 +8,7 @@ const PRAGUE: &str = "Europe/Prague";
 /// The moment that a text means, shown in its zone, with its note.
 fn read(text: &str, zone: &str, now: &str) -> Result<String, TimeError> {
     let zone: Zone = zone.parse().expect("a zone");
-    let slot = parse_typed_time(text, &zone, protocol::parse_time(now).expect("a time"))?;
+    let slot = parse_typed_time(text, &zone, text::parse_time(now).expect("a time"))?;
     let note = slot.note.map_or(String::new(), |note| format!(", {note}"));
     Ok(format!("{}{note}", zone.format(slot.at_ms)))
 }
@@ -17,8 +17,7 @@ fn read(text: &str, zone: &str, now: &str) -> Result<String, TimeError> {
 fn past_times_are_the_last_such_ones() {
     let zone: Zone = PRAGUE.parse().expect("a zone");
     let past = |text, now| {
-        parse_past_time(text, &zone, protocol::parse_time(now).expect("a time"))
-            .map(|at_ms| zone.format(at_ms))
+        parse_past_time(text, &zone, text::parse_time(now).expect("a time")).map(|at_ms| zone.format(at_ms))
     };
     let wednesday = "2027-03-03T12:00:00+01:00";
     for (text, meant) in [

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use super::{Zone, ZoneError};
 
 fn ms(time: &str) -> u64 {
-    protocol::parse_time(time).expect("a time")
+    text::parse_time(time).expect("a time")
 }
 
 #[test]

@@ -46,7 +46,7 @@ impl<'a> BatchNames<'a> {
                 },
                 Some(_) => "must be text".to_string(),
             };
-            errors.push(FieldError { field: format!("[{position}].ref"), detail, limit: None });
+            errors.push(FieldError { field: format!("[{position}].ref"), detail, limit: None, code: None });
             if errors.len() >= BATCH_ERRORS {
                 break;
             }
@@ -82,7 +82,7 @@ pub fn parse_batch(items: &[Value], first: JobId, now_ms: u64) -> Result<Vec<Arc
             Value::Object(fields) => read_job(fields, now_ms, Some(&names)),
             _ => {
                 let (field, detail) = (String::new(), "must be a JSON object".to_string());
-                Err(vec![FieldError { field, detail, limit: None }])
+                Err(vec![FieldError { field, detail, limit: None, code: None }])
             }
         };
         match read {
@@ -95,7 +95,12 @@ pub fn parse_batch(items: &[Value], first: JobId, now_ms: u64) -> Result<Vec<Arc
     }
     if edges > BATCH_EDGES {
         let detail = format!("name {edges} jobs in after, the limit is {BATCH_EDGES}");
-        errors.push(FieldError { field: "jobs".to_string(), detail, limit: Some(BATCH_EDGES as u64) });
+        errors.push(FieldError {
+            field: "jobs".to_string(),
+            detail,
+            limit: Some(BATCH_EDGES as u64),
+            code: None,
+        });
     }
     if errors.is_empty()
         && let Some(cycle) = find_cycle(first, &specs)
@@ -157,7 +162,7 @@ fn cycle_error(cycle: &[Step], names: &BatchNames<'_>) -> FieldError {
     }
     path.push(names.name(position).to_string());
     let detail = format!("a cycle: {}", path.join(", "));
-    FieldError { field: format!("[{position}].after[{index}]"), detail, limit: None }
+    FieldError { field: format!("[{position}].after[{index}]"), detail, limit: None, code: None }
 }
 
 #[cfg(test)]

@@ -6,10 +6,10 @@ use alloc::string::ToString;
 use serde_json::Value;
 
 use super::reader::FieldReader;
-use crate::cache_rule::CacheRule;
 use crate::job::JobSpec;
+use crate::job::cache_rule::CacheRule;
 use crate::limits::{CACHE_AGE_MS, DURATION_MS};
-use crate::text_values::parse_ms;
+use text::parse_ms;
 
 impl FieldReader<'_> {
     /// Reads `cache`. `spec` has all other fields of the job.
@@ -67,7 +67,7 @@ mod tests {
     fn anything_else_is_refused() {
         let is_refused =
             |value, once, part: &str| age(value, once).is_err_and(|detail| detail.contains(part));
-        assert!(is_refused(json!("soon"), false, "number and a unit"));
+        assert!(is_refused(json!("soon"), false, "must be a duration"));
         assert!(is_refused(json!("400d"), false, "366 days"));
         assert!(is_refused(json!(3600), false, "must be true"));
         assert!(is_refused(json!(true), true, "together with at_most_once"));

@@ -10,14 +10,16 @@ use serde_json::{Map, Value, json};
 use super::client_fields::NODE_HOME;
 use super::reader::FieldReader;
 use super::{defaults, shown_webhooks};
+use crate::absence::LostAfter;
+use crate::job::states::FailureReason;
 use crate::job::{IfUnsatisfiable, JobSpec};
 use crate::job_extensions::{KeyLimits, RetryRule};
 use crate::limits::{JOB_LIST, LABELS, RATE_PERIODS_MS};
 use crate::parents::Parent;
-use crate::start_time::{StartTime, text_of_time};
-use crate::states::FailureReason;
+use crate::start_time::StartTime;
 use crate::stored_file::{FileKind, StoredFile};
-use crate::text_values::text_of_milli;
+use text::text_of_milli;
+use text::text_of_time;
 
 /// A name, what reads it into a job, and what gives its value for a job.
 struct Field(&'static str, fn(&mut FieldReader<'_>, &mut JobSpec), fn(&JobSpec) -> Value);
@@ -67,6 +69,8 @@ const FIELDS: &[Field] = &[
         |job| json!((job.if_unsatisfiable == IfUnsatisfiable::Fail).then_some("fail"))),
     Field("limits", |r, job| job.extensions.limits = r.key_limits(), |job| json!(job.extensions.limits.as_ref().map(key_limits))),
     Field("nice", |r, job| job.extensions.nice = r.number("nice", 0, 19).unwrap_or(0) as u8, |job| json!(job.extensions.nice)),
+    Field("kill_grace", |r, job| job.extensions.kill_grace_ms = r.kill_grace(), |job| duration(job.extensions.kill_grace_ms)),
+    Field("lost_after", |r, job| job.extensions.lost_after = r.lost_after(), lost_after),
     #[cfg(feature = "next-level")]
     Field("note", |r, job| job.extensions.note = r.text("note"), |job| json!(job.extensions.note)),
     // Last, because its key is made of the others.
@@ -175,6 +179,14 @@ fn duration(ms: Option<u64>) -> Value {
     json!(format!("{}{name}", ms / unit_ms))
 }
 
+fn lost_after(job: &JobSpec) -> Value {
+    match job.extensions.lost_after {
+        Some(LostAfter::Auto) => json!("auto"),
+        Some(LostAfter::Fixed(ms)) => duration(Some(ms)),
+        None => Value::Null,
+    }
+}
+
 fn key_limits(limits: &KeyLimits) -> Value {
     let rate = limits.rate.map(|(starts, period_ms)| {
         let unit = RATE_PERIODS_MS.iter().position(|known| *known == period_ms).unwrap_or_default();
@@ -210,12 +222,13 @@ mod tests {
             json!({"class": "sh", "payload": "echo \"$1\"", "args": ["a b"], "env": {"A": "b"}, "stdin": "x",
                 "requires": {"gpu": "a|b"}, "labels": {"run": "7"}, "cpu": 0.5, "memory": "2G", "priority": 9,
                 "submitter": "anna", "user": "bert", "client_env": {"C": "d"}, "home": "node", "whole_output": true, "timeout": "90s", "max_attempts": 7, "max_lost": 2, "quiet_limit": "250ms", "nice": 3,
+                "kill_grace": "0s", "lost_after": "90s",
                 "retry": {"on": ["exit", "memory"], "not_exit_codes": [3], "base": "2s", "max": "1h"},
                 "if_unsatisfiable": "fail", "resources": {"gpu": 0.25}, "outputs": ["out.txt"],
                 "limits": {"key": "shop", "concurrency": 2, "rate": "5/m"}, "delay": "10m", "expires": "2h",
                 "files": {"run.sh": {"base64": "aGk=", "executable": true}, "in/a.txt": "aGk="}, "cache": true,
                 "file_metadata": {"run.sh": {"mode": "750", "mtime": "1.500000000"}}}),
-            json!({"class": "sh", "payload_base64": "//4=", "stdin_base64": "//4=", "at_most_once": true,
+            json!({"class": "sh", "payload_base64": "//4=", "stdin_base64": "//4=", "at_most_once": true, "lost_after": "auto",
                 "workdir": "/srv", "after": [{"job": "01ARZ3NDEKTSV4RRFFQ69G5FAV", "on": "ended"}],
                 "run_at": "2027-03-01T02:30:00Z", "expires": "2027-03-01T03:30:00Z"}),
         ] {

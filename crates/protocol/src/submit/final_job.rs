@@ -24,6 +24,7 @@ pub fn parse_final(value: &Value, batch: JobId, now_ms: u64) -> Result<JobSpec, 
         field: if field.is_empty() { "final".to_string() } else { format!("final.{field}") },
         detail: detail.to_string(),
         limit: None,
+        code: None,
     };
     let Value::Object(fields) = value else { return Err(vec![error("", "must be a JSON object")]) };
     let mut fields = fields.clone();
@@ -69,7 +70,7 @@ pub fn check_batch_name(name: &str) -> Result<(), FieldError> {
     } else {
         return Ok(());
     };
-    Err(FieldError { field: "name".to_string(), detail, limit: Some(limit as u64) })
+    Err(FieldError { field: "name".to_string(), detail, limit: Some(limit as u64), code: None })
 }
 
 #[cfg(test)]

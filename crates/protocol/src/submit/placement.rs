@@ -7,7 +7,7 @@ use alloc::string::{String, ToString};
 use serde_json::Value;
 
 use super::reader::FieldReader;
-use crate::{limits, requires, text_values};
+use crate::{limits, requires};
 
 impl FieldReader<'_> {
     /// Reads `requires`: required headers of the node.
@@ -54,7 +54,7 @@ fn amount_of(value: &Value) -> Option<u64> {
         Value::String(text) => text.clone(),
         _ => return None,
     };
-    text_values::parse_milli(&text, limits::RESOURCE_MAX)
+    text::parse_milli(&text, limits::RESOURCE_MAX)
 }
 
 /// The error text for an invalid amount of a resource.

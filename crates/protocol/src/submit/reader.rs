@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 
 use super::FieldError;
 use super::batch::BatchNames;
-use crate::{limits, text_values};
+use crate::limits;
 
 /// Reads the members of a submission and collects errors.
 pub(super) struct FieldReader<'a> {
@@ -25,7 +25,7 @@ pub(super) struct FieldReader<'a> {
 
 impl<'a> FieldReader<'a> {
     pub(super) fn add_error(&mut self, field: &str, detail: String, limit: Option<u64>) {
-        self.errors.push(FieldError { field: field.chars().take(200).collect(), detail, limit });
+        self.errors.push(FieldError { field: field.chars().take(200).collect(), detail, limit, code: None });
     }
 
     /// Returns a member unless it is missing or null.
@@ -143,7 +143,7 @@ impl<'a> FieldReader<'a> {
             Some(Value::String(text)) => text.clone(),
             Some(_) => String::new(),
         };
-        match text_values::parse_milli(&text, max) {
+        match text::parse_milli(&text, max) {
             Some(milli) => milli as u32,
             None => {
                 let detail =
@@ -161,19 +161,30 @@ impl<'a> FieldReader<'a> {
             Some(Value::String(text)) => text.clone(),
             Some(_) => String::new(),
         };
-        if let Some(bytes) = parse_bytes(&text) {
+        if let Some(bytes) = text::parse_bytes(&text) {
             return bytes;
         }
-        self.add_error("memory", "must be bytes, with a unit if you like: 512MiB, 2G".to_string(), None);
+        self.add_error("memory", "must be a size such as 512MiB or 1.5G".to_string(), None);
         0
+    }
+
+    /// Reads `kill_grace`: a duration that may be zero.
+    pub(super) fn kill_grace(&mut self) -> Option<u64> {
+        let parsed = self.get("kill_grace")?.as_str().and_then(|text| text::parse_ms(text).ok());
+        let grace_ms = parsed.filter(|ms| *ms <= limits::KILL_GRACE_MS);
+        if grace_ms.is_none() {
+            let detail = "must be a duration from 0s to 1h, such as 30s".to_string();
+            self.add_error("kill_grace", detail, Some(limits::KILL_GRACE_MS));
+        }
+        grace_ms
     }
 
     pub(super) fn duration(&mut self, field: &str, value: Option<&Value>) -> Option<u64> {
         match value {
             None | Some(Value::Null) => None,
-            Some(Value::String(text)) => match text_values::parse_ms(text) {
+            Some(Value::String(text)) => match text::parse_ms(text) {
                 Ok(0) => {
-                    self.add_error(field, "must be longer than nothing".to_string(), None);
+                    self.add_error(field, "must be greater than zero".to_string(), None);
                     None
                 }
                 Ok(ms) => Some(ms),
@@ -183,28 +194,9 @@ impl<'a> FieldReader<'a> {
                 }
             },
             Some(_) => {
-                self.add_error(field, text_values::DurationError::Malformed.to_string(), None);
+                self.add_error(field, text::DurationError::Malformed.to_string(), None);
                 None
             }
         }
     }
-}
-
-/// Parses a size like `512`, `512KiB` or `2G`. Units are powers of 1024, or of 1000 for KB, MB and so on.
-#[must_use]
-pub fn parse_bytes(text: &str) -> Option<u64> {
-    let text = text.trim();
-    let split = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let unit: u64 = match text[split..].trim_start() {
-        "" | "B" => 1,
-        "K" | "k" | "KiB" | "Ki" => 1 << 10,
-        "M" | "m" | "MiB" | "Mi" => 1 << 20,
-        "G" | "g" | "GiB" | "Gi" => 1 << 30,
-        "T" | "TiB" | "Ti" => 1 << 40,
-        "KB" => 1_000,
-        "MB" => 1_000_000,
-        "GB" => 1_000_000_000,
-        _ => return None,
-    };
-    text[..split].parse::<u64>().ok()?.checked_mul(unit)
 }

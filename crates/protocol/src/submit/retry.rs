@@ -1,4 +1,4 @@
-//! Reads how often a job is tried: `max_attempts`, `max_lost`, `retry`, `at_most_once`.
+//! Reads how often a job is tried: `max_attempts`, `max_lost`, `retry`, `at_most_once`, `lost_after`.
 
 use alloc::format;
 use alloc::string::ToString;
@@ -6,10 +6,11 @@ use alloc::vec::Vec;
 use serde_json::Value;
 
 use super::FieldReader;
+use crate::absence::{BadLostAfter, LostAfter};
 use crate::job::JobSpec;
+use crate::job::states::FailureReason;
 use crate::job_extensions::RetryRule;
 use crate::limits;
-use crate::states::FailureReason;
 
 /// The members of `retry`.
 const MEMBERS: [&str; 4] = ["base", "max", "on", "not_exit_codes"];
@@ -39,6 +40,11 @@ impl FieldReader<'_> {
         }
     }
 
+    pub(super) fn lost_after(&mut self) -> Option<LostAfter> {
+        let parsed = self.get("lost_after")?.as_str().ok_or(BadLostAfter).and_then(str::parse);
+        parsed.inspect_err(|error| self.add_error("lost_after", error.to_string(), None)).ok()
+    }
+
     fn retry(&mut self, spec: &mut JobSpec) {
         let Some(value) = self.get("retry") else { return };
         let Some(object) = value.as_object() else {
@@ -46,7 +52,7 @@ impl FieldReader<'_> {
             return;
         };
         for name in object.keys().filter(|name| !MEMBERS.contains(&name.as_str())) {
-            let detail = format!("is no member of retry; it takes {}", MEMBERS.join(", "));
+            let detail = format!("is not a field of retry; it takes {}", MEMBERS.join(", "));
             self.add_error(&format!("retry.{name}"), detail, None);
         }
         let (base_ms, max_ms) =

@@ -5,8 +5,9 @@ use alloc::string::ToString;
 use super::reader::FieldReader;
 use crate::job_extensions::JobExtensions;
 use crate::limits::DURATION_MS;
-use crate::start_time::{StartTime, parse_time};
-use crate::text_values::{DurationError, parse_ms};
+use crate::start_time::StartTime;
+use text::parse_time;
+use text::{DurationError, parse_ms};
 
 /// What a time must look like.
 const TIME_FORM: &str = "must be an RFC 3339 time with its offset, such as 2027-03-01T02:30:00+01:00";
@@ -40,7 +41,7 @@ impl FieldReader<'_> {
             // A time has a date, and a duration has no hyphen.
             Err(DurationError::Malformed) if text.contains('-') => self.at("expires", &text),
             Ok(0) => {
-                self.add_error("expires", "must be longer than nothing".to_string(), None);
+                self.add_error("expires", "must be greater than zero".to_string(), None);
                 None
             }
             parsed => self.after("expires", parsed),

@@ -1,8 +1,8 @@
 //! Valid and invalid submissions.
 
 use super::*;
+use crate::job::states::FailureReason;
 use crate::job_extensions::RetryRule;
-use crate::states::FailureReason;
 
 fn read(json: &str) -> Result<JobSpec, Vec<FieldError>> {
     let value: Value = serde_json::from_str(json).unwrap();
@@ -28,7 +28,7 @@ fn every_fault_is_named_with_its_field() {
         ["batch", "prioritty", "class", "payload", "env.a=b", "priority", "timeout", "webhook"]
     );
     let errors = read(r#"{"class":"echo","prioritty":1}"#).unwrap_err();
-    assert_eq!(errors[0].detail, "is no field of a job; did you mean priority?");
+    assert_eq!(errors[0].detail, "is not a field of a job; did you mean priority?");
 }
 
 #[test]
@@ -44,9 +44,9 @@ fn an_unknown_field_names_the_nearest_also_by_one_of_its_words() {
         [("attempts", "max_attempts"), ("Priority", "priority"), ("quiet-limit", "quiet_limit")]
     {
         let errors = read(&format!(r#"{{"class":"sh","{typed}":1}}"#)).unwrap_err();
-        assert_eq!(errors[0].detail, format!("is no field of a job; did you mean {meant}?"));
+        assert_eq!(errors[0].detail, format!("is not a field of a job; did you mean {meant}?"));
     }
-    assert_eq!(read(r#"{"class":"sh","colour":1}"#).unwrap_err()[0].detail, "is no field of a job");
+    assert_eq!(read(r#"{"class":"sh","colour":1}"#).unwrap_err()[0].detail, "is not a field of a job");
 }
 
 #[test]
@@ -76,6 +76,26 @@ fn sizes_and_cores_read_as_people_write_them() {
     let spec = read(r#"{"class":"a","cpu":0.5,"memory":"512MiB","payload_base64":"aGk="}"#).unwrap();
     assert_eq!((spec.cpu_milli, spec.memory_bytes, &spec.payload[..]), (500, 512 << 20, &b"hi"[..]));
     assert_eq!(fields(r#"{"class":"a","cpu":"1ms","memory":"x"}"#), ["cpu", "memory"]);
+}
+
+#[test]
+fn kill_grace_is_at_most_an_hour_and_lost_after_a_duration_or_auto() {
+    let spec_with = |field: &str, text: &str| read(&format!(r#"{{"class":"sh","{field}":{text}}}"#));
+    assert_eq!(spec_with("kill_grace", r#""0s""#).unwrap().extensions.kill_grace_ms, Some(0));
+    assert_eq!(spec_with("kill_grace", r#""1h""#).unwrap().extensions.kill_grace_ms, Some(3_600_000));
+    let lost_after = |text| spec_with("lost_after", text).unwrap().extensions.lost_after;
+    assert_eq!(lost_after(r#""auto""#), Some(crate::LostAfter::Auto));
+    assert_eq!(lost_after(r#""1m""#), Some(crate::LostAfter::Fixed(60_000)));
+    for (field, bad) in [
+        ("kill_grace", r#""1h1ms""#),
+        ("kill_grace", r#""auto""#),
+        ("kill_grace", "5"),
+        ("lost_after", r#""never""#),
+        ("lost_after", r#""367d""#),
+        ("lost_after", "5"),
+    ] {
+        assert_eq!(spec_with(field, bad).unwrap_err()[0].field, field);
+    }
 }
 
 #[test]

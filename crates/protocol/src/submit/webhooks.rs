@@ -7,10 +7,11 @@ use alloc::vec::Vec;
 
 use serde_json::{Map, Value, json};
 
+use super::ErrorCode;
 use super::reader::FieldReader;
 use super::{FieldError, suggestion};
+use crate::job::states::JobState;
 use crate::limits::{WEBHOOK_BODY_BYTES, WEBHOOK_URL_BYTES, WEBHOOKS};
-use crate::states::JobState;
 use crate::webhook::{HIDDEN_PATH, Webhook, template};
 
 const MEMBERS: [&str; 3] = ["url", "on", "body"];
@@ -40,7 +41,12 @@ pub fn parse_webhooks(value: &Value, names: &[&str]) -> Result<Vec<Arc<Webhook>>
     let webhooks = match value {
         Value::Array(items) if items.len() > WEBHOOKS => {
             let detail = format!("has {} addresses, the limit is {WEBHOOKS}", items.len());
-            errors.push(FieldError { field: "webhook".to_string(), detail, limit: Some(WEBHOOKS as u64) });
+            errors.push(FieldError {
+                field: "webhook".to_string(),
+                detail,
+                limit: Some(WEBHOOKS as u64),
+                code: None,
+            });
             Vec::new()
         }
         Value::Array(items) => {
@@ -56,8 +62,13 @@ pub fn parse_webhooks(value: &Value, names: &[&str]) -> Result<Vec<Arc<Webhook>>
 
 /// Parses one webhook. `None` after an error.
 fn one(field: &str, value: &Value, names: &[&str], errors: &mut Vec<FieldError>) -> Option<Arc<Webhook>> {
+    if value.get("url").unwrap_or(value).as_str().is_some_and(|url| url.ends_with(HIDDEN_PATH)) {
+        let detail = "is shortened, as addresses are shown: give the whole one";
+        errors.push(FieldError::new(field, detail).with_code(ErrorCode::ShortenedAddress));
+        return None;
+    }
     let mut add_error = |field: String, detail: String, limit: Option<usize>| {
-        errors.push(FieldError { field, detail, limit: limit.map(|limit| limit as u64) });
+        errors.push(FieldError { field, detail, limit: limit.map(|limit| limit as u64), code: None });
     };
     let none = Map::new();
     let (url, members) = match value {
@@ -73,7 +84,7 @@ fn one(field: &str, value: &Value, names: &[&str], errors: &mut Vec<FieldError>)
     for name in members.keys().filter(|name| !MEMBERS.contains(&name.as_str())) {
         let name: String = name.chars().take(100).collect();
         let hint = suggestion(&name, MEMBERS);
-        add_error(format!("{field}.{name}"), format!("is no member of a webhook{hint}"), None);
+        add_error(format!("{field}.{name}"), format!("is not a field of a webhook{hint}"), None);
     }
     let Some(url) = url else {
         add_error(field.to_string(), "must be an address, or an object with url".to_string(), None);
@@ -93,9 +104,6 @@ fn check_url(url: &str) -> Result<(), (String, Option<usize>)> {
     if url.len() > WEBHOOK_URL_BYTES {
         let detail = format!("has {} bytes, the limit is {WEBHOOK_URL_BYTES}", url.len());
         return Err((detail, Some(WEBHOOK_URL_BYTES)));
-    }
-    if url.ends_with(HIDDEN_PATH) {
-        return wrong("is shortened, as addresses are shown: give the whole one");
     }
     let rest = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"));
     let is_plain = url.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
@@ -205,7 +213,7 @@ mod tests {
             (json!({"url": "https://a", "body": {"a": "{{b}}"}}), "webhook.body: holds {{b}}"),
             (
                 json!({"url": "https://a", "bodi": {}}),
-                "webhook.bodi: is no member of a webhook; did you mean body?",
+                "webhook.bodi: is not a field of a webhook; did you mean body?",
             ),
             (json!(alloc::vec!["https://a"; WEBHOOKS + 1]), "webhook: has 5 addresses, the limit is 4"),
         ] {

@@ -1,0 +1,11 @@
+//! Members, the commands of the log, and the messages between nodes.
+
+pub mod absence;
+pub(crate) mod cluster_change;
+pub mod command;
+pub mod fact;
+pub mod level;
+pub mod member;
+pub mod message;
+pub mod replica;
+pub mod request;

@@ -1,0 +1,43 @@
+//! Commands that change the cluster itself. The rules of compatibility in [`crate::command`] hold here too.
+
+use serde::{Deserialize, Serialize};
+
+use crate::ids::NodeId;
+use crate::member::Member;
+
+/// A change of the cluster itself.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ClusterChange {
+    /// A node joins, or has a new boot number or address.
+    Member(Member),
+    /// The number of voters required by `--expect` was in sync once. From now on jobs are accepted, permanently.
+    Open,
+    /// A node is removed from the members.
+    Leave(NodeId),
+    /// Starts or ends the draining of a member, which gets no new attempts meanwhile. Expects that this changes its state.
+    Drain {
+        /// The member.
+        node: NodeId,
+        /// Whether it is draining.
+        draining: bool,
+    },
+    /// Raises the level of the cluster. Expects a lower one. A program that does not know the new level ends here.
+    Level(u16),
+    /// Records a new leader. Expects that no later term has one.
+    Lead {
+        /// The leader of the entry's term.
+        node: NodeId,
+        /// Time between the last message of the leader before it and the beginning of its work. `None`: it has heard none.
+        silent_ms: Option<u64>,
+    },
+}
+
+impl ClusterChange {
+    pub(crate) fn level(&self) -> u16 {
+        match self {
+            // The change to a level precedes everything that needs it.
+            Self::Member(_) | Self::Open | Self::Leave(_) | Self::Drain { .. } | Self::Level(_) => 0,
+            Self::Lead { .. } => 1,
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! The level of a cluster: one number that says what may be written and sent. Nodes with neighbouring versions of the
+//! program work together, so that a cluster is updated node by node.
+//!
+//! | level | adds |
+//! | --- | --- |
+//! | 0 | everything up to version 10 of the consensus link |
+//! | 1 | [`crate::ClusterChange::Level`], [`crate::FactKind::Upgraded`], [`crate::Command::Ready`]; `delay`, `run_at`, `expires` |
+//! | 1 | [`crate::ClusterChange::Lead`], [`crate::FactKind::Led`] |
+//! | 1 | `after` of a job; [`crate::Refusal::Unsettled`] |
+//! | 1 | [`crate::schedule`]: [`crate::Command::Schedule`], [`crate::Command::Fire`] |
+//! | 1 | [`crate::batch`]: [`crate::Command::SubmitBatch`], [`crate::Command::CancelBatch`]; [`crate::FactKind::BatchEnded`] |
+//! | 1 | [`crate::cache`]: `cache` of a job; [`crate::FactKind::Answered`] |
+//! | 1 | [`crate::webhook`]: `webhook` of a job, [`crate::Command::SettleCalls`] |
+//! | 2 | `user`, `client_env`, `home`, `whole_output` and `nice` of a job |
+//! | 2 | [`crate::lasting_failure`]: [`crate::Command::FinishFinal`] |
+//! | 2 | [`crate::schedule`]: the retry of a job takes its place; [`crate::ScheduleChange::Corrected`] |
+//! | 2 | [`crate::ScheduleOrder::PauseUntil`], and the [`crate::Command::Fire`] that ends such a pause |
+//! | 2 | [`CORRECTION_LEVEL`]: [`crate::Command::CorrectTime`], [`crate::FactKind::TimeCorrected`] |
+//! | 2 | [`crate::adjustment`]: [`crate::Command::Adjust`], [`crate::FactKind::Adjusted`], [`crate::Refusal::Running`]; `held` of a job |
+//! | 2 | [`CLEANING_LEVEL`]: [`crate::Request::ForgetJobs`] |
+//! | 2 | [`crate::Outcome::stderr_runs`] |
+//! | 2 | [`crate::stored_file`]: stored files of jobs and results, [`crate::Command::ForgetFiles`], connections for files |
+//! | 2 | [`WORKERS_LEVEL`]: [`crate::ToMaster::ReportWithLedger`], [`crate::ToNode::ExpectedWithSummary`] |
+//! | 3 | [`CERTIFICATE_LEVEL`]: [`crate::CERTIFICATE_HEADER`] |
+//! | 3 | [`RESERVATION_LEVEL`]: [`crate::RESERVED_FOR_HEADER`] |
+//! | 3 | [`crate::file_metadata`]: modes and times of inputs and results |
+//! | 3 | `kill_grace` and `lost_after` of a job |
+//! | 3 | [`crate::absence`]: [`crate::Command::Silent`], [`crate::Command::KeepTime`], [`crate::AttemptDetails::started_clock_ms`] |
+//! | 3 | [`RESTART_LEVEL`]: [`crate::Command::Restart`], [`crate::Command::Adopt`], their requests, [`crate::FactKind::Continued`] |
+//!
+//! The ledger holds the level of its cluster. The leader raises it when all members know the next one. **Whatever is new is
+//! used only after that:** a command, a field of a job, a kind of fact, a piece of a snapshot, a message or a request. So
+//! no message has to be negotiated, and until the level rises, each node can go back to the program that it had before.
+//!
+//! The cargo feature `next-level` builds a program that knows one level more, for tests of upgrades.
+//!
+//! What a new command or field needs: a line in the table above, one in [`crate::Command::level`] or a row in
+//! [`crate::job_extensions`], and no change of anything that earlier levels write.
+
+/// The newest level that this program knows.
+pub const LEVEL: u16 = if cfg!(feature = "next-level") { 4 } else { 3 };
+
+/// From this level on, batches have a record.
+pub const BATCH_LEVEL: u16 = 1;
+
+/// From this level on, the calendar time of the cluster goes back when a clock that was ahead is corrected. Below it, time stands still
+/// until the clocks have caught up.
+pub const CORRECTION_LEVEL: u16 = 2;
+
+/// From this level on, jobs can have the fields that programs add by themselves ([`crate::submit::CLIENT_FIELDS`]).
+pub const CLIENT_FIELDS_LEVEL: u16 = 2;
+
+/// From this level on, a person can delete finished jobs before their retention ends.
+pub const CLEANING_LEVEL: u16 = 2;
+
+/// From this level on, members may be outside the consensus configuration ([`crate::replica`]).
+pub const WORKERS_LEVEL: u16 = 2;
+
+/// From this level on, nodes report that their certificate is about to expire.
+pub const CERTIFICATE_LEVEL: u16 = 3;
+
+/// From this level on, the roster names reserved nodes. An older program would show the header as one of the node.
+pub const RESERVATION_LEVEL: u16 = 3;
+
+/// From this level on, a node can restart while its attempts go on.
+pub const RESTART_LEVEL: u16 = 3;
+
+/// The data or the cluster has a higher level than a program knows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "a newer program is needed: the level is {needed} here, and this program knows only levels up to {known}"
+)]
+pub struct ProgramTooOld {
+    /// The level of the data or the cluster.
+    pub needed: u16,
+    /// The newest level that the program knows.
+    pub known: u16,
+}
+
+/// Checks that a program that knows levels up to `known` may use data of the level `needed`.
+///
+/// # Errors
+/// [`ProgramTooOld`].
+pub fn check(needed: u16, known: u16) -> Result<(), ProgramTooOld> {
+    if needed <= known { Ok(()) } else { Err(ProgramTooOld { needed, known }) }
+}

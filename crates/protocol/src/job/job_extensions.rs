@@ -1,0 +1,225 @@
+//! Fields of a job that were added after the first version. Only here may a [`crate::JobSpec`] grow.
+//!
+//! Jobs are stored in the log, in snapshots and in the job history, and sent over the broker link, in postcard
+//! encoding. An additional field would make all stored jobs unreadable. The last field used to be `Option<JobId>`,
+//! which begins with a byte 0 or 1. So 2 introduces a list of extensions, and new ones are added at the end
+//! ([ADR 11](../../../../docs/adr/0011-a-job-spec-that-grows.md)). A job without extensions has the same bytes as in the
+//! first version.
+//!
+//! ```text
+//!   0                 no extension
+//!   1 id              only `retry_of`
+//!   2 n extension…    anything else; an older program refuses it, because it would not run the job as requested
+//! ```
+//! A new extension is a row below, and needs a test of its bytes. It is refused until the cluster's level
+//! allows it ([`crate::level`]), because until then a node may run an older program.
+
+#[macro_use]
+mod encoding;
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec;
+use alloc::vec::Vec;
+use bytes::Bytes;
+use serde::{Deserialize, Serialize, Serializer};
+
+use crate::absence::{self, LostAfter};
+use crate::file_metadata::{self, FileMetadata};
+use crate::ids::JobId;
+use crate::job::cache_rule::CacheRule;
+use crate::job::evaluation::Evaluation;
+use crate::job::states::{FailureReason, JobState};
+use crate::level::{CLIENT_FIELDS_LEVEL, CORRECTION_LEVEL};
+use crate::parents::{Parent, ParentsVerdict};
+use crate::start_time::StartTime;
+use crate::stored_file::StoredFile;
+use crate::webhook::Webhook;
+use encoding::{Stored, Wire};
+
+// A row: the variant in the encoding, the field, its type, the level of the cluster that it needs ([`crate::level`]), whether jobs that
+// differ in it have different results ([`crate::cache`]), and its name in a submission if that is another one. New rows go last,
+// but before that of `next-level`.
+extensions! {
+    /// The job that a user repeated by submitting this one.
+    RetryOf retry_of: Option<JobId>, level 0, cached false;
+    /// Longest time without output of the program. `None`: no limit.
+    QuietLimit quiet_limit_ms: Option<u64>, level 0, cached false;
+    /// Countable resources of a node that the job holds while it runs, in thousandths.
+    Resources resources: BTreeMap<String, u64>, level 0, cached false;
+    /// Limits that the job shares with others.
+    Limits limits: Option<KeyLimits>, level 0, cached false;
+    /// After which failures the job is tried again. `None`: the default ([`RetryRule::default_rule`]).
+    Retry retry: Option<RetryRule>, level 0, cached false;
+    /// Whether the job never gets a second attempt, whatever happened to the first.
+    AtMostOnce at_most_once: bool, level 0, cached false;
+    /// Files that are written to the job's folder before it starts.
+    Files files: BTreeMap<String, Bytes>, level 0, cached true;
+    /// Files in the job's folder that belong to its result.
+    Outputs outputs: Vec<String>, level 0, cached true;
+    /// The evaluation, if a ReCodEx front end submitted the job.
+    Recodex recodex: Option<Box<Evaluation>>, level 0, cached false;
+    /// Existing folder on the node that the job runs in. `None`: a new one, which is removed afterwards.
+    Workdir workdir: Option<String>, level 0, cached true;
+    /// Executable files among `files`, sorted. Files that begin with `#!` are executable in any case.
+    Executables executables: Vec<String>, level 0, cached true;
+    /// The earliest time to start the job. `None`: at once.
+    Start start: Option<StartTime>, level 1, cached false, as "delay";
+    /// The latest time to start the first attempt. After it, the job fails as `expired`. `None`: no limit.
+    Expires expires: Option<StartTime>, level 1, cached false;
+    /// The jobs that must end before this one starts.
+    After after: Vec<Parent>, level 1, cached false;
+    /// The batch that the job belongs to.
+    Batch batch: Option<JobId>, level 1, cached false;
+    /// Which earlier results may answer the job. `None`: it runs.
+    Cache cache: Option<Box<CacheRule>>, level 1, cached false;
+    /// Who is told how the job ended.
+    Webhooks webhooks: Vec<Arc<Webhook>>, level 1, cached false, as "webhook";
+    /// Who submitted the job. Empty if nobody said.
+    User user: String, level CLIENT_FIELDS_LEVEL, cached false;
+    /// Variables that a program added from the environment of its user. [`crate::JobSpec::env`] wins.
+    ClientEnv client_env: BTreeMap<String, String>, level CLIENT_FIELDS_LEVEL, cached false;
+    /// Whether the program gets the home folder of the node's user.
+    NodeHome node_home: bool, level CLIENT_FIELDS_LEVEL, cached false, as "home";
+    /// Whether the node keeps all that the program prints for a while, not only the beginning and the end.
+    WholeOutput whole_output: bool, level CLIENT_FIELDS_LEVEL, cached false;
+    /// How far the latest calendar time so far was ahead of the time when the job was accepted: a wrong clock had been corrected. Set
+    /// by the ledger.
+    ClockLead clock_lead_ms: u64, level CORRECTION_LEVEL, cached false, as "clock_lead";
+    /// How much lower than usual the priority of the program is, in the steps of `nice`.
+    Nice nice: u8, level 2, cached false;
+    /// Whether the job gets no attempt until it is released ([`crate::adjustment`]). Set by the ledger, and only while the job waits.
+    Held held: bool, level crate::adjustment::LEVEL, cached false;
+    /// Files, folders and standard input whose content is in the file store, sorted by name.
+    StoredFiles stored_files: Vec<StoredFile>, level crate::stored_file::LEVEL, cached true, as "files";
+    /// Modes and times of the files and folders that come with the job, by name.
+    FileMetadata file_metadata: BTreeMap<String, FileMetadata>, level file_metadata::LEVEL, cached false;
+    /// Time between SIGTERM and SIGKILL. `None`: [`crate::limits::DEFAULT_KILL_GRACE_MS`].
+    KillGrace kill_grace_ms: Option<u64>, level 3, cached false, as "kill_grace";
+    /// After which silence of its node an attempt counts as lost. `None`: as the leader's settings say.
+    LostAfter lost_after: Option<LostAfter>, level absence::LEVEL, cached false;
+    /// Any text.
+    [feature "next-level"]
+    Note note: Option<String>, level crate::LEVEL, cached false;
+}
+
+impl JobExtensions {
+    /// The fields in use that need a level of the cluster above 0: the name in a submission, and the level.
+    pub fn newer_fields(&self) -> impl Iterator<Item = (&'static str, u16)> + use<> {
+        let is_at = matches!(self.start, Some(StartTime::At(_)));
+        let newer = self.levels().into_iter();
+        newer.map(move |(name, level)| (if is_at && name == "delay" { "run_at" } else { name }, level))
+    }
+
+    /// The lowest level of a cluster that may have such a job.
+    #[must_use]
+    pub fn level(&self) -> u16 {
+        self.newer_fields().map(|(_, level)| level).max().unwrap_or(0)
+    }
+
+    /// The time before which a job that was accepted at `accepted_ms` may not start, in milliseconds since 1970. `None` if
+    /// it may start at once: a time in the past means now.
+    #[must_use]
+    pub fn start_wall_ms(&self, accepted_ms: u64) -> Option<u64> {
+        self.start.map(|start| start.wall_ms(accepted_ms)).filter(|at_ms| *at_ms > accepted_ms)
+    }
+
+    /// The state of a job that was accepted at `accepted_ms`: `blocked` until its parents have ended, and `scheduled` until its
+    /// time to start. Parents that have ended otherwise than wanted block the job too, until the ledger ends it.
+    #[must_use]
+    pub fn first_state(&self, accepted_ms: u64) -> JobState {
+        if ParentsVerdict::of(self.after.iter().copied()) != ParentsVerdict::Fulfilled {
+            JobState::Blocked
+        } else if self.start_wall_ms(accepted_ms).is_some() {
+            JobState::Scheduled
+        } else {
+            JobState::Queued
+        }
+    }
+
+    /// Whether calendar time decides when the job may start.
+    #[must_use]
+    pub fn has_times(&self) -> bool {
+        self.start.is_some() || self.expires.is_some()
+    }
+
+    /// Size in bytes of the fields without a small fixed size, including an overhead per item.
+    pub(crate) fn weight_bytes(&self) -> usize {
+        let files: usize = self.files.iter().map(|(name, bytes)| name.len() + bytes.len() + 64).sum();
+        let outputs: usize = self.outputs.iter().map(|name| name.len() + 24).sum();
+        let resources: usize = self.resources.keys().map(|name| name.len() + 32).sum();
+        let key = self.limits.as_ref().map_or(0, |key_limits| key_limits.key.len() + 48);
+        let rule = self.retry.as_ref().map_or(0, |rule| rule.on.len() + rule.not_exit_codes.len() * 4 + 48);
+        let recodex = self.recodex.as_ref().map_or(0, |evaluation| evaluation.weight_bytes());
+        let executables: usize = self.executables.iter().map(|name| name.len() + 24).sum();
+        let workdir = self.workdir.as_ref().map_or(0, String::len);
+        // With the ledger's index of awaited jobs.
+        let after = self.after.len() * 400;
+        let cache = self.cache.as_ref().map_or(0, |rule| rule.weight_bytes());
+        let webhooks: usize = self.webhooks.iter().map(|webhook| webhook.weight_bytes()).sum();
+        let given = files + outputs + resources + key + rule + recodex + executables + workdir;
+        let client_env: usize =
+            self.client_env.iter().map(|(name, value)| name.len() + value.len() + 48).sum();
+        let stored: usize = self.stored_files.iter().map(StoredFile::weight_bytes).sum();
+        given
+            + after
+            + cache
+            + webhooks
+            + self.user.len()
+            + client_env
+            + stored
+            + file_metadata::weight_bytes(&self.file_metadata)
+    }
+}
+
+/// Limits shared by all jobs with the same key, in the whole cluster and for all submitters. Each job has its own
+/// values: it starts only while fewer than `concurrency` jobs of its key are running, and while fewer than `rate` of
+/// the jobs with the same period have started in the last period (a sliding window). So jobs with different values
+/// for the same key each follow their own.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct KeyLimits {
+    /// The common key.
+    pub key: String,
+    /// Maximum number of these jobs that run at once.
+    pub concurrency: Option<u32>,
+    /// Maximum number of started attempts, and the period in milliseconds: one of [`crate::limits::RATE_PERIODS_MS`].
+    pub rate: Option<(u32, u64)>,
+}
+
+/// After which failures a job is tried again.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RetryRule {
+    /// The failure reasons after which the job is tried again.
+    pub on: Vec<FailureReason>,
+    /// Exit codes after which the job is not tried again.
+    pub not_exit_codes: Vec<i32>,
+}
+
+impl RetryRule {
+    /// The reasons that a rule may contain. Lost workers are counted separately.
+    pub const REASONS: [FailureReason; 5] = [
+        FailureReason::Exit,
+        FailureReason::Signal,
+        FailureReason::Timeout,
+        FailureReason::Quiet,
+        FailureReason::Memory,
+    ];
+
+    /// The default rule.
+    #[must_use]
+    pub fn default_rule() -> Self {
+        Self { on: vec![FailureReason::Exit, FailureReason::Timeout], not_exit_codes: Vec::new() }
+    }
+
+    /// Whether the job is tried again after such a failure.
+    #[must_use]
+    pub fn covers(&self, reason: FailureReason, exit_code: Option<i32>) -> bool {
+        let excepted = exit_code.is_some_and(|code| self.not_exit_codes.contains(&code));
+        self.on.contains(&reason) && !(reason == FailureReason::Exit && excepted)
+    }
+}
+
+#[cfg(test)]
+mod tests;
