@@ -40,7 +40,7 @@ impl LogStoreClient {
     /// `base` is no such address.
     pub fn new(base: &str, security: &HttpSecurity, stopped: watch::Receiver<bool>) -> Result<Self, String> {
         let shown = format!("{base:.200}");
-        let invalid = || format!("log store {shown:?} is no address such as http://127.0.0.1:3003");
+        let invalid = || format!("log store {shown:?} is not a URL such as http://127.0.0.1:3003");
         let base = Origin::parse(base).ok_or_else(invalid)?.base;
         Ok(Self { base, client: http_client(security), stopped })
     }

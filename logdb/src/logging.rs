@@ -21,6 +21,7 @@ use crate::line::Line;
 use crate::log::{EarlierRun, Log};
 use crate::record::{CLUSTER, Record, json_line};
 use crate::{block, limits};
+use http_service::wants_html;
 use page::PageLine;
 use query::{Format, LogQuery, LogSource};
 
@@ -305,16 +306,6 @@ pub(crate) fn with_safe_headers(answer: impl IntoResponse) -> Response {
         (HeaderName::from_static("x-accel-buffering"), "no"),
     ];
     (headers, answer).into_response()
-}
-
-/// Returns true if the client accepts HTML, as browsers do.
-pub(crate) fn wants_html(headers: &HeaderMap) -> bool {
-    let accepts = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
-    accepts.flat_map(|value| value.split(',')).any(|range| {
-        let mut parts = range.split(';').map(str::trim);
-        let is_html = parts.next().is_some_and(|kind| kind.eq_ignore_ascii_case("text/html"));
-        is_html && !parts.any(|part| matches!(part.replace(' ', "").as_str(), "q=0" | "q=0.0" | "q=0.00"))
-    })
 }
 
 #[cfg(test)]

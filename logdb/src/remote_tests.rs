@@ -66,6 +66,6 @@ fn an_address_is_one_of_a_host_and_a_port() {
     assert_eq!(made("http://database:3003/").unwrap(), "http://database:3003");
     assert_eq!(made("https://database").unwrap(), "https://database:443");
     for bad in ["database:3003", "http://a:1/x", "http://u@a:1", "", "tcp://a:9995"] {
-        assert!(made(bad).is_err_and(|text| text.contains("is no address")), "{bad}");
+        assert!(made(bad).is_err_and(|text| text.contains("is not a URL")), "{bad}");
     }
 }

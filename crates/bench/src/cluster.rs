@@ -157,13 +157,17 @@ impl Cluster {
         Ok(fs::read_to_string(self.file(self.index(address)?, "console.log")).unwrap_or_default())
     }
 
-    /// Adds a worker, the only node with the header `bench=1` and the class `sh`.
+    /// Adds a worker, the only node with the header `bench=1` and the classes `sh` and `fixed`, which runs `true`.
     pub(crate) fn add_worker(&mut self, slots: usize) -> Result<()> {
         let index = self.nodes.len();
         let node_ports = free_ports(PORTS_PER_NODE)?;
         let join: Vec<&str> = self.nodes.iter().map(|node| node.http.as_str()).collect();
         let mut args = node_args("worker", index, &node_ports, &self.folder);
+        let settings = self.folder.join("worker.toml");
+        fs::write(&settings, "[class.fixed]\ncommand = ['true']\n")
+            .map_err(|error| StepError::new("writing settings", error))?;
         args.extend([
+            format!("--config={}", settings.display()),
             format!("--slots={slots}"),
             "--header=bench=1".to_owned(),
             "--allow=sh".to_owned(),

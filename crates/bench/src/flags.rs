@@ -221,7 +221,7 @@ fn one_of<T: Copy, const N: usize>(
 }
 
 fn duration(text: &str) -> Result<Duration, String> {
-    protocol::parse_ms(text).map(Duration::from_millis).map_err(|error| error.to_string())
+    text::parse_ms(text).map(Duration::from_millis).map_err(|error| error.to_string())
 }
 
 fn bounded(max: usize) -> impl Fn(&str) -> Result<usize, String> + Clone {

@@ -21,7 +21,7 @@ pub(crate) const POLL_MS: i64 = 50;
 pub(crate) const ITERATION_MESSAGES: usize = 256;
 /// Number of nodes in a temporary cluster.
 pub(crate) const NODES: usize = 3;
-/// Slots of each of these nodes. The leader runs no jobs, so the cluster has four slots in all.
+/// Slots of each of these nodes. The leader runs no built-in classes, so the cluster has four slots for them.
 pub(crate) const SLOTS: usize = 2;
 /// Slots of the worker that drains a queue.
 pub(crate) const DRAIN_SLOTS: usize = 4;

@@ -106,7 +106,7 @@ impl BrokerLink {
         let router = bind_router(&context, bind).map_err(failed)?;
         let address = match router.get_last_endpoint() {
             Ok(Ok(address)) => address,
-            Ok(Err(_)) => return Err(failed("its address is no text".to_owned())),
+            Ok(Err(_)) => return Err(failed("its address is not valid UTF-8".to_owned())),
             Err(error) => return Err(failed(error.to_string())),
         };
         let mailbox = Arc::new(LinkMailbox::new().map_err(|error| failed(error.to_string()))?);
@@ -181,7 +181,7 @@ impl Drop for BrokerLink {
 
 /// Resolves the name and binds a ROUTER, because ZeroMQ does not resolve names when it binds.
 fn bind_router(context: &Context, bind: &str) -> Result<zmq::Socket, String> {
-    let host_port = bind.strip_prefix("tcp://").ok_or("it is no tcp:// address")?;
+    let host_port = bind.strip_prefix("tcp://").ok_or("expected a tcp:// address")?;
     let mut addresses: Vec<_> = host_port.to_socket_addrs().map_err(|error| error.to_string())?.collect();
     addresses.sort_by_key(std::net::SocketAddr::is_ipv6);
     let address = addresses.first().ok_or("the name has no address")?;

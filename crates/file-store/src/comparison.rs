@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use files::{Evidence, FileNodes, Purpose};
+use file_policy::{Evidence, FileNodes, Purpose};
 use futures_util::{StreamExt as _, stream};
 use parking_lot::Mutex;
 use protocol::{FileSum, NodeId};
@@ -202,7 +202,7 @@ impl FileStore {
 
 #[cfg(test)]
 mod tests {
-    use files::FileNode;
+    use file_policy::FileNode;
 
     use super::*;
 

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use bytes::Bytes;
-use files::{CopyState, FileNode, Purpose, Question, Reply};
+use file_policy::{CopyState, FileNode, Purpose, Question, Reply};
 use protocol::{FileLack, FileSum};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};

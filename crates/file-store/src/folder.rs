@@ -12,7 +12,7 @@ use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use files::{DiskState, Evidence, Holdings, Purpose, Room};
+use file_policy::{DiskState, Evidence, Holdings, Purpose, Room};
 use parking_lot::Mutex;
 use protocol::FileSum;
 use tokio::sync::{Notify, watch};

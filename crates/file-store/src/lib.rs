@@ -8,7 +8,7 @@
 //! ```
 //!
 //! **Decides:** how content is written, checked and read, in pieces. [`archive`] says how a folder becomes one file.
-//! **May not touch:** which nodes get a file and when it may go (`files`), what names a file ([`Cluster`]).
+//! **May not touch:** which nodes get a file and when it may go (`file-policy`), what names a file ([`Cluster`]).
 
 pub mod archive;
 mod comparison;

@@ -6,7 +6,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use files::Purpose;
+use file_policy::Purpose;
 use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, fallocate};
 use protocol::FileSum;

@@ -1,6 +1,8 @@
 //! Drives a [`Placement`], and puts into words what it waits for.
 
-use files::{CopyState, FileNode, FileNodes, Placement, PlacementQuestion, PlacementStep, Purpose, Question};
+use file_policy::{
+    CopyState, FileNode, FileNodes, Placement, PlacementQuestion, PlacementStep, Purpose, Question,
+};
 use futures_util::future::join_all;
 use protocol::{FileSum, NodeId};
 

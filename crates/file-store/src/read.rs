@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use files::{CopyState, FileNode, Question, Reply};
+use file_policy::{CopyState, FileNode, Question, Reply};
 use futures_util::stream::{self, FuturesUnordered};
 use futures_util::{Stream, StreamExt as _};
 use protocol::FileSum;

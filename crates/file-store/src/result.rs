@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use files::{CopyState, Purpose};
+use file_policy::{CopyState, Purpose};
 use protocol::FileSum;
 use tokio::time::sleep;
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use files::{CopyState, FileNode, FileNodes, FileOwner, Purpose, Question, Reply, Room, Times};
+use file_policy::{CopyState, FileNode, FileNodes, FileOwner, Purpose, Question, Reply, Room, Times};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use protocol::FileSum;

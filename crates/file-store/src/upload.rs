@@ -5,11 +5,12 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
-use files::{FileNode, Purpose, Question, Reply, Room};
+use file_policy::{FileNode, Purpose, Question, Reply, Room};
 use futures_util::future::join_all;
 use futures_util::{Stream, StreamExt as _};
+use protocol::FileSum;
 use protocol::limits::FILE_PIECE_BYTES;
-use protocol::{FileSum, text_of_bytes};
+use text::text_of_bytes;
 use tokio::time::{sleep, timeout};
 
 use crate::limits::{FIND_PATIENCE, POLL, RETRY_PAUSE, STALL};

@@ -45,6 +45,7 @@ pub use client::{
 };
 pub use metrics::{MetricsText, RequestMetrics};
 pub use neighbour::{ClusterClient, ClusterRequest, Origin, read_body};
+pub use page::wants_html;
 pub use page::{asset, escape as escape_html, read_in_debug_build, sentence};
 pub use problem::{Problem, ProblemKind};
 pub use reloaded::Reloaded;

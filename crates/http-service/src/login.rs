@@ -174,8 +174,7 @@ impl AccessRules {
 }
 
 fn accepts_html(request: &Parts) -> bool {
-    let accept = request.headers.get(header::ACCEPT).and_then(|value| value.to_str().ok());
-    request.method == axum::http::Method::GET && accept.is_some_and(|accept| accept.contains("text/html"))
+    request.method == axum::http::Method::GET && crate::page::wants_html(&request.headers)
 }
 
 /// Routes `/login` and `/logout` if a token is required. Part of [`AccessRules::guard`].

@@ -99,10 +99,20 @@ pub fn escape(text: &str) -> String {
     safe
 }
 
+/// Returns true if the client accepts HTML, as browsers do.
+#[must_use]
+pub fn wants_html(headers: &HeaderMap) -> bool {
+    let accepts = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
+    accepts.flat_map(|value| value.split(',')).any(|range| {
+        let mut parts = range.split(';').map(str::trim);
+        let is_html = parts.next().is_some_and(|kind| kind.eq_ignore_ascii_case("text/html"));
+        is_html && !parts.any(|part| matches!(part.replace(' ', "").as_str(), "q=0" | "q=0.0" | "q=0.00"))
+    })
+}
+
 /// Returns true if a person in a browser asks for something outside the API. Errors are pages then.
 pub(crate) fn wants_page(request: &Parts) -> bool {
-    let accept = request.headers.get(header::ACCEPT).and_then(|value| value.to_str().ok());
-    accept.is_some_and(|accept| accept.contains("text/html")) && !request.uri.path().starts_with("/api/")
+    wants_html(&request.headers) && !request.uri.path().starts_with("/api/")
 }
 
 /// Turns an error response into a page, with the same status and headers. Others pass unchanged.

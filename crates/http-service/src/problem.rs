@@ -3,7 +3,7 @@
 pub use api_types::ProblemKind;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use protocol::submit::FieldError;
+use protocol::submit::{ErrorCode, FieldError};
 
 /// An error response.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,19 +14,23 @@ pub struct Problem {
     errors: Vec<FieldError>,
     accepted: Option<bool>,
     id: Option<String>,
+    code: Option<ErrorCode>,
 }
 
 impl Problem {
     /// Creates an error. `detail` says what is wrong with this request.
     #[must_use]
     pub fn new(kind: ProblemKind, detail: impl Into<String>) -> Self {
-        Self { kind, detail: detail.into(), errors: Vec::new(), accepted: None, id: None }
+        Self { kind, detail: detail.into(), errors: Vec::new(), accepted: None, id: None, code: None }
     }
 
     /// Creates an error about one field.
     #[must_use]
     pub fn field(kind: ProblemKind, field: &str, detail: impl Into<String>, limit: Option<u64>) -> Self {
-        Self::fields(kind, vec![FieldError { field: field.to_string(), detail: detail.into(), limit }])
+        Self::fields(
+            kind,
+            vec![FieldError { field: field.to_string(), detail: detail.into(), limit, code: None }],
+        )
     }
 
     /// Creates the error for a field or parameter with a wrong value.
@@ -47,6 +51,11 @@ impl Problem {
     pub fn stopped(word: &str) -> Self {
         let back = "GET /stop, or POST /api/v1/nodes/self/resume, resumes it";
         Self::new(ProblemKind::Stopped, format!("this {word} was stopped; {back}"))
+    }
+
+    /// Adds a code.
+    pub(crate) fn with_code(self, code: ErrorCode) -> Self {
+        Self { code: Some(code), ..self }
     }
 
     /// Adds the id of the job concerned.
@@ -81,7 +90,13 @@ impl Problem {
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let (word, status, title) = self.kind.parts();
-        let error = |FieldError { field, detail, limit }| api_types::FieldError { field, detail, limit };
+        let name = |code: Option<ErrorCode>| code.map(|code| code.name().to_string());
+        let error = |FieldError { field, detail, limit, code }| api_types::FieldError {
+            field,
+            detail,
+            limit,
+            code: name(code),
+        };
         let body = api_types::Problem {
             r#type: format!("/problems/{word}"),
             title: title.to_string(),
@@ -90,6 +105,7 @@ impl IntoResponse for Problem {
             errors: self.errors.iter().cloned().map(error).collect(),
             accepted: self.accepted,
             id: self.id.clone(),
+            code: name(self.code),
         };
         let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         let text = match serde_json::to_string(&body) {

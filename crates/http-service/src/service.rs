@@ -61,6 +61,7 @@ impl AccessRules {
 pub async fn unknown(request: Request) -> Problem {
     let path: String = request.uri().path().chars().take(200).collect();
     Problem::new(ProblemKind::NotFound, format!("there is no {} {path:?}", request.method()))
+        .with_code(protocol::submit::ErrorCode::UnknownRoute)
 }
 
 /// Answers 405 for a path that exists but does not support this method.

@@ -74,8 +74,7 @@ async fn toggle(
     let stopped = access.state.stop_switch.toggle();
     access.wait_reached(stopped).await;
     let word = if stopped { "True" } else { "False" };
-    let accept = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or("");
-    if !accept.contains("text/html") {
+    if !crate::page::wants_html(&headers) {
         return Ok(word.into_response());
     }
     let (state, action) = if stopped { ("stopped", "Resume it") } else { ("running", "Stop it") };

@@ -1,4 +1,4 @@
-//! Reads the files that people write, in the forms of [`protocol::text_file`].
+//! Reads the files that people write, in the forms of [`text::file`].
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -14,5 +14,5 @@ pub fn read_text(file: &Path, max_bytes: u64) -> io::Result<String> {
     if bytes.len() as u64 > max_bytes {
         return Err(io::Error::other(format!("it has more than {max_bytes} bytes")));
     }
-    protocol::text_file::text(&bytes).map_err(|error| io::Error::other(error.to_string()))
+    text::file::text(&bytes).map_err(|error| io::Error::other(error.to_string()))
 }

@@ -5,7 +5,7 @@ mod check;
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
 
-use calls::https::{cryptography, machine_authorities};
+use http_callbacks::https::{cryptography, machine_authorities};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};

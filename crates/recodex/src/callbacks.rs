@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use calls::{Call, CallLimits, CallOutcome, CallQueue, Caller, NO_SPREAD, SharedPacer};
+use http_callbacks::{Call, CallLimits, CallOutcome, CallQueue, Caller, NO_SPREAD, SharedPacer};
 use protocol::recodex::{CallContent, FrontEndCall};
 use tokio::runtime::Handle;
 use tokio::sync::watch;

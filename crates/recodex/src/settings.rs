@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use calls::Secret;
+use http_callbacks::Secret;
 
 /// Settings of the original ReCodEx broker, which this node replaces.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -99,7 +99,7 @@ pub enum BackupError {
     #[error("it is empty")]
     Empty,
     /// The data does not begin as a backup does.
-    #[error("it is no file that `understudy backup` has written")]
+    #[error("not an Understudy backup")]
     NoBackup,
     /// The data is compressed by this program.
     #[error("it is compressed; unpack it on the way: {0} -dc FILE | understudy restore -")]

@@ -10,7 +10,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use chacha20poly1305::aead::{AeadInPlace as _, KeyInit as _};
 use chacha20poly1305::{ChaCha20Poly1305, Nonce, Tag};
-use protocol::text_file::{self, TextError};
+use text::file::{self as text_file, TextError};
 
 /// Length of a key in bytes.
 pub(crate) const KEY_BYTES: usize = 32;

@@ -1,12 +1,12 @@
 //! `GET /api/v1/logs`: searches lines, shows what surrounds one, and counts them over time.
 
 use std::collections::BTreeMap;
-use std::time::UNIX_EPOCH;
 
 use axum::Json;
 use axum::extract::{Query as Pairs, State};
 use http_service::{Problem, ProblemKind};
 use serde_json::{Value, json};
+use system::clock::parse_moment;
 
 use crate::limits;
 use crate::record::{Level, now_ms, time_text};
@@ -39,8 +39,8 @@ impl LogSearch {
                 "before" => before = line()?,
                 "after" => after = line()?,
                 "around" => around = line()?,
-                "from" => search.filter.from_ms = Some(time(value, now_ms).ok_or_else(|| bad(TIME))?),
-                "to" => search.filter.to_ms = Some(time(value, now_ms).ok_or_else(|| bad(TIME))?),
+                "from" => search.filter.from_ms = Some(parse_moment(value, now_ms).ok_or_else(|| bad(TIME))?),
+                "to" => search.filter.to_ms = Some(parse_moment(value, now_ms).ok_or_else(|| bad(TIME))?),
                 "limit" => {
                     let most = limits::PAGE_LINES_MOST;
                     let limit = value.parse().ok().filter(|limit| (1..=most).contains(limit));
@@ -98,16 +98,6 @@ fn matches(pairs: &[(String, String)]) -> Result<LineMatch, String> {
         }
     }
     Ok(matches)
-}
-
-/// Reads a time in RFC 3339, or a duration before now.
-fn time(text: &str, now_ms: u64) -> Option<u64> {
-    if let Some(ago) = text.strip_prefix('-') {
-        let ago = humantime::parse_duration(ago).ok()?.as_millis();
-        return Some(now_ms.saturating_sub(u64::try_from(ago).ok()?));
-    }
-    let time = humantime::parse_rfc3339(text).ok()?.duration_since(UNIX_EPOCH).ok()?;
-    u64::try_from(time.as_millis()).ok()
 }
 
 /// Answers a search.

@@ -144,8 +144,7 @@ fn split(text: &str) -> Result<Vec<Word<'_>>, BadSearch> {
     let place = |byte: usize| text[..byte].chars().count() + 1;
     if text.len() > limits::SEARCH_BYTES {
         let what = format!("more than {} bytes; the text goes on", limits::SEARCH_BYTES);
-        let end = (0..=limits::SEARCH_BYTES).rev().find(|end| text.is_char_boundary(*end)).unwrap_or(0);
-        return Err(BadSearch { what, at: place(end) });
+        return Err(BadSearch { what, at: place(text::truncated(text, limits::SEARCH_BYTES).len()) });
     }
     let mut words = Vec::new();
     let mut rest = text.trim_start();

@@ -54,41 +54,75 @@ pub(super) async fn drain(
     Ok(())
 }
 
-/// Queues small shell scripts, then adds the only worker that may run them. Each run also measures `xargs`, which starts the same
-/// programs without a record of them.
+/// A way to run `true` as a job, and the command with which `xargs` does the same.
+struct ProgramKind {
+    /// Names of the rows: the jobs, `xargs`, and their ratio.
+    works: [&'static str; 3],
+    what: &'static str,
+    fields: &'static str,
+    command: &'static [&'static str],
+}
+
+const PROGRAM_KINDS: [ProgramKind; 3] = [
+    ProgramKind {
+        works: ["programs-fixed", "programs-fixed-xargs", "programs-fixed-ratio"],
+        what: "jobs of a class with the command `true`",
+        fields: r#""class":"fixed","payload":"""#,
+        command: &["true"],
+    },
+    ProgramKind {
+        works: ["programs", "programs-xargs", "programs-ratio"],
+        what: "scripts `true`",
+        fields: r#""class":"sh","payload":"true""#,
+        command: &["sh", "-c", "true"],
+    },
+    ProgramKind {
+        works: ["programs-exec", "programs-exec-xargs", "programs-exec-ratio"],
+        what: "jobs of `exec true`",
+        fields: r#""class":"sh","payload":"exec \"$@\"\n","args":["true"]"#,
+        command: &["true"],
+    },
+];
+
+/// Queues small programs of each kind, then adds the only worker that may run them. Each run also measures `xargs`, which starts the
+/// same programs without a record of them.
 pub(super) async fn programs(
     plan: &HttpFlags,
     start: impl AsyncFn() -> Result<Cluster>,
     report: &mut Report,
 ) -> Result<()> {
     let (count, slots) = PROGRAMS;
-    let mut quiet_runs = QuietRuns::new(plan.runs);
-    while quiet_runs.needs_more() {
-        let mut cluster = start().await?;
-        let addresses = cluster.addresses().await?;
-        let fields = format!("\"class\":\"sh\",{WORKER_FIELD},\"payload\":\"true\"");
-        let filled = fill(&addresses, count, &fields).await?;
-        cluster.add_worker(slots)?;
-        let processors = Processors::now();
-        let rate = drain_rate(&addresses[0], filled.jobs).await?;
-        drop(cluster);
-        quiet_runs.add(processors, (rate, xargs_rate(count, slots).await?));
+    for ProgramKind { works: [work, xargs_work, ratio_work], what, fields, command } in PROGRAM_KINDS {
+        let mut quiet_runs = QuietRuns::new(plan.runs);
+        while quiet_runs.needs_more() {
+            let mut cluster = start().await?;
+            let addresses = cluster.addresses().await?;
+            let filled = fill(&addresses, count, &format!("{fields},{WORKER_FIELD}")).await?;
+            cluster.add_worker(slots)?;
+            let processors = Processors::now();
+            let rate = drain_rate(&addresses[0], filled.jobs).await?;
+            drop(cluster);
+            quiet_runs.add(processors, (rate, xargs_rate(command, count, slots).await?));
+        }
+        let (runs, lost_permille) = quiet_runs.selected();
+        let ratios = runs.iter().map(|(ours, xargs)| ours * 100 / xargs.max(&1)).collect();
+        let (ours, xargs): (Vec<u64>, Vec<u64>) = runs.into_iter().unzip();
+        let note = format!("{count} {what}, one worker with {slots} slots");
+        report.add(Row { note, lost_permille, ..Row::of(work, "jobs/s", ours) });
+        let note = format!("the same with `xargs -P{slots} -n1 {}`", command.join(" "));
+        report.add(Row { note, lost_permille, ..Row::of(xargs_work, "programs/s", xargs) });
+        report.add(Row { lost_permille, ..Row::of(ratio_work, "% of xargs", ratios) });
     }
-    let (runs, lost_permille) = quiet_runs.selected();
-    let (ours, xargs): (Vec<u64>, Vec<u64>) = runs.into_iter().unzip();
-    let note = format!("{count} scripts `true`, one worker with {slots} slots");
-    report.add(Row { note, lost_permille, ..Row::of("programs", "jobs/s", ours) });
-    let note = format!("the same with `xargs -P{slots} -n1 sh -c true`");
-    report.add(Row { note, lost_permille, ..Row::of("programs-xargs", "programs/s", xargs) });
     Ok(())
 }
 
 /// Returns how many programs `xargs` starts a second.
-async fn xargs_rate(count: u64, at_once: usize) -> Result<u64> {
+async fn xargs_rate(command: &[&str], count: u64, at_once: usize) -> Result<u64> {
     let failed = |error: std::io::Error| StepError::new("running xargs", error);
     let began = Instant::now();
     let mut xargs = Command::new("xargs")
-        .args([format!("-P{at_once}").as_str(), "-n1", "sh", "-c", "true"])
+        .args([format!("-P{at_once}").as_str(), "-n1"])
+        .args(command)
         .stdin(Stdio::piped())
         .spawn()
         .map_err(failed)?;

@@ -71,7 +71,8 @@ impl MessageResult {
         ];
         for (name, text) in texts {
             if let Some(text) = text {
-                let text = AMQPValue::LongString(LongString::from(truncate(text).as_bytes()));
+                let text =
+                    AMQPValue::LongString(LongString::from(text::truncated(text, HEADER_BYTES).as_bytes()));
                 headers.insert(format!("x-understudy-{name}").into(), text);
             }
         }
@@ -80,14 +81,6 @@ impl MessageResult {
         }
         properties.with_headers(headers)
     }
-}
-
-fn truncate(text: &str) -> &str {
-    let mut end = text.len().min(HEADER_BYTES);
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    &text[..end]
 }
 
 /// Sets one text property.

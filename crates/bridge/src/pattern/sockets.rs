@@ -181,7 +181,6 @@ impl PairSocket {
     }
 
     fn reset(&mut self, now: Instant) {
-        (self.log)(&format!("{}: its peer has left", self.address));
         if let Some(OpenSocket { socket, monitor, mut context }) = self.open.take() {
             // The peer is gone, so unsent answers are dropped.
             let unlinger = socket.set_linger(0);
@@ -190,6 +189,8 @@ impl PairSocket {
                 (self.log)(&format!("{}: {error}", self.address));
             }
         }
+        // Only now, because what a peer sends to the old socket is lost.
+        (self.log)(&format!("{}: its peer has left", self.address));
         self.peer = PairPeer::default();
         self.reopen_at = now + REOPEN_PAUSE;
     }

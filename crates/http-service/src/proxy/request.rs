@@ -192,7 +192,7 @@ fn wait_of(query: &str, headers: &HeaderMap) -> Duration {
         values.find_map(|value| protocol::prefer::value_of(value, "wait")).map(str::to_string)
     };
     let wait = wait.map(str::to_string).or_else(prefer).unwrap_or_default();
-    let wait_ms = protocol::parse_seconds_or_duration_ms(&wait).unwrap_or(0);
+    let wait_ms = text::parse_seconds_or_duration_ms(&wait).unwrap_or(0);
     Duration::from_millis(wait_ms.min(protocol::limits::WAIT_MS))
 }
 

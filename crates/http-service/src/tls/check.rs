@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use calls::https::cryptography;
-use protocol::text_of_time;
+use http_callbacks::https::cryptography;
 use rustls::client::verify_server_name;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, Error};
+use text::text_of_time;
 use x509_parser::time::ASN1Time;
 
 use super::{

@@ -6,8 +6,8 @@ use axum::http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use calls::https;
 use http_body_util::Full;
+use http_callbacks::https;
 use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;

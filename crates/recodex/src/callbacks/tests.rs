@@ -11,7 +11,7 @@ use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
-use calls::Secret;
+use http_callbacks::Secret;
 use tokio::sync::{Notify, mpsc};
 
 use super::call::body;

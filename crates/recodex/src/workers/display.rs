@@ -50,11 +50,7 @@ fn without_control_characters(text: &str) -> String {
 }
 
 fn truncated(text: &str, max: usize) -> String {
-    let mut end = text.len().min(max);
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    text[..end].to_owned()
+    text::truncated(text, max).to_owned()
 }
 
 #[cfg(test)]

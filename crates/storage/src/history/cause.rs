@@ -4,8 +4,9 @@
 use std::fmt;
 use std::str::FromStr;
 
-use protocol::{FailureReason, Job, JobState, Outcome, plain_text};
+use protocol::{FailureReason, Job, JobState, Outcome};
 use sha2::{Digest as _, Sha256};
+use text::plain_text;
 
 use super::error_pattern::pattern;
 use super::limits::{CAUSE_CHARS, CAUSE_TAIL_BYTES};

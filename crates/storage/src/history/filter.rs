@@ -178,7 +178,7 @@ pub(super) fn searched_text(printed: &[u8]) -> String {
     let mut searched = text.to_lowercase();
     if text.contains('\u{1b}') {
         searched.push('\n');
-        searched.push_str(&protocol::plain_text(&text).to_lowercase());
+        searched.push_str(&text::plain_text(&text).to_lowercase());
     }
     searched
 }

@@ -40,7 +40,7 @@ async fn server() -> (Server, RootCertStore) {
     let mut roots = RootCertStore::empty();
     roots.add(own.cert.der().clone()).unwrap();
     let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
-    let config = ServerConfig::builder_with_provider(calls::https::cryptography())
+    let config = ServerConfig::builder_with_provider(http_callbacks::https::cryptography())
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_no_client_auth()
