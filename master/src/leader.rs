@@ -20,12 +20,15 @@ pub(crate) mod due_slots;
 mod feasibility;
 mod key_limiter;
 mod level;
+mod losses;
 mod membership;
 mod mutants;
 pub mod placement;
+mod prefetch;
 pub(crate) mod queue;
 mod replicas;
 mod requests;
+mod reservation;
 pub(crate) mod reserved;
 pub(crate) mod retention;
 mod roster;
@@ -41,7 +44,7 @@ use alloc::vec::Vec;
 use protocol::limits::{ENTRY_COMMANDS, LIVENESS_MS};
 use protocol::{
     AttemptRef, Boot, ClusterChange, ClusterSummary, Command, CommandBatch, IfUnsatisfiable, JobId, JobSpec,
-    Load, LossCause, Member, Mutant, NodeId, NodeLoad, OwedCall, ToNode,
+    Load, Member, Mutant, NodeId, OwedCall, ToNode,
 };
 
 use crate::ledger::Ledger;
@@ -53,8 +56,11 @@ use digest_check::DigestComparison;
 use due_slots::DueSlots;
 use key_limiter::KeyLimiter;
 use level::LevelState;
+use losses::LossState;
 use queue::JobQueue;
 use replicas::ReplicaPlanner;
+use requests::attempt_of;
+use reservation::Reservations;
 use roster::{BusySlot, RosterNode};
 use settings::MasterSettings;
 use voters::VoterPlanner;
@@ -122,6 +128,7 @@ pub struct Master {
     pub(crate) now_ms: u64,
     pub(crate) peers: BTreeMap<NodeId, RosterNode>,
     pub(crate) queue: JobQueue,
+    pub(crate) reservations: Reservations,
     pub(crate) calendar: CalendarClock,
     pub(crate) delayed_jobs: DelayedJobs,
     pub(crate) due_slots: DueSlots,
@@ -156,6 +163,7 @@ pub struct Master {
     pub(crate) summary: Option<(u64, Arc<ClusterSummary>)>,
     pub(crate) digest_comparison: DigestComparison,
     pub(crate) level: LevelState,
+    pub(crate) losses: LossState,
     pub(crate) opening: bool,
     /// This leader is not recorded yet. The value is the time without a leader before.
     pub(crate) unannounced: Option<Option<u64>>,
@@ -202,6 +210,7 @@ impl Master {
             now_ms,
             peers: BTreeMap::new(),
             queue: JobQueue::default(),
+            reservations: Reservations::default(),
             calendar: CalendarClock::default(),
             delayed_jobs: DelayedJobs::default(),
             due_slots: DueSlots::default(),
@@ -226,6 +235,7 @@ impl Master {
             summary: None,
             digest_comparison: DigestComparison::default(),
             level: LevelState::default(),
+            losses: LossState::of(ledger),
             opening: false,
             unannounced: None,
             overloaded: false,
@@ -237,18 +247,8 @@ impl Master {
             paused: false,
             outputs: Vec::new(),
         };
-        for member in ledger.members() {
-            let mut peer = RosterNode::new(member.id, now_ms);
-            (peer.boot, peer.member_boot, peer.trusted) = (member.boot, Some(member.boot), true);
-            peer.drain(ledger.is_draining(member.id));
-            master.peers.insert(member.id, peer);
-        }
-        for node in ledger.busy_nodes() {
-            let peer = master.peers.entry(node).or_insert_with(|| RosterNode::new(node, now_ms));
-            for (attempt, _) in ledger.attempts_on(node) {
-                peer.occupy(attempt, BusySlot::new(ledger.spec(attempt.job), false, 0, now_ms));
-            }
-        }
+        master.queue.set_time(now_ms);
+        master.add_known_nodes(ledger);
         for id in ledger.queued().chain(ledger.scheduled()).chain(ledger.blocked()) {
             if master.breaks(Mutant::ForgetsDelayed) && ledger.waits_for_start(id) {
                 continue;
@@ -267,11 +267,31 @@ impl Master {
         master
     }
 
+    /// Fills the roster with the members and their running attempts.
+    fn add_known_nodes(&mut self, ledger: &Ledger) {
+        let now_ms = self.now_ms;
+        for member in ledger.members() {
+            let mut peer = RosterNode::new(member.id, now_ms);
+            (peer.boot, peer.member_boot, peer.trusted) = (member.boot, Some(member.boot), true);
+            peer.drain(ledger.is_draining(member.id));
+            self.peers.insert(member.id, peer);
+        }
+        for node in ledger.busy_nodes() {
+            let peer = self.peers.entry(node).or_insert_with(|| RosterNode::new(node, now_ms));
+            for (attempt, _) in ledger.attempts_on(node) {
+                let started_ms = attempt_of(ledger, attempt).and_then(|known| known.details.started_clock_ms);
+                let slot = BusySlot::new(ledger.spec(attempt.job), false, 0, started_ms.unwrap_or(now_ms));
+                peer.occupy(attempt, slot);
+            }
+        }
+    }
+
     /// Advances cluster time by one tick. Detects lost nodes, queues jobs whose time has come, and runs the checks
     /// that are due each second.
     pub fn tick(&mut self, ledger: &Ledger) {
         self.now_ms = self.now_ms.saturating_add(self.settings.tick_ms);
         let now_ms = self.now_ms;
+        self.queue.set_time(now_ms);
         let silent = |peer: &RosterNode| peer.status.alive && peer.silence_ms(now_ms) >= LIVENESS_MS;
         let lost: Vec<NodeId> = self.peers.values().filter(|p| silent(p)).map(|p| p.status.id).collect();
         for node in lost {
@@ -294,8 +314,8 @@ impl Master {
         self.advance_calls(ledger);
         if now_ms.saturating_sub(self.checked_ms) >= REPEAT_MS {
             self.checked_ms = now_ms;
-            let busy: Vec<NodeId> = ledger.busy_nodes().collect();
-            busy.into_iter().for_each(|node| self.requeue_lost(ledger, node));
+            self.check_losses(ledger);
+            self.place_reservations();
             self.decide_unsatisfiable(ledger);
             self.transfer_from_full_disk();
             self.raise_level(ledger);
@@ -397,13 +417,6 @@ impl Master {
         self.outputs.retain(|output| !matches!(output, Action::Send { to: other, .. } if *other == to));
     }
 
-    /// The load of each member, by id. A new member counts as alive only after its first report.
-    #[must_use]
-    pub fn roster(&self, ledger: &Ledger) -> Vec<NodeLoad> {
-        let members = self.peers.values().filter(|peer| ledger.member(peer.status.id).is_some());
-        members.map(RosterNode::load).collect()
-    }
-
     pub(crate) fn push(&mut self, command: Command) {
         self.waiting_bytes += weight_bytes(&command);
         self.waiting.push_back(command);
@@ -418,29 +431,6 @@ impl Master {
             self.opening = true;
             self.push(Command::Configure(ClusterChange::Open));
         }
-    }
-
-    /// Requeues the attempts of a node that is lost or has restarted, each attempt once.
-    pub(crate) fn requeue_lost(&mut self, ledger: &Ledger, node: NodeId) {
-        let peer = self.peers.get(&node);
-        let is_lost = peer.is_none_or(|peer| !peer.status.alive);
-        let known_boot = peer.map_or(Boot(0), |peer| peer.boot);
-        let boot = ledger.member(node).map_or(known_boot, |member| member.boot.max(known_boot));
-        for (attempt, assigned_to) in ledger.attempts_on(node) {
-            let boot = if self.breaks(Mutant::ForgetsRestarts) { assigned_to } else { boot };
-            let cause = match (assigned_to < boot, is_lost) {
-                (true, _) => LossCause::Restarted,
-                (_, true) => LossCause::Silent,
-                _ => continue,
-            };
-            if !self.is_adopting(attempt) && self.requeueing.insert(attempt) {
-                self.push(Command::Requeue { job: attempt.job, attempt: attempt.attempt, cause });
-            }
-        }
-    }
-
-    pub(crate) fn is_adopting(&self, attempt: AttemptRef) -> bool {
-        self.adopting.values().any(|adopting| *adopting == attempt)
     }
 }
 

@@ -1,5 +1,6 @@
 //! The replicated state. Every node builds the same ledger from the same log entries. `apply` defines the commands.
 
+pub(crate) mod absences;
 mod apply;
 mod awaited;
 mod batches;
@@ -36,6 +37,7 @@ use protocol::{
 };
 
 use crate::limits::{CORRECTION_MS, LedgerLimits};
+use absences::Absences;
 use batches::Batches;
 use digest::RunningDigest;
 use ended_jobs::{EndTimeIndex, EndedJobs};
@@ -73,6 +75,7 @@ pub struct Ledger {
     pub(crate) former: Vec<ClusterId>,
     pub(crate) leaders: Leaders,
     pub(crate) members: Members,
+    pub(crate) absences: Absences,
     pub(crate) gateways: GatewaySessions,
     pub(crate) facts: RecentFacts,
     pub(crate) open: bool,

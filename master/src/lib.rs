@@ -36,6 +36,7 @@ pub use leader::retention::Retention;
 pub use leader::settings::MasterSettings;
 pub use leader::voters::Configuration;
 pub use leader::{Action, Master};
+pub use ledger::absences::AttemptWait;
 pub use ledger::recodex::RecodexCounts;
 pub use ledger::retention::RetentionFloor;
 pub use ledger::snapshot::{BadSnapshot, LedgerBuilder};

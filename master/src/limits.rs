@@ -27,6 +27,14 @@ pub const PIECE_ITEMS: usize = 4_096;
 pub const LOST_PAUSE_MS: u64 = 1_000;
 /// Waiting for this long counts as much as one priority level.
 pub const AGEING_MS: u64 = 30_000;
+/// With `runs_jobs = auto`, the leader takes a program that no other node has had room for during this time.
+pub const OVERFLOW_AFTER_MS: u64 = 5_000;
+/// A job that has waited for this long gets a reservation when another one would overtake it.
+pub const RESERVE_AFTER_MS: u64 = 10_000;
+/// Least time for which a reservation waits on one node for attempts whose end is not in sight.
+pub const RESERVATION_PATIENCE_MS: u64 = 30 * 60 * 1000;
+/// Most reservations, and most skipped jobs of one scan that may get one.
+pub const RESERVATIONS: usize = 64;
 /// Slices in the period of a rate limit. A start counts for at most one slice longer than the period.
 pub const RATE_SLICES: u64 = 20;
 /// Keys whose starts are counted at the same time, for each period. When it is reached, rate-limited jobs of other keys wait.

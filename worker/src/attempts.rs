@@ -14,6 +14,7 @@
 
 mod attached;
 mod draining;
+mod handover;
 mod lacks;
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -27,9 +28,11 @@ use protocol::{
     AttemptEnd, AttemptRef, Dispatch, ExpectedAttempts, LAB_HEADER, LedgerCheckpoint, Load, LossCause,
     Mutant, Offer, Outcome, Progress, ToMaster, ToNode, WorkerReport,
 };
+use serde::{Deserialize, Serialize};
 
 use crate::attached::{AttachedWorkers, WorkerId};
 use crate::waiting::WaitingAttempts;
+pub use handover::HandedAttempts;
 pub use lacks::MissingResources;
 
 /// An output of the worker, for its driver.
@@ -59,8 +62,8 @@ pub enum AttachedAction {
     Refused,
 }
 
-/// The state of an attempt that occupies a slot.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The state of an attempt that occupies a slot. It is part of [`HandedAttempts`], so new variants go last.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum HeldAttempt {
     Running,
     /// The leader no longer expects the attempt. The runner was told to stop it.
@@ -95,6 +98,8 @@ pub struct Worker {
     lacks: MissingResources,
     /// The node is shutting down.
     shutting_down: bool,
+    /// The node is about to hand its attempts to its next run.
+    restarting: bool,
     /// A user drains the node.
     drained: bool,
     load: Load,
@@ -235,7 +240,7 @@ impl Worker {
 
     /// Sets the expiry of the node's certificate that reports announce, in milliseconds since 1970.
     pub fn set_certificate_expiry(&mut self, expiry_ms: Option<u64>) {
-        match expiry_ms.map(protocol::text_of_time) {
+        match expiry_ms.map(text::text_of_time) {
             Some(time) => self.offer.headers.insert(protocol::CERTIFICATE_HEADER.to_string(), [time].into()),
             None => self.offer.headers.remove(protocol::CERTIFICATE_HEADER),
         };

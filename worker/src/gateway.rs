@@ -236,6 +236,8 @@ fn weight_bytes(request: &Request) -> usize {
         | Request::Forget { .. }
         | Request::ForgetJobs { .. }
         | Request::ForgetFiles { .. }
+        | Request::Restart
+        | Request::Adopt { .. }
         | Request::Recodex(_) => 256 + RECODEX_MESSAGE_BYTES,
     }
 }

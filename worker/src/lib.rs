@@ -25,5 +25,5 @@ mod gateway;
 mod waiting;
 
 pub use attached::{AnswerTimeouts, ClaimedJob, WorkerId};
-pub use attempts::{Action, AttachedAction, MissingResources, Worker};
+pub use attempts::{Action, AttachedAction, HandedAttempts, MissingResources, Worker};
 pub use gateway::{Gateway, GatewayAction, GatewayFull, RequestOutcome};

@@ -18,6 +18,7 @@ use crate::links::Links;
 use crate::payloads::SharedPayloads;
 use crate::replica::ReplicaState;
 use crate::requests::PendingReads;
+use crate::restart::RestartState;
 use crate::{CoreSettings, Input, Output, SessionOrder};
 
 /// Maximum number of rounds of one iteration. A message of the node to itself is delivered in the next round. What is
@@ -71,6 +72,7 @@ pub struct NodeCore {
     /// This node was the leader and is checking whether it still is.
     pub(crate) checking_leadership: bool,
     pub(crate) leaving: Option<LeaveState>,
+    pub(crate) restart: RestartState,
     pub(crate) reassignments: PendingReassignments,
     pub(crate) digests: LedgerDigests,
     /// The roster comes from the current leader.
@@ -165,6 +167,7 @@ impl NodeCore {
             joining: false,
             checking_leadership: false,
             leaving: None,
+            restart: RestartState::default(),
             reassignments: PendingReassignments::default(),
             digests: LedgerDigests::default(),
             roster_is_new: false,
@@ -230,6 +233,7 @@ impl NodeCore {
             Input::LoopLate => self.on_late(),
             Input::Drain => self.leave(),
             Input::GiveUp => self.give_up(),
+            Input::Restart => self.prepare_restart(),
             Input::DiskHangs(hangs) => self.disk_hangs(hangs),
             Input::SessionLost => {
                 let leader = self.following.map(|f| (f.node, f.term));
@@ -366,6 +370,7 @@ impl NodeCore {
             self.request_quorum_read(context);
         }
         self.join();
+        self.send_restart_requests();
         self.match_unknown_jobs();
         self.transfer_while_disk_hangs(tick_ms);
         if let Some(master) = self.master.as_mut().filter(|_| !self.checking_leadership) {

@@ -16,20 +16,25 @@ const TRANSFER_RETRY_MS: u64 = 500;
 /// Without a leader for this long, the node no longer waits to report to one.
 const LEADER_TIMEOUT_MS: u64 = 1_000;
 
-/// State of the drain.
-#[derive(Clone, Copy, Debug, Default)]
+/// State of the drain, or of the preparation of a restart.
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct LeaveState {
     waited_ms: u64,
     since_request_ms: u64,
     gave_up: bool,
 }
 
+impl LeaveState {
+    pub(crate) fn new() -> Self {
+        Self { waited_ms: 0, since_request_ms: TRANSFER_RETRY_MS, gave_up: false }
+    }
+}
+
 impl NodeCore {
     /// Starts the drain.
     pub(crate) fn leave(&mut self) {
         if self.leaving.is_none() {
-            self.leaving =
-                Some(LeaveState { waited_ms: 0, since_request_ms: TRANSFER_RETRY_MS, gave_up: false });
+            self.leaving = Some(LeaveState::new());
             self.worker.shut_down();
             self.transfer_before_exit();
         }
@@ -67,8 +72,7 @@ impl NodeCore {
     #[must_use]
     pub fn is_ready_to_leave(&self) -> bool {
         let Some(leaving) = self.leaving else { return false };
-        if self.master.is_some() && leaving.waited_ms < CANDIDATE_TIMEOUT_MS && self.status().voters.len() > 1
-        {
+        if self.looks_for_successor(leaving) {
             return false;
         }
         // After the time limit, attempts of lab workers are in the list of those that are returned to the leader.
@@ -92,10 +96,15 @@ impl NodeCore {
         drained && self.roster_is_new && !self.worker.has_unsettled_results()
     }
 
-    /// Counts a tick of the drain.
+    /// Whether this node still leads, and may yet find another voter to take over.
+    pub(crate) fn looks_for_successor(&self, leaving: LeaveState) -> bool {
+        self.master.is_some() && leaving.waited_ms < CANDIDATE_TIMEOUT_MS && self.status().voters.len() > 1
+    }
+
+    /// Counts a tick of the drain, or of the preparation of a restart.
     pub(crate) fn tick_leaving(&mut self) {
         let tick_ms = self.settings.master.tick_ms;
-        if let Some(leaving) = &mut self.leaving {
+        if let Some(leaving) = self.leaving.as_mut().or(self.restart.preparing.as_mut()) {
             leaving.waited_ms = leaving.waited_ms.saturating_add(tick_ms);
             leaving.since_request_ms = leaving.since_request_ms.saturating_add(tick_ms);
             self.transfer_before_exit();
@@ -109,8 +118,9 @@ impl NodeCore {
         }
     }
 
-    fn transfer_before_exit(&mut self) {
-        let (Some(master), Some(leaving)) = (&mut self.master, &mut self.leaving) else { return };
+    pub(crate) fn transfer_before_exit(&mut self) {
+        let leaving = self.leaving.as_mut().or(self.restart.preparing.as_mut());
+        let (Some(master), Some(leaving)) = (&mut self.master, leaving) else { return };
         if leaving.since_request_ms >= TRANSFER_RETRY_MS && master.transfer_leadership() {
             leaving.since_request_ms = 0;
         }

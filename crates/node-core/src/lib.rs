@@ -31,6 +31,7 @@ mod messages;
 mod payloads;
 mod replica;
 mod requests;
+mod restart;
 mod snapshots;
 #[cfg(test)]
 mod tests;
@@ -47,7 +48,7 @@ use protocol::{
     AttemptRef, Boot, Dispatch, Envelope, Fact, Job, JobId, Load, LossCause, Member, NodeId, Offer, Outcome,
     Refusal, Request, ToMaster, ToNode,
 };
-pub use worker::{AnswerTimeouts, AttachedAction, MissingResources, WorkerId};
+pub use worker::{AnswerTimeouts, AttachedAction, HandedAttempts, MissingResources, WorkerId};
 
 /// Settings of a node core.
 #[derive(Clone, Debug)]
@@ -184,6 +185,9 @@ pub enum Input {
     Drain,
     /// The process is to exit and the time limit for running attempts is over: ends them all and returns them to the leader.
     GiveUp,
+    /// The node is to restart while its attempts go on: it may do so once [`NodeCore::may_restart`] returns true, or when its time
+    /// limit is over. Until then it starts no attempt.
+    Restart,
     /// True if the disk hangs, false if it works again. A leader with a hanging disk assigns no more work and
     /// transfers leadership.
     DiskHangs(bool),

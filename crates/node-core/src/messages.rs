@@ -21,7 +21,7 @@ impl NodeCore {
         self.links.mark_changed();
         self.leader_silent_ms = 0;
         self.announce_leader();
-        self.worker.on_session(self.following.is_some());
+        self.begin_worker_session();
         self.gateway.set_leader(self.following.map(|following| following.node));
     }
 

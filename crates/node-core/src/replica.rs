@@ -99,7 +99,8 @@ impl NodeCore {
     /// only on a worker.
     #[must_use]
     pub fn idle_ticks(&self) -> u64 {
-        let waits = self.gateway.is_open() || !self.reads.is_empty() || self.leaving.is_some();
+        let waits =
+            self.gateway.is_open() || !self.reads.is_empty() || self.leaving.is_some() || self.is_adopting();
         if !self.is_worker() || self.worker.offer().attached_workers() > 0 || waits {
             return 0;
         }

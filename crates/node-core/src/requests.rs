@@ -92,7 +92,8 @@ impl NodeCore {
                     self.on_join_outcome(outcome)
                 }
                 GatewayAction::Reply { request_id, outcome }
-                    if self.is_reassignment(request_id, &outcome) => {}
+                    if self.is_reassignment(request_id, &outcome)
+                        || self.is_restart_request(request_id, &outcome) => {}
                 GatewayAction::Reply { request_id, outcome } => {
                     self.outputs.push(Output::Reply { request_id, outcome })
                 }

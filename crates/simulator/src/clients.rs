@@ -31,11 +31,13 @@ pub(crate) struct WantedJob {
     pub(crate) is_evaluation: bool,
     /// Whether the request reuses a key with different content. It must be refused while the key is remembered.
     pub(crate) misuse: bool,
+    /// Reserved thousandths of a core. Jobs with some have no further options.
+    pub(crate) cpu_milli: u32,
 }
 
 impl WantedJob {
-    fn plain(program: SimProgram) -> Self {
-        Self { key: None, program, is_lab: false, is_evaluation: false, misuse: false }
+    pub(crate) fn plain(program: SimProgram) -> Self {
+        Self { key: None, program, is_lab: false, is_evaluation: false, misuse: false, cpu_milli: 0 }
     }
 }
 
@@ -207,7 +209,7 @@ impl World<'_> {
             clients.last_key += 1;
             format!("key-{}", clients.last_key)
         });
-        WantedJob { key, program, is_lab, is_evaluation: false, misuse: false }
+        WantedJob { key, is_lab, ..WantedJob::plain(program) }
     }
 
     /// Sends a request to a running node. Without one, submissions with a key are retried later.
@@ -223,7 +225,8 @@ impl World<'_> {
         match op {
             ClientOperation::Submit(wanted) => {
                 let job = self.new_job_id();
-                let (spec, fingerprint) = job_spec(&wanted);
+                let (mut spec, fingerprint) = job_spec(&wanted);
+                self.config.add_lost_after(&mut spec, wanted.program.number);
                 let evaluation = spec.extensions.recodex.as_ref().map(|recodex| recodex.id.clone());
                 let (key, payload, misuse) = (wanted.key.clone(), spec.payload.clone(), wanted.misuse);
                 let client_request = ClientRequest { key, payload, misuse, evaluation };

@@ -42,30 +42,34 @@ impl ContactTimes {
         Some(self.contacts.get(&(leader, node)).copied().unwrap_or(no_contact))
     }
 
-    /// Records a report. It counts as contact if it shows that the worker has received a newer answer.
+    /// Records a report. It counts as contact if it shows that the worker has received a newer answer. Returns true if it
+    /// does, and the worker was never silent in this leadership.
     pub(crate) fn report(
         &mut self,
         leader: usize,
         envelope: &Envelope<ToMaster>,
         report: &WorkerReport,
         now_us: u64,
-    ) {
-        let Some(no_contact) = self.of(leader, envelope.from) else { return };
+    ) -> bool {
+        let Some(no_contact) = self.of(leader, envelope.from) else { return false };
         let contact = self.contacts.entry((leader, envelope.from)).or_insert(no_contact);
         let session = (envelope.boot, envelope.session);
         if session > contact.session {
             contact.session = session;
             contact.echo = 0;
         }
-        if session == contact.session && report.last_answer > contact.echo {
+        let is_contact = session == contact.session && report.last_answer > contact.echo;
+        if is_contact {
             contact.echo = report.last_answer;
             contact.was_silent |= now_us - contact.since_us >= SILENCE_US;
             contact.since_us = now_us;
         }
+        is_contact && !contact.was_silent
     }
 
     /// `no_run_while_held`: a leader proposes to take an attempt back only from a worker that was silent for the whole liveness
-    /// time, or has restarted since. (Only a job that no worker can hold is given to another.)
+    /// time, or has restarted since. (Only a job that no worker can hold is given to another.) `handover_keeps`: a restart that hands
+    /// the attempt over is no such reason.
     pub(crate) fn check_requeue(
         &self,
         checker: &InvariantChecker,
@@ -74,8 +78,18 @@ impl ContactTimes {
         (cause, boot_now, now_us): (LossCause, impl Fn(NodeId) -> Boot, u64),
     ) -> CheckResult {
         let Some(assigned) = checker.assignment(attempt) else { return Ok(()) };
+        let was_silent = self
+            .of(leader, assigned.node)
+            .is_some_and(|contact| contact.was_silent || now_us - contact.since_us >= SILENCE_US);
+        let is_attached = checker.jobs.get(&attempt.job).is_some_and(|job| job.is_lab);
+        let is_handed =
+            checker.handovers.first_boots.get(&assigned.node).is_some_and(|first| *first <= assigned.boot);
         let lost = match cause {
-            LossCause::Restarted => boot_now(assigned.node) > assigned.boot,
+            LossCause::Restarted if is_attached && checker.handovers.continued.contains(&attempt) => true,
+            LossCause::Restarted if boot_now(assigned.node) == Boot(u64::MAX) => true,
+            LossCause::Restarted => {
+                boot_now(assigned.node) > assigned.boot && (is_attached || !is_handed || was_silent)
+            }
             // The lab worker exceeded its time limit, disconnected or registered again, or the attempt never reached one.
             LossCause::Late => {
                 checker.lost_attempts.contains(&attempt) || !checker.starts.contains_key(&attempt)
@@ -87,11 +101,10 @@ impl ContactTimes {
             LossCause::Abandoned => checker.exiting.contains(&(assigned.node, assigned.boot)),
             LossCause::NotStarted => !checker.starts.contains_key(&attempt),
             LossCause::Silent if assigned.node == name => false,
-            LossCause::Silent => self
-                .of(leader, assigned.node)
-                .is_some_and(|contact| contact.was_silent || now_us - contact.since_us >= SILENCE_US),
+            LossCause::Silent => was_silent,
         };
-        must(lost, "no_run_while_held", || {
+        let is_restart = cause == LossCause::Restarted && is_handed;
+        must(lost, if is_restart { "handover_keeps" } else { "no_run_while_held" }, || {
             let contact = self.of(leader, assigned.node);
             format!(
                 "{name:?} takes {attempt:?} from {assigned:?} ({cause:?}), which is alive and {contact:?}"

@@ -19,6 +19,7 @@ impl World<'_> {
             self.settle_replicas()?;
             self.settle(CONVERGE_US)?;
         }
+        self.contend()?;
         for host in 0..self.nodes.len() {
             self.submit_last_job(host);
         }

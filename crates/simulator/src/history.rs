@@ -107,6 +107,7 @@ impl InvariantChecker {
             FactKind::Adopted { attempt, node, state } => {
                 self.adopted(now_us, *attempt, *node, *state, after)
             }
+            FactKind::Continued { attempt, .. } => self.continued(*attempt, after),
             FactKind::Cancelled { .. } => self.set_state(id, JobState::Cancelled, after),
             FactKind::Expired { reason, .. } => {
                 let expires_ms = known.expires_ms.filter(|_| *reason == FailureReason::Expired);
@@ -307,6 +308,7 @@ impl InvariantChecker {
             }
             return self.set_state(attempt.job, state, after);
         }
+        self.check_loss(now_us, attempt, cause, after)?;
         let assigned = self.assignment(attempt);
         let calm = self
             .calm_since(now_us)

@@ -91,6 +91,7 @@ pub(crate) struct InvariantChecker {
     pub(crate) schedules: ScheduleHistory,
     pub(crate) webhooks: WebhookHistory,
     pub(crate) replicas: crate::replicas::ReplicaHistory,
+    pub(crate) handovers: crate::handovers::HandoverHistory,
     pub(crate) batches: BTreeMap<JobId, BatchHistory>,
     /// Jobs that were held, and not released since.
     pub(crate) held: BTreeSet<JobId>,

@@ -23,8 +23,13 @@ pub(crate) fn job_spec(wanted: &WantedJob) -> (JobSpec, [u8; 32]) {
     digest.bytes(&payload);
     fingerprint[..8].copy_from_slice(&digest.value().to_le_bytes());
     let mut spec = wanted.program.spec();
-    spec.priority = 2 + (number % 5) as u8;
     spec.submitter = ["", "anna", "bert"][(number % 3) as usize].to_string();
+    if wanted.cpu_milli > 0 {
+        // With a time limit, a job may backfill.
+        let timeout_ms = (!number.is_multiple_of(4)).then_some(wanted.program.run_ms * (1 + number % 4));
+        return (JobSpec { cpu_milli: wanted.cpu_milli, timeout_ms, ..spec }, fingerprint);
+    }
+    spec.priority = 2 + (number % 5) as u8;
     let extensions = &mut spec.extensions;
     if wanted.is_lab {
         spec.class = LAB_CLASS.to_string();

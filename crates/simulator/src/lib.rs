@@ -22,11 +22,13 @@ mod batches;
 mod cached;
 mod clients;
 mod contact_times;
+mod contention;
 mod disk;
 mod disk_faults;
 mod executor;
 mod final_checks;
 mod graphs;
+mod handovers;
 mod history;
 mod history_digest;
 mod holds;
@@ -148,7 +150,7 @@ pub struct Violation {
 }
 
 /// All invariants, by the names that code, tests and documents use.
-pub const INVARIANTS: [&str; 29] = [
+pub const INVARIANTS: [&str; 32] = [
     "acked_survives",
     "one_result",
     "result_is_of_its_payload",
@@ -156,6 +158,8 @@ pub const INVARIANTS: [&str; 29] = [
     "no_repeat_in_calm",
     "no_run_while_held",
     "at_most_once",
+    "handover_keeps",
+    "waited_for",
     "key_is_one_job",
     "one_leader_a_term",
     "same_ledger",
@@ -168,6 +172,7 @@ pub const INVARIANTS: [&str; 29] = [
     "fires_once",
     "batch_counts",
     "queue_moves",
+    "nobody_starves",
     "logs_complete",
     "told_once",
     "copies_kept",

@@ -45,6 +45,10 @@ pub(crate) const SERVE_US: u64 = 20 * SECOND;
 pub(crate) const CALM_AFTER_US: u64 = 8 * SECOND;
 /// In calm, the maximum time that a job may wait while a slot is free.
 pub(crate) const STARVE_US: u64 = 3 * SECOND;
+/// One in so many simulations ends with large jobs among small ones,
+pub(crate) const CONTENTION_EVERY: u64 = 3;
+/// which must have run within this time: ten seconds until they get a reservation, and a few small jobs for each.
+pub(crate) const CONTENTION_US: u64 = 25 * SECOND;
 /// Maximum time that a leader waits to fill an entry.
 pub(crate) const BATCH_WAIT_US: u64 = 8 * MS;
 /// Minimum and maximum number of jobs in a graph.
@@ -110,6 +114,8 @@ pub(crate) const BURST_PERMILLE: u64 = 3;
 pub(crate) const BURST_JOBS: usize = 60;
 /// Maximum number of pending events. More indicate a message storm, which is a fault.
 pub(crate) const EVENTS_MAX: usize = 200_000;
+/// From this seed on, and as far after each of the next two first seeds, nodes also restart with a handover, and jobs have `lost_after`.
+pub const FIRST_SEED_WITH_HANDOVERS: u64 = 500_000;
 /// From this seed on, clients also hold and release jobs and change their priority.
 pub const FIRST_SEED_WITH_HOLDS: u64 = 1_000_000;
 /// From this seed on, clusters have workers, and no ReCodEx programs: with those every node is a replica.

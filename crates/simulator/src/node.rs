@@ -9,6 +9,7 @@ use protocol::{Boot, Member, NodeId, Offer};
 
 use crate::disk::Disk;
 use crate::executor::SimExecutor;
+use crate::handovers::Handover;
 use crate::job_history::SimHistory;
 use crate::lab_workers::SimLabWorkers;
 use crate::limits::{
@@ -44,6 +45,10 @@ pub(crate) struct Node {
     /// How often the cluster has refused the node's name.
     pub(crate) refused: u32,
     pub(crate) boot: Boot,
+    /// The first of the runs whose programs the current one has taken over.
+    pub(crate) first_boot: Boot,
+    /// What the last run has left for the next one.
+    pub(crate) handover: Option<Handover>,
     pub(crate) disk: Disk,
     /// Lost disks of earlier nodes on this host, with their content at that time.
     lost: BTreeMap<NodeId, Disk>,
@@ -74,6 +79,8 @@ impl Node {
             name: format!("n{}", host + 1),
             refused: 0,
             boot: Boot(0),
+            first_boot: Boot(0),
+            handover: None,
             disk: Disk::default(),
             lost: BTreeMap::new(),
             history: SimHistory::default(),
@@ -94,6 +101,7 @@ impl Node {
     pub(crate) fn renew(&mut self, keeps_name: bool) {
         self.lost.insert(self.id, std::mem::take(&mut self.disk));
         self.id.0 += HOSTS;
+        self.handover = None;
         if !keeps_name {
             self.name = format!("{}-{}", self.name, self.id.0 / HOSTS);
         }
@@ -210,6 +218,11 @@ impl NodeInbox {
         taken
     }
 
+    /// Removes and returns the ends of attempts.
+    pub(crate) fn take_ends(&mut self) -> Vec<Input> {
+        self.kinds[3].extract_if(.., |input| matches!(input, Input::Ended { .. })).collect()
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.kinds.iter().all(Vec::is_empty) && !self.tick_due
     }
@@ -240,10 +253,16 @@ pub(crate) struct ClusterConfig {
     pub(crate) mutant: Option<node_core::Mutant>,
 }
 
+impl ClusterConfig {
+    pub(crate) fn has_old_programs(self) -> bool {
+        self.seed % 4 == 2
+    }
+}
+
 /// The newest level that the program of this run knows. In every fourth simulation, the nodes that form the cluster begin with
 /// a program of one or two levels less, and are updated when they restart.
 pub(crate) fn level(config: ClusterConfig, node: &Node) -> u16 {
-    let is_old = config.seed % 4 == 2 && host_of(node.id) < FIRST_NODES && node.boot == Boot(1);
+    let is_old = config.has_old_programs() && host_of(node.id) < FIRST_NODES && node.boot == Boot(1);
     if is_old { protocol::LEVEL - 1 - u16::from(config.seed % 8 == 6) } else { protocol::LEVEL }
 }
 
@@ -271,6 +290,7 @@ pub(crate) fn settings(config: ClusterConfig, node: &Node) -> CoreSettings {
             voters: config.voters,
             replicas: config.replicas,
             replace_after_ms: REPLACE_AFTER_MS,
+            lost_after: config.lost_after(),
             runs_jobs: config.runs_jobs,
             policy: config.policy,
             calendar: schedules::CALENDAR,

@@ -17,6 +17,7 @@ use crate::world::{Event, World};
 impl World<'_> {
     pub(crate) fn step_node(&mut self, host: usize, boot: Boot) -> CheckResult {
         let wall_ms = self.wall_ms(host);
+        let is_newest_leader = self.leader() == Some(host);
         self.report_ledger_use(host);
         let Some(running) = self.nodes[host].run(boot).filter(|running| !running.paused) else {
             return Ok(());
@@ -30,8 +31,11 @@ impl World<'_> {
             if let (Some(term), Input::ToMaster(envelope)) = (leads, &input)
                 && let (true, ToMaster::Report(report) | ToMaster::ReportWithLedger(report, _)) =
                     (envelope.term == term, &envelope.body)
+                && self.contacts.report(host, envelope, report, self.now_us)
+                && is_newest_leader
+                && running.core.ledger().silence_of(envelope.from).is_none()
             {
-                self.contacts.report(host, envelope, report, self.now_us);
+                self.checker.handovers.heard_us.insert(envelope.from, self.now_us);
             }
             dispatched |= matches!(&input, Input::ToNode(Envelope { body: ToNode::Dispatch(_), .. }));
             running.core.handle(input, wall_ms);

@@ -51,11 +51,13 @@ pub enum Fault {
     LateWorker,
     /// A lab or ReCodEx worker loses its connection or forgets its job.
     LostWorker,
+    /// A node restarts and hands its attempts to its next run.
+    Handover,
 }
 
 impl Fault {
     /// All kinds.
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 21] = [
         Self::Crash,
         Self::SoftStop,
         Self::Farewell,
@@ -76,6 +78,7 @@ impl Fault {
         Self::NewDisk,
         Self::LateWorker,
         Self::LostWorker,
+        Self::Handover,
     ];
 }
 
@@ -92,6 +95,10 @@ pub(crate) enum FaultEnd {
     GiveUp(usize, Boot),
     /// The process exits.
     Leave(usize, Boot),
+    /// The node is told to restart.
+    PrepareRestart(usize, Boot),
+    /// The node restarts if it may, or if this time has come.
+    HandOver(usize, Boot, u64),
     NoLag(usize),
     Reconnect(Vec<(usize, usize)>),
     GoodNetwork,
@@ -115,6 +122,7 @@ impl World<'_> {
         if self.begin_timed_fault() {
             return;
         }
+        self.maybe_restart_one();
         match self.rng.below(100) {
             0..18 => self.crash_one(),
             18..21 => self.stop_one(),
@@ -228,6 +236,7 @@ impl World<'_> {
         let applied = node.running.take().map_or(0, |running| running.core.ledger().applied());
         node.history.crash(applied, node.disk.in_snapshot(), &mut self.rng);
         node.lag_us = 0;
+        self.checker.programs_ended(node.id);
         self.counts.crashes += 1;
         self.on_requests_lost(host, boot);
         for peer in (0..self.nodes.len()).filter(|peer| *peer != host) {
@@ -305,6 +314,8 @@ impl World<'_> {
             }
             FaultEnd::GiveUp(host, boot) => self.give_up(host, boot),
             FaultEnd::Leave(host, boot) => self.exit(host, boot),
+            FaultEnd::PrepareRestart(host, boot) => self.prepare_restart(host, boot),
+            FaultEnd::HandOver(host, boot, until_us) => self.hand_over(host, boot, until_us),
             FaultEnd::NoLag(host) => self.nodes[host].lag_us = 0,
             FaultEnd::Reconnect(directions) => {
                 directions.into_iter().for_each(|(from, to)| self.network.cut(from, to, false))

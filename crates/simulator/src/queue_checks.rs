@@ -32,7 +32,8 @@ impl World<'_> {
                 .is_some_and(|job| job.attempts.iter().any(protocol::Attempt::lacked_command))
         };
         let needs_slot = |id: &protocol::JobId| {
-            ledger.spec(*id).is_some_and(|t| t.extensions.resources.is_empty()) && !lacked_command(id)
+            ledger.spec(*id).is_some_and(|t| t.cpu_milli == 0 && t.extensions.resources.is_empty())
+                && !lacked_command(id)
         };
         let queued = ledger.queued().filter(|id| !ledger.is_held(*id) && !ledger.is_held_back(*id));
         let waiting = queued.chain(prefetched).filter(needs_slot);

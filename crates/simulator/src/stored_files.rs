@@ -9,7 +9,7 @@ mod nodes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use files::{CopyState, Evidence, FileNode, FileNodes, Holdings, Placement, PlacementQuestion, Times};
+use file_policy::{CopyState, Evidence, FileNode, FileNodes, Holdings, Placement, PlacementQuestion, Times};
 use master::Ledger;
 use protocol::{FileSum, JobId, Mutant, NodeId};
 

@@ -149,6 +149,7 @@ impl<'a> World<'a> {
             verbose: plan.verbose,
             logger,
         };
+        this.checker.handovers.lost_after = config.lost_after();
         this.begin();
         this
     }
@@ -255,6 +256,7 @@ impl<'a> World<'a> {
         let core = NodeCore::open_from(settings, snapshot, hard, entries)
             .map_err(|error| cannot_start(name, &error))?;
         node.running = Some(RunningNode::new(core));
+        self.take_over(host);
         self.checker.disturbed(self.now_us, 0);
         self.log(|| format!("n{name} starts, boot {}", boot.0));
         let first_us = self.rng.below(TICK_MS * MS);
@@ -328,10 +330,18 @@ impl<'a> World<'a> {
     }
 
     fn end_attempt(&mut self, host: usize, boot: Boot, attempt: AttemptRef, by_itself: bool) {
-        let Some(running) = self.nodes[host].run(boot) else { return };
-        if let Some(outcome) = running.executor.end(attempt, by_itself) {
-            running.executor.ended(self.now_us);
-            self.push_input(host, Input::Ended { attempt, outcome });
+        let node = &mut self.nodes[host];
+        let executor = match (&mut node.running, &mut node.handover) {
+            _ if boot < node.first_boot => return,
+            (Some(running), _) => &mut running.executor,
+            (None, Some(handover)) => &mut handover.executor,
+            (None, None) => return,
+        };
+        let Some(outcome) = executor.end(attempt, by_itself) else { return };
+        executor.ended(self.now_us);
+        match &mut node.handover {
+            Some(handover) => handover.ends.push(Input::Ended { attempt, outcome }),
+            None => self.push_input(host, Input::Ended { attempt, outcome }),
         }
     }
 

@@ -48,6 +48,7 @@ impl Master {
     fn on_fact(&mut self, ledger: &Ledger, fact: &Fact) {
         match &fact.kind {
             FactKind::Assigned { attempt, node } => self.on_assigned(ledger, *attempt, *node),
+            FactKind::Continued { node, .. } => self.on_continued(*node),
             FactKind::Joined { node, .. } => {
                 let now_ms = self.now_ms;
                 let peer = self.peers.entry(*node).or_insert_with(|| RosterNode::new(*node, now_ms));
@@ -58,7 +59,9 @@ impl Master {
                 self.retry_joins(ledger, Some(*node));
             }
             FactKind::Left { node } => {
+                self.remove_shares(*node);
                 self.peers.remove(node);
+                self.losses.forget(*node);
                 self.digest_comparison.forget(*node);
                 self.queue.release_all();
                 self.queue.wake();
@@ -143,6 +146,7 @@ impl Master {
     /// Takes a job from its earlier place in the queue. [`Master::sync_job`] then puts it where it belongs now.
     fn on_adjusted(&mut self, ledger: &Ledger, id: JobId, priority_before: u8) {
         self.queue.remove_from_priority(ledger, id, priority_before);
+        self.end_reservation(id);
         // While the job was held, it did not matter whether any node could run it.
         if ledger.changed_job(id).is_some_and(|job| must_be_decided(job)) {
             self.undecided.insert(id);
@@ -192,6 +196,7 @@ impl Master {
             None if self.queue.arriving(id).is_some() => {}
             _ => {
                 self.queue.remove(ledger, id);
+                self.end_reservation(id);
                 self.undecided.remove(&id);
             }
         }

@@ -1,27 +1,47 @@
 //! Adds assignments to the next log entry, together with the submissions and results that make them possible.
-//!
-//! Some attempts are prefetched: committed to a node before a slot is free, so that the node does not idle until the next
-//! commit. If such an attempt has to wait long, it is recalled as soon as another node could start it.
 
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use protocol::{
-    AttemptRef, Batch, Command, FailureReason, IfUnsatisfiable, Job, JobId, JobSpec, JobState, NodeId,
-    PlacementReason, ToNode, WorkerReport,
+    AttemptRef, Batch, Command, FailureReason, IfUnsatisfiable, JobId, JobSpec, JobState, NodeId,
+    PlacementReason,
 };
 
 use crate::leader::feasibility::excluded_nodes;
-use crate::leader::placement::{Policy, choose, could_ever, others_could};
-use crate::leader::queue::starts_at_once;
+use crate::leader::placement::{Policy, RunsJobs, choose, could_ever, may_overflow, others_could};
 use crate::leader::roster::{BusySlot, PrefetchLimit, RosterNode};
 use crate::leader::{Action, Master, PendingAssign};
 use crate::ledger::Ledger;
 use crate::limits::{
-    LOADS_REPORTED, PREFETCH_COMMITS, PREFETCH_MOST_MS, PREFETCH_MS, RECALL_AFTER_MS, REPEAT_MS,
-    REQUIREMENTS_TRIED, SCAN_STEPS, SCAN_STEPS_A_NODE, SCAN_STEPS_MOST,
+    LOADS_REPORTED, OVERFLOW_AFTER_MS, REPEAT_MS, REQUIREMENTS_TRIED, SCAN_STEPS, SCAN_STEPS_A_NODE,
+    SCAN_STEPS_MOST,
 };
+
+/// A job for which a node is sought.
+#[derive(Clone, Debug)]
+pub(crate) struct WaitingJob {
+    pub(crate) job: JobId,
+    pub(crate) spec: Arc<JobSpec>,
+    /// The nodes on which it must not be tried again.
+    pub(crate) excluded: Vec<NodeId>,
+    /// Cluster time at which it entered the queue.
+    pub(crate) since_ms: u64,
+    /// Its rank among the priorities, with ageing. The lowest goes first.
+    pub(crate) rank_ms: u64,
+}
+
+/// A node for a job, with the reason.
+type Choice = (NodeId, PlacementReason);
+
+/// The nodes that may still get jobs in a scan.
+struct OpenNodes {
+    /// Those with a free slot.
+    free: Vec<NodeId>,
+    /// Those that may get attempts before a slot is free. With one queue for each worker, these are all nodes, in turn.
+    prefetching: Vec<NodeId>,
+    limit: PrefetchLimit,
+}
 
 impl Master {
     /// Queues the jobs of these `Submit` commands before they are applied. An `Assign` command later in the log finds
@@ -79,24 +99,18 @@ impl Master {
 
     /// Assigns at most `max_jobs` waiting jobs: to free slots first, otherwise to nodes that may prefetch them.
     pub(crate) fn assign_waiting(&mut self, ledger: &Ledger, max_jobs: usize, commands: &mut Vec<Command>) {
+        if !self.queue.is_paused() {
+            self.reservations.begin_scan();
+        }
         let Some(mut scan) = self.queue.begin_scan(self.scan_steps()) else { return };
-        let ids = |which: fn(&RosterNode) -> bool, peers: &BTreeMap<NodeId, RosterNode>| -> Vec<NodeId> {
-            peers.values().filter(|peer| which(peer)).map(|peer| peer.status.id).collect()
-        };
-        // Nodes that may get attempts before a slot is free. With one queue for each worker, these are all nodes, in turn.
-        let (mut free, mut prefetching, limit) = match self.settings.policy {
-            Policy::Single => (
-                ids(RosterNode::has_free_slot, &self.peers),
-                ids(RosterNode::can_prefetch, &self.peers),
-                PrefetchLimit::Quick,
-            ),
-            Policy::Multi => (Vec::new(), ids(RosterNode::is_available, &self.peers), PrefetchLimit::Queue),
-        };
-        let (mut tries, mut assigned) = (REQUIREMENTS_TRIED, 0);
-        while !free.is_empty() || !prefetching.is_empty() {
+        self.update_queue_order();
+        let mut open = self.open_nodes();
+        let mut assigned = self.assign_reserved(ledger, (&open.free, max_jobs), commands);
+        let mut tries = REQUIREMENTS_TRIED;
+        while !open.free.is_empty() || !open.prefetching.is_empty() {
             let entry = self.queue.next(&mut scan);
             let is_enough = entry.is_some() && (assigned >= max_jobs || tries == 0);
-            if is_enough || !scan.spend_steps(free.len() + prefetching.len()) {
+            if is_enough || !scan.spend_steps(open.free.len() + open.prefetching.len()) {
                 self.queue.pause(scan);
                 break;
             }
@@ -110,37 +124,25 @@ impl Master {
                 self.queue.hold_back(&entry);
                 continue;
             }
-            let excluded = self.excluded(ledger, job);
+            let excluded = ledger.changed_job(job).map_or_else(Vec::new, |job| excluded_nodes(ledger, job));
             if !excluded.is_empty() && self.could_run_elsewhere(ledger, &spec, &excluded) == Some(false) {
                 self.queue.remove_entry(&entry);
                 commands.push(Command::Expire { job, reason: FailureReason::Exit });
                 assigned += 1;
                 continue;
             }
-            match self
-                .choose_free_node(ledger, job, (&spec, &excluded), &free)
-                .or_else(|| self.choose_node((&spec, &excluded), &prefetching, limit))
-            {
-                Some((node, why)) => {
-                    self.queue.start_job(&entry);
-                    commands.extend(self.assign(job, attempt, &spec, (node, why)));
-                    assigned += 1;
-                    free.retain(|id| {
-                        *id != node || self.peers.get(id).is_some_and(RosterNode::has_free_slot)
-                    });
-                }
-                None => {
-                    if !self.may_prefetch(&spec) {
-                        // The next free slot of such a node is for this job, so nothing later in the queue is prefetched there.
-                        let could_run = |id: &NodeId| {
-                            !excluded.contains(id)
-                                && self.peers.get(id).is_some_and(|peer| could_ever(&spec, &peer.status))
-                        };
-                        prefetching.retain(|id| !could_run(id));
-                    }
-                    scan.rule_out(&entry);
-                    tries -= 1;
-                }
+            let (since_ms, rank_ms) = (entry.since_ms(), self.queue.rank_of(&entry));
+            let waiting = WaitingJob { job, spec, excluded, since_ms, rank_ms };
+            if let Some((node, why)) = self.choose_open_node(ledger, &waiting, &open) {
+                self.queue.start_job(&entry);
+                commands.extend(self.assign(job, attempt, &waiting.spec, (node, why)));
+                assigned += 1;
+                open.free
+                    .retain(|id| *id != node || self.peers.get(id).is_some_and(RosterNode::has_free_slot));
+            } else {
+                self.skip(waiting, &mut open);
+                scan.rule_out(&entry);
+                tries -= 1;
             }
         }
         if assigned > 0 {
@@ -148,23 +150,42 @@ impl Master {
         }
     }
 
+    fn open_nodes(&self) -> OpenNodes {
+        let ids = |which: fn(&RosterNode) -> bool| -> Vec<NodeId> {
+            self.peers.values().filter(|peer| which(peer)).map(|peer| peer.status.id).collect()
+        };
+        let (free, prefetching, limit) = match self.settings.policy {
+            Policy::Single => {
+                (ids(RosterNode::has_free_slot), ids(RosterNode::can_prefetch), PrefetchLimit::Quick)
+            }
+            Policy::Multi => (Vec::new(), ids(RosterNode::is_available), PrefetchLimit::Queue),
+        };
+        OpenNodes { free, prefetching, limit }
+    }
+
+    /// Leaves a job in the queue that fits on no node now.
+    fn skip(&mut self, waiting: WaitingJob, open: &mut OpenNodes) {
+        if !self.may_prefetch(&waiting.spec) {
+            // The next free slot of such a node is for this job, so nothing later in the queue is prefetched there.
+            let could_run = |id: &NodeId| {
+                !waiting.excluded.contains(id)
+                    && self.peers.get(id).is_some_and(|peer| could_ever(&waiting.spec, &peer.status))
+            };
+            open.prefetching.retain(|id| !could_run(id));
+        }
+        let overflow_ms = waiting.since_ms.saturating_add(OVERFLOW_AFTER_MS);
+        if overflow_ms > self.now_ms && self.may_overflow(&waiting.spec) {
+            self.queue.wake_at(overflow_ms);
+        }
+        self.reservations.skip(waiting);
+    }
+
     fn scan_steps(&self) -> usize {
         (self.peers.len() * SCAN_STEPS_A_NODE).clamp(SCAN_STEPS, SCAN_STEPS_MOST)
     }
 
-    /// Records how long one of this leader's entries took from its proposal until it was applied.
-    pub fn on_commit_time(&mut self, took_ms: u64) {
-        self.commit_ms = (3 * self.commit_ms + took_ms.min(PREFETCH_MOST_MS)) / 4;
-    }
-
-    /// For how long a node gets attempts in advance.
-    pub(crate) fn prefetch_ms(&self, ledger: &Ledger) -> u64 {
-        let commits_ms = PREFETCH_COMMITS * self.commit_ms;
-        if self.has_workers(ledger) { commits_ms.clamp(PREFETCH_MS, PREFETCH_MOST_MS) } else { PREFETCH_MS }
-    }
-
     /// The specification of a waiting job, and the number of its next attempt. `None` if there must be none.
-    fn next_attempt(&self, ledger: &Ledger, job: JobId) -> Option<(JobId, Arc<JobSpec>, u32)> {
+    pub(crate) fn next_attempt(&self, ledger: &Ledger, job: JobId) -> Option<(JobId, Arc<JobSpec>, u32)> {
         if self.calendar.due_ms(self.now_ms).is_some_and(|now_ms| self.delayed_jobs.is_expired(job, now_ms)) {
             return None;
         }
@@ -173,50 +194,106 @@ impl Master {
         Some((job, Arc::clone(spec), attempts as u32 + 1))
     }
 
+    /// Chooses a node for a job. If the job would delay one that was earlier in turn, that one reserves a node first.
+    fn choose_open_node(
+        &mut self,
+        ledger: &Ledger,
+        waiting: &WaitingJob,
+        open: &OpenNodes,
+    ) -> Option<Choice> {
+        loop {
+            let (choice, limit) = match self.choose_free_node(ledger, waiting, &open.free) {
+                Some(choice) => (choice, PrefetchLimit::None),
+                None => (self.choose_node(waiting, &open.prefetching, open.limit)?, open.limit),
+            };
+            if !self.reserve_for_overtaken(ledger, &waiting.spec, (choice.0, limit)) {
+                return Some(choice);
+            }
+        }
+    }
+
     /// Chooses a node with a free slot. A job that is tried again gets another node than last time if one is free, because the
-    /// cause may lie in that node.
-    fn choose_free_node(
+    /// cause may lie in that node. The leader's own slots are the last choice.
+    pub(crate) fn choose_free_node(
         &self,
         ledger: &Ledger,
-        job: JobId,
-        (spec, excluded): (&JobSpec, &[NodeId]),
+        waiting: &WaitingJob,
         free: &[NodeId],
-    ) -> Option<(NodeId, PlacementReason)> {
-        let last = ledger.changed_job(job).and_then(|job| job.attempts.last()).map(|attempt| attempt.node);
+    ) -> Option<Choice> {
+        let attempts = ledger.changed_job(waiting.job).map(|job| &job.attempts);
+        let last = attempts.and_then(|attempts| attempts.last()).map(|attempt| attempt.node);
         let elsewhere = last.filter(|last| free.contains(last)).and_then(|last| {
             let others: Vec<NodeId> = free.iter().copied().filter(|id| *id != last).collect();
-            self.choose_node((spec, excluded), &others, PrefetchLimit::None)
+            self.choose_node(waiting, &others, PrefetchLimit::None)
         });
-        elsewhere.or_else(|| self.choose_node((spec, excluded), free, PrefetchLimit::None))
+        elsewhere.or_else(|| self.choose_node(waiting, free, PrefetchLimit::None)).or_else(|| {
+            let me = self.settings.me;
+            let overflows = free.contains(&me) && self.overflows(waiting);
+            overflows.then(|| self.choose_among(waiting, &[me], PrefetchLimit::None, false))?
+        })
     }
 
-    /// The nodes on which a waiting job must not be tried again.
-    fn excluded(&self, ledger: &Ledger, job: JobId) -> Vec<NodeId> {
-        ledger.changed_job(job).map_or_else(Vec::new, |job| excluded_nodes(ledger, job))
+    /// Returns true if the leader's own slots may get the job.
+    pub(crate) fn leader_may_run(&self, waiting: &WaitingJob) -> bool {
+        match self.settings.runs_jobs {
+            RunsJobs::Always => true,
+            RunsJobs::Auto => self.overflows(waiting) || !self.others_could(waiting),
+            RunsJobs::Never => false,
+        }
     }
 
-    /// Chooses a node for a job from `among`, but none of those that are excluded, and returns the reason. `limit` also allows nodes
-    /// where it waits for a slot.
+    fn may_overflow(&self, spec: &JobSpec) -> bool {
+        may_overflow(spec, (self.settings.runs_jobs, self.settings.policy))
+    }
+
+    /// Returns true if the job has waited so long that the leader takes it unless another node has room.
+    fn overflows(&self, waiting: &WaitingJob) -> bool {
+        self.now_ms.saturating_sub(waiting.since_ms) >= OVERFLOW_AFTER_MS
+            && self.may_overflow(&waiting.spec)
+            && !self.awaits_report(waiting)
+    }
+
+    /// Returns true if a member that has not reported to this leader yet might fit.
+    fn awaits_report(&self, waiting: &WaitingJob) -> bool {
+        let mut unknown = self.peers.values().filter(|peer| peer.member_boot.is_some() && !peer.reported);
+        unknown.any(|RosterNode { status, .. }| {
+            status.alive && status.id != self.settings.me && !waiting.excluded.contains(&status.id)
+        })
+    }
+
+    /// Returns true if any node except the leader could ever run the job.
+    fn others_could(&self, waiting: &WaitingJob) -> bool {
+        let present = self.peers.values().filter(|peer| peer.is_available()).map(|peer| &peer.status);
+        let open = present.filter(|node| !waiting.excluded.contains(&node.id));
+        self.awaits_report(waiting) || others_could(&waiting.spec, open, Some(self.settings.me))
+    }
+
+    /// Chooses a node for a job from `among`, and returns the reason. `limit` also allows nodes where it waits for a slot.
     pub(crate) fn choose_node(
         &self,
-        (spec, excluded): (&JobSpec, &[NodeId]),
+        waiting: &WaitingJob,
         among: &[NodeId],
         limit: PrefetchLimit,
-    ) -> Option<(NodeId, PlacementReason)> {
+    ) -> Option<Choice> {
+        // Only the leader's own slots depend on other nodes.
+        let others_could = among.contains(&self.settings.me) && self.others_could(waiting);
+        self.choose_among(waiting, among, limit, others_could)
+    }
+
+    fn choose_among(
+        &self,
+        waiting: &WaitingJob,
+        among: &[NodeId],
+        limit: PrefetchLimit,
+        others_could: bool,
+    ) -> Option<Choice> {
+        let WaitingJob { spec, excluded, .. } = waiting;
         let limit = if self.may_prefetch(spec) { limit } else { PrefetchLimit::None };
-        let me = self.settings.me;
-        let is_open = |peer: &&RosterNode| !excluded.contains(&peer.status.id);
-        let peers = among.iter().filter_map(|id| self.peers.get(id)).filter(is_open);
-        let candidates = peers.map(|peer| peer.candidate(me, spec, limit));
-        // Only the leader's own slots depend on other nodes. A member that has not reported to this leader yet might fit.
-        let may_fit = |peer: &RosterNode| peer.member_boot.is_some() && peer.status.alive && !peer.reported;
-        let others = among.contains(&me) && {
-            let open = || self.peers.values().filter(is_open);
-            let present = open().filter(|peer| peer.is_available()).map(|peer| &peer.status);
-            open().any(|peer| peer.status.id != me && may_fit(peer)) || others_could(spec, present, Some(me))
-        };
+        let peers = among.iter().filter(|id| !excluded.contains(id)).filter_map(|id| self.peers.get(id));
+        let open = peers.filter(|peer| !self.is_kept_out(waiting, peer, limit));
+        let candidates = open.map(|peer| peer.candidate(self.settings.me, spec, limit));
         let rules = (self.settings.runs_jobs, self.settings.policy);
-        let (node, why) = choose(spec, candidates, rules, others, self.last_chosen)?;
+        let (node, why) = choose(spec, candidates, rules, others_could, self.last_chosen)?;
         let why = match (limit, why) {
             (PrefetchLimit::Quick, PlacementReason::LeastLoaded { candidates: of, .. }) => {
                 PlacementReason::Prefetched { candidates: of }
@@ -230,12 +307,12 @@ impl Master {
         Some((node, why))
     }
 
-    fn assign(
+    pub(crate) fn assign(
         &mut self,
         job: JobId,
         attempt: u32,
         spec: &Arc<JobSpec>,
-        (node, reason): (NodeId, PlacementReason),
+        (node, reason): Choice,
     ) -> Option<Command> {
         let peer = self.peers.get_mut(&node)?;
         let boot = peer.boot;
@@ -244,6 +321,8 @@ impl Master {
             AttemptRef { job, attempt },
             BusySlot::new(Some(spec), true, 0, self.now_ms).with_pool(pool),
         );
+        self.update_shares(node);
+        self.end_reservation(job);
         self.last_chosen = node;
         self.planned.insert(job, PendingAssign { attempt, node, boot });
         self.key_limiter.add(job, spec);
@@ -270,53 +349,5 @@ impl Master {
             loads.truncate(LOADS_REPORTED);
         }
         self.outputs.push(Action::Loads { loads });
-    }
-
-    /// Returns true if the job may wait on a worker for a slot. An at-most-once job may not: if the worker gave it back
-    /// before its start, its only attempt would be used up. A job with a rate limit may not, because the worker would
-    /// decide when it starts, and neither may a job that expires. With [`Policy::Multi`], all jobs wait on workers and are never
-    /// recalled.
-    fn may_prefetch(&self, spec: &JobSpec) -> bool {
-        let is_rate_limited = spec.extensions.limits.as_ref().is_some_and(|limits| limits.rate.is_some());
-        self.settings.policy == Policy::Multi || !(starts_at_once(spec) || is_rate_limited)
-    }
-
-    /// Recalls attempts that have waited long on a node, at most as many as other nodes can start now. The node gives
-    /// back those that it has not started ([`protocol::LossCause::NotStarted`]) and keeps the rest.
-    pub(crate) fn recall_prefetched(&mut self, ledger: &Ledger, from: NodeId, report: &WorkerReport) {
-        let Some(peer) = self.peers.get(&from) else { return };
-        // With one queue for each worker, waiting attempts are never recalled.
-        if report.waiting.is_empty() || self.settings.policy == Policy::Multi {
-            return;
-        }
-        let others = |peer: &&RosterNode| peer.status.id != from && peer.has_free_slot();
-        let free: Vec<NodeId> = self.peers.values().filter(others).map(|peer| peer.status.id).collect();
-        let free_slots: u32 =
-            free.iter().filter_map(|id| self.peers.get(id)).map(RosterNode::free_slots).sum();
-        let mut recalled = Vec::new();
-        // The attempt that arrived last would start last.
-        for attempt in report.waiting.iter().rev() {
-            if recalled.len() >= free_slots as usize {
-                break;
-            }
-            let slot = peer.slots().get(attempt).filter(|slot| !slot.planned);
-            let is_late =
-                slot.is_some_and(|slot| self.now_ms.saturating_sub(slot.since_ms) >= RECALL_AFTER_MS);
-            let current = ledger.changed_job(attempt.job).filter(|job| {
-                job.current().is_some_and(|current| current.number == attempt.attempt && current.node == from)
-            });
-            // An at-most-once job would not get another one.
-            let current = current.filter(|job| !job.spec.extensions.at_most_once);
-            let has_free_node = |job: &Arc<Job>| {
-                let excluded = excluded_nodes(ledger, job);
-                self.choose_node((&job.spec, &excluded), &free, PrefetchLimit::None).is_some()
-            };
-            if is_late && current.is_some_and(has_free_node) {
-                recalled.push(*attempt);
-            }
-        }
-        if !recalled.is_empty() {
-            self.send(from, ToNode::Recall { attempts: recalled });
-        }
     }
 }

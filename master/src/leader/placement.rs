@@ -8,8 +8,10 @@
 //! 5. has a free slot, or a free attached worker of the class. If no node has one, a node that completes attempts of
 //!    this class quickly may get the job in advance (prefetching);
 //! 6. has enough processor time, memory and resources that its other attempts have not reserved;
-//! 7. is not the leader, unless the leader runs jobs: always, never, or (auto) only if no other node could ever run
-//!    this one. Workers attached to the leader get jobs like any other, because they do not load it.
+//! 7. is not the leader, unless the leader runs jobs: always, never, or (auto) if no other node could ever run this one,
+//!    or none has had room for this program during [`crate::limits::OVERFLOW_AFTER_MS`]. Workers attached to the leader get
+//!    jobs like any other, because they do not load it;
+//! 8. is not reserved for another job that this one could delay.
 //!
 //! **Score.** Of these nodes, the one with the lowest score gets the job. The score adds up, per mille of the node's
 //! capacity: processor use, half of the memory use, the slots in use (so that a burst spreads before any load shows),
@@ -32,14 +34,14 @@ use crate::leader::reserved::ReservedResources;
 use crate::limits::{CPU_PRESSURE_PERMILLE, MEMORY_PRESSURE_PERMILLE, SENT_CPU_MILLI, SLOTS_PERMILLE};
 use protocol::recodex::pool_class;
 use protocol::requires::satisfies;
-use protocol::{JobSpec, NodeId, NodeLoad, Offer, PlacementReason};
+use protocol::{BUILT_IN_CLASSES, JobId, JobSpec, LAB_HEADER, NodeId, NodeLoad, Offer, PlacementReason};
 
 pub use explain::{ClusterView, NodeVerdict, PlacementReport, ReasonLine, explain, placement_warning};
 
 /// Whether the leader runs jobs itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RunsJobs {
-    /// Only jobs that no other node could ever run.
+    /// Jobs that no other node could ever run, and programs that have waited for another node.
     #[default]
     Auto,
     /// Like any other node.
@@ -106,6 +108,8 @@ pub(crate) enum Obstacle<'a> {
     /// No ReCodEx worker on this node has the headers that the evaluation requires.
     Headers,
     Leads,
+    /// The node's free resources are kept for this job.
+    Reserved(JobId),
     /// The job was tried there, and its command could not be run.
     NoCommand,
 }
@@ -125,6 +129,17 @@ pub(crate) enum Resource<'a> {
     Cpu,
     Memory,
     Named(&'a str),
+}
+
+impl Resource<'_> {
+    /// The amount that a job reserves.
+    pub(crate) fn reserved_by(self, spec: &JobSpec) -> u64 {
+        match self {
+            Self::Cpu => spec.cpu_milli.into(),
+            Self::Memory => spec.memory_bytes,
+            Self::Named(name) => spec.extensions.resources.get(name).copied().unwrap_or(0),
+        }
+    }
 }
 
 /// Reports every obstacle between a job and a candidate, in the order of the conditions above. `others_could` tells
@@ -221,7 +236,10 @@ fn has_header(offer: &Offer, name: &str, wanted: &str) -> bool {
 }
 
 /// Everything that a job reserves: the resource, the amount, and the node's total.
-fn reservations<'a>(spec: &'a JobSpec, node: &NodeLoad) -> impl Iterator<Item = (Resource<'a>, u64, u64)> {
+pub(crate) fn reservations<'a>(
+    spec: &'a JobSpec,
+    node: &NodeLoad,
+) -> impl Iterator<Item = (Resource<'a>, u64, u64)> {
     // Several nodes of one machine must not each give away all of it.
     let own = |total: u64| if node.offer.has_reservations() { total } else { 0 };
     let cpu = (Resource::Cpu, u64::from(spec.cpu_milli), own(node.load.cpu_total_milli.into()));
@@ -251,6 +269,14 @@ pub(crate) fn others_could<'a>(
     leader: Option<NodeId>,
 ) -> bool {
     nodes.any(|n| Some(n.id) != leader && n.alive && !n.offer.draining && could_ever(spec, n))
+}
+
+/// Returns true if the leader takes the job when it has waited long for another node. Built-in classes and jobs of the lab's
+/// clients stay away from it, because the course's exercises expect an idle leader.
+pub(crate) fn may_overflow(spec: &JobSpec, rules: (RunsJobs, Policy)) -> bool {
+    rules == (RunsJobs::Auto, Policy::Single)
+        && !BUILT_IN_CLASSES.contains(&spec.class.as_str())
+        && !spec.requires.contains_key(LAB_HEADER)
 }
 
 /// The load of a candidate: the sum of all kinds, each per mille of its capacity. The lowest score gets the job.

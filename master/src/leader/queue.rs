@@ -1,18 +1,16 @@
 //! The waiting jobs and the order in which they start.
 //!
-//! **Rounds.** Submitters of one priority are served in rounds. In each round, every submitter with a startable job
-//! starts one: its oldest that fits on a node. The submitter that has waited longest goes first. A new submitter joins
-//! in the next round. So while two submitters have startable jobs of one priority, neither gets more than two jobs
-//! ahead of the other. A job with `k` older jobs of its submitter and priority waits for at most `k + 2` rounds. Jobs
-//! without a submitter take the turn of their user, and the empty name counts as one submitter.
+//! **Shares.** Within a priority, the submitter that holds the smallest share of the cluster ([`shares`]) starts its oldest
+//! job that fits on a node. Jobs without a submitter count for their user, and the empty name counts as one submitter.
 //!
-//! **Ageing.** Each priority has one next job. Of these, the job that was accepted first is started first, where each
-//! priority level counts as an acceptance [`AGEING_MS`] earlier. So a waiting job gains one level in 30 s over new
-//! ones, and no job of another priority that was accepted more than 270 s later overtakes it. No submitter starves:
-//! every round ends, because new submitters wait for the next one. Ranks do not change with time, so nothing is
-//! recomputed. A new leader begins with the first round.
+//! **Rounds** decide between equal shares. In each round, every submitter starts one job, and the one that has waited longest
+//! goes first. A new submitter joins in the next round, so every round ends. A new leader begins with the first round.
 //!
-//! **Requirements.** Jobs with equal requirements (class, headers, processor, memory, resources, key limits, and the nodes that
+//! **Ageing.** Each priority has one next job, and waits since that job's acceptance or its own last start, whichever is
+//! later. The priority that has waited longest goes first, where each level counts as [`AGEING_MS`] of waiting. So no priority
+//! starves, and an old backlog passes a more urgent job only once. Ranks do not change with time.
+//!
+//! **Requirements.** Jobs with equal requirements (class, headers, processor, memory, resources, time limit, key limits, and the nodes that
 //! could not run their command) are treated alike: if the first one fits nowhere, none of them does. So a scan checks requirements instead of jobs, a
 //! limited number in each step, and the next step continues where the scan stopped. Jobs whose key limit is reached are
 //! held back: they are skipped until part of the limit is free again.
@@ -21,9 +19,10 @@
 
 mod positions;
 mod priority;
+mod requirements;
+mod shares;
 
 use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -32,76 +31,8 @@ use crate::ledger::{LEVELS, Ledger, level_of};
 use crate::limits::AGEING_MS;
 use priority::{PriorityLevel, ScanProgress};
 use protocol::{JobId, JobSpec, KeyLimits, NodeId};
-
-/// Everything that decides on which nodes a job may run, and whether it may start.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Requirements {
-    class: String,
-    requires: BTreeMap<String, String>,
-    cpu_milli: u32,
-    memory_bytes: u64,
-    /// The job is not prefetched ([`starts_at_once`]).
-    starts_at_once: bool,
-    resources: BTreeMap<String, u64>,
-    workdir: Option<String>,
-    /// Stored inputs, which a node may lack.
-    files: Vec<u64>,
-    key_limits: Option<KeyLimits>,
-    /// Headers that an evaluation requires of its worker, sorted.
-    evaluation: Option<Vec<(String, String)>>,
-    /// Nodes that could not run the job's command.
-    failed_on: Vec<NodeId>,
-}
-
-impl Requirements {
-    fn of(spec: &JobSpec, failed_on: Vec<NodeId>) -> Self {
-        Self {
-            class: spec.class.clone(),
-            requires: spec.requires.clone(),
-            cpu_milli: spec.cpu_milli,
-            memory_bytes: spec.memory_bytes,
-            starts_at_once: starts_at_once(spec),
-            resources: spec.extensions.resources.clone(),
-            workdir: spec.extensions.workdir.clone(),
-            files: spec.extensions.stored_files.iter().map(|file| file.sum.short()).collect(),
-            key_limits: spec.extensions.limits.clone(),
-            evaluation: spec.extensions.recodex.as_ref().map(|evaluation| {
-                let mut headers = evaluation.headers.clone();
-                headers.sort();
-                headers
-            }),
-            failed_on,
-        }
-    }
-
-    /// Returns true if these are the requirements of the job. Always false for evaluations.
-    fn is_of(&self, spec: &JobSpec, nodes: &[NodeId]) -> bool {
-        // Destructured by name, so that the compiler reports a new field that is missing here.
-        let Self {
-            class,
-            requires,
-            cpu_milli,
-            memory_bytes,
-            starts_at_once: at_once,
-            resources,
-            workdir,
-            files,
-            key_limits,
-            evaluation,
-            failed_on,
-        } = self;
-        (evaluation.is_none() && spec.extensions.recodex.is_none())
-            && *class == spec.class
-            && (*cpu_milli, *memory_bytes) == (spec.cpu_milli, spec.memory_bytes)
-            && *at_once == starts_at_once(spec)
-            && *requires == spec.requires
-            && *resources == spec.extensions.resources
-            && *workdir == spec.extensions.workdir
-            && files.iter().copied().eq(spec.extensions.stored_files.iter().map(|file| file.sum.short()))
-            && *key_limits == spec.extensions.limits
-            && failed_on == nodes
-    }
-}
+use requirements::Requirements;
+use shares::Shares;
 
 /// Returns true if the job's own fields require that its attempts start as soon as they are assigned.
 pub(crate) fn starts_at_once(spec: &JobSpec) -> bool {
@@ -142,6 +73,13 @@ struct JobGroup {
 pub(crate) struct QueueEntry {
     group: JobGroup,
     position: QueuePosition,
+}
+
+impl QueueEntry {
+    /// Cluster time at which the job entered the queue.
+    pub(crate) fn since_ms(&self) -> u64 {
+        self.position.due_ms - QueuePosition::at_level(self.group.level, 0, 0).due_ms
+    }
 }
 
 /// A job whose `Submit` command is in flight.
@@ -199,6 +137,11 @@ pub(crate) struct JobQueue {
     requirements_ids: BTreeMap<Arc<Requirements>, u64>,
     requirements: BTreeMap<u64, RequirementsEntry>,
     levels: [PriorityLevel; LEVELS],
+    shares: Shares,
+    /// Cluster time.
+    now_ms: u64,
+    /// Cluster time at which each priority last started a job.
+    last_start_ms: [u64; LEVELS],
     /// Job groups held back by the limits of their key.
     held_back: BTreeMap<KeyLimits, BTreeSet<JobGroup>>,
     /// Jobs that are proposed but not applied yet.
@@ -209,8 +152,12 @@ pub(crate) struct JobQueue {
     last_requirements_id: u64,
     /// A job was added or capacity became free since the last scan began.
     changed: bool,
+    /// Cluster time at which a new scan is due, whatever changes.
+    wake_ms: Option<u64>,
     /// An unfinished scan.
     paused_scan: Option<QueueScan>,
+    /// A job has started since the scan began or was continued.
+    has_started: bool,
 }
 
 impl JobQueue {
@@ -238,7 +185,7 @@ impl JobQueue {
     fn reorder_arrived(
         &mut self,
         QueueEntry { group, position: before }: &QueueEntry,
-        WaitingJob { spec, failed_on }: &WaitingJob<'_>,
+        QueuedJob { spec, failed_on }: &QueuedJob<'_>,
         position: QueuePosition,
     ) -> bool {
         let fits = group.level == level_of(spec)
@@ -261,7 +208,7 @@ impl JobQueue {
         self.end_arrival(job);
         self.arrivals += 1;
         let order = ARRIVING + self.arrivals;
-        let waiting = WaitingJob { spec, failed_on: Vec::new() };
+        let waiting = QueuedJob { spec, failed_on: Vec::new() };
         let entry = self.add(waiting, QueuePosition::of(spec, now_ms, order));
         self.arriving_by_order.insert(order, job);
         self.arriving.insert(job, NewJob { spec: Arc::clone(spec), entry: Some(entry) });
@@ -302,6 +249,8 @@ impl JobQueue {
 
     /// Removes a job that starts. This ends its submitter's turn in the round.
     pub(crate) fn start_job(&mut self, entry: &QueueEntry) {
+        self.last_start_ms[entry.group.level] = self.now_ms;
+        self.has_started = true;
         self.remove_job(entry, true);
     }
 
@@ -335,9 +284,46 @@ impl JobQueue {
         self.changed = true;
     }
 
+    /// Requests a new scan at this cluster time.
+    pub(crate) fn wake_at(&mut self, at_ms: u64) {
+        self.wake_ms = Some(self.wake_ms.map_or(at_ms, |earlier_ms| earlier_ms.min(at_ms)));
+    }
+
+    /// Sets the cluster time of the starts that follow.
+    pub(crate) fn set_time(&mut self, now_ms: u64) {
+        self.now_ms = now_ms;
+        self.changed |= self.wake_ms.take_if(|at_ms| *at_ms <= now_ms).is_some();
+    }
+
+    /// The rank of a job among the priorities. The lowest goes first.
+    pub(crate) fn rank_of(&self, QueueEntry { group, position }: &QueueEntry) -> u64 {
+        self.aged(group.level, *position).due_ms
+    }
+
+    /// The rank of a job of this priority that arrives now.
+    pub(crate) fn rank_of_new(&self, level: usize) -> u64 {
+        QueuePosition::at_level(level, self.now_ms, 0).due_ms
+    }
+
+    /// A job's position, or a later one if its priority has started a job since.
+    fn aged(&self, level: usize, position: QueuePosition) -> QueuePosition {
+        position.max(QueuePosition::at_level(level, self.last_start_ms[level], position.order))
+    }
+
+    /// Returns true if a scan is unfinished.
+    pub(crate) fn is_paused(&self) -> bool {
+        self.paused_scan.is_some()
+    }
+
     /// Begins a scan, or continues an unfinished one, with a limit of `steps`. Returns `None` if there is nothing to scan.
     pub(crate) fn begin_scan(&mut self, steps: usize) -> Option<QueueScan> {
-        if let Some(scan) = self.paused_scan.take() {
+        let has_started = core::mem::take(&mut self.has_started);
+        if let Some(mut scan) = self.paused_scan.take() {
+            // A scan that starts jobs can last as long as the queue, and must see submitters whose share has fallen. One that
+            // only skips jobs must reach the end.
+            if has_started {
+                scan.progress.iter_mut().for_each(ScanProgress::rewind);
+            }
             return Some(QueueScan { steps, ..scan });
         }
         let begin = self.changed && self.levels.iter().any(|level| !level.is_idle());
@@ -352,18 +338,19 @@ impl JobQueue {
 
     /// The next job whose requirements are not ruled out. Returns `None` if there is none or no steps are left.
     pub(crate) fn next(&self, scan: &mut QueueScan) -> Option<QueueEntry> {
-        let mut next: Option<QueueEntry> = None;
+        let mut next: Option<(QueuePosition, QueueEntry)> = None;
         for (level, jobs) in self.levels.iter().enumerate().filter(|(_, jobs)| !jobs.is_idle()) {
             let mut progress = core::mem::take(&mut scan.progress[level]);
             let first = jobs.first(&mut progress, scan);
             scan.progress[level] = progress;
-            if let Some((position, requirements_id, submitter)) = first
-                && next.as_ref().is_none_or(|next| position < next.position)
-            {
-                next = Some(QueueEntry { group: JobGroup { level, submitter, requirements_id }, position });
+            let Some((position, requirements_id, submitter)) = first else { continue };
+            let rank = self.aged(level, position);
+            if next.as_ref().is_none_or(|(best, _)| rank < *best) {
+                let group = JobGroup { level, submitter, requirements_id };
+                next = Some((rank, QueueEntry { group, position }));
             }
         }
-        next.filter(|_| scan.steps > 0)
+        next.map(|(_, entry)| entry).filter(|_| scan.steps > 0)
     }
 
     /// The job at this position.
@@ -408,10 +395,11 @@ impl JobQueue {
         }
     }
 
-    fn add(&mut self, waiting: WaitingJob<'_>, position: QueuePosition) -> QueueEntry {
+    fn add(&mut self, waiting: QueuedJob<'_>, position: QueuePosition) -> QueueEntry {
         let spec = waiting.spec;
         let (level, requirements_id) = (level_of(spec), self.requirements_id_of(waiting));
-        let (submitter, first) = self.levels[level].insert(spec.turn(), requirements_id, position);
+        let (submitter, first) =
+            self.levels[level].insert(spec.turn(), requirements_id, position, &self.shares);
         if first && let Some(known) = self.requirements.get_mut(&requirements_id) {
             known.groups += 1;
         }
@@ -438,15 +426,15 @@ impl JobQueue {
 
     /// The position that a job of the ledger has if it is in the queue. It can be computed because a waiting job changes
     /// only in its priority ([`JobQueue::remove_from_priority`]).
-    fn entry_of(&self, ledger: &Ledger, job: JobId) -> Option<QueueEntry> {
-        let (WaitingJob { spec, failed_on }, position) = position_of(ledger, job)?;
+    pub(crate) fn entry_of(&self, ledger: &Ledger, job: JobId) -> Option<QueueEntry> {
+        let (QueuedJob { spec, failed_on }, position) = position_of(ledger, job)?;
         let requirements_id = *self.requirements_ids.get(&Requirements::of(spec, failed_on))?;
         let submitter = Arc::from(spec.turn());
         Some(QueueEntry { group: JobGroup { level: level_of(spec), submitter, requirements_id }, position })
     }
 
     /// Returns the number of the job's requirements and registers new ones. The caller then adds the job to a group.
-    fn requirements_id_of(&mut self, WaitingJob { spec, failed_on }: WaitingJob<'_>) -> u64 {
+    fn requirements_id_of(&mut self, QueuedJob { spec, failed_on }: QueuedJob<'_>) -> u64 {
         // Most jobs have the newest requirements. Comparing with those first avoids building a copy.
         if let Some((number, newest)) = self.requirements.last_key_value()
             && newest.requirements.is_of(spec, &failed_on)
@@ -468,15 +456,15 @@ impl JobQueue {
 }
 
 /// What decides on a waiting job's requirements.
-struct WaitingJob<'a> {
+struct QueuedJob<'a> {
     spec: &'a JobSpec,
     /// Nodes that could not run its command.
     failed_on: Vec<NodeId>,
 }
 
-fn position_of(ledger: &Ledger, job: JobId) -> Option<(WaitingJob<'_>, QueuePosition)> {
+fn position_of(ledger: &Ledger, job: JobId) -> Option<(QueuedJob<'_>, QueuePosition)> {
     let stored = ledger.jobs.get(&job)?;
     let spec = stored.spec();
     let failed_on = stored.changed().map_or_else(Vec::new, |job| nodes_without_command(job));
-    Some((WaitingJob { spec, failed_on }, QueuePosition::of(spec, stored.accepted_ms, stored.order())))
+    Some((QueuedJob { spec, failed_on }, QueuePosition::of(spec, stored.accepted_ms, stored.order())))
 }

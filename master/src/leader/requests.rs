@@ -35,6 +35,8 @@ impl Master {
         }
         match message {
             ToMaster::Forward(forward) => self.forward(ledger, from, boot, forward),
+            // Such a report lists attempts that this ledger still has with the run before. The next one counts.
+            ToMaster::Report(_) | ToMaster::ReportWithLedger(..) if self.awaits_adoption(from) => {}
             ToMaster::Report(report) => self.on_report(ledger, from, &report, LedgerStatus::default()),
             ToMaster::ReportWithLedger(report, status) => self.on_report(ledger, from, &report, status),
             ToMaster::Result { attempt, outcome } => self.on_result(ledger, from, attempt, outcome),
@@ -58,6 +60,12 @@ impl Master {
             Request::Adjust { job, adjustment } => Command::Adjust { job, adjustment, origin },
             Request::Schedule(order) => Command::Schedule { order, origin },
             Request::Recodex(command) => Command::Recodex { command, origin },
+            Request::Restart => Command::Restart { origin },
+            Request::Adopt { since } => {
+                let last = self.losses.adoptions.entry(gateway).or_insert(requester);
+                *last = requester.max(*last);
+                Command::Adopt { since, origin }
+            }
             Request::Cancel { job } => return self.cancel(ledger, requester, job),
             Request::Join { member, level } => {
                 return match self.too_old(ledger, &member, level) {
@@ -159,6 +167,7 @@ impl Master {
     fn on_report(&mut self, ledger: &Ledger, from: NodeId, report: &WorkerReport, status: LedgerStatus) {
         let (now_ms, prefetch_ms) = (self.now_ms, self.prefetch_ms(ledger));
         let Some(peer) = self.peers.get_mut(&from) else { return };
+        let is_first = !peer.reported;
         match peer.on_report(report, now_ms, prefetch_ms) {
             ReportEffect::Old => return,
             ReportEffect::Changed => self.queue.wake(),
@@ -166,6 +175,14 @@ impl Master {
         }
         peer.ledger = status;
         let boot = peer.boot;
+        if peer.status.alive && peer.silence_ms(now_ms) == 0 {
+            self.end_silence(from);
+        }
+        if is_first {
+            self.requeue_lost(ledger, from);
+            // The slots of an earlier run may have held places in concurrency limits.
+            self.queue.release_all();
+        }
         let committed = ledger.attempts_on(from).filter(|(_, assigned_to)| *assigned_to == boot);
         let expected: Vec<AttemptRef> = committed.map(|(attempt, _)| attempt).collect();
         self.reconcile(ledger, from, report, &expected);
@@ -325,7 +342,11 @@ fn adds_data(command: &Command) -> bool {
         Command::Schedule { order, .. } => {
             matches!(order, ScheduleOrder::Put { .. } | ScheduleOrder::Run { .. })
         }
-        Command::CancelBatch { .. } | Command::Recodex { .. } | Command::Adjust { .. } => false,
+        Command::CancelBatch { .. }
+        | Command::Recodex { .. }
+        | Command::Adjust { .. }
+        | Command::Restart { .. }
+        | Command::Adopt { .. } => false,
         _ => true,
     }
 }

@@ -11,7 +11,7 @@ use protocol::recodex::{CLASS, Evaluation, pool_class, pool_number};
 use protocol::{AttemptRef, Boot, JobSpec, KeyLimits, LedgerStatus, NodeId, NodeLoad, Offer, WorkerReport};
 
 use crate::leader::placement::Candidate;
-use crate::leader::slot_usage::{ClassThroughput, SlotUsage};
+use crate::leader::slot_usage::{ClassThroughput, SlotChanges, SlotUsage};
 use crate::limits::PREFETCHED;
 
 /// A node that has sent a message or is known from the ledger.
@@ -33,6 +33,8 @@ pub(crate) struct RosterNode {
     drained: bool,
     /// The node's wall time minus cluster time, as of its last report in this run.
     pub(crate) clock_offset_ms: Option<i64>,
+    /// No reservation waits for attempts that began up to this cluster time: they have outlasted one.
+    pub(crate) endless_until_ms: Option<u64>,
     /// Cluster time of the last valid sign of life.
     last_seen_ms: u64,
     /// Cluster time at which the session began.
@@ -44,8 +46,12 @@ pub(crate) struct RosterNode {
     /// Recent answers with their times. A report that echoes one of them is a sign of life.
     answers: VecDeque<(u64, u64)>,
     slots: BTreeMap<AttemptRef, BusySlot>,
+    /// The slots are those of an earlier run. The first report shows which attempts this one has taken over.
+    has_earlier_slots: bool,
     /// Sums over `slots`, updated with each change.
     usage: SlotUsage,
+    /// Changes of `slots` that the shares of submitters do not contain yet.
+    pub(crate) slot_changes: SlotChanges,
     /// Completion rate of each class on this node.
     throughput: ClassThroughput,
 }
@@ -138,13 +144,16 @@ impl RosterNode {
             ledger: LedgerStatus::default(),
             drained: false,
             clock_offset_ms: None,
+            endless_until_ms: None,
             last_seen_ms: now_ms,
             session_ms: now_ms,
             last_report: 0,
             last_answer: 0,
             answers: VecDeque::new(),
             slots: BTreeMap::new(),
+            has_earlier_slots: false,
             usage: SlotUsage::default(),
+            slot_changes: SlotChanges::default(),
             throughput: ClassThroughput::default(),
         }
     }
@@ -168,9 +177,8 @@ impl RosterNode {
             self.status.level = None;
             self.ledger = LedgerStatus::default();
             self.clock_offset_ms = None;
-            self.slots.clear();
+            self.has_earlier_slots = true;
             self.throughput = ClassThroughput::default();
-            self.recount();
         }
         Some(restarted)
     }
@@ -181,6 +189,9 @@ impl RosterNode {
             return ReportEffect::Old;
         }
         self.last_report = report.number;
+        if core::mem::take(&mut self.has_earlier_slots) {
+            self.change_slots(|slots| slots.retain(|attempt, _| report.held.contains(attempt)));
+        }
         let wall_ms = i64::try_from(report.wall_ms).unwrap_or(i64::MAX);
         self.clock_offset_ms = Some(wall_ms.saturating_sub_unsigned(now_ms));
         let old = |at_ms: u64| now_ms.saturating_sub(at_ms) >= LIVENESS_MS;
@@ -337,12 +348,22 @@ impl RosterNode {
 
     /// Changes the slots in use and recomputes the sums.
     pub(crate) fn change_slots(&mut self, change: impl FnOnce(&mut BTreeMap<AttemptRef, BusySlot>)) {
+        let mut before: BTreeMap<_, _> =
+            self.slots.iter().filter_map(|(attempt, slot)| Some((*attempt, slot.spec.clone()?))).collect();
         change(&mut self.slots);
+        for (attempt, slot) in &self.slots {
+            self.slot_changes.record(before.remove(attempt).as_ref(), slot.spec.as_ref());
+        }
+        self.slot_changes.freed.extend(before.into_values());
         self.recount();
     }
 
     pub(crate) fn occupy(&mut self, attempt: AttemptRef, slot: BusySlot) {
-        self.free(attempt);
+        let before = self.slots.remove(&attempt);
+        if let Some(before) = &before {
+            self.usage.remove(&self.status.offer, before);
+        }
+        self.slot_changes.record(before.and_then(|slot| slot.spec).as_ref(), slot.spec.as_ref());
         self.usage.add(&self.status.offer, &slot);
         self.slots.insert(attempt, slot);
         self.status.running = self.usage.running(&self.status.offer);
@@ -352,6 +373,7 @@ impl RosterNode {
     pub(crate) fn free(&mut self, attempt: AttemptRef) -> bool {
         let Some(slot) = self.slots.remove(&attempt) else { return false };
         self.usage.remove(&self.status.offer, &slot);
+        self.slot_changes.freed.extend(slot.spec);
         self.status.running = self.usage.running(&self.status.offer);
         true
     }

@@ -1,7 +1,7 @@
 //! Settings of the leader.
 
 use protocol::level::WORKERS_LEVEL;
-use protocol::{Mutant, NodeId};
+use protocol::{LostAfter, Mutant, NodeId};
 
 use crate::leader::disk_shortage::DiskThresholds;
 use crate::leader::due_slots::SlotFunctions;
@@ -25,6 +25,8 @@ pub struct MasterSettings {
     pub replicas: usize,
     /// A voter that is silent for this long is replaced by a learner that has caught up, and a replica by a worker.
     pub replace_after_ms: u64,
+    /// For jobs without a `lost_after` of their own. `None`: their attempts are not waited for.
+    pub lost_after: Option<LostAfter>,
     /// Length of one [`crate::Master::tick`].
     pub tick_ms: u64,
     /// Whether the leader runs jobs itself.
@@ -69,6 +71,7 @@ impl MasterSettings {
             voters: 1,
             replicas: protocol::limits::REPLICAS,
             replace_after_ms: REPLACE_AFTER_MS,
+            lost_after: None,
             tick_ms,
             runs_jobs: RunsJobs::Auto,
             policy: Policy::Single,

@@ -2,13 +2,15 @@
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
 use core::borrow::Borrow;
 
 use crate::leader::reserved::ReservedResources;
 use crate::leader::roster::BusySlot;
 use crate::limits::{PREFETCH_MS, PREFETCHED};
-use protocol::Offer;
 use protocol::limits::REPORT_MS;
+use protocol::{JobSpec, Offer};
 
 /// Sums over the slots in use on one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -82,6 +84,26 @@ impl SlotUsage {
     /// Number of attempts of a class.
     pub(crate) fn held(&self, class: &str) -> u32 {
         self.by_class.get(class).copied().unwrap_or(0)
+    }
+}
+
+/// The jobs whose slots on one node were taken or freed since the queue last counted them. It does so before each
+/// assignment, so the lists are no longer than the node has slots in use.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SlotChanges {
+    pub(crate) taken: Vec<Arc<JobSpec>>,
+    pub(crate) freed: Vec<Arc<JobSpec>>,
+    /// The node's slots are part of the shares.
+    pub(crate) is_counted: bool,
+}
+
+impl SlotChanges {
+    /// Records the jobs that had an attempt's slot before and after a change.
+    pub(crate) fn record(&mut self, before: Option<&Arc<JobSpec>>, after: Option<&Arc<JobSpec>>) {
+        if before.map(Arc::as_ptr) != after.map(Arc::as_ptr) {
+            self.freed.extend(before.cloned());
+            self.taken.extend(after.cloned());
+        }
     }
 }
 

@@ -1,11 +1,15 @@
 //! The answer to a report: with the roster for a replica, with a summary of the cluster for a node that forwards requests.
 
 use alloc::boxed::Box;
+use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use protocol::level::RESERVATION_LEVEL;
 use protocol::limits::{REPORT_MS, SUMMARY_REPLICAS};
-use protocol::{ClusterSummary, ExpectedAttempts, Member, NodeId, ToNode, WorkerSummary};
+use protocol::{
+    ClusterSummary, ExpectedAttempts, Member, NodeId, NodeLoad, RESERVED_FOR_HEADER, ToNode, WorkerSummary,
+};
 
 use crate::leader::Master;
 use crate::leader::disk_shortage::Shortage;
@@ -13,6 +17,21 @@ use crate::leader::roster::RosterNode;
 use crate::ledger::Ledger;
 
 impl Master {
+    /// The load of each member, by id. A new member counts as alive only after its first report.
+    #[must_use]
+    pub fn roster(&self, ledger: &Ledger) -> Vec<NodeLoad> {
+        let members = self.peers.values().filter(|peer| ledger.member(peer.status.id).is_some());
+        let line = |peer: &RosterNode| {
+            let mut line = peer.load();
+            let holder = self.reservations.holder_of(line.id).filter(|_| ledger.level() >= RESERVATION_LEVEL);
+            line.offer
+                .headers
+                .extend(holder.map(|job| (RESERVED_FOR_HEADER.into(), [job.to_string()].into())));
+            line
+        };
+        members.map(line).collect()
+    }
+
     /// Completes the answer to a node's report.
     pub(crate) fn report_answer(&mut self, ledger: &Ledger, to: NodeId, answer: ExpectedAttempts) -> ToNode {
         if !self.must_forward(ledger, to) {

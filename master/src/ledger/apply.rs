@@ -2,6 +2,7 @@
 //! does nothing and yields [`Effect::NoEffect`]. Only integers are used: the same entries give the same ledger and the same
 //! effects on every node.
 
+mod absences;
 mod adjust;
 mod batch;
 mod batch_ends;
@@ -105,6 +106,10 @@ impl EntryApplier<'_> {
             Command::SettleCalls { delivered, lost } => self.settle_calls(delivered, lost)?,
             Command::CorrectTime { wall_ms } => self.correct_time(*wall_ms)?,
             Command::Adjust { job, adjustment, origin } => self.adjust(*job, *adjustment, origin),
+            Command::Restart { origin } => self.announce_restart(origin),
+            Command::Adopt { since, origin } => self.adopt_attempts(*since, origin),
+            Command::Silent { node, silence } => self.set_silence(*node, *silence)?,
+            Command::KeepTime => {}
             #[cfg(feature = "next-level")]
             Command::Note { .. } => {}
         }
@@ -263,6 +268,8 @@ impl EntryApplier<'_> {
         if !fits || self.ledger.member(node)?.boot != boot || self.ledger.is_draining(node) {
             return None;
         }
+        let started_clock_ms =
+            (self.ledger.level >= protocol::absence::LEVEL).then_some(self.ledger.clock_ms);
         let attempt = Attempt {
             number,
             node,
@@ -275,7 +282,7 @@ impl EntryApplier<'_> {
             started_wall_ms: self.ledger.wall_ms,
             finished_wall_ms: None,
             cpu_ms: None,
-            details: AttemptDetails { memory_peak_bytes: None, placement },
+            details: AttemptDetails { memory_peak_bytes: None, placement, started_clock_ms },
         };
         let what = FactKind::Assigned { attempt: AttemptRef { job: id, attempt: number }, node };
         self.change(id, what, |job| {
@@ -456,6 +463,7 @@ fn copy_outcome(attempt: &mut Attempt, outcome: &Outcome, reason: Option<Failure
     attempt.signal = outcome.signal;
     attempt.cpu_ms = outcome.cpu_ms;
     attempt.details.memory_peak_bytes = outcome.memory_peak_bytes;
+    attempt.details.started_clock_ms = None;
 }
 
 /// Sets a terminal state. No other function does.

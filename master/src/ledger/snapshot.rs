@@ -3,7 +3,7 @@
 //! ```text
 //!   Head │ Former │ Members │ [Draining] │ Gateway… │ Facts… │ Jobs… │ Keys… │ EndedKeys… │ Started… │ [Recodex] │
 //!   [Parents…] │ [Schedules…] │ [PauseEnds…] │ [Leaders] │ [Batches…] │ [LastBatches] │
-//!   [OwedCalls…] │ [LastCall] │ [FilesFloor] │ End
+//!   [OwedCalls…] │ [LastCall] │ [FilesFloor] │ [Absences] │ End
 //! ```
 //!
 //! Jobs are in the order of acceptance. Equal ledgers give equal pieces. Each piece has a limited size, so neither side
@@ -25,6 +25,7 @@ use protocol::{
 use serde::{Deserialize, Serialize};
 
 use crate::ledger::Ledger;
+use crate::ledger::absences::Absences;
 use crate::ledger::batches::LastBatches;
 use crate::ledger::digest::RunningDigest;
 use crate::ledger::ended_jobs::EndTimeIndex;
@@ -88,6 +89,8 @@ enum SnapshotPart {
     PauseEnds(Vec<(String, u64)>),
     /// The last end whose job no longer keeps its stored files. From level 2 on, if there is one.
     FilesFloor(u64),
+    /// Members that restart or are silent. From level 3 on, if there are any.
+    Absences(Absences),
 }
 
 /// The first piece.
@@ -188,11 +191,13 @@ impl Ledger {
         let corrected =
             (self.wall_ms < self.latest_wall_ms).then_some(SnapshotPart::CorrectedTime(self.wall_ms));
         let files_floor = (self.files_floor > 0).then_some(SnapshotPart::FilesFloor(self.files_floor));
+        let absences = self.absences.nodes().next().map(|_| SnapshotPart::Absences(self.absences.clone()));
         let end = SnapshotPart::End(self.snapshot_totals());
         let before = [header, former, members].into_iter().chain(draining).chain(gateways).chain(facts);
         let after = keys.chain(ended).chain(started).chain(recodex).chain(parents).chain(schedules);
         let after = after.chain(leaders).chain(all_batches).chain(last_batches);
-        let after = after.chain(calls).chain(last_call).chain(corrected).chain(files_floor).chain([end]);
+        let after = after.chain(calls).chain(last_call).chain(corrected).chain(files_floor);
+        let after = after.chain(absences).chain([end]);
         let encode = |part| protocol::codec::encode(&part);
         before.map(encode).chain(jobs).chain(after.map(encode))
     }
@@ -330,6 +335,9 @@ impl LedgerBuilder {
                 wall_ms < self.ledger.latest_wall_ms
             }
             SnapshotPart::FilesFloor(upto) => core::mem::replace(&mut self.ledger.files_floor, upto) == 0,
+            SnapshotPart::Absences(all) => {
+                core::mem::replace(&mut self.ledger.absences, all) == Absences::default()
+            }
             SnapshotPart::Started(starts) => {
                 starts.into_iter().all(|started| self.ledger.key_usage.restore(started))
             }

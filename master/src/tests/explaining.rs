@@ -108,8 +108,8 @@ fn a_job_in_each_situation_gets_its_own_true_sentence() {
         ),
         (
             JobSpec { memory_bytes: 9 << 30, ..requiring(&[("site", "*")]) },
-            "it asks for 9GiB of memory, and no present node that serves class echo and carries what it requires has more \
-             than 8GiB",
+            "it asks for 9 GiB of memory, and no present node that serves class echo and carries what it requires has more \
+             than 8 GiB",
         ),
         (
             reserving("gpu", 2_500),

@@ -1,6 +1,7 @@
 //! Tests of the ledger (`rules`, `repeats`, `ended_jobs`, `recovering`, `random`, `snapshots`), and of the leader or both
 //! (others).
 
+mod absences;
 mod batch_records;
 mod batches;
 mod book;
@@ -31,6 +32,7 @@ mod recodex;
 mod recovering;
 mod repeats;
 mod replicas;
+mod reservations;
 mod retries;
 mod rules;
 mod scene;

@@ -1,3 +1,5 @@
+mod shares;
+
 use super::scene::*;
 use crate::leader::queue::{JobQueue, QueueEntry, QueueScan};
 use alloc::string::ToString;
@@ -62,6 +64,21 @@ fn priority_comes_first_then_age_and_waiting_raises_by_one_level_in_30_s() {
     assert_eq!(start_order(&book, &mut queue), [2, 4, 1, 3, 5, 6, 7]);
     queue.wake();
     assert!(queue.begin_scan(STEPS).is_none(), "nothing is left to look at");
+}
+
+#[test]
+fn an_old_priority_passes_once_in_30_s_for_each_level() {
+    let (mut book, mut queue) = (Book::new(), JobQueue::default());
+    (1..=3).for_each(|job| enqueue(&mut book, &mut queue, job, with_priority("a", 7)));
+    book.clock_ms = 1_000_000;
+    (11..=17).for_each(|job| enqueue(&mut book, &mut queue, job, with_priority("a", 9)));
+    let start = |number: u64| {
+        queue.set_time(book.clock_ms + number * 25_000);
+        let entry = first(&mut queue).unwrap();
+        queue.start_job(&entry);
+        job_at(&book, &queue, &entry)
+    };
+    assert_eq!((0..10).map(start).collect::<Vec<_>>(), [1, 11, 12, 13, 2, 14, 15, 16, 3, 17]);
 }
 
 #[test]

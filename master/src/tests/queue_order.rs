@@ -16,6 +16,8 @@ struct Model {
     jobs: Vec<WaitingJob>,
     rounds: BTreeMap<(u8, usize), u64>,
     round: BTreeMap<u8, u64>,
+    /// The due time of a job of each priority that is accepted at its last start.
+    least_due_ms: [u64; 10],
 }
 
 #[derive(Clone, Debug)]
@@ -69,10 +71,13 @@ impl Model {
                 .min_by_key(|job| job.job)
                 .map(|job| (**job).clone())
         };
-        (0..10).filter_map(next_at).min_by_key(|job| (job.due_ms, job.job))
+        (0..10)
+            .filter_map(next_at)
+            .min_by_key(|job| (job.due_ms.max(self.least_due_ms[usize::from(job.priority)]), job.job))
     }
 
-    fn start(&mut self, job: &WaitingJob) {
+    fn start(&mut self, job: &WaitingJob, now_ms: u64) {
+        self.least_due_ms[usize::from(job.priority)] = now_ms + u64::from(9 - job.priority) * AGEING_MS;
         let round = self.round.entry(job.priority).or_default();
         let own_round = self.rounds.get_mut(&(job.priority, job.submitter)).unwrap();
         *round = (*round).max(*own_round);
@@ -120,6 +125,7 @@ proptest! {
                     model.add(WaitingJob { job: last, priority, submitter, class, due_ms });
                 }
                 Step::Take { blocked } => {
+                    queue.set_time(book.clock_ms);
                     queue.wake();
                     let mut scan = queue.begin_scan(SCAN_STEPS).unwrap_or_default();
                     let found = loop {
@@ -135,7 +141,7 @@ proptest! {
                     prop_assert_eq!(found.as_ref().map(|(_, job)| job.0), expected.as_ref().map(|waiting| waiting.job));
                     if let (Some((entry, _)), Some(waiting)) = (found, expected) {
                         queue.start_job(&entry);
-                        model.start(&waiting);
+                        model.start(&waiting, book.clock_ms);
                     }
                 }
                 Step::Cancel { which } => {
@@ -155,38 +161,34 @@ proptest! {
     }
 
     /// New jobs of all priorities and submitters keep arriving, three for each that starts. Still every job starts,
-    /// within its rounds and 270 s.
+    /// within its rounds.
     #[test]
     fn nobody_starves(seed in prop::collection::vec((0_u8..10, 0_usize..4), 40)) {
         let mut queue = JobQueue::default();
         let (mut now_ms, mut last) = (0, 0_u128);
-        let mut arrived_ms: BTreeMap<u128, u64> = BTreeMap::new();
-        let mut arrive = |queue: &mut JobQueue, arrived_ms: &mut BTreeMap<u128, u64>, spec: JobSpec, now_ms: u64| {
+        let mut arrive = |queue: &mut JobQueue, spec: JobSpec, now_ms: u64| {
             last += 1;
-            arrived_ms.insert(last, now_ms);
             queue.add_arriving(JobId(last), &Arc::new(spec), now_ms);
             last
         };
         // Five jobs of one submitter with the lowest priority. The last one has four older ones before it.
-        let ours: Vec<u128> = (0..5).map(|_| arrive(&mut queue, &mut arrived_ms, spec_of(0, 1, 0), 0)).collect();
+        let ours: Vec<u128> = (0..5).map(|_| arrive(&mut queue, spec_of(0, 1, 0), 0)).collect();
         let book = Book::new();
         let mut started_ms: BTreeMap<u128, u64> = BTreeMap::new();
         let mut started = 0;
         while !ours.iter().all(|job| started_ms.contains_key(job)) {
             for (priority, submitter) in seed.iter().copied().cycle().skip(started % seed.len()).take(3) {
-                arrive(&mut queue, &mut arrived_ms, spec_of(priority, submitter, 0), now_ms);
+                arrive(&mut queue, spec_of(priority, submitter, 0), now_ms);
             }
+            queue.set_time(now_ms);
             let mut scan = queue.begin_scan(SCAN_STEPS).unwrap();
             let entry = queue.next(&mut scan).unwrap();
             let job = queue.job_at(&book.ledger, &entry).unwrap().0;
             queue.start_job(&entry);
             started_ms.insert(job, now_ms);
             (now_ms, started) = (now_ms + 3_000, started + 1);
-            prop_assert!(started < 20_000, "{:?} of ours have gone", started_ms.keys().filter(|job| ours.contains(job)).count());
-        }
-        for job in started_ms.keys().filter(|job| !ours.contains(job)) {
-            // At most six rounds, and the ageing in each of them.
-            prop_assert!(arrived_ms[job] <= 7 * 270_000 + started_ms[&ours[4]] / 3, "{job}");
+            // Six rounds of four submitters. Before each start the priority ages for 270 s, and each other one passes once.
+            prop_assert!(now_ms <= 6 * 4 * (270_000 + 10 * 3_000), "{:?} of ours have gone", started_ms.keys().filter(|job| ours.contains(job)).count());
         }
     }
 

@@ -22,8 +22,8 @@ impl Worker {
         }
     }
 
-    fn update_draining(&mut self) {
-        self.offer.draining = self.shutting_down || self.drained;
+    pub(super) fn update_draining(&mut self) {
+        self.offer.draining = self.shutting_down || self.restarting || self.drained;
         self.give_back_waiting();
         self.report();
     }
@@ -62,6 +62,12 @@ impl Worker {
 
     /// Returns the waiting attempts if the node accepts no work.
     pub(super) fn give_back_waiting(&mut self) {
+        if self.restarting && !self.shutting_down {
+            // A returned attempt would be the last one of such a job. The leader sends it again to the next run.
+            for class in self.waiting.classes() {
+                self.waiting.remove_of(&class, |dispatch| dispatch.spec.extensions.at_most_once);
+            }
+        }
         if self.accepts_none() {
             let waiting: Vec<AttemptRef> = self.waiting.attempts().collect();
             self.on_recall(&waiting);

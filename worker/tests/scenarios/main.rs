@@ -2,4 +2,5 @@
 
 mod attached;
 mod guests;
+mod handover;
 mod minds;

@@ -25,7 +25,7 @@ fn member(id: u64) -> Member {
     }
 }
 
-fn settings(id: u64) -> CoreSettings {
+pub(crate) fn settings(id: u64) -> CoreSettings {
     CoreSettings {
         member: member(id),
         founder: FOUNDER,
@@ -222,6 +222,14 @@ fn a_leader_that_leaves_hands_over_and_may_go_when_nothing_more_comes() {
     assert!(!cluster.core(1).may_exit(), "somebody waits for an answer");
     cluster.run_until(|cluster| cluster.outcome(1, 12).is_some());
     cluster.run_until(|cluster| cluster.core(1).may_exit());
+}
+
+#[test]
+fn a_leader_that_restarts_transfers_leadership_first() {
+    let mut cluster = Cluster::new();
+    cluster.handle(1, Input::Restart);
+    cluster.run_until(|cluster| cluster.core(1).may_restart());
+    assert!(!cluster.core(1).is_master());
 }
 
 #[test]

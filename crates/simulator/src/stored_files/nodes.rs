@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use files::{CopyState, Evidence, Holdings, Placement, PlacementQuestion, PlacementStep};
+use file_policy::{CopyState, Evidence, Holdings, Placement, PlacementQuestion, PlacementStep};
 use protocol::{FileSum, Mutant};
 
 use super::{BYTES, Event, FileWorld, Operation, Reason, Run, Step, TIMES, host_of, id_of};

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use simulator::limits::{FIRST_SEED_WITH_FILES, FIRST_SEED_WITH_HOLDS, FIRST_SEED_WITH_WORKERS};
+use simulator::limits::{
+    FIRST_SEED_WITH_FILES, FIRST_SEED_WITH_HANDOVERS, FIRST_SEED_WITH_HOLDS, FIRST_SEED_WITH_WORKERS,
+};
 use simulator::{INVARIANTS, Mutant, Plan, Violation, run};
 
 /// Maximum number of seeds that are tried to find a broken rule.
@@ -35,7 +37,10 @@ const EXPECTED: &[(Mutant, &[&str])] = &[
     (Mutant::SlotFreedByJobsEnd, &["never_over_capacity"]),
     (Mutant::OverCapacity, &["never_over_capacity"]),
     (Mutant::ForgetsRestarts, &["queue_moves"]),
+    (Mutant::RequeuesHanded, &["handover_keeps"]),
+    (Mutant::IgnoresLostAfter, &["waited_for"]),
     (Mutant::IgnoresShares, &["shares_hold"]),
+    (Mutant::NeverReserves, &["nobody_starves"]),
     (Mutant::OwnClock, &["not_too_early", "nobody_forgotten"]),
     (Mutant::ForgetsDelayed, &["nobody_forgotten"]),
     (Mutant::FiresAgain, &["fires_once"]),
@@ -69,7 +74,10 @@ const EXPECTED: &[(Mutant, &[&str])] = &[
 fn find(mutant: Mutant) -> Option<Violation> {
     let simulate = |seed| run(&Plan { mutant: Some(mutant), ..Plan::of_seed(seed) }, &mut |_| {});
     let first = match mutant {
+        Mutant::RequeuesHanded | Mutant::IgnoresLostAfter => FIRST_SEED_WITH_HANDOVERS,
         Mutant::AssignsHeld => FIRST_SEED_WITH_HOLDS,
+        // In every third history the first leader's clock is ahead. In others, a late schedule may show the fault first.
+        Mutant::OwnClock => 3,
         _ if mutant >= Mutant::HaveBeforeSync => FIRST_SEED_WITH_FILES,
         _ if mutant >= Mutant::ReadsOldLedger => FIRST_SEED_WITH_WORKERS,
         _ => 1,

@@ -67,6 +67,11 @@ const ONCE_BROKEN: &[(u64, usize, &str)] = &[
         5,
         "acked_survives: a paused node took its term up after a later one had begun (a fault of the check)",
     ),
+    (
+        2_500_060,
+        7,
+        "handover_keeps: a follower applied its adoption and reported before the leader had applied it",
+    ),
 ];
 
 #[test]

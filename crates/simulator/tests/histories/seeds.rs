@@ -3,12 +3,15 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use simulator::limits::{FIRST_SEED_WITH_FILES, FIRST_SEED_WITH_HOLDS, FIRST_SEED_WITH_WORKERS};
+use simulator::limits::{
+    FIRST_SEED_WITH_FILES, FIRST_SEED_WITH_HANDOVERS, FIRST_SEED_WITH_HOLDS, FIRST_SEED_WITH_WORKERS,
+};
 use simulator::{Fault, Plan, Summary, Violation, run};
 
 /// Number of simulations by default. `UNDERSTUDY_SEEDS` overrides it, as `scripts/test all` does.
 const SEEDS: u64 = 60;
-/// For so many of these simulations there is another one in which jobs are held, one with workers, and one with stored files.
+/// For so many of these simulations there is another one in which jobs are held, one with workers, one with stored files, and one with
+/// handovers.
 const SEEDS_PER_OTHER_SEED: u64 = 4;
 /// Time limit in minutes, whatever the number of simulations. `UNDERSTUDY_SIMULATION_MINUTES` overrides it.
 const MINUTES: u64 = 3;
@@ -33,6 +36,13 @@ fn every_history_with_holds_keeps_every_promise() {
 #[test]
 fn every_history_with_workers_keeps_every_promise() {
     simulate_all(FIRST_SEED_WITH_WORKERS, SEEDS_PER_OTHER_SEED).expect("numbers");
+}
+
+#[test]
+fn every_history_with_handovers_keeps_every_promise() {
+    for offset in [0, FIRST_SEED_WITH_WORKERS] {
+        simulate_all(offset + FIRST_SEED_WITH_HANDOVERS, 2 * SEEDS_PER_OTHER_SEED).expect("numbers");
+    }
 }
 
 #[test]
@@ -92,7 +102,7 @@ fn simulate_all(offset: u64, parts: u64) -> Result<(), String> {
         }
     });
     println!("{}", sum.report(began.elapsed(), cores));
-    sum.check();
+    sum.check(first % FIRST_SEED_WITH_HOLDS >= FIRST_SEED_WITH_HANDOVERS);
     Ok(())
 }
 
@@ -128,7 +138,7 @@ impl Sum {
         )
     }
 
-    fn check(&self) {
+    fn check(&self, has_handovers: bool) {
         let broken: Vec<String> = self.broken.iter().map(ToString::to_string).collect();
         assert!(
             broken.is_empty(),
@@ -142,6 +152,10 @@ impl Sum {
         assert!(all.acknowledged > 100 * seeds && all.reads > 10 * seeds, "too little happened: {all}");
         assert!(all.crashes > seeds && all.elections > 2 * seeds, "too few faults: {all}");
         for (fault, count) in Fault::ALL.iter().zip(all.faults) {
+            if *fault == Fault::Handover {
+                assert!(!has_handovers || count > seeds, "{count} handovers only");
+                continue;
+            }
             assert!(seeds < 100 || count >= seeds / 50, "{fault:?} happened {count} times only");
         }
     }

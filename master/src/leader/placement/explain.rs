@@ -8,13 +8,18 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use super::explain_text;
-use super::{Candidate, Obstacle, Policy, RunsJobs, choose, find_obstacles, others_could, score};
+use super::{
+    Candidate, Obstacle, Policy, RunsJobs, choose, find_obstacles, may_overflow, others_could, reservations,
+    score,
+};
 use crate::leader::feasibility::excluded_nodes;
 use crate::leader::reserved::ReservedResources;
 use crate::leader::roster::{attached_free, pools_free};
 use crate::ledger::Ledger;
 use crate::ledger::key_usage::held_back_text;
-use protocol::{Job, JobSpec, JobState, NodeId, NodeLoad, text_of_time};
+use crate::limits::OVERFLOW_AFTER_MS;
+use protocol::{Job, JobId, JobSpec, JobState, NodeId, NodeLoad, RESERVED_FOR_HEADER};
+use text::text_of_time;
 
 /// The nodes, as the explaining node knows them.
 #[derive(Clone, Copy)]
@@ -86,53 +91,43 @@ pub fn explain(job: &Job, ledger: &Ledger, cluster: &ClusterView<'_>, wall_ms: u
     let spec = &job.spec;
     let excluded = excluded_nodes(ledger, job);
     let is_open = |node: &&NodeLoad| !excluded.contains(&node.id);
-    let others = others_could(spec, cluster.roster.iter().filter(is_open), cluster.leader);
     let held: Vec<HeldResources> =
         cluster.roster.iter().map(|node| HeldResources::on(node, ledger, job)).collect();
     let candidates: Vec<Candidate<'_>> =
         cluster.roster.iter().zip(&held).map(|(node, held)| held.candidate(node, cluster.leader)).collect();
-    let assessments: Vec<NodeAssessment<'_>> = candidates
-        .iter()
-        .map(|candidate| {
-            let mut found = Vec::new();
-            if !is_open(&candidate.node) {
-                found.push(Obstacle::NoCommand);
-            }
+    let assess = |others: bool| -> Vec<NodeAssessment<'_>> {
+        let assessed = candidates.iter().map(|candidate| {
+            let mut found = Vec::from_iter((!is_open(&candidate.node)).then_some(Obstacle::NoCommand));
             find_obstacles(spec, candidate, cluster.runs_jobs, others, |obstacle| found.push(obstacle));
+            found.extend(kept_out(job, candidate.node, ledger).filter(|_| found.is_empty()));
             NodeAssessment { node: candidate.node, obstacles: found, score: score(candidate) }
-        })
-        .collect();
+        });
+        assessed.collect()
+    };
+    let mut others = others_could(spec, cluster.roster.iter().filter(is_open), cluster.leader);
+    let mut assessments = assess(others);
+    let overflows = job.state == JobState::Queued && may_overflow(spec, (cluster.runs_jobs, cluster.policy));
+    let since_ms = job.not_before_wall_ms.unwrap_or(job.submitted_wall_ms);
+    let is_full = assessments.iter().all(|one| !one.obstacles.is_empty());
+    if overflows && is_full && wall_ms.saturating_sub(since_ms) >= OVERFLOW_AFTER_MS {
+        others = false;
+        assessments = assess(others);
+    }
     let held_back = held_back_text(ledger, job);
     let chosen = match job.state {
         _ if held_back.is_some() || spec.extensions.held => None,
         JobState::Running => job.current().map(|attempt| attempt.node),
         JobState::Queued if cluster.leader.is_some() => {
             let rules = (cluster.runs_jobs, cluster.policy);
-            let open = candidates.iter().copied().filter(|candidate| is_open(&candidate.node));
-            choose(spec, open, rules, others, NodeId(0)).map(|(node, _)| node)
+            let open = candidates.iter().zip(&assessments).filter(|(_, one)| one.obstacles.is_empty());
+            choose(spec, open.map(|(candidate, _)| *candidate), rules, others, NodeId(0))
+                .map(|(node, _)| node)
         }
         _ => None,
     };
-    let text = match (job.state, chosen) {
-        _ if spec.extensions.held => explain_text::held_text(job, ledger, wall_ms),
-        (JobState::Queued, _) if let Some(text) = held_back => text,
-        (JobState::Running, Some(node)) => explain_text::running_text(job, node, &assessments, cluster),
-        (JobState::Queued, Some(node)) => {
-            format!("could start on {} now, and waits for its turn", (cluster.name)(node))
-        }
-        (JobState::Queued, None) if cluster.leader.is_none() => {
-            "waits: the cluster has no leader now".to_string()
-        }
-        (JobState::Queued, None) => {
-            format!("waits: {}", explain_text::queued_text(spec, &assessments, cluster))
-        }
-        (JobState::Scheduled, _) => explain_text::delayed_text(job, wall_ms),
-        (JobState::Blocked, _) => explain_text::blocked_text(job, ledger),
-        (JobState::Failed, _) => explain_text::failed_text(job),
-        (JobState::Succeeded, _) if let Some(by) = job.answered_by() => {
-            format!("never ran: it has the result of job {by}, which does the same")
-        }
-        (state, _) => format!("is {}", state.name()),
+    let text = match held_back.filter(|_| job.state == JobState::Queued && !spec.extensions.held) {
+        Some(text) => text,
+        None => state_text(job, ledger, cluster, (chosen, &assessments), wall_ms),
     };
     let text = match excluded.as_slice() {
         [_, ..] if !job.state.is_terminal() => explain_text::with_excluded(text, &excluded, cluster),
@@ -145,6 +140,65 @@ pub fn explain(job: &Job, ledger: &Ledger, cluster: &ClusterView<'_>, wall_ms: u
     let runs_on = chosen.filter(|_| job.state == JobState::Running);
     let nodes = assessments.iter().map(|assessment| verdict(assessment, runs_on)).collect();
     PlacementReport { state: job.state, text, chosen, nodes }
+}
+
+fn state_text(
+    job: &Job,
+    ledger: &Ledger,
+    cluster: &ClusterView<'_>,
+    (chosen, assessments): (Option<NodeId>, &[NodeAssessment<'_>]),
+    wall_ms: u64,
+) -> String {
+    match (job.state, chosen) {
+        _ if job.spec.extensions.held => explain_text::held_text(job, ledger, wall_ms),
+        (JobState::Running, Some(node)) => explain_text::running_text(job, node, assessments, cluster),
+        (JobState::Queued, Some(node)) => {
+            // The ledger no longer counts a cancelled attempt, but it keeps its resources until it has stopped.
+            let held = cluster.roster.iter().find(|one| one.id == node).map_or(0, |one| one.running as usize);
+            let is_stopping = held > ledger.attempts_on(node).count();
+            let or = if is_stopping { ", or for a job that is being stopped there" } else { "" };
+            format!("could start on {} now, and waits for its turn{or}", (cluster.name)(node))
+        }
+        (JobState::Queued, None) if cluster.leader.is_none() => {
+            "waits: the cluster has no leader now".to_string()
+        }
+        (JobState::Queued, None) => {
+            let text = explain_text::queued_text(&job.spec, assessments, cluster);
+            format!("waits: {text}{}", prospect(job, assessments, cluster).unwrap_or_default())
+        }
+        (JobState::Scheduled, _) => explain_text::delayed_text(job, wall_ms),
+        (JobState::Blocked, _) => explain_text::blocked_text(job, ledger),
+        (JobState::Failed, _) => explain_text::failed_text(job),
+        (JobState::Succeeded, _) if let Some(by) = job.answered_by() => {
+            format!("never ran: it has the result of job {by}, which does the same")
+        }
+        (state, _) => format!("is {}", state.name()),
+    }
+}
+
+/// Says what will let a job start that fits nowhere now: its reservation, or the leader's own slots.
+fn prospect(job: &Job, assessments: &[NodeAssessment<'_>], cluster: &ClusterView<'_>) -> Option<String> {
+    if let Some(node) = cluster.roster.iter().find(|node| reserved_for(node) == Some(job.id)) {
+        return Some(format!("; {} is reserved for it", (cluster.name)(node.id)));
+    }
+    let leader = assessments.iter().find(|one| one.obstacles == [Obstacle::Leads])?;
+    may_overflow(&job.spec, (cluster.runs_jobs, cluster.policy)).then(|| {
+        let (name, seconds) = ((cluster.name)(leader.node.id), OVERFLOW_AFTER_MS / 1_000);
+        format!("; the leader {name} takes it after it has waited {seconds} s")
+    })
+}
+
+fn reserved_for(node: &NodeLoad) -> Option<JobId> {
+    node.offer.headers.get(RESERVED_FOR_HEADER)?.first()?.parse().ok()
+}
+
+/// The obstacle if the node is reserved for another job that needs the same resources. A job that the leader lets in all the same,
+/// as backfill, does not wait long enough to be asked about.
+fn kept_out(job: &Job, node: &NodeLoad, ledger: &Ledger) -> Option<Obstacle<'static>> {
+    let holder = reserved_for(node).filter(|holder| *holder != job.id && job.state == JobState::Queued)?;
+    let mut wanted = reservations(ledger.spec(holder)?, node);
+    let competes = wanted.any(|(resource, wanted, _)| wanted > 0 && resource.reserved_by(&job.spec) > 0);
+    competes.then_some(Obstacle::Reserved(holder))
 }
 
 /// Returns a warning if no present node could ever run the job, however idle it were.
@@ -241,6 +295,12 @@ impl Obstacle<'_> {
             Self::Short(shortage) => (shortage.resource.code(), shortage.text()),
             Self::Headers => ("requires", "no worker attached to it has the headers it asks for".to_string()),
             Self::Leads => ("master", "leads, and leaves jobs to the others".to_string()),
+            Self::Reserved(job) => (
+                "reserved",
+                format!(
+                    "the free resources are reserved for job {job}, and only jobs with a short enough timeout may use them"
+                ),
+            ),
             Self::NoCommand => ("command", "could not run its command, and is not tried again".to_string()),
         };
         ReasonLine { code, text }

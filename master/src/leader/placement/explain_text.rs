@@ -8,8 +8,9 @@ use alloc::vec::Vec;
 use protocol::recodex::{CLASS, Evaluation};
 use protocol::{
     AttemptState, FailureReason, Job, JobSpec, JobState, NodeId, NodeLoad, Outcome, PlacementReason,
-    RetryRule, text_of_milli, text_of_time,
+    RetryRule,
 };
+use text::{text_of_milli, text_of_time};
 
 use super::explain::{ClusterView, NodeAssessment};
 use super::{
@@ -364,7 +365,7 @@ impl Resource<'_> {
     fn amount(self, amount: u64) -> String {
         match self {
             Self::Cpu | Self::Named(_) => text_of_milli(amount),
-            Self::Memory => bytes(amount),
+            Self::Memory => text::text_of_bytes(amount),
         }
     }
 
@@ -391,18 +392,6 @@ impl Shortage<'_> {
         } else {
             format!("{available} of {total_text}{unit} left, {wanted_text} asked for")
         }
-    }
-}
-
-/// Bytes in the largest unit that fits at least once.
-fn bytes(bytes: u64) -> String {
-    let units = [(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
-    match units.into_iter().find(|(unit, _)| bytes >= *unit) {
-        Some((unit, word)) => {
-            let milli = u64::try_from(u128::from(bytes) * 1_000 / u128::from(unit)).unwrap_or(u64::MAX);
-            format!("{}{word}", text_of_milli(milli))
-        }
-        None => format!("{bytes} bytes"),
     }
 }
 

@@ -1,10 +1,11 @@
-//! The waiting jobs of one priority. Their submitters are served in rounds.
+//! The waiting jobs of one priority. Their submitters are served by share, and in rounds if shares are equal.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use core::ops::Bound;
 
 use super::positions::PositionSet;
+use super::shares::Shares;
 use super::{QueuePosition, QueueScan};
 use crate::limits::IDLE_SUBMITTERS;
 
@@ -21,9 +22,10 @@ pub(super) struct PriorityLevel {
     idle_rounds: BTreeMap<Arc<str>, u64>,
 }
 
-/// Rank of a submitter: by its round, then by the position of its oldest job.
+/// Rank of a submitter: by its share, then by its round, then by the position of its oldest job.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct SubmitterRank {
+    share: u64,
     round: u64,
     oldest: QueuePosition,
     submitter: Arc<str>,
@@ -36,10 +38,19 @@ pub(super) struct ScanProgress {
     heads: BTreeMap<Arc<str>, (QueuePosition, u64)>,
 }
 
+impl ScanProgress {
+    /// Returns to the first submitter. Jobs that were skipped stay skipped.
+    pub(super) fn rewind(&mut self) {
+        self.rank = None;
+    }
+}
+
 /// The jobs of one submitter.
 #[derive(Clone, Debug)]
 struct SubmitterQueue {
     submitter: Arc<str>,
+    /// A copy of [`Shares::of`].
+    share: u64,
     /// The round in which its next job starts.
     round: u64,
     groups: BTreeMap<u64, GroupQueue>,
@@ -55,9 +66,9 @@ struct GroupQueue {
 }
 
 impl SubmitterQueue {
-    /// The submitter's round and oldest job that can be scanned. Returns `None` if there is no such job.
-    fn round_and_oldest(&self) -> Option<(u64, QueuePosition)> {
-        self.heads.first().map(|(oldest, _)| (self.round, *oldest))
+    /// The submitter's share, round and oldest job that can be scanned. Returns `None` if there is no such job.
+    fn rank(&self) -> Option<(u64, u64, QueuePosition)> {
+        self.heads.first().map(|(oldest, _)| (self.share, self.round, *oldest))
     }
 
     /// Changes one group and updates its entry in `heads`. Removes an empty group.
@@ -84,6 +95,7 @@ impl PriorityLevel {
         submitter: &str,
         requirements_id: u64,
         position: QueuePosition,
+        shares: &Shares,
     ) -> (Arc<str>, bool) {
         let mut first = false;
         let insert = |queue: &mut SubmitterQueue| {
@@ -99,8 +111,13 @@ impl PriorityLevel {
                 let known = self.idle_rounds.remove_entry(submitter);
                 let (name, round) = known.unwrap_or_else(|| (Arc::from(submitter), self.round + 1));
                 let (round, submitter) = (round.max(self.round), Arc::clone(&name));
-                let queue =
-                    SubmitterQueue { submitter, round, groups: BTreeMap::new(), heads: BTreeSet::new() };
+                let queue = SubmitterQueue {
+                    share: shares.of(&name),
+                    submitter,
+                    round,
+                    groups: BTreeMap::new(),
+                    heads: BTreeSet::new(),
+                };
                 Self::update_rank(&mut self.ranks, self.queues.entry(name).or_insert(queue), insert)
             }
         };
@@ -167,6 +184,10 @@ impl PriorityLevel {
         self.change(submitter, |queue| queue.round = next);
     }
 
+    pub(super) fn set_share(&mut self, submitter: &str, share: u64) {
+        self.change(submitter, |queue| queue.share = share);
+    }
+
     pub(super) fn contains(&self, submitter: &str, requirements_id: u64, position: QueuePosition) -> bool {
         let group = self.queues.get(submitter).and_then(|queue| queue.groups.get(&requirements_id));
         group.is_some_and(|group| group.jobs.contains(position))
@@ -231,12 +252,16 @@ impl PriorityLevel {
         queue: &mut SubmitterQueue,
         change: impl FnOnce(&mut SubmitterQueue) -> T,
     ) -> T {
-        let before = queue.round_and_oldest();
+        let before = queue.rank();
         let changed = change(queue);
-        let after = queue.round_and_oldest();
+        let after = queue.rank();
         if before != after {
-            let rank =
-                |(round, oldest)| SubmitterRank { round, oldest, submitter: Arc::clone(&queue.submitter) };
+            let rank = |(share, round, oldest)| SubmitterRank {
+                share,
+                round,
+                oldest,
+                submitter: Arc::clone(&queue.submitter),
+            };
             before.map(|key| ranks.remove(&rank(key)));
             ranks.extend(after.map(rank));
         }

@@ -29,6 +29,7 @@ impl EntryApplier<'_> {
             ClusterChange::Leave(node) => {
                 self.ledger.members.leave(*node).then_some(())?;
                 self.ledger.gateways.retire(*node);
+                self.ledger.absences.remove(*node);
                 self.add_fact(FactKind::Left { node: *node });
             }
             ClusterChange::Drain { node, draining } => {

@@ -1,0 +1,90 @@
+//! What makes waiting jobs alike for the queue.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::starts_at_once;
+use protocol::{JobSpec, KeyLimits, NodeId};
+
+/// Everything that decides on which nodes a job may run, and whether it may start.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Requirements {
+    class: String,
+    requires: BTreeMap<String, String>,
+    cpu_milli: u32,
+    memory_bytes: u64,
+    /// The job is not prefetched ([`starts_at_once`]).
+    starts_at_once: bool,
+    resources: BTreeMap<String, u64>,
+    /// See [`timeout_class`].
+    timeout: Option<u32>,
+    workdir: Option<String>,
+    /// Stored inputs, which a node may lack.
+    files: Vec<u64>,
+    pub(super) key_limits: Option<KeyLimits>,
+    /// Headers that an evaluation requires of its worker, sorted.
+    evaluation: Option<Vec<(String, String)>>,
+    /// Nodes that could not run the job's command.
+    failed_on: Vec<NodeId>,
+}
+
+impl Requirements {
+    pub(super) fn of(spec: &JobSpec, failed_on: Vec<NodeId>) -> Self {
+        Self {
+            class: spec.class.clone(),
+            requires: spec.requires.clone(),
+            cpu_milli: spec.cpu_milli,
+            memory_bytes: spec.memory_bytes,
+            starts_at_once: starts_at_once(spec),
+            resources: spec.extensions.resources.clone(),
+            timeout: timeout_class(spec),
+            workdir: spec.extensions.workdir.clone(),
+            files: spec.extensions.stored_files.iter().map(|file| file.sum.short()).collect(),
+            key_limits: spec.extensions.limits.clone(),
+            evaluation: spec.extensions.recodex.as_ref().map(|evaluation| {
+                let mut headers = evaluation.headers.clone();
+                headers.sort();
+                headers
+            }),
+            failed_on,
+        }
+    }
+
+    /// Returns true if these are the requirements of the job. Always false for evaluations.
+    pub(super) fn is_of(&self, spec: &JobSpec, nodes: &[NodeId]) -> bool {
+        // Destructured by name, so that the compiler reports a new field that is missing here.
+        let Self {
+            class,
+            requires,
+            cpu_milli,
+            memory_bytes,
+            starts_at_once: at_once,
+            resources,
+            timeout,
+            workdir,
+            files,
+            key_limits,
+            evaluation,
+            failed_on,
+        } = self;
+        (evaluation.is_none() && spec.extensions.recodex.is_none())
+            && *class == spec.class
+            && (*cpu_milli, *memory_bytes) == (spec.cpu_milli, spec.memory_bytes)
+            && *at_once == starts_at_once(spec)
+            && *requires == spec.requires
+            && *resources == spec.extensions.resources
+            && *timeout == timeout_class(spec)
+            && *workdir == spec.extensions.workdir
+            && files.iter().copied().eq(spec.extensions.stored_files.iter().map(|file| file.sum.short()))
+            && *key_limits == spec.extensions.limits
+            && failed_on == nodes
+    }
+}
+
+/// The time limit decides on backfill if the job reserves something. It counts by powers of two, so that jobs with many different
+/// limits form few groups.
+fn timeout_class(spec: &JobSpec) -> Option<u32> {
+    let reserves = spec.cpu_milli > 0 || spec.memory_bytes > 0 || !spec.extensions.resources.is_empty();
+    spec.timeout_ms.filter(|_| reserves)?.checked_ilog2()
+}
