@@ -1,12 +1,18 @@
-//! Handle of one running attempt, through which the node stops it.
+//! Handle of one running attempt, through which the node stops it or hands it over.
 
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use protocol::{FailureReason, Outcome};
 use tokio::sync::watch;
+
+use crate::lacks::NoOutcome;
+use crate::moment::Moment;
+use crate::program::HandedProgram;
 
 /// Error text of a cancelled attempt.
 pub(super) const CANCELLED: &str = "cancelled";
@@ -24,13 +30,72 @@ pub(super) enum StopLevel {
 }
 
 /// One running attempt.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct RunningAttempt {
+    pub(super) began: Moment,
+    /// How long it had run when this executor took it over.
+    pub(super) ran_before: Duration,
     stop_level: watch::Sender<StopLevel>,
-    supervisor_socket: Mutex<Option<Arc<UnixStream>>>,
+    is_handed_over: watch::Sender<bool>,
+    /// Its program has ended. It cannot be handed over any more, because its files are being moved.
+    is_storing: AtomicBool,
+    /// Its program, once that is not watched any more.
+    pub(super) handed_program: Mutex<Option<HandedProgram>>,
+    /// Socket of the supervisor, while it runs the attempt's program.
+    supervisor: Mutex<Option<Arc<UnixStream>>>,
 }
 
 impl RunningAttempt {
+    pub(super) fn new() -> Self {
+        Self { ran_before: Duration::ZERO, ..Self::adopted(Moment::now()) }
+    }
+
+    /// An attempt that an earlier executor has begun.
+    pub(super) fn adopted(began: Moment) -> Self {
+        Self {
+            began,
+            ran_before: began.elapsed(),
+            stop_level: watch::Sender::default(),
+            is_handed_over: watch::Sender::default(),
+            is_storing: AtomicBool::new(false),
+            handed_program: Mutex::default(),
+            supervisor: Mutex::default(),
+        }
+    }
+
+    pub(super) fn request_handover(&self) {
+        self.is_handed_over.send_replace(true);
+    }
+
+    pub(super) fn is_handed_over(&self) -> bool {
+        *self.is_handed_over.borrow()
+    }
+
+    pub(super) fn set_storing(&self, is_storing: bool) {
+        self.is_storing.store(is_storing, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_storing(&self) -> bool {
+        self.is_storing.load(Ordering::Relaxed)
+    }
+
+    /// Waits until the attempt is to be handed over.
+    pub(super) async fn handover(&self) {
+        let _ = self.is_handed_over.subscribe().wait_for(|is_wanted| *is_wanted).await;
+    }
+
+    /// Waits until an attempt that runs no program at that time is cancelled or to be handed over.
+    pub(super) async fn interrupted(&self) -> Result<Outcome, NoOutcome> {
+        tokio::select! {
+            outcome = self.cancelled() => Ok(outcome),
+            () = self.handover() => Err(NoOutcome::HandedOver),
+        }
+    }
+
+    pub(super) fn is_cancelled(&self) -> bool {
+        *self.stop_level.borrow() >= StopLevel::Cancel
+    }
+
     /// Raises the stop level to `level`. Does nothing if it is already as high.
     pub(super) fn request_stop(&self, level: StopLevel) {
         self.stop_level.send_modify(|current| *current = level.max(*current));
@@ -57,21 +122,21 @@ impl RunningAttempt {
     }
 
     /// Stores the node's end of the supervisor's socket, so that a stop reaches the supervisor without the async runtime.
-    pub(super) fn set_socket(&self, socket: Arc<UnixStream>) {
-        *self.supervisor_socket.lock() = Some(socket);
+    pub(super) fn set_supervisor(&self, socket: Arc<UnixStream>) {
+        *self.supervisor.lock() = Some(socket);
         if *self.stop_level.borrow() == StopLevel::Stop {
             self.close_control_pipe();
         }
     }
 
-    /// Forgets the supervisor's socket, because the supervisor runs the next attempt.
-    pub(super) fn clear_socket(&self) {
-        *self.supervisor_socket.lock() = None;
+    /// Forgets the supervisor, because it runs the next attempt.
+    pub(super) fn clear_supervisor(&self) {
+        *self.supervisor.lock() = None;
     }
 
     /// Closes the socket for writing. The supervisor reads end of file and kills all processes of the attempt.
     fn close_control_pipe(&self) {
-        if let Some(socket) = self.supervisor_socket.lock().as_ref() {
+        if let Some(socket) = self.supervisor.lock().as_ref() {
             // An error means that the supervisor has already exited.
             let _ = socket.shutdown(Shutdown::Write);
         }

@@ -42,10 +42,14 @@ pub(super) fn prepare(root: &Path) -> Option<PathBuf> {
         let _ = fs::remove_dir(&node);
         return None;
     }
-    for leftover in fs::read_dir(&jobs).ok()?.flatten() {
+    Some(jobs)
+}
+
+/// Kills the processes in all cgroups below `jobs`, and removes these.
+pub(super) fn remove_all(jobs: &Path) {
+    for leftover in fs::read_dir(jobs).into_iter().flatten().flatten() {
         AttemptCgroup { folder: leftover.path() }.remove();
     }
-    Some(jobs)
 }
 
 fn create_folder(path: &Path) -> io::Result<()> {

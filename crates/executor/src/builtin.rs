@@ -5,17 +5,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use protocol::{FailureReason, Outcome, parse_seconds_or_duration_ms};
+use protocol::{FailureReason, Outcome};
 use sha2::{Digest, Sha256};
 use system::clock::thread_cpu_time;
+use text::parse_seconds_or_duration_ms;
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
 use crate::attempt::RunningAttempt;
 use crate::supervisor::lower_priority;
 
-/// Names of the built-in classes.
-pub(super) const NAMES: [&str; 4] = ["burn", "echo", "hash", "sleep"];
 /// Payloads of at least this size are hashed on a blocking thread instead of the runtime's threads.
 const HASH_BLOCKING_BYTES: usize = 16 << 10;
 /// Rounds of arithmetic between two checks of the clock. They take some tens of microseconds.
@@ -68,8 +67,10 @@ async fn hash(payload: Bytes) -> Outcome {
 
 async fn sleep(ms: u64, payload: &Bytes, timeout_ms: Option<u64>, running: &RunningAttempt) -> Outcome {
     tokio::select! {
-        () = tokio::time::sleep(Duration::from_millis(ms)) => Outcome::success(payload.clone()),
-        outcome = interrupted(timeout_ms, running) => outcome,
+        () = tokio::time::sleep(Duration::from_millis(ms).saturating_sub(running.ran_before)) => {
+            Outcome::success(payload.clone())
+        }
+        outcome = interrupted(timeout_ms, running.ran_before, running) => outcome,
     }
 }
 
@@ -88,7 +89,8 @@ async fn spin_cpu(ms: u64, payload: &Bytes, timeout_ms: Option<u64>, running: &R
     }
     let interruption = tokio::select! {
         _ = &mut ended => None,
-        interruption = interrupted(timeout_ms, running) => Some(interruption),
+        // After a handover the work begins again, and so does its time limit.
+        interruption = interrupted(timeout_ms, Duration::ZERO, running) => Some(interruption),
     };
     let Some(mut interruption) = interruption else {
         return Outcome { cpu_ms: Some(ms), ..Outcome::success(payload.clone()) };
@@ -113,9 +115,10 @@ fn burn_cpu(ms: u64, stop: &AtomicBool) -> u64 {
 }
 
 /// Waits until the attempt times out or is cancelled, and returns its outcome.
-async fn interrupted(timeout_ms: Option<u64>, running: &RunningAttempt) -> Outcome {
+async fn interrupted(timeout_ms: Option<u64>, used: Duration, running: &RunningAttempt) -> Outcome {
     let Some(ms) = timeout_ms else { return running.cancelled().await };
-    let cancelled = tokio::time::timeout(Duration::from_millis(ms), running.cancelled()).await;
+    let cancelled =
+        tokio::time::timeout(Duration::from_millis(ms).saturating_sub(used), running.cancelled()).await;
     cancelled.unwrap_or_else(|_| Outcome::failure(FailureReason::Timeout, timeout_text(ms)))
 }
 

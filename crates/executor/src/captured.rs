@@ -5,13 +5,14 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use protocol::{AttemptRef, Outcome, StderrRun};
+use serde::{Deserialize, Serialize};
 
 /// Most outputs of unsuccessful attempts that a node keeps, and their greatest size together.
 const KEPT_OUTPUTS: usize = 2_000;
 const KEPT_BYTES: usize = 16 << 20;
 
 /// The kept part of both streams of an attempt. The fields are those of an [`Outcome`].
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CapturedOutput {
     /// The first and the last part of standard output.
     pub output: Bytes,
@@ -44,7 +45,7 @@ impl From<&Outcome> for CapturedOutput {
 }
 
 /// The outputs of the last attempts that ended here without success, oldest first. They are only in memory.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct UnsuccessfulOutputs {
     outputs: VecDeque<(AttemptRef, CapturedOutput)>,
     bytes: usize,

@@ -62,6 +62,8 @@ impl ExecutorSettings {
             executables: spec.extensions.executables.clone(),
             nice: spec.extensions.nice,
             prepared: None,
+            kill_grace_ms: spec.extensions.kill_grace_ms,
+            preload: crate::preload::key(spec, &request),
         };
         let timeout_ms = spec.timeout_ms.or(class.and_then(|class| class.timeout_ms));
         let limits = ProgramLimits { timeout_ms, quiet_ms: spec.extensions.quiet_limit_ms };

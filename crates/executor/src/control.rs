@@ -18,6 +18,8 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::preload::PreloadKey;
+
 /// Longest message. The limits for a job's payload, standard input and texts keep start requests well below this.
 pub(crate) const FRAME_BYTES: usize = 8 << 20;
 
@@ -61,6 +63,10 @@ pub(crate) struct StartOptions {
     pub(crate) nice: u8,
     /// A folder that the node has prepared. Its [`WORK`] becomes the program's folder, and its [`STDIN`], if any, the standard input.
     pub(crate) prepared: Option<PathBuf>,
+    /// Time between TERM and KILL. `None` means [`crate::supervisor::GRACE_PERIOD`].
+    pub(crate) kill_grace_ms: Option<u64>,
+    /// Set if a fork server for this key may start the program.
+    pub(crate) preload: Option<PreloadKey>,
 }
 
 /// Name of the program's folder within the attempt's folder.
@@ -190,6 +196,12 @@ pub(crate) fn body_bytes(length: [u8; 4]) -> Result<usize> {
         ));
     }
     Ok(length)
+}
+
+/// Returns the body of the message with which `received` begins, or `None` if it is not complete yet.
+pub(crate) fn framed(received: &[u8]) -> Result<Option<&[u8]>> {
+    let Some((length, rest)) = received.split_first_chunk() else { return Ok(None) };
+    Ok(rest.get(..body_bytes(*length)?))
 }
 
 /// Decodes the body of a message.

@@ -8,12 +8,13 @@
 //! ```
 //! Reports the end of each attempt once, when its processes and its files are gone. Its slot is taken until then.
 
+mod handover;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -21,7 +22,6 @@ use std::{fs, io};
 
 use parking_lot::{Condvar, Mutex};
 use protocol::{AttemptEnd, AttemptRef, Dispatch, FailureReason, JobSpec, LossCause, Outcome};
-use system::folders;
 use tokio::runtime::Handle;
 use worker::MissingResources;
 
@@ -29,19 +29,18 @@ use crate::attempt::{RunningAttempt, StopLevel};
 use crate::command::search_path;
 use crate::input_files::{self, InputError, PreparedFolder};
 use crate::lacks::{DISK_SPACE, LackState, NoOutcome, NotStarted};
-use crate::orphans::OrphanSessions;
 use crate::output::AttemptOutputs;
 use crate::pool::SupervisorPool;
+use crate::program::{Held, StartedProgram};
 use crate::resource_units::ResourceUnits;
+use crate::scratch::ScratchFolders;
+pub use handover::ExecutorHandover;
+use handover::HandedAttempt;
 
 /// Class of shell scripts.
 pub(crate) const SHELL: &str = "sh";
 /// Script classes and their interpreters.
 pub(crate) const SCRIPTS: [(&str, &str); 2] = [(SHELL, "sh"), ("python", "python3")];
-/// How long a node that starts tries to kill processes left by an earlier run.
-const LEFTOVER_TIMEOUT: Duration = Duration::from_secs(3);
-/// Most scratch folders that can be set aside because they cannot be removed. With more, the node refuses to start.
-const MAX_SET_ASIDE: u32 = 1_000;
 /// Pause before this node tries again to start an at-most-once attempt, which must not move to another node.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Longest wait for running attempts when the executor stops.
@@ -103,7 +102,7 @@ pub(crate) struct ExecutorShared {
     pub(crate) settings: ExecutorSettings,
     pub(crate) scratch: ScratchFolders,
     pub(crate) supervisors: Arc<SupervisorPool>,
-    outputs: AttemptOutputs,
+    pub(crate) outputs: AttemptOutputs,
     units: Arc<ResourceUnits>,
     pub(crate) on_event: Box<dyn Fn(ExecutorEvent) + Send + Sync>,
     pub(crate) lacks: Mutex<LackState>,
@@ -118,11 +117,14 @@ struct ExecutorState {
     running: BTreeMap<AttemptRef, Arc<RunningAttempt>>,
     /// Calls of `on_event` that are running now.
     running_callbacks: usize,
+    /// The attempts that have left `running` for a handover.
+    handed: Vec<HandedAttempt>,
     stopped: bool,
 }
 
 impl Executor {
-    /// Kills processes left by an earlier run of this node and empties the scratch folder. Blocks until that is done.
+    /// Kills processes left by an earlier run of this node and empties the scratch folder, or goes on with the attempts of a
+    /// `handover`. Blocks until that is done.
     /// The runtime of `handle` must have timers and I/O enabled. `on_event` is called on its threads and must not block.
     ///
     /// # Errors
@@ -131,15 +133,20 @@ impl Executor {
         handle: Handle,
         settings: ExecutorSettings,
         outputs: AttemptOutputs,
+        handover: Option<ExecutorHandover>,
         on_event: impl Fn(ExecutorEvent) + Send + Sync + 'static,
     ) -> io::Result<Self> {
-        let scratch = prepare(&settings).map_err(|error| {
+        let scratch = ScratchFolders::open(&settings.scratch).and_then(|scratch| match &handover {
+            Some(handover) => Ok(scratch.keep(&handover.folders())),
+            None => scratch.clear(),
+        });
+        let scratch = scratch.map_err(|error| {
             io::Error::new(
                 error.kind(),
                 format!("preparing the scratch folder {}: {error}", settings.scratch.display()),
             )
         })?;
-        let shared = ExecutorShared {
+        let shared = Arc::new(ExecutorShared {
             handle,
             units: Arc::new(ResourceUnits::new(&settings.resources)),
             supervisors: Arc::new(SupervisorPool::new(
@@ -155,8 +162,10 @@ impl Executor {
             state: Mutex::default(),
             attempt_ended: Condvar::new(),
             next_serial: AtomicU64::new(0),
-        };
-        Ok(Self { shared: Arc::new(shared) })
+        });
+        handover.into_iter().for_each(|handover| shared.adopt(handover));
+        shared.handle.spawn(crate::usage::measure_programs(Arc::downgrade(&shared)));
+        Ok(Self { shared })
     }
 
     /// Returns the classes that an executor with these settings serves on this machine: the built-in classes, the configured
@@ -166,8 +175,11 @@ impl Executor {
         let scripts = SCRIPTS.iter().filter(|(class, interpreter)| {
             settings.allow.contains(*class) && find_program(interpreter).is_some()
         });
-        let own =
-            crate::builtin::NAMES.iter().copied().chain(scripts.map(|(class, _)| *class)).map(String::from);
+        let own = protocol::BUILT_IN_CLASSES
+            .iter()
+            .copied()
+            .chain(scripts.map(|(class, _)| *class))
+            .map(String::from);
         let configured = settings.classes.iter().filter(|(_, class)| !class.command.is_empty());
         own.chain(configured.map(|(name, _)| name.clone())).collect()
     }
@@ -175,7 +187,7 @@ impl Executor {
     /// Returns true if the class is built in, so that every node serves it.
     #[must_use]
     pub fn is_built_in(class: &str) -> bool {
-        crate::builtin::NAMES.contains(&class)
+        protocol::BUILT_IN_CLASSES.contains(&class)
     }
 
     /// Returns the outcome of an attempt that takes no time (class `echo`), so that the caller need not
@@ -199,38 +211,10 @@ impl Executor {
             self.shared.finish(attempt, ExecutorEvent::Ended(attempt, outcome));
             return;
         }
-        let (shared, dispatch) = (Arc::clone(&self.shared), dispatch.clone());
-        let running = Arc::new(RunningAttempt::default());
-        {
-            let mut state = shared.state.lock();
-            // One lock for check and insertion: a later stop finds this attempt, an earlier stop keeps it from starting.
-            if state.stopped || state.running.contains_key(&attempt) {
-                return;
-            }
-            state.running.insert(attempt, Arc::clone(&running));
-        }
-        self.shared.handle.spawn(async move {
-            let task = tokio::spawn({
-                let shared = Arc::clone(&shared);
-                async move { shared.attempt(&dispatch, &running).await }
-            });
-            // A separate task, so that the slot becomes free even if the attempt's code panics.
-            let ended = task.await.unwrap_or_else(|error| {
-                let text = format!("the attempt's task did not end: {error}");
-                Ok(Outcome::failure(FailureReason::Exit, text))
-            });
-            let has_succeeded = ended.as_ref().is_ok_and(|outcome| outcome.end == AttemptEnd::Success);
-            shared.outputs.close(attempt, has_succeeded);
-            let event = match ended {
-                Ok(outcome) => ExecutorEvent::Ended(attempt, outcome),
-                Err(NoOutcome::NotStarted(_)) => ExecutorEvent::NotStarted(attempt),
-                Err(NoOutcome::Killed(cause)) => ExecutorEvent::Killed(attempt, cause),
-            };
-            shared.finish(attempt, event);
-        });
+        self.shared.launch(dispatch.clone(), RunningAttempt::new(), None);
     }
 
-    /// Stops an attempt with TERM, and with KILL after a grace period of 2 s. The attempt still reports its end. If the program
+    /// Stops an attempt with TERM, and with KILL after its grace period. The attempt still reports its end. If the program
     /// ends before it receives the signal, its own outcome counts.
     pub fn kill(&self, attempt: AttemptRef) {
         if let Some(running) = self.shared.state.lock().running.get(&attempt) {
@@ -258,6 +242,45 @@ impl Drop for Executor {
 }
 
 impl ExecutorShared {
+    /// Runs an attempt in a task of its own. `program` is the one that it has already.
+    fn launch(
+        self: &Arc<Self>,
+        dispatch: Dispatch,
+        running: RunningAttempt,
+        program: Option<StartedProgram>,
+    ) {
+        let (shared, attempt, running) = (Arc::clone(self), dispatch.attempt, Arc::new(running));
+        {
+            let mut state = shared.state.lock();
+            // One lock for check and insertion: a later stop finds this attempt, an earlier stop keeps it from starting.
+            if state.stopped || state.running.contains_key(&attempt) {
+                return;
+            }
+            state.running.insert(attempt, Arc::clone(&running));
+        }
+        self.handle.spawn(async move {
+            let task = tokio::spawn({
+                let (shared, dispatch, running) =
+                    (Arc::clone(&shared), dispatch.clone(), Arc::clone(&running));
+                async move { shared.attempt(&dispatch, &running, program).await }
+            });
+            // A separate task, so that the slot becomes free even if the attempt's code panics.
+            let ended = task.await.unwrap_or_else(|error| {
+                let text = format!("the attempt's task did not end: {error}");
+                Ok(Outcome::failure(FailureReason::Exit, text))
+            });
+            let has_succeeded = ended.as_ref().is_ok_and(|outcome| outcome.end == AttemptEnd::Success);
+            let event = match ended {
+                Ok(outcome) => ExecutorEvent::Ended(attempt, outcome),
+                Err(NoOutcome::NotStarted(_)) => ExecutorEvent::NotStarted(attempt),
+                Err(NoOutcome::Killed(cause)) => ExecutorEvent::Killed(attempt, cause),
+                Err(NoOutcome::HandedOver) => return shared.add_to_handover(dispatch, &running),
+            };
+            shared.outputs.close(attempt, has_succeeded);
+            shared.finish(attempt, event);
+        });
+    }
+
     fn stop(&self) {
         let mut state = self.state.lock();
         state.stopped = true;
@@ -293,17 +316,28 @@ impl ExecutorShared {
         self: &Arc<Self>,
         dispatch: &Dispatch,
         running: &RunningAttempt,
+        mut adopted: Option<StartedProgram>,
     ) -> Result<Outcome, NoOutcome> {
         let spec = &dispatch.spec;
-        if let Some(outcome) = crate::builtin::run(&spec.class, &spec.payload, spec.timeout_ms, running).await
-        {
-            return Ok(without_files(spec, outcome));
+        tokio::select! {
+            biased;
+            built_in = crate::builtin::run(&spec.class, &spec.payload, spec.timeout_ms, running) => {
+                if let Some(outcome) = built_in {
+                    return Ok(without_files(spec, outcome));
+                }
+            }
+            () = running.handover() => return Err(NoOutcome::HandedOver),
         }
         loop {
-            let missing = match self.program(dispatch, running).await {
+            let ended = match adopted.take() {
+                Some(program) => Box::pin(program.run(self, running)).await,
+                None => self.program(dispatch, running).await,
+            };
+            let missing = match ended {
                 Err(NoOutcome::NotStarted(missing)) => missing,
                 ended => return ended,
             };
+            running.set_storing(false);
             self.report_lack(missing.clone());
             if !spec.extensions.at_most_once {
                 return Err(NoOutcome::NotStarted(missing));
@@ -313,7 +347,7 @@ impl ExecutorShared {
                 return Ok(Outcome::failure(FailureReason::Exit, format!("its node has no folder {folder}")));
             }
             tokio::select! {
-                outcome = running.cancelled() => return Ok(outcome),
+                ended = running.interrupted() => return ended,
                 () = tokio::time::sleep(RETRY_PAUSE) => {}
             }
         }
@@ -323,7 +357,7 @@ impl ExecutorShared {
         let (attempt, spec) = (dispatch.attempt, &dispatch.spec);
         let units = tokio::select! {
             units = self.units.take(&spec.extensions.resources) => units,
-            outcome = running.cancelled() => return Ok(outcome),
+            ended = running.interrupted() => return ended,
         };
         let Some(mut program) = self.settings.program_spec(attempt, spec, units.variables()) else {
             let text = format!("this node does not serve the class {:?}", spec.class);
@@ -349,7 +383,7 @@ impl ExecutorShared {
             let folder =
                 prepared.insert(PreparedFolder(self.scratch.attempts.join(format!("inputs-{serial}"))));
             tokio::select! {
-                outcome = running.cancelled() => return Ok(outcome),
+                ended = running.interrupted() => return ended,
                 done = input_files::prepare(store, folder, &spec.extensions, &mut program, &capture) => match done {
                     Ok(()) => {}
                     Err(InputError::Lacks(what)) => return Err(NoOutcome::NotStarted(what)),
@@ -357,7 +391,7 @@ impl ExecutorShared {
                 },
             }
         }
-        crate::program::run(&self.supervisors, program, running, capture).await
+        crate::program::run(self, program, running, Held { units, prepared, capture }).await
     }
 }
 
@@ -371,47 +405,6 @@ fn without_files(spec: &JobSpec, outcome: Outcome) -> Outcome {
         }
         _ => outcome,
     }
-}
-
-/// Folders of the executor.
-#[derive(Debug)]
-pub(crate) struct ScratchFolders {
-    /// Contains one folder for each supervisor.
-    pub(crate) attempts: PathBuf,
-    /// Contains one record for each supervisor.
-    records: PathBuf,
-    /// Parent of the attempts' cgroups. `None` if the node cannot create cgroups.
-    cgroups: Option<PathBuf>,
-}
-
-/// Kills processes left by an earlier run and creates empty folders for attempts.
-fn prepare(settings: &ExecutorSettings) -> io::Result<ScratchFolders> {
-    fs::create_dir_all(&settings.scratch)?;
-    let scratch = settings.scratch.canonicalize()?;
-    let (attempts, groups) = (scratch.join("attempts"), scratch.join("groups"));
-    fs::create_dir_all(&groups)?;
-    let sessions: OrphanSessions = crate::orphans::read_records(&groups)?;
-    let left = crate::orphans::kill_all(&sessions, &attempts, LEFTOVER_TIMEOUT);
-    if left > 0 {
-        tracing::warn!(left, "processes of an earlier start could not be killed");
-    }
-    for folder in [&attempts, &groups] {
-        recreate_folder(folder)?;
-    }
-    Ok(ScratchFolders { attempts, records: groups, cgroups: crate::attempt_cgroup::prepare(Path::new("/")) })
-}
-
-/// Replaces a folder by an empty one. A folder that cannot be removed is renamed, so that leftovers of
-/// jobs do not keep the node from starting.
-fn recreate_folder(folder: &Path) -> io::Result<()> {
-    if let Err(error) = folders::remove(folder) {
-        let aside =
-            (1..=MAX_SET_ASIDE).map(|n| folder.with_extension(n.to_string())).find(|path| !path.exists());
-        let aside = aside.ok_or(error)?;
-        fs::rename(folder, &aside)?;
-        tracing::warn!(folder = %aside.display(), "what earlier jobs left cannot be removed; remove it by hand");
-    }
-    fs::create_dir(folder)
 }
 
 /// Returns the path of the executable file with this name in `PATH`. Returns `None` if there is none.

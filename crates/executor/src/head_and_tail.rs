@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
+use serde::{Deserialize, Serialize};
 
 use super::progress::{ProgressFilter, ReportedProgress};
 
@@ -16,7 +17,7 @@ pub(super) struct Output {
 }
 
 /// First and last part of a stream.
-#[derive(Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct HeadAndTail {
     head: Vec<u8>,
     tail: VecDeque<u8>,

@@ -29,6 +29,13 @@ pub(super) enum InputError {
 /// A folder that is removed when this is dropped.
 pub(super) struct PreparedFolder(pub(super) PathBuf);
 
+impl PreparedFolder {
+    /// Returns the folder without removing it.
+    pub(super) fn keep(self) -> PathBuf {
+        std::mem::take(&mut std::mem::ManuallyDrop::new(self).0)
+    }
+}
+
 impl Drop for PreparedFolder {
     fn drop(&mut self) {
         let folder = std::mem::take(&mut self.0);

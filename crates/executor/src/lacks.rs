@@ -55,6 +55,8 @@ pub(super) enum NoOutcome {
     NotStarted(NotStarted),
     /// The program was killed.
     Killed(LossCause),
+    /// The attempt goes on in the program that the node executes next.
+    HandedOver,
 }
 
 /// Returns what a node lacks that could not start a supervisor. This is always the node's fault.

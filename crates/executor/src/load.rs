@@ -20,8 +20,9 @@ use nix::errno::Errno;
 use nix::sched::{CpuSet, sched_getaffinity};
 use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use nix::unistd::{Pid, getpid};
-use protocol::{Load, parse_milli};
+use protocol::Load;
 use sysinfo::{MemoryRefreshKind, System};
+use text::parse_milli;
 
 use crate::node_cgroup::NodeCgroup;
 use crate::processes::{PROC, stat, tree};

@@ -1,11 +1,13 @@
 //! Keeps a limited part of what running attempts print in memory, and lets other threads read it while they run. Of a job that wants
 //! its whole output, the rest goes to a file and stays readable for a while after the end.
 
+mod handover;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -16,9 +18,12 @@ use tokio::task::spawn_blocking;
 
 use super::captured::{CapturedOutput, UnsuccessfulOutputs};
 use super::head_and_tail::{HeadAndTail, Output, Overflow};
+use super::moment::Moment;
 use super::progress::ReportedProgress;
 use super::stream_order::StreamOrder;
+use super::usage::{ProgramUsage, UsageMeter};
 use super::whole_stream::StreamFile;
+pub(super) use handover::HandedOutputs;
 
 /// Time after its end, or after it was last read, for which the whole output of an attempt is kept.
 const WHOLE_OUTPUT_KEPT: Duration = Duration::from_secs(600);
@@ -69,6 +74,19 @@ impl AttemptOutputs {
             Some(Progress { attempt: *attempt, permille, text })
         });
         reports.take(PROGRESS_SHOWN).collect()
+    }
+
+    /// Returns what the running programs use, as far as they have been measured.
+    #[must_use]
+    pub fn usage(&self) -> Vec<(AttemptRef, ProgramUsage)> {
+        let open = self.open.lock();
+        open.iter()
+            .filter_map(|(attempt, capture)| Some((*attempt, capture.meter.lock().as_ref()?.usage()?)))
+            .collect()
+    }
+
+    pub(super) fn running(&self) -> Vec<Arc<OutputCapture>> {
+        self.open.lock().values().cloned().collect()
     }
 
     /// Starts to capture the output of an attempt. With a folder, all of it is kept.
@@ -173,8 +191,10 @@ pub(super) struct OutputCapture {
     stdout: Stream,
     stderr: Stream,
     order: Mutex<StreamOrder>,
-    last_output: Mutex<Instant>,
+    last_output: Mutex<Moment>,
     progress: Mutex<Option<ReportedProgress>>,
+    /// Is there while the program runs.
+    pub(super) meter: Mutex<Option<UsageMeter>>,
     /// Notifies followers of new output. True when no more output will come.
     updates: watch::Sender<bool>,
 }
@@ -217,8 +237,9 @@ impl OutputCapture {
             stdout: Stream::new(OUTPUT_HEAD_BYTES, OUTPUT_TAIL_BYTES, whole.clone()),
             stderr: Stream::new(0, STDERR_TAIL_BYTES, whole),
             order: Mutex::default(),
-            last_output: Mutex::new(Instant::now()),
+            last_output: Mutex::new(Moment::now()),
             progress: Mutex::new(None),
+            meter: Mutex::new(None),
             updates: watch::Sender::new(false),
         }
     }
@@ -227,7 +248,7 @@ impl OutputCapture {
     pub(super) async fn append(&self, piece: &[u8], is_stderr: bool) {
         let stream = if is_stderr { &self.stderr } else { &self.stdout };
         let (overflow, reported) = self.change(is_stderr, |memory| memory.push(piece));
-        *self.last_output.lock() = Instant::now();
+        *self.last_output.lock() = Moment::now();
         if reported.is_some() {
             *self.progress.lock() = reported;
         }
@@ -256,7 +277,7 @@ impl OutputCapture {
     }
 
     /// Returns the time of the last output, or the time when the capture started if there was none.
-    pub(super) fn last_output(&self) -> Instant {
+    pub(super) fn last_output(&self) -> Moment {
         *self.last_output.lock()
     }
 

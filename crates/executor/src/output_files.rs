@@ -17,6 +17,7 @@ use protocol::limits::{RESULT_FILES_BYTES, STORED_FILES};
 use protocol::stored_file::TOP_FOLDER;
 use protocol::submit::is_file_name;
 use protocol::{AttemptEnd, FailureReason, FileKind, FileMetadata, Outcome, StoredFile};
+use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use crate::attempt::{CANCELLED, RunningAttempt, StopLevel};
@@ -36,6 +37,7 @@ const CANCELLED_PATIENCE: Duration = Duration::from_secs(600);
 const ENTRY_BYTES: u64 = 2_048;
 
 /// Files that an attempt must create, and those that came with it.
+#[derive(Debug, Serialize, Deserialize)]
 pub(super) struct ExpectedFiles {
     pub(super) names: Vec<String>,
     /// Names of the files that came with the job.
@@ -43,6 +45,7 @@ pub(super) struct ExpectedFiles {
     /// Existing folder that the job chose. It is not removed.
     pub(super) workdir: Option<PathBuf>,
     /// `None` until all nodes know stored files.
+    #[serde(skip)]
     pub(super) store: Option<FileStore>,
 }
 

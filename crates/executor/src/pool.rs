@@ -1,7 +1,7 @@
 //! Supervisor processes of the node. Each runs one attempt at a time, and waits here between two attempts.
 //!
 //! ```text
-//! start(message) ── the supervisor used last, or a new one ──▶ attempt ──▶ give_back ──▶ idle for IDLE_TIMEOUT ──▶ end
+//! start(message) ── the supervisor used last for its key, or a new one ──▶ attempt ──▶ give_back ──▶ idle for IDLE_TIMEOUT ──▶ end
 //! ```
 //! A supervisor leads the session of its programs, and a subreaper inherits what leaves that session. So with one attempt at a time,
 //! all processes of an attempt are known.
@@ -19,28 +19,39 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use nix::sys::signal::{Signal, kill};
+use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
+use nix::unistd::Pid;
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use system::folders;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::UnixStream;
-use tokio::net::unix::{ReadHalf, WriteHalf, pipe};
+use tokio::net::unix::pipe;
 use tokio::process::{Child, Command};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::control::{self, AttemptReport, POOLED, WORK};
-use crate::descriptors;
+use crate::descriptors::{self, Descriptor};
 use crate::orphans::{self, OrphanSessions};
+use crate::preload::PreloadKey;
 use crate::supervisor::SWEEP_TIMEOUT;
 
 /// Longest time for a supervisor to accept a start request.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
+/// Enough for a usual report, so that one read gets it.
+const REPORT_BYTES: usize = 256;
 /// Time for a supervisor to exit.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Pause between two checks whether a supervisor of an earlier executor has exited.
+const EXIT_PAUSE: Duration = Duration::from_millis(5);
 /// An unused supervisor ends after this time.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Most idle supervisors that are passed over because they have another key. Each may have a fork server with its modules.
+const SPARE_SUPERVISORS: usize = 8;
 
-/// Supervisors of a node. There are as many as attempts have run at the same time within the last minute.
+/// Supervisors of a node. There are as many as attempts have run at the same time within the last minute, and the spare ones.
 #[derive(Debug)]
 pub(crate) struct SupervisorPool {
     /// This program's executable.
@@ -49,7 +60,7 @@ pub(crate) struct SupervisorPool {
     folders: PathBuf,
     /// Contains one record for each supervisor.
     records: PathBuf,
-    next_folder: AtomicU64,
+    pub(crate) next_folder: AtomicU64,
     state: Mutex<PoolState>,
 }
 
@@ -73,20 +84,26 @@ impl SupervisorPool {
         Self { executable, folders, records, next_folder: AtomicU64::new(0), state: Mutex::default() }
     }
 
-    /// Starts a program under a supervisor. `message` is its encoded start request.
-    pub(crate) async fn start(&self, message: &[u8]) -> io::Result<(Supervisor, OutputPipes)> {
+    /// Starts a program under a supervisor. `message` is its encoded start request, and `key` its `preload`.
+    pub(crate) async fn start(
+        &self,
+        message: &[u8],
+        key: Option<PreloadKey>,
+    ) -> io::Result<(Supervisor, OutputPipes)> {
         let ((stdout, stdout_writer), (stderr, stderr_writer)) = (io::pipe()?, io::pipe()?);
         let writers = [stdout_writer, stderr_writer];
         let receiver = |pipe: PipeReader| pipe::Receiver::from_owned_fd(OwnedFd::from(pipe));
         let pipes = OutputPipes { stdout: receiver(stdout)?, stderr: receiver(stderr)? };
         // A supervisor may have been killed while it was idle.
-        while let Some(mut supervisor) = self.take_idle() {
+        while let Some(mut supervisor) = self.take_idle(key) {
+            supervisor.key = key;
             if supervisor.send_start(message, &writers).await.is_ok() {
                 return Ok((supervisor, pipes));
             }
             supervisor.end().await;
         }
         let mut supervisor = self.start_supervisor().await?;
+        supervisor.key = key;
         match supervisor.send_start(message, &writers).await {
             Ok(()) => Ok((supervisor, pipes)),
             Err(error) => {
@@ -96,8 +113,13 @@ impl SupervisorPool {
         }
     }
 
-    fn take_idle(&self) -> Option<Supervisor> {
-        self.state.lock().idle.pop_back().map(|(_, supervisor)| supervisor)
+    /// Prefers a supervisor whose fork server fits, then one that has none to lose.
+    fn take_idle(&self, key: Option<PreloadKey>) -> Option<Supervisor> {
+        let idle = &mut self.state.lock().idle;
+        let last_with = |key| idle.iter().rposition(|(_, supervisor)| supervisor.key == key);
+        let oldest = (idle.len() > SPARE_SUPERVISORS).then_some(0);
+        let chosen = last_with(key).or_else(|| last_with(None)).or(oldest)?;
+        idle.remove(chosen).map(|(_, supervisor)| supervisor)
     }
 
     /// Starts a supervisor, which then waits for a start request.
@@ -113,7 +135,8 @@ impl SupervisorPool {
     pub(crate) async fn give_back(self: &Arc<Self>, supervisor: Supervisor) {
         let refused = {
             let mut state = self.state.lock();
-            if state.closed {
+            // One that was taken over runs an earlier version of this program.
+            if state.closed || supervisor.child.is_none() {
                 Some(supervisor)
             } else {
                 state.idle.push_back((Instant::now(), supervisor));
@@ -139,6 +162,12 @@ impl SupervisorPool {
             supervisor.close_socket();
             remove(&supervisor.folder, Some(&supervisor.record));
         }
+    }
+
+    /// Ends the idle supervisors and waits for them.
+    pub(crate) async fn end_idle(&self) {
+        let idle = std::mem::take(&mut self.state.lock().idle);
+        futures_util::future::join_all(idle.into_iter().map(|(_, supervisor)| supervisor.end())).await;
     }
 
     /// Takes the supervisors that are unused for too long. Returns the time of the next check, if there are idle ones.
@@ -170,7 +199,8 @@ async fn end_unused(pool: Weak<SupervisorPool>) {
 /// A supervisor process that waits for a start request or runs an attempt.
 #[derive(Debug)]
 pub(crate) struct Supervisor {
-    child: Child,
+    /// `None` if an earlier executor in this process has started it.
+    child: Option<Child>,
     socket: UnixStream,
     /// The same socket, through which a stop reaches the supervisor without the async runtime.
     stop_socket: Arc<StdStream>,
@@ -181,9 +211,53 @@ pub(crate) struct Supervisor {
     folder: PathBuf,
     /// Number of programs started so far.
     starts: u32,
+    /// What has arrived of its report.
+    received: Vec<u8>,
+    /// That of its last program.
+    key: Option<PreloadKey>,
+}
+
+/// A [`Supervisor`] in a handover.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct HandedSupervisor {
+    socket: Descriptor,
+    pid: i32,
+    start_ticks: u64,
+    record: PathBuf,
+    pub(crate) folder: PathBuf,
+    starts: u32,
+    received: Vec<u8>,
+}
+
+impl HandedSupervisor {
+    pub(crate) fn adopt(self) -> io::Result<Supervisor> {
+        let Self { socket, pid, start_ticks, record, folder, starts, received } = self;
+        let socket: StdStream = socket.take()?;
+        let (stop_socket, socket) = (Arc::new(socket.try_clone()?), UnixStream::from_std(socket)?);
+        Ok(Supervisor {
+            child: None,
+            socket,
+            stop_socket,
+            pid,
+            start_ticks,
+            record,
+            folder,
+            starts,
+            received,
+            key: None,
+        })
+    }
 }
 
 impl Supervisor {
+    pub(crate) fn hand_over(self) -> io::Result<HandedSupervisor> {
+        let Self { child, socket, pid, start_ticks, record, folder, starts, received, .. } = self;
+        // The runtime would reap it, and then its pid could name another process.
+        std::mem::forget(child);
+        let socket = Descriptor::new(socket.into_std()?);
+        Ok(HandedSupervisor { socket, pid, start_ticks, record, folder, starts, received })
+    }
+
     /// Starts a supervisor and records it on disk.
     fn start(executable: &Path, records: &Path, folder: PathBuf) -> io::Result<Self> {
         DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
@@ -213,8 +287,19 @@ impl Supervisor {
             .ok_or_else(|| io::Error::other("it has no pid"))?;
         match orphans::record_supervisor(records, pid) {
             Ok((record, start_ticks)) => {
-                let folder = folder.to_path_buf();
-                Ok(Self { child, socket, stop_socket, pid, start_ticks, record, folder, starts: 0 })
+                let (child, folder, received) = (Some(child), folder.to_path_buf(), Vec::new());
+                Ok(Self {
+                    child,
+                    socket,
+                    stop_socket,
+                    pid,
+                    start_ticks,
+                    record,
+                    folder,
+                    starts: 0,
+                    received,
+                    key: None,
+                })
             }
             Err(error) => {
                 // Without a record the supervisor must not start a program. It has no child processes yet.
@@ -236,16 +321,34 @@ impl Supervisor {
         timeout(START_TIMEOUT, sending).await?
     }
 
-    /// Returns the future report on the program that was started last, and the means to end that program.
-    pub(crate) fn attempt(
-        &mut self,
-    ) -> (impl Future<Output = io::Result<AttemptReport>>, ProgramTerminator<'_>) {
-        let (read, write) = self.socket.split();
-        (receive_report(read), ProgramTerminator { write, start_number: self.starts })
+    /// Waits until the report on the program that was started last has arrived, or cannot arrive any more. May be cancelled.
+    pub(crate) async fn wait_for_report(&mut self) {
+        while matches!(control::framed(&self.received), Ok(None)) {
+            self.received.reserve(REPORT_BYTES);
+            if !self.socket.read_buf(&mut self.received).await.is_ok_and(|read| read > 0) {
+                return;
+            }
+        }
+    }
+
+    /// Returns the report, if it has arrived.
+    pub(crate) fn take_report(&mut self) -> Option<AttemptReport> {
+        let received = std::mem::take(&mut self.received);
+        control::parse(control::framed(&received).ok()??).ok()
+    }
+
+    /// Asks the supervisor to send TERM, and KILL after the grace period.
+    pub(crate) async fn terminate(&mut self) {
+        // A write fails only if the supervisor has exited. Then its report fails too.
+        let _ = self.socket.write_all(&control::term_message(self.starts)).await;
     }
 
     pub(crate) fn stop_socket(&self) -> Arc<StdStream> {
         Arc::clone(&self.stop_socket)
+    }
+
+    pub(crate) fn pid(&self) -> i32 {
+        self.pid
     }
 
     /// Returns the program's folder.
@@ -274,39 +377,28 @@ impl Supervisor {
     /// Ends the supervisor and removes its folder and record. Its program must have ended.
     pub(crate) async fn end(mut self) {
         self.close_socket();
-        if timeout(EXIT_TIMEOUT, self.child.wait()).await.is_err() {
-            let _ = self.child.start_kill();
-            let _ = timeout(EXIT_TIMEOUT, self.child.wait()).await;
+        if timeout(EXIT_TIMEOUT, self.reap()).await.is_err() {
+            // It is not reaped, so the pid is still its own.
+            let _ = kill(Pid::from_raw(self.pid), Signal::SIGKILL);
+            let _ = timeout(EXIT_TIMEOUT, self.reap()).await;
         }
         let _ = spawn_blocking(move || remove(&self.folder, Some(&self.record))).await;
+    }
+
+    async fn reap(&mut self) {
+        if let Some(child) = &mut self.child {
+            let _ = child.wait().await;
+            return;
+        }
+        while waitpid(Pid::from_raw(self.pid), Some(WaitPidFlag::WNOHANG)) == Ok(WaitStatus::StillAlive) {
+            tokio::time::sleep(EXIT_PAUSE).await;
+        }
     }
 
     /// Closes the socket for writing. The supervisor reads end of file and exits.
     fn close_socket(&self) {
         // An error means that the supervisor has already exited.
         let _ = self.stop_socket.shutdown(Shutdown::Write);
-    }
-}
-
-async fn receive_report(mut from: ReadHalf<'_>) -> io::Result<AttemptReport> {
-    let mut length = [0; 4];
-    from.read_exact(&mut length).await?;
-    let mut body = vec![0; control::body_bytes(length)?];
-    from.read_exact(&mut body).await?;
-    control::parse(&body)
-}
-
-/// Ends the program of a supervisor.
-pub(crate) struct ProgramTerminator<'a> {
-    write: WriteHalf<'a>,
-    start_number: u32,
-}
-
-impl ProgramTerminator<'_> {
-    /// Asks the supervisor to send TERM, and KILL after the grace period.
-    pub(crate) async fn terminate(&mut self) {
-        // A write fails only if the supervisor has exited. Then its report fails too.
-        let _ = self.write.write_all(&control::term_message(self.start_number)).await;
     }
 }
 

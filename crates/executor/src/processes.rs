@@ -6,6 +6,8 @@ use std::path::Path;
 
 /// Folder where the kernel lists processes.
 pub(crate) const PROC: &str = "/proc";
+/// Most processes included in one measurement.
+pub(crate) const MEASURED_PROCESSES: usize = 10_000;
 
 /// Fields of `/proc/PID/stat` that this program uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +48,17 @@ fn parse(line: &str) -> Option<ProcStat> {
         ended_children_ticks: number(13)?.saturating_add(number(14)?),
         start_ticks: number(19)?,
     })
+}
+
+/// Reads the proportional size from `smaps_rollup`, where each process has its part of shared pages.
+pub(crate) fn proportional_bytes(process: &Path) -> Option<u64> {
+    kib_field(&fs::read_to_string(process.join("smaps_rollup")).ok()?, "Pss:")
+}
+
+/// Returns the bytes of a line such as `VmRSS:  1024 kB`.
+pub(crate) fn kib_field(text: &str, name: &str) -> Option<u64> {
+    let kib = text.lines().find_map(|line| line.strip_prefix(name)?.trim().strip_suffix(" kB"))?;
+    kib.trim().parse::<u64>().ok()?.checked_mul(1024)
 }
 
 /// Returns the pids of all processes.

@@ -1,9 +1,12 @@
 //! Runs one attempt of a program: its supervisor process, its pipes and its outcome.
 
+mod handover;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::{AttemptEnd, FailureReason, LossCause, Outcome};
+use serde::{Deserialize, Serialize};
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -12,11 +15,17 @@ use super::builtin::{silence_error, timeout_text};
 use super::lacks::{NoOutcome, NotStarted, without_supervisor};
 use crate::attempt::{CANCELLED, RunningAttempt, StopLevel};
 use crate::captured::CapturedOutput;
-use crate::control::{self, AttemptReport, ExitReport, MemoryKill, StartOptions, StartRequest};
+use crate::control::{self, ExitReport, MemoryKill, StartOptions, StartRequest};
+use crate::executor::ExecutorShared;
+use crate::input_files::PreparedFolder;
+use crate::moment::Moment;
 use crate::output::OutputCapture;
 use crate::output_files::ExpectedFiles;
-use crate::pool::{OutputPipes, Supervisor, SupervisorPool};
+use crate::pool::{OutputPipes, Supervisor};
+use crate::resource_units::HeldUnits;
 use crate::supervisor::{GRACE_PERIOD, SWEEP_TIMEOUT};
+use crate::usage::{UsageMeter, is_inherited_peak};
+pub(super) use handover::HandedProgram;
 
 /// Time for a supervisor to report an attempt that must end, in addition to the grace period and the killing of leftovers.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -42,7 +51,7 @@ pub(super) struct ProgramSpec {
 }
 
 /// Time limits of a program.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct ProgramLimits {
     /// Longest running time.
     pub(super) timeout_ms: Option<u64>,
@@ -50,158 +59,235 @@ pub(super) struct ProgramLimits {
     pub(super) quiet_ms: Option<u64>,
 }
 
-/// Runs a program to its end. When this returns, all its processes and files are gone.
-pub(super) async fn run(
-    pool: &Arc<SupervisorPool>,
-    program: ProgramSpec,
-    running: &RunningAttempt,
-    capture: Arc<OutputCapture>,
-) -> Result<Outcome, NoOutcome> {
-    let ProgramSpec { request, options, limits, outputs, given, store } = program;
-    let message = match control::start_message(&request, &options) {
-        Ok(message) => message,
-        Err(error) => return Ok(Outcome::failure(FailureReason::Exit, error.to_string())),
-    };
-    let has_outputs = !outputs.is_empty();
-    let files = ExpectedFiles { names: outputs, given, workdir: options.workdir, store };
-    drop(request);
-    let started = pool.start(&message).await;
-    drop(message);
-    let lacks = |what| NoOutcome::NotStarted(NotStarted::Lacks(what));
-    let (mut supervisor, pipes) = started.map_err(|error| lacks(without_supervisor(&error)))?;
-    running.set_socket(supervisor.stop_socket());
-    let watched = async {
-        let usage = watch(&mut supervisor, limits, &capture, running).await;
-        let exit = usage.report.as_ref().map(|report| &report.exit);
-        if matches!(exit, None | Some(ExitReport::Ended { left: true, .. })) {
-            supervisor.kill_left_processes().await;
-        }
-        usage
-    };
-    let AttemptUsage { report, kill_reason } = read_while_running(pipes, &capture, watched).await;
-    running.clear_socket();
-    capture.end().await;
-    let is_folder_clean = report.as_ref().is_some_and(|report| report.is_folder_clean);
-    let is_reusable = report.as_ref().is_some_and(|report| report.is_reusable);
-    let result = match report.map(|report| report.exit) {
-        Some(ExitReport::Lacks { what }) => Err(lacks(what)),
-        Some(ExitReport::Ended { memory: Some(MemoryKill::Kernel), .. }) if kill_reason.is_none() => {
-            Err(NoOutcome::Killed(LossCause::OutOfMemory))
-        }
-        None if kill_reason.is_none() => Err(NoOutcome::Killed(LossCause::Unsupervised)),
-        exit => {
-            let outcome = outcome(exit, kill_reason, limits, &capture);
-            Ok(files.add_to(outcome, (supervisor.work(), is_folder_clean), running, &capture).await)
-        }
-    };
-    // The archives of a result are made in the supervisor's folder.
-    let has_archives =
-        has_outputs && supervisor.work().with_file_name(crate::output_files::ARCHIVES).exists();
-    if is_reusable && ((is_folder_clean && !has_archives) || supervisor.remove_left_files().await) {
-        pool.give_back(supervisor).await;
-    } else {
-        supervisor.end().await;
-    }
-    result
+/// What an attempt keeps until its program has ended.
+pub(super) struct Held {
+    pub(super) units: HeldUnits,
+    pub(super) prepared: Option<PreparedFolder>,
+    pub(super) capture: Arc<OutputCapture>,
 }
 
-/// Captures what a program prints while `watch` runs, and the rest of its output afterwards.
-async fn read_while_running(
+/// A program that its supervisor has been asked to start.
+pub(super) struct StartedProgram {
+    supervisor: Supervisor,
     pipes: OutputPipes,
-    capture: &OutputCapture,
-    watch: impl Future<Output = AttemptUsage>,
-) -> AttemptUsage {
-    let reading = async {
-        // If both pipes have something, their order is unknown. Errors mostly come last.
-        tokio::join!(biased; read_pipe(pipes.stdout, capture, false), read_pipe(pipes.stderr, capture, true))
-    };
-    tokio::pin!(reading, watch);
-    let usage = tokio::select! {
-        usage = &mut watch => usage,
-        _ = &mut reading => return watch.await,
-    };
-    // All writers are gone, so the pipes hold the rest of the output.
-    let _ = timeout(PIPE_TIMEOUT, reading).await;
-    usage
+    times: ProgramTimes,
+    files: ExpectedFiles,
+    held: Held,
 }
 
-/// Captures what comes through a pipe, to its end.
-async fn read_pipe(mut pipe: pipe::Receiver, capture: &OutputCapture, is_stderr: bool) {
-    let mut piece = Vec::with_capacity(PIECE_BYTES);
-    while pipe.read_buf(&mut piece).await.is_ok_and(|read| read > 0) {
-        capture.append(&piece, is_stderr).await;
-        piece.clear();
-    }
+/// When a program must end, and whether it has been told to.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct ProgramTimes {
+    began: Moment,
+    limits: ProgramLimits,
+    grace: Duration,
+    terminated: Option<(KillReason, Moment)>,
 }
 
 /// Why the node stopped the attempt.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum KillReason {
     Timeout,
     Quiet,
     Cancel,
 }
 
-/// What the node observed of an attempt.
-#[derive(Debug)]
-struct AttemptUsage {
-    report: Option<AttemptReport>,
-    kill_reason: Option<KillReason>,
+/// Runs a program to its end. When this returns, all its processes and files are gone, unless it was handed over.
+pub(super) async fn run(
+    executor: &ExecutorShared,
+    program: ProgramSpec,
+    running: &RunningAttempt,
+    held: Held,
+) -> Result<Outcome, NoOutcome> {
+    let ProgramSpec { request, options, limits, outputs, given, store } = program;
+    let message = match control::start_message(&request, &options) {
+        Ok(message) => message,
+        Err(error) => return Ok(Outcome::failure(FailureReason::Exit, error.to_string())),
+    };
+    let grace = options.kill_grace_ms.map_or(GRACE_PERIOD, Duration::from_millis);
+    let files = ExpectedFiles { names: outputs, given, workdir: options.workdir, store };
+    drop(request);
+    let started = executor.supervisors.start(&message, options.preload).await;
+    drop(message);
+    let (supervisor, pipes) = started.map_err(|error| lacks(without_supervisor(&error)))?;
+    let times = ProgramTimes { began: Moment::now(), limits, grace, terminated: None };
+    *held.capture.meter.lock() = Some(UsageMeter::new(supervisor.pid(), times.began));
+    StartedProgram { supervisor, pipes, times, files, held }.run(executor, running).await
 }
 
-/// Waits for the report on the program. Ends the program at its time limits or when the node requests it.
-async fn watch(
-    supervisor: &mut Supervisor,
-    limits: ProgramLimits,
+fn lacks(what: String) -> NoOutcome {
+    NoOutcome::NotStarted(NotStarted::Lacks(what))
+}
+
+impl StartedProgram {
+    /// Watches the program until it ends or is handed over.
+    pub(super) async fn run(
+        mut self,
+        executor: &ExecutorShared,
+        running: &RunningAttempt,
+    ) -> Result<Outcome, NoOutcome> {
+        let Self { supervisor, pipes, times, held: Held { capture, .. }, .. } = &mut self;
+        running.set_supervisor(supervisor.stop_socket());
+        let watched = async {
+            watch(supervisor, times, capture, running).await;
+            // A report that has arrived goes with the handover.
+            executor.begin_storing(running).then_some(())?;
+            let report = supervisor.take_report();
+            let exit = report.as_ref().map(|report| &report.exit);
+            if matches!(exit, None | Some(ExitReport::Ended { left: true, .. })) {
+                supervisor.kill_left_processes().await;
+            }
+            Some(report)
+        };
+        let ended = read_while_running(pipes, capture, running, watched).await;
+        running.clear_supervisor();
+        let Some(report) = ended else {
+            let handed = self.hand_over().map_err(|_| NoOutcome::Killed(LossCause::Unsupervised))?;
+            *running.handed_program.lock() = Some(handed);
+            return Err(NoOutcome::HandedOver);
+        };
+        let Self { supervisor, pipes, times, files, held } = self;
+        drop(pipes);
+        let usage = held.capture.meter.lock().take().and_then(|meter| meter.usage()).unwrap_or_default();
+        held.capture.end().await;
+        let (has_outputs, kill_reason) =
+            (!files.names.is_empty(), times.terminated.map(|(reason, _)| reason));
+        let is_folder_clean = report.as_ref().is_some_and(|report| report.is_folder_clean);
+        let is_reusable = report.as_ref().is_some_and(|report| report.is_reusable);
+        let result = match report.map(|report| report.exit) {
+            Some(ExitReport::Lacks { what }) => Err(lacks(what)),
+            Some(ExitReport::Ended { memory: Some(MemoryKill::Kernel), .. }) if kill_reason.is_none() => {
+                Err(NoOutcome::Killed(LossCause::OutOfMemory))
+            }
+            None if kill_reason.is_none() => Err(NoOutcome::Killed(LossCause::Unsupervised)),
+            mut exit => {
+                if let Some(ExitReport::Ended { memory_peak_bytes, .. }) = &mut exit
+                    && usage.memory_peak_bytes > 0
+                    && is_inherited_peak(*memory_peak_bytes, supervisor.pid())
+                {
+                    *memory_peak_bytes = 0;
+                }
+                let outcome =
+                    outcome(exit, kill_reason, times.limits, &held.capture, usage.memory_peak_bytes);
+                Ok(files.add_to(outcome, (supervisor.work(), is_folder_clean), running, &held.capture).await)
+            }
+        };
+        // The archives of a result are made in the supervisor's folder.
+        let has_archives =
+            has_outputs && supervisor.work().with_file_name(crate::output_files::ARCHIVES).exists();
+        if is_reusable && ((is_folder_clean && !has_archives) || supervisor.remove_left_files().await) {
+            executor.supervisors.give_back(supervisor).await;
+        } else {
+            supervisor.end().await;
+        }
+        result
+    }
+}
+
+/// Captures what a program prints while `watch` runs, and the rest of its output afterwards. `watch` gives `None` for a handover.
+async fn read_while_running<T>(
+    pipes: &mut OutputPipes,
     capture: &OutputCapture,
     running: &RunningAttempt,
-) -> AttemptUsage {
-    let mut usage = AttemptUsage { report: None, kill_reason: None };
-    let (report, mut program) = supervisor.attempt();
-    tokio::pin!(report);
-    let never = Instant::now() + Duration::from_millis(protocol::limits::DURATION_MS);
-    let limit = limits.timeout_ms.map_or(never, |ms| Instant::now() + Duration::from_millis(ms));
-    let silence = wait_for_silence(limits.quiet_ms, capture);
-    tokio::pin!(silence);
-    let mut give_up_at = never;
-    let mut stopping = false;
+    watch: impl Future<Output = Option<T>>,
+) -> Option<T> {
+    let stdout = read_pipe(&mut pipes.stdout, capture, running, false);
+    let stderr = read_pipe(&mut pipes.stderr, capture, running, true);
+    // If both pipes have something, their order is unknown. Errors mostly come last.
+    let reading = async { tokio::join!(biased; stdout, stderr) };
+    tokio::pin!(reading, watch);
+    let ended = tokio::select! {
+        ended = &mut watch => ended,
+        _ = &mut reading => return watch.await,
+    };
+    if ended.is_some() {
+        // All writers are gone, so the pipes hold the rest of the output.
+        let _ = timeout(PIPE_TIMEOUT, reading).await;
+    } else {
+        // What has been read must reach the capture.
+        reading.await;
+    }
+    ended
+}
+
+/// Captures what comes through a pipe, to its end or to a handover.
+async fn read_pipe(
+    pipe: &mut pipe::Receiver,
+    capture: &OutputCapture,
+    running: &RunningAttempt,
+    is_stderr: bool,
+) {
+    let mut piece = Vec::with_capacity(PIECE_BYTES);
+    let mut handover = std::pin::pin!(running.handover());
     loop {
+        tokio::select! {
+            biased;
+            () = &mut handover => return,
+            read = pipe.read_buf(&mut piece) => if !read.is_ok_and(|read| read > 0) { return },
+        }
+        capture.append(&piece, is_stderr).await;
+        piece.clear();
+    }
+}
+
+/// Waits for the report on the program, or for a handover. Ends the program at its time limits or when the node requests it.
+async fn watch(
+    supervisor: &mut Supervisor,
+    times: &mut ProgramTimes,
+    capture: &OutputCapture,
+    running: &RunningAttempt,
+) {
+    let ProgramTimes { began, limits, grace, .. } = *times;
+    let limit = limits.timeout_ms.map(|ms| began.after(Duration::from_millis(ms)));
+    let silence = wait_for_silence(limits.quiet_ms, began, capture);
+    tokio::pin!(silence);
+    let mut stopped_at = None;
+    loop {
+        let is_running = times.terminated.is_none();
+        let overdue_at = times.terminated.map(|(_, at)| {
+            // After a handover, the report gets its time again.
+            at.after(grace + SWEEP_TIMEOUT) + REPORT_TIMEOUT
+        });
         let reason = tokio::select! {
-            report = &mut report => {
-                usage.report = report.ok();
-                return usage;
-            }
-            () = sleep_until(limit), if limits.timeout_ms.is_some() && usage.kill_reason.is_none() => KillReason::Timeout,
-            () = &mut silence, if usage.kill_reason.is_none() => KillReason::Quiet,
-            () = running.wait_for_stop(StopLevel::Cancel), if usage.kill_reason.is_none() => KillReason::Cancel,
-            () = running.wait_for_stop(StopLevel::Stop), if !stopping => {
+            biased;
+            () = supervisor.wait_for_report() => return,
+            () = running.handover() => return,
+            () = sleep_until_some(limit), if is_running => KillReason::Timeout,
+            () = &mut silence, if is_running => KillReason::Quiet,
+            () = running.wait_for_stop(StopLevel::Cancel), if is_running => KillReason::Cancel,
+            () = running.wait_for_stop(StopLevel::Stop), if stopped_at.is_none() => {
                 // `RunningAttempt::request_stop` has already closed the socket, so the supervisor reads end of file.
-                stopping = true;
-                give_up_at = Instant::now() + SWEEP_TIMEOUT;
+                stopped_at = Some(Instant::now() + SWEEP_TIMEOUT);
                 continue;
             }
-            () = sleep_until(give_up_at), if give_up_at < never => return usage,
+            () = sleep_until_some(overdue_at.into_iter().chain(stopped_at).min()) => return,
         };
-        usage.kill_reason = Some(reason);
-        give_up_at = give_up_at.min(Instant::now() + GRACE_PERIOD + SWEEP_TIMEOUT + REPORT_TIMEOUT);
-        program.terminate().await;
+        times.terminated = Some((reason, Moment::now()));
+        supervisor.terminate().await;
+    }
+}
+
+async fn sleep_until_some(at: Option<Instant>) {
+    match at {
+        Some(at) => sleep_until(at).await,
+        None => std::future::pending().await,
     }
 }
 
 /// Completes when the program has printed nothing for `quiet_ms`. Never completes if `quiet_ms` is `None`.
-async fn wait_for_silence(quiet_ms: Option<u64>, capture: &OutputCapture) {
+async fn wait_for_silence(quiet_ms: Option<u64>, began: Moment, capture: &OutputCapture) {
     let Some(limit) = quiet_ms.map(Duration::from_millis) else { return std::future::pending().await };
-    let began = Instant::now();
-    let mut wake_at = began + limit;
+    // After a handover, what the program has printed in the meantime is read first.
+    let mut wake_at = began.after(limit).max(Instant::now() + SUSPENDED_AFTER.min(limit));
     loop {
         sleep_until(wake_at).await;
         let now = Instant::now();
-        let last_output = Instant::from_std(capture.last_output()).max(began);
+        let last_output = capture.last_output().max(began);
         wake_at = if now.saturating_duration_since(wake_at) > SUSPENDED_AFTER {
             // The node was suspended. It first reads what the program printed in the meantime.
             now + SUSPENDED_AFTER
-        } else if now < last_output + limit {
-            last_output + limit
+        } else if last_output.elapsed() < limit {
+            last_output.after(limit)
         } else {
             return;
         };
@@ -213,6 +299,7 @@ fn outcome(
     kill_reason: Option<KillReason>,
     limits: ProgramLimits,
     capture: &OutputCapture,
+    measured_peak_bytes: u64,
 ) -> Outcome {
     let CapturedOutput { output, output_bytes, truncated, stderr, stderr_runs } = capture.read();
     let mut outcome = Outcome { output_bytes, truncated, stderr, stderr_runs, ..Outcome::success(output) };
@@ -226,7 +313,9 @@ fn outcome(
             outcome.exit_code = exit_code;
             outcome.signal = signal;
             outcome.cpu_ms = Some(cpu_ms);
-            outcome.memory_peak_bytes = Some(memory_peak_bytes);
+            // The supervisor knows only the largest process, but a limit applies to all together.
+            let reached_bytes = if let Some(MemoryKill::Limit { bytes }) = memory { bytes } else { 0 };
+            outcome.memory_peak_bytes = Some(memory_peak_bytes.max(measured_peak_bytes).max(reached_bytes));
             match memory {
                 Some(memory) => (AttemptEnd::Failure(FailureReason::Memory), Some(memory_text(memory))),
                 None => ended(exit_code, signal, kill_reason.filter(|_| term_sent), limits),

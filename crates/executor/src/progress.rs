@@ -4,7 +4,8 @@ use std::borrow::Cow;
 
 use memchr::{memmem, memrchr};
 use protocol::limits::PROGRESS_TEXT_BYTES;
-use protocol::plain_text;
+use serde::{Deserialize, Serialize};
+use text::plain_text;
 
 /// Prefix of a progress line.
 const PREFIX: &[u8] = b"::progress ";
@@ -17,7 +18,7 @@ const LINE_BYTES: usize = 1 << 10;
 pub(super) type ReportedProgress = (u16, String);
 
 /// Removes progress lines from a stream that arrives in pieces of any size.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct ProgressFilter {
     /// Start of a line that may be a progress line.
     pending: Vec<u8>,
@@ -89,8 +90,7 @@ fn read(line: &[u8]) -> Option<ReportedProgress> {
     let text = std::str::from_utf8(line.strip_prefix(PREFIX)?).ok()?.trim();
     let (value, text) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
     let mut text = plain_text(text).trim().replace('\t', " ");
-    let end = (0..=PROGRESS_TEXT_BYTES.min(text.len())).rev().find(|end| text.is_char_boundary(*end));
-    text.truncate(end.unwrap_or(0));
+    text.truncate(text::truncated(&text, PROGRESS_TEXT_BYTES).len());
     Some((thousandths(value)?, text))
 }
 

@@ -13,7 +13,7 @@ const UNIT_MILLI: u64 = 1_000;
 const UNITS: u64 = 1_000;
 
 /// Thousandths taken of each unit of a resource.
-type Shares = BTreeMap<usize, u64>;
+pub(super) type Shares = BTreeMap<usize, u64>;
 
 /// Units of all countable resources of a node.
 #[derive(Debug)]
@@ -73,6 +73,22 @@ impl ResourceUnits {
         }
     }
 
+    /// Takes the units that a running program has, as far as the node still has them: its settings may have changed.
+    pub(super) fn adopt(self: &Arc<Self>, mut shares: BTreeMap<String, Shares>) -> HeldUnits {
+        let mut state = self.state.lock();
+        for (name, shares) in &mut shares {
+            shares.retain(|unit, milli| {
+                let Some(left) = state.left.get_mut(name).and_then(|left| left.get_mut(*unit)) else {
+                    return false;
+                };
+                *milli = (*milli).min(*left);
+                *left -= *milli;
+                true
+            });
+        }
+        HeldUnits { units: Arc::clone(self), shares }
+    }
+
     fn join_queue(self: &Arc<Self>, wanted: &BTreeMap<String, u64>) -> WaitingPlace {
         let mut state = self.state.lock();
         state.last_waiter_id += 1;
@@ -124,6 +140,11 @@ fn allocate(left: &[u64], milli: u64) -> Option<Shares> {
 }
 
 impl HeldUnits {
+    /// Returns the units without freeing them.
+    pub(super) fn hand_over(mut self) -> BTreeMap<String, Shares> {
+        std::mem::take(&mut self.shares)
+    }
+
     /// Returns the environment variables that tell a program which units it holds.
     pub(super) fn variables(&self) -> impl Iterator<Item = (String, String)> + '_ {
         let node_gpus = std::env::var("CUDA_VISIBLE_DEVICES").unwrap_or_default();

@@ -4,9 +4,10 @@ use std::collections::VecDeque;
 
 use protocol::StderrRun;
 use protocol::limits::STDERR_RUNS;
+use serde::{Deserialize, Serialize};
 
 /// The last runs of standard error.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct StreamOrder {
     /// For each run: the length of standard output at its start, and its own length.
     runs: VecDeque<(u64, u64)>,

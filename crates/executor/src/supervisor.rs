@@ -10,7 +10,9 @@
 //! grace period and the memory measurement.
 
 mod connection;
+pub(crate) mod direct;
 mod folder;
+mod fork_server;
 mod inherited;
 mod memory;
 mod reaping;
@@ -33,6 +35,7 @@ use nix::unistd::{close, setsid};
 
 use self::connection::{NodeConnection, NodeMessage, ProgramStart};
 use self::folder::AttemptFolder;
+use self::fork_server::ForkServer;
 use self::inherited::{InheritedLimits, TASKS};
 use self::memory::{MemoryMeter, OomKillCounter};
 use self::watch::{WatchEnd, WatchedProgram};
@@ -40,8 +43,8 @@ use crate::attempt_cgroup::AttemptCgroup;
 use crate::control::{AttemptReport, ExitReport, MemoryKill, POOLED};
 use crate::lacks::lacking;
 
-/// Grace period between TERM and KILL.
-pub(crate) const GRACE_PERIOD: Duration = Duration::from_secs(2);
+/// Grace period between TERM and KILL, unless the job names one.
+pub(crate) const GRACE_PERIOD: Duration = Duration::from_millis(protocol::limits::DEFAULT_KILL_GRACE_MS);
 /// Longest time for killing the remaining processes.
 pub(crate) const SWEEP_TIMEOUT: Duration = Duration::from_secs(3);
 /// Longest start request after which a supervisor is used again. Memory of the supervisor counts for the programs it starts, and a
@@ -57,6 +60,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let is_pooled = args.into_iter().next().is_some_and(|word| word == POOLED);
     let run = |mut supervisor: Supervisor| {
         let ended = supervisor.run(is_pooled);
+        drop(supervisor.server);
         supervisor.limits.end();
         ended
     };
@@ -100,6 +104,7 @@ struct Supervisor {
     folder: AttemptFolder,
     oom_kills: OomKillCounter,
     limits: InheritedLimits,
+    server: ForkServer,
     /// Number of programs started so far.
     starts: u32,
 }
@@ -112,13 +117,14 @@ impl Supervisor {
         let folder = AttemptFolder::new(env::current_dir()?);
         let oom_kills = OomKillCounter::new(Path::new("/"));
         let limits = InheritedLimits::new();
-        Ok(Self { node: NodeConnection::open(is_pooled)?, folder, oom_kills, limits, starts: 0 })
+        let (node, server) = (NodeConnection::open(is_pooled)?, ForkServer::default());
+        Ok(Self { node, folder, oom_kills, limits, server, starts: 0 })
     }
 
     /// Runs programs until the node closes the socket or asks the supervisor to stop.
     fn run(&mut self, is_pooled: bool) -> Result<()> {
         loop {
-            let wakeup = self.node.wait(PollTimeout::NONE)?;
+            let wakeup = self.node.wait(None, PollTimeout::NONE)?;
             if wakeup.must_stop {
                 return Ok(());
             }
@@ -142,19 +148,27 @@ impl Supervisor {
 
     fn run_program(&mut self, mut start: ProgramStart) -> Result<AttemptReport> {
         self.starts = self.starts.wrapping_add(1);
-        let has_script = start.request.script.is_some();
         let is_small = start.bytes <= REUSE_BYTES;
         let limit_bytes = start.request.memory_bytes;
         let cgroup = start.request.cgroup.as_ref();
         self.limits.limit_tasks(cgroup.map(|(jobs, _)| jobs.as_path()), &mut self.oom_kills);
         self.oom_kills.restart();
+        self.server.keep_only(start.options.preload);
         // If the cgroup cannot be created, the supervisor measures the memory itself.
         let cgroup = cgroup
             .filter(|_| limit_bytes > 0)
             .and_then(|(jobs, name)| AttemptCgroup::create(jobs, name, limit_bytes, TASKS).ok());
         let started = (self.limits.limit_open_files(start.options.open_files).map_err(Into::into))
             .and_then(|()| self.folder.prepare())
-            .and_then(|()| start::start(&mut start, &self.folder, cgroup.as_ref()));
+            .and_then(|()| {
+                start::start(
+                    &mut start,
+                    &self.folder,
+                    cgroup.as_ref(),
+                    (&mut self.server, self.node.socket()),
+                )
+            });
+        let has_script = start.request.script.is_some();
         let pid = match started {
             Ok(pid) => pid,
             Err(error) => {
@@ -167,10 +181,11 @@ impl Supervisor {
                 });
             }
         };
+        let kill_grace = start.options.kill_grace_ms.map(Duration::from_millis);
         drop(start);
         let measured_bytes = if cgroup.is_some() { 0 } else { limit_bytes };
         let meter = MemoryMeter::new(measured_bytes, Instant::now());
-        let mut program = WatchedProgram::new(pid, self.starts, meter);
+        let mut program = WatchedProgram::new(pid, self.starts, meter, kill_grace, &mut self.server);
         let ended = program.watch(&mut self.node);
         cgroup.iter().for_each(AttemptCgroup::kill);
         // Runs even after an error of `watch`, so that no process remains.
@@ -204,7 +219,7 @@ fn not_started(start: &ProgramStart, error: &std::io::Error) -> ExitReport {
 }
 
 fn exit_report(
-    program: &WatchedProgram,
+    program: &WatchedProgram<'_>,
     left: bool,
     limit_bytes: u64,
     kernel_killed: impl Fn() -> bool,

@@ -9,6 +9,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use crate::descriptors::Descriptor;
 
 /// Least free space that a stream leaves on the disk: with less, the node would take no more jobs.
 const LEAST_FREE_BYTES: u64 = 2 * protocol::limits::DISK_LOW_BYTES;
@@ -39,7 +42,36 @@ enum State {
     Lost,
 }
 
+/// A [`StreamFile`] in a handover.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum HandedFile {
+    Empty,
+    Open { file: Descriptor, first: u64, end: u64 },
+    Lost,
+}
+
 impl StreamFile {
+    pub(crate) fn hand_over(&self) -> HandedFile {
+        match &*self.state.lock() {
+            State::Empty => HandedFile::Empty,
+            State::Open { file, first, end } => file.try_clone().map_or(HandedFile::Lost, |file| {
+                HandedFile::Open { file: Descriptor::new(file), first: *first, end: *end }
+            }),
+            State::Lost => HandedFile::Lost,
+        }
+    }
+
+    pub(crate) fn adopt(handed: HandedFile, folder: PathBuf) -> Self {
+        let state = match handed {
+            HandedFile::Empty => State::Empty,
+            HandedFile::Open { file, first, end } => {
+                file.take().map_or(State::Lost, |file| State::Open { file: Arc::new(file), first, end })
+            }
+            HandedFile::Lost => State::Lost,
+        };
+        Self { folder, state: Mutex::new(state) }
+    }
+
     pub(crate) fn new(folder: PathBuf) -> Self {
         Self { folder, state: Mutex::default() }
     }

@@ -13,6 +13,7 @@ impl Lifecycle {
     /// Handles a disk error. From here on nothing is acknowledged, and requests are answered with the reason.
     pub(crate) fn disk_failed(&mut self, why: &str) {
         self.disk_backoff.failed();
+        self.context.handle.restarts.abandon();
         self.context.handle.disk.set(Some(DiskHealthState::Failed { why: why.to_owned() }));
         tracing::error!(
             name: "disk-failed",

@@ -7,8 +7,7 @@ use std::time::Instant;
 
 use broker::BrokerLink;
 use consensus::{LogEncoder, PeerId};
-use executor::Executor;
-use lab::LabPorts;
+use executor::{Executor, ExecutorHandover};
 use node_core::{Input, NodeCore, Output};
 use protocol::{Boot, Member, NodeId, Outcome};
 use pubsub::PubSub;
@@ -18,6 +17,7 @@ use storage::{ClosingWal, DataDir, DiskEvent, History, Identity, SnapshotDir, Wa
 use system::clock::wall_ms;
 use tokio::runtime::Handle;
 use transport::{ConsensusLink, LinkEvent, LinkServices};
+use zmq_ports::LabPorts;
 
 use crate::bulk::BulkSources;
 use crate::error::NodeError;
@@ -58,7 +58,7 @@ pub(crate) struct Driver {
     log: logdb::Log,
     link: ConsensusLink,
     broker: BrokerLink,
-    executor: Executor,
+    pub(crate) executor: Executor,
     stored_files: StoredFiles,
     pubsub: PubSub,
     disk: Option<WalWriter>,
@@ -97,6 +97,8 @@ pub(crate) struct DriverStart {
     pub(crate) history: History,
     /// See [`crate::lifecycle::begins_as_worker`].
     pub(crate) is_worker: bool,
+    /// The attempts of the run before, after a restart.
+    pub(crate) handover: Option<ExecutorHandover>,
 }
 
 impl Driver {
@@ -108,7 +110,7 @@ impl Driver {
         senders: EventSenders,
         start: DriverStart,
     ) -> Result<Self, NodeError> {
-        let DriverStart { members, quiet_index, history, is_worker } = start;
+        let DriverStart { members, quiet_index, history, is_worker, handover } = start;
         let settings = Arc::clone(&context.settings);
         let me = own_member(&settings, identity.node, boot);
         let (files, reads) = (SnapshotDir::of(&settings.data, identity), Arc::<RecentReads>::default());
@@ -127,7 +129,7 @@ impl Driver {
         // The link runs on the event loop's thread, so sending or receiving a message does not wake another thread.
         let link = open_link(&Handle::current(), &settings, identity, &me, &senders, services)?;
         stored_files.connect(link.files());
-        let executor = open_executor(context, handle, &stored_files.store, &senders)?;
+        let executor = open_executor(context, handle, &stored_files.store, &senders, handover)?;
         let is_idle = watch_load(&senders, &settings.data)?;
         let pubsub = open_pubsub(context, handle, identity, &me, &senders, quiet_index)?;
         let (known, client_ports) = (context.handle.members.clone(), context.handle.client_ports.clone());
@@ -268,9 +270,14 @@ impl Driver {
         self.observer.logger.stopped();
     }
 
+    /// Gives the last answers of this run.
+    pub(crate) fn answer_accepted(&mut self) {
+        self.replies.answer_accepted();
+    }
+
     /// Gives the last answers, and logs that the process exits while `running` attempts are unfinished.
     pub(crate) fn left(&mut self, running: usize) {
-        self.replies.answer_accepted();
+        self.answer_accepted();
         match running {
             0 => tracing::info!(name: "left", "has left"),
             _ => {

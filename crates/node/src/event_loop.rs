@@ -1,6 +1,7 @@
 //! One run of a node: everything that `/stop` closes and drops, and the event loop that drives the node core.
 
 mod batching;
+mod restart;
 
 use std::time::Duration;
 
@@ -20,6 +21,7 @@ use crate::handle::NodeContext;
 use crate::inbox::{EventReceivers, event_channels};
 use crate::signals::{NodeSignals, Shutdown};
 use batching::BatchDeadline;
+use restart::RestartProgress;
 
 /// Limit of events of one kind in an iteration. The rest waits for the next iteration.
 pub(crate) const ITERATION_EVENTS: usize = 512;
@@ -37,7 +39,7 @@ const RETURN_TIME: Duration = Duration::from_secs(3);
 pub(crate) enum StopReason {
     /// `/stop` was called.
     Stopped,
-    /// The process must exit.
+    /// The process must exit, or execute the installed program.
     Exit,
     /// A write or sync failed. The text names the file and the error.
     DiskFailed(String),
@@ -66,6 +68,7 @@ pub(crate) struct EventLoop {
     watchdog: Watchdog,
     /// How long a leader waits for more commands in a log entry.
     batch_deadline: BatchDeadline,
+    restart: RestartProgress,
 }
 
 impl EventLoop {
@@ -82,7 +85,10 @@ impl EventLoop {
         let settings = &context.settings;
         let is_worker = crate::lifecycle::begins_as_worker(settings, &state, &members);
         let (snapshot, recovered) = state;
-        let (senders, receivers) = event_channels(settings.slots as usize);
+        let (handed, handover) =
+            context.handle.restarts.take_work().map(|work| (work.core, work.executor)).unzip();
+        let watched: Vec<_> = handover.iter().flat_map(|handover| handover.attempts()).collect();
+        let (senders, receivers) = event_channels(watched.len().max(settings.slots as usize));
         if let Some(cut) = &recovered.torn_tail {
             tracing::warn!(
                 name: "torn-tail",
@@ -92,7 +98,7 @@ impl EventLoop {
         }
         let snapshot_index = snapshot.as_ref().map_or(0, |(base, _)| base.index);
         let quiet_index = recovered.hard.map_or(0, |hard| hard.commit).max(snapshot_index);
-        let start = DriverStart { members, quiet_index, history, is_worker };
+        let start = DriverStart { members, quiet_index, history, is_worker, handover };
         let mut driver = Driver::open(context, handle, identity, boot, senders, start)?;
         let core_settings = driver.core_settings(identity, boot);
         let core = NodeCore::open_from(core_settings, snapshot, recovered.hard, recovered.entries)?;
@@ -102,7 +108,7 @@ impl EventLoop {
         let election = Duration::from_millis(settings.election_ms);
         let watchdog = Watchdog::new(settings.disk.hangs_ms, settings.tick_ms());
         let next_tick = Instant::now() + tick;
-        Ok(Self {
+        let mut event_loop = Self {
             context: context.clone(),
             core,
             driver,
@@ -114,7 +120,10 @@ impl EventLoop {
             idle_ticks: 0,
             watchdog,
             batch_deadline: BatchDeadline::default(),
-        })
+            restart: RestartProgress::default(),
+        };
+        handed.into_iter().for_each(|handed| event_loop.adopt(handed, &watched));
+        Ok(event_loop)
     }
 
     /// Runs until the node is stopped, told to exit or its disk fails. Returns the log writer, which gives the data folder back.
@@ -155,6 +164,9 @@ impl EventLoop {
                     self.driver.left(self.core.worker().held().count());
                     return Ok((self.close().await, StopReason::Exit));
                 }
+            } else if self.advance_restart().await {
+                self.driver.answer_accepted();
+                return Ok((self.close().await, StopReason::Exit));
             }
             if let Err(error) = self.run_once(signals, &mut inputs).await {
                 let Some(why) = error.disk_failure() else { return Err(error) };
@@ -190,7 +202,9 @@ impl EventLoop {
                 Ok(()) = receivers.disk.changed() => {}
                 Some(batch) = receivers.broker.recv(), if !has_enough => on_broker_messages(batch, inputs),
                 Some(event) = receivers.executor.recv() => self.driver.on_executor_event(event, &self.core, inputs),
-                Some(request) = signals.requests.recv(), if !has_enough => self.driver.on_request(request, &self.core, inputs),
+                Some(request) = signals.requests.recv(), if !has_enough => {
+                    self.restart.admit(request).into_iter().for_each(|request| self.driver.on_request(request, &self.core, inputs));
+                }
                 Some(batch) = receivers.lab.recv() => self.driver.on_lab_events(batch, inputs),
                 Some(batch) = receivers.recodex.recv() => self.driver.on_recodex_events(batch, &self.core, inputs),
                 Some(event) = receivers.snapshots.recv() => self.driver.on_snapshot_event(event, inputs),
@@ -254,7 +268,9 @@ impl EventLoop {
         }
         for _ in 0..ITERATION_EVENTS {
             let Ok(request) = signals.requests.try_recv() else { break };
-            self.driver.on_request(request, &self.core, inputs);
+            if let Some(request) = self.restart.admit(request) {
+                self.driver.on_request(request, &self.core, inputs);
+            }
         }
         Ok(())
     }

@@ -29,7 +29,7 @@ pub struct NodeHandle {
     /// Health of the node's disk.
     pub disk: storage::DiskHealth,
     /// Counts the messages that the lab's ports dropped.
-    pub lab: lab::LabStats,
+    pub lab: zmq_ports::LabStats,
     /// Counts the messages that the broker link dropped.
     pub broker: broker::BrokerLinkStats,
     /// Output of the running attempts.
@@ -48,6 +48,8 @@ pub struct NodeHandle {
     pub routing: crate::Routing,
     /// Counts attempts, waiting times and elections.
     pub metrics: Arc<crate::WorkMetrics>,
+    /// Whether the node is to restart, and what it hands over.
+    pub restarts: Arc<crate::lifecycle::restart::Restarts>,
 }
 
 impl NodeHandle {
@@ -59,7 +61,7 @@ impl NodeHandle {
             events: broadcast::Sender::new(EVENTS),
             stop_switch: Arc::new(StopSwitch::unopened()),
             disk: storage::DiskHealth::default(),
-            lab: lab::LabStats::default(),
+            lab: zmq_ports::LabStats::default(),
             broker: broker::BrokerLinkStats::default(),
             outputs: executor::AttemptOutputs::default(),
             history: storage::CurrentHistory::default(),
@@ -69,6 +71,7 @@ impl NodeHandle {
             pubsub: pubsub::PubSubState::default(),
             routing: crate::Routing::default(),
             metrics: Arc::default(),
+            restarts: Arc::default(),
         }
     }
 }

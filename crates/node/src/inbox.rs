@@ -2,11 +2,11 @@
 
 use broker::{LinkMessage, PORT_BATCHES};
 use executor::ExecutorEvent;
-use lab::LabBatch;
 use protocol::{Load, Member};
 use recodex::RecodexBatch;
 use tokio::sync::{mpsc, watch};
 use transport::LinkEvent;
+use zmq_ports::LabBatch;
 
 use crate::snapshots::SnapshotEvent;
 

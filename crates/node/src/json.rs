@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 
 use api_types::{self as api, Reason, ResultFile};
 use base64::Engine as _;
+pub use executor::EXEC;
 use master::Ledger;
-use protocol::{
-    Attempt, AttemptEnd, AttemptRef, Job, JobSpec, JobState, NodeId, NodeLoad, Outcome, Parent, text_of_time,
-};
+use protocol::{Attempt, AttemptEnd, AttemptRef, Job, JobSpec, JobState, NodeId, NodeLoad, Outcome, Parent};
 use serde_json::Number;
 use storage::{Cause, ListedJob};
 pub use system::clock::time_text as time;
+use text::text_of_time;
 
 use crate::requests::{JobSnapshot, NodeView};
 
@@ -38,7 +38,8 @@ const STDERR_TAIL_LISTED: usize = 512;
 
 /// Converts a job to JSON.
 pub fn job(job: &Job, ledger: &Ledger, detail: JobDetail) -> api::Job {
-    let shown = job_named(job, &|id| node_name(ledger, id), detail);
+    let mut shown = job_named(job, &|id| node_name(ledger, id), detail);
+    shown.text = crate::silence::wait_text(job, ledger).or(shown.text);
     if job.state != JobState::Blocked || detail != JobDetail::Whole {
         return shown;
     }
@@ -63,6 +64,19 @@ pub fn progress(job: &Job, roster: &[NodeLoad]) -> api::Progress {
     api::Progress {
         value: reported.map(|progress| fraction(progress.permille)),
         text: reported.map(|progress| progress.text.clone()),
+    }
+}
+
+/// Converts what a program uses.
+#[expect(clippy::float_arithmetic, reason = "only shown")]
+pub fn usage(usage: executor::ProgramUsage) -> api::Usage {
+    let cores = |milli: u64| milli as f64 / 1_000.0;
+    api::Usage {
+        cpu: cores(usage.cpu_milli),
+        cpu_peak: cores(usage.cpu_peak_milli),
+        cpu_ms: usage.cpu_ms,
+        memory_bytes: usage.memory_bytes,
+        memory_peak_bytes: usage.memory_peak_bytes,
     }
 }
 
@@ -128,6 +142,8 @@ pub(crate) fn job_named(job: &Job, name: &dyn Fn(NodeId) -> String, detail: JobD
         held: spec.extensions.held,
         dependents: BTreeMap::new(),
         retried_as: None,
+        usage: None,
+        suggested_memory_bytes: crate::memory_advice::after_kill(job),
         // A listed job may lack the data for it.
         cause: (detail == JobDetail::Whole).then(|| Cause::of(job)).flatten().as_ref().map(cause),
     }
@@ -267,9 +283,6 @@ fn files(outcome: &Outcome) -> Vec<ResultFile> {
     files.sort_by(|one, other| one.name.cmp(&other.name));
     files
 }
-
-/// The script that `understudy exec` sends. It runs its arguments as a command.
-pub const EXEC: &[u8] = b"exec \"$@\"\n";
 
 /// The first line of the payload that is neither empty nor a comment, and the arguments. `None` if there is neither.
 fn command(spec: &JobSpec) -> Option<String> {

@@ -8,6 +8,8 @@
 //!        └── disk failed: folder ─┘  probe the disk, read it again, start
 //! ```
 
+pub mod restart;
+
 use std::sync::Arc;
 
 use consensus::Recovered;
@@ -122,6 +124,7 @@ impl Lifecycle {
                     StartState::DiskFailed { folder, identity: Some(identity), why }
                 }
                 RunResult::Ended(closing, identity, StopReason::Stopped) => {
+                    self.context.handle.restarts.abandon();
                     if !self.wait_until_resumed().await {
                         return Ok(());
                     }
@@ -152,6 +155,7 @@ impl Lifecycle {
     async fn run(&mut self, handle: &Handle, found: LoadedState) -> Result<RunResult, NodeError> {
         let (folder, identity, boot, state, members) = match found {
             LoadedState::Empty(folder) => {
+                self.context.handle.restarts.abandon();
                 let Some((identity, members)) = self.find_cluster().await? else {
                     return Ok(RunResult::NoCluster(folder));
                 };
@@ -270,11 +274,7 @@ impl Lifecycle {
     async fn refuse_waiting(&mut self) {
         self.signals.requests.close();
         while let Some(request) = self.signals.requests.recv().await {
-            if let NodeRequest::Request { reply, .. } = request {
-                let outcome = RequestOutcome::NoQuorum { handed_over: false };
-                // An error means that the client is gone.
-                let _ = reply.send(RequestReply { outcome, snapshot: None });
-            }
+            request.refuse_write();
         }
     }
 

@@ -98,6 +98,19 @@ impl EventLogger {
             self.kinds.clear();
         }
         self.process_fact(fact, leading);
+        if let FactKind::Requeued { attempt, cause: protocol::LossCause::Silent, .. } = fact.kind
+            && let Some(job) = ledger.changed_job(attempt.job).filter(|_| leading)
+            && let Some(lost) = job.attempts.iter().find(|known| known.number == attempt.attempt)
+            && let Some(advice) = crate::silence::advice(lost)
+        {
+            self.log.record_at(
+                fact.wall_ms,
+                Level::Warn,
+                "lost-after",
+                Some(job.id),
+                format!("{}: {advice}", job.id),
+            );
+        }
     }
 
     fn process_fact(&mut self, fact: &Fact, leading: bool) {

@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 
 use bytes::Bytes;
-use files::{CopyState, FileNode, FileNodes, FileOwner, Purpose, Question, Reply, Room};
+use file_policy::{CopyState, FileNode, FileNodes, FileOwner, Purpose, Question, Reply, Room};
 use fixtures::{V0_1_0, V0_2_0, V0_3_0};
 use protocol::{FileSum, NodeId};
 use serde::Serialize;

@@ -56,6 +56,17 @@ pub enum NodeRequest {
     },
 }
 
+impl NodeRequest {
+    /// Refuses a request for the leader, so that its client knows that nothing was done. Returns other requests.
+    pub(crate) fn refuse_write(self) -> Option<Self> {
+        let Self::Request { reply, .. } = self else { return Some(self) };
+        let outcome = RequestOutcome::NoQuorum { handed_over: false };
+        // An error means that the client is gone.
+        let _ = reply.send(RequestReply { outcome, snapshot: None });
+        None
+    }
+}
+
 /// Digest of this node's ledger at one log index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LedgerDigest {

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use http_service::GuardedService;
 use storage::{DataDir, DiskError};
-use system::{open_files, threads};
+use system::threads;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::error::NodeError;
 use crate::handle::{NodeContext, NodeHandle, REQUESTS};
+use crate::lifecycle::restart::Restarts;
 use crate::lifecycle::{Lifecycle, StartState};
 use crate::settings::Settings;
 use crate::signals::{NodeSignals, Shutdown};
@@ -67,8 +68,8 @@ pub enum RunError {
     Thread(&'static str),
 }
 
-/// Runs a node until SIGTERM or SIGINT. A leader first hands over leadership. Child processes end with the node. `service` makes
-/// the HTTP interface.
+/// Runs a node until SIGTERM or SIGINT. A leader first hands over leadership. Child processes end with the node, unless it
+/// [restarts](crate::lifecycle::restart): then this function does not return. `service` makes the HTTP interface.
 ///
 /// # Errors
 /// [`RunError`], with the address, file or setting.
@@ -76,12 +77,7 @@ pub fn run(
     settings: Settings,
     service: impl FnOnce(NodeContext) -> GuardedService + Send + 'static,
 ) -> Result<(), RunError> {
-    let missing = settings.missing_beyond_loopback();
-    if !settings.insecure && !missing.is_empty() {
-        let host = settings.beyond_loopback().map_or("", |(_, host)| host).to_string();
-        return Err(RunError::Exposed { host, missing });
-    }
-    open_files::raise_limit();
+    refuse_exposed(&settings)?;
     let threads = std::thread::available_parallelism().map_or(2, usize::from).clamp(2, 8);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(threads)
@@ -89,18 +85,35 @@ pub fn run(
         .enable_all()
         .build()
         .map_err(RunError::Start)?;
-    let outcome = runtime.block_on(serve(Arc::new(settings), service));
+    let outcome = runtime.block_on(async {
+        let (restarts, signal) = (Arc::<Restarts>::default(), tokio::spawn(http_service::shutdown_signal()));
+        serve(Arc::new(settings), Arc::clone(&restarts), service).await?;
+        // The next program would not know of a signal that has come during the handover.
+        if signal.is_finished() { Ok(()) } else { restarts.execute().map_err(RunError::Start) }
+    });
     runtime.shutdown_timeout(EXIT_TIMEOUT);
     outcome
 }
 
+/// Refuses settings with which the node would listen beyond loopback without protection.
+pub(crate) fn refuse_exposed(settings: &Settings) -> Result<(), RunError> {
+    let missing = settings.missing_beyond_loopback();
+    if settings.insecure || missing.is_empty() {
+        return Ok(());
+    }
+    let host = settings.beyond_loopback().map_or("", |(_, host)| host).to_string();
+    Err(RunError::Exposed { host, missing })
+}
+
 async fn serve(
     settings: Arc<Settings>,
+    restarts: Arc<Restarts>,
     service: impl FnOnce(NodeContext) -> GuardedService,
 ) -> Result<(), RunError> {
     tokio::spawn(keep_a_thread());
     let listener = http_service::listen(&format!("{}:{}", settings.listen_host, settings.http_port)).await?;
     logdb::diagnostics::capture();
+    restarts.begin();
     for missing in settings.missing_beyond_loopback() {
         tracing::warn!(name: "insecure", "--insecure: {missing}");
     }
@@ -112,7 +125,7 @@ async fn serve(
     let log = open_log(&settings)?;
     logdb::diagnostics::send_to(&log);
     let (requests, receiver) = mpsc::channel(REQUESTS);
-    let handle = NodeHandle::new(requests);
+    let handle = NodeHandle { restarts, ..NodeHandle::new(requests) };
     handle.routing.set(start.first_route());
     // The shipper watches the stop switch too: a stopped node sends nothing.
     let ship = |endpoint: &String| {
@@ -134,6 +147,7 @@ async fn serve(
         }),
     ));
     tokio::spawn(crate::host_names::watch(context.clone()));
+    tokio::spawn(crate::lifecycle::restart::local::serve(context.clone()));
     let stopping = context.handle.stop_switch.watch();
     let signals = NodeSignals { requests: receiver, shutdown: shutdown_receiver, stopping };
     let mut event_loop = spawn_event_loop(Lifecycle::new(context, signals), start)?;

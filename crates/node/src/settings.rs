@@ -5,10 +5,10 @@ mod webhooks;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-pub use calls::Secret;
 use executor::ProgramClass;
+pub use file_policy::Times;
 pub use file_store::StoreSettings;
-pub use files::Times;
+pub use http_callbacks::Secret;
 pub use master::{Policy, Retention, RunsJobs};
 pub use node_core::AnswerTimeouts;
 use protocol::limits;
@@ -82,6 +82,8 @@ pub struct Settings {
     pub runs_jobs: RunsJobs,
     /// How a leader hands jobs to workers.
     pub policy: Policy,
+    /// How long a leader waits for attempts of a silent node, unless their job says so itself.
+    pub lost_after: Option<protocol::LostAfter>,
     /// Key that encrypts and authenticates the links between nodes. `None` leaves them unprotected.
     pub cluster_key: Option<transport::ClusterKey>,
     /// Tokens and TLS of the HTTP interface, and of calls to others.

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use file_policy::{FileNode, FileNodes, FileOwner, Question, Reply};
 use file_store::{Cluster, FileStore};
-use files::{FileNode, FileNodes, FileOwner, Question, Reply};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use protocol::{FileSum, Member, NodeId, codec};

@@ -2,6 +2,8 @@
 //! it runs as a node that only runs attempts, so that a test can kill it.
 
 mod built_in;
+mod forked;
+mod handover;
 mod killed_node;
 mod lacking;
 mod limits;
@@ -88,6 +90,14 @@ impl Fixture {
     }
 
     fn with_classes(scratch: &Path, classes: BTreeMap<String, ProgramClass>) -> Self {
+        Self::adopting(scratch, classes, None)
+    }
+
+    fn adopting(
+        scratch: &Path,
+        classes: BTreeMap<String, ProgramClass>,
+        handover: Option<super::ExecutorHandover>,
+    ) -> Self {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
         let (outputs, (sender, outcomes)) = (AttemptOutputs::default(), channel());
@@ -98,9 +108,14 @@ impl Fixture {
             }
             other => panic!("{other:?}"),
         };
-        let executor =
-            Executor::start(runtime.handle().clone(), settings(scratch, classes), outputs.clone(), on_event)
-                .unwrap();
+        let executor = Executor::start(
+            runtime.handle().clone(),
+            settings(scratch, classes),
+            outputs.clone(),
+            handover,
+            on_event,
+        )
+        .unwrap();
         Self { executor, outputs, outcomes, runtime, scratch: scratch.to_path_buf() }
     }
 

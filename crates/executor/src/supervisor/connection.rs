@@ -1,7 +1,7 @@
 //! Messages from the node to its supervisor, and signals to the supervisor process.
 
 use std::io::{Error, ErrorKind, Read, Result, Write};
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 
 use nix::errno::Errno;
@@ -61,11 +61,12 @@ impl NodeConnection {
         Ok(Self { socket, signals, is_pooled, has_started: false })
     }
 
-    /// Waits for a message, a signal or the end of `timeout`.
-    pub(super) fn wait(&self, timeout: PollTimeout) -> Result<Wakeup> {
+    /// Waits for a message, a signal, something to read on `other`, or the end of `timeout`.
+    pub(super) fn wait(&self, other: Option<BorrowedFd<'_>>, timeout: PollTimeout) -> Result<Wakeup> {
         let mut polled = [
             PollFd::new(self.socket.as_fd(), PollFlags::POLLIN),
             PollFd::new(self.signals.as_fd(), PollFlags::POLLIN),
+            PollFd::new(other.unwrap_or(self.socket.as_fd()), PollFlags::POLLIN),
         ];
         match poll(&mut polled, timeout) {
             Ok(_) | Err(Errno::EINTR) => {}
@@ -74,6 +75,11 @@ impl NodeConnection {
         let has_message = polled[0].any().unwrap_or(true);
         let must_stop = polled[1].any().unwrap_or(true) && self.read_signals()?;
         Ok(Wakeup { has_message, must_stop })
+    }
+
+    /// Becomes readable when a message arrives.
+    pub(super) fn socket(&self) -> BorrowedFd<'_> {
+        self.socket.as_fd()
     }
 
     /// Waits for a signal for some milliseconds.

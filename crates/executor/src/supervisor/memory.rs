@@ -12,14 +12,12 @@ use nix::unistd::{SysconfVar, sysconf};
 
 use crate::control::MemoryKill;
 use crate::node_cgroup::{NodeCgroup, field};
-use crate::processes::tree;
+use crate::processes::{MEASURED_PROCESSES, proportional_bytes, tree};
 
 /// Assumed highest rate at which a program takes memory. The next measurement is early enough to notice the limit at this rate.
 const BYTES_PER_MS: u64 = 4 << 20;
 /// Shortest and longest time between two measurements.
 const INTERVAL_MS: (u64, u64) = (20, 250);
-/// Most processes included in one measurement.
-const PROCESSES: usize = 10_000;
 
 /// Measures the memory of all descendants of a process.
 #[derive(Debug)]
@@ -42,12 +40,19 @@ impl MemoryMeter {
         self.next
     }
 
-    /// Measures if it is time to do so. Returns the limit if it is exceeded, else `None`.
-    pub(super) fn measure(&mut self, proc: &Path, supervisor_pid: i32, now: Instant) -> Option<MemoryKill> {
+    /// Measures if it is time to do so. Returns the limit if it is exceeded, else `None`. The supervisor and its fork server
+    /// do not count.
+    pub(super) fn measure(
+        &mut self,
+        proc: &Path,
+        (supervisor_pid, server_pid): (i32, Option<i32>),
+        now: Instant,
+    ) -> Option<MemoryKill> {
         if now < self.next {
             return None;
         }
-        let all = tree(proc, supervisor_pid, PROCESSES);
+        let mut all = tree(proc, supervisor_pid, MEASURED_PROCESSES);
+        all.retain(|pid| Some(*pid) != server_pid);
         let sum = |of: &dyn Fn(&Path) -> u64| {
             all.iter().skip(1).map(|pid| of(&proc.join(pid.to_string()))).fold(0, u64::saturating_add)
         };
@@ -66,13 +71,6 @@ impl MemoryMeter {
 fn resident_pages(process: &Path) -> u64 {
     let line = fs::read_to_string(process.join("statm")).unwrap_or_default();
     line.split_ascii_whitespace().nth(1).and_then(|pages| pages.parse().ok()).unwrap_or(0)
-}
-
-/// Reads the proportional size from `smaps_rollup`, where each process has its part of shared pages.
-fn proportional_bytes(process: &Path) -> Option<u64> {
-    let text = fs::read_to_string(process.join("smaps_rollup")).ok()?;
-    let kib = text.lines().find_map(|line| line.strip_prefix("Pss:")?.trim().strip_suffix(" kB"))?;
-    kib.trim().parse::<u64>().ok()?.checked_mul(1024)
 }
 
 /// Counts processes that the kernel killed for lack of memory in this process's cgroup, which usually is its container.
@@ -136,10 +134,10 @@ mod tests {
         let mut meter = MemoryMeter::new(1 << 20, now).unwrap();
         let pages = (1 << 20) / meter.page_bytes;
         family(folder.path(), (pages, 400));
-        assert_eq!(meter.measure(folder.path(), 7, now), None);
+        assert_eq!(meter.measure(folder.path(), (7, None), now), None);
         family(folder.path(), (pages, 600));
-        assert_eq!(meter.measure(folder.path(), 7, now), None, "not before its time");
-        let over = meter.measure(folder.path(), 7, meter.next());
+        assert_eq!(meter.measure(folder.path(), (7, None), now), None, "not before its time");
+        let over = meter.measure(folder.path(), (7, None), meter.next());
         assert_eq!(over, Some(MemoryKill::Limit { bytes: 1 << 20 }));
         assert!(MemoryMeter::new(0, now).is_none());
     }
@@ -151,7 +149,7 @@ mod tests {
         let after = |limit: u64| {
             let mut meter = MemoryMeter::new(limit, now).unwrap();
             family(folder.path(), ((100 << 20) / meter.page_bytes, 0));
-            assert_eq!(meter.measure(folder.path(), 7, now), None);
+            assert_eq!(meter.measure(folder.path(), (7, None), now), None);
             (meter.next() - now).as_millis()
         };
         assert_eq!([after(201 << 20), after(600 << 20), after(9 << 30)], [20, 100, 250]);

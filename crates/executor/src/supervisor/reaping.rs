@@ -11,7 +11,7 @@ use nix::unistd::Pid;
 /// Processor time and memory of reaped processes, each with the descendants that it had reaped itself.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ProcessUsage {
-    cpu_us: u64,
+    pub(super) cpu_us: u64,
     /// Resident memory of the largest process.
     pub(super) memory_peak_bytes: u64,
 }

@@ -4,33 +4,87 @@ use std::collections::BTreeMap;
 use std::env;
 use std::fs::{self, File, OpenOptions};
 use std::io::{Error, ErrorKind, Result, Seek, Write};
+use std::os::fd::{BorrowedFd, OwnedFd};
 use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use bytes::Bytes;
-use nix::errno::Errno;
 use nix::libc;
-use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::signal::SigSet;
 use nix::unistd::Pid;
 use protocol::submit::is_file_name;
 
 use super::connection::ProgramStart;
+use super::direct;
 use super::folder::AttemptFolder;
+use super::fork_server::ForkServer;
 use crate::attempt_cgroup::AttemptCgroup;
-use crate::control::{STDIN, WORK};
+use crate::control::{STDIN, StartRequest, WORK};
 use crate::executor::find_program_in;
 use crate::lacks::lacking;
 
-/// Starts a program. Returns its pid, which also is its process group. The program joins `cgroup` if there is one.
+/// Starts a program. Returns its pid, which also is its process group. The program joins `cgroup` if there is one. A script that
+/// was not needed is removed from the request.
 pub(super) fn start(
     start: &mut ProgramStart,
     folder: &AttemptFolder,
     cgroup: Option<&AttemptCgroup>,
+    server: (&mut ForkServer, BorrowedFd<'_>),
 ) -> Result<Pid> {
     let (request, options, work) = (&start.request, &start.options, folder.work());
+    let prepared_input =
+        options.prepared.as_deref().map(|prepared| take_over(prepared, work)).transpose()?.flatten();
+    write_inputs(work, &request.files, &options.executables)?;
+    let input = match prepared_input {
+        Some(file) => Some(file),
+        None => request.stdin.as_deref().filter(|bytes| !bytes.is_empty()).map(stdin).transpose()?,
+    };
+    let streams = Streams { input, outputs: start.outputs.take() };
+    env::set_current_dir(options.workdir.as_deref().unwrap_or(work))?;
+    let pid = start_here(start, folder, cgroup, streams, server);
+    // A folder that the supervisor stayed in could not be unmounted.
+    env::set_current_dir(folder.path())?;
+    pid
+}
+
+/// Standard input, output and error of a program.
+pub(super) struct Streams {
+    pub(super) input: Option<File>,
+    pub(super) outputs: Option<(OwnedFd, OwnedFd)>,
+}
+
+impl Streams {
+    pub(super) fn try_clone(&self) -> Result<Self> {
+        let outputs = match &self.outputs {
+            Some((stdout, stderr)) => Some((stdout.try_clone()?, stderr.try_clone()?)),
+            None => None,
+        };
+        Ok(Self { input: self.input.as_ref().map(File::try_clone).transpose()?, outputs })
+    }
+}
+
+/// Starts a program in the current folder.
+fn start_here(
+    start: &mut ProgramStart,
+    folder: &AttemptFolder,
+    cgroup: Option<&AttemptCgroup>,
+    streams: Streams,
+    (server, node): (&mut ForkServer, BorrowedFd<'_>),
+) -> Result<Pid> {
+    let (request, options) = (&start.request, &start.options);
+    let needs_fork = cgroup.is_some() || options.nice > 0;
+    // After a fork, the C library treats a file that is no program in another way than a shell. After any error, the shell gives
+    // its own message and exit code.
+    if !needs_fork
+        && let Some(path) = direct::program(request)
+        && let Ok(child) =
+            streams.try_clone().and_then(|streams| start_without_shell(&path, request, folder, streams))
+    {
+        start.request.script = None;
+        return Ok(child);
+    }
     let mut command = command(&request.program, request.env.get("PATH"));
     if let Some(script) = &request.script {
         let path = folder.script();
@@ -38,33 +92,54 @@ pub(super) fn start(
         file.write_all(script)?;
         command.args(&options.interpreter_arg).arg(path);
     }
-    let prepared_input =
-        options.prepared.as_deref().map(|prepared| take_over(prepared, work)).transpose()?.flatten();
-    write_inputs(work, &request.files, &options.executables)?;
-    let runs_in = options.workdir.as_deref().unwrap_or(work);
-    command.args(&request.args).env_clear().env("HOME", work);
-    command.envs(&request.env).env("UNDERSTUDY_DIR", work);
+    if let Some(pid) = server.fork(start, (folder, cgroup), &streams, node) {
+        return Ok(pid);
+    }
+    configure(command.args(&request.args), request, folder, streams)?;
+    if needs_fork {
+        start_by_fork(&mut command, cgroup.map(AttemptCgroup::procs_file), options.nice);
+    }
+    match spawn(&mut command) {
+        Err(error) if error.raw_os_error() == Some(libc::ENOEXEC) => {
+            // Most C libraries run a script without a `#!` line by a shell, but not in `posix_spawn`.
+            start_by_fork(&mut command, None, 0);
+            spawn(&mut command)
+        }
+        child => child,
+    }
+}
+
+/// Starts the program at `path` as `exec "$@"` would.
+fn start_without_shell(
+    path: &str,
+    request: &StartRequest,
+    folder: &AttemptFolder,
+    streams: Streams,
+) -> Result<Pid> {
+    let (name, args) = request.args.split_first().ok_or(ErrorKind::InvalidInput)?;
+    let mut command = Command::new(path);
+    configure(command.arg0(name).args(args), request, folder, streams)?;
+    spawn(command.env("PWD", env::current_dir()?))
+}
+
+/// Gives a command its environment, its streams and its process group.
+pub(super) fn configure(
+    command: &mut Command,
+    request: &StartRequest,
+    folder: &AttemptFolder,
+    streams: Streams,
+) -> Result<()> {
+    command.env_clear().env("HOME", folder.work()).envs(&request.env).env("UNDERSTUDY_DIR", folder.work());
     if !request.env.contains_key("TMPDIR") {
         command.env("TMPDIR", folder.create_temporary()?);
     }
-    if let Some((stdout, stderr)) = start.outputs.take() {
+    if let Some((stdout, stderr)) = streams.outputs {
         command.stdout(stdout).stderr(stderr);
     }
-    let input = request.stdin.as_ref().filter(|bytes| !bytes.is_empty());
-    command.stdin(match prepared_input {
-        Some(file) => file.into(),
-        None => input.map_or(Ok(Stdio::null()), |bytes| stdin(bytes))?,
-    });
+    command.stdin(streams.input.map_or_else(Stdio::null, Stdio::from));
     // A separate process group, so that killing it does not kill the supervisor.
     command.process_group(0);
-    if cgroup.is_some() || options.nice > 0 {
-        start_by_fork(&mut command, cgroup.map(AttemptCgroup::procs_file), options.nice);
-    }
-    env::set_current_dir(runs_in)?;
-    let child = spawn(&mut command);
-    // A folder that the supervisor stayed in could not be unmounted.
-    env::set_current_dir(folder.path())?;
-    Ok(Pid::from_raw(i32::try_from(child?.id()).map_err(Error::other)?))
+    Ok(())
 }
 
 /// Returns the command for a program. Looks its name up, because the standard library does that only in a forked child.
@@ -78,18 +153,13 @@ fn command(program: &str, search_path: Option<&String>) -> Command {
 
 /// Starts a command in the current folder. It inherits limits and priority from the supervisor ([`super::inherited`]), so that the
 /// standard library can use `posix_spawn`. A fork would copy the supervisor's page tables, which takes longer than a short program.
-fn spawn(command: &mut Command) -> Result<Child> {
+pub(super) fn spawn(command: &mut Command) -> Result<Pid> {
     // Signals that the supervisor reads from a file are blocked. The program inherits this mask.
     let blocked = SigSet::thread_get_mask()?;
     SigSet::empty().thread_set_mask()?;
-    let mut child = command.spawn();
-    if child.as_ref().is_err_and(|error| error.raw_os_error() == Some(libc::ENOEXEC)) {
-        // Most C libraries run a script without a `#!` line by a shell, but not in `posix_spawn`.
-        start_by_fork(command, None, 0);
-        child = command.spawn();
-    }
+    let child = command.spawn();
     blocked.thread_set_mask()?;
-    child
+    Ok(Pid::from_raw(i32::try_from(child?.id()).map_err(Error::other)?))
 }
 
 /// Makes the standard library start this command by a fork. Before it begins, the program joins the cgroup of `procs_file`
@@ -142,16 +212,9 @@ pub(crate) fn write_inputs(
 }
 
 /// Returns standard input as a file in memory. The program can read any part of it, and no thread has to write to a pipe.
-fn stdin(bytes: &[u8]) -> Result<Stdio> {
-    // Some systems allow such files only if they cannot be executed (vm.memfd_noexec = 2).
-    // Kernels before 6.3 do not know this flag.
-    let flags = MFdFlags::MFD_CLOEXEC | MFdFlags::from_bits_retain(libc::MFD_NOEXEC_SEAL);
-    let created = memfd_create("stdin", flags).or_else(|error| match error {
-        Errno::EINVAL => memfd_create("stdin", MFdFlags::MFD_CLOEXEC),
-        error => Err(error),
-    });
-    let mut file = File::from(created?);
+fn stdin(bytes: &[u8]) -> Result<File> {
+    let mut file = system::memory_file("stdin")?;
     file.write_all(bytes)?;
     file.rewind()?;
-    Ok(Stdio::from(file))
+    Ok(file)
 }

@@ -3,7 +3,7 @@
 use std::io::{Error, Result};
 use std::path::Path;
 use std::process::ExitStatus;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use nix::poll::PollTimeout;
 use nix::sys::signal::{Signal, kill, killpg};
@@ -11,11 +11,12 @@ use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use nix::unistd::{Pid, getpid};
 
 use super::connection::{NodeConnection, NodeMessage};
+use super::fork_server::ForkServer;
 use super::memory::MemoryMeter;
 use super::reaping::{ProcessUsage, Reaped, reap};
 use super::{GRACE_PERIOD, SWEEP_TIMEOUT};
 use crate::control::MemoryKill;
-use crate::processes::{PROC, tree};
+use crate::processes::{PROC, stat, tree};
 
 /// Pause between two passes that kill remaining processes.
 const SWEEP_PAUSE_MS: u16 = 10;
@@ -25,17 +26,21 @@ const SWEEP_PROCESSES: usize = 100_000;
 /// Why the supervisor stopped watching the program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum WatchEnd {
-    /// The program has ended, or exceeded its memory limit. It is not reaped yet, so its pid still names its process group.
+    /// The program has ended, or exceeded its memory limit. The supervisor has not reaped it, so that its pid still names its process group.
     Ended,
     /// The node is gone or has asked to kill everything.
     Abandoned,
 }
 
 /// A running program, and what is known of it.
-pub(super) struct WatchedProgram {
+pub(super) struct WatchedProgram<'a> {
     pid: Pid,
+    /// If it has a process, that is the program's parent.
+    server: &'a mut ForkServer,
     /// Number of this start, by which the node names it.
     start_number: u32,
+    /// The grace period, if the job has named one.
+    kill_grace: Option<Duration>,
     kill_at: Option<Instant>,
     meter: Option<MemoryMeter>,
     pub(super) term_sent: bool,
@@ -45,11 +50,19 @@ pub(super) struct WatchedProgram {
     pub(super) usage: ProcessUsage,
 }
 
-impl WatchedProgram {
-    pub(super) fn new(pid: Pid, start_number: u32, meter: Option<MemoryMeter>) -> Self {
+impl<'a> WatchedProgram<'a> {
+    pub(super) fn new(
+        pid: Pid,
+        start_number: u32,
+        meter: Option<MemoryMeter>,
+        kill_grace: Option<Duration>,
+        server: &'a mut ForkServer,
+    ) -> Self {
         Self {
             pid,
+            server,
             start_number,
+            kill_grace,
             kill_at: None,
             meter,
             term_sent: false,
@@ -62,21 +75,22 @@ impl WatchedProgram {
     /// Waits for the program's end. Passes on the node's request to end it.
     pub(super) fn watch(&mut self, node: &mut NodeConnection) -> Result<WatchEnd> {
         loop {
-            if self.reap_orphans()? {
+            if self.reap_orphans()? && !self.is_group_ending() {
                 return Ok(WatchEnd::Ended);
             }
             let now = Instant::now();
             if self.kill_at.is_some_and(|at| at <= now) {
                 self.kill_at = None;
                 let _ = killpg(self.pid, Signal::SIGKILL);
+                continue;
             }
-            self.memory =
-                self.meter.as_mut().and_then(|m| m.measure(Path::new(PROC), getpid().as_raw(), now));
+            let others = (getpid().as_raw(), self.server.pid().map(Pid::as_raw));
+            self.memory = self.meter.as_mut().and_then(|meter| meter.measure(Path::new(PROC), others, now));
             if self.memory.is_some() {
                 // `kill_remaining` kills the program at once. During a grace period it could take more memory.
                 return Ok(WatchEnd::Ended);
             }
-            let wakeup = node.wait(self.timeout(now)?)?;
+            let wakeup = node.wait(self.server.socket(), self.timeout(now)?)?;
             if wakeup.must_stop {
                 return Ok(WatchEnd::Abandoned);
             }
@@ -89,6 +103,18 @@ impl WatchedProgram {
                 }
             }
         }
+    }
+
+    /// Whether processes that got TERM still use the job's own grace period. A script's shell ends at once, while its command
+    /// may be writing a checkpoint.
+    fn is_group_ending(&self) -> bool {
+        self.kill_grace.is_some() && self.kill_at.is_some() && self.has_group()
+    }
+
+    /// Whether a process of the program's group lives.
+    fn has_group(&self) -> bool {
+        let mut stats = self.processes().into_iter().filter_map(|pid| stat(Path::new(PROC), pid.as_raw()));
+        stats.any(|stat| stat.group == self.pid.as_raw() && !stat.zombie)
     }
 
     /// Returns the time until the next timer.
@@ -105,7 +131,7 @@ impl WatchedProgram {
 
     fn terminate(&mut self) {
         if !std::mem::replace(&mut self.term_sent, true) {
-            self.kill_at = Some(Instant::now() + GRACE_PERIOD);
+            self.kill_at = Some(Instant::now() + self.kill_grace.unwrap_or(GRACE_PERIOD));
             // A stopped program must continue to receive the signal.
             let _ = killpg(self.pid, Signal::SIGTERM);
             let _ = killpg(self.pid, Signal::SIGCONT);
@@ -116,11 +142,14 @@ impl WatchedProgram {
     fn reap_orphans(&mut self) -> Result<bool> {
         let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
         loop {
+            self.take_server_report();
             match waitid(Id::All, flags)?.pid() {
-                None => return Ok(false),
+                None => return Ok(self.status.is_some()),
                 Some(pid) if pid == self.pid => return Ok(true),
                 Some(pid) => {
-                    if let Reaped::Process(_, _, usage) = reap(Some(pid)) {
+                    if let Reaped::Process(_, _, usage) = reap(Some(pid))
+                        && !self.server.note_reaped(pid)
+                    {
                         self.usage.add(usage);
                     }
                 }
@@ -128,11 +157,26 @@ impl WatchedProgram {
         }
     }
 
+    fn take_server_report(&mut self) {
+        if let Some((status, usage)) = self.server.take_exit() {
+            self.status = Some(status);
+            self.usage.add(usage);
+        }
+    }
+
+    /// Returns the descendants of the supervisor, without its fork server.
+    fn processes(&self) -> Vec<Pid> {
+        let all = tree(Path::new(PROC), getpid().as_raw(), SWEEP_PROCESSES).into_iter().skip(1);
+        all.map(Pid::from_raw).filter(|pid| Some(*pid) != self.server.pid()).collect()
+    }
+
     /// Kills the process group and all descendants. Returns true if some processes could not be killed.
     pub(super) fn kill_remaining(&mut self, node: &NodeConnection) -> bool {
         let end = Instant::now() + SWEEP_TIMEOUT;
-        let own_pid = getpid();
-        let _ = killpg(self.pid, Signal::SIGKILL);
+        // After a fork server has reaped the program, only the members of its group keep the number from being used again.
+        if self.status.is_none() || self.has_group() {
+            let _ = killpg(self.pid, Signal::SIGKILL);
+        }
         loop {
             if self.reap_all() {
                 return false;
@@ -141,24 +185,30 @@ impl WatchedProgram {
                 return true;
             }
             // Includes processes that left the group, such as daemons: a subreaper inherits all orphans below it.
-            for pid in tree(Path::new(PROC), own_pid.as_raw(), SWEEP_PROCESSES).into_iter().skip(1) {
-                let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
+            for pid in self.processes() {
+                let _ = kill(pid, Signal::SIGKILL);
             }
             node.wait_for_signal(SWEEP_PAUSE_MS);
         }
     }
 
-    /// Reaps all exited child processes. Returns true if no child process is left.
+    /// Reaps all exited child processes. Returns true if no process but a fork server is left.
     fn reap_all(&mut self) -> bool {
         loop {
+            self.take_server_report();
             match reap(None) {
+                Reaped::Process(pid, ..) if self.server.note_reaped(pid) => {}
                 Reaped::Process(pid, status, usage) => {
                     self.usage.add(usage);
                     if pid == self.pid {
                         self.status = Some(status);
                     }
                 }
-                Reaped::NoneExited => return false,
+                Reaped::NoneExited => {
+                    return self.server.pid().is_some()
+                        && self.status.is_some()
+                        && self.processes().is_empty();
+                }
                 Reaped::NoneLeft => return true,
             }
         }

@@ -2,7 +2,6 @@
 
 use std::time::Instant;
 
-use lab::{LabBatch, LabOptions, LabPorts};
 use master::Ledger;
 use node_core::{AttachedAction, Input, NodeCore, WorkerId};
 use protocol::recodex::{CLASS, LABEL, RecodexCommand};
@@ -12,6 +11,7 @@ use recodex::{ClusterSnapshot, EvaluationLookup, RecodexBatch, RecodexPorts};
 use storage::JobFilter;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
+use zmq_ports::{LabBatch, LabOptions, LabPorts};
 
 use super::Driver;
 use crate::error::NodeError;

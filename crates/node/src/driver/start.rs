@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use broker::{BrokerLink, BrokerLinkStats};
-use executor::{Executor, ExecutorSettings, LoadMeter};
+use executor::{Executor, ExecutorHandover, ExecutorSettings, LoadMeter};
 use master::MasterSettings;
 use protocol::{Boot, CHAOS_HEADER, LAB_HEADER, Member, NodeId, Offer};
 use pubsub::{JsonFormats, PubSub, PubSubOptions};
@@ -167,15 +167,26 @@ pub(crate) fn open_executor(
     handle: &Handle,
     files: &file_store::FileStore,
     senders: &EventSenders,
+    handover: Option<ExecutorHandover>,
 ) -> Result<Executor, NodeError> {
+    if handover.is_some() {
+        // These attempts may end before the node knows the level of its cluster again.
+        files.set_level(protocol::level::RESTART_LEVEL);
+    }
     let executor_settings =
         ExecutorSettings { files: Some(files.clone()), ..executor_settings(&context.settings) };
     let folder = executor_settings.scratch.display().to_string();
     let events = senders.executor.clone();
-    Executor::start(handle.clone(), executor_settings, context.handle.outputs.clone(), move |event| {
-        // The channel is never full (see its size). It is closed when this run is over; the result is then dropped.
-        let _ = events.try_send(event);
-    })
+    Executor::start(
+        handle.clone(),
+        executor_settings,
+        context.handle.outputs.clone(),
+        handover,
+        move |event| {
+            // The channel is never full (see its size). It is closed when this run is over; the result is then dropped.
+            let _ = events.try_send(event);
+        },
+    )
     .map_err(|cause| NodeError::Executor { folder, cause })
 }
 
@@ -239,6 +250,7 @@ pub(crate) fn core_settings(
             replace_after_ms: settings.replace_after_ms,
             runs_jobs: settings.runs_jobs,
             policy: settings.policy,
+            lost_after: settings.lost_after,
             max_offers: settings.lab.max_offers,
             disk: settings.disk.thresholds(),
             calendar: crate::slots::CALENDAR,

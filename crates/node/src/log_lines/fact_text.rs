@@ -3,8 +3,9 @@
 use logdb::Level;
 use protocol::{
     Adjustment, AttemptRef, BatchCounts, FactKind, FailureReason, JobId, JobState, LeaderTerm, LossCause,
-    NodeId, RecentSlot, ScheduleChange, SlotOutcome, text_of_time,
+    NodeId, RecentSlot, ScheduleChange, SlotOutcome,
 };
+use text::text_of_time;
 
 use super::name_of;
 use super::steps::{Members, Step};
@@ -67,6 +68,7 @@ pub(super) fn line_of(what: &FactKind, members: &Members) -> LogLine {
         FactKind::Recovered { epoch, node, name } => warn("recovered", Some(*node), recovered(*epoch, name)),
         FactKind::Drained { node, draining } => drained(*node, &name_of(*node, members), *draining),
         FactKind::Adopted { attempt, node, .. } => adopted(*attempt, *node, &name_of(*node, members)),
+        FactKind::Continued { attempt, node } => continued(*attempt, *node, &name_of(*node, members)),
         FactKind::Frozen { frozen } => frozen_or_not(*frozen),
         FactKind::CallDropped { call } => {
             warn("unheard", None, format!("Gave up call {call} to the front end: too many are owed to it"))
@@ -77,17 +79,17 @@ pub(super) fn line_of(what: &FactKind, members: &Members) -> LogLine {
         FactKind::Slot { schedule, slot } => slot_decided(schedule, *slot),
         FactKind::BatchEnded { batch, round, counts, .. } => batch_ended(*batch, *round, *counts),
         FactKind::CallLost { about, host, cause, .. } => warn("webhook", None, cause.describe(about, host)),
-        FactKind::TimeCorrected { back_ms } => warn(
-            "clock",
-            None,
-            format!("The time of the cluster goes back {} s: a clock was ahead", back_ms / 1_000),
-        ),
+        FactKind::TimeCorrected { back_ms } => warn("clock", None, time_corrected(*back_ms)),
         FactKind::Left { node } => {
             warn("left", Some(*node), format!("{} is no member any more", name_of(*node, members)))
         }
         FactKind::Answered { job, by } => info("cached", None, answered_by(*job, *by)),
         FactKind::Adjusted { job, adjustment, .. } => info("adjusted", None, adjusted(*job, *adjustment)),
     }
+}
+
+fn time_corrected(back_ms: u64) -> String {
+    format!("The time of the cluster goes back {} s: a clock was ahead", back_ms / 1_000)
 }
 
 fn step_text(step: Step, job: JobId, members: &Members) -> String {
@@ -177,6 +179,12 @@ fn adopted(attempt: AttemptRef, node: NodeId, name: &str) -> LogLine {
     let AttemptRef { job, attempt } = attempt;
     let message = format!("The worker with attempt {attempt} of {job} is attached to {name} now");
     LogLine { level: Level::Info, event: "adopted", node: Some(node), message }
+}
+
+fn continued(attempt: AttemptRef, node: NodeId, name: &str) -> LogLine {
+    let AttemptRef { job, attempt } = attempt;
+    let message = format!("Attempt {attempt} of {job} is still running after the restart of {name}");
+    LogLine { level: Level::Info, event: "continued", node: Some(node), message }
 }
 
 fn frozen_or_not(frozen: bool) -> LogLine {

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use files::FileOwner;
+use file_policy::FileOwner;
 use master::Ledger;
 use protocol::{FileSum, Job, JobSpec};
 use storage::History;

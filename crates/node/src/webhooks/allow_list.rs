@@ -62,7 +62,7 @@ impl AllowList {
     /// # Errors
     /// What to allow, in words.
     pub fn check(&self, url: &str) -> Result<Url, String> {
-        let url = Url::parse(url).map_err(|error| format!("is no address: {error}"))?;
+        let url = Url::parse(url).map_err(|error| format!("is not a valid URL: {error}"))?;
         let host = url.host_str().ok_or("names no host")?;
         // However an address is written, the parser has brought it into its usual form.
         let is_allowed = match host.trim_matches(['[', ']']).parse::<IpAddr>() {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
-use calls::{CallLimits, CallOutcome, CallQueue, Caller, SharedPacer};
+use http_callbacks::{CallLimits, CallOutcome, CallQueue, Caller, SharedPacer};
 use logdb::Level;
 use protocol::{CallLoss, CallSubject, FactKind, Member, OwedCall};
 use storage::CurrentHistory;

@@ -9,7 +9,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
-use calls::{CallLimits, CallQueue};
+use http_callbacks::{CallLimits, CallQueue};
 use protocol::{CallLoss, CallSubject, JobId, OwedCall, Webhook};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{RootCertStore, ServerConfig};
@@ -143,7 +143,7 @@ async fn a_machine_without_certificate_authorities_says_so_and_one_with_others_d
     let certificate = || rcgen::generate_simple_self_signed(["127.0.0.1".to_string()]).unwrap();
     let own = certificate();
     let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
-    let config = ServerConfig::builder_with_provider(calls::https::cryptography())
+    let config = ServerConfig::builder_with_provider(http_callbacks::https::cryptography())
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_no_client_auth()

@@ -12,7 +12,8 @@ fn a_node_that_cannot_start_programs_charges_no_job_and_notices_when_it_can() {
     let (sender, events) = channel();
     let on_event = move |event| sender.send(event).unwrap();
     let executor =
-        Executor::start(runtime.handle().clone(), settings, AttemptOutputs::default(), on_event).unwrap();
+        Executor::start(runtime.handle().clone(), settings, AttemptOutputs::default(), None, on_event)
+            .unwrap();
     let mut once = sh("echo once");
     once.extensions.at_most_once = true;
     executor.run(&dispatch(1, sh("true")));

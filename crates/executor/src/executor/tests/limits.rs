@@ -124,3 +124,22 @@ fn progress_is_told_while_a_program_runs_and_is_no_output() {
     let outcome = fixture.run_to_end(2, sh("echo ::progress 1 >&2; echo oops >&2"));
     assert_eq!(&outcome.stderr[..], b"oops\n");
 }
+
+#[test]
+fn a_command_of_a_script_gets_the_grace_period_of_its_job_and_no_more() {
+    let folder = TempDir::new().unwrap();
+    let fixture = Fixture::new(folder.path());
+    // The outer shell ends at once. Saving takes longer than the usual period and the wait for its report.
+    for (job, grace_ms, saving, saved) in [(1, 600_000, "8", true), (2, 100, "600", false)] {
+        let mut spec = sh(&format!(
+            "sh -c 'trap \"sleep {saving}; echo saved; exit\" TERM; echo $$; while :; do sleep 0.05; done'; echo after"
+        ));
+        spec.extensions.kill_grace_ms = Some(grace_ms);
+        fixture.executor.run(&dispatch(job, spec));
+        let pid = fixture.printed_pids(attempt(job), 1)[0];
+        fixture.executor.kill(attempt(job));
+        let outcome = fixture.wait_for_end(attempt(job));
+        assert_eq!(outcome.output, format!("{pid}\n{}", if saved { "saved\n" } else { "" }));
+        fixture.assert_nothing_left();
+    }
+}

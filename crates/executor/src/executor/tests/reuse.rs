@@ -64,20 +64,21 @@ fn a_late_request_to_end_an_attempt_does_not_end_the_next_one() {
     let pool = Arc::new(SupervisorPool::new(std::env::current_exe().unwrap(), attempts, records));
     let script = |text: &str| StartRequest { args: vec!["-c".into(), text.into()], ..request("sh") };
     let message = |text| crate::control::start_message(&script(text), &Default::default()).unwrap();
-    let exit_code = |report: std::io::Result<crate::control::AttemptReport>| match report.unwrap().exit {
-        ExitReport::Ended { exit_code, term_sent, .. } => (exit_code, term_sent),
-        other => panic!("{other:?}"),
+    let exit_code = async |supervisor: &mut crate::pool::Supervisor| {
+        supervisor.wait_for_report().await;
+        match supervisor.take_report().unwrap().exit {
+            ExitReport::Ended { exit_code, term_sent, .. } => (exit_code, term_sent),
+            other => panic!("{other:?}"),
+        }
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
-        let (mut supervisor, _pipes) = pool.start(&message("exit 3")).await.unwrap();
-        let (report, mut program) = supervisor.attempt();
-        assert_eq!(exit_code(report.await), (Some(3), false));
-        program.terminate().await;
+        let (mut supervisor, _pipes) = pool.start(&message("exit 3"), None).await.unwrap();
+        assert_eq!(exit_code(&mut supervisor).await, (Some(3), false));
+        supervisor.terminate().await;
         pool.give_back(supervisor).await;
-        let (mut supervisor, _pipes) = pool.start(&message("sleep 0.1; exit 4")).await.unwrap();
-        let (report, _) = supervisor.attempt();
-        assert_eq!(exit_code(report.await), (Some(4), false));
+        let (mut supervisor, _pipes) = pool.start(&message("sleep 0.1; exit 4"), None).await.unwrap();
+        assert_eq!(exit_code(&mut supervisor).await, (Some(4), false));
         supervisor.end().await;
     });
 }

@@ -46,3 +46,44 @@ fn python_does_not_hold_its_output_back() {
     fixture.executor.kill(attempt(1));
     assert_eq!(fixture.wait_for_end(attempt(1)).output, format!("{}\n", pids[0]));
 }
+
+#[test]
+fn a_typed_command_starts_without_a_shell_and_behaves_as_with_one() {
+    let folder = TempDir::new().unwrap();
+    let fixture = Fixture::new(folder.path());
+    let mut number = 0;
+    let mut run = |script: &str, args: &[&str]| {
+        let files = [("plain", "echo $0 $1"), ("data", "text"), ("orphan", "#!/no/such/program")];
+        let files = files.map(|(name, text)| (name.to_owned(), Bytes::from(text))).into();
+        let extensions =
+            JobExtensions { files, executables: vec!["plain".into()], ..JobExtensions::default() };
+        let args = args.iter().map(ToString::to_string).collect();
+        number += 1;
+        let ended =
+            fixture.run_to_end(number, JobSpec { args, extensions, stdin: Some("in".into()), ..sh(script) });
+        let text = String::from_utf8([ended.output, ended.stderr].concat()).unwrap();
+        // Bash adds the last two for itself.
+        let is_kept =
+            |line: &&str| !["UNDERSTUDY_JOB=", "SHLVL=", "_="].iter().any(|name| line.starts_with(name));
+        (ended.exit_code, text.lines().filter(is_kept).map(String::from).collect::<BTreeSet<_>>())
+    };
+    let (direct, by_shell) = (str::from_utf8(crate::EXEC).unwrap(), "exec \"$@\" \n");
+    for (args, exit_code) in [
+        (&["env"][..], 0),
+        (&["cat", "-", "/proc/self/cmdline"], 0),
+        (&["grep", "^Sig[BI]", "/proc/self/status"], 0),
+        (&["ls", "/proc/self/fd"], 0),
+        (&["./plain", "a b"], 0),
+        (&["false"], 1),
+        (&["./data"], 126),
+        (&["/"], 126),
+        (&["./orphan"], 127),
+        (&["no-such-program"], 127),
+        (&[], 0),
+    ] {
+        let ended = run(direct, args);
+        assert_eq!((ended.0, &ended), (Some(exit_code), &run(by_shell, args)), "{args:?}");
+    }
+    let lists_script = ["test", "-e", "../script"];
+    assert_eq!((run(direct, &lists_script).0, run(by_shell, &lists_script).0), (Some(1), Some(0)));
+}

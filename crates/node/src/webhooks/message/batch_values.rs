@@ -1,7 +1,8 @@
 //! Values of a batch in a template, and its usual form.
 
-use protocol::{BatchEnd, JobState, text_of_time};
+use protocol::{BatchEnd, JobState};
 use serde_json::{Value, json};
+use text::text_of_time;
 
 use super::duration;
 

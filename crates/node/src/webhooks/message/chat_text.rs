@@ -3,9 +3,9 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use protocol::plain_text;
 use protocol::webhook::template;
 use serde_json::Value;
+use text::plain_text;
 
 use crate::webhooks::chat::Chat;
 

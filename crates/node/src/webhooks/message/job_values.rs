@@ -1,7 +1,8 @@
 //! Values of a job in a template.
 
 use protocol::webhook::template;
-use protocol::{FailureReason, Job, JobSpec, JobState, plain_text, schedule, text_of_time};
+use protocol::{FailureReason, Job, JobSpec, JobState, schedule};
+use text::{plain_text, text_of_time};
 
 use super::duration;
 use crate::json;

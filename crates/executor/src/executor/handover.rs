@@ -1,0 +1,146 @@
+//! Hands the running attempts over to the program that the node executes next, and takes them over there.
+//!
+//! ```text
+//!   the attempt               what is handed over                                the next program
+//!   has no program yet ─────▶ its dispatch ────────────────────────────────────▶ begins it
+//!   has a program ──────────▶ also its supervisor, pipes, output, times, units ─▶ watches it
+//!   stores its results ─────▶ nothing: the handover waits
+//! ```
+//! The process stays the same, so the supervisors remain its children and their sockets stay open. They notice nothing.
+//!
+//! Compatibility: later releases read [`ExecutorHandover`] and all types in it, and speak with the supervisors that it names. A change
+//! of either needs a new version of the node's handover record.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use protocol::{AttemptRef, Dispatch, LossCause};
+use serde::{Deserialize, Serialize};
+
+use super::{Executor, ExecutorEvent, ExecutorShared, ExecutorState};
+use crate::attempt::{RunningAttempt, StopLevel};
+use crate::moment::Moment;
+use crate::output::HandedOutputs;
+use crate::program::HandedProgram;
+
+/// Longest wait for the attempts to reach a point at which they can be handed over. A start of a program takes the longest.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The attempts of an executor. Dropping it ends their programs.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ExecutorHandover {
+    attempts: Vec<HandedAttempt>,
+    outputs: HandedOutputs,
+    /// The next numbers for names of folders and cgroups.
+    next_folder: u64,
+    next_serial: u64,
+}
+
+/// One attempt in a handover.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct HandedAttempt {
+    dispatch: Dispatch,
+    began: Moment,
+    is_cancelled: bool,
+    program: Option<HandedProgram>,
+}
+
+impl ExecutorHandover {
+    /// The attempts whose end the next executor reports.
+    pub fn attempts(&self) -> impl Iterator<Item = AttemptRef> + '_ {
+        self.attempts.iter().map(|handed| handed.dispatch.attempt)
+    }
+
+    pub(super) fn folders(&self) -> Vec<&Path> {
+        self.attempts.iter().flat_map(|handed| &handed.program).flat_map(HandedProgram::folders).collect()
+    }
+}
+
+impl Executor {
+    /// Whether the program of an attempt has ended, and its results are being stored.
+    #[must_use]
+    pub fn is_storing(&self) -> bool {
+        self.shared.state.lock().running.values().any(|running| running.is_storing())
+    }
+
+    /// Stops watching the attempts, and returns them. Their programs go on. Attempts that ended before have been reported, and no
+    /// event follows. Returns `None` and changes nothing while an attempt stores its results.
+    pub async fn hand_over(&self) -> Option<ExecutorHandover> {
+        {
+            let state = self.shared.state.lock();
+            if state.running.values().any(|running| running.is_storing()) {
+                return None;
+            }
+            state.running.values().for_each(|running| running.request_handover());
+        }
+        let shared = Arc::clone(&self.shared);
+        let waited = self.shared.handle.spawn_blocking(move || {
+            let is_busy =
+                |state: &mut ExecutorState| !state.running.is_empty() || state.running_callbacks > 0;
+            shared.attempt_ended.wait_while_for(&mut shared.state.lock(), is_busy, HANDOVER_TIMEOUT);
+        });
+        let _ = waited.await;
+        // An idle supervisor would run the next programs with the code of this one.
+        let supervisors = Arc::clone(&self.shared.supervisors);
+        let _ = self.shared.handle.spawn(async move { supervisors.end_idle().await }).await;
+        self.shared.stop();
+        let attempts = std::mem::take(&mut self.shared.state.lock().handed);
+        let with_program = attempts.iter().filter(|handed| handed.program.is_some());
+        Some(ExecutorHandover {
+            outputs: self.shared.outputs.hand_over(with_program.map(|handed| handed.dispatch.attempt)),
+            attempts,
+            next_folder: self.shared.supervisors.next_folder.load(Ordering::Relaxed),
+            next_serial: self.shared.next_serial.load(Ordering::Relaxed),
+        })
+    }
+}
+
+impl ExecutorShared {
+    /// Lets an attempt whose program has ended store its results. Returns false if a handover has begun.
+    pub(crate) fn begin_storing(&self, running: &RunningAttempt) -> bool {
+        // A handover decides for all attempts at once, behind this lock.
+        let _state = self.state.lock();
+        running.set_storing(!running.is_handed_over());
+        running.is_storing()
+    }
+
+    pub(super) fn add_to_handover(&self, dispatch: Dispatch, running: &RunningAttempt) {
+        let (is_cancelled, program) = (running.is_cancelled(), running.handed_program.lock().take());
+        let mut state = self.state.lock();
+        state.running.remove(&dispatch.attempt);
+        state.handed.push(HandedAttempt { dispatch, began: running.began, is_cancelled, program });
+        self.attempt_ended.notify_all();
+    }
+
+    /// Goes on with the attempts of the executor before this one.
+    pub(super) fn adopt(self: &Arc<Self>, handover: ExecutorHandover) {
+        let _runtime = self.handle.enter();
+        self.supervisors.next_folder.store(handover.next_folder, Ordering::Relaxed);
+        self.next_serial.store(handover.next_serial, Ordering::Relaxed);
+        self.outputs.adopt(handover.outputs, &self.settings.scratch);
+        // All programs have their units before another attempt can take any.
+        let adopt = |HandedAttempt { dispatch, began, is_cancelled, program }| {
+            let running = RunningAttempt::adopted(began);
+            if is_cancelled {
+                running.request_stop(StopLevel::Cancel);
+            }
+            let capture = self.outputs.capture(dispatch.attempt);
+            let store = self.settings.files.clone();
+            let program = program.map(|program| program.adopt(capture, &self.units, store));
+            (dispatch, running, program.transpose())
+        };
+        for (dispatch, running, program) in handover.attempts.into_iter().map(adopt).collect::<Vec<_>>() {
+            let attempt = dispatch.attempt;
+            match program {
+                Ok(program) => self.launch(dispatch, running, program),
+                Err(error) => {
+                    tracing::warn!(%error, job = %attempt.job, "cannot take over a running program");
+                    self.outputs.close(attempt, false);
+                    self.finish(attempt, ExecutorEvent::Killed(attempt, LossCause::Unsupervised));
+                }
+            }
+        }
+    }
+}

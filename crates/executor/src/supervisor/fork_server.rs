@@ -1,0 +1,244 @@
+//! Keeps one Python interpreter that has imported a script's modules, and lets it fork for each attempt.
+//!
+//! ```text
+//! supervisor ──starts──▶ server (`fork_server.py`, in the supervisor's process group) ──forks──▶ program (group leader)
+//!            ◀── READY ─────────────────────────────
+//!            ─── request, with the three streams ──▶        nice, `cgroup.procs`, number of variables, variables, arguments
+//!            ◀── STARTED, pid ───────────────────────────────────────────────────────────────────
+//!            ◀── EXITED, status, processor time, peak
+//! ```
+//! The words of a request are separated by NUL. An answer is four numbers of 8 bytes. In place of STARTED the server may exit, for
+//! example because a package was installed. The server reaps the program: a second fork, after which the supervisor
+//! would, costs as much as the rest of a short call. Whenever a server cannot serve, the program gets an interpreter of its own.
+
+use std::fs::{self, File};
+use std::io::{ErrorKind, Result};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::path::Path;
+use std::process::{Command, ExitStatus};
+use std::time::{Duration, Instant};
+
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::signal::{Signal, kill};
+use nix::sys::wait::waitpid;
+use nix::unistd::{Pid, getpid};
+use rustix::net::{AddressFamily, RecvFlags, SocketFlags, SocketType, recv, socketpair};
+
+use super::connection::ProgramStart;
+use super::folder::AttemptFolder;
+use super::memory::MemoryMeter;
+use super::reaping::ProcessUsage;
+use super::start::{Streams, configure, spawn};
+use crate::attempt_cgroup::AttemptCgroup;
+use crate::control::StartRequest;
+use crate::descriptors;
+use crate::preload::{ATTEMPT_VARIABLES, PreloadKey};
+use crate::processes::PROC;
+
+const SERVER: &str = include_str!("fork_server.py");
+/// Longest request. `fork_server.py` has the same number.
+const REQUEST_BYTES: usize = 64 << 10;
+/// Longest time for the imports.
+const READY_TIMEOUT: Duration = Duration::from_secs(120);
+/// Longest time for a fork.
+const FORK_TIMEOUT_MS: u16 = 10_000;
+/// Pause between two checks of the memory that the imports take.
+const READY_PAUSE_MS: u16 = 20;
+
+/// A message of the server or its child.
+enum Answer {
+    Ready,
+    Started(Pid),
+    Exited(ExitStatus, ProcessUsage),
+}
+
+/// The fork server of a supervisor, if it has one.
+#[derive(Default)]
+pub(super) struct ForkServer {
+    process: Option<ServerProcess>,
+    /// That of the last attempt. Without a process, a server has failed for it and is not tried again.
+    key: Option<PreloadKey>,
+}
+
+struct ServerProcess {
+    /// `None` once it is reaped.
+    pid: Option<Pid>,
+    /// `None` once it has closed its end.
+    socket: Option<OwnedFd>,
+}
+
+impl ForkServer {
+    /// Forks the program, whose script is written, in the current folder. Returns `None` if it needs an interpreter of its own.
+    /// A message on `node` ends the wait for a new server.
+    pub(super) fn fork(
+        &mut self,
+        start: &ProgramStart,
+        (folder, cgroup): (&AttemptFolder, Option<&AttemptCgroup>),
+        streams: &Streams,
+        node: BorrowedFd<'_>,
+    ) -> Option<Pid> {
+        let key = start.options.preload;
+        let has_failed = std::mem::replace(&mut self.key, key) == key && self.process.is_none();
+        if key.is_none() || has_failed {
+            return None;
+        }
+        let Some(request) = request(start, cgroup) else {
+            *self = Self::default();
+            return None;
+        };
+        if !start.request.env.contains_key("TMPDIR") {
+            folder.create_temporary().ok()?;
+        }
+        // One that was idle may be stale, or killed.
+        let forked = self.process.as_mut().and_then(|server| server.fork(&request, streams).ok());
+        forked.or_else(|| {
+            self.process = None;
+            let mut server = ServerProcess::start(&start.request, folder, streams).ok()?;
+            if let Err(error) = server.wait_until_ready(start.request.memory_bytes, node) {
+                // The end of this attempt says nothing about the next.
+                self.key = key.filter(|_| error.kind() != ErrorKind::Interrupted);
+                return None;
+            }
+            let pid = server.fork(&request, streams).ok()?;
+            self.process = Some(server);
+            Some(pid)
+        })
+    }
+
+    /// Ends a server that is not for this key.
+    pub(super) fn keep_only(&mut self, key: Option<PreloadKey>) {
+        if self.key != key {
+            *self = Self::default();
+        }
+    }
+
+    /// The pid of the server, while it lives.
+    pub(super) fn pid(&self) -> Option<Pid> {
+        self.process.as_ref()?.pid
+    }
+
+    /// Notes that this process is reaped. Returns true if it is the server, whose program then is a child of the supervisor.
+    pub(super) fn note_reaped(&mut self, pid: Pid) -> bool {
+        self.process.as_mut().and_then(|server| server.pid.take_if(|own| *own == pid)).is_some()
+    }
+
+    /// Becomes readable when the program has exited.
+    pub(super) fn socket(&self) -> Option<BorrowedFd<'_>> {
+        Some(self.process.as_ref()?.socket.as_ref()?.as_fd())
+    }
+
+    /// Returns how the program has ended, once the server has reaped it.
+    pub(super) fn take_exit(&mut self) -> Option<(ExitStatus, ProcessUsage)> {
+        match self.process.as_mut()?.receive(PollTimeout::ZERO) {
+            Ok(Answer::Exited(status, usage)) => Some((status, usage)),
+            _ => None,
+        }
+    }
+}
+
+/// Returns what differs between the attempts of a server. `None` if it cannot be sent.
+fn request(start: &ProgramStart, cgroup: Option<&AttemptCgroup>) -> Option<Vec<u8>> {
+    let StartRequest { env, args, .. } = &start.request;
+    let variables: Vec<String> =
+        ATTEMPT_VARIABLES.iter().filter_map(|name| Some(format!("{name}={}", env.get(*name)?))).collect();
+    let procs_file = cgroup.map(AttemptCgroup::procs_file).unwrap_or_default();
+    let (nice, count) = (start.options.nice.to_string(), variables.len().to_string());
+    let mut words = vec![nice.as_bytes(), procs_file.as_os_str().as_bytes(), count.as_bytes()];
+    words.extend(variables.iter().chain(args).map(String::as_bytes));
+    let request = words.join(&0);
+    (request.len() <= REQUEST_BYTES && !words.iter().any(|word| word.contains(&0))).then_some(request)
+}
+
+impl ServerProcess {
+    /// What the imports print belongs to this attempt.
+    fn start(request: &StartRequest, folder: &AttemptFolder, streams: &Streams) -> Result<Self> {
+        let (ours, theirs) =
+            socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
+        // The node removes it with the folder, after this attempt.
+        let path = folder.path().join("fork_server.py");
+        fs::write(&path, SERVER)?;
+        let mut command = Command::new(&request.program);
+        configure(command.arg(path).arg(folder.script()), request, folder, streams.try_clone()?)?;
+        // No program is in the supervisor's group. By that, measurements tell the server from them.
+        let pid = spawn(command.stdin(theirs).process_group(getpid().as_raw()))?;
+        Ok(Self { pid: Some(pid), socket: Some(ours) })
+    }
+
+    fn wait_until_ready(&mut self, memory_bytes: u64, node: BorrowedFd<'_>) -> Result<()> {
+        let began = Instant::now();
+        let mut meter = MemoryMeter::new(memory_bytes, began);
+        loop {
+            match self.receive(READY_PAUSE_MS.into()) {
+                Ok(Answer::Ready) => return Ok(()),
+                Err(error) if error.kind() == ErrorKind::WouldBlock && began.elapsed() < READY_TIMEOUT => {}
+                _ => return Err(ErrorKind::InvalidData.into()),
+            }
+            let is_over = meter.as_mut().is_some_and(|meter| {
+                meter.measure(Path::new(PROC), (getpid().as_raw(), None), Instant::now()).is_some()
+            });
+            if is_over || is_readable(node, PollTimeout::ZERO) {
+                return Err(ErrorKind::Interrupted.into());
+            }
+        }
+    }
+
+    /// The child says STARTED before it runs the script. So after an error the script has not run, and cannot once `self` is dropped.
+    fn fork(&mut self, request: &[u8], streams: &Streams) -> Result<Pid> {
+        let empty = streams.input.is_none().then(|| File::open("/dev/null")).transpose()?;
+        let (Some(socket), Some(input), Some((stdout, stderr))) =
+            (&self.socket, streams.input.as_ref().or(empty.as_ref()), &streams.outputs)
+        else {
+            return Err(ErrorKind::BrokenPipe.into());
+        };
+        descriptors::send(socket.as_fd(), request, &[input.as_fd(), stdout.as_fd(), stderr.as_fd()])?;
+        match self.receive(FORK_TIMEOUT_MS.into())? {
+            Answer::Started(pid) => Ok(pid),
+            _ => Err(ErrorKind::InvalidData.into()),
+        }
+    }
+
+    /// Fails with `WouldBlock` if nothing has arrived in time.
+    fn receive(&mut self, timeout: PollTimeout) -> Result<Answer> {
+        let socket = self.socket.as_ref().ok_or(ErrorKind::BrokenPipe)?;
+        if timeout != PollTimeout::ZERO && !is_readable(socket.as_fd(), timeout) {
+            return Err(ErrorKind::WouldBlock.into());
+        }
+        let mut numbers = [[0; 8]; 4];
+        let answer = match recv(socket, numbers.as_flattened_mut(), RecvFlags::DONTWAIT) {
+            Err(rustix::io::Errno::AGAIN) => return Err(ErrorKind::WouldBlock.into()),
+            Ok((32, _)) => parse(numbers.map(u64::from_le_bytes)),
+            _ => None,
+        };
+        answer.ok_or_else(|| {
+            self.socket = None;
+            ErrorKind::BrokenPipe.into()
+        })
+    }
+}
+
+fn parse([kind, first, cpu_us, memory_peak_bytes]: [u64; 4]) -> Option<Answer> {
+    let first = i32::try_from(first).ok()?;
+    Some(match kind {
+        0 => Answer::Ready,
+        // Signals to 0 or 1 would reach other processes.
+        1 if first > 1 => Answer::Started(Pid::from_raw(first)),
+        2 => Answer::Exited(ExitStatus::from_raw(first), ProcessUsage { cpu_us, memory_peak_bytes }),
+        _ => return None,
+    })
+}
+
+fn is_readable(socket: BorrowedFd<'_>, timeout: PollTimeout) -> bool {
+    poll(&mut [PollFd::new(socket, PollFlags::POLLIN)], timeout).is_ok_and(|ready| ready > 0)
+}
+
+impl Drop for ServerProcess {
+    fn drop(&mut self) {
+        // Reaped here, so that its time and memory count for no attempt.
+        if let Some(pid) = self.pid {
+            let _ = kill(pid, Signal::SIGKILL);
+            let _ = waitpid(pid, None);
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! The handover record: what a node passes to the program that it executes. It lies in a file in memory, which that program finds
+//! among its open files, so arguments and environment stay as they are.
+//!
+//! The file holds [`VERSION`] and then the record, in postcard encoding. Postcard has no field names, so a change of any type in the
+//! record needs a new version, and later releases must still read this one.
+
+use std::fs::{self, File};
+use std::io::{self, Read as _, Seek as _, Write as _};
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use executor::{Descriptor, ExecutorHandover};
+use node_core::HandedAttempts;
+use serde::{Deserialize, Serialize};
+
+/// The version that this program writes and reads.
+pub(super) const VERSION: u32 = 1;
+/// Name of the file in memory.
+const NAME: &str = "understudy-handover";
+
+/// All that the next program gets.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct HandoverRecord {
+    /// Where the program is installed.
+    pub(super) program: PathBuf,
+    /// The limit of open files before the first program raised it. Jobs get this one.
+    pub(super) open_files: Option<u64>,
+    /// Clients that wait for the end of the restart.
+    pub(super) waiting: Vec<Descriptor>,
+    pub(super) work: HandedWork,
+}
+
+/// The attempts of a node, as its core and its executor know them.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct HandedWork {
+    pub(crate) core: HandedAttempts,
+    pub(crate) executor: ExecutorHandover,
+}
+
+impl HandoverRecord {
+    /// Executes the program, with the arguments of this process. Returns only with an error.
+    pub(super) fn execute(self) -> io::Error {
+        let _file = match self.write() {
+            Ok(file) => file,
+            Err(error) => return error,
+        };
+        let execute = |program: &Path| {
+            let mut args = std::env::args_os();
+            Command::new(program).arg0(args.next().unwrap_or_default()).args(args).exec()
+        };
+        let error = execute(&self.program);
+        // The file has changed since it was checked. The running program keeps the jobs alive.
+        let _ = writeln!(io::stderr(), "understudy: cannot execute {}: {error}", self.program.display());
+        execute(Path::new("/proc/self/exe"))
+    }
+
+    fn write(&self) -> io::Result<Descriptor> {
+        let mut file = system::memory_file(NAME)?;
+        file.write_all(&postcard::to_allocvec(&(VERSION, self)).map_err(io::Error::other)?)?;
+        file.rewind()?;
+        let file = Descriptor::new(file);
+        file.keep_open().map(|()| file)
+    }
+
+    /// Returns the record that this process has inherited. If it cannot be read, the programs end as after a crash.
+    pub(super) fn inherited() -> Option<Self> {
+        let name = format!("/memfd:{NAME} (deleted)");
+        let is_record =
+            |open: &fs::DirEntry| fs::read_link(open.path()).is_ok_and(|to| to == Path::new(&name));
+        let number = fs::read_dir("/proc/self/fd").ok()?.flatten().find(is_record)?.file_name();
+        let mut bytes = Vec::new();
+        let file = Descriptor::inherited(number.to_str()?.parse().ok()?).take::<File>();
+        let record =
+            file.and_then(|mut file| file.read_to_end(&mut bytes)).and_then(|_| Self::decode(&bytes));
+        record
+            .inspect_err(|error| tracing::error!(name: "restart", "cannot take running jobs over: {error}"))
+            .ok()
+    }
+
+    fn decode(bytes: &[u8]) -> io::Result<Self> {
+        match postcard::take_from_bytes(bytes).map_err(io::Error::other)? {
+            (VERSION, record) => postcard::from_bytes(record).map_err(io::Error::other),
+            (other, _) => {
+                Err(io::Error::other(format!("the handover record has the unknown version {other}")))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Of a node with three attempts: a script with a GPU, files and limits, a `sleep`, and a cancelled script in its grace period.
+    const RECORD_1: &[u8] = include_bytes!("record-1.bin");
+
+    #[test]
+    fn a_record_of_version_1_is_read_whole_and_another_version_is_refused() {
+        let record = HandoverRecord::decode(RECORD_1).unwrap();
+        let attempts: std::collections::BTreeSet<_> = record.work.executor.attempts().collect();
+        assert_eq!((attempts.len(), attempts), (3, record.work.core.running().collect()));
+        assert_eq!(postcard::to_allocvec(&(VERSION, record)).unwrap(), RECORD_1);
+        let error = HandoverRecord::decode(&[&[2], &RECORD_1[1..]].concat()).unwrap_err();
+        assert!(error.to_string().contains("version 2"), "{error}");
+    }
+}
