@@ -66,6 +66,12 @@ objects! {
         pub steps: Vec<BatchStep>,
         /// The parameter `skip` of the next steps. Null if there are none.
         pub next_steps: Option<u32>,
+        /// The largest of the jobs that have ended.
+        #[serde(skip_serializing_if = "is_default")]
+        pub memory_peak_bytes: Option<u64>,
+        /// A value for `memory` of such jobs.
+        #[serde(skip_serializing_if = "is_default")]
+        pub suggested_memory_bytes: Option<u64>,
     }
 
     /// Jobs of a batch that follow each other.

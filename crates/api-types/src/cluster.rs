@@ -74,6 +74,9 @@ objects! {
         pub name: String,
         /// Its number in log lines: `Container 2`. Nodes before 0.3.0 do not send it.
         pub number: Option<u32>,
+        /// Rises with each start of the node. Nodes before 0.4.0 do not send it.
+        #[serde(skip_serializing_if = "is_default")]
+        pub starts: Option<u64>,
         pub url: String,
         /// `leader` or `worker`.
         pub role: String,
@@ -165,6 +168,8 @@ objects! {
         #[serde(skip_serializing_if = "is_default")]
         pub forgotten: Option<bool>,
         pub node: String,
+        #[serde(skip_serializing_if = "is_default")]
+        pub restarting: Option<bool>,
         #[serde(skip_serializing_if = "is_default")]
         pub stopped: Option<bool>,
     }

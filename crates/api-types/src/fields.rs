@@ -77,6 +77,10 @@ requests! {
         timeout: Option<String>,
         /// Longest time in which the program prints nothing.
         quiet_limit: Option<String>,
+        /// Time between SIGTERM and SIGKILL when the program is stopped: `0s` to `1h`.
+        kill_grace: Option<String>,
+        /// How long an attempt is waited for while its node is silent: a duration, or `auto`.
+        lost_after: Option<String>,
         /// 0 to 19: how much lower than usual the processor priority of the program is.
         nice: Option<u8>,
         /// Attempts that may fail.

@@ -77,6 +77,22 @@ objects! {
         /// In a summary: the newest job that repeats this one.
         #[serde(skip_serializing_if = "is_default")]
         pub retried_as: Option<String>,
+        /// What its running program uses, if its node has told.
+        #[serde(skip_serializing_if = "is_default")]
+        pub usage: Option<Usage>,
+        /// After a kill for memory: a value for `memory` to try.
+        #[serde(skip_serializing_if = "is_default")]
+        pub suggested_memory_bytes: Option<u64>,
+    }
+
+    /// What all processes of a running job use together.
+    pub struct Usage {
+        /// Cores in use.
+        pub cpu: f64,
+        pub cpu_peak: f64,
+        pub cpu_ms: u64,
+        pub memory_bytes: u64,
+        pub memory_peak_bytes: u64,
     }
 
     /// Those of the awaited jobs that have ended. Both lists are empty if the time is over first.
@@ -180,6 +196,8 @@ objects! {
         /// Why attempts were lost.
         #[serde(skip_serializing_if = "is_default")]
         pub losses: Vec<AttemptLoss>,
+        #[serde(skip_serializing_if = "is_default")]
+        pub suggested_memory_bytes: Option<u64>,
     }
 
     /// Why an attempt was lost.

@@ -22,6 +22,7 @@ macro_rules! objects {
 mod batch;
 mod cluster;
 mod disk;
+mod error_codes;
 mod failures;
 mod fields;
 mod job;
@@ -40,6 +41,7 @@ use serde_json::Value;
 pub use batch::*;
 pub use cluster::*;
 pub use disk::*;
+pub use error_codes::ErrorCode;
 pub use failures::*;
 pub use fields::*;
 pub use job::*;

@@ -75,6 +75,9 @@ objects! {
         /// The job in question.
         #[serde(skip_serializing_if = "is_default")]
         pub id: Option<String>,
+        /// `unknown-route` if the node does not know the path.
+        #[serde(skip_serializing_if = "is_default")]
+        pub code: Option<String>,
     }
 
     /// What is wrong with one field or parameter.
@@ -84,6 +87,9 @@ objects! {
         /// The limit that it exceeds.
         #[serde(skip_serializing_if = "is_default")]
         pub limit: Option<u64>,
+        /// `unknown-parameter`, `shortened-address` or `address-not-allowed`, for these errors.
+        #[serde(skip_serializing_if = "is_default")]
+        pub code: Option<String>,
     }
 }
 

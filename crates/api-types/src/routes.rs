@@ -290,6 +290,8 @@ operations! {
         [] => 200: NodeChange;
     UndrainNode: POST "/api/v1/nodes/{name}/undrain" "Give a node jobs again"
         [] => 200: NodeChange;
+    RestartNode: POST "/api/v1/nodes/{name}/restart" "Restart a node while its programs keep running"
+        [] => 200: NodeChange;
     StopNode: POST "/api/v1/nodes/{name}/stop" "Simulate a crash of a node"
         [] => 200: NodeChange, or [ChaosOff];
     ResumeNode: POST "/api/v1/nodes/{name}/resume" "End a simulated crash"

@@ -13,11 +13,11 @@ use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::call::Call;
 use crate::context::ApiContext;
+use crate::http::call::Call;
+use crate::http::problem;
+use crate::http::response::Reply;
 use crate::limits::{APPLY_PATIENCE, BACKUP_BACKLOG, BACKUP_NICE, BACKUPS};
-use crate::problem;
-use crate::response::Reply;
 
 pub(super) async fn get(context: ApiContext, call: Call) -> Reply {
     let may_be_partial = call.flag("partial")?;

@@ -2,8 +2,8 @@
 
 pub(super) mod batch_json;
 pub(super) mod items;
-mod retry;
-mod summary;
+pub(super) mod retry;
+pub(super) mod summary;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,13 +18,10 @@ use tokio::time::{Instant, timeout_at};
 
 use super::jobs::{cursor, read_cursor};
 use super::limits::{APPLY_PATIENCE, CONFIRM_PATIENCE, PAGE_JOBS_DEFAULT};
-use super::{problem, response};
-use crate::call::Call;
 use crate::context::ApiContext;
-use crate::response::{Reply, with_age};
-
-pub(super) use retry::retry;
-pub(super) use summary::summary;
+use crate::http::call::Call;
+use crate::http::response::{Reply, with_age};
+use crate::http::{problem, response};
 
 /// The states of batches.
 const STATES: [JobState; 4] = [JobState::Running, JobState::Succeeded, JobState::Failed, JobState::Cancelled];
@@ -126,7 +123,7 @@ pub(super) async fn cancel(context: ApiContext, call: Call) -> Reply {
 
 /// Refuses changes of batches while some node may run a program that does not know them.
 async fn check_level(context: &ApiContext) -> Result<(), Problem> {
-    if context.allows(super::batch::LEVEL).await {
+    if context.allows(protocol::level::BATCH_LEVEL).await {
         return Ok(());
     }
     Err(problem::refused(Refusal::NotNow("batches work only after all nodes are updated".to_string()), None))

@@ -1,5 +1,9 @@
 //! Context of the request handlers: sends requests to the event loop, each with a time limit.
 
+pub(crate) mod cached_view;
+pub(crate) mod level;
+pub(crate) mod state;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU16;
@@ -18,19 +22,13 @@ use protocol::{Answer, Job, JobId, NodeId, Refusal, Request, limits};
 use tokio::sync::{OnceCell, Semaphore, broadcast, oneshot};
 use tokio::time::{sleep, timeout};
 
-use super::cache::CacheCounters;
+use self::cached_view::{CachedView, KnownNodes, member_hosts};
+use self::state::{CacheCounters, Contact, FailureAnswers, Recent, SeriesSums, ShrinkState, UsageAnswers};
 use super::limits::{
     APPLY_PATIENCE, BACKUPS, CONFIRM_PAUSE, EVENT_STREAMS, PEER_PATIENCE, VIEW_MAX_AGE, VIEW_PATIENCE,
     WEBHOOK_TESTS, WRITE_GRACE,
 };
-use super::{level, node_json, problem};
-use crate::access;
-use crate::contacts::Contact;
-use crate::disk::ShrinkState;
-use crate::failures::FailureAnswers;
-use crate::feasibility::KnownNodes;
-use crate::recent::Recent;
-use crate::series::SeriesSums;
+use crate::http::problem;
 
 /// State that all handlers share.
 #[derive(Clone)]
@@ -70,6 +68,7 @@ pub(super) struct ApiState {
     pub(super) shrink: Mutex<ShrinkState>,
     /// What was seen in the last minutes.
     pub(super) recent: Mutex<Recent>,
+    pub(super) usage: Mutex<UsageAnswers>,
 }
 
 impl std::ops::Deref for ApiContext {
@@ -80,19 +79,8 @@ impl std::ops::Deref for ApiContext {
     }
 }
 
-/// Parts of a [`NodeView`] that many requests need.
-#[derive(Clone, Debug)]
-pub(super) struct CachedView {
-    /// Response headers: this node, the leader, the term, and the applied index.
-    pub(super) headers: Vec<(HeaderName, HeaderValue)>,
-    /// Hosts of the members, for checking the `Host` header.
-    pub(super) hosts: Vec<String>,
-    /// What the nodes can run. May be slightly older than the rest.
-    pub(super) nodes: Arc<KnownNodes>,
-}
-
 impl ApiContext {
-    pub(super) fn new(node: NodeContext) -> Self {
+    pub(super) fn new(node: NodeContext, access_rules: AccessRules) -> Self {
         let security = &node.settings.security;
         let client = ClusterClient::new(security, |limits| {
             limits.connect_timeout(Duration::from_secs(2)).timeout(PEER_PATIENCE)
@@ -104,7 +92,7 @@ impl ApiContext {
         let to_replicas = ClusterClient::new(security, |limits| limits.connect_timeout(CONNECT_PATIENCE));
         Self(Arc::new(ApiState {
             forwarder: Forwarder::new(to_replicas, Arc::clone(&node.handle.stop_switch)),
-            access_rules: access::rules(&node.settings, &node.handle),
+            access_rules,
             node,
             log_store,
             client,
@@ -124,6 +112,7 @@ impl ApiContext {
             result_archives: Arc::new(Semaphore::new(super::limits::RESULT_ARCHIVES)),
             shrink: Mutex::default(),
             recent: Mutex::default(),
+            usage: Mutex::default(),
         }))
     }
 
@@ -233,7 +222,7 @@ impl ApiContext {
         let header = |(name, text)| Some((HeaderName::from_static(name), HeaderValue::try_from(text).ok()?));
         let cached = CachedView {
             headers: headers.into_iter().filter_map(header).collect(),
-            hosts: node_json::member_hosts(view),
+            hosts: member_hosts(view),
             nodes: self.known_nodes(view),
         };
         *self.cached_view.lock() = Some((Instant::now(), Arc::new(cached)));
@@ -282,21 +271,14 @@ impl ApiContext {
     }
 
     /// Sends a request to the leader and returns the answer. With `with_job`, also returns the job that was created or found, if
-    /// this node's ledger holds it.
+    /// this node's ledger holds it. A request with new jobs goes through [`crate::files::inputs::send`].
     pub(super) async fn send_request(
         &self,
-        mut request: Request,
+        request: Request,
         with_job: bool,
     ) -> Result<(Answer, Option<JobSnapshot>), Problem> {
         if let Some(why) = self.node.handle.disk.failure() {
             return Err(problem::unavailable(why).not_accepted());
-        }
-        if level::has_client_fields(&request) {
-            // Boxed to keep this future small.
-            Box::pin(self.fit_client_fields(&mut request)).await;
-        }
-        if crate::files::inputs::are_in(&request) {
-            Box::pin(crate::files::inputs::place(self, &mut request)).await?;
         }
         let newer = level::newer_fields(&request);
         if !newer.is_empty() {
@@ -433,6 +415,8 @@ fn job_of(request: &Request) -> Option<JobId> {
         | Request::Forget { .. }
         | Request::ForgetJobs { .. }
         | Request::ForgetFiles { .. }
+        | Request::Restart
+        | Request::Adopt { .. }
         | Request::Recodex(_) => None,
     }
 }

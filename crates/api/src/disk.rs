@@ -14,13 +14,14 @@ use reqwest::header::HeaderMap;
 use reqwest::{Method, StatusCode};
 
 pub(super) use clean::clean;
-pub(super) use shrink::ShrinkState;
 
-use crate::call::Call;
+use crate::cluster::nodes;
 use crate::context::ApiContext;
+use crate::context::state::ShrinkState;
+use crate::http::call::Call;
+use crate::http::response::Reply;
+use crate::http::{peers, response};
 use crate::limits::DISK_PATIENCE;
-use crate::response::Reply;
-use crate::{nodes, peers, response};
 
 /// What a node is asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +39,7 @@ pub(super) async fn list(context: ApiContext) -> Reply {
         Some(store) => store.owners().await,
         None => None,
     };
-    let shown = |files::FileOwner { what, who, files, bytes, until_ms }| FileOwner {
+    let shown = |file_policy::FileOwner { what, who, files, bytes, until_ms }| FileOwner {
         what,
         who,
         files,

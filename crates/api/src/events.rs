@@ -23,10 +23,10 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::limits::{
     BEAT_EVERY, BEAT_PAUSE, CATCH_UP_PATIENCE, EVENT_BACKLOG, EVENT_KEEP_ALIVE, EVENT_STREAMS,
 };
-use super::{contacts, nodes};
-use crate::call::{Call, job_id};
+use crate::cluster::{contacts, nodes};
 use crate::context::ApiContext;
-use crate::response::Reply;
+use crate::http::call::{Call, job_id};
+use crate::http::response::Reply;
 
 /// The events that a client wants.
 #[derive(Default)]
@@ -260,8 +260,10 @@ impl EventStream {
             voters_alive += usize::from(state.alive && view.voters.contains(&member.id));
         }
         let nodes = format!("{:x}", nodes.finish());
-        let electing =
-            api_types::is_electing(crate::nodes::leaderless_ms(&view), (voters_alive, view.voters.len()));
+        let electing = api_types::is_electing(
+            crate::cluster::nodes::leaderless_ms(&view),
+            (voters_alive, view.voters.len()),
+        );
         let beat = json!({
             "node": node, "leader": leader, "term": view.term, "quorum": quorum, "electing": electing, "rev": rev, "nodes": nodes,
         });

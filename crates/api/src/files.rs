@@ -8,19 +8,18 @@ use std::io;
 use std::ops::Range;
 use std::time::Duration;
 
-use api_types::Operation;
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use file_store::{FileStore, PlaceError, Upload, UploadError};
-use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
+use futures_util::{StreamExt as _, TryStreamExt as _};
 use http_service::{Problem, ProblemKind};
 use protocol::FileSum;
 
-use crate::call::Call;
 use crate::context::ApiContext;
-use crate::response::Reply;
-use crate::{body, problem, response};
+use crate::http::call::Call;
+use crate::http::response::Reply;
+use crate::http::{body, problem, response};
 
 /// Says how much of a file has arrived.
 const UPLOAD_OFFSET: HeaderName = HeaderName::from_static("upload-offset");
@@ -103,16 +102,8 @@ fn with_offset(problem: Problem, offset: u64) -> Response {
     ([(UPLOAD_OFFSET, HeaderValue::from(offset))], problem).into_response()
 }
 
-/// The handler of the routes that read.
-pub(super) const READ: crate::router::Handler = |context, call, _| match call.operation() {
-    Operation::GetResultFiles => results::of_job(context, call).boxed(),
-    Operation::GetBatchFiles => results::of_batch(context, call).boxed(),
-    Operation::GetFileRoom => room(context, call).boxed(),
-    _ => get(context, call).boxed(),
-};
-
 /// `GET /file-room`.
-async fn room(context: ApiContext, call: Call) -> Reply {
+pub(super) async fn room(context: ApiContext, call: Call) -> Reply {
     let bytes = call.number("bytes")?.unwrap_or(0);
     let room = store(&context).await?.check_room(bytes).await;
     Ok(room.map_or_else(upload_refusal, |left_bytes| response::json(&api_types::FileRoom { left_bytes })))
@@ -172,7 +163,7 @@ fn extent(headers: &HeaderMap) -> Result<(u64, Option<u64>), Problem> {
 }
 
 /// `GET` and `HEAD /files/{sum}`.
-async fn get(context: ApiContext, call: Call) -> Reply {
+pub(super) async fn get(context: ApiContext, call: Call) -> Reply {
     let (sum, store) = (sum(&call)?, store(&context).await?);
     match store.find(sum).await {
         Ok(found) => Ok(content(&call, found.bytes, "application/octet-stream", |range| {

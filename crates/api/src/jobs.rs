@@ -1,5 +1,17 @@
 //! `GET /jobs`: lists jobs from this node's own state in pages, newest acceptance first.
 
+pub(crate) mod adjust;
+pub(crate) mod bulk;
+pub(crate) mod dependents;
+pub(crate) mod failures;
+pub(crate) mod job;
+pub(crate) mod output;
+pub(crate) mod retry;
+pub(crate) mod summary;
+pub(crate) mod usage;
+pub(crate) mod wait;
+pub(crate) mod whole_output;
+
 use api_types::Page;
 use axum::http::HeaderValue;
 use http_service::{Problem, ProblemKind};
@@ -9,10 +21,10 @@ use protocol::{FailureReason, JobId, JobState, NodeId, limits, submit};
 use storage::{DetailFilter, EndFilter, History, JobFilter};
 
 use super::limits::{PAGE_JOBS_DEFAULT, SEARCH_TEXT_BYTES, SEARCH_TEXTS};
-use super::{problem, response};
-use crate::call::Call;
 use crate::context::ApiContext;
-use crate::response::{Reply, with_age};
+use crate::http::call::Call;
+use crate::http::response::{Reply, with_age};
+use crate::http::{problem, response};
 
 pub(super) async fn list(context: ApiContext, call: Call) -> Reply {
     let mut filter = read_filter(&call)?;
@@ -24,7 +36,8 @@ pub(super) async fn list(context: ApiContext, call: Call) -> Reply {
     let is_complete = history.as_ref().is_none_or(History::is_complete);
     let page = storage::list_jobs(view.ledger.clone(), history, filter, below, limit).await;
     let page = page.map_err(|error| problem::history(&error))?;
-    let items = page.jobs.iter().map(|listed| json::listed_job(listed, &view)).collect();
+    let mut items: Vec<_> = page.jobs.iter().map(|listed| json::listed_job(listed, &view)).collect();
+    usage::add(&context, &view, items.iter_mut().collect()).await;
     let next = page.next.map(cursor);
     let mut response = response::json(&Page { items, next, rev: view.ledger.rev().to_string() });
     if !is_complete {
@@ -183,10 +196,7 @@ fn reasons(call: &Call) -> Result<Vec<FailureReason>, Problem> {
 /// Reads a time, or how long ago it was: `2027-03-01T02:30:00Z` or `-15m`.
 pub(super) fn time(call: &Call, name: &str) -> Result<Option<u64>, Problem> {
     let Some(text) = call.get(name) else { return Ok(None) };
-    let ago = text.strip_prefix('-').and_then(|ago| protocol::parse_ms(ago).ok());
-    let time = ago
-        .map(|ago_ms| system::clock::wall_ms().saturating_sub(ago_ms))
-        .or_else(|| protocol::parse_time(text));
+    let time = system::clock::parse_moment(text, system::clock::wall_ms());
     let detail = "must be a time such as 2027-03-01T02:30:00Z, or how long ago it was, such as -15m";
     time.map(Some).ok_or_else(|| Problem::invalid(name, detail))
 }
@@ -221,7 +231,7 @@ fn no_state(typed: &str) -> Problem {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::call::tests::list;
+    use crate::http::call::tests::list;
 
     #[test]
     fn a_state_that_does_not_exist_names_the_one_that_was_meant() {

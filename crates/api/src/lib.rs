@@ -11,67 +11,37 @@
 //! **Driven by:** connections, or calls to the service that [`service`] returns.
 //! **Routes:** [`api_types::ROUTES`] lists them, and `router.rs` names their handlers.
 
-mod access;
-mod adjust;
 mod backup;
-mod batch;
 mod batches;
-mod body;
-mod bulk;
-mod cache;
-mod call;
-mod contacts;
+mod cluster;
 mod context;
-mod dependents;
-mod digest;
 mod disk;
 mod events;
-mod failures;
-mod feasibility;
 mod files;
-mod forwarding;
-mod health;
-mod intake;
-mod job;
+mod http;
 mod jobs;
-mod level;
 mod limits;
 mod logs;
-mod losses;
-mod membership;
 mod messages;
-mod node_json;
-mod nodes;
-mod output;
-mod owners;
-mod parents;
-mod peers;
-mod problem;
-mod recent;
-mod response;
-mod retry;
 mod router;
-mod run;
 mod schedules;
 mod series;
 mod submit;
-mod summary;
-mod transfer;
-mod wait;
-mod webhooks;
-mod whole_output;
 
 use axum::Router;
 use axum::middleware::from_fn_with_state;
 use http_service::GuardedService;
 use node::NodeContext;
 
+use cluster::{contacts, recent};
 use context::ApiContext;
+use http::{access, forwarding};
 
 /// The complete HTTP interface. Must be called within a tokio runtime. `pages` receives the API as a router for calls within the process, and returns the
 /// routes of the pages (`/`, …). The access rules apply to the pages too.
 pub fn service(node: NodeContext, pages: impl FnOnce(Router) -> Router) -> GuardedService {
-    let context = ApiContext::new(node);
+    let rules = access::rules(&node.settings, &node.handle);
+    let context = ApiContext::new(node, rules);
     tokio::spawn(recent::watch(context.clone()));
     tokio::spawn(contacts::watch(context.clone()));
     let api = router::router(context.clone());

@@ -17,10 +17,10 @@ use parking_lot::Mutex;
 use protocol::limits::FACTS_KEPT;
 use protocol::{Fact, JobId, LeaderTerm};
 
-use super::{problem, response};
-use crate::call::Call;
 use crate::context::ApiContext;
-use crate::response::Reply;
+use crate::http::call::Call;
+use crate::http::response::Reply;
+use crate::http::{problem, response};
 
 /// `GET /logs`: the answer of the log store.
 pub(super) async fn of_all(context: ApiContext, call: Call) -> Reply {

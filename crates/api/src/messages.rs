@@ -11,10 +11,10 @@ use protocol::submit::FieldError;
 use serde_json::value::RawValue;
 
 use super::limits::SMALL_BODY_BYTES;
-use super::{body, response};
-use crate::call::Call;
 use crate::context::ApiContext;
-use crate::response::{Reply, with_age};
+use crate::http::call::Call;
+use crate::http::response::{Reply, with_age};
+use crate::http::{body, response};
 
 /// `GET /views`: all values, as `{node: {kind: value}}`.
 pub(super) async fn all(context: ApiContext) -> Reply {
@@ -71,7 +71,7 @@ fn read(bytes: &[u8]) -> Result<MessageJson, Problem> {
         serde_json::from_slice(bytes).map_err(|_| Problem::invalid("body", whole))?;
     let mut errors = Vec::new();
     for name in fields.keys().filter(|name| !matches!(name.as_str(), "kind" | "name" | "value")) {
-        let detail = "is no field of a message; it has kind, name and value".to_string();
+        let detail = "is not a field of a message; it has kind, name and value".to_string();
         errors.push(FieldError::new(name.chars().take(100).collect::<String>(), detail));
     }
     let mut word = |field: &str| {

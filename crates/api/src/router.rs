@@ -9,17 +9,27 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use http_service::{unknown, wrong_method};
 
-use crate::call::Call;
+use crate::batches::retry::retry as retry_batch;
+use crate::batches::summary::summary as summary_of_batch;
+use crate::cluster::{digest, health, membership, nodes, transfer};
 use crate::context::ApiContext;
 use crate::disk::DiskRequest;
-use crate::forwarding::{self, Need, Place};
-use crate::response::Reply;
-use crate::{
-    adjust, backup, batch, batches, bulk, digest, disk, events, files, health, job, jobs, logs, membership,
-    messages, nodes, owners, retry, schedules, submit, summary, transfer, webhooks,
-};
+use crate::http::call::Call;
+use crate::http::forwarding::{self, Need, Place};
+use crate::http::owners;
+use crate::http::response::Reply;
+use crate::jobs::{adjust, bulk, job, retry, summary, usage};
+use crate::submit::{batch, webhooks};
+use crate::{backup, batches, disk, events, files, jobs, logs, messages, schedules, submit};
 
-pub(super) type Handler = fn(ApiContext, Call, Body) -> BoxFuture<'static, Reply>;
+type Handler = fn(ApiContext, Call, Body) -> BoxFuture<'static, Reply>;
+
+const READ_FILES: Handler = |context, call, _| match call.operation() {
+    Operation::GetResultFiles => files::results::of_job(context, call).boxed(),
+    Operation::GetBatchFiles => files::results::of_batch(context, call).boxed(),
+    Operation::GetFileRoom => files::room(context, call).boxed(),
+    _ => files::get(context, call).boxed(),
+};
 
 /// The handler of an operation. `None` for those that every process has.
 fn handler(operation: Operation) -> Option<Handler> {
@@ -28,8 +38,8 @@ fn handler(operation: Operation) -> Option<Handler> {
         SubmitJob => |context, call, body| submit::submit(context, call, body).boxed(),
         ListJobs => |context, call, _| jobs::list(context, call).boxed(),
         SubmitBatch => |context, call, body| batch::submit(context, call, body).boxed(),
-        WaitForJobs => |context, call, body| crate::wait::wait(context, call, body).boxed(),
-        RunJob => |context, call, body| crate::run::run(context, call, body).boxed(),
+        WaitForJobs => |context, call, body| crate::jobs::wait::wait(context, call, body).boxed(),
+        RunJob => |context, call, body| crate::submit::run::run(context, call, body).boxed(),
         SummarizeJobs => |context, call, _| summary::get(context, call).boxed(),
         RetryJobs | ResubmitJobs => |context, call, body| bulk::retry(context, call, body).boxed(),
         CancelJobs => |context, call, _| bulk::cancel(context, call).boxed(),
@@ -45,19 +55,19 @@ fn handler(operation: Operation) -> Option<Handler> {
         GetFields => |context, call, _| job::fields(context, call).boxed(),
         ListRetries => |context, call, _| job::retries(context, call).boxed(),
         GetFile => |context, call, _| job::file(context, call).boxed(),
-        GetResultFiles | GetBatchFiles | GetStoredFile | GetFileRoom => files::READ,
+        GetResultFiles | GetBatchFiles | GetStoredFile | GetFileRoom => READ_FILES,
         PostFile | PutFile | UploadFile => |context, call, body| files::upload(context, call, body).boxed(),
         ExplainJob => |context, call, _| job::why(context, call).boxed(),
         ListJobLogs => |context, call, _| logs::of_job(context, call).boxed(),
         CancelJob => |context, call, _| submit::cancel(context, call).boxed(),
         RetryJob | ResubmitJob => |context, call, body| retry::one(context, call, body).boxed(),
-        ListFailures => |context, call, _| crate::failures::list(context, call).boxed(),
+        ListFailures => |context, call, _| crate::jobs::failures::list(context, call).boxed(),
         GetSeries => |context, call, _| crate::series::get(context, call).boxed(),
         ListBatches => |context, call, _| batches::list(context, call).boxed(),
         GetBatch => |context, call, _| batches::get(context, call).boxed(),
-        GetBatchSummary => |context, call, _| batches::summary(context, call).boxed(),
+        GetBatchSummary => |context, call, _| summary_of_batch(context, call).boxed(),
         CancelBatch => |context, call, _| batches::cancel(context, call).boxed(),
-        RetryBatch | ResubmitBatch => |context, call, body| batches::retry(context, call, body).boxed(),
+        RetryBatch | ResubmitBatch => |context, call, body| retry_batch(context, call, body).boxed(),
         CreateSchedule => |context, call, body| schedules::create(context, call, body).boxed(),
         ListSchedules => |context, call, _| schedules::list(context, call).boxed(),
         GetSchedule => |context, call, _| schedules::get(context, call).boxed(),
@@ -71,10 +81,11 @@ fn handler(operation: Operation) -> Option<Handler> {
         GetCaller => |_, call, _| owners::identity(call).boxed(),
         GetStatus => |context, call, _| nodes::status(context, call).boxed(),
         ListNodes => |context, _, _| nodes::list(context).boxed(),
-        ListLosses => |context, _, _| crate::losses::list(context).boxed(),
+        ListLosses => |context, _, _| crate::cluster::losses::list(context).boxed(),
         GetNode => |context, call, _| nodes::one(context, call).boxed(),
         ForgetNode => |context, call, _| nodes::forget(context, call).boxed(),
         DrainNode | UndrainNode => |context, call, _| nodes::set_draining(context, call).boxed(),
+        RestartNode => |context, call, _| crate::cluster::restart::restart(context, call).boxed(),
         StopNode | ResumeNode => |context, call, _| nodes::set_stopped(context, call).boxed(),
         GetDigest => |context, call, _| digest::digest(context, call).boxed(),
         ListDisks => |context, _, _| disk::list(context).boxed(),
@@ -149,6 +160,7 @@ pub(super) fn router(context: ApiContext) -> Router {
         .route(membership::JOIN_PATH, post(membership::join))
         .route(membership::CLUSTER_PATH, get(membership::cluster))
         .route(schedules::runnable::PATH, get(schedules::runnable::get))
+        .route(usage::PATH, get(usage::get))
         .route("/api/{*rest}", any(unknown))
         .method_not_allowed_fallback(wrong_method)
         .with_state(context)

@@ -25,10 +25,12 @@ use system::clock::wall_ms;
 
 use super::limits::APPLY_PATIENCE;
 use super::submit::{self, ReplyMode};
-use super::{body, owners, problem, response, webhooks};
-use crate::call::Call;
 use crate::context::ApiContext;
-use crate::response::Reply;
+use crate::files::inputs;
+use crate::http::call::Call;
+use crate::http::response::Reply;
+use crate::http::{body, owners, problem, response};
+use crate::submit::webhooks;
 
 /// The level of the cluster from which on it knows schedules ([`protocol::level`]).
 const LEVEL: u16 = 1;
@@ -138,7 +140,7 @@ pub(super) async fn set_paused(context: ApiContext, call: Call) -> Reply {
 
 /// Reads the parameter `until`: a time that is still to come, or a duration. Rounds up to a second, as times are shown.
 fn pause_end(text: &str, zone: &Zone, now_ms: u64) -> Result<u64, Problem> {
-    let after = protocol::parse_ms(text).ok().map(|duration_ms| now_ms.saturating_add(duration_ms));
+    let after = text::parse_ms(text).ok().map(|duration_ms| now_ms.saturating_add(duration_ms));
     let typed = |text: &str| match parse_typed_time(text, zone, now_ms) {
         Err(TimeError::Over) => Some(now_ms),
         slot => slot.ok().map(|slot| slot.at_ms),
@@ -203,7 +205,7 @@ async fn send(context: &ApiContext, order: ScheduleOrder) -> Result<(), Problem>
     let view = context.view().await?;
     check_level(&view)?;
     let name = order.name().to_string();
-    let sent = context.request(Request::Schedule(order)).await;
+    let sent = inputs::send(context, Request::Schedule(order), false).await.map(|(answer, _)| answer);
     sent.map(|_| ()).map_err(|problem| about_schedule(problem, &view, &name))
 }
 

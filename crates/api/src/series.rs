@@ -3,7 +3,7 @@
 //! An ended job never changes, so it is read once and added to sums by minute, which stay in memory. They cover the ends from the
 //! newest back to the earliest time that was asked for. Jobs that have not ended are counted apart, again after each change.
 
-mod minutes;
+pub(crate) mod minutes;
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -11,39 +11,26 @@ use std::time::Instant;
 use api_types::Series;
 use http_service::{Problem, ProblemKind};
 use master::Ledger;
-use protocol::{Job, Revision, parse_time, text_of_time};
+use protocol::Job;
 use storage::{History, HistoryError};
 use system::clock::wall_ms;
+use text::{parse_time, text_of_time};
 
-use crate::call::Call;
+use crate::cluster::nodes;
 use crate::context::ApiContext;
+use crate::context::state::SeriesSums;
+use crate::http::call::Call;
+use crate::http::response::{Reply, with_age};
+use crate::http::{problem, response};
 use crate::limits::{
     SERIES_CATCH_UP_JOBS, SERIES_QUICK, SERIES_RANGE_MS, SERIES_READ_JOBS, SERIES_READ_TIME,
     SERIES_REUSE_FACTOR, SERIES_STEPS,
 };
-use crate::response::{Reply, with_age};
-use crate::{nodes, problem, response};
 use minutes::{MINUTE_MS, Minutes};
 
 /// Lengths of a step in minutes. A series has the shortest with which it has at most [`SERIES_STEPS`].
 const STEP_MINUTES: [u64; 8] = [1, 2, 5, 10, 20, 30, 60, 120];
 const DEFAULT_RANGE_MS: u64 = 60 * MINUTE_MS;
-
-/// What has been counted so far.
-#[derive(Default)]
-pub(super) struct SeriesSums {
-    /// The jobs with end numbers from `low` to below `high`.
-    ended: Minutes,
-    low: u64,
-    high: u64,
-    /// When the job with the end number `low` ended. `None` if no job is counted.
-    oldest_ms: Option<u64>,
-    /// The jobs that had not ended at the revision `rev`.
-    open: Minutes,
-    rev: Option<Revision>,
-    /// Until then changes are ignored, because counting took long.
-    reused_until: Option<Instant>,
-}
 
 pub(super) async fn get(context: ApiContext, call: Call) -> Reply {
     let range_ms = read_range(&call)?;
@@ -75,7 +62,7 @@ pub(super) async fn get(context: ApiContext, call: Call) -> Reply {
 
 fn read_range(call: &Call) -> Result<u64, Problem> {
     let Some(text) = call.get("range") else { return Ok(DEFAULT_RANGE_MS) };
-    let range_ms = protocol::parse_ms(text).ok().filter(|ms| (MINUTE_MS..=SERIES_RANGE_MS).contains(ms));
+    let range_ms = text::parse_ms(text).ok().filter(|ms| (MINUTE_MS..=SERIES_RANGE_MS).contains(ms));
     let detail = "must be a duration from 1m to 7d";
     range_ms.ok_or_else(|| Problem::field(ProblemKind::Invalid, "range", detail, Some(SERIES_RANGE_MS)))
 }

@@ -1,5 +1,12 @@
 //! `POST /jobs`: this node checks the job, and the leader decides. The answer is sent only after a majority has the job on disk.
 
+pub(crate) mod batch;
+pub(crate) mod cache;
+pub(crate) mod feasibility;
+pub(crate) mod parents;
+pub(crate) mod run;
+pub(crate) mod webhooks;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,11 +21,11 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use system::clock::wall_ms;
 
-use super::{body, logs, owners, parents, problem, response, webhooks};
-use crate::call::{Call, prefer_minimal};
+use super::logs;
 use crate::context::ApiContext;
-use crate::feasibility;
-use crate::response::Reply;
+use crate::http::call::{Call, prefer_minimal};
+use crate::http::response::Reply;
+use crate::http::{body, owners, problem, response};
 
 /// A submission that was parsed and checked.
 struct Submission {

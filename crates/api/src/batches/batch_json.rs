@@ -6,8 +6,9 @@ use std::sync::Arc;
 use api_types::{Batch, FinalJob};
 use master::Ledger;
 use node::NodeView;
-use protocol::{BatchRecord, JobState, text_of_time};
+use protocol::{BatchRecord, JobState};
 use system::clock::wall_ms;
+use text::text_of_time;
 
 /// Converts batches. Open jobs are counted one by one, which can take long, so it runs on a thread for blocking work.
 pub(crate) async fn of_all(view: NodeView, records: Vec<Arc<BatchRecord>>) -> Vec<Batch> {

@@ -9,8 +9,8 @@ use protocol::{BatchRecord, FailureReason, Job, JobId, JobState, NodeId};
 use storage::JobFilter;
 
 use crate::context::ApiContext;
+use crate::http::problem;
 use crate::limits::SCAN_PAGE_JOBS;
-use crate::problem;
 
 /// What a summary needs of a job.
 #[derive(Clone, Debug)]
@@ -23,6 +23,8 @@ pub(crate) struct Item {
     pub(crate) finished_ms: Option<u64>,
     /// The node of the last attempt, and when that began.
     pub(crate) attempt: Option<(NodeId, u64)>,
+    pub(crate) memory_peak_bytes: Option<u64>,
+    pub(crate) suggested_memory_bytes: Option<u64>,
 }
 
 /// The items of a batch with its final job.
@@ -86,6 +88,8 @@ impl Scan {
             has_not_started: job.reason == Some(FailureReason::Dependency),
             finished_ms: job.finished_wall_ms,
             attempt: job.attempts.last().map(|attempt| (attempt.node, attempt.started_wall_ms)),
+            memory_peak_bytes: job.attempts.last().and_then(|attempt| attempt.details.memory_peak_bytes),
+            suggested_memory_bytes: node::memory_advice::suggested_bytes(job),
         });
         self.by_first.insert(extensions.retry_of.unwrap_or(job.id), newest);
         self.items.retries.extend(extensions.retry_of.map(|old| (old, job.id)));

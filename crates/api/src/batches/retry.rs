@@ -17,13 +17,14 @@ use protocol::{
 use serde_json::json;
 
 use super::{check_level, known};
-use crate::batch::reply;
-use crate::call::Call;
 use crate::context::ApiContext;
+use crate::http::call::Call;
+use crate::http::response::Reply;
+use crate::http::{problem, response};
+use crate::jobs::retry::RetryOptions;
 use crate::limits::{BATCH_READS, CONFIRM_PATIENCE};
-use crate::response::Reply;
-use crate::retry::RetryOptions;
-use crate::{parents, problem, response};
+use crate::submit::batch::reply;
+use crate::submit::parents;
 
 pub(crate) async fn retry(context: ApiContext, call: Call, body: Body) -> Reply {
     let id = call.id()?;

@@ -11,10 +11,10 @@ use system::clock::wall_ms;
 
 use super::items::{Item, Items};
 use super::{batch_json, find};
-use crate::call::Call;
 use crate::context::ApiContext;
+use crate::http::call::Call;
+use crate::http::response::{self, Reply, with_age};
 use crate::limits::{RATE_ENDS, RATE_WINDOW_MS, SUMMARY_RUNNING, SUMMARY_STEPS};
-use crate::response::{self, Reply, with_age};
 
 /// A part has the first of these states that one of its jobs has.
 const WORST_FIRST: [JobState; 7] = {
@@ -36,8 +36,12 @@ pub(crate) async fn summary(context: ApiContext, call: Call) -> Reply {
     let count = |state: JobState| all.iter().filter(|item| item.state == state).count() as u32;
     let jobs_per_part = all.len().div_ceil(most_parts).max(1);
     let steps_end = skip.saturating_add(SUMMARY_STEPS);
-    let body = BatchSummary {
-        batch: batch_json::of_all(view.clone(), vec![Arc::clone(&record)]).await.pop().unwrap_or_default(),
+    let batch = batch_json::of_all(view.clone(), vec![Arc::clone(&record)]).await.pop().unwrap_or_default();
+    // The final job has a limit of its own.
+    let final_id = batch.final_job.as_ref().and_then(|last| last.id.parse().ok());
+    let alike = || all.iter().filter(|item| Some(item.id) != final_id);
+    let mut body = BatchSummary {
+        batch,
         rev: view.ledger.rev().to_string(),
         as_of: view.ledger.last_end().to_string(),
         counts: JobState::ALL.into_iter().map(|state| (state.name().to_string(), count(state))).collect(),
@@ -49,7 +53,10 @@ pub(crate) async fn summary(context: ApiContext, call: Call) -> Reply {
         running: running(all, &view),
         steps: if items.has_parents { steps(&context, &view, &items, skip).await? } else { Vec::new() },
         next_steps: (items.has_parents && steps_end < all.len()).then_some(steps_end as u32),
+        memory_peak_bytes: alike().filter_map(|item| item.memory_peak_bytes).max(),
+        suggested_memory_bytes: alike().filter_map(|item| item.suggested_memory_bytes).max(),
     };
+    crate::jobs::usage::add(&context, &view, body.running.iter_mut().collect()).await;
     Ok(with_age(response::json(&body), Some(view.leaderless_ms).filter(|age_ms| *age_ms > 0)))
 }
 
@@ -141,6 +148,8 @@ mod tests {
             has_not_started: false,
             finished_ms: times_ms.map(|(_, finished_ms)| finished_ms),
             attempt: times_ms.map(|(began_ms, _)| (NodeId(1), began_ms)),
+            memory_peak_bytes: None,
+            suggested_memory_bytes: None,
         }
     }
 

@@ -14,11 +14,12 @@ use storage::History;
 use tokio::time::{Instant, sleep};
 
 use super::{DiskRequest, ask_all};
-use crate::call::Call;
 use crate::context::ApiContext;
+use crate::http::call::Call;
+use crate::http::response::Reply;
+use crate::http::{problem, response};
+use crate::jobs;
 use crate::limits::{APPLY_PATIENCE, CLEAN_TIME, CONFIRM_PAUSE, DIGEST_PAUSE, NEEDED_JOBS};
-use crate::response::Reply;
-use crate::{jobs, problem, response};
 
 pub(crate) async fn clean(context: ApiContext, call: Call) -> Reply {
     let deadline = Instant::now() + CLEAN_TIME;

@@ -15,15 +15,6 @@ use crate::limits::{APPLY_PATIENCE, CONFIRM_PAUSE, SHRINK_PAUSE, SHRINK_STEP_PAT
 /// Snapshots that a node keeps.
 const SNAPSHOTS: usize = 2;
 
-/// Whether this node is giving room back.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct ShrinkState {
-    pub(super) is_running: bool,
-    /// It was asked again meanwhile, perhaps after further jobs were deleted.
-    is_wanted: bool,
-    pub(super) error: Option<String>,
-}
-
 /// Begins the work in the background, because it may take minutes.
 pub(super) async fn begin(context: &ApiContext) -> Result<(), Problem> {
     if !context.node.handle.routing.forwards() {

@@ -25,18 +25,19 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::batches::items::Items;
-use crate::call::Call;
 use crate::context::ApiContext;
+use crate::http::call::Call;
+use crate::http::problem;
+use crate::http::response::Reply;
+use crate::jobs::job;
 use crate::limits::{ARCHIVE_READER_PATIENCE, RESULT_ARCHIVES};
-use crate::response::Reply;
-use crate::{job, problem};
 
 /// The refusal for the stored files of a job whose retention is over.
 pub(crate) fn check_kept(view: &NodeView, job: &Job, name: &str) -> Result<(), Problem> {
     if view.ledger.keeps_files(job) {
         return Ok(());
     }
-    let ended = protocol::text_of_time(job.finished_wall_ms.unwrap_or_default());
+    let ended = text::text_of_time(job.finished_wall_ms.unwrap_or_default());
     let detail = format!(
         "{name} is no longer kept: its job ended at {ended} (retention.files_days, or understudy disk clean)"
     );

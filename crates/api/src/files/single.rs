@@ -16,9 +16,9 @@ use tokio::runtime::Handle;
 
 use super::results::{StoredReader, archive_permit, check_kept};
 use super::{content, place_problem, store};
-use crate::call::Call;
 use crate::context::ApiContext;
-use crate::response::Reply;
+use crate::http::call::Call;
+use crate::http::response::Reply;
 
 /// A file of the result, or else an input.
 pub(crate) async fn of_job(context: &ApiContext, view: &NodeView, job: &Job, call: &Call) -> Reply {
@@ -29,7 +29,7 @@ pub(crate) async fn of_job(context: &ApiContext, view: &NodeView, job: &Job, cal
     for (inline, stored) in sides {
         if let Some(bytes) = inline.get(name).filter(|_| is_file_name(name)) {
             let read = |range: Range<u64>| bytes.slice(range.start as usize..range.end as usize).into();
-            return Ok(content(call, bytes.len() as u64, crate::job::media_type(bytes), read));
+            return Ok(content(call, bytes.len() as u64, crate::jobs::job::media_type(bytes), read));
         }
         for (file, entry) in candidates(stored, name) {
             check_kept(view, job, name)?;
@@ -87,7 +87,7 @@ async fn find_entry(
         }
         Ok(None)
     };
-    CancelFlag::run(search)
-        .await
-        .map_err(|error| crate::problem::unavailable(format!("reading the archive of its folder: {error}")))
+    CancelFlag::run(search).await.map_err(|error| {
+        crate::http::problem::unavailable(format!("reading the archive of its folder: {error}"))
+    })
 }

@@ -21,7 +21,7 @@ pub(super) fn parse(
         let meant = suggestion(name, FIELDS);
         let in_job = ["class", "payload", "args", "env", "webhook"].contains(&name.as_str());
         let hint = if in_job { "; it belongs in job".to_string() } else { meant };
-        reader.add_error(name, format!("is no field of a schedule{hint}"), None);
+        reader.add_error(name, format!("is not a field of a schedule{hint}"), None);
     }
     let name = reader.name(path_name);
     let cron = reader.cron();
@@ -54,7 +54,7 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     fn add_error(&mut self, field: &str, detail: String, limit: Option<u64>) {
-        self.errors.push(FieldError { field: field.chars().take(200).collect(), detail, limit });
+        self.errors.push(FieldError { field: field.chars().take(200).collect(), detail, limit, code: None });
     }
 
     /// A text field. `None` if it is missing or has another type, which is an error.

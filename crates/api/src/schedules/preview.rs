@@ -5,9 +5,9 @@ use serde_json::{Map, json};
 use system::clock::wall_ms;
 
 use super::{definition, schedule_json};
-use crate::call::Call;
-use crate::response::Reply;
-use crate::{problem, response};
+use crate::http::call::Call;
+use crate::http::response::Reply;
+use crate::http::{problem, response};
 
 /// Number of times that are listed unless `limit` says otherwise.
 const TIMES: u64 = 5;

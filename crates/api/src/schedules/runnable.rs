@@ -14,8 +14,9 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::context::ApiContext;
+use crate::http::response;
 use crate::limits::SMALL_BODY_BYTES;
-use crate::{feasibility, response};
+use crate::submit::feasibility;
 
 /// Path at which a node says whether it has the `folder` and the `program` of the query.
 pub(crate) const PATH: &str = "/internal/v1/runnable";

@@ -7,14 +7,15 @@ use api_types::{PAGE_SCHEDULES, ScheduleCounts, ScheduleRuns, ScheduleRunsPage};
 use calendar::Cron;
 use http_service::{Problem, ProblemKind};
 use node::NodeView;
-use protocol::{Job, JobId, JobState, Schedule, text_of_time};
+use protocol::{Job, JobId, JobState, Schedule};
 use system::clock::wall_ms;
+use text::text_of_time;
 
 use super::schedule_json::{self, zone_of};
-use crate::call::Call;
 use crate::context::ApiContext;
-use crate::response::Reply;
-use crate::{problem, response};
+use crate::http::call::Call;
+use crate::http::response::Reply;
+use crate::http::{problem, response};
 
 /// Jobs that are looked up at once.
 const LOOKUP_JOBS: usize = 200;

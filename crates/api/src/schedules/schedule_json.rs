@@ -4,8 +4,9 @@ use api_types as api;
 use calendar::{Cron, Slot, Zone};
 use node::{NodeView, json};
 use protocol::submit::fields_of;
-use protocol::{Job, JobId, RecentSlot, Schedule, SlotOutcome, text_of_time};
+use protocol::{Job, JobId, RecentSlot, Schedule, SlotOutcome};
 use system::clock::wall_ms;
+use text::text_of_time;
 
 use super::{runnable, runs};
 use crate::context::ApiContext;

@@ -23,7 +23,7 @@ pub(super) fn take_state(
         .map(|paused| paused.as_bool().ok_or_else(|| Problem::invalid("paused", "must be true or false")));
     let until_ms = take("paused_until").map(|until| {
         let detail = "must be a time such as 2027-03-01T02:30:00Z";
-        until.as_str().and_then(protocol::parse_time).ok_or_else(|| Problem::invalid("paused_until", detail))
+        until.as_str().and_then(text::parse_time).ok_or_else(|| Problem::invalid("paused_until", detail))
     });
     let name = name.to_string();
     Ok(match (paused.transpose()?, until_ms.transpose()?) {

@@ -6,7 +6,8 @@
 use std::collections::BTreeMap;
 
 use api_types::SeriesStep;
-use protocol::{AttemptState, Job, JobState, text_of_time};
+use protocol::{AttemptState, Job, JobState};
+use text::text_of_time;
 
 pub(super) const MINUTE_MS: u64 = 60_000;
 /// Waiting times are counted together if so many of their first bits are equal.
@@ -17,7 +18,7 @@ const WAITING: usize = 0;
 const RUNNING: usize = 1;
 
 #[derive(Debug, Default)]
-pub(super) struct Minutes {
+pub(crate) struct Minutes {
     /// By minutes since 1970.
     minutes: BTreeMap<u64, Sums>,
     /// How many wait and run without an end.

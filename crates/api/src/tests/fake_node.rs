@@ -235,6 +235,8 @@ impl FakeNode {
             | Request::Forget { .. }
             | Request::ForgetJobs { .. }
             | Request::ForgetFiles { .. }
+            | Request::Restart
+            | Request::Adopt { .. }
             | Request::Recodex(_) => Answer::Done,
             Request::Schedule(order) => {
                 let number = self.next_number();
@@ -333,6 +335,7 @@ fn settings(chaos: bool, logdb: Option<String>) -> Settings {
         classes: BTreeMap::new(),
         runs_jobs: RunsJobs::Auto,
         policy: node::settings::Policy::Single,
+        lost_after: None,
         cluster_key: None,
         security: Default::default(),
         insecure: false,

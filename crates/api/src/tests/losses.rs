@@ -6,8 +6,8 @@ use protocol::{NodeId, NodeLoad};
 use serde_json::json;
 
 use super::{JSON, call, get};
-use crate::contacts;
-use crate::losses::losses;
+use crate::cluster::contacts;
+use crate::cluster::losses::losses;
 use crate::tests::fake_node::start;
 
 #[tokio::test]

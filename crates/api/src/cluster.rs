@@ -1,0 +1,13 @@
+//! Routes about the cluster and its nodes.
+
+pub(crate) mod contacts;
+pub(crate) mod digest;
+pub(crate) mod health;
+pub(crate) mod intake;
+pub(crate) mod losses;
+pub(crate) mod membership;
+pub(crate) mod node_json;
+pub(crate) mod nodes;
+pub(crate) mod recent;
+pub(crate) mod restart;
+pub(crate) mod transfer;

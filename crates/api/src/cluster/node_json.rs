@@ -1,0 +1,77 @@
+//! JSON of nodes.
+
+use api_types::Node;
+
+use node::NodeView;
+use node::json::amounts;
+use protocol::{CERTIFICATE_HEADER, CHAOS_HEADER, LACKS_HEADER, Load, Member, NodeLoad, RESERVED_FOR_HEADER};
+use text::text_of_time;
+
+use crate::cluster::contacts::{self, MemberState};
+use crate::context::ApiContext;
+
+/// Converts a member to JSON.
+pub(crate) fn node(context: &ApiContext, member: &Member, view: &NodeView) -> Node {
+    let entry: Option<&NodeLoad> = view.roster.iter().find(|entry| entry.id == member.id);
+    let load = entry.map(|entry| entry.load).unwrap_or_default();
+    let offer = entry.map(|entry| entry.offer.clone()).unwrap_or_default();
+    let is_self = member.id == view.node;
+    let MemberState { alive, stopped, disk_error, silent_since_ms } =
+        contacts::state(context, view, member.id);
+    Node {
+        id: member.id.to_string(),
+        name: member.name.clone(),
+        number: Some(member.number),
+        starts: Some(member.boot.0),
+        url: context.client.url_of(&member.http),
+        role: role(alive && view.leader == Some(member.id)),
+        voter: view.voters.contains(&member.id),
+        replica: Some(view.replicas.as_ref().is_none_or(|replicas| replicas.contains(&member.id))),
+        alive,
+        silent_since: silent_since_ms.map(text_of_time),
+        stopped,
+        draining: offer.draining || view.ledger.is_draining(member.id),
+        // A node that is stopped may not have reported to a new leader.
+        chaos: stopped || offer.headers.contains_key(CHAOS_HEADER),
+        lacks: offer.missing_resource().map(str::to_owned),
+        cpu_percent: cpu_percent(load),
+        memory_used_bytes: load.memory_used_bytes,
+        memory_total_bytes: load.memory_total_bytes,
+        disk_free_bytes: load.disk_free_bytes,
+        disk_total_bytes: load.disk_total_bytes,
+        disk_nearly_full: context.node.settings.disk.thresholds().is_nearly_full(&load),
+        disk_error,
+        certificate_expires_at: offer
+            .headers
+            .get(CERTIFICATE_HEADER)
+            .and_then(|times| times.first().cloned()),
+        slots: offer.slots,
+        running: entry.map_or(0, |entry| entry.running),
+        classes: offer.served_classes().map(String::from).collect(),
+        headers: offer
+            .headers
+            .into_iter()
+            .filter(|(name, _)| {
+                ![LACKS_HEADER, CHAOS_HEADER, CERTIFICATE_HEADER, RESERVED_FOR_HEADER]
+                    .contains(&name.as_str())
+            })
+            .collect(),
+        resources: amounts(&offer.resources),
+        version: is_self.then_some(env!("CARGO_PKG_VERSION").into()),
+        recent_cpu_percent: None,
+        recent_memory_percent: None,
+        unconfirmed: alive && view.has_quorum() && !contacts::has_answered(view, member.id),
+    }
+}
+
+pub(crate) fn cpu_percent(load: Load) -> u32 {
+    (u64::from(load.cpu_used_milli) * 100 / u64::from(load.cpu_total_milli.max(1))) as u32
+}
+
+pub(crate) fn memory_percent(load: Load) -> u32 {
+    (load.memory_used_bytes.saturating_mul(100) / load.memory_total_bytes.max(1)).min(100) as u32
+}
+
+pub(crate) fn role(is_leader: bool) -> String {
+    if is_leader { "leader" } else { "worker" }.into()
+}

@@ -1,0 +1,134 @@
+//! What the level of the cluster allows ([`protocol::level`]). Until all nodes are updated, what a newer version adds is refused.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use http_service::{Problem, ProblemKind};
+use protocol::level::{BATCH_LEVEL, CLIENT_FIELDS_LEVEL};
+use protocol::submit::{CLIENT_FIELDS, FieldError};
+use protocol::{Batch, JobSpec, Request, ScheduleOrder, file_metadata};
+
+use crate::context::ApiContext;
+use crate::limits::APPLY_PATIENCE;
+
+/// A field of a request that needs a level above 0.
+pub(crate) struct NewerField {
+    name: String,
+    level: u16,
+}
+
+/// The fields of submitted jobs that need a level above 0. Those of a batch begin with the position of their job: `[17].timeout`.
+/// Without the fields that programs add by themselves.
+pub(crate) fn newer_fields(request: &Request) -> Vec<NewerField> {
+    match request {
+        Request::Submit { spec, .. } => {
+            let fields = asked_fields(spec);
+            fields.map(|(name, level)| NewerField { name: name.to_string(), level }).collect()
+        }
+        Request::SubmitAll(batch) => of_batch(batch, 0),
+        // The request itself needs this level already.
+        Request::SubmitBatch(round) => of_batch(&round.jobs, BATCH_LEVEL),
+        _ => Vec::new(),
+    }
+}
+
+/// The fields that a user asked for, and that need a level above 0.
+fn asked_fields(spec: &JobSpec) -> impl Iterator<Item = (&'static str, u16)> + use<> {
+    spec.extensions.newer_fields().filter(|(name, _)| !CLIENT_FIELDS.contains(name))
+}
+
+/// Whether some job of a request has fields that its program added by itself.
+pub(crate) fn has_client_fields(request: &Request) -> bool {
+    let has_some = |spec: &Arc<JobSpec>| spec.extensions.has_client_fields() || has_metadata(spec);
+    match request {
+        Request::Submit { spec, .. } => has_some(spec),
+        Request::SubmitAll(batch) => batch.specs.iter().any(has_some),
+        Request::SubmitBatch(round) => round.jobs.specs.iter().any(has_some),
+        Request::Schedule(ScheduleOrder::Put { schedule, .. }) => has_some(&schedule.job),
+        _ => false,
+    }
+}
+
+fn has_metadata(spec: &Arc<JobSpec>) -> bool {
+    !spec.extensions.file_metadata.is_empty()
+}
+
+/// All jobs of a request.
+pub(crate) fn specs_mut(request: &mut Request) -> &mut [Arc<JobSpec>] {
+    match request {
+        Request::Submit { spec, .. } => std::slice::from_mut(spec),
+        Request::SubmitAll(batch) => &mut batch.specs,
+        Request::SubmitBatch(round) => &mut round.jobs.specs,
+        Request::Schedule(ScheduleOrder::Put { schedule, .. }) => {
+            std::slice::from_mut(&mut Arc::make_mut(schedule).job)
+        }
+        _ => &mut [],
+    }
+}
+
+/// Removes the fields that programs added by themselves from all jobs of a request.
+fn clear_client_fields(request: &mut Request) {
+    for spec in specs_mut(request).iter_mut().filter(|spec| spec.extensions.has_client_fields()) {
+        Arc::make_mut(spec).extensions.clear_client_fields();
+    }
+}
+
+/// The fields that need a level above this one.
+fn of_batch(batch: &Batch, above: u16) -> Vec<NewerField> {
+    let jobs = batch.specs.iter().enumerate();
+    let fields = jobs.flat_map(|(position, spec)| {
+        let newer = asked_fields(spec).filter(move |(_, level)| *level > above);
+        newer.map(move |(name, level)| NewerField { name: format!("[{position}].{name}"), level })
+    });
+    fields.collect()
+}
+
+impl ApiContext {
+    /// Whether the cluster has reached this level.
+    pub(crate) async fn allows(&self, level: u16) -> bool {
+        // The level never falls.
+        if self.level.load(Ordering::Relaxed) >= level {
+            return true;
+        }
+        let mut reached = self.view().await.map_or(0, |view| view.ledger.level());
+        if reached < level {
+            // This node may be behind the others.
+            let confirmed = self.confirmed_view(APPLY_PATIENCE).await;
+            reached = confirmed.map_or(reached, |view| view.ledger.level());
+        }
+        self.level.fetch_max(reached, Ordering::Relaxed);
+        reached >= level
+    }
+
+    /// Removes the fields that programs added by themselves from a request, until all nodes know them.
+    pub(crate) async fn fit_client_fields(&self, request: &mut Request) {
+        if specs_mut(request).iter().any(has_metadata) && !self.allows(file_metadata::LEVEL).await {
+            for spec in specs_mut(request) {
+                let job = &mut Arc::make_mut(spec).extensions;
+                file_metadata::clear(&mut job.file_metadata, &mut job.stored_files);
+            }
+        }
+        if self.level.load(Ordering::Relaxed) >= CLIENT_FIELDS_LEVEL {
+            return;
+        }
+        // This node may be behind the others. Then a few jobs lack these fields, which is better than to ask a majority for each.
+        let level = self.view().await.map_or(0, |view| view.ledger.level());
+        self.level.fetch_max(level, Ordering::Relaxed);
+        if level < CLIENT_FIELDS_LEVEL {
+            clear_client_fields(request);
+        }
+    }
+
+    /// Refuses each field whose level the cluster has not reached. Older nodes could not even read it.
+    pub(crate) async fn check_level(&self, fields: Vec<NewerField>) -> Result<(), Problem> {
+        let Some(highest) = fields.iter().map(|field| field.level).max() else { return Ok(()) };
+        if self.allows(highest).await {
+            return Ok(());
+        }
+        let reached = self.level.load(Ordering::Relaxed);
+        let refuse =
+            |field: NewerField| FieldError::new(field.name, "works only after all nodes are updated");
+        let errors = fields.into_iter().filter(|field| field.level > reached).map(refuse).collect();
+        Err(Problem::fields(ProblemKind::Invalid, errors).not_accepted())
+    }
+}

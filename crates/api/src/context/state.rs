@@ -1,0 +1,99 @@
+//! What single routes keep between requests. Their modules have the functions that use it.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Instant;
+
+use api_types::{Failures, Usage};
+use protocol::{NodeId, Revision};
+use storage::JobFilter;
+use tokio::sync::OnceCell;
+
+use crate::series::minutes::Minutes;
+
+/// What a member's HTTP interface said about the member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Reply {
+    Alive,
+    Stopped,
+    /// It cannot write to its disk, for this reason.
+    DiskError(String),
+    Silent,
+}
+
+/// What this node has noticed of one member.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Contact {
+    pub(crate) reply: Option<(Instant, Reply)>,
+    /// When a request last asked the member, whatever came of it.
+    pub(crate) asked_at: Option<Instant>,
+    /// Wall time at which the member was last known to be alive.
+    pub(crate) alive_ms: Option<u64>,
+}
+
+/// The loads of the last minutes.
+#[derive(Debug, Default)]
+pub(crate) struct Recent {
+    pub(crate) looks: u64,
+    /// Percents of processor and memory by the node's id, oldest first.
+    pub(crate) loads: BTreeMap<NodeId, VecDeque<(u32, u32)>>,
+}
+
+/// Whether this node is giving room back.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ShrinkState {
+    pub(crate) is_running: bool,
+    /// It was asked again meanwhile, perhaps after further jobs were deleted.
+    pub(crate) is_wanted: bool,
+    pub(crate) error: Option<String>,
+}
+
+/// The last answers, newest first, so that an open page does not have the same jobs read again and again.
+pub(crate) type FailureAnswers = VecDeque<(Question, Arc<Failures>)>;
+
+/// All that an answer depends on.
+#[derive(PartialEq, Eq)]
+pub(crate) struct Question {
+    pub(crate) filter: JobFilter,
+    pub(crate) limit: usize,
+    pub(crate) hour: u64,
+    pub(crate) failed: Option<u64>,
+    pub(crate) retries: Option<u64>,
+    pub(crate) forgotten: u64,
+}
+
+/// The usage of a node's attempts, by `JOB.ATTEMPT`.
+pub(crate) type NodeUsage = BTreeMap<String, Usage>;
+
+/// Is filled by the first request that needs it.
+pub(crate) type SharedAnswer = Arc<OnceCell<Arc<NodeUsage>>>;
+
+/// The answers of other nodes, each with the time of its question. Requests at the same time share one question.
+#[derive(Debug, Default)]
+pub(crate) struct UsageAnswers(pub(crate) BTreeMap<NodeId, (Instant, SharedAnswer)>);
+
+/// What has been counted so far.
+#[derive(Default)]
+pub(crate) struct SeriesSums {
+    /// The jobs with end numbers from `low` to below `high`.
+    pub(crate) ended: Minutes,
+    pub(crate) low: u64,
+    pub(crate) high: u64,
+    /// When the job with the end number `low` ended. `None` if no job is counted.
+    pub(crate) oldest_ms: Option<u64>,
+    /// The jobs that had not ended at the revision `rev`.
+    pub(crate) open: Minutes,
+    pub(crate) rev: Option<Revision>,
+    /// Until then changes are ignored, because counting took long.
+    pub(crate) reused_until: Option<Instant>,
+}
+
+/// Jobs with `cache` that this node has received since its start.
+#[derive(Debug, Default)]
+pub(crate) struct CacheCounters {
+    /// Jobs that were sent with an earlier result.
+    pub(crate) hits: AtomicU64,
+    /// Jobs for which there was none.
+    pub(crate) misses: AtomicU64,
+}

@@ -1,0 +1,90 @@
+//! Whose job is whose. A job belongs to its `submitter`, and a batch or schedule to that of its jobs. A token with a name gives that
+//! name to what it submits, and only the role `admin` acts for others.
+
+use api_types::{Identity, Operation};
+use http_service::{Caller, Problem, ProblemKind};
+use protocol::JobId;
+use protocol::level::CLIENT_FIELDS_LEVEL;
+use serde_json::Value;
+
+use crate::batches;
+use crate::context::ApiContext;
+use crate::http::call::Call;
+use crate::http::problem;
+use crate::http::response::{self, Reply};
+use crate::jobs::job;
+use crate::limits::APPLY_PATIENCE;
+
+/// `GET /self`.
+pub(crate) async fn identity(call: Call) -> Reply {
+    let caller = call.caller();
+    Ok(response::json(&Identity { name: caller.name().map(String::from), role: caller.role().word().into() }))
+}
+
+/// Gives a submitted job the caller's name, unless it names a submitter that the caller may act for. This happens before the job is
+/// parsed, because the key of its cached result depends on the submitter.
+pub(crate) fn sign(caller: &Caller, job: &mut Value) -> Result<(), Problem> {
+    let (Some(name), Value::Object(fields)) = (caller.name(), job) else { return Ok(()) };
+    match fields.entry("submitter").or_insert(Value::Null) {
+        Value::String(given) if !given.is_empty() => return caller.check_owner("the submitter is", given),
+        empty @ (Value::Null | Value::String(_)) => *empty = name.into(),
+        // The parser refuses it.
+        _ => {}
+    }
+    Ok(())
+}
+
+/// Refuses a change of a job, batch or schedule of somebody else. For callers that may change only their own.
+pub(crate) async fn check(context: &ApiContext, call: &Call) -> Result<(), Problem> {
+    use Operation::*;
+    let caller = call.caller();
+    if call.head.method.is_safe() || call.operation() == WaitForJobs {
+        return Ok(());
+    }
+    // A node of 0.2.0 knows neither owners nor these tokens.
+    if !context.allows(CLIENT_FIELDS_LEVEL).await {
+        context
+            .majority_view(APPLY_PATIENCE, "no majority can be reached; repeating is safe")
+            .await
+            .map_err(Problem::not_accepted)?;
+        let detail = "the role submit works only after all nodes are updated";
+        return Err(Problem::new(ProblemKind::Starting, detail).not_accepted());
+    }
+    match call.operation() {
+        CancelJob | RetryJob | ResubmitJob | HoldJob | ReleaseJob | SetPriority => {
+            let found = job::named(context, call).await.map_err(Problem::not_accepted)?;
+            caller.check_owner("the job belongs to", &found.job.spec.submitter)
+        }
+        CancelBatch | RetryBatch | ResubmitBatch => {
+            check_batch(context, caller, call.id()?).await.map_err(Problem::not_accepted)
+        }
+        RemoveSchedule | RunSchedule | PauseSchedule | ResumeSchedule | PutSchedule => {
+            let view = context
+                .majority_view(APPLY_PATIENCE, "no majority confirms whose schedule it is; repeating is safe")
+                .await;
+            let owner = view
+                .map_err(Problem::not_accepted)?
+                .ledger
+                .schedule(call.name())
+                .map(|schedule| schedule.spec.job.submitter.clone());
+            owner.map_or(Ok(()), |owner| caller.check_owner("the schedule belongs to", &owner))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// An admin can submit a batch whose jobs have different submitters, so all are checked that may be open.
+async fn check_batch(context: &ApiContext, caller: &Caller, id: JobId) -> Result<(), Problem> {
+    let (view, record) = batches::find(context, id).await?;
+    let (first, jobs) = record.jobs;
+    let oldest = context.job(&view, first).await?.ok_or_else(|| problem::unknown_job(&view.ledger, first));
+    let mut specs = first
+        .following(jobs as usize)
+        .chain(record.retried.values().copied())
+        .filter_map(|id| view.ledger.spec(id))
+        .peekable();
+    if specs.peek().is_none() {
+        return caller.check_owner("the batch belongs to", &oldest?.spec.submitter);
+    }
+    specs.try_for_each(|spec| caller.check_owner("the batch has a job of", &spec.submitter))
+}

@@ -1,0 +1,294 @@
+//! Reads one job: its state, payload, files and output, and the reason for its placement.
+
+pub(crate) mod dependencies;
+mod losses;
+pub(crate) mod streams;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api_types::{Candidate, Reason, Retries, Why};
+use axum::body::Body;
+use axum::http::{HeaderValue, header};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use http_service::{Problem, ProblemKind};
+use node::NodeView;
+use node::json::{self, JobDetail};
+use protocol::submit::fields_of;
+use protocol::{AttemptRef, Job, JobId, limits};
+use tokio::time::Instant;
+
+use super::usage;
+use crate::cluster::nodes;
+use crate::context::ApiContext;
+use crate::files;
+use crate::http::call::Call;
+use crate::http::response::{Reply, with_age};
+use crate::http::{peers, problem, response};
+use crate::jobs::output::{self, OutputQuery};
+use crate::jobs::whole_output::{self, WholeOutput};
+use crate::limits::{CONFIRM_PATIENCE, SCANNED_JOBS};
+
+/// A job that this node found. `age_ms` is the possible age of its state; `None` if a majority has just confirmed it.
+pub(crate) struct FoundJob {
+    pub(crate) job: Arc<Job>,
+    pub(crate) view: NodeView,
+    age_ms: Option<u64>,
+}
+
+impl FoundJob {
+    fn answer(&self, response: Response) -> Response {
+        with_age(response, self.age_ms)
+    }
+}
+
+/// Finds a job. With `stale`, or if no majority can be reached, returns a known job with its age. Reports a job as unknown only
+/// after a majority confirmed the state.
+pub(crate) async fn find(context: &ApiContext, id: JobId, stale: bool) -> Result<FoundJob, Problem> {
+    let since = Instant::now();
+    let confirmed = if stale { None } else { context.confirmed_view(CONFIRM_PATIENCE).await };
+    if let Some(view) = confirmed {
+        return known(context, view, id, None).await;
+    }
+    let view = context.view().await?;
+    let waited_ms = since.elapsed().as_millis() as u64;
+    let age_ms = if stale { view.leaderless_ms } else { view.leaderless_ms.max(waited_ms) };
+    if let Some(job) = context.job(&view, id).await? {
+        return Ok(FoundJob { job, view, age_ms: Some(age_ms) });
+    }
+    // Another node may know the job. Only a majority can confirm that no node does.
+    let left = Duration::from_millis(limits::WRITE_TIMEOUT_MS).saturating_sub(since.elapsed());
+    let view =
+        context.majority_view(left, "this node does not know the job, and cannot reach a majority").await?;
+    known(context, view, id, None).await
+}
+
+/// Finds the job in the ledger of `view` or in history.
+async fn known(
+    context: &ApiContext,
+    view: NodeView,
+    id: JobId,
+    age_ms: Option<u64>,
+) -> Result<FoundJob, Problem> {
+    let job = context.job(&view, id).await?.ok_or_else(|| problem::unknown_job(&view.ledger, id))?;
+    Ok(FoundJob { job, view, age_ms })
+}
+
+/// Finds the job in the path of a request.
+pub(crate) async fn named(context: &ApiContext, call: &Call) -> Result<FoundJob, Problem> {
+    find(context, call.id()?, call.flag("stale")?).await
+}
+
+/// Finds a job for a request that needs its end. Fails if the job had not ended when this node last heard of it and no majority
+/// can confirm that: it may have ended since.
+pub(crate) async fn ended_as_far_as_known(context: &ApiContext, id: JobId) -> Result<Arc<Job>, Problem> {
+    let found = find(context, id, false).await?;
+    if found.age_ms.is_some() && !found.job.state.is_terminal() {
+        let detail = "the state of the job is unknown, because no majority can be reached; repeating is safe";
+        return Err(Problem::new(ProblemKind::NoQuorum, detail).not_accepted());
+    }
+    Ok(found.job)
+}
+
+pub(crate) async fn get(context: ApiContext, call: Call) -> Reply {
+    let id = call.id()?;
+    let wait = call.wait()?;
+    let mut found = named(&context, &call).await?;
+    if let Some(wait) = wait.filter(|_| !found.job.state.is_terminal()) {
+        crate::logs::note_client(&context, call.headers(), id);
+        if context.wait_for_end(id, wait).await.is_none() && context.is_stopped() {
+            return Err(problem::stopped());
+        }
+        let view = context.view().await?;
+        let age_ms = (view.leaderless_ms > 0).then_some(view.leaderless_ms).or(found.age_ms);
+        found = known(&context, view, id, age_ms).await?;
+    }
+    let body = json::job(&found.job, &found.view.ledger, JobDetail::Whole);
+    let progress = json::progress(&found.job, &found.view.roster);
+    let mut body = api_types::Job { progress, ..body };
+    usage::add(&context, &found.view, vec![&mut body]).await;
+    Ok(found.answer(response::json(&body)))
+}
+
+pub(crate) async fn payload(context: ApiContext, call: Call) -> Reply {
+    let found = named(&context, &call).await?;
+    let response = raw(found.job.spec.payload.clone());
+    Ok(found.answer(response))
+}
+
+/// `GET /jobs/{id}/fields`: the job as it was submitted. It can be sent again.
+pub(crate) async fn fields(context: ApiContext, call: Call) -> Reply {
+    let found = named(&context, &call).await?;
+    let response = response::json(&fields_of(&found.job.spec));
+    Ok(found.answer(response))
+}
+
+/// `GET /jobs/{id}/retries`: the jobs that repeat this one, newest first, among the newest [`SCANNED_JOBS`].
+pub(crate) async fn retries(context: ApiContext, call: Call) -> Reply {
+    let id = call.id()?;
+    let found = named(&context, &call).await?;
+    let (ledger, order) = (found.view.ledger.clone(), found.job.order);
+    let scan = move || {
+        let newer = ledger.newest(None).take(SCANNED_JOBS).take_while(|job| job.order > order);
+        let retries = newer.filter(|job| job.spec.extensions.retry_of == Some(id));
+        retries.map(|job| job.id.to_string()).collect::<Vec<_>>()
+    };
+    let ids = tokio::task::spawn_blocking(scan).await.unwrap_or_default();
+    Ok(found.answer(response::json(&Retries { ids })))
+}
+
+/// `GET /jobs/{id}/files/{name}`: a file of the result, or else a file that was submitted with the job.
+pub(crate) async fn file(context: ApiContext, call: Call) -> Reply {
+    let found = named(&context, &call).await?;
+    let response = files::single::of_job(&context, &found.view, &found.job, &call).await?;
+    Ok(found.answer(response))
+}
+
+fn wants_stderr(call: &Call) -> Result<bool, Problem> {
+    match call.get("stream") {
+        None | Some("stdout") => Ok(false),
+        Some("stderr") => Ok(true),
+        Some(_) => Err(Problem::invalid("stream", "must be stdout or stderr")),
+    }
+}
+
+/// `GET /jobs/{id}/output`: the output of an ended job, or what a running job has printed so far, from the node that runs it.
+pub(crate) async fn output(context: ApiContext, call: Call) -> Reply {
+    let id = call.id()?;
+    let is_stderr = wants_stderr(&call)?;
+    let wanted = call.number("attempt")?.map(|number| number as u32);
+    let is_forwarded = peers::is_forwarded(call.headers());
+    let from = call.number("from")?.unwrap_or(0);
+    if call.flag("whole")? {
+        let found = if is_forwarded { None } else { Some(named(&context, &call).await?) };
+        let wanted = WholeOutput { job: id, attempt: wanted, is_stderr, from };
+        return whole_output::of_job(&context, found, wanted).await;
+    }
+    if call.flag("follow")? {
+        if !is_forwarded {
+            // Checks that the job exists before the stream begins, because afterwards no error status can be sent.
+            named(&context, &call).await?;
+        }
+        return output::answer(
+            context,
+            OutputQuery { job: id, is_stderr, attempt: wanted, from, is_forwarded, is_exact: false },
+        );
+    }
+    let tail = call.number("tail")?.map_or(usize::MAX, |tail| tail as usize);
+    let pick = |(stdout, stderr): (Bytes, Bytes)| {
+        let printed = if is_stderr { stderr } else { stdout };
+        raw(printed.slice(printed.len().saturating_sub(tail)..))
+    };
+    if is_forwarded && context.node.handle.routing.forwards() {
+        let so_far =
+            wanted.and_then(|attempt| context.node.handle.outputs.read(AttemptRef { job: id, attempt }));
+        return so_far.map(|so_far| pick((so_far.output, so_far.stderr))).ok_or_else(streams::not_kept);
+    }
+    let found = named(&context, &call).await?;
+    let result = found.job.result.as_ref();
+    let number = wanted.or_else(|| found.job.attempts.last().map(|attempt| attempt.number));
+    let Some(attempt) = found.job.attempts.iter().find(|attempt| Some(attempt.number) == number) else {
+        let none = Problem::new(ProblemKind::NotFound, "the job has no such attempt");
+        // A job without attempts can have the result of an earlier one.
+        let output = result.map(|earlier| (earlier.output.clone(), earlier.stderr.clone()));
+        return if wanted.is_some() { Err(none) } else { Ok(found.answer(pick(output.unwrap_or_default()))) };
+    };
+    if let Some(outcome) = result.filter(|_| wanted.is_none() || decides(&found.job, attempt.number)) {
+        let mut response = pick((outcome.output.clone(), outcome.stderr.clone()));
+        if outcome.truncated && !is_stderr {
+            // Without this header a truncated output would look complete.
+            let whole = HeaderValue::from(outcome.output_bytes);
+            response.headers_mut().insert("x-understudy-truncated-from", whole);
+        }
+        return Ok(found.answer(response));
+    }
+    let attempt_ref = AttemptRef { job: id, attempt: attempt.number };
+    if let Some(so_far) = context.node.handle.outputs.read(attempt_ref) {
+        return Ok(found.answer(pick((so_far.output, so_far.stderr))));
+    }
+    let elsewhere = found.view.ledger.member(attempt.node).filter(|_| attempt.node != found.view.node);
+    let relayed = match elsewhere {
+        Some(member) => {
+            // A worker does not know which attempt is the last one.
+            let query = call.head.uri.query().unwrap_or_default();
+            let path = format!("/api/v1/jobs/{id}/output?attempt={}&{query}", attempt.number);
+            Some(peers::forward_as(&context, &member.http, &call, &path).await)
+        }
+        None => None,
+    };
+    let is_running = found.job.current().is_some_and(|current| current.number == attempt.number);
+    let is_unreachable = is_running && matches!(relayed, Some(Err(_)));
+    match relayed.and_then(Result::ok).filter(|response| response.status().is_success()) {
+        Some(response) => Ok(response),
+        None if wanted.is_some() && !is_running => Err(streams::not_kept()),
+        None => Ok(found.answer(no_output(is_unreachable))),
+    }
+}
+
+/// An empty output. Without the header, a job on a node that does not answer would seem to have printed nothing.
+fn no_output(is_unreachable: bool) -> Response {
+    let mut response = raw(Bytes::new());
+    if is_unreachable {
+        response.headers_mut().insert("x-understudy-unreachable", HeaderValue::from_static("1"));
+    }
+    response
+}
+
+/// Whether this attempt produced the job's result.
+pub(crate) fn decides(job: &Job, number: u32) -> bool {
+    let deciding = job.attempts.iter().rev().find(|attempt| attempt.state.name() == job.state.name());
+    deciding.is_some_and(|attempt| attempt.number == number)
+}
+
+/// Answers with data from users. It is never sent as HTML, so no browser runs it.
+fn raw(bytes: Bytes) -> Response {
+    ([(header::CONTENT_TYPE, HeaderValue::from_static(media_type(&bytes)))], Body::from(bytes))
+        .into_response()
+}
+
+pub(crate) fn media_type(bytes: &[u8]) -> &'static str {
+    if str::from_utf8(bytes).is_ok() { "text/plain; charset=utf-8" } else { "application/octet-stream" }
+}
+
+pub(crate) async fn why(context: ApiContext, call: Call) -> Reply {
+    let found = named(&context, &call).await?;
+    let why = nodes::why(&context, &found.job, &found.view);
+    let name = |id| json::node_name(&found.view.ledger, id);
+    let nodes = why.nodes.into_iter().map(|candidate| Candidate {
+        name: name(candidate.node),
+        fits: candidate.fits,
+        reasons: candidate
+            .reasons
+            .into_iter()
+            .map(|reason| Reason { code: reason.code.into(), text: reason.text })
+            .collect(),
+        score: candidate.score,
+    });
+    let losses = losses::of(&context, &found).await;
+    let text = node::silence::wait_text(&found.job, &found.view.ledger)
+        .unwrap_or_else(|| with_files(why.text, &found));
+    let placement = Why {
+        state: why.state.name().into(),
+        text: match losses::advice(&found.job, &losses) {
+            Some(advice) => format!("{text}; {advice}"),
+            None => text,
+        },
+        chosen: why.chosen.map(name),
+        nodes: nodes.collect(),
+        losses,
+        suggested_memory_bytes: node::memory_advice::after_kill(&found.job),
+    };
+    Ok(found.answer(response::json(&placement)))
+}
+
+/// Adds what the node of a running job says about its files, if it waits for them.
+fn with_files(text: String, found: &FoundJob) -> String {
+    match json::progress(&found.job, &found.view.roster)
+        .text
+        .filter(|progress| progress.starts_with("waits for "))
+    {
+        Some(progress) => format!("{progress}; {text}"),
+        None => text,
+    }
+}

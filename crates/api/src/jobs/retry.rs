@@ -1,0 +1,144 @@
+//! `POST /jobs/{id}/retry`: submits a failed or cancelled job again, as a new job that names the old one. `/resubmit` does so with
+//! changes, and the jobs that failed because of the old one follow.
+//!
+//! Changes have routes of their own, because nodes of earlier versions ignore the body of `/retry`.
+
+use std::sync::Arc;
+
+use api_types::Operation;
+use axum::body::Body;
+use http_service::{Caller, Problem, ProblemKind};
+use protocol::submit::{CLIENT_FIELDS, ClientFields, JobChanges, fingerprint};
+use protocol::{CacheRule, Job, JobExtensions, JobSpec, JobState, Request, StartTime, limits};
+use serde_json::{Map, Value, json};
+use system::clock::wall_ms;
+
+use super::bulk::CallMark;
+use super::{dependents, job};
+use crate::context::ApiContext;
+use crate::http::call::Call;
+use crate::http::response::Reply;
+use crate::http::{body, problem};
+use crate::submit::{self, ReplyMode};
+
+/// States of jobs that can be retried: all that ended without success.
+pub(crate) const STATES: [JobState; 2] = [JobState::Failed, JobState::Cancelled];
+
+/// How a call runs jobs again.
+pub(crate) struct RetryOptions {
+    /// Who asks for it, and from which environment.
+    client: ClientFields,
+    changes: JobChanges,
+    /// The changes as text, which tells requests with the same idempotency key apart. Empty without changes.
+    pub(crate) text: String,
+    /// Whether jobs that failed because of the old ones run again too.
+    pub(crate) with_dependents: bool,
+    pub(crate) caller: Caller,
+}
+
+pub(crate) async fn one(context: ApiContext, call: Call, body: Body) -> Reply {
+    let id = call.id()?;
+    let mode = ReplyMode::of(&call)?;
+    let key = call.key()?;
+    let options = RetryOptions::read(&call, body).await?;
+    let job = job::ended_as_far_as_known(&context, id).await?;
+    let is_retry = STATES.contains(&job.state);
+    if !is_retry && !call.flag("copy")? {
+        let detail = format!(
+            "only a job that failed or was cancelled can be retried; this one is {}",
+            job.state.name()
+        );
+        return Err(Problem::new(ProblemKind::Ended, detail).about(Some(id)).not_accepted());
+    }
+    let mut spec = options.changed(&job)?;
+    if !is_retry {
+        // A copy takes the place of no job.
+        (spec.extensions.retry_of, spec.extensions.batch) = (None, None);
+    }
+    let (new, spec, text) = (context.generate_id()?, Arc::new(spec), format!("{id}{}", options.text));
+    let mark = CallMark::new(&key.clone().unwrap_or_else(|| new.to_string()), &text);
+    let fingerprint = if key.is_some() { fingerprint("retry", &json!(text)) } else { [0; 32] };
+    let request = Request::Submit { job: new, spec: Arc::clone(&spec), key, fingerprint };
+    let mut accepted = submit::accept(&context, request, new, mode).await?;
+    if is_retry && options.with_dependents {
+        let followed = Box::pin(dependents::follow(&context, &[(id, accepted.id)], (mark, &options))).await;
+        let done = format!("job {} is accepted; repeat the call with the same Idempotency-Key", accepted.id);
+        accepted.dependents = followed.map_err(|problem| problem.in_part(&done))?;
+    }
+    submit::reply(&context, accepted, spec, mode).await
+}
+
+impl RetryOptions {
+    /// Reads the query and the body of a call of `/retry` or `/resubmit`.
+    pub(crate) async fn read(call: &Call, body: Body) -> Result<Self, Problem> {
+        use Operation::{ResubmitBatch, ResubmitJob, ResubmitJobs};
+        let has_changes = matches!(call.operation(), ResubmitJob | ResubmitJobs | ResubmitBatch);
+        let with_dependents =
+            if call.get("dependents").is_some() { call.flag("dependents")? } else { has_changes };
+        let fields = fields(call, body, has_changes).await.map_err(Problem::not_accepted)?;
+        let is_change = |(name, _): &(String, Value)| has_changes && !CLIENT_FIELDS.contains(&name.as_str());
+        let (changes, client): (Map<_, _>, Map<_, _>) = fields.into_iter().partition(is_change);
+        let mut asked = json!(changes);
+        protocol::submit::remove_client_fields(&mut asked);
+        let text = if changes.is_empty() { String::new() } else { asked.to_string() };
+        let invalid = |errors| problem::submission(errors).not_accepted();
+        let client = ClientFields::parse(&client).map_err(invalid)?;
+        let changes = JobChanges::parse(changes, wall_ms()).map_err(invalid)?;
+        Ok(Self { client, changes, text, with_dependents, caller: call.caller().clone() })
+    }
+
+    /// The new job for one that the call names.
+    pub(crate) fn changed(&self, job: &Job) -> Result<JobSpec, Problem> {
+        let spec = self.unchanged(job);
+        if self.changes.is_empty() {
+            return Ok(spec);
+        }
+        let changed = self.changes.apply(&spec, wall_ms());
+        let changed =
+            changed.map_err(|errors| problem::submission(errors).about(Some(job.id)).not_accepted())?;
+        self.caller.check_owner("the new job would belong to", &changed.submitter).map(|()| changed)
+    }
+
+    /// The new job for one that only follows others: the changes are not meant for it.
+    pub(crate) fn unchanged(&self, job: &Job) -> JobSpec {
+        retry_spec(job, &self.client)
+    }
+}
+
+/// Reads the body. Without `has_changes`, other types than JSON are ignored, because clients may send a body although none is needed.
+async fn fields(call: &Call, body: Body, has_changes: bool) -> Result<Map<String, Value>, Problem> {
+    if !has_changes && body::media_type(call.headers()) != "application/json" {
+        return Ok(Map::new());
+    }
+    let bytes = body::read(call.headers(), body, "body", limits::JSON_BODY_BYTES).await?;
+    if bytes.is_empty() {
+        return Ok(Map::new());
+    }
+    match body::json(&bytes)? {
+        Value::Null => Ok(Map::new()),
+        Value::Object(fields) => Ok(fields),
+        _ => Err(Problem::invalid("body", "must be a JSON object")),
+    }
+}
+
+/// Copies a job's specification for its retry, with a reference to the old job. The retry starts at once and waits for no other
+/// job: the user has seen how those ended. It expires after the
+/// same duration, but not at a time that may have passed.
+fn retry_spec(job: &Job, fields: &ClientFields) -> JobSpec {
+    let spec = &*job.spec;
+    let expires = spec.extensions.expires.filter(|expires| matches!(expires, StartTime::After(_)));
+    // Whoever retries a job wants it to run. Its result can answer later ones.
+    let cache = spec.extensions.cache.as_ref();
+    let cache = cache.map(|rule| Box::new(CacheRule { key: rule.key, max_age_ms: 0, answer: None }));
+    let mut extensions = JobExtensions {
+        retry_of: Some(job.id),
+        start: None,
+        expires,
+        after: Vec::new(),
+        cache,
+        held: false,
+        ..spec.extensions.clone()
+    };
+    fields.replace_in(&mut extensions);
+    JobSpec { extensions, ..spec.clone() }
+}

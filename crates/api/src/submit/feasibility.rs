@@ -1,0 +1,108 @@
+//! Warning in the answer to a submission if no present node could ever run the job.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use master::ClusterView;
+use node::NodeView;
+use protocol::{JobExtensions, JobSpec, NodeId, NodeLoad, submit};
+
+use crate::context::ApiContext;
+use crate::context::cached_view::KnownNodes;
+
+/// Most kinds of jobs that are checked in one batch.
+const KINDS: usize = 100;
+
+/// The parts of a job that decide which nodes could run it.
+pub(crate) fn kind(spec: &JobSpec) -> impl Ord {
+    let evaluation = spec.extensions.recodex.as_ref().map(|recodex| &recodex.headers);
+    let more = (&spec.extensions.resources, &spec.extensions.workdir, evaluation);
+    (&spec.class, &spec.requires, spec.cpu_milli, spec.memory_bytes, more)
+}
+
+/// Returns why no present node could ever run this job. `None` if one could, or if the nodes are unknown.
+pub(crate) async fn of_one(context: &ApiContext, spec: &JobSpec) -> Option<String> {
+    let view = context.recent_view().await?;
+    let last = || view.nodes.last.lock();
+    if let Some((known, warning)) = &*last()
+        && kind(known) == kind(spec)
+    {
+        return warning.clone();
+    }
+    let warning = warn(context, &view.nodes, spec);
+    let checked = JobSpec {
+        requires: spec.requires.clone(),
+        cpu_milli: spec.cpu_milli,
+        memory_bytes: spec.memory_bytes,
+        extensions: JobExtensions {
+            resources: spec.extensions.resources.clone(),
+            workdir: spec.extensions.workdir.clone(),
+            ..JobExtensions::default()
+        },
+        ..submit::defaults(&spec.class)
+    };
+    // The copy lacks the headers that an evaluation asks for, so it would match jobs that are no evaluations.
+    if spec.extensions.recodex.is_none() {
+        *last() = Some((checked, warning.clone()));
+    }
+    warning
+}
+
+/// Returns the first job of a batch that no present node could ever run, the reason, and how many more there are.
+pub(crate) async fn of_batch(context: &ApiContext, specs: &[Arc<JobSpec>]) -> Option<String> {
+    let view = context.recent_view().await?;
+    let mut known = BTreeMap::new();
+    let mut warned = Vec::new();
+    for (position, spec) in specs.iter().enumerate() {
+        let kind = kind(spec);
+        if known.len() >= KINDS && !known.contains_key(&kind) {
+            continue;
+        }
+        let warning = known.entry(kind).or_insert_with(|| warn(context, &view.nodes, spec));
+        warned.extend(warning.as_ref().map(|warning| (position, warning.clone())));
+    }
+    let (position, first) = warned.first()?;
+    Some(match warned.len() - 1 {
+        0 => format!("[{position}]: {first}"),
+        more => format!("[{position}]: {first}; and {more} more jobs of this batch that none could"),
+    })
+}
+
+/// The present nodes that could run this job by what they have reported, or why there is none. Empty if the nodes are unknown.
+pub(crate) fn able_nodes(
+    context: &ApiContext,
+    view: &NodeView,
+    spec: &JobSpec,
+) -> Result<Vec<NodeId>, String> {
+    let nodes = KnownNodes::of(view);
+    if !nodes.is_complete() {
+        return Ok(Vec::new());
+    }
+    warn(context, &nodes, spec).map_or(Ok(()), Err)?;
+    let is_able = |node: &&NodeLoad| {
+        node.alive && warn_among(context, &nodes, std::slice::from_ref(node), spec).is_none()
+    };
+    Ok(nodes.roster.iter().filter(is_able).map(|node| node.id).collect())
+}
+
+fn warn(context: &ApiContext, nodes: &KnownNodes, spec: &JobSpec) -> Option<String> {
+    warn_among(context, nodes, &nodes.roster, spec)
+}
+
+fn warn_among(
+    context: &ApiContext,
+    nodes: &KnownNodes,
+    roster: &[NodeLoad],
+    spec: &JobSpec,
+) -> Option<String> {
+    let settings = &context.node.settings;
+    let name = |id: NodeId| nodes.names.get(&id).cloned().unwrap_or_else(|| id.to_string());
+    let cluster = ClusterView {
+        roster,
+        leader: nodes.leader,
+        runs_jobs: settings.runs_jobs,
+        policy: settings.policy,
+        name: &name,
+    };
+    master::placement_warning(spec, &cluster)
+}
