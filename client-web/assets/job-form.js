@@ -22,7 +22,7 @@
     form.elements.payload.value = "import time\n\ntime.sleep(" + (10 + upTo(50)) + ")\nprint(" + upTo(999) + " + " + upTo(999) + ")\n";
     form.elements.key.value = random();
     keep();
-    say(["A payload is filled in: look at it, then send it."]);
+    say(["Payload generated: review it, then send it."]);
   };
   // Says beside the field that is the cause why no node can run the job.
   const warn = (text) => {
@@ -60,7 +60,7 @@
   // Large files go out at once, while the rest is typed.
   const store = async (files, bytes) => {
     const room = await fetch("/api/v1/file-room?bytes=" + bytes).catch(() => Promise.reject("The files could not be sent: no answer came."));
-    if (!room.ok) throw "The files are not taken: " + (await room.json()).detail + ".";
+    if (!room.ok) throw "The files were refused: " + (await room.json()).detail + ".";
     const entries = [];
     let before = 0;
     for (const file of files) {
@@ -112,7 +112,7 @@
     try {
       const body = await read();
       if (typeof body === "string") { say([], body); return; }
-      slow = setTimeout(() => say(["Still no answer. Trying again makes no second job."]), SLOW_MS);
+      slow = setTimeout(() => say(["Still no answer. Retrying will not create a duplicate job."]), SLOW_MS);
       const answer = await fetch("/submit", { method: "POST", headers: { accept: "application/json" }, body });
       if (answer.redirected || answer.status === 401) { understudy.toLogin(); return; }
       const job = await answer.json();
@@ -120,7 +120,7 @@
       if (answer.ok || job.is_key_used) form.elements.key.value = random();
       if (answer.ok) await accepted(job); else say([], job.detail);
     } catch {
-      say([], "No answer came. The job may have been accepted; submitting it again makes no second one.");
+      say([], "No answer came. The job may have been accepted; submitting it again will not create a duplicate.");
     } finally {
       clearTimeout(slow);
       isSending = false;

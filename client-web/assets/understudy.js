@@ -234,13 +234,13 @@
     const alert = by("alert").appendChild(document.createElement("p"));
     alert.setAttribute("role", "alert");
     alert.append(text);
-    others().forEach((link, i) => alert.append(i ? " · " : " Go on at ", link.cloneNode(true)));
+    others().forEach((link, i) => alert.append(i ? " · " : " Continue at ", link.cloneNode(true)));
   };
   const onLost = async (at) => {
     isLost = true;
     showConnection();
     if (loss === "silent") return;
-    setLoss("silent", "No answer from " + location.host + " since " + clock(new Date(at)) + ". This is how it was then.");
+    setLoss("silent", "No answer from " + location.host + " since " + clock(new Date(at)) + ". Showing the last known state.");
     const answer = await fetch("/api/v1/status", { cache: "no-store" }).catch(() => null);
     if (answer && answer.status === 401) toLogin();
   };
@@ -252,7 +252,7 @@
     // A leader steps down because it misses the others, so it knows before they are asked.
     if (beat.quorum || (beat.electing && !wasLeader && loss !== "quorum")) setLoss("", "");
     else setLoss("quorum", "No majority of the voters can be reached since " + clock(new Date(at))
-      + ": new jobs wait, reading works, and what is shown may be old.");
+      + ": new jobs wait, reads still work, and what is shown may be old.");
     const now = [beat.rev, beat.leader, beat.term, beat.nodes].join(" ");
     if (now !== seen && main.dataset.news !== "false") isStale = true;
     seen = now;

@@ -150,8 +150,8 @@ impl ListAddress {
                 "from" | "to" | "ended_from" => (name, value.strip_prefix('-')),
                 _ => (name, None),
             };
-            match ago.and_then(|ago| protocol::parse_ms(ago).ok()) {
-                Some(ago_ms) => (moment, protocol::text_of_time(now_ms.saturating_sub(ago_ms))),
+            match ago.and_then(|ago| text::parse_ms(ago).ok()) {
+                Some(ago_ms) => (moment, text::text_of_time(now_ms.saturating_sub(ago_ms))),
                 None => (name, value.to_string()),
             }
         };
@@ -199,6 +199,6 @@ mod tests {
         let address = ListAddress::read(Some("name=night&q=refused&time=1h"));
         assert_eq!(address.query(&[("after", "")]), "q=%0Aname%3Dnight&search=refused&from=-1h");
         let from = address.fixed(7_200_000).get("from").to_string();
-        assert_eq!(protocol::parse_time(&from), Some(3_600_000));
+        assert_eq!(text::parse_time(&from), Some(3_600_000));
     }
 }

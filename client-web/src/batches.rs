@@ -170,7 +170,7 @@ impl BatchPage {
 
     /// When the time left is over.
     fn until(&self) -> Option<When> {
-        Some(self.when(&protocol::text_of_time(self.frame.now_ms + self.summary.remaining_ms?)))
+        Some(self.when(&::text::text_of_time(self.frame.now_ms + self.summary.remaining_ms?)))
     }
 
     /// The words of the main button. While the batch runs, cancelled jobs stay cancelled.
@@ -182,7 +182,7 @@ impl BatchPage {
             (0, _, 0) if self.is_running() => return None,
             (failed, 0, 0) => format!("{} failed", text::count(failed)),
             (0, 0, cancelled) => format!("{} cancelled", text::count(cancelled)),
-            (own @ 1.., _, 0) => format!("{} failed and what follows", text::count(own)),
+            (own @ 1.., _, 0) => format!("{} failed and dependents", text::count(own)),
             _ => format!("{} failed and cancelled", text::count(failed + cancelled)),
         };
         Some(format!("Retry {what}"))

@@ -64,7 +64,7 @@ impl BulkAction {
     fn narrowed(self, list: &ListAddress) -> Result<ListAddress, PageError> {
         let refused = |detail: &str| Err(PageError::new(422, "Which jobs?", detail));
         if !list.is_filtered() {
-            return refused("Tick jobs or choose a filter in the list of jobs first.");
+            return refused("Select jobs or choose a filter in the list of jobs first.");
         }
         let (mut states, listed) = (self.states().to_vec(), list.states());
         states.retain(|state| listed.is_empty() || listed.contains(state));
@@ -189,7 +189,7 @@ async fn act(api: Api, action: BulkAction, request: Request) -> Shown {
                 (0, 0) => error,
                 _ => PageError::new(
                     error.0.status,
-                    "Not all jobs are changed",
+                    "Not all jobs were changed",
                     &in_part(&error.0.detail, done),
                 ),
             })?;
@@ -197,8 +197,8 @@ async fn act(api: Api, action: BulkAction, request: Request) -> Shown {
             (done.0 + part.ids.len().saturating_sub(part.dependents) as u64, done.1 + part.dependents as u64);
         let Some(next) = part.next else { break };
         if began.elapsed() > BULK_TIME {
-            let detail = in_part("that took too long for one go: do the same again for the rest", done);
-            return Err(PageError::new(503, "Not all jobs are changed", &detail));
+            let detail = in_part("the request timed out: repeat it for the remaining jobs", done);
+            return Err(PageError::new(503, "Not all jobs were changed", &detail));
         }
         after = next;
     }

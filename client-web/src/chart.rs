@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use askama::Template;
-use protocol::text_of_time;
+use text::text_of_time;
 
 /// Width of a step, and height of a chart, in the units of its paths.
 const STEP: u64 = 4;

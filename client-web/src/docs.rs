@@ -168,8 +168,9 @@ pub(crate) async fn send(
     Query(fields): Query<Vec<(String, String)>>,
 ) -> Shown {
     let route = ROUTES.iter().find(|route| is_read(route) && format!("{:?}", route.operation) == operation);
-    let route = route
-        .ok_or_else(|| PageError::new(404, "There is no such page", "Only reads can be sent from here."))?;
+    let route = route.ok_or_else(|| {
+        PageError::new(404, "There is no such page", "Only read requests can be sent from here.")
+    })?;
     let (mut path, mut query) = (route.path.replace('*', ""), Serializer::new(String::new()));
     for (name, value) in fields.iter().filter(|(_, value)| !value.is_empty()) {
         if placeholders(route).any(|placeholder| placeholder == name) {

@@ -8,8 +8,8 @@ use api_types::{Nodes, Page, Schedule, Series, Status};
 use askama::Template;
 use axum::extract::{Query, State};
 use axum::response::Response;
-use protocol::{parse_time, text_of_time};
 use serde::Deserialize;
+use text::{parse_time, text_of_time};
 
 use crate::api::Api;
 use crate::causes::Causes;
@@ -170,9 +170,9 @@ impl HomePage {
             (alive, all) => format!("{alive} of {all} answer"),
         };
         match self.spare_voters() {
-            0 => format!("{answer}; no voter may fail"),
-            1 => format!("{answer}; one may fail"),
-            losses => format!("{answer}; {losses} may fail"),
+            0 => format!("{answer}; tolerates no failure"),
+            1 => format!("{answer}; tolerates one failure"),
+            losses => format!("{answer}; tolerates {losses} failures"),
         }
     }
 

@@ -9,11 +9,11 @@ mod outcome;
 mod output;
 mod relatives;
 
+use ::text::parse_time;
 use api_types::{Dependencies, Failures, Job, LogLine, Logs, Retries, Why};
 use askama::Template;
 use axum::extract::{Path, Query, State};
 use axum::http::Method;
-use protocol::parse_time;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -251,7 +251,7 @@ impl JobPage {
 async fn alike(api: &Api, job: &Job, now_ms: u64) -> Option<(u64, String)> {
     let cause = job.cause.as_ref().filter(|_| job.reason.as_deref() != Some("dependency"))?;
     // Whole minutes make the same question again, whose answer the node has kept.
-    let from = protocol::text_of_time((now_ms - ALIKE_MS) / 60_000 * 60_000);
+    let from = ::text::text_of_time((now_ms - ALIKE_MS) / 60_000 * 60_000);
     let query = format!("retried=false&cause={}&ended_from={from}", cause.key);
     let failures: Failures = api.get(&format!("/api/v1/failures?{query}")).await.ok()?;
     (failures.jobs > 1)

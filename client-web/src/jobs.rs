@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use api_types::ErrorCode;
 use api_types::{Job, JobGroup, JobSummary, Page};
 use askama::Template;
 use axum::extract::{RawQuery, State};
@@ -96,20 +97,24 @@ async fn read(api: &Api, address: &ListAddress) -> Result<JobSummary, PageError>
             summary => return summary,
         }
     }
-    let Page::<Job> { items, next, rev } =
-        match api.get(&format!("/api/v1/jobs?{}", address.query(&more))).await {
-            Err(problem) if problem.0.detail.starts_with("search is no parameter") => {
-                api.get(&format!("/api/v1/jobs?{}", address.earlier_query(&more))).await?
-            }
-            page => page?,
-        };
+    let Page::<Job> { items, next, rev } = match api
+        .get(&format!("/api/v1/jobs?{}", address.query(&more)))
+        .await
+    {
+        Err(problem)
+            if problem.0.errors_with(ErrorCode::UnknownParameter).any(|error| error.field == "search") =>
+        {
+            api.get(&format!("/api/v1/jobs?{}", address.earlier_query(&more))).await?
+        }
+        page => page?,
+    };
     let groups = vec![JobGroup { name: "ended".to_string(), items, next, count: 0 }];
     Ok(JobSummary { groups, rev, ..JobSummary::default() })
 }
 
 /// Nodes up to 0.2.0 take `summary` for the id of a job.
 pub(crate) fn is_of_earlier_node(PageError(problem): &PageError) -> bool {
-    problem.status == 404 || problem.detail.contains("it takes stale")
+    problem.took_route_for_job()
 }
 
 /// The groups, and the address of the next older page.

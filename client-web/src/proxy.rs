@@ -64,7 +64,7 @@ impl ApiProxy {
         stop_switch: Arc<StopSwitch>,
     ) -> Result<Self, String> {
         let invalid = |given: &str| {
-            format!("server {:?} is no address such as http://127.0.0.1:3002", format!("{given:.200}"))
+            format!("server {:?} is not a URL such as http://127.0.0.1:3002", format!("{given:.200}"))
         };
         let servers = servers.iter().map(|given| Origin::parse(given).ok_or_else(|| invalid(given)));
         let servers = servers.collect::<Result<Vec<_>, _>>()?;

@@ -1,6 +1,6 @@
 //! Rows of lists of jobs.
 
-use api_types::{Job, JobSummary};
+use api_types::{Job, JobSummary, Usage};
 use askama::Template;
 use axum::extract::{RawQuery, State};
 use logdb::record::now_ms;
@@ -22,7 +22,7 @@ pub(crate) struct JobRow {
     pub(crate) name: String,
     /// Why it failed or waits, how far it is, or what it printed.
     pub(crate) said: String,
-    /// How it failed, if `said` is a line of its own.
+    /// How it failed, if `said` is a line of its own, or what it uses while it runs.
     pub(crate) detail: String,
     /// From 0 to 100, while it runs.
     pub(crate) percent: Option<u64>,
@@ -83,7 +83,7 @@ impl JobRow {
     }
 }
 
-/// What a row says about a job, and for a failed one how it ended.
+/// What a row says about a job, and how it ended if it failed, or what it uses if it runs.
 fn said(job: &Job, now_ms: u64) -> (String, String) {
     match (&job.cause, job.result.as_ref().and_then(|result| result.error.as_deref())) {
         (_, Some(error)) if job.reason.as_deref() == Some("dependency") => {
@@ -102,7 +102,10 @@ fn said(job: &Job, now_ms: u64) -> (String, String) {
         }
         _ if job.state == "cancelled" => (job.text.clone().unwrap_or_default(), String::new()),
         // The node has a column of its own.
-        _ if job.state == "running" && job.progress.text.is_none() => Default::default(),
+        _ if job.state == "running" && job.progress.text.is_none() => {
+            let used = |now: &Usage| format!("{:.2} cores, {}", now.cpu, text::bytes(now.memory_bytes));
+            (String::new(), job.usage.as_ref().map(used).unwrap_or_default())
+        }
         _ => (text::said(job, now_ms), String::new()),
     }
 }

@@ -25,7 +25,7 @@ pub(crate) use preview::part as preview;
 use runs::{RunRow, ScheduleRow};
 
 /// What is said before a schedule is removed.
-const REMOVAL: &str = "It makes no more jobs. Jobs that it has made stay.";
+const REMOVAL: &str = "It will create no more jobs. Existing jobs are kept.";
 /// The newest jobs of a schedule that are asked for their results: those of the last times, and as many retries.
 const RESULT_JOBS: usize = 2 * protocol::limits::RECENT_SLOTS;
 

@@ -3,7 +3,7 @@
 
 use std::fmt::Write as _;
 
-use anstyle_parse::{Params, Parser, Perform, Utf8Parser};
+use text::terminal::{self, Cell, Style};
 
 /// Returns the text as HTML, with its colours. What a carriage return overwrites, such as the steps of a progress bar, is left out.
 pub(crate) fn html(text: &str) -> String {
@@ -17,25 +17,27 @@ pub(crate) struct Terminal(Style);
 impl Terminal {
     /// As [`html`].
     pub(crate) fn line(&mut self, text: &str) -> String {
-        let mut screen = Screen { style: self.0, ..Screen::default() };
-        let mut parser = Parser::<Utf8Parser>::new();
-        for byte in text.bytes() {
-            parser.advance(&mut screen, byte);
-        }
-        screen.close();
-        self.0 = screen.style;
-        screen.html
+        let mut html = String::with_capacity(text.len());
+        terminal::lines(text, &mut self.0, |line| {
+            line.chunk_by(|left, right| left.1 == right.1).for_each(|run| add_run(&mut html, run));
+        });
+        html
     }
 }
 
 /// Returns the text on one line without colours. It is not escaped.
 pub(crate) fn line(text: &str) -> String {
-    let mut line = Line(String::with_capacity(text.len()));
-    let mut parser = Parser::<Utf8Parser>::new();
-    for byte in text.bytes() {
-        parser.advance(&mut line, byte);
+    // In a name or a log line, nothing may be overwritten.
+    let plain = text::plain_text(&text.replace(['\n', '\t', '\r'], " ").replace('\u{8}', ""));
+    let mut line = String::with_capacity(plain.len());
+    for letter in plain.chars() {
+        if turns(letter) {
+            let _ = write!(line, "⟨U+{:04X}⟩", u32::from(letter));
+        } else {
+            line.push(letter);
+        }
     }
-    line.0
+    line
 }
 
 /// Returns true for marks that change the direction of the text around them.
@@ -43,137 +45,31 @@ fn turns(letter: char) -> bool {
     matches!(letter, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Style {
-    /// One of the 16 colours of terminals.
-    colour: Option<u8>,
-    bold: bool,
-    faint: bool,
-    underlined: bool,
-}
-
-#[derive(Default)]
-struct Screen {
-    html: String,
-    style: Style,
-    /// The style of the open element, if there is one.
-    open: Option<Style>,
-    /// Where the current line begins.
-    line: usize,
-    /// The cursor is back at the beginning of the line.
-    returned: bool,
-}
-
-impl Screen {
-    fn close(&mut self) {
-        if self.open.take().is_some() {
-            self.html.push_str("</span>");
-        }
-    }
-
-    fn open(&mut self) {
-        let wanted = Some(self.style).filter(|style| *style != Style::default());
-        if self.open == wanted {
-            return;
-        }
-        self.close();
-        let Some(style) = wanted else { return };
-        self.html.push_str("<span class=\"");
+/// Adds characters of one style.
+fn add_run(html: &mut String, run: &[Cell]) {
+    let style = run.first().map(|(_, style)| *style).filter(|style| *style != Style::default());
+    if let Some(style) = style {
+        html.push_str("<span class=\"");
         if let Some(colour) = style.colour {
-            let _ = write!(self.html, "t{colour} ");
+            let _ = write!(html, "t{colour} ");
         }
         for (is_set, class) in [(style.bold, "tb "), (style.faint, "tf "), (style.underlined, "tu ")] {
-            self.html.push_str(if is_set { class } else { "" });
+            html.push_str(if is_set { class } else { "" });
         }
-        self.html.push_str("\">");
-        self.open = wanted;
+        html.push_str("\">");
     }
-}
-
-impl Perform for Screen {
-    fn print(&mut self, letter: char) {
-        if std::mem::take(&mut self.returned) {
-            self.html.truncate(self.line);
-            self.open = None;
-        }
-        self.open();
+    for &(letter, _) in run {
         match letter {
-            '&' => self.html.push_str("&amp;"),
-            '<' => self.html.push_str("&lt;"),
-            '>' => self.html.push_str("&gt;"),
+            '&' => html.push_str("&amp;"),
+            '<' => html.push_str("&lt;"),
+            '>' => html.push_str("&gt;"),
             letter if turns(letter) => {
-                let _ = write!(self.html, "<span class=\"turns\">⟨U+{:04X}⟩</span>", u32::from(letter));
+                let _ = write!(html, "<span class=\"turns\">⟨U+{:04X}⟩</span>", u32::from(letter));
             }
-            letter if letter.is_control() && letter != '\t' => {}
-            letter => self.html.push(letter),
+            letter => html.push(letter),
         }
     }
-
-    fn execute(&mut self, byte: u8) {
-        match byte {
-            b'\n' => {
-                self.close();
-                self.html.push('\n');
-                (self.line, self.returned) = (self.html.len(), false);
-            }
-            b'\t' => self.print('\t'),
-            b'\r' => self.returned = true,
-            _ => {}
-        }
-    }
-
-    fn csi_dispatch(&mut self, params: &Params, _: &[u8], _: bool, action: u8) {
-        if action != b'm' {
-            return;
-        }
-        if params.is_empty() {
-            self.style = Style::default();
-        }
-        let mut codes = params.iter().map(|code| code.first().copied().unwrap_or(0));
-        while let Some(code) = codes.next() {
-            match code {
-                0 => self.style = Style::default(),
-                1 => self.style.bold = true,
-                2 => self.style.faint = true,
-                4 => self.style.underlined = true,
-                22 => (self.style.bold, self.style.faint) = (false, false),
-                24 => self.style.underlined = false,
-                30..=37 => self.style.colour = Some(code as u8 - 30),
-                90..=97 => self.style.colour = Some(code as u8 - 82),
-                39 => self.style.colour = None,
-                // One of 256 colours, or red, green and blue. Only the first 16 have a match here.
-                38 | 48 => {
-                    let colour = match codes.next() {
-                        Some(5) => codes.next().filter(|colour| *colour < 16),
-                        Some(2) => codes.nth(2).and(None),
-                        _ => None,
-                    };
-                    if code == 38 {
-                        self.style.colour = colour.map(|colour| colour as u8);
-                    }
-                }
-                _ => {}
-            }
-        }
-    }
-}
-
-struct Line(String);
-
-impl Perform for Line {
-    fn print(&mut self, letter: char) {
-        if turns(letter) {
-            let _ = write!(self.0, "⟨U+{:04X}⟩", u32::from(letter));
-        } else if !letter.is_control() {
-            self.0.push(letter);
-        }
-    }
-
-    fn execute(&mut self, byte: u8) {
-        if matches!(byte, b'\n' | b'\t' | b'\r') {
-            self.0.push(' ');
-        }
-    }
+    html.push_str(style.map_or("", |_| "</span>"));
 }
 
 #[cfg(test)]
@@ -185,7 +81,7 @@ mod tests {
         assert_eq!(html("\u{1b}[31;1mno\u{1b}[0m <b>"), "<span class=\"t1 tb \">no</span> &lt;b&gt;");
         assert_eq!(html("\u{1b}[38;5;2mgood\u{1b}[m"), "<span class=\"t2 \">good</span>");
         assert_eq!(html("\u{1b}[38;2;1;2;3mx\u{1b}[48;5;200my"), "xy");
-        assert_eq!(html("\u{1b}]0;title\u{7}a\u{1b}[2Jb\u{8}c\0"), "abc");
+        assert_eq!(html("\u{1b}]0;title\u{7}a\u{1b}[2Jb\u{8}c\0"), "ac");
     }
 
     #[test]
@@ -199,6 +95,7 @@ mod tests {
             html("start\r\n\u{1b}[32m10 %\r20 %\r100 %\r\ndone"),
             "start\n<span class=\"t2 \">100 %</span>\n<span class=\"t2 \">done</span>"
         );
+        assert_eq!(html("10%\u{8}\u{8}\u{8}99%"), "99%");
         assert_eq!(html("kept\r"), "kept");
     }
 

@@ -171,9 +171,9 @@ async fn send(api: &Api, form: &JobForm) -> Result<Job, PageError> {
                 format!("This form was submitted before, as job {id}. Submit it again to create a new job.")
             }
             Some(ProblemKind::OutcomeUnknown) => {
-                "No answer came in time. The job may have been accepted; submitting this form again makes no second one.".to_string()
+                "No answer came in time. The job may have been accepted; submitting this form again will not create a duplicate.".to_string()
             }
-            Some(ProblemKind::NotFound) if problem.detail.starts_with("there is no POST") => {
+            _ if problem.is_unknown_route() => {
                 "The job was not accepted: the node runs an earlier version, which cannot edit jobs.".to_string()
             }
             _ if problem.detail.is_empty() => format!("The job was not accepted ({}).", problem.status),

@@ -1,9 +1,8 @@
 //! Formats values for people.
 
-use std::borrow::Borrow;
-
 use api_types::{Job, LogLine, Outcome};
-use protocol::{parse_time, plain_text};
+pub(crate) use text::{count, counted, exact_size, text_of_bytes as bytes};
+use text::{parse_time, plain_text};
 
 use crate::limits::EXCERPT_CHARS;
 use crate::screen;
@@ -74,20 +73,6 @@ pub(crate) fn time_left(ms: u64) -> String {
     duration(ms.div_ceil(step_ms).max(1) * step_ms)
 }
 
-/// Formats a number with commas between thousands.
-pub(crate) fn count(number: impl Borrow<u64>) -> String {
-    match *number.borrow() {
-        small @ 0..1_000 => small.to_string(),
-        large => format!("{},{:03}", count(large / 1_000), large % 1_000),
-    }
-}
-
-/// `1 job`, `2 jobs`.
-pub(crate) fn counted(number: impl Borrow<u64>, noun: &str) -> String {
-    let number = *number.borrow();
-    format!("{} {noun}{}", count(number), if number == 1 { "" } else { "s" })
-}
-
 /// The name of the icon of a state.
 pub(crate) fn icon(state: &str) -> &str {
     match state {
@@ -104,21 +89,6 @@ pub(crate) fn between(begin: Option<&str>, end: Option<&str>, now_ms: u64) -> St
     let Some(begin_ms) = begin.and_then(parse_time) else { return String::new() };
     let end_ms = end.and_then(parse_time).unwrap_or(now_ms);
     duration(end_ms.saturating_sub(begin_ms))
-}
-
-/// Formats a number of bytes with a binary unit.
-pub(crate) fn bytes(count: u64) -> String {
-    let units = ["B", "KiB", "MiB", "GiB", "TiB"];
-    let mut scale = 1_u64;
-    let mut unit = units[0];
-    for next in &units[1..] {
-        if count / scale < 1024 {
-            break;
-        }
-        scale *= 1024;
-        unit = next;
-    }
-    format!("{} {unit}", count / scale)
 }
 
 /// Truncates a text.
@@ -222,14 +192,12 @@ mod tests {
     }
 
     #[test]
-    fn sizes_times_and_excerpts_read_well() {
-        assert_eq!((bytes(0), bytes(1023), bytes(1 << 20)), ("0 B".into(), "1023 B".into(), "1 MiB".into()));
+    fn times_and_excerpts_read_well() {
         assert_eq!((cut("äöü", 2), cut("äöü", 3)), ("äö…".into(), "äöü".into()));
         for (ms, text) in [(27, "27 ms"), (1_450, "1.4 s"), (84_000, "1 min 24 s"), (7_384_000, "2 h 3 min")]
         {
             assert_eq!(duration(ms), text);
         }
-        assert_eq!((count(1_002_030), counted(1, "job")), ("1,002,030".into(), "1 job".into()));
         let now_ms = parse_time("2026-12-22T12:00:00Z").unwrap();
         for (time, relative) in [
             ("2026-12-22T11:59:57Z", "now"),

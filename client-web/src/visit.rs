@@ -11,8 +11,7 @@ use crate::form;
 use crate::frame::Shown;
 
 /// The choices and their words. The first is the default.
-pub(crate) const THEMES: [(&str, &str); 3] =
-    [("system", "as the system"), ("light", "light"), ("dark", "dark")];
+pub(crate) const THEMES: [(&str, &str); 3] = [("system", "System"), ("light", "Light"), ("dark", "Dark")];
 const COOKIE: &str = "understudy-theme=";
 const COOKIE_SECONDS: u32 = 365 * 86_400;
 

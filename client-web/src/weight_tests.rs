@@ -32,7 +32,7 @@ async fn api(request: Request) -> Json<Value> {
     let schedule = |number| {
         let schedule = json!({"name": format!("{number:x>100}"), "cron": "*/5 * * * *", "recent": many(20, &run),
             "description": "Every 5 minutes", "next": [{"time": TIME}], "last_job": {"id": ID, "state": "failed", "finished_at": TIME}});
-        json!({"schedule": schedule, "next_day": many(48, &|_| json!(protocol::text_of_time(logdb::record::now_ms() + 80_000_000)))})
+        json!({"schedule": schedule, "next_day": many(48, &|_| json!(text::text_of_time(logdb::record::now_ms() + 80_000_000)))})
     };
     let line =
         |n| json!({"n": n, "time": TIME, "job": ID, "node": name(n), "message": "<failed> ".repeat(200)});

@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
+use ::text::{parse_time, text_of_time};
 use api_types::Leader;
-use protocol::{parse_time, text_of_time};
 
 use crate::text::{self, When};
 

@@ -50,7 +50,7 @@ impl NodeRow {
             loss: match loss {
                 Some(loss) if node.alive => loss_words(loss, node),
                 _ if node.alive => "Not known now.".to_string(),
-                _ => "It is out already.".to_string(),
+                _ => "It is already unavailable.".to_string(),
             },
             is_needed: loss.is_some_and(|loss| !loss.keeps_majority || loss.stranded + loss.failing > 0),
             actions: actions(node, status),

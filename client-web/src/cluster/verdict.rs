@@ -29,7 +29,7 @@ impl Verdict {
             return verdict(
                 "changing",
                 "The state of the cluster is not known.",
-                "No node has told it.".to_string(),
+                "No node has reported it.".to_string(),
             );
         }
         if status.is_electing() {
@@ -47,25 +47,25 @@ impl Verdict {
             return verdict(
                 "lost",
                 "There is no majority.",
-                format!("{count}, {needed} are needed. New jobs wait; reading works."),
+                format!("{count}, {needed} are needed. New jobs wait; reads still work."),
             );
         }
         if !status.quorum {
             return verdict(
                 "lost",
                 "There is no leader.",
-                format!("{count}, but have elected none. New jobs wait; reading works."),
+                format!("{count}, but have not elected a leader. New jobs wait; reads still work."),
             );
         }
         let is_safe = !losses.items.is_empty() && losses.items.iter().all(|loss| loss.failing == 0);
         let safe = if is_safe { " Nothing would be lost." } else { "" };
         let title = match spare_voters(status) {
-            0 => "No voter may fail now.".to_string(),
-            1 => format!("One node may fail now.{safe}"),
-            spare => format!("{spare} nodes may fail now.{safe}"),
+            0 => "Cannot tolerate a voter failure.".to_string(),
+            1 => format!("Tolerates one node failure.{safe}"),
+            spare => format!("Tolerates {spare} node failures.{safe}"),
         };
         let text = match all {
-            1 => "There is one voter. With three, one may fail.".to_string(),
+            1 => "There is one voter. Three tolerate one failure.".to_string(),
             _ if here == needed => format!("{count}; {needed} are needed."),
             _ => format!("{count}; {needed} are enough."),
         };
@@ -119,7 +119,7 @@ mod tests {
             ("aas", 0, "weak", "2 of 3 voters answer; 2 are needed."),
             ("aaaas", 0, "weak", "4 of 5 voters answer; 3 are enough."),
             ("ass", 400, "lost", "1 of 3 voters answer, 2 are needed."),
-            ("aas", 10_000, "lost", "2 of 3 voters answer, but have elected none."),
+            ("aas", 10_000, "lost", "2 of 3 voters answer, but have not elected a leader."),
         ] {
             let verdict = Verdict::new(&status(voters, leaderless_ms), &Losses::default());
             assert!(
@@ -145,7 +145,7 @@ mod tests {
         };
         assert_eq!(
             [title(0), title(1)],
-            ["One node may fail now. Nothing would be lost.", "One node may fail now."]
+            ["Tolerates one node failure. Nothing would be lost.", "Tolerates one node failure."]
         );
     }
 }

@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use ::text::parse_time;
 use api_types::{Batch, Job, JobSummary, Page, Status, UP_PAYLOAD};
-use protocol::parse_time;
 
 use crate::api::Api;
 use crate::limits::{BATCH_ROW_JOBS, NOW_BATCHES, NOW_ROWS, NOW_RUNNING_JOBS, NOW_WAITING_ROWS};

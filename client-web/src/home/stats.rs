@@ -1,7 +1,7 @@
 //! The four figures of the start page, with their charts.
 
+use ::text::parse_time;
 use api_types::{Series, SeriesStep, Status};
-use protocol::parse_time;
 
 use super::now::JobsNow;
 use crate::chart::{Chart, TimeAxis, highest, round_top};

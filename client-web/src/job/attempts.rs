@@ -1,8 +1,8 @@
 //! The timeline of a job: one bar for each attempt, all on one scale.
 
-use api_types::{Attempt, AttemptLoss, Job, Leader};
+use ::text::parse_time;
+use api_types::{Attempt, AttemptLoss, Job, Leader, Usage};
 use logdb::record::time_text;
-use protocol::parse_time;
 
 use crate::text::{self, When};
 
@@ -85,7 +85,7 @@ impl Timeline {
                 width: place(finished_ms).saturating_sub(x).max(LEAST_WIDTH),
                 took: text::duration(finished_ms.saturating_sub(started_ms)),
                 trouble: trouble.join("; "),
-                note: note(attempt, leaders),
+                note: note(attempt, job.usage.as_ref().filter(|_| attempt.state == "running"), leaders),
             }
         };
         let started_ms = time(job.started_at.as_ref()).unwrap_or(first_ms);
@@ -107,7 +107,7 @@ impl Timeline {
 fn word(attempt: &Attempt) -> String {
     match (attempt.state.as_str(), attempt.reason.as_deref(), attempt.exit_code, attempt.signal) {
         ("failed", Some("timeout"), ..) => "time limit".into(),
-        ("failed", Some("quiet"), ..) => "silent too long".into(),
+        ("failed", Some("quiet"), ..) => "no output for too long".into(),
         ("failed", Some("memory"), ..) => "out of memory".into(),
         ("failed", _, _, Some(signal)) => format!("signal {signal}"),
         ("failed", _, Some(code), _) if code != 0 => format!("exit code {code}"),
@@ -115,9 +115,14 @@ fn word(attempt: &Attempt) -> String {
     }
 }
 
-fn note(attempt: &Attempt, leaders: &[Leader]) -> String {
+fn note(attempt: &Attempt, usage: Option<&Usage>, leaders: &[Leader]) -> String {
     let mut parts =
-        Vec::from_iter(attempt.cpu_ms.map(|ms| format!("{} of processor time", text::duration(ms))));
+        Vec::from_iter(usage.map(|now| format!("{:.2} cores, peak {:.2}", now.cpu, now.cpu_peak)));
+    let cpu_ms = usage.map(|now| now.cpu_ms).or(attempt.cpu_ms);
+    parts.extend(cpu_ms.map(|ms| format!("{} of processor time", text::duration(ms))));
+    parts.extend(usage.map(|now| {
+        format!("{} of memory, peak {}", text::bytes(now.memory_bytes), text::bytes(now.memory_peak_bytes))
+    }));
     parts.extend(attempt.memory_peak_bytes.map(|bytes| format!("{} of memory", text::bytes(bytes))));
     parts.extend(attempt.why.as_ref().map(|why| why.text.clone()));
     parts.push(match leaders.iter().find(|leader| leader.term == attempt.term) {

@@ -30,8 +30,8 @@ const INPUTS: [(&str, &str); 7] = [
 /// Words for details whose names do not say enough.
 const DETAILS: [(&str, &str); 4] = [
     ("timeout", "Time limit"),
-    ("max_attempts", "Most attempts"),
-    ("max_lost", "Most lost attempts"),
+    ("max_attempts", "Max attempts"),
+    ("max_lost", "Max lost attempts"),
     ("cpu", "Cores"),
 ];
 
@@ -55,6 +55,10 @@ impl Input {
         let value =
             |value: &Value| if is_whole { screen::line(&words(value)) } else { text::excerpt(&words(value)) };
         let input = |(name, word): &(&str, &str)| Some((word.to_string(), value(fields.get(*name)?)));
+        let detail = |name: &str, field: &Value| match field.as_u64().filter(|_| name == "memory") {
+            Some(bytes) => text::bytes(bytes),
+            None => value(field),
+        };
         let is_detail = |name: &str| !SHOWN.contains(&name) && INPUTS.iter().all(|(input, _)| *input != name);
         let details = fields.iter().filter(|(name, _)| is_detail(name));
         Self {
@@ -62,7 +66,7 @@ impl Input {
             payload: text::is_text(&shown).then(|| screen::html(&shown)),
             files: fields.get("files").and_then(Value::as_object).into_iter().flatten().map(file).collect(),
             fields: INPUTS.iter().filter_map(input).collect(),
-            details: details.map(|(name, field)| (detail_word(name), value(field))).collect(),
+            details: details.map(|(name, field)| (detail_word(name), detail(name, field))).collect(),
         }
     }
 }

@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
+use ::text::plain_text;
 use api_types::StreamPart;
-use protocol::plain_text;
 
 use crate::limits::{LINE_CHARS, OUTPUT_HTML_BYTES};
 use crate::screen::{self, Terminal};
@@ -138,7 +138,7 @@ impl<'a> Lines<'a> {
             if run.len() > 1 {
                 let repeats = lines_text(&(run.start + 1..run.end));
                 rows.push(Row::Fold {
-                    text: format!("{repeats} are the same line again"),
+                    text: format!("{repeats} repeat the same line"),
                     target: run.start + 2,
                 });
             }
@@ -235,7 +235,7 @@ mod tests {
     fn repeats_are_folded_and_can_be_shown() {
         let parts = parts(&[("stdout", &format!("a\n{}b\nb\n", "again\n".repeat(9)))]);
         let lines = Lines::new(&parts);
-        let folded = ["1 a", "2 again", "lines 3 to 10 are the same line again > 3", "11 b", "12 b"];
+        let folded = ["1 a", "2 again", "lines 3 to 10 repeat the same line > 3", "11 b", "12 b"];
         assert_eq!(words(&lines.rows(None, "")), folded);
         assert_eq!(lines.rows(Some(3), "").len(), 12);
     }

@@ -1,7 +1,7 @@
 //! The first panel of a job's page: why it failed, why it waits, or how far it is.
 
+use ::text::{parse_time, plain_text};
 use api_types::{Job, Why};
-use protocol::{parse_time, plain_text};
 
 use crate::rows::percent;
 use crate::text;
@@ -45,7 +45,7 @@ impl Outcome {
 
 fn failed(job: &Job) -> Outcome {
     if job.reason.as_deref() == Some("dependency") {
-        let said = "A job that it depends on did not end as it had to.".into();
+        let said = "A dependency did not reach the required state.".into();
         return Outcome { title: "Did not start".into(), said, ..Outcome::default() };
     }
     let (error, last_line) = text::failure(job).unwrap_or_default();

@@ -56,8 +56,8 @@ pub(super) fn parents(job: &Job, known: &Dependencies, most: usize) -> Vec<Relat
 
 fn parent(parent: &Parent, known: &Dependencies) -> Relative {
     let condition = match parent.on.as_str() {
-        "failed" => "has to fail",
-        "ended" => "may end in any way",
+        "failed" => "must fail",
+        "ended" => "any outcome",
         _ => "",
     };
     if let Some(job) = known.parents.iter().find(|job| job.id == parent.job) {

@@ -65,7 +65,7 @@ impl LogAddress {
 
     /// The beginning and the end of the time. Empty where it is open.
     pub(super) fn range(&self, now_ms: u64) -> (String, String) {
-        match protocol::parse_ms(&self.time) {
+        match text::parse_ms(&self.time) {
             Ok(span_ms) => (time_text(now_ms.saturating_sub(span_ms)), String::new()),
             Err(_) => (self.from.clone(), self.to.clone()),
         }

@@ -2,9 +2,9 @@
 
 use std::fmt::Write as _;
 
+use ::text::parse_time;
 use api_types::{LogBar, Logs};
 use logdb::record::time_text;
-use protocol::parse_time;
 use tokio::time::timeout;
 
 use super::address::{LogAddress, query};

@@ -202,6 +202,6 @@ fn a_list_of_servers_is_one_to_many_addresses_without_a_path() {
     assert_eq!(proxy(&["http://127.0.0.1:3002", "https://server:3002/", "http://[::1]:1"]), Ok(()));
     assert_eq!(proxy(&[]), Err("0 servers are given, it must be 1 to 64".into()));
     for bad in ["server:3002", "http://a:1/x", "http://u@a:1", "ftp://a", "", "http://a:1?x"] {
-        assert!(proxy(&[bad]).is_err_and(|text| text.contains("is no address")), "{bad}");
+        assert!(proxy(&[bad]).is_err_and(|text| text.contains("is not a URL")), "{bad}");
     }
 }

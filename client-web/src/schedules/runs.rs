@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use ::text::parse_time;
 use api_types::{Job, RecentSlot, Schedule};
-use protocol::parse_time;
 
 use crate::text::{self, When};
 
@@ -182,7 +182,7 @@ fn without_offset(local: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use protocol::text_of_time;
+    use ::text::text_of_time;
 
     use super::*;
 

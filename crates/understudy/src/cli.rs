@@ -9,14 +9,14 @@ use clap::parser::ValueSource;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use crate::client::ClientFlags;
-use crate::commands::{
-    ClientCommand, bridge, cache, completions, config, keygen, listen, recover, repair, restore, script_name,
-    simulate,
-};
-use crate::demo::DemoFlags;
+use crate::commands::ClientCommand;
+use crate::commands::cluster::up::UpFlags;
+use crate::commands::maintenance::demo::DemoFlags;
+use crate::commands::maintenance::{completions, config, keygen, recover, repair, restore, simulate};
+use crate::commands::servers::{bridge, listen};
 use crate::exit::Failure;
 use crate::settings::{ClientWebFlags, LogdbFlags, NodeFlags};
-use crate::up::UpFlags;
+use crate::submission::{cache, script_name};
 
 /// Replicated job queue and scheduler: submit a job to any node, and the cluster runs it.
 #[derive(Debug, Parser)]

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
+use api_types::ErrorCode;
 use api_types::{Answer, FieldError, Page, ProblemKind};
 use clap::Args;
 use http_service::{ApiError, ApiRequest, Authorities, RandomKeyError, ServerListError, Token, TokenList};
@@ -215,7 +216,7 @@ pub(crate) fn token(setting: &str, file: &Path) -> Result<Token, Failure> {
 /// Returns true if the node does not know the route of a request.
 pub(crate) fn lacks_route(error: &ApiError) -> bool {
     let ApiError::Refused(problem) = error else { return false };
-    problem.status == 405 || (problem.status == 404 && problem.detail.starts_with("there is no POST"))
+    problem.status == 405 || problem.is_unknown_route()
 }
 
 /// Converts the error of a POST request that nodes of earlier versions do not know.
@@ -240,11 +241,12 @@ impl From<ApiError> for Failure {
             _ => Exit::Error,
         };
         let is_large_file = |fault: &FieldError| fault.field.contains("files") && fault.limit.is_some();
-        let is_unknown = |fault: &FieldError| fault.detail.starts_with("is no parameter");
         let advice = match &error {
             _ if error.kind() == Some(ProblemKind::Unauthorized) => NO_TOKEN,
             ApiError::Refused(problem) if problem.errors.iter().any(is_large_file) => LARGE_FILES,
-            ApiError::Refused(problem) if problem.errors.iter().any(is_unknown) => OLDER_NODE,
+            ApiError::Refused(problem) if problem.errors_with(ErrorCode::UnknownParameter).count() > 0 => {
+                OLDER_NODE
+            }
             _ if error.is_absent_here() => NO_CLUSTER,
             ApiError::NoAnswer { .. } if ignores_proxy() => UNUSED_PROXY,
             _ => "",

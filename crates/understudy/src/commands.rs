@@ -1,57 +1,15 @@
-//! The subcommands, mostly one in each file.
+//! The subcommands, in the groups of `--help`.
 
-mod adjust;
-mod after;
-pub(crate) mod backup;
-pub(crate) mod batch;
-pub(crate) mod bridge;
-pub(crate) mod cache;
-mod client_fields;
-pub(crate) mod client_web;
-pub(crate) mod completions;
-pub(crate) mod config;
-mod csv;
-pub(crate) mod disk;
-mod each;
-pub(crate) mod exec;
-pub(crate) mod files;
-mod folder_owner;
-pub(crate) mod job;
-mod job_options;
+pub(crate) mod cluster;
 pub(crate) mod jobs;
-pub(crate) mod keygen;
-mod list;
-pub(crate) mod listen;
-pub(crate) mod logdb;
-pub(crate) mod logs;
-pub(crate) mod nodes;
-mod other_users;
-pub(crate) mod recover;
-pub(crate) mod repair;
-pub(crate) mod restore;
-mod results;
-mod retry;
-pub(crate) mod run;
-pub(crate) mod say;
-pub(crate) mod schedule;
-pub(crate) mod script_name;
-pub(crate) mod selection;
-mod shell_text;
-pub(crate) mod simulate;
-mod since;
-pub(crate) mod start;
-mod start_times;
-pub(crate) mod status;
-mod stdin;
-pub(crate) mod submit;
-mod top;
-mod verify;
-pub(crate) mod wait;
-pub(crate) mod webhook;
-mod whole_output;
+pub(crate) mod maintenance;
+pub(crate) mod servers;
 
 use clap::{Args, Subcommand};
 
+use self::cluster::{logs, nodes, restart, say, status, top, verify};
+use self::jobs::{adjust, batch, exec, job, retry, run, schedule, selection, submit, wait, webhook};
+use self::maintenance::{backup, disk};
 use crate::client::{Client, ClientFlags};
 use crate::exit::Outcome;
 
@@ -109,6 +67,8 @@ pub(crate) enum ClientCommand {
     Drain(NodeName),
     /// Give a drained node jobs again
     Undrain(NodeName),
+    /// Restart a node while its jobs continue
+    Restart(restart::RestartFlags),
     /// Remove a node that left from the cluster
     Forget(NodeName),
     /// Transfer leadership to another node
@@ -145,7 +105,7 @@ pub(crate) async fn client(command: ClientCommand, common: ClientFlags) -> Outco
         ClientCommand::Run(flags) => run::run(&client, &flags.or_command()).await,
         ClientCommand::Exec(flags) => exec::run(&client, flags).await,
         ClientCommand::Submit(flags) => submit::run(&client, flags).await,
-        ClientCommand::Jobs(flags) => jobs::run(&client, &flags).await,
+        ClientCommand::Jobs(flags) => jobs::list(&client, &flags).await,
         ClientCommand::Job(jobs) => job::show(&client, &jobs).await,
         ClientCommand::Wait(flags) => wait::run(&client, &flags).await,
         ClientCommand::Cancel(jobs) => jobs::cancel(&client, &jobs).await,
@@ -171,6 +131,7 @@ pub(crate) async fn client(command: ClientCommand, common: ClientFlags) -> Outco
         ClientCommand::Undrain(name) => {
             nodes::change(&client, &name.node, "undrain", "gets jobs again").await
         }
+        ClientCommand::Restart(flags) => restart::run(&client, &flags).await,
         ClientCommand::Forget(name) => nodes::forget(&client, &name.node).await,
         ClientCommand::Transfer(flags) => nodes::transfer(&client, &flags).await,
         ClientCommand::Disk(flags) => disk::run(&client, &flags).await,

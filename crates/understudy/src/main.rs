@@ -20,7 +20,6 @@
 mod cli;
 mod client;
 mod commands;
-mod demo;
 mod exit;
 mod interrupt;
 mod local_disk;
@@ -28,14 +27,15 @@ mod notes;
 mod output;
 mod settings;
 mod similar_names;
-mod up;
+mod submission;
+mod terminal;
 
 use std::process::ExitCode;
 
 use crate::exit::{Exit, Failure, Outcome};
 use cli::{Cli, Command};
 use client::ClientFlags;
-use commands::ClientCommand;
+use commands::{ClientCommand, cluster, maintenance, servers};
 
 // mimalloc replaces `malloc` in the whole program, including SQLite and libzmq. Many threads allocate and free batches of many
 // sizes, for which the system's allocator uses much processor time: it asks the kernel again for each large one. As a
@@ -72,33 +72,33 @@ fn run_command(cli: Cli) -> Outcome {
         || (matches!(cli.command, Command::Demo(_)) && !cli.common.server_is_given);
     client::use_proxy(cli.common.proxy.as_deref().filter(|_| !starts_cluster));
     match cli.command {
-        Command::Master(flags) => commands::start::run(&flags, settings::Role::Master),
-        Command::Worker(flags) => commands::start::run(&flags, settings::Role::Worker),
-        Command::ClientWeb(flags) => commands::client_web::run(&flags),
-        Command::Listen(flags) => commands::listen::run(&flags),
-        Command::Logdb(flags) => commands::logdb::run(&flags),
+        Command::Master(flags) => servers::start::run(&flags, settings::Role::Master),
+        Command::Worker(flags) => servers::start::run(&flags, settings::Role::Worker),
+        Command::ClientWeb(flags) => servers::client_web::run(&flags),
+        Command::Listen(flags) => servers::listen::run(&flags),
+        Command::Logdb(flags) => servers::logdb::run(&flags),
         Command::Up(mut flags) => {
             flags.token_file = cli.common.token_file;
-            block_on(up::run(&flags, cli.common.json))
+            block_on(cluster::up::run(&flags, cli.common.json))
         }
         Command::Demo(flags) => {
             let ClientFlags { server, token_file, json, server_is_given, .. } = cli.common;
             let servers = server_is_given.then_some(server);
-            block_on(interrupt::until_ctrl_c(demo::run(&flags, servers, token_file, json)))
+            block_on(interrupt::until_ctrl_c(maintenance::demo::run(&flags, servers, token_file, json)))
         }
-        Command::Bridge(command) => commands::bridge::run(&command, cli.common),
+        Command::Bridge(command) => servers::bridge::run(&command, cli.common),
         Command::Bench(command) => {
             let own = std::env::current_exe().map_err(|error| Failure::error(format!("bench: {error}")))?;
             bench::run(&command, &own).map(|()| Exit::Ok).map_err(|error| Failure::error(error.to_string()))
         }
-        Command::Simulate(flags) => commands::simulate::run(&flags, cli.common.json),
-        Command::Config(command) => commands::config::run(&command, cli.common.json),
-        Command::Restore(flags) => commands::restore::run(&flags, cli.common.json),
-        Command::Repair(flags) => commands::repair::run(&flags),
-        Command::Recover(flags) => commands::recover::run(&flags),
-        Command::Completions(flags) => commands::completions::completions(&flags),
-        Command::Man(flags) => commands::completions::man(&flags),
-        Command::Keygen(flags) => commands::keygen::run(&flags),
+        Command::Simulate(flags) => maintenance::simulate::run(&flags, cli.common.json),
+        Command::Config(command) => maintenance::config::run(&command, cli.common.json),
+        Command::Restore(flags) => maintenance::restore::run(&flags, cli.common.json),
+        Command::Repair(flags) => maintenance::repair::run(&flags),
+        Command::Recover(flags) => maintenance::recover::run(&flags),
+        Command::Completions(flags) => maintenance::completions::completions(&flags),
+        Command::Man(flags) => maintenance::completions::man(&flags),
+        Command::Keygen(flags) => maintenance::keygen::run(&flags),
         Command::Keeper => Err(Failure::usage("keeper is started by a node, not by people")),
         Command::Client(command) => {
             notes::configure(&cli.common);

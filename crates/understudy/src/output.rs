@@ -10,9 +10,10 @@ use jiff::tz::TimeZone;
 use serde::Serialize;
 
 pub(crate) use http_service::safe;
-pub(crate) use protocol::text_of_bytes as size;
+pub(crate) use text::text_of_bytes as size;
 
 use crate::exit::Failure;
+use crate::terminal::table::{aligned, coloured};
 
 /// Writes one line of data.
 pub(crate) fn line(text: &str) -> Result<(), Failure> {
@@ -77,45 +78,6 @@ pub(crate) fn table_with_states(rows: &[Vec<String>], column: usize) -> Result<(
 /// Returns true if standard output is a terminal and `NO_COLOR` is not set.
 pub(crate) fn has_colours() -> bool {
     io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
-}
-
-fn colour_of(state: &str) -> Option<u8> {
-    match state.split(' ').next()? {
-        "succeeded" | "alive" => Some(32),
-        "failed" | "silent" => Some(31),
-        "running" => Some(36),
-        "cancelled" | "scheduled" | "draining" | "stopped" => Some(33),
-        _ => None,
-    }
-}
-
-/// The width of each column, in characters.
-pub(crate) fn widths(rows: &[Vec<String>]) -> Vec<usize> {
-    let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
-    let width_of = |column: usize| {
-        rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max().unwrap_or(0)
-    };
-    (0..columns).map(width_of).collect()
-}
-
-/// Formats rows in aligned columns.
-pub(crate) fn aligned(rows: &[Vec<String>]) -> String {
-    coloured(rows, None)
-}
-
-/// Formats rows in aligned columns, with colours for the states in one of them.
-fn coloured(rows: &[Vec<String>], states: Option<usize>) -> String {
-    let widths = widths(rows);
-    let cell = |(column, text): (usize, &String)| {
-        let gap = " ".repeat(widths[column] + 2 - text.chars().count());
-        match colour_of(text).filter(|_| states == Some(column)) {
-            Some(colour) => format!("\u{1b}[{colour}m{text}\u{1b}[0m{gap}"),
-            None => format!("{text}{gap}"),
-        }
-    };
-    rows.iter()
-        .map(|row| format!("{}\n", row.iter().enumerate().map(cell).collect::<String>().trim_end()))
-        .collect()
 }
 
 /// Formats a duration with its two largest units.

@@ -87,6 +87,7 @@ pub(super) const EXAMPLES: &[(&str, &[&str])] = &[
     ("health", &["understudy health --server http://127.0.0.1:3004"]),
     ("drain", &["understudy drain worker1"]),
     ("undrain", &["understudy undrain worker1"]),
+    ("restart", &["understudy restart worker1", "understudy restart --all"]),
     ("transfer", &["understudy transfer"]),
     ("forget", &["understudy forget worker1"]),
     ("stop", &["understudy stop worker1"]),

@@ -19,8 +19,8 @@ const COMMANDS: [(&str, &[&str]); 4] = [
     (
         "Cluster",
         &[
-            "up", "status", "top", "nodes", "logs", "health", "drain", "undrain", "transfer", "forget",
-            "stop", "resume", "say",
+            "up", "status", "top", "nodes", "logs", "health", "drain", "undrain", "restart", "transfer",
+            "forget", "stop", "resume", "say",
         ],
     ),
     ("Servers", &["master", "worker", "client-web", "logdb", "listen", "bridge"]),

@@ -1,5 +1,22 @@
 //! `jobs`: lists jobs, newest first. `retry` and `cancel`: change single jobs, or all that match filters.
 
+pub(crate) mod adjust;
+pub(crate) mod batch;
+pub(crate) mod exec;
+pub(crate) mod follow;
+pub(crate) mod job;
+pub(crate) mod other_users;
+pub(crate) mod results;
+pub(crate) mod retry;
+pub(crate) mod run;
+pub(crate) mod schedule;
+pub(crate) mod selection;
+pub(crate) mod since;
+pub(crate) mod submit;
+pub(crate) mod wait;
+pub(crate) mod webhook;
+pub(crate) mod whole_output;
+
 use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
 
@@ -10,13 +27,12 @@ use jiff::Timestamp;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use self::batch::JobOrBatch;
+use self::selection::{Filters, SomeJobs, short_id};
 use crate::client::{self, Client, with_query};
-use crate::commands::batch::{self, JobOrBatch};
-use crate::commands::list::{self, PageFlags};
-use crate::commands::other_users;
-use crate::commands::selection::{Filters, SomeJobs, short_id};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output::{self, cell, row, safe};
+use crate::terminal::list::{self, PageFlags};
 
 /// Most jobs in one request that changes all matching jobs, so that each answer arrives in time.
 const BATCH_JOBS: &str = "1000";
@@ -43,7 +59,7 @@ pub(crate) struct ChangeFlags {
 }
 
 /// Lists jobs.
-pub(crate) async fn run(client: &Client, flags: &JobsFlags) -> Outcome {
+pub(crate) async fn list(client: &Client, flags: &JobsFlags) -> Outcome {
     let path = flags.filters.with_batch_id(client).await?.path("/api/v1/jobs");
     let is_terminal = std::io::stdout().is_terminal();
     let table = |jobs: &[Job], is_whole| rows(jobs, Timestamp::now(), is_terminal, is_whole);
@@ -189,7 +205,7 @@ mod tests {
             "submitted_at": "2026-12-22T14:59:59Z", "attempts": [], "result": null});
         let response: Vec<Job> = serde_json::from_value(json!([job, waits])).unwrap();
         let now = "2026-12-22T15:00:00Z".parse().unwrap();
-        insta::assert_snapshot!(output::aligned(&rows(&response, now, true, true)), @r"
+        insta::assert_snapshot!(crate::terminal::table::aligned(&rows(&response, now, true, true)), @r"
         ID        NAME      CLASS  COMMAND               STATE       NODE  DURATION  AGE
         Q3GE9ZV5  frame 17  sh     ./render 17\u{1b}[2J  failed (3)  b     1m 5s     1h
         Q3GE9ZV6  -         echo   -                     queued      -     -         1s

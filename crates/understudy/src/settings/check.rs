@@ -16,8 +16,6 @@ use super::types::{Amount, ClassTable, OneOrMany, TimeoutSetting};
 use crate::exit::Failure;
 use crate::similar_names::hint;
 
-/// Classes that every node has.
-const BUILT_IN: [&str; 4] = ["echo", "sleep", "burn", "hash"];
 /// Script classes.
 const SCRIPTS: [&str; 2] = ["sh", "python"];
 /// Most jobs that a node may run at once.
@@ -42,7 +40,7 @@ pub(super) fn duration(
     range: RangeInclusive<u64>,
     rule: impl Display,
 ) -> impl Fn(String) -> Result<u64, String> {
-    move |text| match protocol::parse_ms(&text).map_err(|error| error.to_string())? {
+    move |text| match text::parse_ms(&text).map_err(|error| error.to_string())? {
         ms if range.contains(&ms) => Ok(ms),
         _ => Err(format!("must be {rule}, this is {text:?}")),
     }
@@ -51,13 +49,13 @@ pub(super) fn duration(
 /// A size of at least `min` bytes.
 pub(super) fn bytes(min: u64, example: &'static str) -> impl Fn(String) -> Result<u64, String> {
     move |text| {
-        let bytes = submit::parse_bytes(&text).filter(|bytes| *bytes >= min);
-        bytes.ok_or_else(|| format!("must be bytes, with a unit if you like: {example}; this is {text:?}"))
+        let bytes = text::parse_bytes(&text).filter(|bytes| *bytes >= min);
+        bytes.ok_or_else(|| format!("must be a size such as {example}; this is {text:?}"))
     }
 }
 
 pub(super) fn free_bytes(text: String) -> Result<u64, String> {
-    submit::parse_bytes(&text).ok_or_else(|| format!("must be like 512MiB, this is {text:?}"))
+    text::parse_bytes(&text).ok_or_else(|| format!("must be like 512MiB, this is {text:?}"))
 }
 
 pub(super) fn file(path: PathBuf) -> Result<PathBuf, String> {
@@ -192,7 +190,7 @@ pub(super) fn resources(amounts: BTreeMap<String, Amount>) -> Result<BTreeMap<St
             Amount::Text(text) => text,
         };
         let refusal = || invalid(&key, format!("{}, this is {text:?}", submit::resource_range()));
-        Ok((name, protocol::parse_milli(&text, limits::RESOURCE_MAX).ok_or_else(refusal)?))
+        Ok((name, text::parse_milli(&text, limits::RESOURCE_MAX).ok_or_else(refusal)?))
     };
     amounts.into_iter().map(one).collect()
 }
@@ -208,14 +206,14 @@ fn words<T, C: FromIterator<T>>(
 pub(super) fn script_classes(classes: Vec<String>) -> Result<BTreeSet<String>, String> {
     words(classes, |class| match SCRIPTS.contains(&class.as_str()) {
         true => Ok(class),
-        false => Err(format!("{class:?} is no script class: {}", hint(&class, SCRIPTS))),
+        false => Err(format!("{class:?} is not a script class: {}", hint(&class, SCRIPTS))),
     })
 }
 
 /// Names of variables. A `*` at the end matches any rest.
 pub(super) fn variable_names(names: Vec<String>) -> Result<Vec<String>, String> {
     words(names, |name| match name.strip_suffix('*').unwrap_or(&name).contains(['*', '=', '\0']) {
-        true => Err(format!("{name:?} is no name of a variable, such as HOME or CONDA_*")),
+        true => Err(format!("{name:?} is not a variable name such as HOME or CONDA_*")),
         false => Ok(name),
     })
 }
@@ -224,14 +222,17 @@ pub(super) fn shared_kinds(names: Vec<String>) -> Result<SharedKinds, String> {
     words(names, |word| {
         let known = InfoKind::ALL.map(InfoKind::word);
         InfoKind::named(&word)
-            .ok_or_else(|| format!("{word:?} is no kind of information: {}", hint(&word, known)))
+            .ok_or_else(|| format!("{word:?} is not a kind of information: {}", hint(&word, known)))
     })
 }
 
 pub(super) fn class((name, class): (String, ClassTable)) -> Result<(String, ProgramClass), Failure> {
     let refusal = |key: &str, why: &str| invalid(&format!("class.{name}{key}"), why);
-    if name.is_empty() || name.len() > limits::CLASS_BYTES || BUILT_IN.contains(&name.as_str()) {
-        let (max, built_in) = (limits::CLASS_BYTES, BUILT_IN.join(", "));
+    if name.is_empty()
+        || name.len() > limits::CLASS_BYTES
+        || protocol::BUILT_IN_CLASSES.contains(&name.as_str())
+    {
+        let (max, built_in) = (limits::CLASS_BYTES, protocol::BUILT_IN_CLASSES.join(", "));
         return Err(refusal("", &format!("must have 1 to {max} bytes and not be one of {built_in}")));
     }
     let is_script = SCRIPTS.contains(&name.as_str());
@@ -241,7 +242,7 @@ pub(super) fn class((name, class): (String, ClassTable)) -> Result<(String, Prog
     if !is_script && class.command.first().is_none_or(String::is_empty) {
         return Err(refusal(".command", "must name a program"));
     }
-    let timeout = class.timeout.as_deref().map(protocol::parse_ms).transpose();
+    let timeout = class.timeout.as_deref().map(text::parse_ms).transpose();
     let timeout_ms = timeout.map_err(|error| refusal(".timeout", &error.to_string()))?;
     let memory = class.memory.map(bytes(0, "512MiB")).transpose();
     let memory_bytes = memory.map_err(|why| refusal(".memory", &why))?;

@@ -4,6 +4,7 @@ use std::marker::PhantomData;
 use std::path::PathBuf;
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use node::lifecycle::restart::CHECK_FLAG;
 
 use super::row::{FlagValue as _, Given, HIDDEN, Heading, OPTIONS, Table, flag};
 use super::values::{Layer, Values};
@@ -22,6 +23,11 @@ impl<T: Table> Flags<T> {
         self.given.matches.get_flag("leash")
     }
 
+    /// Returns true if a node that is to restart asks how this program would start.
+    pub(crate) fn checks_restart(&self) -> bool {
+        self.given.matches.get_flag(CHECK_FLAG)
+    }
+
     /// The values of all sources. `defaults` overrides the defaults of the rows.
     pub(super) fn values(&self, defaults: Layer) -> Result<Values, Failure> {
         Values::merge(T::rows(), defaults, self.given.one::<PathBuf>("config").as_deref(), &self.given)
@@ -38,6 +44,7 @@ impl<T: Table> Args for Flags<T> {
         command
             .arg(below(rows.first().map_or(OPTIONS, |row| row.heading), config))
             .args(rows.iter().flat_map(|row| row.flags.iter().map(|flag| below(row.heading, flag.clone()))))
+            .arg(Arg::new(CHECK_FLAG).long(CHECK_FLAG).action(ArgAction::SetTrue).hide(true))
             .arg(
                 leash
                     .hide(true)

@@ -19,7 +19,7 @@ use http_service::{Authorities, Reloaded, TokenList};
 use node::pubsub::{SharedKinds, share_all};
 use node::settings::{AnswerTimeouts, Policy, RunsJobs, Secret, Times};
 use node::webhooks::AllowList;
-use protocol::limits;
+use protocol::{LostAfter, limits};
 use transport::ClusterKey;
 
 use super::check::{self, bytes, duration, within};
@@ -124,6 +124,8 @@ rows! {
 
     RUNS_JOBS: RunsJobs = setting("master.runs_jobs").shown_default("auto".into()).check(check::runs_jobs);
     POLICY: Policy = setting("queue.policy").shown_default("single".into()).check(check::policy);
+    LOST_AFTER: Option<LostAfter> = setting::<String>("queue.lost_after")
+        .check_if_set(|text| text.parse().map_err(|why| format!("{why}, this is {text:?}")));
 
     LAB_ANSWER_TIMEOUT: AnswerTimeouts = setting::<TimeoutSetting>("lab.answer_timeout")
         .check_if_set(check::by_class(duration(1..=HOUR_MS, "from 1ms to 1h"))).default(AnswerTimeouts::default());

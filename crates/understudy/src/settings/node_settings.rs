@@ -141,6 +141,7 @@ fn build(values: &Values, role: Role) -> Result<Settings, Failure> {
         classes: values.get(&row::CLASSES)?,
         runs_jobs: values.get(&row::RUNS_JOBS)?,
         policy: values.get(&row::POLICY)?,
+        lost_after: values.get(&row::LOST_AFTER)?,
         cluster_key: values.get(&row::CLUSTER_KEY)?,
         security: super::services::security(values)?,
         insecure: values.get(&row::INSECURE)?,

@@ -84,6 +84,7 @@ fn resources_are_numbers_down_to_thousandths_and_a_policy_is_one_of_two() {
         ("[worker]\nresources = { gpu = 1e12 }\n", "worker.resources.gpu"),
         ("[worker]\nresources = { gpu = true }\n", "worker.resources.gpu"),
         ("[queue]\npolicy = 'fifo'\n", "must be single or multi"),
+        ("[queue]\nlost_after = 'never'\n", "must be auto, or a duration"),
     ] {
         let message = refusal(text);
         assert!(message.contains(part), "{text}: {message}");
@@ -203,7 +204,7 @@ fn a_bad_value_names_its_setting_and_its_file() {
         ("[logs]\nlogger = 'tcp://database'\n", "logs.logger: must be HOST:PORT"),
         (
             "[share]\nkinds = ['dynmic']\n",
-            "share.kinds: \"dynmic\" is no kind of information: did you mean dynamic?",
+            "share.kinds: \"dynmic\" is not a kind of information: did you mean dynamic?",
         ),
         ("[logs]\nstore = 'database:3003'\n", "logs.store: must be http://HOST:PORT"),
         ("[master]\nruns_jobs = 'maybe'\n", "auto, always or never"),

@@ -1,0 +1,97 @@
+//! Prints the output of a job as a node sends it. A stream that is followed goes on when that node restarts or fails.
+
+use std::time::Duration;
+
+use api_types::Job;
+use futures_util::StreamExt as _;
+use http_service::ApiRequest;
+use protocol::JobId;
+
+use crate::client::{Client, PATIENCE};
+use crate::exit::Failure;
+use crate::output;
+
+/// Pause before a broken stream goes on.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// One stream of a job.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Stream {
+    pub(crate) job: JobId,
+    pub(crate) is_stderr: bool,
+    /// `None`: the last one.
+    pub(crate) attempt: Option<u32>,
+    /// Whether to wait for more until the job has ended.
+    pub(crate) follows: bool,
+}
+
+/// Prints a running job's output until the job has ended, with standard output and standard error kept apart.
+pub(crate) async fn both_streams(client: &Client, job: JobId) -> Result<(), Failure> {
+    crate::interrupt::waits_for(&[job]);
+    let stream = |is_stderr| Stream { job, is_stderr, attempt: None, follows: true };
+    let printed = tokio::join!(
+        stream(false).print(client, output::bytes),
+        stream(true).print(client, output::error_bytes)
+    );
+    printed.0.and(printed.1)
+}
+
+impl Stream {
+    pub(crate) async fn print(
+        self,
+        client: &Client,
+        print: fn(&[u8]) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let mut printed = None;
+        loop {
+            let path = self.path(printed);
+            let request = ApiRequest::get(&path).without_timeout();
+            let response = client
+                .api
+                .send(if printed.is_some() { request.with_patience(PATIENCE) } else { request })
+                .await?;
+            if response.headers().contains_key("x-understudy-unreachable") {
+                return Err(Failure::error(
+                    "cannot read the output: the node that runs the job does not answer",
+                ));
+            }
+            let total_bytes = response.headers().get("x-understudy-truncated-from");
+            if let Some(total_bytes) = total_bytes.and_then(|bytes| bytes.to_str().ok()) {
+                output::print_notice(&format!("the middle of {total_bytes} bytes of output is missing"));
+            }
+            let (mut chunks, printed) = (response.bytes_stream(), printed.get_or_insert(0));
+            let cause = loop {
+                match chunks.next().await {
+                    Some(Ok(chunk)) => {
+                        print(&chunk)?;
+                        *printed += chunk.len() as u64;
+                    }
+                    Some(Err(cause)) => break cause,
+                    None => return Ok(()),
+                }
+            };
+            if !self.can_go_on(client).await {
+                return Err(Failure::error(format!("reading the output: {cause}")));
+            }
+        }
+    }
+
+    fn path(self, from: Option<u64>) -> String {
+        let mut query = vec![format!("stream={}", if self.is_stderr { "stderr" } else { "stdout" })];
+        query.extend(self.attempt.map(|attempt| format!("attempt={attempt}")));
+        query.extend(self.follows.then(|| "follow=1".to_string()));
+        query.extend(from.map(|from| format!("from={from}")));
+        format!("/api/v1/jobs/{}/output?{}", self.job, query.join("&"))
+    }
+
+    /// Whether the printed bytes are an offset in one attempt. After a second attempt, they include the first one's.
+    async fn can_go_on(self, client: &Client) -> bool {
+        if !self.follows {
+            return false;
+        }
+        tokio::time::sleep(PAUSE).await;
+        let path = format!("/api/v1/jobs/{}", self.job);
+        let job = client.api.json::<Job>(ApiRequest::get(&path).with_patience(PATIENCE)).await;
+        job.is_ok_and(|job| self.attempt.is_some() || job.attempts.len() <= 1)
+    }
+}

@@ -1,0 +1,146 @@
+//! `output --files`: writes the result files of jobs to a folder. No file replaces a different one of another job.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use api_types::Job;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use protocol::JobId;
+use protocol::limits::BATCH_JOBS;
+use text::counted;
+use tokio::sync::{Mutex, watch};
+
+use super::target::{ResultFiles, Target};
+use super::{CONCURRENCY, ResultFlags, Run, whole};
+use crate::client::Client;
+use crate::exit::{Exit, Failure, Outcome};
+use crate::output::{self, safe};
+
+/// How long the files of a cancelled job are awaited, and the pause between questions.
+const STOP_PATIENCE: Duration = Duration::from_secs(10);
+const STOP_POLL: Duration = Duration::from_millis(100);
+
+/// Writes the files of all jobs that have succeeded. Fails afterwards if others are among them.
+pub(super) async fn write(
+    client: &Client,
+    runs: Vec<Run>,
+    path: &Path,
+    flags: &ResultFlags,
+    follow: bool,
+) -> Outcome {
+    let follow = follow && runs.iter().any(|run| !run.job.has_ended());
+    // What a failed job has left is not mixed with the results of others.
+    let (names, takes_failed) = (names(&runs), flags.by_job || runs.len() == 1);
+    let (target, turn) = (Mutex::new(Target::collection(path, flags.overwrite)), watch::Sender::new(0));
+    let write = async |(index, (run, name)): (usize, (Run, String))| {
+        let mut job = whole(client, run.job, follow).await?;
+        if takes_failed {
+            job = stopped(client, job).await?;
+        }
+        let is_wanted = job.has_succeeded() || (takes_failed && job.has_ended());
+        let files = if is_wanted {
+            files_of(client, &job, &name, flags.by_job).await?
+        } else {
+            ResultFiles::default()
+        };
+        // In the order of submission, or while some are awaited in that of their ends. The sender lives as long as this.
+        let _ = turn.subscribe().wait_for(|turn| follow || *turn == index).await;
+        target.lock().await.add(client, &job, files).await?;
+        turn.send_modify(|turn| *turn += 1);
+        job.result.iter_mut().for_each(|result| (result.output, result.output_base64) = (None, None));
+        Ok::<_, Failure>((index, job))
+    };
+    let writes = stream::iter(runs.into_iter().zip(names).enumerate()).map(write);
+    let mut jobs: Vec<(usize, Job)> = writes.buffer_unordered(CONCURRENCY).try_collect().await?;
+    jobs.sort_by_key(|(index, _)| *index);
+    target.into_inner().print_summary(client.json)?;
+    let jobs = || jobs.iter().map(|(_, job)| job);
+    if let Some(name) = jobs().find_map(|job| job.result.as_ref()?.left_behind.first()).map(|name| safe(name))
+    {
+        output::print_notice(&format!(
+            "warning: {name} was not kept: submit the job with --output {}",
+            output::quoted(&name)
+        ));
+    }
+    let (open, failed) =
+        (jobs().filter(|job| !job.has_ended()).count(), jobs().filter(|job| !job.has_succeeded()));
+    let has_files =
+        |job: &&Job| job.result.iter().flat_map(|result| &result.files).any(|files| !files.is_empty());
+    match failed.clone().next() {
+        _ if open > 0 => {
+            Err(Failure::error(format!("no files yet of {}; --follow waits", counted(open as u64, "job"))))
+        }
+        Some(first) => {
+            let (jobs, first) = (counted(failed.clone().count() as u64, "job"), safe(&first.id));
+            let message = match failed.clone().any(|job| has_files(&job)) {
+                true if takes_failed => {
+                    format!("{jobs} did not succeed, so files may be incomplete; see understudy job {first}")
+                }
+                true => format!(
+                    "no files of {jobs} that did not succeed; see understudy job {first}. --by-job writes what is left of them"
+                ),
+                false => format!("no files of {jobs} that did not succeed; see understudy job {first}"),
+            };
+            Err(Failure { exit: Exit::JobFailed, message })
+        }
+        None => Ok(Exit::Ok),
+    }
+}
+
+/// A job is cancelled at once, and what its program has saved follows. Waits for that, unless it is long overdue.
+async fn stopped(client: &Client, mut job: Job) -> Result<Job, Failure> {
+    let is_stopping = |job: &Job| {
+        let is_open =
+            |attempt: &api_types::Attempt| attempt.state == "cancelled" && attempt.finished_at.is_none();
+        job.attempts.last().is_some_and(is_open)
+    };
+    let began = Instant::now();
+    while is_stopping(&job) {
+        if began.elapsed() > STOP_PATIENCE {
+            output::print_notice(&format!(
+                "warning: the node of job {} has not reported its end; files may follow",
+                safe(&job.id)
+            ));
+            break;
+        }
+        tokio::time::sleep(STOP_POLL).await;
+        job = client.get(&format!("/api/v1/jobs/{}", job.id)).await?;
+    }
+    Ok(job)
+}
+
+/// A name for each job: its place if all are of one batch, otherwise its id. The place is the same whichever jobs are selected.
+fn names(runs: &[Run]) -> Vec<String> {
+    let batch = runs.first().and_then(|run| run.job.batch.as_ref());
+    let batch = batch.filter(|batch| runs.iter().all(|run| run.job.batch.as_ref() == Some(batch)));
+    let batch = batch.and_then(|batch| batch.parse::<JobId>().ok());
+    let name = |run: &Run| {
+        // The ids of the jobs follow that of their batch, the final job's last.
+        let place =
+            batch.zip(run.first_id.parse::<JobId>().ok()).map(|(batch, id)| id.0.wrapping_sub(batch.0));
+        let place = place.filter(|place| *place <= BATCH_JOBS as u128 + 1);
+        place.map_or_else(|| run.job.id.clone(), |place| format!("{place:04}"))
+    };
+    runs.iter().map(name).collect()
+}
+
+/// The files of a job that has ended. One that has succeeded without files gives its output.
+async fn files_of(client: &Client, job: &Job, job_name: &str, by_job: bool) -> Result<ResultFiles, Failure> {
+    let mut files = ResultFiles::of(client, job, if by_job { job_name } else { "" }).await?;
+    if let Some(result) = job.result.as_ref().filter(|_| files.is_empty() && job.has_succeeded()) {
+        let name = if by_job { format!("{job_name}/stdout") } else { format!("{job_name}.out") };
+        if result.truncated {
+            let bytes = result.output_bytes;
+            output::print_notice(&format!(
+                "warning: {}: the middle of {bytes} bytes of output is missing",
+                safe(&name)
+            ));
+        }
+        files.add_small(
+            name.into(),
+            result.bytes().map_err(|cause| Failure::error(format!("reading the output: {cause}")))?,
+            None,
+        );
+    }
+    Ok(files)
+}

@@ -1,0 +1,327 @@
+//! Selects the jobs for a command: by id, or by filters.
+
+use std::collections::BTreeSet;
+use std::str::FromStr;
+
+use api_types::Job;
+use clap::Args;
+use protocol::JobId;
+use protocol::schedule::LABEL;
+
+use crate::client::{Client, MAX_ITEMS, with_query};
+use crate::commands::jobs::batch;
+use crate::commands::jobs::since::parse_since;
+use crate::exit::Failure;
+use crate::output;
+use crate::submission::client_fields;
+
+/// Most jobs that one command waits for.
+pub(crate) const MAX_WAITED_JOBS: usize = 1_000_000;
+/// Length of an id in characters.
+const ID_CHARS: usize = 26;
+
+/// Filters for jobs. A job must match all of them.
+#[derive(Clone, Debug, Default, Args)]
+pub(crate) struct Filters {
+    /// Jobs in one of these states, such as queued,running
+    #[arg(long, value_name = "STATE,…")]
+    state: Option<String>,
+    /// Jobs of this class
+    #[arg(long)]
+    class: Option<String>,
+    /// Jobs of this batch: its id, or the name of the newest such batch
+    #[arg(long, value_name = "BATCH")]
+    batch: Option<String>,
+    /// Jobs with this name
+    #[arg(long, value_name = "TEXT")]
+    name: Option<String>,
+    /// Jobs with this label (repeatable)
+    #[arg(long, value_name = "NAME=VALUE")]
+    label: Vec<String>,
+    /// Jobs that this user submitted
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
+    /// Jobs of this submitter
+    #[arg(long, value_name = "NAME")]
+    submitter: Option<String>,
+    /// Jobs with this text in id, class, labels or submitter
+    #[arg(long, value_name = "TEXT")]
+    q: Option<String>,
+    /// Jobs with this text in their output, standard error or error, in any case (repeatable)
+    #[arg(long, value_name = "TEXT")]
+    text: Vec<String>,
+    /// Jobs that failed for one of these reasons: exit, signal, timeout, quiet, memory, lost, expired, dependency, unsatisfiable
+    #[arg(long, value_name = "REASON,…")]
+    reason: Option<String>,
+    /// Jobs submitted since then, such as 2h, 06:00, yesterday, mon or 2027-03-01
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = parse_since)]
+    since: Option<String>,
+}
+
+/// A reference to a job, as users type it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum JobRef {
+    /// What this user submitted last: a job or a batch.
+    Latest,
+    /// An id, or the beginning or end of one.
+    Part(String),
+}
+
+impl FromStr for JobRef {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        if text.eq_ignore_ascii_case("latest") {
+            return Ok(Self::Latest);
+        }
+        let is_part = text.bytes().all(|byte| byte.is_ascii_alphanumeric());
+        match text.len() {
+            1..=ID_CHARS if is_part => Ok(Self::Part(text.to_ascii_uppercase())),
+            _ => Err(format!(
+                "must be the id of a job, {ID_CHARS} letters and digits, a part of one, or `latest`"
+            )),
+        }
+    }
+}
+
+/// One job.
+#[derive(Debug, Args)]
+pub(crate) struct OneJob {
+    /// Id of the job, its beginning or end, or `latest`, your last one
+    #[arg(value_name = "ID")]
+    id: JobRef,
+}
+
+/// Some jobs.
+#[derive(Debug, Args)]
+pub(crate) struct SomeJobs {
+    /// Ids of jobs, their beginnings or ends, or `latest`: what you submitted last
+    #[arg(value_name = "ID", conflicts_with = "Filters", required_unless_present = "Filters")]
+    ids: Vec<JobRef>,
+    #[command(flatten, next_help_heading = "Filters, instead of ids")]
+    pub(crate) filters: Filters,
+}
+
+impl OneJob {
+    pub(crate) async fn id(&self, client: &Client) -> Result<JobId, Failure> {
+        self.id.resolve_job(client).await
+    }
+}
+
+impl SomeJobs {
+    /// Returns true if the jobs are named by id.
+    pub(crate) fn are_named(&self) -> bool {
+        !self.ids.is_empty()
+    }
+
+    /// Returns true if a single job is named, so that the output is not a list.
+    pub(crate) fn is_one(&self) -> bool {
+        self.ids.len() == 1
+    }
+
+    /// The ids of the selected jobs and batches: in the given order, or for filters the oldest first.
+    pub(crate) async fn ids(&self, client: &Client) -> Result<Vec<JobId>, Failure> {
+        if !self.are_named() {
+            return self.matching(client, MAX_ITEMS).await;
+        }
+        let mut ids = Vec::new();
+        for id in &self.ids {
+            ids.push(id.resolve(client).await?);
+        }
+        Ok(ids)
+    }
+
+    /// The ids of the selected jobs. `latest` is a job here, not its batch.
+    pub(crate) async fn job_ids(&self, client: &Client) -> Result<Vec<JobId>, Failure> {
+        if !self.are_named() {
+            return self.matching(client, MAX_ITEMS).await;
+        }
+        let mut ids = Vec::new();
+        for id in &self.ids {
+            ids.push(id.resolve_job(client).await?);
+        }
+        Ok(ids)
+    }
+
+    /// The ids of at most `max` jobs that match the filters, the oldest first.
+    pub(crate) async fn matching(&self, client: &Client, max: usize) -> Result<Vec<JobId>, Failure> {
+        let filters = self.filters.with_batch_id(client).await?;
+        let (mut ids, mut batches) = (Vec::new(), BTreeSet::new());
+        let add = |job: Job| {
+            batches.extend(job.batch);
+            ids.extend(job.id.parse::<JobId>());
+            false
+        };
+        if !client.scan(&filters.path("/api/v1/jobs"), max, add).await? {
+            return Err(Failure::usage(format!("more than {max} jobs match: add a filter")));
+        }
+        if ids.is_empty() {
+            return Err(Failure::error("no job matches"));
+        }
+        filters.warn_of_batches(&batches);
+        ids.reverse();
+        Ok(ids)
+    }
+}
+
+impl JobRef {
+    /// Finds the job. `latest` is the newest one of a batch.
+    pub(crate) async fn resolve_job(&self, client: &Client) -> Result<JobId, Failure> {
+        match self {
+            Self::Latest => parse_id(&latest(client).await?.id),
+            Self::Part(_) => self.resolve(client).await,
+        }
+    }
+
+    /// Finds the job or batch. Asks the cluster unless the id is typed in full.
+    pub(crate) async fn resolve(&self, client: &Client) -> Result<JobId, Failure> {
+        let part = match self {
+            Self::Latest => {
+                let job = latest(client).await?;
+                return parse_id(job.batch.as_ref().unwrap_or(&job.id));
+            }
+            Self::Part(text) => match text.parse() {
+                Ok(id) => return Ok(id),
+                Err(_) => text,
+            },
+        };
+        let mut matching = find_ids(client, part).await?;
+        if matching.is_empty() {
+            matching = batch::find_ids(client, part).await.unwrap_or_default();
+        }
+        match matching.as_slice() {
+            [id] => parse_id(id),
+            [] => Err(Failure::error(format!("no job's id begins or ends with {part}, and no batch's"))),
+            [first, second, ..] => Err(Failure::usage(format!(
+                "several ids begin or end with {part}, such as {first} and {second}: type more of it"
+            ))),
+        }
+    }
+}
+
+/// Returns the job that this user submitted last, or somebody without a name. Jobs that a schedule made do not count.
+async fn latest(client: &Client) -> Result<Job, Failure> {
+    let (user, mut found) = (client_fields::user(), None);
+    let mut is_it = |job: Job| {
+        let is_mine = job.user.is_empty() || Some(&job.user) == user.as_ref();
+        let is_typed = !job.labels.contains_key(LABEL) || job.retry_of.is_some();
+        found = (is_mine && is_typed).then_some(job);
+        found.is_some()
+    };
+    // Usually the first job is the one.
+    if !client.scan("/api/v1/jobs", 1, &mut is_it).await?
+        && !client.scan("/api/v1/jobs", MAX_ITEMS, &mut is_it).await?
+    {
+        return Err(Failure::error(format!("none of the latest {MAX_ITEMS} jobs is yours: type its id")));
+    }
+    found.ok_or_else(|| Failure::error("there is no job of yours yet"))
+}
+
+/// Returns up to two ids that begin or end with `part`.
+async fn find_ids(client: &Client, part: &str) -> Result<Vec<String>, Failure> {
+    let mut matching = Vec::new();
+    // The text may also stand in labels, so a page can hold many jobs and none that is meant.
+    let is_enough = |job: Job| {
+        matching.extend(Some(job.id).filter(|id| id.starts_with(part) || id.ends_with(part)));
+        matching.len() > 1
+    };
+    if !client.scan(&with_query("/api/v1/jobs", [("q", Some(part))]), MAX_ITEMS, is_enough).await? {
+        return Err(Failure::usage(format!("{part} is in more than {MAX_ITEMS} jobs: type the whole id")));
+    }
+    Ok(matching)
+}
+
+/// Reads the id in an answer.
+pub(crate) fn parse_id(id: &str) -> Result<JobId, Failure> {
+    id.parse().map_err(|_| Failure::error("reading the answer: it names no job id"))
+}
+
+impl Filters {
+    /// The filters with the id of a batch that was named: the newest one of that name.
+    pub(crate) async fn with_batch_id(&self, client: &Client) -> Result<Self, Failure> {
+        let batch = match &self.batch {
+            Some(name) if name.parse::<JobId>().is_err() => Some(batch::newest_of_name(client, name).await?),
+            id => id.clone(),
+        };
+        Ok(Self { batch, ..self.clone() })
+    }
+
+    /// Warns if `--name` has selected jobs of several batches, as it does when a script runs a second time.
+    pub(crate) fn warn_of_batches(&self, batches: &BTreeSet<String>) {
+        if let Some(name) = self.name.as_ref().filter(|_| batches.len() > 1) {
+            let (name, count) = (output::safe(&output::quoted(name)), batches.len());
+            output::print_notice(&format!(
+                "warning: --name {name} selects jobs of {count} batches; --batch {name} selects only the newest batch"
+            ));
+        }
+    }
+
+    /// The same for a command that does not read the jobs. Looks at the newest [`MAX_ITEMS`].
+    pub(crate) async fn check_batches(&self, client: &Client) {
+        if self.name.is_none() || self.batch.is_some() {
+            return;
+        }
+        let mut batches = BTreeSet::new();
+        let add = |job: Job| {
+            batches.extend(job.batch);
+            false
+        };
+        // The command's own request reports what is wrong with the filters or the cluster.
+        let _ = client.scan(&self.path("/api/v1/jobs"), MAX_ITEMS, add).await;
+        self.warn_of_batches(&batches);
+    }
+
+    /// All jobs of a batch.
+    pub(crate) fn of_batch(id: JobId) -> Self {
+        Self { batch: Some(id.to_string()), ..Self::default() }
+    }
+
+    /// The filters for jobs in these states, unless some are given.
+    pub(crate) fn or_states(self, states: &str) -> Self {
+        let state = self.state.or_else(|| Some(states.to_string()));
+        Self { state, ..self }
+    }
+
+    /// The path with these filters as its query.
+    pub(crate) fn path(&self, path: &str) -> String {
+        let filters = [
+            ("state", self.state.as_deref()),
+            ("class", self.class.as_deref()),
+            ("batch", self.batch.as_deref()),
+            ("user", self.user.as_deref()),
+            ("submitter", self.submitter.as_deref()),
+            ("q", self.q.as_deref()),
+            ("reason", self.reason.as_deref()),
+            ("from", self.since.as_deref()),
+        ];
+        let name = self.name.as_ref().map(|name| format!("name={name}"));
+        let labels = self.label.iter().chain(&name).map(|label| ("label", Some(label.as_str())));
+        let texts = self.text.iter().map(|text| ("text", Some(text.as_str())));
+        with_query(path, filters.into_iter().chain(labels).chain(texts))
+    }
+}
+
+/// The last eight characters of an id, which differ between jobs submitted at the same time.
+pub(crate) fn short_id(id: &str) -> &str {
+    id.get(id.len().saturating_sub(8)..).unwrap_or(id)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_job_is_named_by_a_part_of_its_id_or_as_the_latest() {
+        assert_eq!("latest".parse(), Ok(JobRef::Latest));
+        assert_eq!("01ma".parse(), Ok(JobRef::Part("01MA".to_string())));
+        for bad in ["", "not-an-id", "01ARZ3NDEKTSV4RRFFQ69G5FAVX", "ä"] {
+            assert!(bad.parse::<JobRef>().is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn filters_are_encoded() {
+        let filters = Filters { name: Some("a b&c".to_string()), ..Filters::default() };
+        assert_eq!(filters.path("/jobs?limit=5"), "/jobs?limit=5&label=name%3Da+b%26c");
+    }
+}

@@ -1,0 +1,13 @@
+//! Commands for data folders, backups and settings, and tools.
+
+pub(crate) mod backup;
+pub(crate) mod completions;
+pub(crate) mod config;
+pub(crate) mod demo;
+pub(crate) mod disk;
+pub(crate) mod folder_owner;
+pub(crate) mod keygen;
+pub(crate) mod recover;
+pub(crate) mod repair;
+pub(crate) mod restore;
+pub(crate) mod simulate;

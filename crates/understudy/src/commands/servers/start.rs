@@ -1,0 +1,47 @@
+//! `master` and `worker`: run one node until it is told to stop.
+
+use std::io::Read as _;
+use std::time::Duration;
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::getpid;
+
+use crate::exit::{Exit, Failure, Outcome};
+use crate::settings::{self, NodeFlags, Role};
+use crate::{local_disk, output};
+
+/// Time between the SIGTERM and the SIGKILL after the parent has ended.
+const KILL_DELAY: Duration = Duration::from_secs(5);
+
+/// Runs the node.
+pub(crate) fn run(flags: &NodeFlags, role: Role) -> Outcome {
+    if flags.checks_restart() {
+        let plan = node::lifecycle::restart::StartPlan::new(&settings::read(flags, role)?);
+        return output::json(&plan.map_err(|error| Failure::usage(error.to_string()))?).map(|()| Exit::Ok);
+    }
+    let settings = settings::read_to_start(flags, role)?;
+    for missing in settings.missing_beyond_loopback() {
+        output::print_notice(&format!("understudy: --insecure: {missing}"));
+    }
+    local_disk::warn_if_remote("the data folder", &settings.data);
+    if flags.leash() {
+        end_with_parent("the node")?;
+    }
+    node::run(settings, |context| api::service(context, client_web::router))
+        .map_err(|error| Failure::error(error.to_string()))?;
+    Ok(Exit::Ok)
+}
+
+/// Ends this process when its parent ends. The parent holds the other end of standard input and never writes, so the end of the
+/// input means that the parent has ended, for whatever reason. `program` names this one in an error.
+pub(crate) fn end_with_parent(program: &str) -> Result<(), Failure> {
+    let watch = move || {
+        // Input is ignored, and a read error counts as the end.
+        let _ = std::io::copy(&mut std::io::stdin().lock().take(u64::MAX), &mut std::io::sink());
+        let _ = kill(getpid(), Signal::SIGTERM);
+        std::thread::sleep(KILL_DELAY);
+        let _ = kill(getpid(), Signal::SIGKILL);
+    };
+    let thread = std::thread::Builder::new().name("parent-watch".to_string()).spawn(watch);
+    thread.map(drop).map_err(|cause| Failure::error(format!("starting {program}: {cause}")))
+}

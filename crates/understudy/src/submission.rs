@@ -1,0 +1,13 @@
+//! Builds a job from flags, files and standard input.
+
+pub(crate) mod after;
+pub(crate) mod cache;
+pub(crate) mod client_fields;
+pub(crate) mod csv;
+pub(crate) mod each;
+pub(crate) mod files;
+pub(crate) mod job_options;
+pub(crate) mod script_name;
+pub(crate) mod shell_text;
+pub(crate) mod start_times;
+pub(crate) mod stdin;

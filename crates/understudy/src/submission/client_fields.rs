@@ -1,0 +1,116 @@
+//! What this program adds to a job by itself: who typed it, and in which environment ([`protocol::submit::CLIENT_FIELDS`]).
+
+use api_types::JobFields;
+use http_service::{ApiError, ApiRequest};
+use protocol::file_metadata;
+use protocol::submit::{CLIENT_FIELDS, remove_client_fields};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::client::{Client, CopyWait};
+
+/// Variables of an active environment of Python, which the job's program needs to find the same packages.
+const ENVIRONMENTS: [&str; 2] = ["VIRTUAL_ENV", "CONDA_PREFIX"];
+
+/// The name of the user. `None` in surroundings without one.
+pub(crate) fn user() -> Option<String> {
+    let names = ["USER", "LOGNAME"].into_iter().filter_map(|variable| std::env::var(variable).ok());
+    names.into_iter().find(|name| !name.is_empty())
+}
+
+/// Adds the user, and for a command that runs as typed also the environment.
+pub(crate) fn add_to(job: &mut JobFields, is_typed: bool) {
+    job.user = user();
+    if is_typed {
+        job.home = Some("node".to_string());
+        job.client_env = ENVIRONMENTS
+            .into_iter()
+            .filter_map(|name| Some((name.into(), std::env::var(name).ok()?)))
+            .collect();
+    }
+}
+
+/// Sends a submission. A node of an earlier version refuses these fields by name: then they are left out.
+pub(crate) async fn send<T: DeserializeOwned>(
+    client: &Client,
+    path: &str,
+    key: &str,
+    body: Value,
+) -> Result<T, ApiError> {
+    send_as(client, || ApiRequest::post(path, key), body).await
+}
+
+/// Like [`send`], with any method.
+pub(crate) async fn send_as<'a, T: DeserializeOwned>(
+    client: &Client,
+    request: impl Fn() -> ApiRequest<'a>,
+    mut body: Value,
+) -> Result<T, ApiError> {
+    let post = async |body: &Value| {
+        let mut waiting = CopyWait::default();
+        loop {
+            match client.api.json(request().body(body).with_patience(crate::client::PATIENCE)).await {
+                Err(error) if waiting.goes_on(&error).await => {}
+                answered => return answered,
+            }
+        }
+    };
+    match post(&body).await {
+        Err(ApiError::Refused(problem))
+            if is_about_them(problem.errors.iter().map(|error| &*error.field)) =>
+        {
+            // 0.3.0 knows the others.
+            let is_metadata = problem.errors.iter().all(|error| error.field.ends_with(file_metadata::FIELD));
+            remove_from(&mut body, if is_metadata { remove_metadata } else { remove_client_fields });
+            post(&body).await
+        }
+        answered => answered,
+    }
+}
+
+pub(crate) fn remove_metadata(job: &mut Value) {
+    job.as_object_mut().and_then(|fields| fields.remove(file_metadata::FIELD));
+}
+
+/// Returns true if a refusal names only these fields, such as `user` or `[17].home`.
+fn is_about_them<'a>(mut refused: impl Iterator<Item = &'a str>) -> bool {
+    let is_one = |field: &str| {
+        field
+            .rsplit('.')
+            .next()
+            .is_some_and(|name| CLIENT_FIELDS.contains(&name) || name == file_metadata::FIELD)
+    };
+    refused.next().is_some_and(is_one) && refused.all(is_one)
+}
+
+/// Removes the fields from a job, from those of a batch, and from that of a schedule.
+fn remove_from(body: &mut Value, remove: fn(&mut Value)) {
+    remove(body);
+    if let Some(job) = body.get_mut("job") {
+        remove(job);
+    }
+    if let Some(jobs) = body.get_mut("jobs").and_then(Value::as_array_mut) {
+        jobs.iter_mut().for_each(remove);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_a_refusal_of_these_fields_alone_is_answered_without_them() {
+        assert!(is_about_them(["user", "[17].home"].into_iter()));
+        assert!(!is_about_them(["user", "timeout"].into_iter()) && !is_about_them([].into_iter()));
+    }
+
+    #[test]
+    fn every_job_of_a_request_loses_them() {
+        let job = json!({"class": "sh", "user": "a", "home": "node", "whole_output": true});
+        let mut body = json!({"jobs": [job], "job": job, "user": "a", "name": "x"});
+        remove_from(&mut body, remove_client_fields);
+        assert_eq!(body, json!({"jobs": [{"class": "sh"}], "job": {"class": "sh"}, "name": "x"}));
+    }
+}

@@ -1,0 +1,188 @@
+//! Makes a job of each row of a table. Its cells stand in place of `{column}` or are arguments, and they are labels.
+
+use std::collections::BTreeMap;
+
+use protocol::limits::{HEADERS_BYTES, LABELS};
+use protocol::submit::distance;
+use serde_json::{Map, Value, json};
+
+use super::placeholders::Placeholders;
+use super::table::Table;
+use super::{are_in, is_script, replaced, texts};
+use crate::exit::Failure;
+use crate::output::{self, safe};
+use crate::submission::csv;
+
+/// The label that lists the labels of a job's columns in their order, as a row of CSV.
+const ORDER_LABEL: &str = "columns";
+/// Stands before the label of a column whose name has another meaning as a label.
+const PREFIX: &str = "column.";
+/// Fields that a program gets. Without a placeholder in them, the cells are its arguments.
+const PASSED_FIELDS: [&str; 3] = ["payload", "args", "env"];
+/// Fields in which a word in braces is taken for a column.
+const CHECKED_FIELDS: [&str; 6] = ["payload", "args", "env", "labels", "outputs", "workdir"];
+/// Words with which an action of awk begins that looks like a placeholder.
+const AWK_WORDS: [&str; 9] =
+    ["print", "printf", "next", "nextfile", "exit", "getline", "delete", "break", "continue"];
+/// Longest text in braces that is compared with the names of columns.
+const NAME_BYTES: usize = 100;
+
+/// The submission for each row.
+pub(super) fn jobs(
+    mut job: Map<String, Value>,
+    table: &Table,
+    placeholders: &Placeholders,
+    has_script: bool,
+) -> Result<Vec<Value>, Failure> {
+    let is_passed =
+        PASSED_FIELDS.iter().filter_map(|name| job.get(*name)).any(|field| are_in(placeholders, field));
+    if placeholders.has_braces() {
+        check_braces(&job, &table.names, is_passed)?;
+    }
+    if !is_passed {
+        let has_code = has_script || (is_script(&job) && job.contains_key("payload"));
+        if !has_code {
+            let all = safe(&placeholders.whole().collect::<Vec<_>>().join(", "));
+            return Err(Failure::usage(format!(
+                "--each: neither payload nor arguments of the job have one of {all}"
+            )));
+        }
+        if let Some(args) = job.entry("args").or_insert_with(|| json!([])).as_array_mut() {
+            args.extend(placeholders.whole().map(|placeholder| json!(placeholder)));
+        }
+    }
+    let labels = labels(&job, &table.names)?;
+    let order = csv::row(&labels, ',');
+    let of_row = |(index, row): (usize, &csv::Row)| {
+        let failure = |why: &str| Failure::usage(format!("--each: line {}: {why}", row.line));
+        let mut job = replaced(&job, placeholders, &placeholders.values(&row.cells, index + 1))
+            .map_err(|refused| failure(refused.message.trim_start_matches("--each: ")))?;
+        let own = job.entry("labels").or_insert_with(|| json!({}));
+        labels.iter().zip(&row.cells).for_each(|(label, cell)| own[label] = json!(cell));
+        own[ORDER_LABEL] = json!(order);
+        let limited = ["labels", "args", "env"].into_iter().filter_map(|name| job.get(name));
+        match limited.flat_map(texts).map(str::len).sum::<usize>() {
+            bytes if bytes > HEADERS_BYTES => Err(failure(&format!(
+                "its cells take {bytes} bytes as labels and arguments, the limit is {HEADERS_BYTES}: put long text into a file, \
+                 and its name into the table"
+            ))),
+            _ => Ok(Value::Object(job)),
+        }
+    };
+    table.rows.iter().enumerate().map(of_row).collect()
+}
+
+/// The label of each column.
+fn labels(job: &Map<String, Value>, names: &[String]) -> Result<Vec<String>, Failure> {
+    let own = job.get("labels").and_then(Value::as_object).cloned().unwrap_or_default();
+    if let Some(name) = own.keys().find(|name| *name == ORDER_LABEL || name.starts_with(PREFIX)) {
+        return Err(Failure::usage(format!(
+            "--label {}: --header needs this name; choose another",
+            safe(name)
+        )));
+    }
+    let most = LABELS.saturating_sub(own.len() + 1);
+    if names.len() > most {
+        return Err(Failure::usage(format!(
+            "--each: the table has {} columns, and the job has room for {most} more labels: remove columns",
+            names.len()
+        )));
+    }
+    let is_taken = |name: &str| {
+        own.contains_key(name)
+            || name.starts_with(PREFIX)
+            || [ORDER_LABEL, protocol::schedule::LABEL].contains(&name)
+    };
+    Ok(names
+        .iter()
+        .map(|name| if is_taken(name) { format!("{PREFIX}{name}") } else { name.clone() })
+        .collect())
+}
+
+/// The names and cells of the row that a job with these labels was made of. `None` if it was not made of a table.
+pub(crate) fn cells_of(labels: &BTreeMap<String, String>) -> Option<Vec<(String, String)>> {
+    let order = csv::Reader::new(labels.get(ORDER_LABEL)?, ',').row().ok()??;
+    let cell = |label: &String| {
+        Some((label.strip_prefix(PREFIX).unwrap_or(label).to_string(), labels.get(label)?.clone()))
+    };
+    order.cells.iter().map(cell).collect()
+}
+
+/// Refuses braces that seem to mean a column and name none, because every job would get them as text.
+fn check_braces(job: &Map<String, Value>, names: &[String], is_passed: bool) -> Result<(), Failure> {
+    let is_python = job.get("class").is_some_and(|class| class == "python");
+    for (field, value) in job.iter().filter(|(field, _)| CHECKED_FIELDS.contains(&field.as_str())) {
+        // Python has words in braces of its own, in f-strings and sets.
+        let is_strict = !(is_python && field == "payload");
+        for (before, word) in texts(value).into_iter().flat_map(in_braces) {
+            if names.iter().any(|name| name == word) {
+                if before.ends_with('$') && !is_assigned(job, word) {
+                    let word = safe(word);
+                    output::print_notice(&format!(
+                        "warning: ${{{word}}} is a variable of the shell; the column is {{{word}}}"
+                    ));
+                }
+                continue;
+            }
+            // Variables of the shell, and the syntax of curl, git, TeX and templates.
+            if before.ends_with(['$', '%', '@', '^', '\\', '{'])
+                || word.split(' ').next().is_some_and(|first| AWK_WORDS.contains(&first))
+            {
+                continue;
+            }
+            if !is_strict && is_assigned(job, word) {
+                continue;
+            }
+            // GNU parallel has `{}` and `{1}`; so have find and regular expressions.
+            let is_place = !is_passed
+                && (before.is_empty() || before.ends_with([' ', '"', '\'']))
+                && word.bytes().all(|byte| byte.is_ascii_digit());
+            let advice = match names.iter().find(|name| is_similar(word, name)) {
+                Some(name) => format!("did you mean {{{name}}}?"),
+                None if is_strict && (is_name(word) || is_place) => {
+                    format!("the table has {{{}}}.", names.join("}, {"))
+                }
+                None => continue,
+            };
+            return Err(Failure::usage(safe(&format!(
+                "--each: {{{word}}} is not a column: {advice} To keep braces as they are, use --replace @@ and write @@{}@@",
+                names.first().map_or("", String::as_str)
+            ))));
+        }
+    }
+    Ok(())
+}
+
+/// Each text in braces, with all that stands before its opening brace.
+fn in_braces(text: &str) -> impl Iterator<Item = (&str, &str)> {
+    text.match_indices('{').filter_map(|(at, _)| {
+        let rest = &text[at + 1..];
+        let end = rest.find(['{', '}']).filter(|end| *end <= NAME_BYTES && rest[*end..].starts_with('}'))?;
+        Some((&text[..at], &rest[..end]))
+    })
+}
+
+/// Returns true if the job seems to give this variable a value.
+fn is_assigned(job: &Map<String, Value>, variable: &str) -> bool {
+    let script = job.get("payload").and_then(Value::as_str).unwrap_or_default();
+    [format!("{variable}="), format!("{variable} ="), format!("for {variable}")]
+        .iter()
+        .any(|text| script.contains(text))
+        || job.get("env").is_some_and(|env| env.get(variable).is_some())
+}
+
+fn is_name(word: &str) -> bool {
+    word.starts_with(char::is_alphabetic)
+        && word.ends_with(char::is_alphanumeric)
+        && word.chars().all(|c| c.is_alphanumeric() || " _-".contains(c))
+}
+
+/// Returns true if a word is a name in other letter case, with blanks around it, or with a typing error. Short names differ in little.
+fn is_similar(word: &str, name: &str) -> bool {
+    let (word, name) = (word.trim().to_lowercase(), name.to_lowercase());
+    word == name
+        || (is_name(&word) && distance(&word, &name) <= (name.chars().count().saturating_sub(2) / 2).min(2))
+}
+
+#[cfg(test)]
+mod tests;

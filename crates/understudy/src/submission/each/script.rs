@@ -1,0 +1,131 @@
+//! Puts a line in the place of placeholders in a script. It never becomes part of the program.
+
+use super::placeholders::Placeholders;
+use super::shell::Refusal;
+use super::{python, shell};
+use crate::exit::Failure;
+use crate::output;
+use crate::submission::csv;
+
+/// The script for one line. A word that means nothing to a shell or to Python stands in the script itself, other text in a variable.
+pub(super) fn fill(
+    class: &str,
+    script: &str,
+    placeholders: &Placeholders,
+    values: &[String],
+) -> Result<String, Failure> {
+    let language = language(class, script);
+    if placeholders.are_columns() {
+        // Each cell by itself, so that a number can stand in code beside a name with blanks.
+        let plain = |(index, cell): (usize, &String)| match is_plain_cell(cell, language) {
+            true => cell.clone(),
+            false => placeholders.text(index).to_string(),
+        };
+        let script = placeholders.replaced(script, &values.iter().enumerate().map(plain).collect::<Vec<_>>());
+        return as_text(language, &script, placeholders, values);
+    }
+    if values.iter().all(|value| value.chars().all(is_plain)) {
+        return Ok(placeholders.replaced(script, values));
+    }
+    as_text(language, script, placeholders, values)
+}
+
+/// The script with values that can be nothing but text in it.
+fn as_text(
+    language: Language,
+    script: &str,
+    placeholders: &Placeholders,
+    values: &[String],
+) -> Result<String, Failure> {
+    if !placeholders.are_in(script) {
+        return Ok(script.to_string());
+    }
+    let filled = match language {
+        Language::Shell => shell::with_references(script, placeholders)
+            .map(|filled| with_variables(&filled, placeholders, values))
+            .map_err(refused),
+        Language::Python => python::with_line(script, placeholders, values).ok_or_else(|| {
+            ("would be code of Python for some lines".to_string(), "`import sys` and sys.argv[1]")
+        }),
+        Language::Other => Err(("stands in code that this program cannot check".to_string(), "\"$1\"")),
+    };
+    filled.map_err(|(why, instead)| usage(placeholders, script, &why, instead))
+}
+
+/// Whether a cell can stand in a script as it is. An empty one would be no word, and `0,5` would be two numbers in code.
+fn is_plain_cell(cell: &str, language: Language) -> bool {
+    match language {
+        Language::Shell => !cell.is_empty() && cell.chars().all(|c| is_plain(c) && c != ','),
+        Language::Python => csv::is_number(cell) || ["True", "False", "None"].contains(&cell),
+        Language::Other => csv::is_number(cell),
+    }
+}
+
+/// Whether a character means nothing to a shell, in quotes or outside.
+fn is_plain(c: char) -> bool {
+    c.is_ascii_alphanumeric() || "_./:@%+=,-".contains(c)
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Language {
+    Shell,
+    Python,
+    Other,
+}
+
+/// The language of a script: that of its first line (`#!`), else that of its class.
+fn language(class: &str, script: &str) -> Language {
+    let Some(first) = script.strip_prefix("#!").and_then(|rest| rest.lines().next()) else {
+        return if class == "python" { Language::Python } else { Language::Shell };
+    };
+    let names = first.split_whitespace().map(|word| word.rsplit('/').next().unwrap_or(word));
+    let name = names.into_iter().find(|name| *name != "env" && !name.starts_with('-')).unwrap_or_default();
+    match name {
+        "sh" | "bash" | "dash" | "ash" | "ksh" | "mksh" | "zsh" => Language::Shell,
+        _ if name.starts_with("python") => Language::Python,
+        _ => Language::Other,
+    }
+}
+
+/// The script with the variables that it refers to, on its first line, so that the numbers of its lines stay.
+fn with_variables(script: &str, placeholders: &Placeholders, values: &[String]) -> String {
+    let mut variables = String::new();
+    for (index, value) in values.iter().enumerate() {
+        let name = placeholders.variable(index);
+        if script.contains(&format!("${{{name}}}")) {
+            variables.push_str(&format!("{name}='{}'; ", value.replace('\'', r"'\''")));
+        }
+    }
+    let begin =
+        if script.starts_with("#!") { script.find('\n').map_or(script.len(), |at| at + 1) } else { 0 };
+    format!("{}{variables}{}", &script[..begin], &script[begin..])
+}
+
+/// Why a placeholder cannot stand in a shell script, and what can.
+fn refused(refusal: Refusal) -> (String, &'static str) {
+    match refusal {
+        Refusal::Code(program) => (format!("would be code for {program}"), "an argument, \"$1\""),
+        Refusal::Arithmetic => ("stands where the shell computes".to_string(), "\"$1\""),
+        Refusal::QuotedDocument => {
+            ("stands in a here-document with a quoted end".to_string(), "\"$1\" and an end without quotes")
+        }
+    }
+}
+
+fn usage(placeholders: &Placeholders, script: &str, why: &str, instead: &str) -> Failure {
+    if placeholders.are_columns() {
+        let used: Vec<&str> = placeholders.used_in(script).collect();
+        let (used, first) = (used.join(" or "), output::quoted(used.first().unwrap_or(&"")));
+        return Failure::usage(output::safe(&format!(
+            "--each: {used} {why}, and the cell could run as a command; end the command line with -- {first} and use {instead}"
+        )));
+    }
+    let placeholder = placeholders.line();
+    Failure::usage(format!(
+        "--each: {placeholder} {why}, and a line of the file could run as a command; use {instead}. Without {placeholder} in the job, \
+         each line is the script's first argument"
+    ))
+}
+
+#[cfg(test)]
+mod tests;
