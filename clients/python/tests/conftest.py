@@ -40,13 +40,19 @@ def free_ports():
 class Nodes:
     ports = free_ports()
 
-    def __init__(self, folder, count, *flags):
+    def __init__(self, folder, count, *flags, slots=4):
         self.folder, self.processes, self.commands = folder, {}, {}
         addresses = [f"127.0.0.1:{next(self.ports)}" for _ in range(count)]
         for number, address in enumerate(addresses):
             command = [PROGRAM, "worker" if number else "master", f"--name=n{number}", f"--listen={address}"]
             command += [f"--{name}-port={next(self.ports)}" for name in PORTS]
-            command += [f"--data={folder}/n{number}", f"--expect={count}", "--allow=sh,python", "--slots=4", "--leash"]
+            command += [
+                f"--data={folder}/n{number}",
+                f"--expect={count}",
+                "--allow=sh,python",
+                f"--slots={slots}",
+                "--leash",
+            ]
             command += [f"--join={','.join(addresses)}"] if number else []
             self.commands[f"http://{address}"] = [*command, *flags]
         self.urls = list(self.commands)

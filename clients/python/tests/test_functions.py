@@ -1,9 +1,12 @@
-"""Functions, which travel as source text."""
+"""Functions, their arguments, results and exceptions."""
 
 import asyncio
 import dataclasses
+import errno
 import functools
+import json
 import math
+import os
 import re
 import threading
 import xml.dom.minidom
@@ -12,9 +15,11 @@ from pathlib import Path
 from statistics import mean as average
 from typing import ClassVar
 
+import joblib
 import numpy as np
 import pytest
 
+import understudy.joblib  # noqa: F401
 from understudy import Cluster, JobFailed, UnreadableResult
 
 SCALE = {"m": 1, "km": 1000}
@@ -59,8 +64,8 @@ def locked():
         pass
 
 
-def corner():
-    return Point(1, 2)
+class Opaque:
+    pass
 
 
 def test_a_function_brings_the_imports_definitions_and_constants_that_it_uses(cluster):
@@ -85,13 +90,13 @@ def test_a_function_brings_the_imports_definitions_and_constants_that_it_uses(cl
     assert asyncio.run(in_executor()) == 6765
 
 
-def test_a_module_of_ones_own_comes_as_a_file(cluster, monkeypatch):
+def test_a_module_of_ones_own_comes_along(cluster, monkeypatch):
     Path("helpers.py").write_text("def double(number):\n    return 2 * number\n")
     Path("study.py").write_text("from helpers import double\ndef twice(number):\n    return double(double(number))\n")
     monkeypatch.syspath_prepend(Path.cwd())
     twice = __import__("study").twice
     assert cluster.submit(twice, 1, files=["helpers.py"]).result() == 4
-    assert "No module named 'helpers'" in cluster.submit(twice, 1).exception().stderr
+    assert cluster.submit(twice, 1).result() == cluster.submit(twice, 1, workdir="/").result() == 4
 
 
 def test_arguments_and_results_may_be_large_arrays(cluster, tmp_path):
@@ -108,25 +113,57 @@ def test_an_exception_has_its_class_and_its_traceback(cluster):
     assert isinstance(raised.value, JobFailed) and fine.result() == 0.25
     with pytest.raises(OutOfRange, match="10 is too large"):
         large.result()
-    with pytest.raises(FileNotFoundError, match="absent"):
+    with pytest.raises(FileNotFoundError, match="absent") as raised:
         cluster.submit(open, "absent").result()
+    assert (raised.value.errno, raised.value.filename) == (errno.ENOENT, "absent")
+
+
+def test_keywords_that_are_no_fields_go_to_the_function(cluster):
+    def fit(x, *, rate=1, priority=0):
+        return x * rate, priority
+
+    with pytest.warns(RuntimeWarning, match="priority is taken as a field"):
+        job = cluster.submit(fit, 2, rate=3, priority=7)
+    assert (job.result(), job.info()["priority"]) == ((6, 0), 7)
+    with pytest.raises(TypeError, match="did you mean memory"):
+        cluster.submit(fit, 2, memroy="1GiB")
+
+
+def test_a_chunk_is_one_job_and_a_shared_argument_one_file(cluster):
+    numbers, words = np.arange(100_000.0), [f"word {number}" for number in range(50_000)]
+    arguments = range(10), [numbers] * 10, [words] * 10
+    results = cluster.map(lambda at, a, b: (a[at], b[at]), *arguments, chunksize=4, name="chunks")
+    assert list(results) == [(at, f"word {at}") for at in range(10)]
+    jobs = cluster._nodes.json("GET", "/api/v1/jobs?label=name=chunks")["items"]
+    fields = [cluster._nodes.json("GET", f"/api/v1/jobs/{job['id']}/fields") for job in jobs]
+    assert len(jobs) == 3 and fields[0]["files"] == fields[1]["files"] == fields[2]["files"]
+    assert all(len(json.dumps(one)) < 20_000 and not isinstance(one.get("stdin"), dict) for one in fields)
+
+    def refilled():
+        for value in range(3):
+            numbers[-1] = value
+            yield numbers
+
+    assert list(cluster.map(lambda array: array[-1], refilled())) == [0, 1, 2]
+
+
+def test_joblib_runs_its_calls_on_the_cluster(cluster):
+    def square(number):
+        return number**2, "UNDERSTUDY_JOB" in os.environ
+
+    with joblib.parallel_config("understudy", cluster=cluster):
+        assert joblib.Parallel()(map(joblib.delayed(square), range(6))) == [(n**2, True) for n in range(6)]
+        with pytest.raises(ZeroDivisionError):
+            joblib.Parallel()(map(joblib.delayed(checked), [1, 0]))
 
 
 def test_what_cannot_travel_is_refused_and_results_have_only_harmless_classes(cluster, nodes):
-    factor = 2
-
-    def closure(number):
-        return number * factor
-
-    for function, text in [
-        (lambda: 1, "write it with def"),
-        (closure, "uses factor"),
-        (locked, "uses LOCK, which is computed"),
-    ]:
-        with pytest.raises(TypeError, match=text):
-            cluster.submit(function)
-    with pytest.raises(UnreadableResult, match=r"Point.*trust_results"):
-        cluster.submit(corner).result()
+    with pytest.raises(TypeError, match="uses LOCK, which is computed"):
+        cluster.submit(locked)
+    with pytest.raises(UnreadableResult, match=r"Opaque.*trust_results"):
+        cluster.submit(Opaque).result()
+    assert cluster.submit(Point, 1, 2).result() == Point(1, 2)
     with Cluster(nodes.urls, trust_results=True) as trusting:
-        job = trusting.submit(corner)
-    assert job.done() and job.result() == Point(1, 2)
+        job = trusting.submit(Opaque)
+        assert trusting.submit(lambda: (math, lambda: 7)).result()[1]() == 7
+    assert job.done() and type(job.result()) is Opaque

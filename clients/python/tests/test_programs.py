@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from conftest import eventually
 
-from understudy import Invalid, JobFailed, NotFound
+from understudy import Cluster, Invalid, JobFailed, NotFound
 
 ODD_NAMES = ["a b", "it's", "$(touch ran)", "-n", "Größe", ""]
 
@@ -86,6 +86,13 @@ def test_a_job_is_awaited_and_outlasts_a_cancelled_task(cluster):
         assert job.state == "scheduled" and job.cancel()
 
     asyncio.run(main())
+
+
+def test_a_cancelled_job_keeps_what_it_has_printed(nodes):
+    job = Cluster(nodes.urls).submit("echo started; sleep 600")
+    eventually("the job prints", lambda: job.output)
+    assert job.cancel()
+    assert eventually("its output is recorded", lambda: job.output) == b"started\n"
 
 
 def test_a_batch_keeps_every_job_and_others_can_come_after_it(cluster, tmp_path, capsys):

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import concurrent.futures
 import contextlib
+import itertools
+import logging
 import os
+import pickle
 import time
 import warnings
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -14,11 +17,13 @@ from urllib.parse import quote
 
 from ._batch import Batch
 from ._errors import Invalid, UnderstudyError
-from ._fields import JobFields, StrPath, converted
+from ._fields import JobFields, StrPath, converted, split_keywords
 from ._files import Sender
+from ._function import Function
 from ._http import Nodes, encode, read_token
 from ._job import Job
-from ._programs import Function, Script
+from ._preload import Preload
+from ._programs import Script
 from ._schedule import Schedule, local_zone
 from ._waiter import Waiter
 
@@ -43,12 +48,14 @@ class Cluster(concurrent.futures.Executor):
     """A cluster, reached through whichever of `servers` answers.
 
     Positional arguments of a submission go to its program, and keywords are fields of the job. A text is a shell
-    script, a list is a command, a `Path` is a script file, and a callable is a function.
+    script, a list is a command, a `Path` is a script file, and a callable is a function, which gets other keywords.
 
     Without `servers`, `token`, `token_file` and `ca_file`, the variables UNDERSTUDY_SERVER, UNDERSTUDY_TOKEN_FILE and
     UNDERSTUDY_CA_FILE count. `patience` is for how many seconds a request is repeated while no node can take it.
     `proxy`, or else UNDERSTUDY_PROXY, names an HTTP proxy for all requests. `http_proxy` and the like are ignored.
-    `trust_results` lets functions return objects of any class, and so lets the cluster run code in this program.
+    `trust_results`, or else UNDERSTUDY_TRUST_RESULTS=1, lets functions return objects of any class, and so lets the
+    cluster run code in this program. `preload` names further packages that nodes import once for many calls; with
+    `False`, each call starts Python.
     """
 
     def __init__(
@@ -59,7 +66,8 @@ class Cluster(concurrent.futures.Executor):
         ca_file: StrPath | None = None,
         proxy: str | None = None,
         patience: float = 30,
-        trust_results: bool = False,
+        trust_results: bool | None = None,
+        preload: bool | Iterable[str] = True,
     ) -> None:
         named = [one for given in servers for one in ([given] if isinstance(given, str) else given)]
         token_file = token_file or os.environ.get("UNDERSTUDY_TOKEN_FILE")
@@ -68,7 +76,9 @@ class Cluster(concurrent.futures.Executor):
         proxy = os.environ.get("UNDERSTUDY_PROXY", "") if proxy is None else proxy
         self._nodes = Nodes(named or [os.environ.get("UNDERSTUDY_SERVER", "")], token, authorities, patience, proxy)
         self._waiter = Waiter(self._nodes)
-        self._trusts_results = trust_results
+        is_set = os.environ.get("UNDERSTUDY_TRUST_RESULTS", "").lower() in ("1", "true", "yes")
+        self._trusts_results = is_set if trust_results is None else trust_results
+        self._preload = Preload(preload)
         self._open_jobs: set[Job[Any]] = set()
         self._is_shut_down = False
 
@@ -81,7 +91,9 @@ class Cluster(concurrent.futures.Executor):
     def submit(self, program: object, /, *args: object, **fields: Any) -> Job[Any]:
         """Submits one job. It is on the disks of a majority when this returns."""
         submission = self._submission(program, fields, JOB_INLINE_BYTES)
-        info = submission.send("POST", "/api/v1/jobs", submission.job(args), key=submission.key)
+        info = submission.in_either_form(
+            lambda: submission.send("POST", "/api/v1/jobs", submission.job([args]), key=submission.key)
+        )
         _warn(info)
         return self._follow([info["id"]], submission)[0]
 
@@ -93,20 +105,35 @@ class Cluster(concurrent.futures.Executor):
     def batch(self, program: Program, /, *iterables: Iterable[Argument], **fields: Unpack[JobFields]) -> Batch[str]: ...
     def batch(self, program: object, /, *iterables: Iterable[Any], **fields: Any) -> Batch[Any]:
         """Submits a job for each item, with one argument from each iterable. A `webhook` is told of the whole batch."""
+        return self._batch(program, iterables, 1, fields)[0]
+
+    def _batch(
+        self, program: object, iterables: Sequence[Iterable[Any]], chunksize: int, fields: Mapping[str, object]
+    ) -> tuple[Batch[Any], bool]:
+        """Returns the batch, and whether the result of each job is a list of results."""
         if not iterables:
             raise TypeError("batch and map need the items: batch(program, items)")
         submission = self._submission(program, fields, BATCH_INLINE_BYTES)
-        batch: Batch[Any] = Batch(self._nodes, submission.shared.get("labels", {}).get("name", ""))
-        common = {"name": batch.name or None, "webhook": submission.shared.pop("webhook", None)}
-        # All jobs are made first, so that a wrong argument leaves nothing submitted.
-        parts = list(_parts(submission.job(args) for args in zip(*iterables, strict=False)))
-        for number, jobs in enumerate(parts):
-            key = submission.key and f"{submission.key}/{number}"
-            accepted = submission.send("POST", "/api/v1/jobs/batch", {**common, "jobs": jobs}, key=key)
-            _warn(accepted)
-            batch.ids.append(accepted["batch"])
-            batch._jobs += self._follow(accepted["ids"], submission)
-        return batch
+        name = submission.shared.get("labels", {}).get("name", "")
+        common = {"name": name or None, "webhook": submission.shared.pop("webhook", None)}
+        calls: Iterable[tuple[Any, ...]] = zip(*iterables, strict=False)
+        calls = list(calls) if submission.key else calls
+
+        def submit() -> tuple[Batch[Any], bool]:
+            batch: Batch[Any] = Batch(self._nodes, name)
+            size, left = chunksize if submission.is_live else 1, iter(calls)
+            chunks = iter(lambda: list(itertools.islice(left, size)), [])
+            # All jobs are made first, so that a wrong argument leaves nothing submitted.
+            parts = list(_parts(submission.job(chunk, size > 1) for chunk in chunks))
+            for number, jobs in enumerate(parts):
+                key = submission.key and f"{submission.key}/{number}"
+                accepted = submission.send("POST", "/api/v1/jobs/batch", {**common, "jobs": jobs}, key=key)
+                _warn(accepted)
+                batch.ids.append(accepted["batch"])
+                batch._jobs += self._follow(accepted["ids"], submission)
+            return batch, size > 1
+
+        return submission.in_either_form(submit)
 
     @overload  # type: ignore[override]
     def map(
@@ -120,10 +147,13 @@ class Cluster(concurrent.futures.Executor):
         """As `Executor.map`: submits all jobs, and yields their results in order. The first failure cancels the rest.
 
         A number in `timeout` limits the wait for all results, as there; a text or `timedelta` the time of each job.
+        Each job makes `chunksize` calls of a function.
         """
+        if chunksize < 1:
+            raise ValueError("chunksize must be at least 1")
         is_timed = isinstance(fields.get("timeout"), (int, float))
         deadline = time.monotonic() + fields.pop("timeout") if is_timed else None
-        return _results(self.batch(program, *iterables, **fields), deadline)
+        return _results(*self._batch(program, iterables, chunksize, fields), deadline)
 
     @overload
     def schedule(
@@ -159,7 +189,7 @@ class Cluster(concurrent.futures.Executor):
         submission = self._submission(program, {"whole_output": False, **fields}, JOB_INLINE_BYTES)
         schedule = Schedule(self._nodes, name, lambda info: self._follow([info["id"]], submission)[0])
         given = {option: value for option, value in options.items() if value is not None}
-        submission.send("PUT", schedule._path, {"cron": cron, "job": submission.job(args), **given})
+        submission.send("PUT", schedule._path, {"cron": cron, "job": submission.job([args]), **given})
         return schedule
 
     def job(self, id: str) -> Job[Any]:
@@ -175,6 +205,13 @@ class Cluster(concurrent.futures.Executor):
     def status(self) -> dict[str, Any]:
         """Leader, nodes and the number of jobs by state."""
         return self._nodes.json("GET", "/api/v1/status")
+
+    @property
+    def _max_workers(self) -> int:
+        """The slots for functions. Dask keeps so many calls open."""
+        nodes = self._nodes.json("GET", "/api/v1/nodes")["items"]
+        usable = [node for node in nodes if node["alive"] and not node["draining"] and "python" in node["classes"]]
+        return max(1, sum(node["slots"] for node in usable))
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
         """Takes no more jobs, and waits for those submitted here. `cancel_futures` cancels those that wait."""
@@ -202,13 +239,14 @@ class Cluster(concurrent.futures.Executor):
     def _submission(self, program: object, fields: Mapping[str, object], inline_bytes: int) -> _Submission:
         if self._is_shut_down:
             raise RuntimeError("cannot submit jobs after shutdown")
-        return _Submission(self._nodes, program, converted(fields), inline_bytes)
+        fields, keywords = split_keywords(program, fields)
+        return _Submission(self, program, keywords, converted(fields), inline_bytes)
 
     def _follow(self, ids: Sequence[str], submission: _Submission) -> list[Job[Any]]:
         jobs: list[Job[Any]] = [Job(self._nodes, id, submission.module, self._trusts_results) for id in ids]
         self._open_jobs.update(jobs)
         for job in jobs:
-            job._sent = submission.sent
+            job._sent, job._classes = submission.sent, submission.classes
             job.add_done_callback(self._open_jobs.discard)
         self._waiter.add(jobs)
         return jobs
@@ -217,10 +255,17 @@ class Cluster(concurrent.futures.Executor):
 class _Submission:
     """What the jobs of one call share. Their files are sent once, when it is made."""
 
-    def __init__(self, nodes: Nodes, program: object, fields: dict[str, Any], inline_bytes: int) -> None:
-        self._nodes = nodes
+    def __init__(
+        self,
+        cluster: Cluster,
+        program: object,
+        keywords: Mapping[str, object],
+        fields: dict[str, Any],
+        inline_bytes: int,
+    ) -> None:
+        self._nodes = nodes = cluster._nodes
         has_outputs = bool(fields.get("outputs"))
-        self._program = Function(program, fields) if callable(program) else Script(program, fields)
+        self._program = Function(program, keywords, fields) if callable(program) else Script(program, fields)
         self.module = self._program.module if isinstance(self._program, Function) else None
         self.key: str | None = fields.pop("key", None)
         if self.key is not None and not (self.key and self.key.isascii() and self.key.isprintable()):
@@ -232,6 +277,24 @@ class _Submission:
             fields.update(sender.stdin(fields.pop("stdin")))
         self.shared = fields
         self.sent = sender.sent
+        #: Whether a function travels as the live object, and not only as source text.
+        self.is_live = isinstance(self._program, Function) and self._program.prepare(
+            sender, inline_bytes, cluster._preload
+        )
+        self.classes = self._program.classes if isinstance(self._program, Function) else {}
+
+    def in_either_form(self, submit: Callable[[], T]) -> T:
+        """If the key belongs to another request, that may be the same function from the client 0.3.0."""
+        try:
+            return submit()
+        except Invalid as refused:
+            if refused.type != "key-reused" or not self.is_live:
+                raise
+            self.is_live = False
+            try:
+                return submit()
+            except (TypeError, AttributeError, pickle.PicklingError):
+                raise refused from None
 
     def send(self, method: str, path: str, body: dict[str, Any], key: str | None = None) -> dict[str, Any]:
         """Sends a job, batch or schedule: without modes and times to a node of 0.3.0, which refuses them by name."""
@@ -244,8 +307,16 @@ class _Submission:
             job.pop("file_metadata", None)
         return self._nodes.json(method, path, body, key=key)
 
-    def job(self, args: Sequence[object]) -> dict[str, Any]:
-        return {**self.shared, **self._program.job(args, Sender(self._nodes, JOB_INLINE_BYTES))}
+    def job(self, calls: Sequence[Sequence[object]], is_chunk: bool = False) -> dict[str, Any]:
+        """Only a live function takes several calls."""
+        sender = Sender(self._nodes, JOB_INLINE_BYTES)
+        if isinstance(self._program, Script):
+            return {**self.shared, **self._program.job(calls[0])}
+        if not self.is_live:
+            return {**self.shared, **self._program.source_job(calls[0], sender)}
+        own = self._program.job(calls, is_chunk, sender)
+        files = {**self.shared.get("files", {}), **own.pop("files")}
+        return {**self.shared, **own, **({"files": files} if files else {})}
 
 
 def _parts(jobs: Iterable[dict[str, Any]]) -> Iterator[list[dict[str, Any]]]:
@@ -263,12 +334,21 @@ def _parts(jobs: Iterable[dict[str, Any]]) -> Iterator[list[dict[str, Any]]]:
         yield part
 
 
-def _results(batch: Batch[T], deadline: float | None) -> Iterator[T]:
+def _results(batch: Batch[Any], has_chunks: bool, deadline: float | None) -> Iterator[Any]:
+    # Each job is dropped with its result once that is yielded.
+    jobs = batch._jobs
+    jobs.reverse()
     try:
-        for job in batch:
-            yield job.result(None if deadline is None else deadline - time.monotonic())
+        while jobs:
+            results = jobs[-1].result(None if deadline is None else deadline - time.monotonic())
+            jobs.pop()
+            yield from results if has_chunks else [results]
+    except KeyboardInterrupt:
+        advice = "; ".join(f"understudy batch cancel {id}" for id in batch.ids)
+        left = sum(not job.done() for job in jobs)
+        logging.getLogger("understudy").warning("unfinished jobs continue: %d. To cancel them: %s", left, advice)
+        raise
     except (Exception, GeneratorExit):
-        # Not after Ctrl-C: interrupting a cell leaves its jobs running.
         with contextlib.suppress(UnderstudyError):
             batch.cancel()
         raise

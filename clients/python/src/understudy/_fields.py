@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import difflib
 import getpass
+import inspect
 import os
 import sys
+import warnings
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 from pathlib import Path
@@ -54,6 +56,9 @@ class JobFields(TypedDict, total=False):
     limits: Mapping[str, object]
     timeout: Duration
     quiet_limit: Duration
+    kill_grace: Duration
+    #: A duration, or `auto`.
+    lost_after: Duration
     nice: int
     #: 1 unless `retry` is given.
     max_attempts: int
@@ -65,14 +70,32 @@ class JobFields(TypedDict, total=False):
     cache: bool | Duration
 
 
+def split_keywords(program: object, given: Mapping[str, object]) -> tuple[dict[str, object], dict[str, object]]:
+    """The fields of the job, and the keywords of its function. One that neither takes is left to `converted`."""
+    fields = dict(given)
+    if not callable(program) or not fields:
+        return fields, {}
+    try:
+        parameters = inspect.signature(program).parameters.values()
+    except (ValueError, TypeError):
+        named, takes_all = set(), True
+    else:
+        named = {one.name for one in parameters if one.kind in (one.POSITIONAL_OR_KEYWORD, one.KEYWORD_ONLY)}
+        takes_all = any(one.kind == one.VAR_KEYWORD for one in parameters)
+    for name in sorted(named & fields.keys() & JobFields.__annotations__.keys()):
+        advice = "functools.partial gives it to the function"
+        warnings.warn(f"{name} is taken as a field of the job; {advice}", RuntimeWarning, stacklevel=4)
+    own = [name for name in fields if name not in JobFields.__annotations__ and (takes_all or name in named)]
+    return fields, {name: fields.pop(name) for name in own}
+
+
 def converted(given: Mapping[str, object]) -> dict[str, Any]:
     """The fields for the API, with the defaults of this client. `class_`, `key`, `stdin` and `files` stay as given."""
     fields: dict[str, Any] = {"whole_output": True, **_of_user()}
     for name, value in given.items():
         if name not in JobFields.__annotations__:
             close = difflib.get_close_matches(name, JobFields.__annotations__, 1, 0.75)
-            advice = f"did you mean {close[0]}?" if close else "functools.partial gives keywords to a function"
-            raise TypeError(f"{name} is no field of a job; {advice}")
+            raise TypeError(f"{name} is not a field of a job" + (f"; did you mean {close[0]}?" if close else ""))
         if value is not None:
             fields[name] = _converted(name, value)
     if "retry" not in fields:
@@ -83,7 +106,7 @@ def converted(given: Mapping[str, object]) -> dict[str, Any]:
 
 
 def _converted(name: str, value: Any) -> Any:
-    if name in ("timeout", "quiet_limit", "delay", "run_at", "expires", "cache"):
+    if name in ("timeout", "quiet_limit", "kill_grace", "lost_after", "delay", "run_at", "expires", "cache"):
         return time_text(value)
     if name in ("env", "labels", "requires"):
         return {key: argument(one, name) for key, one in value.items()}

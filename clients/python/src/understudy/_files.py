@@ -30,6 +30,7 @@ class Sender:
         self._nodes = nodes
         self._left_bytes = inline_bytes
         self._left_files = INLINE_FILES
+        self._stored: set[str] = set()
         self.sent: Sent = {}
 
     def files(self, given: Any, has_outputs: bool) -> dict[str, Any]:
@@ -47,7 +48,7 @@ class Sender:
         for one in [path, *entries] if has_outputs else []:
             self.sent[one] = (content_id(one), one.lstat().st_mode & 0o777)
         listed = ("{mode} {mtime} {path}\0".format(**_metadata(one), path=one.relative_to(path)) for one in entries)
-        below = {"entries": self._store(io.BytesIO(os.fsencode("".join(listed))))} if entries else {}
+        below = {"entries": self.store(io.BytesIO(os.fsencode("".join(listed))))} if entries else {}
         return {**_metadata(path), **below}
 
     def _named(self, given: Any) -> dict[str, Path]:
@@ -62,18 +63,18 @@ class Sender:
     def stdin(self, given: str | bytes | os.PathLike[str]) -> dict[str, Any]:
         with _opened(given.encode() if isinstance(given, str) else given) as content:
             inline = self._inline(content)
-            return {"stdin": {"file": self._store(content)}} if inline is None else {"stdin_base64": inline}
+            return {"stdin": {"file": self.store(content)}} if inline is None else {"stdin_base64": inline}
 
     def _file(self, source: str | bytes | os.PathLike[str]) -> dict[str, Any]:
         if not isinstance(source, bytes) and Path(source).expanduser().is_dir():
             with tempfile.TemporaryFile() as archive:
                 _pack(Path(source).expanduser(), archive)
-                return {"archive": self._store(archive)}
+                return {"archive": self.store(archive)}
         with _opened(source) as content:
             is_program = not isinstance(source, bytes) and bool(os.fstat(content.fileno()).st_mode & 0o100)
             inline = self._inline(content)
             return {
-                **({"file": self._store(content)} if inline is None else {"base64": inline}),
+                **({"file": self.store(content)} if inline is None else {"base64": inline}),
                 "executable": is_program,
             }
 
@@ -85,7 +86,7 @@ class Sender:
         self._left_files -= 1
         return base64.b64encode(head).decode()
 
-    def _store(self, content: IO[bytes]) -> str:
+    def store(self, content: IO[bytes]) -> str:
         """Sends what the cluster lacks of a file, and returns its sum."""
         size, digest = content.seek(0, os.SEEK_END), sum_of(content)
         path, nodes = f"/api/v1/files/{digest}", self._nodes
@@ -108,7 +109,9 @@ class Sender:
                 raise ConnectionError(sent.json().get("detail"))
             return sent
 
-        nodes.ask(send)
+        if digest not in self._stored:
+            nodes.ask(send)
+            self._stored.add(digest)
         return f"sha256:{digest}"
 
 

@@ -183,7 +183,7 @@ class Nodes:
 
         if value := self.ask(send).json():
             return value
-        raise Unavailable(f"{self.preferred} is no node of Understudy: its answer is no JSON")
+        raise Unavailable(f"{self.preferred} is not an Understudy node: its response is not JSON")
 
     def download(self, path: str, sink: IO[bytes]) -> None:
         """Writes the whole answer to a file, and goes back to its beginning."""

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import functools
 import html
 import io
+import logging
 import os
+import re
 import threading
 from collections.abc import Generator
 from concurrent.futures import Future, wait
@@ -14,13 +17,15 @@ from pathlib import Path
 from typing import Any, TypeVar, cast
 
 from . import _files, _saving
-from ._errors import Refused, UnderstudyError, UnreadableResult, job_failure
+from ._errors import JobFailed, Refused, UnderstudyError, UnreadableResult, job_failure
 from ._http import Nodes
-from ._pickles import RESULT_FILE, unpickled
+from ._pickles import RESULT_FILE
 from ._reports import raised_classes, split_report
+from ._results import unpickled
 
 T = TypeVar("T")
 SHOWN_OUTPUT_BYTES = 2_000
+FROM_SOURCE = re.compile(r"^understudy: (this node has Python [\d.]+ and the caller [\d.]+, so the .*text)$", re.M)
 END_STATES = ("succeeded", "failed", "cancelled")
 
 
@@ -41,6 +46,7 @@ class Job(Future[T]):
         self._path = f"/api/v1/jobs/{id}"
         self._ended: dict[str, Any] | None = None
         self._sent: _files.Sent = {}
+        self._classes: dict[str, type] = {}
         self._ending = threading.Lock()
 
     def info(self) -> dict[str, Any]:
@@ -60,7 +66,9 @@ class Job(Future[T]):
     @property
     def output(self) -> bytes:
         """All that the job has printed so far."""
-        printed = self._whole_output(self._ended) if self._ended else self._read("/output")
+        # A cancelled job has ended before its program, so that record has no output yet.
+        ended = self._ended if self._ended and self._ended["result"] and not self.cancelled() else None
+        printed = self._whole_output(ended) if ended else self._read("/output")
         return self._without_reports(printed)
 
     @property
@@ -126,7 +134,9 @@ class Job(Future[T]):
         return content.getvalue()
 
     def _without_reports(self, printed: bytes) -> bytes:
-        return printed if self._module is None else split_report(split_report(printed, "result")[0], "raised")[0]
+        for word in ("result", "raised", "attributes") if self._module else ():
+            printed = split_report(printed, word)[0]
+        return printed
 
     def _whole_output(self, info: dict[str, Any]) -> bytes:
         if not (info["result"] or {}).get("truncated"):
@@ -166,8 +176,7 @@ class Job(Future[T]):
 
     def _value(self, info: dict[str, Any]) -> T:
         if info["state"] == "failed":
-            report = split_report(_recorded_output(info), "raised")[1] if self._module else None
-            raise job_failure(self, info, raised_classes(report, self._module or ""))
+            raise self._failure(info)
         if self._module is None:
             return cast(T, self._whole_output(info).decode(errors="replace").rstrip("\n"))
         # With a result file, the report is short enough for the end of the output that is always recorded.
@@ -175,7 +184,29 @@ class Job(Future[T]):
         report = split_report(_recorded_output(info) if has_file else self._whole_output(info), "result")[1]
         if report is None:
             raise UnreadableResult(f"job {self.id} has exited before its function returned")
-        return cast(T, unpickled(report or self._read(f"/files/{RESULT_FILE}"), self._module, self._trusts_results))
+        if found := FROM_SOURCE.search(info["result"].get("stderr_tail") or ""):
+            _log_once(found[1])
+        return cast(T, self._unpickled(report or self._read(f"/files/{RESULT_FILE}")))
+
+    def _unpickled(self, data: bytes) -> Any:
+        return unpickled(data, self._module or "", self._trusts_results, self._classes)
+
+    def _failure(self, info: dict[str, Any]) -> JobFailed:
+        output = _recorded_output(info) if self._module else b""
+        raised = raised_classes(split_report(output, "raised")[1], self._module or "", self._classes.values())
+        failure = job_failure(self, info, raised)
+        attributes = split_report(output, "attributes")[1]
+        for name, data in self._unpickled(attributes).items() if attributes else ():
+            # The failure matters more than an attribute that cannot be read.
+            with contextlib.suppress(Exception):
+                if name not in JobFailed.__annotations__ and not (name.startswith("__") and name != "__notes__"):
+                    setattr(failure, name, self._unpickled(data))
+        return failure
+
+
+@functools.lru_cache(maxsize=16)
+def _log_once(text: str) -> None:
+    logging.getLogger("understudy").warning("%s", text)
 
 
 def _recorded_output(info: dict[str, Any]) -> bytes:

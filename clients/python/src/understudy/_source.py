@@ -6,13 +6,14 @@ import ast
 import inspect
 import symtable
 import sys
-import sysconfig
 from collections.abc import Iterator
 from pathlib import Path
 from types import FunctionType, ModuleType
 from typing import Any
 
+from ._modules import is_local
 from ._pickles import is_plain, pickled
+from ._same import difference
 
 #: The largest constant that is sent as part of the source.
 CONSTANT_BYTES = 64 << 10
@@ -25,13 +26,7 @@ OWN_MODULES = "__import__('sys').path.insert(0, __import__('os').getcwd())\n"
 def is_installed(value: object) -> bool:
     """Whether something belongs to Python or to an installed package, so that a worker imports it."""
     name = getattr(value, "__module__", None)
-    if name == "__main__":
-        return False
-    file = getattr(sys.modules.get(name or ""), "__file__", None)
-    if file is None:
-        return True
-    is_in_packages = not {"site-packages", "dist-packages"}.isdisjoint(Path(file).parts)
-    return is_in_packages or Path(file).is_relative_to(sysconfig.get_path("stdlib"))
+    return name != "__main__" and not is_local(sys.modules.get(name or ""))
 
 
 class Source:
@@ -41,8 +36,11 @@ class Source:
         self.module = module
         self._names = names
         self._seen: set[str] = set()
+        self._defined: dict[str, object] = {}
         self._imports: set[str] = set()
         self._definitions: list[str] = []
+        #: Why the text may not give the objects that this program has.
+        self.difference: str | None = None
 
     def text(self) -> str:
         return "\n".join([HEAD + OWN_MODULES + "\n".join(sorted(self._imports)), *self._definitions])
@@ -55,16 +53,23 @@ class Source:
         """Adds a function or class of the module, and returns its name."""
         inner = inspect.unwrap(value)
         name: str = inner.__name__
+        if self._defined.setdefault(name, inner) is not inner:
+            self.difference = f"two definitions are named {name}"
         if name in self._seen:
             return name
         if name == "<lambda>":
-            raise TypeError("a lambda cannot be sent: write it with def")
+            raise TypeError("a lambda has no source text of its own: write it with def")
         if isinstance(inner, FunctionType) and inner.__closure__:
             used = ", ".join(inner.__code__.co_freevars)
             raise TypeError(f"{name} uses {used} of the function around it: pass that as an argument")
-        self._seen.add(name)
         text = self._text_of(inner)
-        self._add_uses(text, name)
+        self._seen.add(name)
+        try:
+            self._add_uses(text, name)
+            self.difference = self.difference or difference(value, text, self._names)
+        except Exception as error:
+            self.difference = str(error)
+            raise
         self._definitions.append(text)
         return name
 
@@ -128,32 +133,34 @@ class Source:
             self._imports.add(f"import {value.__name__}" + ("" if value.__name__ == name else f" as {name}"))
         elif is_plain(value) and len(constant := _constant(value)) <= CONSTANT_BYTES:
             self._definitions.append(f"{name} = {constant}\n")
-        elif statement := self._import_of(name, value):
-            self._imports.add(statement)
+        elif found := find_import(name, value, self.module):
+            where, known = found
+            self._imports.add(f"from {where} import {known}" + ("" if known == name else f" as {name}"))
         else:
             raise TypeError(f"{user} uses {name}, which is computed ({type(value).__name__}): pass it as an argument")
         self._seen.add(name)
 
-    def _import_of(self, name: str, value: object) -> str | None:
-        """The statement that gives this object of another module. Public modules are preferred, as they stay."""
-        own_name = getattr(value, "__name__", None)
-        found = [
-            (
-                any(part.startswith("_") for part in where.split(".")),
-                where != getattr(value, "__module__", None),
-                len(where),
-                where,
-                known,
-            )
-            for where, module in list(sys.modules.items())
-            if where not in (self.module, "__main__", "__mp_main__") and isinstance(module, ModuleType)
-            for known in (name, own_name)
-            if isinstance(known, str) and known != "_" and vars(module).get(known) is value
-        ]
-        if not found:
-            return None
-        *_, where, known = min(found)
-        return f"from {where} import {known}" + ("" if known == name else f" as {name}")
+
+def find_import(name: str, value: object, own_module: str | None) -> tuple[str, str] | None:
+    """Another module that has this object, and its name there. Public modules are preferred, as they stay."""
+    own_name = getattr(value, "__name__", None)
+    found = [
+        (
+            any(part.startswith("_") for part in where.split(".")),
+            where != getattr(value, "__module__", None),
+            len(where),
+            where,
+            known,
+        )
+        for where, module in list(sys.modules.items())
+        if where not in (own_module, "__main__", "__mp_main__") and isinstance(module, ModuleType)
+        for known in (name, own_name)
+        if isinstance(known, str) and known != "_" and vars(module).get(known) is value
+    ]
+    if not found:
+        return None
+    *_, where, known = min(found)
+    return where, known
 
 
 def _global_names(table: symtable.SymbolTable) -> Iterator[str]:

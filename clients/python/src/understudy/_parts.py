@@ -1,0 +1,134 @@
+"""The large values of calls, each of which is stored once however many jobs use it."""
+
+from __future__ import annotations
+
+import io
+import pickle
+import sys
+from collections.abc import Callable, Sequence
+from types import BuiltinFunctionType, MethodType
+from typing import Any, TypeAlias
+
+from ._files import Sender
+
+#: Values above this size are stored as files of their own.
+PART_BYTES = 256 << 10
+#: The most such files of a job. Further values are part of its standard input.
+PARTS = 256
+#: The most bytes of recent values that are kept. To compare one is far quicker than to compute its checksum again.
+RECENT_BYTES = 512 << 20
+RECENT_PARTS = 16
+#: Has buffers outside the stream. Every Python since 3.8 reads it.
+PROTOCOL = 5
+
+#: The content, or the name of the input that has it.
+Part: TypeAlias = "bytes | str"
+#: A pickle with its buffers.
+Pickled: TypeAlias = "tuple[Part, list[Part]]"
+
+
+class Parts:
+    """The inputs of one job, or those that all jobs of a batch share. Without a sender, nothing is stored."""
+
+    def __init__(self, sender: Sender | None, shared: Parts | None = None) -> None:
+        self._sender = sender
+        self.files: dict[str, dict[str, str]] = dict(shared.files) if shared else {}
+        #: By their names in the cluster. The one used last is at the end.
+        self._recent: dict[str, bytes] = shared._recent if shared else {}
+
+    def add(self, data: bytes | memoryview, inline_bytes: int = PART_BYTES) -> Part:
+        if self._sender is None or len(data) <= inline_bytes or len(self.files) >= PARTS:
+            return bytes(data)
+        recent = self._recent
+        stored = next((name for name, old in recent.items() if len(old) == len(data) and old.startswith(data)), "")
+        content = recent.pop(stored, None) or bytes(data)
+        stored = stored or self._sender.store(io.BytesIO(content))
+        recent[stored] = content
+        while len(recent) > RECENT_PARTS or sum(map(len, recent.values())) > RECENT_BYTES:
+            del recent[next(iter(recent))]
+        name = f".understudy-{stored[-32:]}"
+        self.files[name] = {"file": stored}
+        return name
+
+    def pickled(self, value: object, make: Callable[..., pickle.Pickler], inline_bytes: int = PART_BYTES) -> Pickled:
+        """`make` gets the arguments of a pickler. Large arrays at any depth become parts."""
+        stream, buffers = io.BytesIO(), []
+
+        def stays_inside(buffer: pickle.PickleBuffer) -> bool:
+            if memoryview(buffer).nbytes <= PART_BYTES:
+                return True
+            buffers.append(self.add(buffer.raw()))
+            return False
+
+        make(stream, PROTOCOL, buffer_callback=stays_inside).dump(value)
+        return self.add(stream.getvalue(), inline_bytes), buffers
+
+
+class Call:
+    """Is unpickled as the value of a call."""
+
+    def __init__(self, function: Any, *args: object) -> None:
+        self._reduced = (function, args)
+
+    def __reduce__(self) -> tuple[Any, tuple[object, ...]]:
+        return self._reduced
+
+    def __call__(self) -> None:
+        """Lets it stand for the function of another call."""
+
+
+class NamingPickler(pickle.Pickler):
+    """Sends functions and classes by name, and shows each object to `on_object` first."""
+
+    def __init__(self, on_object: Callable[[object], None], *args: Any, **keywords: Any) -> None:
+        super().__init__(*args, **keywords)
+        self._on_object = on_object
+
+    def reducer_override(self, item: Any) -> Any:
+        self._on_object(item)
+        return random_function(item) or NotImplemented
+
+
+def imported(module: str, name: str) -> Call:
+    """Is unpickled as this attribute of a module of the node."""
+    return Call(getattr, Call(__import__, module, None, None, [name]), name)
+
+
+def random_function(item: object) -> tuple[Any, tuple[object, ...]] | None:
+    """`random.random` and the like are methods of a generator. With a copy of it, all jobs would draw equal numbers."""
+    # A frozen distribution of SciPy refers to the generator itself.
+    if item is getattr(sys.modules.get("numpy.random.mtrand"), "_rand", False):
+        return imported("numpy.random.mtrand", "_rand").__reduce__()
+    if isinstance(item, (MethodType, BuiltinFunctionType)) or type(item).__name__ == "cython_function_or_method":
+        module = type(getattr(item, "__self__", None)).__module__.removesuffix(".mtrand")
+        name = getattr(item, "__name__", "")
+        if module in ("random", "numpy.random") and getattr(__import__(module, fromlist=[name]), name, None) is item:
+            return imported(module, name).__reduce__()
+    return None
+
+
+def separated(calls: Sequence[Sequence[object]], is_portable: Callable[[object], bool]) -> list[tuple[object, ...]]:
+    """Turns each large argument that is no array into a buffer, so that it becomes a part too."""
+    replaced: dict[int, object] = {}
+
+    def check(item: object) -> None:
+        if not is_portable(item):
+            raise pickle.PicklingError
+
+    def separate(value: object) -> object:
+        if isinstance(value, (int, float)) or (isinstance(value, (str, bytes)) and len(value) < PART_BYTES // 4):
+            return value
+        if id(value) not in replaced:
+            replaced[id(value)], stream = value, io.BytesIO()
+            try:
+                NamingPickler(check, stream, PROTOCOL, buffer_callback=lambda _: False).dump(value)
+                if stream.tell() > PART_BYTES:
+                    stream = io.BytesIO()
+                    NamingPickler(check, stream, PROTOCOL).dump(value)
+                    replaced[id(value)] = Call(pickle.loads, pickle.PickleBuffer(stream.getvalue()))
+            except Exception:
+                # It stays among the other arguments, whose pickler can do more, or tells the cause.
+                return value
+        return replaced[id(value)]
+
+    return [tuple(map(separate, args)) for args in calls]

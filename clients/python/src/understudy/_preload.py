@@ -1,0 +1,55 @@
+"""Chooses the modules that a node imports once, in an interpreter from which it forks each call."""
+
+from __future__ import annotations
+
+import functools
+import importlib.util
+import pkgutil
+import sys
+from collections.abc import Iterable
+
+from ._modules import Uses, local_uses
+
+#: Tells a node that the script imports its modules, and does nothing else, if its name is `__preload__`.
+FIRST_LINE = "# understudy: preload"
+#: They work in a forked process, and their only random generator is that of NumPy, which each call seeds.
+_PACKAGES = {"numpy", "scipy", "pandas", "sklearn", "joblib", "dask", "threadpoolctl"}
+_STANDARD = sys.stdlib_module_names - {"antigravity", "idlelib", "readline", "this", "tkinter", "turtle"}
+#: They import a submodule when it is used as an attribute.
+_LAZY = ("numpy", "scipy", "sklearn")
+_NOT_FOR_CALLS = {"compat", "conftest", "core", "distutils", "f2py", "matlib", "misc", "setup", "testing", "tests"}
+
+
+class Preload:
+    """Of one `Cluster`. A node needs an interpreter for each list of modules, so the calls share one that grows."""
+
+    def __init__(self, wanted: bool | Iterable[str]) -> None:
+        self._is_on = wanted is not False
+        further = [] if isinstance(wanted, bool) else [wanted] if isinstance(wanted, str) else wanted
+        self._packages = _STANDARD | _PACKAGES | {name.partition(".")[0] for name in further}
+        self._so_far: frozenset[str] = frozenset()
+
+    def modules(self, loaded: set[str], sent: Uses, is_compared: bool) -> list[str] | None:
+        """Unpickling imports `loaded`, and the code in the pickle uses `sent`. `None` if nothing may be preloaded."""
+        local, own_names = local_uses(frozenset(loaded | sent.imports))
+        if not self._is_on or not own_names.isdisjoint(self._packages):
+            return None
+        # Libraries read variables such as OMP_NUM_THREADS when they are imported.
+        if local.prepares_imports:
+            return []
+        names = set(loaded)
+        if not sent.prepares_imports:
+            names |= sent.imports | local.imports
+            for package in {name.partition(".")[0] for name in names}.intersection(_LAZY):
+                names.update(f"{package}.{name}" for name in _submodules(package) & (sent.names | local.names))
+        chosen = frozenset(name for name in names if name.partition(".")[0] in self._packages)
+        if not is_compared and not sent.prepares_imports:
+            self._so_far = chosen = self._so_far | chosen
+        return sorted(chosen)
+
+
+@functools.cache
+def _submodules(package: str) -> set[str]:
+    spec = importlib.util.find_spec(package)
+    found = pkgutil.iter_modules((spec and spec.submodule_search_locations) or [])
+    return {module.name for module in found if not module.name.startswith("_")} - _NOT_FOR_CALLS

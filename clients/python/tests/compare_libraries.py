@@ -1,0 +1,98 @@
+"""Libraries as their manuals show them, each while the leader is killed. The right values are those of loky."""
+
+import os
+import subprocess
+import sys
+import venv
+import zipfile
+
+import dask
+import joblib
+import loky
+import numpy as np
+import pandas as pd
+import pytest
+from conftest import Nodes
+from scipy.optimize import differential_evolution, rosen
+from sklearn.datasets import load_digits
+from sklearn.model_selection import GridSearchCV
+from sklearn.svm import SVC
+
+import understudy.joblib  # noqa: F401
+from understudy import Cluster
+
+
+@pytest.fixture(scope="module")
+def pool():
+    with loky.ProcessPoolExecutor(2) as pool:
+        yield pool
+
+
+def test_grid_search(cluster):
+    def scores():
+        search = GridSearchCV(SVC(), {"C": [0.1, 1, 10], "gamma": [1e-4, 1e-3, 1e-2]}, n_jobs=-1)
+        return search.fit(*load_digits(return_X_y=True)).cv_results_["mean_test_score"].tolist()
+
+    with joblib.parallel_config("understudy", cluster=cluster):
+        ours = scores()
+    assert ours == scores()
+
+
+def test_dask_delayed(cluster, pool):
+    @dask.delayed
+    def draw(seed):
+        return pd.DataFrame(np.random.default_rng(seed).random((100, 3)))
+
+    @dask.delayed
+    def means(frames):
+        return pd.concat(frames).mean().tolist()
+
+    graph = means([draw(seed) for seed in range(30)])
+    assert dask.compute(graph, scheduler=cluster) == dask.compute(graph, scheduler=pool)
+
+
+def test_scipy_workers(cluster, pool):
+    def minimum(workers):
+        found = differential_evolution(rosen, [(0, 2)] * 3, rng=1, maxiter=10, updating="deferred", workers=workers)
+        return found.x.tolist(), found.nfev
+
+    assert minimum(cluster.map) == minimum(pool.map)
+
+
+def test_arrays_and_data_frames_of_50_mb(cluster, pool):
+    def ranked(frame, weights):
+        return frame.assign(rank=(frame.value * weights[: len(frame)]).groupby(frame.site).rank()), weights[::-1]
+
+    random = np.random.default_rng(1)
+    columns = {"site": random.choice(["Brno", "Köln"], 2_000_000), "value": random.random(2_000_000)}
+    frame = pd.DataFrame({**columns, "time": pd.date_range("2026", periods=2_000_000, freq="s", tz="UTC")})
+    weights = random.random(6_250_000)
+    ours, theirs = (one.submit(ranked, frame, weights).result() for one in (cluster, pool))
+    assert frame.memory_usage(deep=True).sum() > 50e6 and np.array_equal(ours[1], theirs[1])
+    pd.testing.assert_frame_equal(ours[0], theirs[0], check_exact=True)
+
+
+def test_a_warm_interpreter_notices_pip_install(tmp_path, monkeypatch):
+    def version():
+        was_there = "lab" in sys.modules
+        import lab
+
+        return lab.version, was_there, os.getppid()
+
+    venv.create(tmp_path / "venv", with_pip=True)
+    monkeypatch.setattr(sys, "prefix", str(tmp_path / "venv"))
+    nodes = Nodes(tmp_path, 1, slots=1)
+    try:
+        cluster = Cluster(nodes.leader(), preload=["lab"])
+        for number in (1, 2):
+            wheel = tmp_path / f"lab-{number}-py3-none-any.whl"
+            with zipfile.ZipFile(wheel, "w") as packed:
+                packed.writestr("lab.py", f"version = {number}")
+                packed.writestr(f"lab-{number}.dist-info/METADATA", f"Name: lab\nVersion: {number}\n")
+                packed.writestr(f"lab-{number}.dist-info/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\n")
+                packed.writestr(f"lab-{number}.dist-info/RECORD", "")
+            subprocess.run([tmp_path / "venv/bin/pip", "install", "--no-index", wheel], check=True)
+            first, second = (cluster.submit(version).result() for _ in range(2))
+            assert first == second and first[:2] == (number, True)
+    finally:
+        nodes.end()

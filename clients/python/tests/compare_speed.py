@@ -1,0 +1,99 @@
+"""The same calls on a cluster, in a `ProcessPoolExecutor` and on dask.distributed. Judges only the values."""
+
+import concurrent.futures
+import json
+import multiprocessing
+import os
+import statistics
+import time
+
+import distributed
+import numpy as np
+from conftest import Nodes
+
+from understudy import Cluster
+
+CORES = os.cpu_count()
+ROUNDS = 3
+
+
+def norm(scale):
+    return float(np.linalg.norm(np.arange(1_000.0) * scale))
+
+
+def largest_singular_value(seed):
+    return round(float(np.linalg.svd(np.random.default_rng(seed).random((400, 400)), compute_uv=False)[0]), 6)
+
+
+def square(x):
+    return x * x
+
+
+def part_maximum(array, start):
+    return float(array[start::20].max())
+
+
+def in_chunks(function, chunk):
+    return [function(item) for item in chunk]
+
+
+class Dask:
+    """As its manual advises: one `map` for all calls, chunks by hand, and `scatter` for a large argument."""
+
+    def __init__(self, client):
+        self.client = client
+
+    def submit(self, function, *args):
+        return self.client.submit(function, *args, pure=False)
+
+    def map(self, function, *lists, chunksize=1):
+        if chunksize > 1:
+            chunks = [lists[0][at : at + chunksize] for at in range(0, len(lists[0]), chunksize)]
+            return [value for chunk in self.map(in_chunks, [function] * len(chunks), chunks) for value in chunk]
+        if isinstance(lists[0][0], np.ndarray):
+            lists = [self.client.scatter(lists[0][0], broadcast=True)] * len(lists[0]), *lists[1:]
+        return self.client.gather(self.client.map(function, *lists, pure=False))
+
+
+#: Each gets a pool and an array of 50 MB that is new in each round.
+WORKS = {
+    "1,000 NumPy calls in `map`": lambda pool, _: list(pool.map(norm, list(range(1_000)))),
+    "100 of them, one after another": lambda pool, _: [pool.submit(norm, x).result() for x in range(100)],
+    "200 SVDs of 400 x 400": lambda pool, _: list(pool.map(largest_singular_value, list(range(200)))),
+    "10,000 tiny calls in chunks of 250": lambda pool, _: list(pool.map(square, list(range(10_000)), chunksize=250)),
+    "20 calls that share 50 MB": lambda pool, array: list(pool.map(part_maximum, [array] * 20, list(range(20)))),
+}
+
+
+def test_speed(tmp_path, monkeypatch):
+    monkeypatch.setenv("OMP_NUM_THREADS", "1")
+    nodes = Nodes(tmp_path, 3, slots=CORES)
+    try:
+        with (
+            Cluster(nodes.leader()) as cluster,
+            concurrent.futures.ProcessPoolExecutor(CORES, multiprocessing.get_context("spawn")) as processes,
+            distributed.Client(n_workers=CORES, threads_per_worker=1, dashboard_address=None) as client,
+        ):
+            pools = [cluster, Dask(client), processes]
+            print("\n| Work | Understudy | Dask | `ProcessPoolExecutor` | Understudy / Dask |")
+            for name, work in WORKS.items():
+                # The first round starts interpreters and imports NumPy.
+                rounds = [timed(work, pools) for _ in range(ROUNDS + 1)][1:]
+                medians = " | ".join(f"{statistics.median(times):.2f} s" for times in zip(*rounds, strict=True))
+                ratios = sorted(ours / dask for ours, dask, _ in rounds)
+                print(f"| {name} | {medians} | {statistics.median(ratios):.1f} ({ratios[0]:.1f} to {ratios[-1]:.1f}) |")
+        stored = [path for path in (tmp_path / "n0/files").rglob("*") if path.stat().st_size > 1 << 20]
+        assert len(stored) == ROUNDS + 1, "each shared array is stored once"
+    finally:
+        nodes.end()
+
+
+def timed(work, pools):
+    array, times, values = np.random.default_rng().random(6_250_000), [], set()
+    for pool in pools:
+        began = time.perf_counter()
+        value = work(pool, array)
+        times.append(time.perf_counter() - began)
+        values.add(json.dumps(value))
+    assert len(values) == 1
+    return times
