@@ -98,7 +98,7 @@ class Batches(BrowserTest):
         places = [step.locator("text").first.bounding_box()["x"] for step in steps]
         self.assertEqual(places, sorted(set(places)))
         self.mend()
-        page.get_by_role("button", name="Retry 1 failed and what follows").click()
+        page.get_by_role("button", name="Retry 1 failed and dependents").click()
         expect(page.locator("#note")).to_have_text("2 jobs retried")
         expect(page.locator('#graph a[data-state="succeeded"]')).to_have_count(3)
         self.assertEqual([step.locator("text").first.bounding_box()["x"] for step in steps], places)

@@ -35,13 +35,13 @@ class ClusterPage(BrowserTest):
         page.evaluate(SAMPLE)
         self.assertEqual(curl(urls[leader] + "/stop"), "True")
         try:
-            expect(page.locator("#verdict")).to_contain_text("No voter may fail now.", timeout=PATIENCE_MS)
+            expect(page.locator("#verdict")).to_contain_text("Cannot tolerate a voter failure.", timeout=PATIENCE_MS)
             expect(page.locator(f'[data-node="{leader}"]')).to_have_attribute("data-stopped", "true", timeout=PATIENCE_MS)
             self.until(lambda: page.evaluate("__served.at(-1)[0]") == "weak", page)
             shown, served = page.evaluate("[__shown, __served]")
             self.assertIn("A voter is missing", curl(self.url + "/demo"), "the demo would stop the cluster")
             overview = curl(self.url + "/")
-            self.assertEqual(["no voter may fail" in overview, "one may fail" in overview], [True, False])
+            self.assertEqual(["tolerates no failure" in overview, "tolerates one failure" in overview], [True, False])
         finally:
             self.assertEqual(curl(urls[leader] + "/stop"), "False")
         self.assertIn("changing", [verdict for verdict, _ in served])

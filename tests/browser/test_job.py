@@ -125,7 +125,7 @@ class JobPage(BrowserTest):
         self.go("1")
         expect(page.locator("#dependents li")).to_have_text("did not start invoices")
         self.go("mended")
-        page.get_by_role("button", name="Retry with what follows").click()
+        page.get_by_role("button", name="Retry with dependents").click()
         expect(page.locator("#dependents li")).to_have_text("succeeded invoices")
 
     def test_cancelling_asks_first_and_keeps_the_output(self):

@@ -51,7 +51,7 @@ class Logs(BrowserTest):
         expect(line).to_have_attribute("aria-current", "true")
         self.until(lambda: abs(line.bounding_box()["y"] - top) < 2, page)
         self.assertGreater(page.locator("#log li").count(), 50, "the other lines of the search are still there")
-        page.get_by_role("link", name="20 lines more around it").click()
+        page.get_by_role("link", name="20 more lines of context").click()
         page.wait_for_url("**near=15*")
         expect(line).to_be_in_viewport()
         page.get_by_role("link", name="close context").click()

@@ -166,12 +166,12 @@ class Walk(BrowserTest):
             page = self.page(java_script_enabled=has_script, color_scheme="light")
             page.goto(self.url + "/jobs?state=failed")
             with page.expect_response(self.url + "/theme"):
-                page.get_by_label("dark").check()
+                page.get_by_label("Dark").check()
                 if not has_script:
                     page.get_by_role("button", name="Keep").click()
             expect(page).to_have_url(self.url + "/jobs?state=failed")
             page.goto(self.url + "/batches")
-            expect(page.get_by_label("dark")).to_be_checked()
+            expect(page.get_by_label("Dark")).to_be_checked()
             expect(page.locator("html")).to_have_css("color-scheme", "dark")
 
 

@@ -113,7 +113,7 @@ impl Client {
 
 /// Starts an HTTP client that trusts no certificate, and so reads none from the machine.
 pub fn plain_http() -> reqwest::ClientBuilder {
-    let tls = rustls::ClientConfig::builder_with_provider(calls::https::cryptography())
+    let tls = rustls::ClientConfig::builder_with_provider(http_callbacks::https::cryptography())
         .with_safe_default_protocol_versions();
     let tls = tls
         .expect("versions of TLS")

@@ -161,6 +161,21 @@ impl Machine {
         .out
     }
 
+    /// Adds tables to the settings.
+    pub fn configure(&self, toml: &str) {
+        let file = self.etc.join("node.toml");
+        fs::write(&file, fs::read_to_string(&file).expect("its settings") + toml).expect("its settings");
+    }
+
+    /// Replaces the installed program. A node that runs keeps its own.
+    pub fn install(&self, program: &Path) {
+        self.namespaces.must(&format!(
+            "mount --bind '{}' {}/understudy",
+            program.display(),
+            self.etc.display()
+        ));
+    }
+
     /// Removes a name from `/etc/hosts` of this machine.
     pub fn remove_host(&self, name: &str) {
         let hosts = fs::read_to_string(self.etc.join("hosts")).expect("its hosts");

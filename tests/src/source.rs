@@ -52,7 +52,12 @@ pub fn code_without_tests(text: &str) -> String {
 /// The text before its `#[cfg(test)]` module, or all of it if there is none.
 #[must_use]
 pub fn without_tests(text: &str) -> &str {
-    let marks = ["\n#[cfg(test)]\nmod ", "\n#[cfg(test)]\npub(super) mod ", "\n#[cfg(all(test"];
+    let marks = [
+        "\n#[cfg(test)]\nmod ",
+        "\n#[cfg(test)]\npub(super) mod ",
+        "\n#[cfg(test)]\npub(crate) mod ",
+        "\n#[cfg(all(test",
+    ];
     let module = marks.iter().filter_map(|mark| text.find(mark)).min();
     module.map_or(text, |end| &text[..=end])
 }

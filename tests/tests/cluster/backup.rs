@@ -181,7 +181,7 @@ async fn a_cut_or_changed_backup_is_refused_and_a_used_folder_says_what_to_do() 
         (&whole[..whole.len() - 2048], "it is incomplete"),
         (&changed[..], "it is damaged"),
         (&[][..], "it is empty"),
-        (b"{\"status\": 401}", "it is no file that"),
+        (b"{\"status\": 401}", "not an Understudy backup"),
     ] {
         fs::write(cluster.folder().join("bad"), bytes).expect("a file");
         for flags in ["", "--data new/er", "--data empty"] {

@@ -63,6 +63,20 @@ async fn an_output_whose_middle_is_missing_says_so() {
 }
 
 #[tokio::test]
+async fn the_output_of_a_job_on_a_silent_node_is_not_taken_for_empty() {
+    let mut cluster = Cluster::start(Plan::of(3)).await;
+    let client = cluster.client(1);
+    let running =
+        client.submit(&json!({"class": "sh", "payload": "echo one; sleep 600", "lost_after": "1h"})).await;
+    let (runner, _) = cluster.runner(&client, id(&running), 1).await;
+    cluster.kill(runner);
+    let asked = cluster.node(runner % 3 + 1).url();
+    let printed = understudy().args(["--server", &asked, "output", id(&running)]).output().expect("it runs");
+    assert_eq!(printed.status.code(), Some(1));
+    assert!(text(&printed.stderr).contains("the node that runs the job does not answer"), "{printed:?}");
+}
+
+#[tokio::test]
 async fn a_cluster_started_with_nohup_survives_its_terminal_and_keeps_its_files_private() {
     let (ports, folder) =
         (Ports::take(), tempfile::TempDir::with_prefix("understudy-nohup-").expect("a folder"));

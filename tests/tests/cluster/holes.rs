@@ -61,6 +61,56 @@ async fn a_late_result_of_a_paused_worker_does_not_appear_twice() {
 }
 
 #[tokio::test]
+async fn a_paused_worker_is_waited_for_as_lost_after_says() {
+    let cluster = Cluster::start(
+        (1..=4).fold(Plan::of(4), |plan, k| plan.environment_of(k, "UNDERSTUDY_HEADER", &format!("at=n{k}"))),
+    )
+    .await;
+    let leader = cluster.leader().await;
+    let client = cluster.client_of(cluster.all().filter(|k| *k == leader));
+    let (effects, gate) = (cluster.folder().join("effects"), cluster.folder().join("gate"));
+    let script = format!(
+        "echo >> {}; until [ -e {} ]; do sleep 0.05; done; echo done",
+        effects.display(),
+        gate.display()
+    );
+    let j = id(&client
+        .submit(&json!({"class": "sh", "payload": script, "at_most_once": true, "lost_after": "10m"}))
+        .await)
+    .to_string();
+    let (worker, _) = cluster.runner(&client, &j, 1).await;
+    let name = cluster.node(worker).name.clone();
+    let hasty = json!({"class": "sleep", "payload": "600", "lost_after": "4s", "requires": {"at": format!("n{worker}")}});
+    let hasty = id(&client.submit(&hasty).await).to_string();
+    assert_eq!(cluster.runner(&client, &hasty, 1).await.0, worker);
+    eventually("the script has begun", async || effects.exists().then_some(())).await;
+    cluster.pause(worker);
+    eventually("the job with the shorter wait is lost", async || {
+        (attempts(&client.get_job(&hasty).await, "lost") == 1).then_some(())
+    })
+    .await;
+    for path in [format!("/api/v1/jobs/{j}"), format!("/api/v1/jobs/{j}/why")] {
+        let (_, shown) = cluster.get(leader, &path).await.expect("an answer");
+        let text = shown["text"].as_str().unwrap_or_default();
+        assert!(text.starts_with(&format!("runs on {name}, which has been silent for ")), "{shown}");
+        assert!(text.ends_with("unless it answers within 9 min"), "{shown}");
+    }
+    cluster.unpause(worker);
+    eventually("the node has answered", async || {
+        (client.get_job(&j).await["text"] == format!("runs on {name}")).then_some(())
+    })
+    .await;
+    std::fs::write(&gate, "").expect("the folder is writable");
+    let ended = client.ended(&j).await;
+    assert_eq!(
+        (&ended["state"], &ended["result"]["output"]),
+        (&json!("succeeded"), &json!("done\n")),
+        "{ended}"
+    );
+    assert_eq!(std::fs::read_to_string(&effects).expect("it has begun"), "\n", "it ran once");
+}
+
+#[tokio::test]
 async fn a_killed_node_takes_its_jobs_children_with_it() {
     let mut cluster = Cluster::start(Plan::of(1)).await;
     let client = cluster.client(1);

@@ -24,34 +24,27 @@ async fn given(cluster: &Cluster, k: usize) -> Vec<String> {
 
 #[tokio::test]
 async fn thirty_jobs_of_three_priorities_and_two_submitters_begin_in_the_order_of_the_rule() {
-    // The leader runs no jobs, so there are two workers with two slots each.
-    let cluster = Cluster::start(Plan::of(3).slots(2)).await;
+    // With one slot, shares are equal whenever it is free, so the order does not depend on which job ends first.
+    let cluster = Cluster::start(Plan::of(1).slots(1)).await;
     let leader = cluster.leader().await;
     let client = cluster.client(leader);
-    let mut before = Vec::new();
-    for _ in 0..4 {
-        before.push(id(&client.submit(&job("sleep", "100")).await).to_string());
-    }
-    for long in &before {
-        cluster.runner(&client, long, 1).await;
-    }
+    let long = id(&client.submit(&job("sleep", "100")).await).to_string();
+    cluster.runner(&client, &long, 1).await;
     // Anna submits seven jobs of each priority, then Bert submits three of each.
     let mut names: Vec<(String, String)> = Vec::new();
     for (submitter, count) in [("anna", 7), ("bert", 3)] {
         for n in 1..=count {
             for priority in [1, 9, 4] {
                 let asked =
-                    json!({"class": "sleep", "payload": "0.2", "priority": priority, "submitter": submitter});
+                    json!({"class": "sleep", "payload": "0.1", "priority": priority, "submitter": submitter});
                 let accepted = client.submit(&asked).await;
                 names.push((id(&accepted).to_string(), format!("{priority} {submitter} {n}")));
             }
         }
     }
-    for long in &before {
-        let (status, _) =
-            cluster.post(leader, &format!("/api/v1/jobs/{long}/cancel"), &json!({})).await.expect("ok");
-        assert_eq!(status, 200);
-    }
+    let (status, _) =
+        cluster.post(leader, &format!("/api/v1/jobs/{long}/cancel"), &json!({})).await.expect("ok");
+    assert_eq!(status, 200);
     for (job, name) in &names {
         let ended = client.ended(job).await;
         assert_eq!(ended["state"], "succeeded", "{name}: {ended}");

@@ -262,7 +262,8 @@ async fn one_exclusive_peer_is_answered_in_the_order_of_its_questions_and_a_seco
     let running =
         async || cluster.get(1, "/api/v1/status").await.map(|(_, status)| status["jobs"]["running"].clone());
     eventually("the question is under way", async || (running().await? == 1).then_some(())).await;
-    drop((peer, second));
+    // The second one would connect again, and become the next peer.
+    drop((second, peer));
     bridge.wait_for_output("its peer has left").await;
     let next = connected(zmq::PAIR, &at);
     ask(&next, &["400", "5"]);

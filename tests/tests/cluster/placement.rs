@@ -124,7 +124,11 @@ async fn why_tells_five_situations_apart_and_then_where_it_runs() {
     let cluster = Cluster::start(plan.environment_of(2, "UNDERSTUDY_RESOURCE", "gpu=1.5")).await;
     let client = cluster.client(1);
     let submit = async |job: Value| id(&client.submit(&job).await).to_string();
-    let (_, node) = cluster.get(1, "/api/v1/nodes/worker1").await.expect("an answer");
+    let node = eventually("it has reported", async || {
+        let (_, node) = cluster.get(1, "/api/v1/nodes/worker1").await?;
+        (node["alive"] == true && node["slots"] == 2).then_some(node)
+    })
+    .await;
     assert_eq!(node["resources"], json!({"gpu": 1.5}), "{node}");
     assert_eq!(node["headers"]["env"], json!(["c", "python"]), "{node}");
 
@@ -224,4 +228,34 @@ async fn a_time_limit_ends_a_job_and_says_so() {
     let asked = json!({"class": "sh", "payload": "sleep 60", "timeout": "300ms", "max_attempts": 1});
     let ended = cluster.client(1).run(&asked).await;
     assert_eq!((&ended["state"], &ended["reason"]), (&json!("failed"), &json!("timeout")), "{ended}");
+}
+
+#[tokio::test]
+async fn a_large_job_reserves_a_node_and_the_leader_takes_programs_that_wait() {
+    let cluster =
+        Cluster::start(Plan::of(2).slots(2).environment_of(2, "UNDERSTUDY_RESOURCE", "gpu=2")).await;
+    let client = cluster.client(2);
+    let submit = async |job: Value| id(&client.submit(&job).await).to_string();
+    let blocker = submit(json!({"class": "sh", "payload": "sleep 600", "resources": {"gpu": 1}})).await;
+    cluster.runner(&client, &blocker, 1).await;
+    let large = submit(json!({"class": "echo", "resources": {"gpu": 2}})).await;
+    let other = submit(json!({"class": "sh", "payload": "sleep 600"})).await;
+    assert_eq!(cluster.runner(&client, &other, 1).await.0, 2);
+    assert_eq!(ran_on(&client.run(&job("sh", "true")).await), cluster.node(1).name);
+    cluster.post(2, &format!("/api/v1/jobs/{other}/cancel"), &json!({})).await.expect("an answer");
+
+    let mut small = submit(json!({"class": "echo", "resources": {"gpu": 1}})).await;
+    let refused = eventually("a small job is refused", async || {
+        if has_ended(&client.get_job(&small).await) {
+            small = submit(json!({"class": "echo", "resources": {"gpu": 1}})).await;
+        }
+        let (_, why) = cluster.get(2, &format!("/api/v1/jobs/{small}/why")).await?;
+        why["text"].as_str()?.contains(&format!("reserved for job {large}")).then(|| small.clone())
+    })
+    .await;
+    let (_, node) = cluster.get(2, "/api/v1/nodes/worker1").await.expect("an answer");
+    assert!(!node["headers"].to_string().contains(&large), "{node}");
+    cluster.post(2, &format!("/api/v1/jobs/{blocker}/cancel"), &json!({})).await.expect("an answer");
+    let (large, small) = (client.ended(&large).await, client.ended(&refused).await);
+    assert!(large["started_at"].as_str().expect("a time") <= small["started_at"].as_str().expect("a time"));
 }

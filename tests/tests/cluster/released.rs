@@ -279,6 +279,10 @@ async fn check_node(release: Release) {
     assert_eq!(status["cluster"], expected["cluster"]);
     let worker = status["nodes"].as_array().expect("nodes").iter().find(|node| node["name"] == "worker1");
     assert_eq!(worker.map(|node| &node["draining"]), Some(&json!(true)), "{status}");
+    // Its silent members keep the level from rising.
+    let (refused, problem) =
+        cluster.post(1, "/api/v1/nodes/self/restart", &json!({})).await.expect("an answer");
+    assert!(refused == 422 && problem.to_string().contains("after all nodes are updated"), "{problem}");
     check_kept(&cluster, jobs).await;
     check_batches(&cluster, &expected["batches"]).await;
     check_schedules(&cluster, &expected["schedules"]).await;

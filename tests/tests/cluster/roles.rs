@@ -128,8 +128,8 @@ impl Visitor {
 fn least_role(route: &api_types::Route) -> usize {
     use Operation::*;
     match route.operation {
-        ForgetNode | DrainNode | UndrainNode | StopNode | ResumeNode | CleanDisks | ShrinkDisk
-        | GetBackup | TransferLeadership | PublishMessage => 2,
+        ForgetNode | DrainNode | UndrainNode | RestartNode | StopNode | ResumeNode | CleanDisks
+        | ShrinkDisk | GetBackup | TransferLeadership | PublishMessage => 2,
         WaitForJobs => 0,
         _ if route.method == "GET" => 0,
         SubmitJob | SubmitBatch | RunJob | PostFile | PutFile | UploadFile | TestWebhook | CreateSchedule => {

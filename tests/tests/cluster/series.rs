@@ -5,7 +5,7 @@ use tests::client::id;
 use tests::{Cluster, Plan, eventually};
 
 fn ms(time: &Value) -> Option<u64> {
-    protocol::parse_time(time.as_str()?)
+    text::parse_time(time.as_str()?)
 }
 
 fn list(value: &Value) -> &[Value] {

@@ -193,7 +193,7 @@ async fn an_upload_outlasts_a_holder_goes_on_at_another_node_and_needs_the_right
     says(
         &cluster,
         "understudy run --verbose --input second -- sha256sum second > sum; sha256sum -c sum",
-        &["sent the rest of second, 1.0 MiB"],
+        &["sent the rest of second, 1 MiB"],
     )
     .await;
     let uploaded = metric(&cluster, 2, "files_uploaded_bytes_total").await
@@ -294,20 +294,15 @@ async fn without_room_an_upload_is_refused_and_a_result_waits_for_a_cleaning() {
     let cluster = Cluster::start(Plan::of(3).flag(SHORT_MINUTE).settings("[files]\ndisk = \"10MiB\"")).await;
     let (old, kept) = (make(&cluster, "old", 6).await, make(&cluster, "kept", 2).await);
     make(&cluster, "huge", 12).await;
-    fails(&cluster, "understudy run --input huge -- true", 2, "can take files of 9.0 MiB at most").await;
+    fails(&cluster, "understudy run --input huge -- true", 2, "can take files of 9 MiB at most").await;
     let first =
         succeeds(&cluster, "understudy submit --name tuesday --submitter anna --input old -- true").await;
     cluster.client(1).ended(first.trim()).await;
     succeeds(&cluster, "understudy schedule add @yearly --name later --input kept -- true").await;
     make(&cluster, "next", 6).await;
     let before = total(&cluster, "files_uploaded_bytes_total").await;
-    fails(
-        &cluster,
-        "understudy run --input next -- true",
-        1,
-        "Most is taken by job tuesday of anna, 6.0 MiB",
-    )
-    .await;
+    fails(&cluster, "understudy run --input next -- true", 1, "Most is taken by job tuesday of anna, 6 MiB")
+        .await;
     assert_eq!(total(&cluster, "files_uploaded_bytes_total").await, before, "nothing was sent");
 
     let job =
@@ -352,7 +347,7 @@ async fn a_backup_has_every_file_that_a_job_names_and_a_folder_of_backups_has_ea
         assert!(
             succeeds(&cluster, &format!("understudy restore {backup}"))
                 .await
-                .contains("3 stored files of 8.0 MiB")
+                .contains("3 stored files of 8 MiB")
         );
         let sums = succeeds(
             &cluster,

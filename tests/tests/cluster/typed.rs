@@ -141,7 +141,7 @@ async fn a_slip_of_the_pen_is_told_what_was_meant() {
         (&["run", "echo", "hello", "world"], 2, "understudy exec echo hello world"),
         (&["submit", "hostname"], 0, "understudy exec hostname"),
         (&["submit", "Echo", "hi"], 0, "did you mean echo?"),
-        (&["submit", "echo", "hi", "--timeout", "soon"], 2, "timeout a duration is a number and a unit"),
+        (&["submit", "echo", "hi", "--timeout", "soon"], 2, "timeout must be a duration such as"),
         (&["jobs", "--state", "waiting"], 2, "did you mean queued?"),
     ];
     for (words, code, text) in meant {

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
+use tests::client::id;
 use tests::load::Load;
 use tests::process::program;
-use tests::{Cluster, Plan, eventually};
+use tests::{Cluster, Plan, eventually, understudy};
 
 /// Time limit for the end of a node. Running attempts have seven seconds by default.
 const FAREWELL: Duration = Duration::from_secs(30);
@@ -36,6 +37,42 @@ async fn level(cluster: &Cluster, k: usize) -> Option<u64> {
 
 fn noted() -> Value {
     json!({"class": "echo", "payload": "x", "note": "newer"})
+}
+
+#[tokio::test]
+async fn restart_brings_the_newer_program_to_all_nodes_while_a_job_runs() {
+    let Some(next) = next_program() else { return };
+    let mut cluster = Cluster::laid_out(Plan::of(3));
+    let (installed, end) = (cluster.folder().join("installed"), cluster.folder().join("end"));
+    let install = |program: &Path| {
+        let _ = std::fs::remove_file(&installed);
+        std::os::unix::fs::symlink(program, &installed).expect("a link");
+    };
+    install(program());
+    for k in cluster.all() {
+        cluster.node_mut(k).program.clone_from(&installed);
+        cluster.restart(k);
+    }
+    cluster.whole().await;
+    let (client, before) = (cluster.client(1), level(&cluster, 1).await.expect("a level"));
+    let script = format!("echo before; until [ -e '{}' ]; do sleep 0.05; done; echo after", end.display());
+    let job = client.submit(&json!({"class": "sh", "payload": script, "at_most_once": true})).await;
+    cluster.runner(&client, id(&job), 1).await;
+    let restart =
+        |nodes| understudy().args(["--server", &cluster.urls(), "restart", nodes]).output().expect("it runs");
+
+    install(&next);
+    let restarted = restart("--all");
+    assert!(restarted.status.success(), "{restarted:?}");
+    eventually("the level has risen", async || (level(&cluster, 1).await? == before + 1).then_some(())).await;
+    install(program());
+    let refused = restart("master");
+    assert!(
+        String::from_utf8_lossy(&refused.stderr).contains("cannot take running jobs over"),
+        "{refused:?}"
+    );
+    std::fs::write(&end, "").expect("a file");
+    assert_eq!(client.ended(id(&job)).await["result"]["output"], "before\nafter\n");
 }
 
 #[tokio::test]

@@ -49,6 +49,23 @@ restart_with /given/sendmail.toml
 send by-sendmail 60s
 eventually grep -x 'Subject: by-sendmail' /var/mail/ops
 
+# A job goes on through a reload and an upgrade, within its memory limit. Invalid settings change nothing.
+printf '[class.wait]\ncommand = ["sh", "-c", "echo >> /tmp/began; until [ -e /tmp/end ]; do sleep 0.1; done; tail /dev/zero"]\n' >/tmp/wait.toml
+restart_with /tmp/wait.toml
+job=$(understudy submit wait '' --at-most-once --memory 64M)
+eventually test -e /tmp/began
+systemctl reload understudy
+dpkg --install /given/*.deb
+cp /etc/understudy/node.toml /tmp/valid.toml
+echo nonsense >>/etc/understudy/node.toml
+if systemctl reload understudy; then exit 1; fi
+dpkg --install /given/*.deb 2>&1 | grep 'the earlier program still runs'
+cp /tmp/valid.toml /etc/understudy/node.toml
+[ "$(journalctl --unit understudy | grep -c 'has restarted')" = 2 ]
+touch /tmp/end
+if understudy wait "$job"; then exit 1; fi
+understudy job "$job" | grep 'memory limit'
+
 # A node that cannot open its data folder is started until it can.
 systemctl stop understudy
 chmod 000 /var/lib/understudy/lock
@@ -93,7 +110,8 @@ impl Drop for Machine {
 }
 
 #[test]
-fn the_service_sends_mail_as_the_manual_says_and_is_restarted_however_often_it_fails() {
+fn the_service_sends_mail_as_the_manual_says_keeps_jobs_through_a_reload_and_is_restarted_however_often_it_fails()
+ {
     if let Some(what) = missing() {
         tests::needs::not_run(what);
         return;

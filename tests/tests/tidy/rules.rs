@@ -8,98 +8,10 @@ use std::sync::OnceLock;
 
 use tests::source::{self, root};
 
-/// Allowed dependencies between packages. `tests` may use any.
-const ARROWS: &[(&str, &[&str])] = &[
-    (
-        "api",
-        &[
-            "api-types",
-            "calendar",
-            "file-store",
-            "files",
-            "http-service",
-            "logdb",
-            "master",
-            "node",
-            "protocol",
-            "storage",
-            "system",
-        ],
-    ),
-    ("api-types", &["protocol"]),
-    ("bench", &["protocol", "system"]),
-    ("bridge", &["api-types", "http-service", "protocol", "system"]),
-    ("broker", &["protocol", "system"]),
-    ("calendar", &["protocol"]),
-    ("calls", &["protocol"]),
-    ("client-web", &["api-types", "http-service", "logdb", "protocol"]),
-    ("consensus", &[]),
-    ("executor", &["file-store", "protocol", "system", "worker"]),
-    ("file-store", &["files", "protocol", "system"]),
-    ("files", &["protocol"]),
-    ("http-service", &["api-types", "calls", "protocol", "system"]),
-    ("lab", &["broker", "logdb", "master", "node-core", "protocol", "system", "worker"]),
-    ("logdb", &["broker", "http-service", "protocol", "system"]),
-    ("master", &["protocol"]),
-    (
-        "node",
-        &[
-            "api-types",
-            "broker",
-            "calendar",
-            "calls",
-            "consensus",
-            "executor",
-            "file-store",
-            "files",
-            "http-service",
-            "lab",
-            "logdb",
-            "master",
-            "node-core",
-            "protocol",
-            "pubsub",
-            "recodex",
-            "storage",
-            "system",
-            "transport",
-            "worker",
-        ],
-    ),
-    ("node-core", &["consensus", "master", "protocol", "worker"]),
-    ("protocol", &[]),
-    ("pubsub", &["broker", "http-service", "node-core", "protocol", "system"]),
-    ("recodex", &["broker", "calls", "logdb", "master", "node-core", "protocol", "system", "worker"]),
-    ("simulator", &["consensus", "files", "master", "node-core", "protocol", "worker"]),
-    ("storage", &["consensus", "file-store", "master", "protocol", "system"]),
-    ("system", &[]),
-    ("transport", &["broker", "consensus", "protocol"]),
-    (
-        "understudy",
-        &[
-            "api",
-            "api-types",
-            "bench",
-            "bridge",
-            "calendar",
-            "client-web",
-            "executor",
-            "file-store",
-            "http-service",
-            "logdb",
-            "node",
-            "protocol",
-            "simulator",
-            "storage",
-            "system",
-            "transport",
-        ],
-    ),
-    ("worker", &["protocol"]),
-];
+use crate::arrows::ARROWS;
 
 /// Packages without the standard library, so that the compiler keeps clocks, files, sockets and threads out.
-const NO_STD_PACKAGES: &[&str] = &["files", "master", "protocol", "worker"];
+const NO_STD_PACKAGES: &[&str] = &["file-policy", "master", "protocol", "text", "worker"];
 
 /// Packages with the same restriction whose engine needs the standard library.
 const PURE_PACKAGES: &[&str] = &["node-core", "consensus", "simulator"];
@@ -122,6 +34,7 @@ const WORLDLY: &[&str] = &[
     "tokio",
 ];
 
+const FOLDER_FILES: usize = 20;
 const FILE_LINES: usize = 500;
 const FUNCTION_LINES: usize = 70;
 
@@ -237,6 +150,21 @@ fn no_file_is_over_500_lines_without_its_tests() {
     let sized = rust_files().into_iter().map(|f| (lines(&f), f));
     let large = sized.filter(|(lines, _)| *lines > FILE_LINES);
     none_of(large.map(|(n, f)| format!("{}: {n} lines, at most {FILE_LINES}", shown(&f))).collect());
+}
+
+#[test]
+fn the_largest_packages_have_their_files_in_folders_by_subject() {
+    let mut counts = BTreeMap::<String, usize>::new();
+    for file in ["api", "protocol", "understudy"].into_iter().flat_map(package_files) {
+        *counts.entry(shown(file.parent().expect("a folder"))).or_default() +=
+            usize::from(!is_test_file(&file));
+    }
+    let crowded = counts.into_iter().filter(|(_, files)| *files > FOLDER_FILES);
+    none_of(
+        crowded
+            .map(|(folder, files)| format!("{folder} has {files} files, at most {FOLDER_FILES}"))
+            .collect(),
+    );
 }
 
 #[test]
