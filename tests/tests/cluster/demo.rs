@@ -1,5 +1,7 @@
 //! `understudy demo` stops a leader and tells the truth about it.
 
+use std::sync::{Arc, OnceLock};
+
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
@@ -21,18 +23,25 @@ async fn demo(servers: Vec<String>, flags: &[&str]) -> ProcessOutput {
     ProcessOutput { status: output.status, out: text(output.stdout), err: text(output.stderr) }
 }
 
-/// Passes requests on to a node, but leaves the first end of a job out of the ledger's facts.
-async fn relay(node: String) -> String {
+/// Passes requests on to a node, but leaves the end of one job out of the ledger's facts.
+#[derive(Clone)]
+struct Relay {
+    http: reqwest::Client,
+    node: String,
+    /// Number of that fact. All relays share it, because a node that is catching up answers in more pages than the others.
+    hidden: Arc<OnceLock<u64>>,
+}
+
+async fn relay(node: String, hidden: Arc<OnceLock<u64>>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let url = format!("http://{}", listener.local_addr().expect("an address"));
-    let app = Router::new()
-        .fallback(pass_on)
-        .with_state((tests::client::plain_http().build().expect("a client"), node));
+    let http = tests::client::plain_http().build().expect("a client");
+    let app = Router::new().fallback(pass_on).with_state(Relay { http, node, hidden });
     tokio::spawn(async move { axum::serve(listener, app).await });
     url
 }
 
-async fn pass_on(State((http, node)): State<(reqwest::Client, String)>, request: Request) -> Response<Body> {
+async fn pass_on(State(Relay { http, node, hidden }): State<Relay>, request: Request) -> Response<Body> {
     let (parts, body) = request.into_parts();
     let body = to_bytes(body, BODY_BYTES).await.expect("a small body");
     let path = parts.uri.path_and_query().map_or("/", |path| path.as_str()).to_string();
@@ -47,9 +56,12 @@ async fn pass_on(State((http, node)): State<(reqwest::Client, String)>, request:
     response.headers_mut().extend(kind.map(|kind| (axum::http::header::CONTENT_TYPE, kind)));
     let mut text = answer.text().await.unwrap_or_default();
     if path.starts_with("/logging") {
-        let is_end = |line: &&str| line.contains(r#""event":"finished""#);
-        let left_out = text.lines().find(is_end).map(|line| format!("{line}\n"));
-        text = left_out.map_or_else(|| text.clone(), |line| text.replacen(&line, "", 1));
+        let is_hidden = |line: &str| {
+            let fact: Value = serde_json::from_str(line).expect("a line of JSON");
+            let end = fact["seq"].as_u64().filter(|_| fact["event"] == "finished");
+            end.is_some_and(|seq| *hidden.get_or_init(|| seq) == seq)
+        };
+        text = text.split_inclusive('\n').filter(|line| !is_hidden(line)).collect();
     }
     *response.body_mut() = Body::from(text);
     response
@@ -67,9 +79,9 @@ async fn the_demo_ends_well_and_with_an_error_if_the_record_lacks_a_job() {
     assert_eq!(counts, [Some(40), Some(40)], "{receipt}");
     assert!(receipt["silent_ms"].as_u64().is_some_and(|ms| ms > 0), "{receipt}");
 
-    let mut relays = Vec::new();
+    let (mut relays, hidden) = (Vec::new(), Arc::default());
     for url in urls {
-        relays.push(relay(url).await);
+        relays.push(relay(url, Arc::clone(&hidden)).await);
     }
     let shown = demo(relays, &[]).await;
     assert_eq!(shown.status.code(), Some(1), "{}", shown.err);
