@@ -1,4 +1,4 @@
-//! The progress of a transfer: a line that overwrites itself on a terminal.
+//! Progress lines, which overwrite themselves on a terminal, and the one of a transfer.
 
 use std::io::Write as _;
 use std::time::{Duration, Instant};
@@ -11,6 +11,12 @@ const REDRAW: Duration = Duration::from_millis(200);
 const BAR_WIDTH: u64 = 10;
 /// Most characters of the name, so that the line fits a narrow terminal.
 const NAME_CHARS: usize = 30;
+
+/// Replaces the progress line on standard error.
+pub(crate) fn redraw(line: &str) {
+    // Errors are ignored: the line is not essential.
+    let _ = write!(std::io::stderr(), "\r{line}\u{1b}[K");
+}
 
 /// Dropping it removes the line.
 pub(crate) struct Meter {
@@ -49,15 +55,14 @@ impl Meter {
             size(self.bytes),
             size(bytes_a_ms * 1_000)
         );
-        // Errors are ignored: the line is not essential.
-        let _ = write!(std::io::stderr(), "\r{line}\u{1b}[K");
+        redraw(&line);
     }
 }
 
 impl Drop for Meter {
     fn drop(&mut self) {
         if self.drawn_at.is_some() {
-            let _ = write!(std::io::stderr(), "\r\u{1b}[K");
+            redraw("");
         }
     }
 }

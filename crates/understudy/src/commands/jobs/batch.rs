@@ -1,7 +1,7 @@
 //! `batch`: jobs that were submitted together, shown, retried and cancelled as one. Other commands that take the id of a job accept
 //! that of a batch too.
 
-use std::io::{IsTerminal as _, Write as _};
+use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use api_types::{AcceptedBatch, Answer, Batch, BatchSummary, Job, ProblemKind};
@@ -20,6 +20,7 @@ use crate::exit::{Exit, Failure, Outcome};
 use crate::notes;
 use crate::output::{self, cell, local_time, row, safe};
 use crate::terminal::list::{self, PageFlags};
+use crate::terminal::meter;
 
 /// Path of all batches.
 const BATCHES: &str = "/api/v1/batches";
@@ -182,8 +183,7 @@ pub(crate) async fn wait_for_end(
             answered => answered?,
         };
         if is_shown {
-            // Errors are ignored: the counts are not essential.
-            let _ = write!(std::io::stderr(), "\r{}\u{1b}[K", counts(&batch));
+            meter::redraw(&counts(&batch));
         }
         if api_types::is_final(&batch.state) {
             if is_shown {

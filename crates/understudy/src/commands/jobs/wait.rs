@@ -1,7 +1,6 @@
 //! `wait`: waits until jobs or batches have ended. For a batch or several jobs, a terminal shows the progress.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Write as _;
 use std::time::Duration;
 
 use api_types::{Answer, Job, WAITED_JOBS};
@@ -18,6 +17,7 @@ use crate::commands::jobs::job;
 use crate::commands::jobs::selection::{MAX_WAITED_JOBS, SomeJobs, parse_id};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output::{self, cell, safe};
+use crate::terminal::meter;
 use crate::{interrupt, notes};
 
 /// Longest wait of one request for many jobs.
@@ -125,8 +125,7 @@ impl Ends {
 
     fn show(&self) {
         if self.is_shown {
-            // Errors are ignored: the progress bar is not essential.
-            let _ = write!(std::io::stderr(), "\r{}", bar(self.ended.len(), self.failed, self.all));
+            meter::redraw(&bar(self.ended.len(), self.failed, self.all));
         }
     }
 }

@@ -4,7 +4,7 @@
 
 mod receipt;
 
-use std::io::{IsTerminal as _, Write as _};
+use std::io::IsTerminal as _;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -20,6 +20,7 @@ use crate::client::{self, Client, new_key};
 use crate::commands::cluster::up::{self, UpFlags};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output;
+use crate::terminal::meter;
 
 /// Interval between two jobs.
 const JOB_INTERVAL: Duration = Duration::from_millis(100);
@@ -166,15 +167,14 @@ impl Demo {
             let queued = jobs.len() - done - running;
             let tiles =
                 ["■".repeat(done), "▪".repeat(running), "□".repeat(queued), "·".repeat(JOBS - jobs.len())];
-            // Only decoration: what counts is printed as lines.
-            let _ = write!(std::io::stderr(), "\r  {}  {done} of {JOBS}", tiles.concat());
+            meter::redraw(&format!("  {}  {done} of {JOBS}", tiles.concat()));
         }
         Ok(done)
     }
 
     fn end_progress(&self) {
         if std::io::stderr().is_terminal() && !self.client.json {
-            let _ = writeln!(std::io::stderr());
+            output::print_notice("");
         }
     }
 
