@@ -105,14 +105,14 @@ impl ApiProxy {
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let (counts, open) = (&self.0.counts, self.0.forwarder.open_calls());
         MetricsText::default()
-            .counter("relay_calls_total", "Calls handed on.", count(&counts.calls))
+            .counter("relay_calls_total", "API calls forwarded to nodes.", count(&counts.calls))
             .counter(
                 "relay_failed_tries_total",
-                "Tries at a node that gave no answer.",
+                "Attempts at a node that did not answer.",
                 count(&counts.failed_tries),
             )
             .counter("relay_unanswered_total", "Calls that no node answered.", count(&counts.unanswered))
-            .gauge("relay_open_calls", "Open calls, including event streams.", open as u64)
+            .gauge("relay_open_calls", "Calls in progress, event streams included.", open as u64)
     }
 
     /// Returns true if any node reports that it is ready.

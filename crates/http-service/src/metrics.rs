@@ -72,12 +72,8 @@ impl MetricsText {
     fn with_process(self) -> Self {
         let (usage, version) =
             (ProcessUsage::now(), format!("{{version=\"{}\"}}", env!("CARGO_PKG_VERSION")));
-        self.gauges("build_info", "Always 1, with the version of the program.", &[(version, 1)])
-            .process(
-                "process_cpu_seconds_total",
-                "Processor time, without that of jobs.",
-                usage.cpu.as_secs_f64(),
-            )
+        self.gauges("build_info", "1, with the label `version`.", &[(version, 1)])
+            .process("process_cpu_seconds_total", "Processor time, without jobs.", usage.cpu.as_secs_f64())
             .process("process_resident_memory_bytes", "Resident memory.", usage.resident_bytes)
             .process("process_open_fds", "Open file descriptors.", usage.open_files)
     }
@@ -123,10 +119,17 @@ impl RequestMetrics {
         }
         let counts: Vec<_> =
             durations.iter().map(|(labels, histogram)| (labels.clone(), histogram.count())).collect();
-        metrics.counters("http_requests_total", "Answered HTTP requests.", &counts).histograms(
-            "http_request_duration_seconds",
-            "Time until the answer begins.",
-            &durations,
-        )
+        metrics
+            .counters(
+                "http_requests_total",
+                "Answers by `status` and `operation`: the `operationId` in `/openapi.json`, or `other` for \
+             pages and refused access.",
+                &counts,
+            )
+            .histograms(
+                "http_request_duration_seconds",
+                "Time until an answer begins, including a `wait`, by `status` and `operation`.",
+                &durations,
+            )
     }
 }

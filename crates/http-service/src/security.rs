@@ -54,7 +54,7 @@ impl HttpSecurity {
         match self.certificate.as_ref().and_then(|own| own.now().expiry_ms(&self.authorities)) {
             Some(expiry_ms) => metrics.gauge(
                 "tls_certificate_expiry_timestamp_seconds",
-                "When the certificate or one of its issuers expires.",
+                "Unix time at which the certificate or an issuer expires; only with TLS.",
                 expiry_ms / 1000,
             ),
             None => metrics,

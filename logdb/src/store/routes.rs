@@ -203,13 +203,17 @@ async fn metrics(reader: StoreReader, security: HttpSecurity) -> MetricsText {
     let connections = port.as_ref().map_or(0, |counts| counts.connections);
     security
         .add_metrics(MetricsText::default())
-        .counter("log_store_kept_total", "Lines kept since the start.", count(&health.stored))
-        .counter("log_store_repeated_total", "Records that were kept before.", count(&health.repeated))
-        .counter("log_store_dropped_total", "Messages that were no line.", count(&health.dropped))
-        .counters("log_store_refused_total", "Connections that the port refused, by reason.", &refused)
-        .gauge("log_store_connections", "Connections to the port.", connections as u64)
-        .gauge("log_store_behind", "Missing lines that can still come.", behind)
-        .gauge("log_store_lost", "Missing lines that their source has no more.", lost)
+        .counter("log_store_kept_total", "Lines stored.", count(&health.stored))
+        .counter(
+            "log_store_repeated_total",
+            "Duplicates not stored, as after a reconnect.",
+            count(&health.repeated),
+        )
+        .counter("log_store_dropped_total", "Messages that are not log lines.", count(&health.dropped))
+        .counters("log_store_refused_total", "Connections refused at port 9995, by `reason`.", &refused)
+        .gauge("log_store_connections", "Open connections at port 9995.", connections as u64)
+        .gauge("log_store_behind", "Missing lines that the store can still fetch.", behind)
+        .gauge("log_store_lost", "Missing lines that are gone.", lost)
         .gauge("log_store_last", "Number of the newest line.", *reader.last.borrow())
-        .gauge("log_store_ready", "Whether lines are stored now.", u64::from(health.trouble.lock().is_none()))
+        .gauge("log_store_ready", "1 if lines can be stored.", u64::from(health.trouble.lock().is_none()))
 }

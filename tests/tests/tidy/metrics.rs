@@ -1,4 +1,4 @@
-//! Metrics: each one in the sources is on its page, and each one on the page exists in the sources.
+//! The table of metrics in the manual is generated from the sources.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -6,18 +6,17 @@ use std::fs;
 use tests::source::{self, root};
 
 /// Methods that add metrics to an answer, and the types of these metrics.
-const METRIC_CALLS: [(&str, &str); 6] = [
+const METRIC_CALLS: [(&str, &str); 7] = [
     ("gauge", "gauge"),
     ("gauges", "gauge"),
     ("counter", "counter"),
     ("counters", "counter"),
     ("histogram", "histogram"),
     ("histograms", "histogram"),
+    ("process", "gauge"),
 ];
 
-fn none_of(faults: &[String]) {
-    assert!(faults.is_empty(), "\n  {}\n", faults.join("\n  "));
-}
+const TABLE_HEAD: &str = "| Metric | Type | Meaning |\n| --- | --- | --- |\n";
 
 /// The text of all Rust files of the packages, except `tests` and test modules.
 fn sources() -> Vec<String> {
@@ -27,83 +26,49 @@ fn sources() -> Vec<String> {
     texts.map(|text| source::without_tests(&text).to_string()).collect()
 }
 
-fn page(name: &str) -> String {
-    let path = root().join("docs").join(name);
-    fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+/// The string literal at the start of some code, and the code after it. Lines that end in a backslash are joined.
+fn literal(code: &str) -> Option<(String, &str)> {
+    let (text, rest) = code.trim_start().strip_prefix('"')?.split_once('"')?;
+    Some((text.split("\\\n").map(str::trim_start).collect(), rest))
 }
 
-/// Rows of the page's tables whose first header begins with `head`.
-fn rows(page: &str, head: &str) -> Vec<Vec<String>> {
-    let mut rows = Vec::new();
-    let (mut in_table, mut wanted) = (false, false);
-    for line in page.lines() {
-        if !line.starts_with('|') {
-            in_table = false;
-            continue;
-        }
-        let cells: Vec<String> =
-            line.trim_matches('|').split('|').map(|cell| cell.trim().to_string()).collect();
-        if !in_table {
-            (in_table, wanted) = (true, cells[0].starts_with(head));
-        } else if wanted && !cells[0].starts_with("---") {
-            rows.push(cells);
-        }
-    }
-    rows
+/// Name, type and help text of the metric that a call adds, given the code after its opening parenthesis.
+fn metric(call: &str, kind: &'static str, arguments: &str) -> Option<(String, (&'static str, String))> {
+    let (name, rest) = literal(arguments)?;
+    let (help, _) = literal(rest.strip_prefix(',')?)?;
+    let kind = if name.ends_with("_total") && call == "process" { "counter" } else { kind };
+    Some((if call == "process" { name } else { format!("understudy_{name}") }, (kind, help)))
 }
 
-/// Texts between backquotes.
-fn quoted(text: &str) -> impl Iterator<Item = &str> {
-    text.split('`').skip(1).step_by(2)
-}
-
-/// The first word of a text.
-fn word(text: &str) -> &str {
-    text.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap_or_default()
-}
-
-/// Metrics and their types, as the sources add them to an answer.
-fn metrics() -> BTreeMap<String, &'static str> {
-    let mut found = BTreeMap::new();
+fn table() -> String {
+    let mut metrics = BTreeMap::new();
     for text in sources() {
         for (call, kind) in METRIC_CALLS {
-            let calls = text.split(&format!(".{call}(")).skip(1).collect::<Vec<_>>();
-            let names = calls.iter().filter_map(|rest| rest.trim_start().strip_prefix('"'));
-            found.extend(names.map(|name| (format!("understudy_{}", word(name)), kind)));
+            metrics
+                .extend(text.split(&format!(".{call}(")).skip(1).filter_map(|rest| metric(call, kind, rest)));
         }
-        let of_process =
-            text.split(".process(").skip(1).filter_map(|rest| rest.trim_start().strip_prefix('"')).map(word);
-        found.extend(
-            of_process
-                .map(|name| (name.to_string(), if name.ends_with("_total") { "counter" } else { "gauge" })),
-        );
     }
-    found
+    for name in
+        ["understudy_jobs", "understudy_relay_calls_total", "understudy_log_store_ready", "process_open_fds"]
+    {
+        assert!(metrics.contains_key(name), "the search for metrics in the sources is broken: no {name}");
+    }
+    let rows = metrics
+        .iter()
+        .map(|(name, (kind, help))| format!("| `{name}` | {kind} | {} |\n", help.trim_end_matches('.')));
+    rows.fold(TABLE_HEAD.to_string(), |table, row| table + &row)
 }
 
 #[test]
-fn the_monitoring_page_lists_each_metric_with_its_type_and_no_other() {
-    let known = metrics();
-    for name in ["understudy_jobs", "understudy_relay_calls_total", "understudy_log_store_ready"] {
-        let found = known.contains_key(name);
-        assert!(found, "the search for metrics in the sources is broken: no {name} in {known:?}");
+fn the_monitoring_page_has_the_table_of_all_metrics() {
+    let path = root().join("docs/monitoring.md");
+    let page = fs::read_to_string(&path).expect("the page can be read");
+    let start = page.find(TABLE_HEAD).expect("the page has a table of metrics");
+    let end = start + page[start..].find("\n\n").expect("the table ends") + 1;
+    if std::env::var_os("UPDATE_MANUAL").is_some() {
+        fs::write(&path, [&page[..start], &table(), &page[end..]].concat()).expect("the page can be written");
+    } else {
+        let hint = "docs/monitoring.md is out of date: UPDATE_MANUAL=1 scripts/test tidy writes its table";
+        assert!(page[start..end] == table(), "{hint}");
     }
-    let page = page("monitoring.md");
-    let rows = rows(&page, "Metric");
-    assert!(!rows.is_empty(), "docs/monitoring.md has no table whose first column is headed Metric");
-    let listed: BTreeMap<&str, &str> =
-        rows.iter().filter_map(|row| Some((quoted(&row[0]).next()?, row.get(1)?.as_str()))).collect();
-    let mut faults = Vec::new();
-    for (name, kind) in &known {
-        match listed.get(name.as_str()) {
-            None => faults.push(format!("{name} is in no table of docs/monitoring.md")),
-            Some(said) if said != kind => {
-                faults.push(format!("docs/monitoring.md says that {name} is a {said}; it is a {kind}"));
-            }
-            Some(_) => {}
-        }
-    }
-    let unknown = listed.keys().filter(|name| !known.contains_key(**name));
-    faults.extend(unknown.map(|name| format!("docs/monitoring.md lists {name}, which no process reports")));
-    none_of(&faults);
 }

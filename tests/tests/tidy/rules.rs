@@ -325,14 +325,25 @@ fn every_promise_in_the_documents_names_a_test_that_exists() {
     none_of(faults);
 }
 
+/// Whether a page has a heading with this anchor, as GitHub derives it.
+fn has_anchor(page: &str, anchor: &str) -> bool {
+    page.lines().filter(|line| line.starts_with('#')).any(|line| {
+        let heading = line.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+        heading.chars().filter(|c| c.is_alphanumeric() || "-_".contains(*c)).eq(anchor.chars())
+    })
+}
+
 #[test]
 fn every_path_in_the_documents_exists() {
     let mut faults = Vec::new();
     for file in source::files(&root(), &[".md"]) {
         let text = read(&file);
         let folder = file.parent().expect("a folder");
-        for link in text.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next()) {
-            if !link.is_empty() && !link.contains("://") && !folder.join(link).exists() {
+        let links = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
+        for link in links.filter(|link| !link.contains("://")) {
+            let (path, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let target = if path.is_empty() { file.clone() } else { folder.join(path) };
+            if !target.exists() || !(anchor.is_empty() || has_anchor(&read(&target), anchor)) {
                 faults.push(format!("{}: link to {link}", shown(&file)));
             }
         }

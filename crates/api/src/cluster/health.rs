@@ -83,50 +83,50 @@ pub(crate) async fn metrics(context: ApiContext) -> Reply {
     let missing = progress.missing.iter().map(|range| range.last + 1 - range.first).sum();
     Ok(with_files(&context, with_work(&context, &view, intake_metrics(&context, &view)))
         .await
-        .gauge("archive_backlog_bytes", "Bytes of history that wait to be written.", backlog_bytes)
-        .gauge("archive_applied_index", "Everything up to this entry is in the archive.", progress.applied)
-        .gauge("archive_durable_index", "It is there after a power cut too.", progress.durable)
+        .gauge("archive_backlog_bytes", "Finished jobs not yet written to the history.", backlog_bytes)
+        .gauge("archive_applied_index", "Log entry up to which the history is written.", progress.applied)
+        .gauge("archive_durable_index", "Log entry up to which the history survives a power failure.", progress.durable)
         .gauge(
             "archive_missing",
-            "Ended jobs and facts that are missing in the archive of this node.",
+            "Finished jobs and events that this node's history lacks; usually 0.",
             missing,
         )
-        .gauges("jobs", "Jobs by state.", &jobs)
+        .gauges("jobs", "Jobs by `state`.", &jobs)
         .gauge(
             "webhook_calls",
-            "Webhook calls that wait.",
+            "Pending webhook calls.",
             summary.map_or(view.ledger.owed_calls_len() as u64, |summary| summary.webhook_calls),
         )
-        .gauge("term", "Current term.", view.term)
+        .gauge("term", "Raft term; each election begins a new one.", view.term)
         .gauge(
             "commit_index",
-            "Newest committed index known here.",
+            "Newest log entry known to be committed.",
             view.commit.max(summary.map_or(0, |summary| summary.index)),
         )
-        .gauge("applied_index", "Newest applied index here.", view.applied)
+        .gauge("applied_index", "Newest log entry applied.", view.applied)
         .gauge(
             "is_replica",
-            "Whether this node answers from a ledger of its own.",
+            "1 if this node answers from its own copy of the jobs, 0 on a worker.",
             u64::from(!handle.routing.forwards()),
         )
-        .gauge("is_leader", "Whether this node leads.", u64::from(leads))
-        .gauge("has_leader", "Whether this node knows a leader that has a majority.", u64::from(knows_leader))
-        .gauge("voters", "Voters of the present configuration.", view.voters.len() as u64)
+        .gauge("is_leader", "1 on the leader.", u64::from(leads))
+        .gauge("has_leader", "1 if in contact with a leader that has a quorum.", u64::from(knows_leader))
+        .gauge("voters", "Nodes that vote.", view.voters.len() as u64)
         .gauge(
             "nodes_alive",
-            "Nodes that respond to the leader, or to this node if there is no leader.",
+            "Nodes that answer the leader; without one, this node over HTTP.",
             alive,
         )
-        .gauge("lab_unreadable", "Invalid messages at the ZeroMQ ports, which were dropped.", invalid)
-        .counter("zeromq_invalid_total", "Invalid messages at the ZeroMQ ports.", invalid)
-        .counter("events_dropped_total", "Events that found their queue full.", lost_events)
-        .counters("broker_dropped_total", "Dropped messages of the broker link.", &dropped)
+        .gauge("lab_unreadable", "Equals `understudy_zeromq_invalid_total`.", invalid)
+        .counter("zeromq_invalid_total", "Malformed messages at the ZeroMQ ports.", invalid)
+        .counter("events_dropped_total", "Events dropped because too many waited.", lost_events)
+        .counters("broker_dropped_total", "Dropped messages between nodes, by `reason`: `ended`, `repeated`, `forged`, `unreadable`, `unsent`.", &dropped)
         .counters(
             "cache_lookups_total",
-            "Jobs with `cache` received here, by whether there was an earlier result.",
+            "Received jobs with `cache`, by `result`: `hit`, `miss`.",
             &lookups,
         )
-        .gauge("news_dropped", "Events that were dropped because their queue was full.", lost_events)
+        .gauge("news_dropped", "Equals `understudy_events_dropped_total`.", lost_events)
         .into_response())
 }
 
@@ -139,24 +139,26 @@ fn intake_metrics(context: &ApiContext, view: &NodeView) -> MetricsText {
         .map_or(view.ledger.members().count() as u64, |summary| summary.cluster.members.into());
     let is_low = context.node.settings.disk.thresholds().is_nearly_full(&view.load);
     MetricsText::default()
-        .gauge("disk_free_bytes", "Free space for the data folder.", view.load.disk_free_bytes)
-        .gauge("disk_total_bytes", "Size of the file system of the data folder.", view.load.disk_total_bytes)
+        .gauge("disk_free_bytes", "Free space on the data folder's file system.", view.load.disk_free_bytes)
+        .gauge("disk_total_bytes", "Size of the data folder's file system.", view.load.disk_total_bytes)
         .gauge(
             "disk_nearly_full",
-            "Whether less than disk.low and disk.low_percent is free.",
+            "1 if less than `disk.low` and `disk.low_percent` is free.",
             u64::from(is_low),
         )
         .gauges(
             "refuses_jobs",
-            "Whether the cluster refuses new jobs, by reason.",
+            "1 if the cluster refuses new jobs, by `reason`: `no-leader`, `starting`, `disks` or \
+             `memory` of the voters, `history` (leader only).",
             &intake::of_cluster(context, view).map(labelled),
         )
         .gauges(
             "takes_no_jobs",
-            "Whether this node is given no jobs to run, by reason.",
+            "1 if this node gets no jobs, by `reason`: `disk` (full or hanging), `programs` (lacks \
+             something else), `drained`, `leaving`.",
             &intake::of_node(context, view).map(labelled),
         )
-        .gauge("nodes", "Members of the cluster, silent ones included.", members)
+        .gauge("nodes", "Members, silent ones included.", members)
 }
 
 /// Adds the numbers of the file store.
@@ -166,20 +168,16 @@ async fn with_files(context: &ApiContext, metrics: MetricsText) -> MetricsText {
         None => Default::default(),
     };
     metrics
-        .gauge("files_stored", "Files in the file store of this node.", files.files)
-        .gauge("files_used_bytes", "Room that they take.", files.used_bytes)
-        .gauge("files_left_bytes", "Room for uploads on this node.", files.left_bytes)
-        .gauge("files_short_of_copies", "Files of which this node found too few copies.", files.short_files)
-        .counter(
-            "files_uploaded_bytes_total",
-            "Bytes of files that clients have sent to this node.",
-            files.uploaded_bytes,
+        .gauge("files_stored", "Stored files on this node.", files.files)
+        .gauge("files_used_bytes", "Disk space of the stored files.", files.used_bytes)
+        .gauge("files_left_bytes", "Disk space left for uploads.", files.left_bytes)
+        .gauge(
+            "files_short_of_copies",
+            "Files of this node with too few copies at the last comparison.",
+            files.short_files,
         )
-        .counter(
-            "files_fetched_bytes_total",
-            "Bytes of files that this node has copied from nodes.",
-            files.fetched_bytes,
-        )
+        .counter("files_uploaded_bytes_total", "Bytes uploaded by clients.", files.uploaded_bytes)
+        .counter("files_fetched_bytes_total", "Bytes fetched from other nodes.", files.fetched_bytes)
 }
 
 /// Adds attempts, slots, elections, requests and writes.
@@ -191,27 +189,29 @@ fn with_work(context: &ApiContext, view: &NodeView, metrics: MetricsText) -> Met
         .access_rules
         .requests()
         .add_to(context.node.settings.security.add_metrics(metrics))
-        .counters("attempts_total", "Attempts that have ended on this node, by state.", &attempts)
-        .histogram("attempt_duration_seconds", "How long they ran.", &work.attempt_durations)
+        .counters(
+            "attempts_total",
+            "Attempts ended here, by `state`: `succeeded`, `failed`, `cancelled`, `lost`. Those lost \
+             with their node are not counted.",
+            &attempts,
+        )
+        .histogram(
+            "attempt_duration_seconds",
+            "How long the attempts on this node ran.",
+            &work.attempt_durations,
+        )
         .histogram(
             "job_wait_seconds",
-            "Time until the first attempt of jobs that this node has assigned as the leader.",
+            "From submission or start time to the first attempt, also while blocked or held; on the \
+             leader that assigned it.",
             &work.job_waits,
         )
         .counter(
             "leader_changes_total",
-            "How often this node has become the leader.",
+            "Times this node became the leader.",
             work.promotions.load(Ordering::Relaxed),
         )
         .gauge("slots", "Jobs that this node can run at once.", context.node.settings.slots.into())
-        .gauge(
-            "slots_used",
-            "Attempts on this node, as the leader has last counted them.",
-            own.map_or(0, |own| own.running.into()),
-        )
-        .histogram(
-            "log_sync_duration_seconds",
-            "Time for one sync of the consensus log.",
-            &storage::LOG_SYNCS,
-        )
+        .gauge("slots_used", "Attempts on this node.", own.map_or(0, |own| own.running.into()))
+        .histogram("log_sync_duration_seconds", "One sync of the Raft log.", &storage::LOG_SYNCS)
 }
