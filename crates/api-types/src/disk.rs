@@ -1,7 +1,7 @@
 //! What takes room on the disks of the nodes, and the cleaning of it.
 
 objects! {
-    /// What takes room in the data folder of a node, in bytes.
+    /// Disk usage of a node's data folder, in bytes.
     pub struct DiskUsage {
         /// The write-ahead log, with its spare files.
         pub log_bytes: u64,
@@ -34,7 +34,7 @@ objects! {
         pub error: Option<String>,
         pub free_bytes: Option<u64>,
         pub total_bytes: Option<u64>,
-        /// The node is giving room back to its disk.
+        /// The node is freeing disk space.
         pub shrinking: bool,
         /// Why it has failed to do so the last time.
         pub shrink_error: Option<String>,
@@ -67,12 +67,12 @@ objects! {
 
     /// A file that enough nodes have.
     pub struct StoredFile {
-        /// `sha256:` and its sum.
+        /// `sha256:` and its checksum.
         pub file: String,
         pub bytes: u64,
     }
 
-    /// The room for uploads through this node.
+    /// The disk space for uploads through this node.
     pub struct FileRoom {
         pub left_bytes: u64,
     }
@@ -100,7 +100,7 @@ objects! {
         pub kept_jobs: u64,
         /// Why they stay.
         pub kept_because: Option<String>,
-        /// The disks when their nodes began to give room back. Empty with `dry_run` and while jobs remain.
+        /// The disks when their nodes began to free space. Empty with `dry_run` and while jobs remain.
         pub nodes: Vec<NodeDisk>,
         /// Size of the stored files that no job names afterwards, without further copies.
         pub files_bytes: u64,

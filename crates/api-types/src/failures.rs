@@ -7,7 +7,7 @@ objects! {
     pub struct Cause {
         /// Equal for failures that differ only in numbers, ids, paths and other values. For the parameter `cause`.
         pub key: String,
-        /// The last line of standard error that is no part of a stack trace, or else the error.
+        /// The last line of standard error that is not part of a stack trace, or else the error.
         pub text: String,
         /// What a program printed last before it was stopped, for example at its time limit.
         #[serde(skip_serializing_if = "is_default")]

@@ -105,7 +105,7 @@ requests! {
         mode: String,
         /// Seconds since 1970, with up to nine decimals.
         mtime: String;
-        /// For a folder: the sum of a stored file with modes and times of its entries, as `find DIR -printf '%m %T@ %P\0'` prints them.
+        /// For a folder: the checksum of a stored file with modes and times of its entries, as `find DIR -printf '%m %T@ %P\0'` prints them.
         entries: Option<String>,
         /// In results: the size of that file.
         entries_bytes: u64,
@@ -251,7 +251,7 @@ pub enum StandardInput {
     },
 }
 
-/// The content of a file in base64, the sum of a stored file, or that of a stored tar archive with the content of a folder.
+/// The content of a file in base64, the checksum of a stored file, or that of a stored tar archive with the content of a folder.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(untagged)]

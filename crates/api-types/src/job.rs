@@ -174,7 +174,7 @@ objects! {
     pub struct ResultFile {
         pub name: String,
         pub bytes: u64,
-        /// The sum of a stored file, which is also at `/api/v1/files/{sum}`.
+        /// The checksum of a stored file, which is also at `/api/v1/files/{sum}`.
         #[serde(skip_serializing_if = "is_default")]
         pub file: Option<String>,
         /// It is a tar archive with the content of the folder `name`.

@@ -261,7 +261,7 @@ operations! {
         [] => 200: Schedule;
     ListScheduleRuns: GET "/api/v1/schedule-runs" "List schedules with how their last 20 runs ended"
         [ONLY, SCHEDULE_LIMIT, AFTER] => 200: ScheduleRunsPage;
-    PreviewSchedule: GET "/api/v1/schedule-preview" "Say what a cron text means, and list its next times"
+    PreviewSchedule: GET "/api/v1/schedule-preview" "Say what a cron expression means, and list its next times"
         [CRON, TIMEZONE, TIMES] => 200: SchedulePreview;
     PostFile: POST "/api/v1/files" "Store a file of any size" [] Bytes => 201: StoredFile, or [Copying, NoRoom];
     PutFile: PUT "/api/v1/files" "Store a file of any size, as `curl -T` sends it" [] Bytes => 201: StoredFile, or [Copying, NoRoom];
@@ -298,13 +298,13 @@ operations! {
         [] => 200: NodeChange, or [ChaosOff];
     GetDigest: GET "/api/v1/nodes/{name}/digest" "Read the digest of a node's ledger"
         [INDEX] => 200: Digest;
-    ListDisks: GET "/api/v1/disk" "Read what takes room on the disk of each node"
+    ListDisks: GET "/api/v1/disk" "Read the disk usage of each node"
         [] => 200: Disks;
-    CleanDisks: POST "/api/v1/disk/clean" "Delete finished jobs by age, and give their room back"
+    CleanDisks: POST "/api/v1/disk/clean" "Delete finished jobs by age, and free their disk space"
         [BEFORE, DRY_RUN, FILES_ONLY] => 200: DiskCleaning;
-    GetDisk: GET "/api/v1/nodes/{name}/disk" "Read what takes room on the disk of a node"
+    GetDisk: GET "/api/v1/nodes/{name}/disk" "Read the disk usage of a node"
         [] => 200: NodeDisk;
-    ShrinkDisk: POST "/api/v1/nodes/{name}/disk/shrink" "Let a node give the room of deleted jobs back"
+    ShrinkDisk: POST "/api/v1/nodes/{name}/disk/shrink" "Free the disk space of deleted jobs on a node"
         [] => 200: NodeDisk;
     GetBackup: GET "/api/v1/backup" "Make a backup of jobs, history, schedules and stored files" [PARTIAL, FILES] => 200: Bytes;
     TransferLeadership: POST "/api/v1/leader/transfer" "Make another node the leader"

@@ -1,11 +1,11 @@
-//! Schedules: jobs at the times of a cron text.
+//! Schedules: jobs at the times of a cron expression.
 
 use serde_json::{Map, Value};
 
 use crate::is_default;
 
 objects! {
-    /// A job that the cluster makes at the times of a cron text.
+    /// A job that the cluster makes at the times of a cron expression.
     pub struct Schedule {
         pub name: String,
         pub cron: String,
@@ -64,7 +64,7 @@ objects! {
         pub paused: usize,
     }
 
-    /// What a cron text means in a time zone.
+    /// What a cron expression means in a time zone.
     pub struct SchedulePreview {
         /// As a schedule stores it.
         pub cron: String,

@@ -53,7 +53,8 @@ pub(super) async fn store(context: &ApiContext) -> Result<FileStore, Problem> {
 
 fn sum(call: &Call) -> Result<FileSum, Problem> {
     // `curl -T FILE` adds the name of the file to an address that ends with a slash.
-    let hint = |error| format!("{error}. Without a sum, the path is /api/v1/files, with no / at its end");
+    let hint =
+        |error| format!("{error}. Without a checksum, the path is /api/v1/files, with no / at its end");
     call.name().parse().map_err(|error| Problem::field(ProblemKind::Malformed, "sum", hint(error), None))
 }
 
@@ -114,7 +115,7 @@ pub(super) async fn upload(context: ApiContext, call: Call, body: Body) -> Reply
     let sum = if call.name().is_empty() { None } else { Some(sum(&call)?) };
     let (offset, bytes) = extent(call.headers())?;
     if sum.is_none() && offset > 0 {
-        return Err(Problem::invalid("Content-Range", "needs the sum of the file in the path"));
+        return Err(Problem::invalid("Content-Range", "needs the checksum of the file in the path"));
     }
     if call.headers().get(header::CONTENT_ENCODING).is_some_and(|encoding| encoding != "identity") {
         return Err(Problem::new(

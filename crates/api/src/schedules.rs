@@ -1,4 +1,4 @@
-//! `/schedules`: jobs that the cluster makes at the times of a cron text. This node reads cron text and time zone; the leader
+//! `/schedules`: jobs that the cluster makes at the times of a cron expression. This node reads cron text and time zone; the leader
 //! decides.
 
 mod definition;

@@ -131,7 +131,7 @@ pub fn open_file(path: &Path) -> io::Result<File> {
     if file.metadata()?.is_file() {
         Ok(file)
     } else {
-        Err(io::Error::new(ErrorKind::InvalidInput, "it is no file"))
+        Err(io::Error::new(ErrorKind::InvalidInput, "not a regular file"))
     }
 }
 
@@ -254,7 +254,7 @@ pub fn unpack(archive: File, top: &Path, name: &str, cancel: &CancelFlag) -> io:
     archive.set_preserve_mtime(false);
     let no_archive = |error: io::Error| match error.raw_os_error() {
         Some(_) => error,
-        None => io::Error::new(ErrorKind::InvalidData, "it is no tar archive, or a compressed one"),
+        None => io::Error::new(ErrorKind::InvalidData, "not an uncompressed tar archive"),
     };
     let mut writeback = FolderWriteback::default();
     let mut put = |mut entry: tar::Entry<'_, _>| {

@@ -50,7 +50,7 @@ pub enum UploadError {
     #[error("the first {0} bytes of the file are here; go on from there")]
     Offset(u64),
     /// The content has another sum, and was deleted.
-    #[error("{0}, not the sum in the path; nothing of it is kept")]
+    #[error("{0}, not the checksum in the path; nothing of it is kept")]
     WrongSum(io::Error),
     /// The body could not be read.
     #[error("reading the body: {0}")]

@@ -73,7 +73,7 @@ pub(crate) enum ClientCommand {
     Forget(NodeName),
     /// Transfer leadership to another node
     Transfer(nodes::TransferFlags),
-    /// Show what takes room on each node, or delete old jobs
+    /// Show the disk usage of each node, or delete old jobs
     Disk(disk::DiskFlags),
     /// Write a backup of the running cluster: jobs, results, schedules
     Backup(backup::BackupFlags),

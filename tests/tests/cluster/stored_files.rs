@@ -156,7 +156,7 @@ async fn a_folder_goes_in_and_out_as_it_is_and_is_not_sent_again() {
         (json!({"d": {"archive": sums[0]}}), "cannot be written"),
         (json!({"d": {"archive": sums[1]}, "d/way/x": {"file": sums[2]}}), "cannot be written"),
         (json!({"d": {"archive": sums[1]}, "d/way/x": "eA=="}), "cannot be written"),
-        (json!({"d": {"archive": sums[2]}}), "no tar archive"),
+        (json!({"d": {"archive": sums[2]}}), "not an uncompressed tar archive"),
     ] {
         let ended = cluster
             .client(1)

@@ -1,4 +1,4 @@
-//! Schedules: jobs that the cluster makes at the times of a cron text, each time once.
+//! Schedules: jobs that the cluster makes at the times of a cron expression, each time once.
 //!
 //! A *slot* is a moment that the cron text names. A span of time is *settled* once: by the same command that accepts the jobs of
 //! its slots. So no slot is used twice, whatever happens to leaders and clocks. A schedule is stored in the log and in

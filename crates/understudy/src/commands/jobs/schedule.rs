@@ -1,4 +1,4 @@
-//! `schedule`: jobs at the times of a cron text.
+//! `schedule`: jobs at the times of a cron expression.
 
 mod add_command;
 mod edit;

@@ -28,9 +28,9 @@ pub(crate) struct DiskFlags {
 
 #[derive(Debug, Subcommand)]
 enum DiskCommand {
-    /// Show what takes room on each node (the default)
+    /// Show the disk usage of each node (the default)
     Show,
-    /// Delete finished jobs by age, and give their room back
+    /// Delete finished jobs by age, and free their disk space
     Clean(CleanFlags),
 }
 
@@ -111,7 +111,7 @@ fn show(disks: &Disks) -> Result<(), Failure> {
         let cells = sizes.into_iter().chain([disk.free_bytes]).map(|bytes| output::cell(bytes.map(size)));
         rows.push(std::iter::once(name.clone()).chain(cells).collect());
         remarks.extend(disk.error.as_ref().map(|error| format!("{name} {}", safe(error))));
-        remarks.extend(disk.shrinking.then(|| format!("{name} is giving room back")));
+        remarks.extend(disk.shrinking.then(|| format!("{name} is freeing disk space")));
     }
     output::table(&rows)?;
     show_files(disks)?;
@@ -256,7 +256,7 @@ async fn is_agreed(client: &Client, plan: &str) -> Result<bool, Failure> {
 
 /// Returns the disks when no node gives room back any more. Of a node that has not begun, it keeps the reason.
 async fn wait_for_room(client: &Client, begun: Vec<NodeDisk>) -> Result<Vec<NodeDisk>, Failure> {
-    notes::print("the nodes give the room back; they go on if this command ends");
+    notes::print("the nodes are freeing disk space, and continue if this command ends");
     loop {
         let mut disks: Disks =
             client.api.json(ApiRequest::get("/api/v1/disk").with_patience(PATIENCE)).await?;
@@ -281,7 +281,7 @@ fn report(client: &Client, earlier: &[NodeDisk], now: &[NodeDisk]) -> Outcome {
         let name = safe(&disk.node);
         if let Some(error) = &disk.error {
             output::print_notice(&format!(
-                "{name} {}. When it is back, this command gives its room back too",
+                "{name} {}. When it is back, run this command again to free its disk space",
                 safe(error)
             ));
             continue;
@@ -301,7 +301,7 @@ fn report(client: &Client, earlier: &[NodeDisk], now: &[NodeDisk]) -> Outcome {
             output::line(&format!("{name} used {before}, and uses {after} now; {free} are free{due}"))?;
         }
         if let Some(error) = &disk.shrink_error {
-            output::print_notice(&format!("{name} has not given all room back: {}", safe(error)));
+            output::print_notice(&format!("{name} could not free all disk space: {}", safe(error)));
             exit = Exit::Error;
         }
     }

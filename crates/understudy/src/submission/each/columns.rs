@@ -84,7 +84,7 @@ fn labels(job: &Map<String, Value>, names: &[String]) -> Result<Vec<String>, Fai
     let most = LABELS.saturating_sub(own.len() + 1);
     if names.len() > most {
         return Err(Failure::usage(format!(
-            "--each: the table has {} columns, and the job has room for {most} more labels: remove columns",
+            "--each: the table has {} columns, and the job can have only {most} more labels: remove columns",
             names.len()
         )));
     }

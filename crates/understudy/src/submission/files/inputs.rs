@@ -255,7 +255,7 @@ impl Added<'_> {
 fn explain_full(cause: io::Error) -> io::Error {
     match cause.kind() {
         io::ErrorKind::StorageFull => io::Error::other(format!(
-            "no room for its archive in {}; TMPDIR names another folder",
+            "not enough disk space for its archive in {}; TMPDIR names another folder",
             std::env::temp_dir().display()
         )),
         _ => cause,

@@ -23,7 +23,7 @@ done
 shift $((OPTIND - 1))
 if [ $# != 1 ] || [ -z "$queue" ] || [ "${marathon:+1}" != "${app:+1}" ]; then usage; fi
 script=$1
-[ -x "$script" ] || { echo "$script is no program" >&2; exit 2; }
+[ -x "$script" ] || { echo "$script is not executable" >&2; exit 2; }
 
 at=(--url "$url")
 [ -z "$marathon" ] || at+=(--discover "marathon://$marathon/$app")
