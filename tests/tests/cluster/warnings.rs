@@ -52,6 +52,8 @@ async fn a_schedule_that_no_node_can_run_says_why() {
     quiet(&cluster, "chmod +x pipe.sh; understudy schedule show pipe");
     quiet(&cluster, "understudy schedule edit pipe --unset workdir --input pipe.sh");
     assert_eq!(said(&cluster, "understudy output --follow $(understudy schedule run pipe)"), "ran");
+    let shown = said(&cluster, "understudy schedule show pipe");
+    assert!(shown.lines().any(|line| line.ends_with("succeeded")), "{shown}");
 }
 
 #[tokio::test]

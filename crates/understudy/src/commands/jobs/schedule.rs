@@ -309,12 +309,10 @@ fn show(schedule: &Schedule) -> Result<(), Failure> {
     output::line(&safe(&format!("  cron {cron}, overlap {overlap}, catch up {catch_up}")))?;
     output::line(&format!("  missed {missed}"))?;
     let mut rows = vec![row!["TIME", "JOB", "NOTE"]];
-    rows.extend(
-        recent
-            .iter()
-            .flatten()
-            .map(|slot| row![slot.local, cell(slot.job.as_ref()), slot.text.as_deref().unwrap_or_default()]),
-    );
+    for slot in recent.iter().flatten() {
+        let note: Vec<&str> = slot.text.iter().chain(&slot.state).map(String::as_str).collect();
+        rows.push(row![slot.local, cell(slot.job.as_ref()), note.join("; ")]);
+    }
     if rows.len() > 1 {
         output::table(&rows)?;
     }
