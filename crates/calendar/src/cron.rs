@@ -51,7 +51,7 @@ pub(crate) enum Rule {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CronError {
     /// Another number of fields.
-    #[error("{0} fields, cron has 5: minute hour day month weekday")]
+    #[error("expected 5 fields (minute hour day month weekday), found {0}")]
     Fields(usize),
     /// A field that cron does not understand.
     #[error("{field}: {cause}")]

@@ -81,7 +81,7 @@ async fn jobs_are_held_and_moved_by_a_filter_or_a_batch_and_others_are_refused()
     assert_eq!(printed(&cluster, &["hold", batch]), ids[1..].join("\n"));
     assert_eq!(printed(&cluster, &["priority", "9", "--name", "é"]), ids[2]);
     let (code, _, errors) = typed(&cluster, &["priority", ids[0], "9"]);
-    assert!(code == Some(2) && errors.contains("before the jobs"), "{errors}");
+    assert!(code == Some(2) && errors.contains("from 0 to 9 first"), "{errors}");
     let path = format!("/api/v1/jobs/{}/priority", ids[0]);
     let (status, refused) = cluster.post(1, &path, &json!({"priority": 10})).await.expect("an answer");
     assert_eq!((status.as_u16(), problem(&refused)), (422, "invalid"));

@@ -154,7 +154,9 @@ async fn a_cluster_that_lost_its_majority_goes_on_from_one_disk() {
     let content_before = content(&cluster.node(survivor).data);
     let asked = recover(&cluster, survivor, &[]);
     assert_eq!(asked.status.code(), Some(2), "{asked:?}");
-    for word in ["worker1", "(last term, last index) = (", "would be lost", "5 jobs", "--yes does it"] {
+    for word in
+        ["worker1", "(last term, last index) = (", "would be lost", "5 jobs", "Pass --yes to continue"]
+    {
         assert!(asked.err.contains(word), "{word:?} in {}", asked.err);
     }
     assert!(content(&cluster.node(survivor).data) == content_before, "without --yes nothing changes");

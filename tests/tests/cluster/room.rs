@@ -55,7 +55,7 @@ async fn cleaning_deletes_old_jobs_and_their_room_comes_back_on_every_node() {
         .await;
         assert!(usage(&cluster, k, "log_bytes").await > 60 * MIB);
     }
-    fails(&cluster, &format!("understudy disk clean --before {before}"), 2, "--yes does it").await;
+    fails(&cluster, &format!("understudy disk clean --before {before}"), 2, "pass --yes to continue").await;
     assert!(is_there(&cluster, &old[0]).await);
 
     cluster.kill(3);

@@ -122,7 +122,7 @@ async fn many_jobs_come_from_a_file_and_are_dealt_with_together() {
     assert_eq!(run_command(&cluster, &["job", "latest", "--json"]).code, Some(0));
     let unknown = run_command(&cluster, &["job", "7777777"]);
     assert!(
-        unknown.code == Some(1) && unknown.err.contains("no job's id begins or ends with"),
+        unknown.code == Some(1) && unknown.err.contains("no job or batch has an id that begins or ends with"),
         "{}",
         unknown.err
     );

@@ -29,7 +29,7 @@ pub(crate) struct PriorityFlags {
 
 fn parse_priority(text: &str) -> Result<u8, &'static str> {
     let priority = text.parse().ok().filter(|priority| *priority <= 9);
-    priority.ok_or("must be a priority from 0 to 9, before the jobs: understudy priority 9 ID")
+    priority.ok_or("expected a priority from 0 to 9 first, as in: understudy priority 9 ID")
 }
 
 /// One of these commands.

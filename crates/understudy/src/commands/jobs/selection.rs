@@ -191,7 +191,7 @@ impl JobRef {
         }
         match matching.as_slice() {
             [id] => parse_id(id),
-            [] => Err(Failure::error(format!("no job's id begins or ends with {part}, and no batch's"))),
+            [] => Err(Failure::error(format!("no job or batch has an id that begins or ends with {part}"))),
             [first, second, ..] => Err(Failure::usage(format!(
                 "several ids begin or end with {part}, such as {first} and {second}: type more of it"
             ))),

@@ -248,7 +248,7 @@ fn kept(cleaning: &DiskCleaning) -> String {
 /// Asks on a terminal. Elsewhere only `--yes` agrees.
 async fn is_agreed(client: &Client, plan: &str) -> Result<bool, Failure> {
     if client.json || !std::io::stdin().is_terminal() || !std::io::stderr().is_terminal() {
-        return Err(Failure::usage(format!("{plan}\n--yes does it")));
+        return Err(Failure::usage(format!("{plan}\npass --yes to continue")));
     }
     let _ = write!(std::io::stderr(), "{plan}\nDelete them? [y/N] ");
     Ok(crate::commands::jobs::other_users::answers_yes().await)
