@@ -87,7 +87,7 @@ impl ServiceDiscovery {
         let answer = answer.map_err(|why| format!("{}: {why}", self.service()))?;
         let shown: String = answer.chars().take(200).collect();
         host_and_port(&answer)
-            .ok_or_else(|| format!("{} answered {shown:?}, which is not HOST:PORT", self.service()))
+            .ok_or_else(|| format!("{} answered {shown:?}, which is no HOST:PORT", self.service()))
     }
 
     fn service(&self) -> String {
