@@ -91,6 +91,13 @@ async fn last(store: &LogStore) -> Outcome<u64> {
     head["last"].as_u64().ok_or_else(|| format!("no head: {text}").into())
 }
 
+async fn wait_for_line(store: &LogStore, number: u64) -> Outcome<()> {
+    while last(store).await? < number {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    Ok(())
+}
+
 async fn measure_searches(store: &LogStore, what: &str) -> Outcome<()> {
     print(&format!("first page of 50 lines, {what}: median, longest"))?;
     for search in SEARCHES {
@@ -150,9 +157,7 @@ async fn main() -> Outcome<()> {
     let each = lines / SENDERS;
     let began = Instant::now();
     let senders = start(&store, (1, each), 1_000_000);
-    while last(&store).await? < each * SENDERS {
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    wait_for_line(&store, each * SENDERS).await?;
     print(&format!("{} lines came in: {} a second", each * SENDERS, a_second(each * SENDERS, began)))?;
     join(senders)?;
     measure_searches(&store, "nothing comes in").await?;
@@ -160,8 +165,10 @@ async fn main() -> Outcome<()> {
     let bars = get(&store, "/api/v1/logs?limit=1&bars=60&q=payload").await?;
     print(&format!("60 bars of a common word: {:.1?}, {} bytes", began.elapsed(), bars.len()))?;
 
-    let (began, before) = (Instant::now(), last(&store).await?);
     let senders = start(&store, (each + 1, each + PACE * SECONDS / SENDERS), PACE);
+    // The searches take less than a second, so they could end before the first lines are stored.
+    wait_for_line(&store, each * SENDERS + 2 * PACE).await?;
+    let (began, before) = (Instant::now(), last(&store).await?);
     measure_searches(&store, &format!("{PACE} lines a second come in")).await?;
     let stored = last(&store).await? - before;
     print(&format!("{stored} lines came in meanwhile: {} a second", a_second(stored, began)))?;
