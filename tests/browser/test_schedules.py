@@ -67,7 +67,7 @@ class Schedules(BrowserTest):
     def test_the_next_times_and_mistakes_are_told_while_typing(self):
         page = self.live(self.page(), "/schedules#add")
         when, zone = page.get_by_label("When"), page.get_by_label("Time zone")
-        for cron, told in [("61 * * * *", "61 is not between 0 and 59"), ("2:30", "did you mean 30 2 * * *?"), ("0 6 * *", "4 fields")]:
+        for cron, told in [("61 * * * *", "61 is not between 0 and 59"), ("2:30", "did you mean 30 2 * * *?"), ("0 6 * *", "found 4")]:
             when.fill(cron)
             expect(when).to_have_accessible_description(re.compile(re.escape(told)), timeout=PATIENCE_MS)
             expect(when).to_have_attribute("aria-invalid", "true")
