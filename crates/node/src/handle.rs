@@ -46,6 +46,8 @@ pub struct NodeHandle {
     pub pubsub: pubsub::PubSubState,
     /// Whether this node answers requests itself.
     pub routing: crate::Routing,
+    /// Whether the node is looking for its first cluster.
+    pub search: crate::membership::Search,
     /// Counts attempts, waiting times and elections.
     pub metrics: Arc<crate::WorkMetrics>,
     /// Whether the node is to restart, and what it hands over.
@@ -70,6 +72,7 @@ impl NodeHandle {
             client_ports: crate::log_lines::ClientPorts::default(),
             pubsub: pubsub::PubSubState::default(),
             routing: crate::Routing::default(),
+            search: crate::membership::Search::default(),
             metrics: Arc::default(),
             restarts: Arc::default(),
         }

@@ -219,9 +219,10 @@ impl Lifecycle {
         &mut self,
     ) -> Result<Option<(storage::Identity, Vec<protocol::Member>)>, NodeError> {
         let settings = Arc::clone(&self.context.settings);
+        let search = self.context.handle.search.clone();
         self.context.handle.stop_switch.confirm(false);
         tokio::select! {
-            found = membership::find(&settings) => Ok(Some(found?)),
+            found = membership::find(&settings, &search) => Ok(Some(found?)),
             () = self.refuse_all() => Ok(None),
         }
     }

@@ -1,5 +1,6 @@
 //! How a node joins a cluster. It asks every address that it was given, and founds a cluster only if none of them names one.
 
+mod founding;
 mod join_order;
 
 use std::time::Duration;
@@ -13,6 +14,7 @@ use system::{StepError, random_u64, random_u128};
 use tokio::time::Instant;
 use transport::{ClusterKey, RefusalLog};
 
+pub use self::founding::{NEW_NODE, Search};
 use crate::settings::Settings;
 
 /// A founder that was given addresses waits this long for an existing cluster before it founds one.
@@ -131,16 +133,21 @@ fn setup_error(cause: impl std::error::Error) -> StepError {
 ///
 /// # Errors
 /// No random numbers are available.
-pub async fn find(settings: &Settings) -> Result<(Identity, Vec<Member>), StepError> {
+pub async fn find(settings: &Settings, search: &Search) -> Result<(Identity, Vec<Member>), StepError> {
     let client = client(settings);
     let node = NodeId(random_u64().map_err(setup_error)?);
     let began = Instant::now();
     let mut reasons = RefusalLog::default();
+    let searching = search.begin(node);
     loop {
+        let mut new_nodes = Vec::new();
         for address in &settings.join {
             let info = match fetch_info(&client, address).await {
                 Ok(info) => info,
                 Err(why) => {
+                    if let NoInfo::New(id) = why {
+                        new_nodes.push(id);
+                    }
                     let is_known = why.is_refusal() || began.elapsed() >= SILENT_START;
                     let line = format!("waiting for a cluster to join: {address} {why}");
                     if is_known && reasons.should_log(&line, std::time::Instant::now()) {
@@ -150,6 +157,7 @@ pub async fn find(settings: &Settings) -> Result<(Identity, Vec<Member>), StepEr
                 }
             };
             if let Some((cluster, founder)) = info.ids() {
+                drop(searching);
                 let fetch =
                     async || fetch_info(&client, address).await.ok().filter(|now| now.ids() == info.ids());
                 let own = format!("{}:{}", settings.advertise, settings.http_port);
@@ -158,7 +166,11 @@ pub async fn find(settings: &Settings) -> Result<(Identity, Vec<Member>), StepEr
                 return Ok((Identity { cluster, node, founder }, members));
             }
         }
-        if settings.founds && (settings.join.is_empty() || began.elapsed() >= FOUND_AFTER) {
+        let is_due = match settings.waits_for_all {
+            true => founding::is_first_of_all(node, &new_nodes, settings.join.len()),
+            false => began.elapsed() >= FOUND_AFTER,
+        };
+        if settings.founds && (settings.join.is_empty() || is_due) {
             let cluster = ClusterId(random_u128().map_err(setup_error)?);
             return Ok((Identity { cluster, node, founder: node }, Vec::new()));
         }
@@ -176,6 +188,8 @@ enum NoInfo {
     /// It starts, is stopped, or is no node.
     #[error("answers with status {0}")]
     Unusable(reqwest::StatusCode),
+    #[error("answers with status 503 Service Unavailable: it has no cluster yet")]
+    New(NodeId),
 }
 
 impl NoInfo {
@@ -193,7 +207,11 @@ async fn fetch_info(client: &ClusterClient, address: &str) -> Result<ClusterInfo
         reqwest::StatusCode::UNAUTHORIZED | reqwest::StatusCode::FORBIDDEN => {
             Err(NoInfo::Refused(detail(&response.text().await.unwrap_or_default())))
         }
-        status => Err(NoInfo::Unusable(status)),
+        status => {
+            let id = response.headers().get(NEW_NODE).and_then(|id| id.to_str().ok());
+            let id = id.and_then(|id| u64::from_str_radix(id, 16).ok());
+            Err(id.map_or(NoInfo::Unusable(status), |id| NoInfo::New(NodeId(id))))
+        }
     }
 }
 

@@ -32,6 +32,8 @@ pub struct Settings {
     pub founds: bool,
     /// HTTP addresses (`HOST:PORT`) of nodes to ask for the cluster.
     pub join: Vec<String>,
+    /// Whether a cluster is founded only by the first node in `join`, once all of them say that they have none.
+    pub waits_for_all: bool,
     /// Voters that must have been in sync once before the first write.
     pub expect: usize,
     /// Number of voters that the cluster aims at: 1, 3 or 5.

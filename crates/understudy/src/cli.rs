@@ -71,8 +71,8 @@ impl Cli {
         if !matches!(self.command, Master(_) | Worker(_) | ClientWeb(_) | Logdb(_) | Config(_)) {
             return Ok(());
         }
-        let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-        variables::refuse_unknown(&Self::command(), names)
+        let set = std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value)));
+        variables::refuse_unknown(&Self::command(), set)
     }
 
     /// The command line as shown in its help.

@@ -24,6 +24,7 @@ mod handover;
 mod history;
 mod holds;
 mod holes;
+mod kubernetes;
 mod lacks;
 mod lines;
 mod local_disk;

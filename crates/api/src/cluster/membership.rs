@@ -7,10 +7,10 @@ use std::time::Instant;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::HeaderMap;
-use axum::response::Response;
+use axum::response::{IntoResponse as _, Response};
 use http_service::{Problem, ProblemKind};
 use node::NodeView;
-use node::membership::{ClusterInfo, JoinRequest, MemberInfo, PROOF};
+use node::membership::{ClusterInfo, JoinRequest, MemberInfo, NEW_NODE, PROOF};
 use protocol::{Member, Request};
 use serde::Serialize;
 
@@ -85,7 +85,10 @@ fn parse_member(info: &MemberInfo) -> Result<Member, Problem> {
 }
 
 pub(crate) async fn cluster(State(context): State<ApiContext>) -> Result<Response, Problem> {
-    let view = context.view().await?;
+    let view = match (context.view().await, context.node.handle.search.node()) {
+        (Err(problem), Some(id)) => return Ok(([(NEW_NODE, id.to_string())], problem).into_response()),
+        (view, _) => view?,
+    };
     Ok(cluster_reply(&view, &context.node.settings.name))
 }
 

@@ -310,6 +310,7 @@ fn settings(chaos: bool, logdb: Option<String>) -> Settings {
         http_port: 1,
         advertise: "n1.test".into(),
         founds: true,
+        waits_for_all: false,
         join: Vec::new(),
         expect: 1,
         voters: 3,

@@ -60,6 +60,8 @@ rows! {
     /// HTTP addresses of nodes whose cluster to join
     JOIN: Vec<String> = setting::<Vec<String>>("cluster.join").flag(CLUSTER, "join", "HOST:PORT,…")
         .shown_default(Vec::new()).check(check::addresses);
+    /// Begin a cluster only as the first node of --join, once all of them answer that they have none
+    WAIT_FOR_ALL: bool = setting("cluster.wait_for_all").flag(CLUSTER, "wait-for-all", "true|false").default(false);
     /// Voters that must be up to date before any job [default: 1]
     EXPECT: usize = setting("cluster.expect").flag(CLUSTER, "expect", "N").shown_default(1);
     /// Number of nodes that vote for the leader: 1, 3 or 5 [default: 3]
@@ -83,7 +85,9 @@ rows! {
     DISK_LOW: u64 = setting("disk.low").check_if_set(check::free_bytes).default(limits::DISK_LOW_BYTES);
     DISK_LOW_PERCENT: u8 = setting("disk.low_percent").default(limits::DISK_LOW_PERCENT).check(within(0..=90));
 
-    ALLOWED_HOSTS: Vec<String> = setting("http.allowed_hosts").default(Vec::new());
+    /// Further host names that requests may address, such as that of a load balancer
+    ALLOWED_HOSTS: Vec<String> = setting("http.allowed_hosts").flag(ACCESS, "allowed-hosts", "HOST,…").place(1)
+        .default(Vec::new());
     /// Let other machines connect without cluster key or token
     INSECURE: bool = setting("http.insecure").flag(ACCESS, "insecure", "true|false").default(false);
     // `--token-file` and `--ca-file` are flags of every subcommand.

@@ -115,6 +115,7 @@ fn build(values: &Values, role: Role) -> Result<Settings, Failure> {
         advertise,
         founds: role == Role::Master,
         join: values.get(&row::JOIN)?,
+        waits_for_all: values.get(&row::WAIT_FOR_ALL)?,
         expect,
         voters,
         replicas: replicas(values, voters)?,

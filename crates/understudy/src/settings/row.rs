@@ -1,6 +1,6 @@
 //! The description of one setting: its key in the file, its flag and variable, its help, its default and its check.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::fmt::Display;
 use std::path::PathBuf;
 
@@ -260,7 +260,18 @@ pub(crate) fn invalid(key: &str, why: impl Display) -> Failure {
 pub(super) fn flag(name: &'static str, value: &'static str) -> Arg {
     // clap takes only static names.
     let variable: &str = format!("UNDERSTUDY_{}", name.to_uppercase().replace('-', "_")).leak();
-    Arg::new(name).long(name).value_name(value).env(variable)
+    let flag = Arg::new(name).long(name).value_name(value);
+    match std::env::var_os(variable) {
+        Some(value) if is_service_link(variable, &value) => flag,
+        _ => flag.env(variable),
+    }
+}
+
+/// Returns true for a variable that Kubernetes sets for a Service, or Docker for a link. A Service `understudy-workers` gives
+/// every pod `UNDERSTUDY_WORKERS_PORT=tcp://10.0.0.7:3002`, which is no setting although a flag has that variable.
+pub(crate) fn is_service_link(name: &str, value: &OsStr) -> bool {
+    let protocol = value.to_str().and_then(|value| value.split_once("://")).map(|(protocol, _)| protocol);
+    name.ends_with("_PORT") && matches!(protocol, Some("tcp" | "udp" | "sctp"))
 }
 
 /// Makes a flag repeatable, and split its value at commas.

@@ -58,6 +58,14 @@ fn a_flag_beats_the_file_and_the_file_beats_the_default() {
 }
 
 #[test]
+fn a_flag_adds_host_names() {
+    let flag = ["--allowed-hosts=jobs,jobs.team.svc"];
+    let names = ["jobs", "jobs.team.svc"].map(String::from);
+    assert!(web(&flag).unwrap().service.hosts.ends_with(&names));
+    assert!(store(&flag).unwrap().allowed_hosts.ends_with(&names));
+}
+
+#[test]
 fn every_flag_has_its_variable() {
     for command in [Line::<ClientWebFlags>::command(), Line::<LogdbFlags>::command()] {
         for flag in command.get_arguments().filter(|flag| !flag.is_hide_set()) {
