@@ -17,6 +17,7 @@ mod delayed_jobs;
 mod digest_check;
 pub(crate) mod disk_shortage;
 pub(crate) mod due_slots;
+mod ephemeral;
 mod feasibility;
 mod key_limiter;
 mod level;
@@ -44,7 +45,7 @@ use alloc::vec::Vec;
 use protocol::limits::{ENTRY_COMMANDS, LIVENESS_MS};
 use protocol::{
     AttemptRef, Boot, ClusterChange, ClusterSummary, Command, CommandBatch, IfUnsatisfiable, JobId, JobSpec,
-    Load, Member, Mutant, NodeId, OwedCall, ToNode,
+    Load, Mutant, NodeId, OwedCall, ToNode,
 };
 
 use crate::ledger::Ledger;
@@ -57,6 +58,7 @@ use due_slots::DueSlots;
 use key_limiter::KeyLimiter;
 use level::LevelState;
 use losses::LossState;
+use membership::Applicant;
 use queue::JobQueue;
 use replicas::ReplicaPlanner;
 use requests::attempt_of;
@@ -149,7 +151,7 @@ pub struct Master {
     /// Attempts whose move to another node is in flight. They are not requeued meanwhile.
     pub(crate) adopting: BTreeMap<RequestOrigin, AttemptRef>,
     pub(crate) cancels: BTreeMap<JobId, Vec<RequestOrigin>>,
-    pub(crate) joins: BTreeMap<NodeId, (Member, Vec<RequestOrigin>)>,
+    pub(crate) joins: BTreeMap<NodeId, (Applicant, Vec<RequestOrigin>)>,
     /// Open requests to drain a node (true) or to end its drain (false).
     pub(crate) drains: Vec<(RequestOrigin, NodeId, bool)>,
     /// Open requests to remove a node from the members.
@@ -315,6 +317,7 @@ impl Master {
         if now_ms.saturating_sub(self.checked_ms) >= REPEAT_MS {
             self.checked_ms = now_ms;
             self.check_losses(ledger);
+            self.forget_lost_nodes(ledger);
             self.place_reservations();
             self.decide_unsatisfiable(ledger);
             self.transfer_from_full_disk();

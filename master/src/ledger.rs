@@ -199,10 +199,16 @@ impl Ledger {
         self.members.iter()
     }
 
-    /// The name of a member, or the id of a node that is none.
+    /// The name of a member, or of an ephemeral one that was removed recently. For any other node, its id.
     #[must_use]
     pub fn name_of(&self, id: NodeId) -> String {
-        self.member(id).map_or_else(|| id.to_string(), |member| member.name.clone())
+        self.members.name_of(id).map_or_else(|| id.to_string(), Clone::clone)
+    }
+
+    /// Returns true if the node is an ephemeral member: it is never a replica, and is removed when it leaves or is lost.
+    #[must_use]
+    pub fn is_ephemeral(&self, id: NodeId) -> bool {
+        self.members.is_ephemeral(id)
     }
 
     /// A member by its name.

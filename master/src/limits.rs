@@ -68,6 +68,8 @@ pub const FILLS: usize = 2;
 pub const SILENT_HEARTBEAT_MS: u64 = 100;
 /// Most nodes whose loads are reported at once: the one that was chosen last, and the next ones.
 pub const LOADS_REPORTED: usize = 10;
+/// Removed ephemeral members whose names the ledger remembers. A rule of the ledger: never changes.
+pub const DEPARTED_NAMES: usize = 1_000;
 /// Leaders that the ledger remembers.
 pub const LEADERS: usize = 20;
 /// Most manual recoveries of a cluster. Each adds the cluster's previous id to the ledger.

@@ -16,6 +16,7 @@ mod attached;
 mod draining;
 mod handover;
 mod lacks;
+mod terminated;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::ToString;
@@ -86,6 +87,14 @@ struct ReturnedAttempt {
 struct UnsettledResult {
     outcome: Arc<Outcome>,
     since_sent_ms: u64,
+    /// The result was never sent, and is not before [`RESEND_MS`] have passed ([`terminated`]).
+    is_held_back: bool,
+}
+
+impl UnsettledResult {
+    fn new(outcome: Arc<Outcome>) -> Self {
+        Self { outcome, since_sent_ms: 0, is_held_back: false }
+    }
 }
 
 /// State machine of a worker: holds the attempts of this node and reports to the leader.
@@ -98,6 +107,10 @@ pub struct Worker {
     lacks: MissingResources,
     /// The node is shutting down.
     shutting_down: bool,
+    /// Time since the shutdown began.
+    shutdown_ms: u64,
+    /// The node is ephemeral: its programs may get the signal that ends it.
+    is_ephemeral: bool,
     /// The node is about to hand its attempts to its next run.
     restarting: bool,
     /// A user drains the node.
@@ -178,6 +191,9 @@ impl Worker {
             self.report();
             return;
         }
+        if was == HeldAttempt::Running && self.may_be_terminated(&outcome) {
+            return self.on_terminated(attempt, outcome);
+        }
         let attempt = match self.held.first_entry() {
             Some(other) if Mutant::SwapsResults.is(self.mutant) => other.remove_entry().0,
             _ => attempt,
@@ -217,6 +233,9 @@ impl Worker {
     /// Advances the time. Sends due reports and repeats unconfirmed results.
     pub fn tick(&mut self, elapsed_ms: u64) {
         self.check_deadlines(elapsed_ms);
+        if self.shutting_down {
+            self.shutdown_ms = self.shutdown_ms.saturating_add(elapsed_ms);
+        }
         self.since_report_ms = self.since_report_ms.saturating_add(elapsed_ms);
         if self.report_due_in_ms() == 0 {
             self.report();
@@ -225,6 +244,7 @@ impl Worker {
         for (attempt, unsettled) in &mut self.unsettled {
             unsettled.since_sent_ms = unsettled.since_sent_ms.saturating_add(elapsed_ms);
             if unsettled.since_sent_ms >= RESEND_MS {
+                unsettled.is_held_back = false;
                 due.push(*attempt);
             }
         }
@@ -392,12 +412,14 @@ impl Worker {
     }
 
     fn keep_result(&mut self, attempt: AttemptRef, outcome: Outcome) {
-        self.unsettled.insert(attempt, UnsettledResult { outcome: Arc::new(outcome), since_sent_ms: 0 });
+        self.unsettled.insert(attempt, UnsettledResult::new(Arc::new(outcome)));
         self.send_result(attempt);
     }
 
     fn send_result(&mut self, attempt: AttemptRef) {
-        let Some(unsettled) = self.unsettled.get_mut(&attempt) else { return };
+        let Some(unsettled) = self.unsettled.get_mut(&attempt).filter(|result| !result.is_held_back) else {
+            return;
+        };
         unsettled.since_sent_ms = 0;
         if self.has_leader && !self.adopting.contains(&attempt) {
             let outcome = Arc::clone(&unsettled.outcome);

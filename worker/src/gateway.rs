@@ -231,6 +231,7 @@ fn weight_bytes(request: &Request) -> usize {
         | Request::CancelBatch { .. }
         | Request::Adjust { .. }
         | Request::Join { .. }
+        | Request::JoinEphemeral { .. }
         | Request::Transfer { .. }
         | Request::Drain { .. }
         | Request::Forget { .. }

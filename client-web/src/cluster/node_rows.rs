@@ -65,6 +65,7 @@ impl NodeRow {
             (true, _) => "leader, voter",
             (false, true) => "voter",
             (false, false) if self.is_standby => "replica",
+            (false, false) if self.node.ephemeral => "ephemeral worker",
             (false, false) => "worker",
         }
     }

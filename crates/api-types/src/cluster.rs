@@ -83,6 +83,9 @@ objects! {
         pub voter: bool,
         /// Whether it keeps the log and the history. Nodes before 0.3.0 do not send it: there, all do.
         pub replica: Option<bool>,
+        /// Whether it only runs jobs: it is never a replica, and is removed when it leaves or is lost. Absent if not.
+        #[serde(skip_serializing_if = "is_default")]
+        pub ephemeral: bool,
         pub alive: bool,
         /// When a silent node was last known to be alive. Absent if that was before the asked node started.
         #[serde(skip_serializing_if = "is_default")]

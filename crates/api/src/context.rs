@@ -410,6 +410,7 @@ fn job_of(request: &Request) -> Option<JobId> {
         Request::CancelBatch { batch } => Some(*batch),
         Request::Schedule(order) => order.job(),
         Request::Join { .. }
+        | Request::JoinEphemeral { .. }
         | Request::Transfer { .. }
         | Request::Drain { .. }
         | Request::Forget { .. }

@@ -158,6 +158,7 @@ pub(super) fn router(context: ApiContext) -> Router {
         .iter()
         .fold(Router::new(), add)
         .route(membership::JOIN_PATH, post(membership::join))
+        .route(node::membership::JOIN_EPHEMERAL_PATH, post(membership::join_ephemeral))
         .route(membership::CLUSTER_PATH, get(membership::cluster))
         .route(schedules::runnable::PATH, get(schedules::runnable::get))
         .route(usage::PATH, get(usage::get))

@@ -72,6 +72,8 @@ pub struct NodeCore {
     /// This node was the leader and is checking whether it still is.
     pub(crate) checking_leadership: bool,
     pub(crate) leaving: Option<LeaveState>,
+    /// This node is ephemeral and about to exit, so it must not join again.
+    pub(crate) has_asked_for_removal: bool,
     pub(crate) restart: RestartState,
     pub(crate) reassignments: PendingReassignments,
     pub(crate) digests: LedgerDigests,
@@ -142,6 +144,7 @@ impl NodeCore {
             master: None,
             worker: Worker::new(settings.offer.clone())
                 .with_mutant(settings.mutant)
+                .with_ephemeral(settings.is_ephemeral)
                 .with_answer_timeouts(settings.answer_timeouts.clone())
                 .with_recodex_workers(
                     settings.recodex_timeout_ms,
@@ -158,7 +161,7 @@ impl NodeCore {
             batch_target: BatchTarget::default(),
             shared_payloads: SharedPayloads::default(),
             roster: Arc::default(),
-            replica: ReplicaState::default(),
+            replica: ReplicaState::new(settings.is_ephemeral),
             links: Links::default(),
             leaderless_ms: 0,
             leader_silent_ms: 0,
@@ -167,6 +170,7 @@ impl NodeCore {
             joining: false,
             checking_leadership: false,
             leaving: None,
+            has_asked_for_removal: false,
             restart: RestartState::default(),
             reassignments: PendingReassignments::default(),
             digests: LedgerDigests::default(),
@@ -335,7 +339,7 @@ impl NodeCore {
         // Without any leader all workers come to this point, and the replicas have to answer each of them.
         let members = self.summary().map_or(0, |summary| u64::from(summary.cluster.members));
         let spread_ms = mix(self.me().0).checked_rem(members * REJOIN_SPREAD_MS).unwrap_or(0);
-        self.leaderless_ms >= REJOIN_MS + spread_ms
+        self.leaderless_ms >= REJOIN_MS + spread_ms && !self.has_asked_for_removal
     }
 
     pub(crate) fn me(&self) -> NodeId {
@@ -378,6 +382,7 @@ impl NodeCore {
             self.update_members();
         }
         self.tick_leaving();
+        self.ask_for_removal();
         self.shared_payloads.check(&mut self.ledger);
     }
 

@@ -62,10 +62,12 @@ impl NodeCore {
     }
 
     /// Whether the process may exit now: this node does not lead (or found no successor), holds no attempt and no
-    /// result, owes no user an answer, and the leader has confirmed that no further attempt is on its way here.
+    /// result, owes no user an answer, and the leader has confirmed that no further attempt is on its way here. An ephemeral node
+    /// has also asked for its removal.
     #[must_use]
     pub fn may_exit(&self) -> bool {
-        self.is_ready_to_leave() && (self.following.is_none() || !self.gateway.is_open())
+        let is_finished = !self.gateway.is_open() && !self.must_ask_for_removal();
+        self.is_ready_to_leave() && (self.following.is_none() || is_finished)
     }
 
     /// Whether only the open requests of users keep the process from exiting.

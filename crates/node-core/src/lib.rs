@@ -25,6 +25,7 @@ mod attached;
 mod batching;
 mod core;
 mod digests;
+mod ephemeral;
 mod leadership;
 mod links;
 mod messages;
@@ -55,6 +56,8 @@ pub use worker::{AnswerTimeouts, AttachedAction, HandedAttempts, MissingResource
 pub struct CoreSettings {
     /// This node as a member: id, boot number, name and addresses. The ledger assigns its member number.
     pub member: Member,
+    /// This node is never a replica, and has itself removed from the members when it exits.
+    pub is_ephemeral: bool,
     /// The node that founded the cluster: the only voter at the start of every log.
     pub founder: NodeId,
     /// Seed of all random numbers of the core.

@@ -7,6 +7,9 @@ use protocol::{
 use crate::core::{LeaderSession, LocalMessage, NodeCore};
 use crate::{LeaderAddress, Output};
 
+/// With so many sessions, the leader drops those of nodes that are not members.
+const SESSIONS: usize = 2 * protocol::limits::MEMBERS;
+
 impl NodeCore {
     /// Follows another leader (possibly this node itself) or none, in a new session.
     pub(crate) fn follow(&mut self, leader: Option<(NodeId, u64)>) {
@@ -91,6 +94,9 @@ impl NodeCore {
             // During a leadership check, messages were not sent yet. They are dropped, as if they had been lost on the network.
             if let Some(master) = &mut self.master {
                 master.drop_unsent(from);
+            }
+            if self.sessions.len() >= SESSIONS {
+                self.sessions.retain(|node, _| self.ledger.member(*node).is_some());
             }
             self.sessions.insert(from, (boot, session));
         }

@@ -31,6 +31,13 @@ pub(crate) struct ReplicaState {
     pub(crate) is_history_complete: bool,
 }
 
+impl ReplicaState {
+    /// An ephemeral node forwards from the beginning.
+    pub(crate) fn new(is_ephemeral: bool) -> Self {
+        Self { forwards: is_ephemeral, ..Self::default() }
+    }
+}
+
 impl NodeCore {
     /// Sets how the ledger is used.
     pub fn set_ledger_use(&mut self, usage: LedgerUse) {
@@ -156,7 +163,7 @@ impl NodeCore {
         (self.level() >= WORKERS_LEVEL).then(|| LedgerStatus {
             complete_index: is_history_complete.then(|| self.ledger.applied()),
             // Without entries, what reads the ledger would wait for ever.
-            is_wanted: usage.is_wanted || (is_outside && is_in_use),
+            is_wanted: !self.settings.is_ephemeral && (usage.is_wanted || (is_outside && is_in_use)),
             forwards,
             is_in_use,
         })

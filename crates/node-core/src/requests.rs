@@ -11,6 +11,7 @@ use worker::{Action as WorkerAction, GatewayAction, RequestOutcome};
 
 use crate::Output;
 use crate::core::NodeCore;
+use crate::ephemeral::DEPARTURE_ID;
 
 /// The request id of this node's own join request; those of users start at 1.
 const JOIN_REQUEST_ID: u64 = 0;
@@ -50,6 +51,9 @@ impl NodeCore {
         if self.joining || self.following.is_none() || (self.forwards() && self.summary().is_none()) {
             return;
         }
+        if self.has_asked_for_removal {
+            return;
+        }
         let mine = &self.settings.member;
         let known = self.own_member().is_some_and(|m| {
             (m.boot, &m.name, &m.http, &m.link, &m.broker)
@@ -62,8 +66,8 @@ impl NodeCore {
 
     pub(crate) fn request_join(&mut self) {
         self.joining = true;
-        let request =
-            Request::Join { member: self.settings.member.clone(), level: self.settings.master.level };
+        let settings = &self.settings;
+        let request = Request::join(settings.member.clone(), settings.master.level, settings.is_ephemeral);
         self.request(JOIN_REQUEST_ID, request);
     }
 
@@ -93,7 +97,8 @@ impl NodeCore {
                 }
                 GatewayAction::Reply { request_id, outcome }
                     if self.is_reassignment(request_id, &outcome)
-                        || self.is_restart_request(request_id, &outcome) => {}
+                        || self.is_restart_request(request_id, &outcome)
+                        || request_id == DEPARTURE_ID => {}
                 GatewayAction::Reply { request_id, outcome } => {
                     self.outputs.push(Output::Reply { request_id, outcome })
                 }

@@ -16,7 +16,7 @@ use crate::leadership::LeaveState;
 
 /// Request ids between those of users, which count up, and those of reassignments, which count down.
 const ANNOUNCEMENT_ID: u64 = 1 << 63;
-const ADOPTION_ID: u64 = ANNOUNCEMENT_ID + 1;
+pub(crate) const ADOPTION_ID: u64 = ANNOUNCEMENT_ID + 1;
 
 /// State of a request that is repeated until the ledger has decided it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -223,7 +223,7 @@ impl Driver {
             LinkEvent::Address { peer, boot, link, broker, pubsub, .. } => {
                 self.pubsub.on_address(peer, boot, pubsub);
                 if self.announced.get(&peer).is_none_or(|known| known.boot <= boot) {
-                    self.announced.insert(peer, Announced { boot, link, broker });
+                    self.add_announced(peer, Announced { boot, link, broker });
                     self.observer.peers_changed();
                 }
             }

@@ -41,6 +41,9 @@ pub enum NodeError {
     /// The leader refused this node permanently.
     #[error("joining the cluster: {0}")]
     NotAdmitted(String),
+    /// An ephemeral node was started on the data of a replica, which may be a voter.
+    #[error("the data folder {} belongs to a replica; --ephemeral needs an empty one", .0.display())]
+    EphemeralReplica(std::path::PathBuf),
     /// This node's state would diverge from the others' if it continued.
     #[error("stopping this node: {0}")]
     Fatal(String),

@@ -301,6 +301,13 @@ impl EventLoop {
         }
         self.core.watch(self.driver.begin_iteration());
         let outputs = self.outputs(wall_ms);
+        if self.context.settings.idle_timeout_ms.is_some() {
+            let worker = self.core.worker();
+            self.context
+                .handle
+                .activity
+                .set_busy(worker.held().next().is_some() || worker.has_unsettled_results());
+        }
         self.driver.execute(&mut self.core, outputs)
     }
 
@@ -380,6 +387,7 @@ impl EventLoop {
     /// Closes all sockets and kills all child processes at once. What is not on disk is dropped.
     async fn close(self) -> ClosingWal {
         drop(self.core);
+        self.context.handle.activity.set_busy(false);
         self.driver.close().await
     }
 }

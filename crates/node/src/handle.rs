@@ -50,6 +50,8 @@ pub struct NodeHandle {
     pub search: crate::membership::Search,
     /// Counts attempts, waiting times and elections.
     pub metrics: Arc<crate::WorkMetrics>,
+    /// Whether the node has work, for its idle timeout.
+    pub(crate) activity: crate::lifetime::Activity,
     /// Whether the node is to restart, and what it hands over.
     pub restarts: Arc<crate::lifecycle::restart::Restarts>,
 }
@@ -74,6 +76,7 @@ impl NodeHandle {
             routing: crate::Routing::default(),
             search: crate::membership::Search::default(),
             metrics: Arc::default(),
+            activity: crate::lifetime::Activity::default(),
             restarts: Arc::default(),
         }
     }

@@ -338,7 +338,7 @@ pub fn amounts(thousandths: &BTreeMap<String, u64>) -> BTreeMap<String, Number> 
 
 /// The name of a node, or its id if the ledger does not hold the node (any more).
 pub fn node_name(ledger: &Ledger, id: NodeId) -> String {
-    ledger.member(id).map_or_else(|| id.to_string(), |member| member.name.clone())
+    ledger.name_of(id)
 }
 
 #[cfg(test)]

@@ -21,6 +21,7 @@ mod host_names;
 mod inbox;
 pub mod json;
 pub mod lifecycle;
+mod lifetime;
 pub mod log_lines;
 pub mod membership;
 pub mod memory_advice;

@@ -159,13 +159,17 @@ impl Lifecycle {
                 let Some((identity, members)) = self.find_cluster().await? else {
                     return Ok(RunResult::NoCluster(folder));
                 };
-                let forwards = members.len() >= self.context.settings.replicas;
+                let settings = &self.context.settings;
+                let forwards = settings.ephemeral || members.len() >= settings.replicas;
                 self.context.handle.routing.set(Route { forwards, ..Route::default() });
                 let (folder, boot, recovered) = folder.initialise(identity)?;
                 (folder, identity, boot, (None, recovered), members)
             }
             LoadedState::Member(mut folder, identity, boot, recovered) => {
                 let state = (folder.take_snapshot(), recovered);
+                if self.context.settings.ephemeral && (state.0.is_some() || !state.1.entries.is_empty()) {
+                    return Err(NodeError::EphemeralReplica(self.context.settings.data.clone()));
+                }
                 (folder, identity, boot, state, Vec::new())
             }
         };
@@ -301,13 +305,13 @@ impl Lifecycle {
     }
 }
 
-/// Whether a run begins without a log that it will probably not get: the node has followed a leader without receiving an entry, or
-/// it joins a cluster of these `members` that has enough replicas.
+/// Whether a run begins without a log that it will probably not get: the node is ephemeral, has followed a leader without receiving
+/// an entry, or joins a cluster of these `members` that has enough replicas.
 pub(crate) fn begins_as_worker<Snapshot>(
     settings: &Settings,
     (snapshot, log): &(Option<Snapshot>, Recovered),
     members: &[Member],
 ) -> bool {
     let has_log = snapshot.is_some() || !log.entries.is_empty();
-    !has_log && (log.hard.is_some() || members.len() >= settings.replicas)
+    !has_log && (settings.ephemeral || log.hard.is_some() || members.len() >= settings.replicas)
 }

@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use axum::http::header::CONTENT_TYPE;
 use http_service::ClusterClient;
+use protocol::level::EPHEMERAL_TOO_EARLY;
 use protocol::{ClusterId, Member, NodeId};
 use serde::{Deserialize, Serialize};
 use storage::Identity;
 use system::{StepError, random_u64, random_u128};
 use tokio::time::Instant;
-use transport::{ClusterKey, RefusalLog};
+use transport::RefusalLog;
 
 pub use self::founding::{NEW_NODE, Search};
 use crate::settings::Settings;
@@ -27,6 +28,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 const NAME_TIMEOUT: Duration = Duration::from_secs(5);
 /// Header with the proof that a joining node has the cluster key. The proof covers the request's body.
 pub const PROOF: &str = "x-understudy-proof";
+/// Path for joining as an ephemeral node. It is not a field of the request, because older programs would ignore that.
+pub const JOIN_EPHEMERAL_PATH: &str = "/internal/v1/join-ephemeral";
 /// Limit of attempts to ask an address whether the cluster was recovered without this node.
 const RECOVERED_ROUNDS: u32 = 25;
 /// Time limit for an answer.
@@ -319,8 +322,7 @@ pub(crate) async fn join(
                 ));
                 continue;
             }
-            let result =
-                ask_to_join(&client, address, &returning.member, settings.cluster_key.as_ref()).await;
+            let result = ask_to_join(&client, address, &returning.member, settings).await;
             let result = match result {
                 Ok(result) => result,
                 Err(refused) => {
@@ -355,13 +357,14 @@ async fn ask_to_join(
     client: &ClusterClient,
     address: &str,
     member: &Member,
-    key: Option<&ClusterKey>,
+    settings: &Settings,
 ) -> Result<JoinResult, StepError> {
-    let url = format!("{address}/internal/v1/join");
+    let path = if settings.ephemeral { JOIN_EPHEMERAL_PATH } else { "/internal/v1/join" };
+    let url = format!("{address}{path}");
     let request = JoinRequest { member: MemberInfo::from(member), level: protocol::LEVEL };
     let Ok(body) = serde_json::to_vec(&request) else { return Ok(JoinResult::NotYet) };
     let mut request = client.request(reqwest::Method::POST, url).header(CONTENT_TYPE, "application/json");
-    if let Some(proof) = key.and_then(|key| key.sign(&body)) {
+    if let Some(proof) = settings.cluster_key.as_ref().and_then(|key| key.sign(&body)) {
         request = request.header(PROOF, proof);
     }
     let Ok(response) = request.body(body).send().await else { return Ok(JoinResult::NotYet) };
@@ -374,6 +377,11 @@ async fn ask_to_join(
     if matches!(status, reqwest::StatusCode::FORBIDDEN | reqwest::StatusCode::UNAUTHORIZED) {
         let why = response.text().await.unwrap_or_default();
         return Ok(JoinResult::Unproven(detail(&why)));
+    }
+    if settings.ephemeral
+        && matches!(status, reqwest::StatusCode::NOT_FOUND | reqwest::StatusCode::METHOD_NOT_ALLOWED)
+    {
+        return Err(StepError::new(format!("joining through {address}"), EPHEMERAL_TOO_EARLY.to_owned()));
     }
     if matches!(status, reqwest::StatusCode::CONFLICT | reqwest::StatusCode::UNPROCESSABLE_ENTITY) {
         let why = response.text().await.unwrap_or_default();

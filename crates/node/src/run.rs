@@ -68,7 +68,7 @@ pub enum RunError {
     Thread(&'static str),
 }
 
-/// Runs a node until SIGTERM or SIGINT. A leader first hands over leadership. Child processes end with the node, unless it
+/// Runs a node until SIGTERM or SIGINT, its idle timeout or its time limit. A leader first hands over leadership. Child processes end with the node, unless it
 /// [restarts](crate::lifecycle::restart): then this function does not return. `service` makes the HTTP interface.
 ///
 /// # Errors
@@ -150,8 +150,8 @@ async fn serve(
     tokio::spawn(crate::lifecycle::restart::local::serve(context.clone()));
     let stopping = context.handle.stop_switch.watch();
     let signals = NodeSignals { requests: receiver, shutdown: shutdown_receiver, stopping };
-    let mut event_loop = spawn_event_loop(Lifecycle::new(context, signals), start)?;
-    let outcome = until_ended(&mut event_loop, &shutdown).await;
+    let mut event_loop = spawn_event_loop(Lifecycle::new(context.clone(), signals), start)?;
+    let outcome = until_ended(&mut event_loop, &shutdown, context).await;
     close.send_replace(true);
     let _ = tokio::time::timeout(EXIT_TIMEOUT, http).await;
     let outcome = outcome.map_err(|error| match error {
@@ -182,18 +182,31 @@ async fn keep_a_thread() {
     }
 }
 
-/// Waits for the event loop. Tells it to end on a signal or when a thread has failed.
+/// Waits for the event loop. Tells it to end on a signal, when the node's time is over, or when a thread has failed.
 async fn until_ended(
     event_loop: &mut oneshot::Receiver<Result<(), NodeError>>,
     shutdown: &watch::Sender<Shutdown>,
+    context: NodeContext,
 ) -> Result<(), RunError> {
+    let signal = async {
+        // The first signal is not a second one, even if the node is leaving already.
+        let time_over = async {
+            crate::lifetime::until_over(&context.settings, &context.handle.activity).await;
+            shutdown.send_replace(Shutdown::InOrder);
+            std::future::pending().await
+        };
+        tokio::select! {
+            () = http_service::shutdown_signal() => {}
+            () = time_over => {}
+        }
+    };
     let (outcome, failed_thread) = tokio::select! {
         outcome = &mut *event_loop => (outcome, None),
         name = threads::failed() => {
             shutdown.send_replace(Shutdown::AtOnce);
             (event_loop.await, Some(name))
         }
-        () = http_service::shutdown_signal() => {
+        () = signal => {
             shutdown.send_replace(Shutdown::InOrder);
             // A second signal ends the process at once, without handing over leadership.
             tokio::select! {

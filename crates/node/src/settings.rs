@@ -30,6 +30,12 @@ pub struct Settings {
     pub advertise: String,
     /// Whether the node may found a cluster (`master`) or only join one (`worker`).
     pub founds: bool,
+    /// Whether the node only runs jobs: it is never a replica, and is removed from the members when it leaves or is lost.
+    pub ephemeral: bool,
+    /// An ephemeral node leaves after so long without an attempt.
+    pub idle_timeout_ms: Option<u64>,
+    /// An ephemeral node leaves so long after its start.
+    pub time_limit_ms: Option<u64>,
     /// HTTP addresses (`HOST:PORT`) of nodes to ask for the cluster.
     pub join: Vec<String>,
     /// Whether a cluster is founded only by the first node in `join`, once all of them say that they have none.

@@ -269,6 +269,7 @@ pub(crate) fn level(config: ClusterConfig, node: &Node) -> u16 {
 /// Creates the settings of a run.
 pub(crate) fn settings(config: ClusterConfig, node: &Node) -> CoreSettings {
     CoreSettings {
+        is_ephemeral: false,
         member: node.member(),
         founder: first_id(0),
         seed: config.seed ^ node.id.0 << 32 ^ node.boot.0,

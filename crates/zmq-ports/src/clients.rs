@@ -40,6 +40,8 @@ pub(super) struct LabClients {
     /// That read was confirmed.
     may_retry: bool,
     pub(super) is_ledger_old: bool,
+    /// The node never gets a ledger, so it would not learn of the end of a job.
+    pub(super) is_ephemeral: bool,
 }
 
 impl LabClients {
@@ -56,6 +58,7 @@ impl LabClients {
             is_reading: false,
             may_retry: false,
             is_ledger_old: false,
+            is_ephemeral: false,
         }
     }
 
@@ -80,6 +83,7 @@ impl LabClients {
     ) -> Result<Option<Input>, OutgoingMessage> {
         let LabRequest { envelope, text, class } = request;
         let why = match std::str::from_utf8(&class) {
+            _ if self.is_ephemeral => "this node is ephemeral: connect to another one",
             Err(_) => "class is not UTF-8",
             Ok(class) if class.len() > CLASS_BYTES => "class is longer than 200 bytes",
             Ok(class) if closed.contains(class) && !self.allow.contains(class) => "forbidden class",

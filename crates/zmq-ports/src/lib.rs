@@ -173,6 +173,11 @@ impl LabPorts {
         self.clients.is_ledger_old = is_old;
     }
 
+    /// Refuses all requests of clients from now on, because the node is ephemeral.
+    pub fn refuse_clients(&mut self) {
+        self.clients.is_ephemeral = true;
+    }
+
     /// Removes disconnected workers whose attempts the node has given up. For a node that hears of no job's end.
     pub fn forget_lost_workers(&mut self, is_held: impl Fn(JobId) -> bool) {
         self.workers.end_disconnected(|job| !is_held(job));

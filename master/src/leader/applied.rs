@@ -59,12 +59,7 @@ impl Master {
                 self.retry_joins(ledger, Some(*node));
             }
             FactKind::Left { node } => {
-                self.remove_shares(*node);
-                self.peers.remove(node);
-                self.losses.forget(*node);
-                self.digest_comparison.forget(*node);
-                self.queue.release_all();
-                self.queue.wake();
+                self.remove_peer(*node);
                 self.requeue_lost(ledger, *node);
                 self.retry_drains(ledger, Some(*node));
                 self.retry_removals(ledger, Some(*node));
@@ -112,6 +107,16 @@ impl Master {
             self.notify_waiters(ledger, job);
             self.wake_schedule_of(ledger, job);
         }
+    }
+
+    /// Drops what this leader knows of a node that is not a member.
+    pub(crate) fn remove_peer(&mut self, node: NodeId) {
+        self.remove_shares(node);
+        self.peers.remove(&node);
+        self.losses.forget(node);
+        self.digest_comparison.forget(node);
+        self.queue.release_all();
+        self.queue.wake();
     }
 
     /// Dispatches an attempt. It is committed now and must not be sent earlier.

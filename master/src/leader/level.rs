@@ -15,7 +15,7 @@ use crate::ledger::Ledger;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LevelState {
     /// The level of the last `Level` command.
-    proposed: u16,
+    pub(crate) proposed: u16,
     /// The last reported members that keep the level from rising.
     outdated: Vec<NodeId>,
 }

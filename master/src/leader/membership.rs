@@ -24,17 +24,43 @@ enum NameHolder {
     Lost,
 }
 
+/// A node that asks to join.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Applicant {
+    pub(crate) member: Member,
+    pub(crate) is_ephemeral: bool,
+}
+
 impl Master {
+    /// Handles the request of a node to join, whose program knows levels up to `level`.
+    pub(crate) fn admit(
+        &mut self,
+        ledger: &Ledger,
+        requester: RequestOrigin,
+        applicant: Applicant,
+        level: u16,
+    ) {
+        match self.too_old(ledger, &applicant.member, level) {
+            Some(refusal) => self.answer(requester, Answer::Refused(refusal)),
+            None => self.join(ledger, requester, applicant),
+        }
+    }
+
     /// Adds a member, or updates its run or address. A lost member with the same name is removed. If that one is a
     /// voter, it stays one, silent, until a learner that has caught up replaces it.
-    pub(crate) fn join(&mut self, ledger: &Ledger, requester: RequestOrigin, member: Member) {
-        if is_known(ledger, &member) {
+    fn join(&mut self, ledger: &Ledger, requester: RequestOrigin, applicant: Applicant) {
+        let (member, is_ephemeral) = (applicant.member.clone(), applicant.is_ephemeral);
+        if is_known(ledger, &member) && ledger.is_ephemeral(member.id) == is_ephemeral {
             self.answer(requester, Answer::Done);
             return;
         }
         let known = ledger.member(member.id);
         if known.is_some_and(|known| known.boot > member.boot) {
             self.answer(requester, Answer::Refused(Refusal::Stale));
+            return;
+        }
+        if let Some(refusal) = self.cannot_be_ephemeral(ledger, &member).filter(|_| is_ephemeral) {
+            self.answer(requester, Answer::Refused(refusal));
             return;
         }
         let holder = ledger.member_named(&member.name).map(|holder| holder.id).filter(|id| *id != member.id);
@@ -55,7 +81,7 @@ impl Master {
             return;
         }
         if let Some((_, requesters)) =
-            self.joins.get_mut(&member.id).filter(|(pending, _)| *pending == member)
+            self.joins.get_mut(&member.id).filter(|(pending, _)| *pending == applicant)
         {
             if !requesters.contains(&requester) {
                 requesters.push(requester);
@@ -65,11 +91,12 @@ impl Master {
         if let Some(holder) = holder {
             self.push(Command::Configure(ClusterChange::Leave(holder)));
         }
-        self.push(Command::Configure(ClusterChange::Member(member.clone())));
+        let change = if is_ephemeral { ClusterChange::Ephemeral } else { ClusterChange::Member };
+        self.push(Command::Configure(change(member.clone())));
         let mut requesters =
             self.joins.remove(&member.id).map_or_else(Vec::new, |(_, requesters)| requesters);
         requesters.push(requester);
-        self.joins.insert(member.id, (member, requesters));
+        self.joins.insert(member.id, (applicant, requesters));
     }
 
     /// Why no further node can join. Those that are about to join count too.
@@ -156,9 +183,9 @@ impl Master {
         let waiting: Vec<NodeId> =
             self.joins.keys().copied().filter(|id| joined.is_none_or(|j| j == *id)).collect();
         for id in waiting {
-            let Some((member, requesters)) = self.joins.remove(&id) else { continue };
+            let Some((applicant, requesters)) = self.joins.remove(&id) else { continue };
             for requester in requesters {
-                self.join(ledger, requester, member.clone());
+                self.join(ledger, requester, applicant.clone());
             }
         }
     }

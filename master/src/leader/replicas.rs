@@ -5,7 +5,8 @@
 //!      ▲                                                               │ enough others are complete
 //!      └── its open requests have ended ── surplus: forwards requests ◀┘
 //! ```
-//! While there are no more members than replicas, and below [`WORKERS_LEVEL`], every member is a replica.
+//! While there are no more members than replicas, and below [`WORKERS_LEVEL`], every member is a replica. An ephemeral
+//! member is always a worker.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -55,7 +56,10 @@ impl Master {
     /// The desired learners beside these voters.
     pub(crate) fn target_learners(&mut self, ledger: &Ledger, voters: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
         self.replica_planner.surplus.clear();
-        let others = ledger.members().map(|member| member.id).filter(|id| !voters.contains(id));
+        let others = ledger
+            .members()
+            .map(|member| member.id)
+            .filter(|id| !voters.contains(id) && !ledger.is_ephemeral(*id));
         let (mut learners, mut workers): (Vec<_>, Vec<_>) =
             others.partition(|id| self.replica_planner.is_replica(*id));
         if self.has_workers(ledger) {
@@ -131,7 +135,9 @@ impl Master {
         let forwards = self.peers.get(&id).is_some_and(|peer| peer.ledger.forwards);
         ledger.level() >= WORKERS_LEVEL
             && !self.voter_planner.is_voter(id)
-            && (self.replica_planner.surplus.contains(&id) || (forwards && !self.is_complete(id)))
+            && (ledger.is_ephemeral(id)
+                || self.replica_planner.surplus.contains(&id)
+                || (forwards && !self.is_complete(id)))
     }
 
     /// Tells the workers who leads. One that does not report may not know it yet, and is told more often.

@@ -5,6 +5,7 @@ use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use crate::leader::membership::Applicant;
 use crate::leader::roster::{BusySlot, ReportEffect, RosterNode};
 use crate::leader::{Master, RequestOrigin};
 use crate::ledger::{Ledger, is_recorded};
@@ -47,8 +48,11 @@ impl Master {
         let Forward { number, floor, request } = forward;
         let requester = RequestOrigin { gateway, boot, number };
         let origin = ForwardId { gateway, boot, number, floor };
-        let starting =
-            !ledger.is_open() && !matches!(request, Request::Join { .. } | Request::Transfer { .. });
+        let starting = !ledger.is_open()
+            && !matches!(
+                request,
+                Request::Join { .. } | Request::JoinEphemeral { .. } | Request::Transfer { .. }
+            );
         let command = match request {
             _ if starting => return self.answer(requester, Answer::Refused(Refusal::Starting)),
             Request::Submit { job, spec, key, fingerprint } => {
@@ -68,10 +72,10 @@ impl Master {
             }
             Request::Cancel { job } => return self.cancel(ledger, requester, job),
             Request::Join { member, level } => {
-                return match self.too_old(ledger, &member, level) {
-                    Some(refusal) => self.answer(requester, Answer::Refused(refusal)),
-                    None => self.join(ledger, requester, member),
-                };
+                return self.admit(ledger, requester, Applicant { member, is_ephemeral: false }, level);
+            }
+            Request::JoinEphemeral { member, level } => {
+                return self.admit(ledger, requester, Applicant { member, is_ephemeral: true }, level);
             }
             Request::Transfer { to } => return self.transfer(requester, to),
             Request::Drain { node, draining } => return self.drain_node(ledger, requester, node, draining),
@@ -82,6 +86,9 @@ impl Master {
             Request::ForgetFiles { upto } => {
                 self.push(Command::ForgetFiles { upto });
                 return self.answer(requester, Answer::Done);
+            }
+            Request::Forget { node } if node == gateway && ledger.is_ephemeral(node) => {
+                return self.let_leave(requester);
             }
             Request::Forget { node } => return self.forget_node(ledger, requester, node),
         };

@@ -188,6 +188,10 @@ impl RosterNode {
         if report.number <= self.last_report {
             return ReportEffect::Old;
         }
+        if self.last_report == 0 {
+            // A node that was removed may return in the same session. It ignores answers that are not numbered above its last one.
+            self.last_answer = report.last_answer;
+        }
         self.last_report = report.number;
         if core::mem::take(&mut self.has_earlier_slots) {
             self.change_slots(|slots| slots.retain(|attempt, _| report.held.contains(attempt)));

@@ -52,10 +52,12 @@ pub struct MasterSettings {
 }
 
 impl MasterSettings {
-    /// Whether the cluster of this ledger has more members than it needs replicas, and a level that allows workers.
+    /// Whether the cluster of this ledger has ephemeral members or more members than it needs replicas, and a level that allows
+    /// workers.
     #[must_use]
     pub fn has_workers(&self, ledger: &Ledger) -> bool {
-        ledger.level() >= WORKERS_LEVEL && ledger.members().nth(self.wanted_replicas()).is_some()
+        ledger.level() >= WORKERS_LEVEL
+            && (ledger.members.has_ephemeral() || ledger.members().nth(self.wanted_replicas()).is_some())
     }
 
     pub(crate) fn wanted_replicas(&self) -> usize {

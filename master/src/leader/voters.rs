@@ -171,7 +171,8 @@ impl Master {
     /// Learners that could vote now, in the order of joining. Where workers become learners, one with gaps in its history comes last,
     /// and only if one more loss would stop the cluster.
     fn ready_learners(&self, ledger: &Ledger) -> Vec<NodeId> {
-        let is_learner = |id: &NodeId| self.voter_planner.current.learners.contains(id);
+        let is_learner =
+            |id: &NodeId| self.voter_planner.current.learners.contains(id) && !ledger.is_ephemeral(*id);
         let learners = ledger.members().map(|member| member.id).filter(is_learner);
         let healthy = learners.filter(|id| self.is_healthy(*id));
         let (mut ready, incomplete): (Vec<_>, Vec<_>) =

@@ -3,7 +3,7 @@
 //! ```text
 //!   Head │ Former │ Members │ [Draining] │ Gateway… │ Facts… │ Jobs… │ Keys… │ EndedKeys… │ Started… │ [Recodex] │
 //!   [Parents…] │ [Schedules…] │ [PauseEnds…] │ [Leaders] │ [Batches…] │ [LastBatches] │
-//!   [OwedCalls…] │ [LastCall] │ [FilesFloor] │ [Absences] │ End
+//!   [OwedCalls…] │ [LastCall] │ [FilesFloor] │ [Absences] │ [Ephemeral] │ End
 //! ```
 //!
 //! Jobs are in the order of acceptance. Equal ledgers give equal pieces. Each piece has a limited size, so neither side
@@ -31,6 +31,7 @@ use crate::ledger::digest::RunningDigest;
 use crate::ledger::ended_jobs::EndTimeIndex;
 use crate::ledger::idempotency::{EndedKey, KeyRecord};
 use crate::ledger::key_usage::StartCounts;
+use crate::ledger::members::EphemeralNodes;
 use crate::ledger::recodex::RecodexRecord;
 use crate::ledger::retention::RetentionFloor;
 use crate::ledger::stored_job::StoredJob;
@@ -91,6 +92,8 @@ enum SnapshotPart {
     FilesFloor(u64),
     /// Members that restart or are silent. From level 3 on, if there are any.
     Absences(Absences),
+    /// From level 3 on, if there ever was an ephemeral member.
+    Ephemeral(EphemeralNodes),
 }
 
 /// The first piece.
@@ -192,12 +195,13 @@ impl Ledger {
             (self.wall_ms < self.latest_wall_ms).then_some(SnapshotPart::CorrectedTime(self.wall_ms));
         let files_floor = (self.files_floor > 0).then_some(SnapshotPart::FilesFloor(self.files_floor));
         let absences = self.absences.nodes().next().map(|_| SnapshotPart::Absences(self.absences.clone()));
+        let ephemeral = self.members.ephemeral().cloned().map(SnapshotPart::Ephemeral);
         let end = SnapshotPart::End(self.snapshot_totals());
         let before = [header, former, members].into_iter().chain(draining).chain(gateways).chain(facts);
         let after = keys.chain(ended).chain(started).chain(recodex).chain(parents).chain(schedules);
         let after = after.chain(leaders).chain(all_batches).chain(last_batches);
         let after = after.chain(calls).chain(last_call).chain(corrected).chain(files_floor);
-        let after = after.chain(absences).chain([end]);
+        let after = after.chain(absences).chain(ephemeral).chain([end]);
         let encode = |part| protocol::codec::encode(&part);
         before.map(encode).chain(jobs).chain(after.map(encode))
     }
@@ -338,6 +342,7 @@ impl LedgerBuilder {
             SnapshotPart::Absences(all) => {
                 core::mem::replace(&mut self.ledger.absences, all) == Absences::default()
             }
+            SnapshotPart::Ephemeral(nodes) => self.ledger.members.restore_ephemeral(nodes),
             SnapshotPart::Started(starts) => {
                 starts.into_iter().all(|started| self.ledger.key_usage.restore(started))
             }

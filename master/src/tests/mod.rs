@@ -14,6 +14,7 @@ mod divergence;
 mod draining;
 mod electing;
 mod ended_jobs;
+mod ephemeral;
 mod explaining;
 mod faults;
 mod holds;

@@ -14,6 +14,7 @@ mod dependencies;
 mod disks;
 mod door;
 mod drain;
+mod ephemeral;
 mod everyday;
 mod failover;
 mod failures;

@@ -11,6 +11,7 @@ impl Worker {
     /// Starts the shutdown: the node accepts no further attempts and reports this at once.
     pub fn shut_down(&mut self) {
         self.shutting_down = true;
+        self.give_back_terminated();
         self.update_draining();
     }
 

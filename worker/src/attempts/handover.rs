@@ -67,7 +67,7 @@ impl Worker {
     /// Takes over what the run before held. There may be more attempts than slots; no other starts until enough have ended.
     pub fn take_over(&mut self, handed: HandedAttempts) {
         self.held = handed.held;
-        let result = |(attempt, outcome)| (attempt, UnsettledResult { outcome, since_sent_ms: 0 });
+        let result = |(attempt, outcome)| (attempt, UnsettledResult::new(outcome));
         self.unsettled = handed.results.into_iter().map(result).collect();
         let returned = |(attempt, cause)| (attempt, ReturnedAttempt { cause, report_before: 0 });
         self.returned = handed.returned.into_iter().map(returned).collect();

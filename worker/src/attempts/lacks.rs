@@ -47,7 +47,8 @@ impl Worker {
     /// the job. This does not count as a failure.
     pub fn return_attempt(&mut self, attempt: AttemptRef, cause: LossCause) {
         if self.held.remove(&attempt).is_some() {
-            self.give_back(attempt, cause);
+            let is_terminated = self.is_ephemeral && self.shutting_down && cause == LossCause::Unsupervised;
+            self.give_back(attempt, if is_terminated { LossCause::Abandoned } else { cause });
             self.report();
             self.fill_slots();
         }

@@ -4,3 +4,4 @@ mod attached;
 mod guests;
 mod handover;
 mod minds;
+mod terminated;

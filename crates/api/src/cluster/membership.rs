@@ -11,6 +11,7 @@ use axum::response::{IntoResponse as _, Response};
 use http_service::{Problem, ProblemKind};
 use node::NodeView;
 use node::membership::{ClusterInfo, JoinRequest, MemberInfo, NEW_NODE, PROOF};
+use protocol::level::{EPHEMERAL_LEVEL, EPHEMERAL_TOO_EARLY};
 use protocol::{Member, Request};
 use serde::Serialize;
 
@@ -118,6 +119,37 @@ pub(crate) async fn join(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
+    admit(context, headers, body, false).await
+}
+
+pub(crate) async fn join_ephemeral(
+    State(context): State<ApiContext>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, Problem> {
+    admit(context, headers, body, true).await
+}
+
+/// Below the level of ephemeral nodes, the leader may run a program that cannot read their request.
+async fn check_ephemeral_level(context: &ApiContext) -> Result<(), Problem> {
+    let view = context.view().await?;
+    let level = view.summary.as_ref().map_or(view.ledger.level(), |summary| summary.cluster.level);
+    if level >= EPHEMERAL_LEVEL {
+        Ok(())
+    } else if view.has_quorum() && view.member(view.node).is_some() {
+        Err(Problem::new(ProblemKind::Invalid, EPHEMERAL_TOO_EARLY))
+    } else {
+        Err(Problem::new(ProblemKind::Starting, "this node does not know the level of its cluster yet")
+            .not_accepted())
+    }
+}
+
+async fn admit(
+    context: ApiContext,
+    headers: HeaderMap,
+    body: Body,
+    is_ephemeral: bool,
+) -> Result<Response, Problem> {
     let bytes = body::read(&headers, body, "body", SMALL_BODY_BYTES).await?;
     check_key(&context, &headers, &bytes)?;
     let JoinRequest { member: info, level } =
@@ -126,7 +158,10 @@ pub(crate) async fn join(
         })?;
     let member = parse_member(&info)?;
     let id = member.id;
-    context.request(Request::Join { member, level }).await?;
+    if is_ephemeral {
+        check_ephemeral_level(&context).await?;
+    }
+    context.request(Request::join(member, level, is_ephemeral)).await?;
     let mut view = context.view().await?;
     if view.ledger.member(id).is_none() && !context.node.handle.routing.forwards() {
         // The leader may be ahead of this node. A confirmed state contains the new member.

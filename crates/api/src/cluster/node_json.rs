@@ -27,6 +27,7 @@ pub(crate) fn node(context: &ApiContext, member: &Member, view: &NodeView) -> No
         role: role(alive && view.leader == Some(member.id)),
         voter: view.voters.contains(&member.id),
         replica: Some(view.replicas.as_ref().is_none_or(|replicas| replicas.contains(&member.id))),
+        ephemeral: view.ledger.is_ephemeral(member.id),
         alive,
         silent_since: silent_since_ms.map(text_of_time),
         stopped,

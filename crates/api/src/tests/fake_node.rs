@@ -230,6 +230,10 @@ impl FakeNode {
                 self.apply(vec![Command::Configure(ClusterChange::Member(member))]);
                 Answer::Done
             }
+            Request::JoinEphemeral { member, .. } => {
+                self.apply(vec![Command::Configure(ClusterChange::Ephemeral(member))]);
+                Answer::Done
+            }
             Request::Transfer { .. }
             | Request::Drain { .. }
             | Request::Forget { .. }
@@ -311,6 +315,9 @@ fn settings(chaos: bool, logdb: Option<String>) -> Settings {
         advertise: "n1.test".into(),
         founds: true,
         waits_for_all: false,
+        ephemeral: false,
+        idle_timeout_ms: None,
+        time_limit_ms: None,
         join: Vec::new(),
         expect: 1,
         voters: 3,

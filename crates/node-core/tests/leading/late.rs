@@ -27,6 +27,7 @@ fn member(id: u64) -> Member {
 
 pub(crate) fn settings(id: u64) -> CoreSettings {
     CoreSettings {
+        is_ephemeral: false,
         member: member(id),
         founder: FOUNDER,
         seed: id,

@@ -21,7 +21,18 @@ impl From<Member> for Announced {
     }
 }
 
+/// With so many announced addresses, those of nodes that are not members are dropped.
+const ANNOUNCED: usize = 2 * protocol::limits::MEMBERS;
+
 impl Driver {
+    pub(super) fn add_announced(&mut self, peer: NodeId, announced: Announced) {
+        if self.announced.len() >= ANNOUNCED {
+            let members = self.observer.members();
+            self.announced.retain(|node, _| members.iter().any(|member| member.id == *node));
+        }
+        self.announced.insert(peer, announced);
+    }
+
     pub(super) fn dial_peers(&mut self, core: &NodeCore) {
         let is_admitted = core.own_member().is_some_and(|member| member.boot == self.me.boot);
         // A new node's ledger names only the founder, but another node may lead. So all addresses it learned of are kept.

@@ -39,7 +39,11 @@ pub(super) fn open_lab(
         stats: context.handle.lab.clone(),
         last_request_id: LAB_REQUESTS,
     };
-    Ok(LabPorts::open(handle, options, senders.lab.clone())?)
+    let mut ports = LabPorts::open(handle, options, senders.lab.clone())?;
+    if settings.ephemeral {
+        ports.refuse_clients();
+    }
+    Ok(ports)
 }
 
 /// Returns `None` without settings for ReCodEx.

@@ -235,6 +235,7 @@ pub(crate) fn core_settings(
     let ticks = |ms: u64| usize::try_from((ms / tick_ms).max(1)).unwrap_or(1);
     node_core::CoreSettings {
         member: me,
+        is_ephemeral: settings.ephemeral,
         founder: identity.founder,
         seed: identity.node.0 ^ boot.0,
         heartbeat_ticks: ticks(settings.heartbeat_ms),

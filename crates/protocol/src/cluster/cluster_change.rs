@@ -30,6 +30,8 @@ pub enum ClusterChange {
         /// Time between the last message of the leader before it and the beginning of its work. `None`: it has heard none.
         silent_ms: Option<u64>,
     },
+    /// Like [`ClusterChange::Member`], for an ephemeral node. Expects that the node is not an ordinary member.
+    Ephemeral(Member),
 }
 
 impl ClusterChange {
@@ -38,6 +40,7 @@ impl ClusterChange {
             // The change to a level precedes everything that needs it.
             Self::Member(_) | Self::Open | Self::Leave(_) | Self::Drain { .. } | Self::Level(_) => 0,
             Self::Lead { .. } => 1,
+            Self::Ephemeral(_) => crate::level::EPHEMERAL_LEVEL,
         }
     }
 }

@@ -27,6 +27,7 @@
 //! | 3 | `kill_grace` and `lost_after` of a job |
 //! | 3 | [`crate::absence`]: [`crate::Command::Silent`], [`crate::Command::KeepTime`], [`crate::AttemptDetails::started_clock_ms`] |
 //! | 3 | [`RESTART_LEVEL`]: [`crate::Command::Restart`], [`crate::Command::Adopt`], their requests, [`crate::FactKind::Continued`] |
+//! | 3 | [`EPHEMERAL_LEVEL`]: [`crate::ClusterChange::Ephemeral`], [`crate::Request::JoinEphemeral`] |
 //!
 //! The ledger holds the level of its cluster. The leader raises it when all members know the next one. **Whatever is new is
 //! used only after that:** a command, a field of a job, a kind of fact, a piece of a snapshot, a message or a request. So
@@ -64,6 +65,13 @@ pub const RESERVATION_LEVEL: u16 = 3;
 
 /// From this level on, a node can restart while its attempts go on.
 pub const RESTART_LEVEL: u16 = 3;
+
+/// From this level on, a member can be ephemeral: it is never a replica, and is removed when it leaves or is lost.
+pub const EPHEMERAL_LEVEL: u16 = 3;
+
+/// Why a cluster below [`EPHEMERAL_LEVEL`] refuses an ephemeral node.
+pub const EPHEMERAL_TOO_EARLY: &str =
+    "the cluster takes ephemeral nodes only after all its nodes are updated to version 0.4 or newer";
 
 /// The data or the cluster has a higher level than a program knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -54,7 +54,7 @@ pub enum Request {
     },
     /// A ReCodEx request that is not a job.
     Recodex(RecodexCommand),
-    /// Remove a node that left from the members.
+    /// Remove a node that left from the members. An ephemeral node names itself when it leaves.
     Forget {
         /// The node.
         node: NodeId,
@@ -96,6 +96,21 @@ pub enum Request {
         /// The first run whose attempts the gateway has taken over.
         since: Boot,
     },
+    /// Like [`Request::Join`], for an ephemeral node. Needs level 3 of the cluster.
+    JoinEphemeral {
+        /// The node.
+        member: Member,
+        /// The newest level that its program knows.
+        level: u16,
+    },
+}
+
+impl Request {
+    /// The request of a node to join, whose program knows levels up to `level`.
+    #[must_use]
+    pub fn join(member: Member, level: u16, is_ephemeral: bool) -> Self {
+        if is_ephemeral { Self::JoinEphemeral { member, level } } else { Self::Join { member, level } }
+    }
 }
 
 /// The answer to a request.

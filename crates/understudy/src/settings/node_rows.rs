@@ -46,6 +46,14 @@ rows! {
         .check(|address| check::host_and_port(&address.unwrap_or_default()));
     /// Host name that other nodes use for this one [default: that of --listen]
     ADVERTISE: Option<String> = setting::<String>("node.advertise").flag(NODE, "advertise", "HOST");
+    /// Only run jobs: never vote or keep data, and be forgotten after leaving
+    EPHEMERAL: bool = setting("node.ephemeral").flag(NODE, "ephemeral", "true|false").default(false);
+    /// With --ephemeral: leave after this long without a job, such as 10m
+    IDLE_TIMEOUT: Option<u64> = setting("node.idle_timeout").flag(NODE, "idle-timeout", "DURATION")
+        .check_if_set(duration(1_000..=u64::MAX, "at least 1s"));
+    /// With --ephemeral: leave this long after the start, such as 8h
+    TIME_LIMIT: Option<u64> = setting("node.time_limit").flag(NODE, "time-limit", "DURATION")
+        .check_if_set(duration(1_000..=u64::MAX, "at least 1s"));
     /// Port for messages between nodes [default: 9990]
     BROKER_PORT: u16 = setting("node.broker_port").flag(PORTS, "broker-port", "PORT").shown_default(9990);
     /// Port for consensus, snapshots and history [default: 9991]

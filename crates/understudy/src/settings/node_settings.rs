@@ -104,7 +104,7 @@ fn build(values: &Values, role: Role) -> Result<Settings, Failure> {
     let expect = expect(values, voters)?;
     let heartbeat_ms = values.get(&row::HEARTBEAT_MS)?;
     let election_ms = election_ms(values, heartbeat_ms)?;
-    check_exposure(Settings {
+    check_exposure(check_ephemeral(Settings {
         replace_after_ms: replace_after(values, election_ms)?,
         name: values.get(&row::NAME)?,
         data: values.get(&row::DATA)?,
@@ -114,6 +114,9 @@ fn build(values: &Values, role: Role) -> Result<Settings, Failure> {
         http_port,
         advertise,
         founds: role == Role::Master,
+        ephemeral: values.get(&row::EPHEMERAL)?,
+        idle_timeout_ms: values.get(&row::IDLE_TIMEOUT)?,
+        time_limit_ms: values.get(&row::TIME_LIMIT)?,
         join: values.get(&row::JOIN)?,
         waits_for_all: values.get(&row::WAIT_FOR_ALL)?,
         expect,
@@ -160,7 +163,23 @@ fn build(values: &Values, role: Role) -> Result<Settings, Failure> {
         ended_jobs: values.get(&row::ENDED_JOBS)?,
         snapshot_bytes: values.get(&row::SNAPSHOT_BYTES)?,
         hold_dispatch: values.get(&row::HOLD_DISPATCH)?,
-    })
+    })?)
+}
+
+/// Refuses what an ephemeral node cannot do, and what only such a node may: a voter that ends by itself could take the majority
+/// with it.
+fn check_ephemeral(settings: Settings) -> Result<Settings, Failure> {
+    let only = "applies only to an ephemeral node: add --ephemeral";
+    match settings {
+        Settings { ephemeral: true, founds: true, .. } => Err(row::EPHEMERAL
+            .invalid("an ephemeral node cannot found a cluster: start it with `understudy worker`")),
+        Settings { ephemeral: true, recodex: Some(_), .. } => {
+            Err(row::EPHEMERAL.invalid("an ephemeral node cannot serve ReCodEx, which needs a replica"))
+        }
+        Settings { ephemeral: false, idle_timeout_ms: Some(_), .. } => Err(row::IDLE_TIMEOUT.invalid(only)),
+        Settings { ephemeral: false, time_limit_ms: Some(_), .. } => Err(row::TIME_LIMIT.invalid(only)),
+        _ => Ok(settings),
+    }
 }
 
 fn retention(values: &Values) -> Result<Retention, Failure> {

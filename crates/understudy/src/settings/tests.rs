@@ -298,3 +298,17 @@ fn the_configuration_page_lists_each_key_of_the_settings_files_and_no_other() {
     let unknown: Vec<_> = listed.iter().filter(|key| !known.contains(key)).collect();
     assert!(unknown.is_empty(), "docs/configuration.md lists keys that no settings file has: {unknown:?}");
 }
+
+#[test]
+fn only_a_worker_is_ephemeral_and_only_then_it_ends_by_itself() {
+    let settings =
+        read(&flags(&["--ephemeral", "--idle-timeout=10m", "--time-limit=8h"]), Role::Worker).unwrap();
+    assert_eq!(
+        (settings.ephemeral, settings.idle_timeout_ms, settings.time_limit_ms),
+        (true, Some(600_000), Some(28_800_000))
+    );
+    assert!(refusal("[node]\nephemeral = true").contains("cannot found a cluster"));
+    for key in ["idle_timeout", "time_limit"] {
+        assert!(refusal(&format!("[node]\n{key} = '1h'")).contains("add --ephemeral"));
+    }
+}

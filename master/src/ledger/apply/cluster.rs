@@ -17,8 +17,9 @@ impl EntryApplier<'_> {
 
     pub(super) fn configure(&mut self, change: &ClusterChange) -> Option<()> {
         match change {
-            ClusterChange::Member(member) => {
-                self.ledger.members.join(member).then_some(())?;
+            ClusterChange::Member(member) | ClusterChange::Ephemeral(member) => {
+                let is_ephemeral = matches!(change, ClusterChange::Ephemeral(_));
+                self.ledger.members.join(member, is_ephemeral).then_some(())?;
                 self.add_fact(FactKind::Joined { node: member.id, name: member.name.clone() });
             }
             ClusterChange::Open => {

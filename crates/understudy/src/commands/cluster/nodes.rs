@@ -33,7 +33,7 @@ pub(crate) fn print(nodes: &[Node]) -> Result<(), Failure> {
         let running = format!("{}/{}", node.running, node.slots);
         rows.push(row![
             node.name,
-            node.role,
+            if node.ephemeral { "ephemeral" } else { &node.role },
             voter,
             state(node),
             node.cpu_percent,
