@@ -43,6 +43,7 @@ pub fn app(client_web: ClientWeb) -> Result<GuardedService, String> {
     let log_store = logdb.map(|url| LogStoreClient::new(&url, &security, stop_switch.watch())).transpose()?;
     let proxy = ApiProxy::new(&servers, &security, log.clone(), port, Arc::clone(&stop_switch))?;
     tokio::spawn(proxy.clone().follow_leader());
+    tokio::spawn(security.clone().follow_people(move || servers.clone(), stop_switch.watch()));
     // Subscribes before the task starts, so that no change is missed.
     tokio::spawn(follow_stop_switch(stop_switch.watch(), Arc::clone(&stop_switch), log.clone()));
     let access = AccessRules::new(log.name(), hosts, chaos, stop_switch).with_security(security.clone());

@@ -107,6 +107,8 @@ fn example(body: &str) -> String {
         "JobFields" => r#"{"class": "echo", "payload": "hello"}"#,
         "BatchFields" => r#"{"jobs": [{"class": "echo", "payload": "hello"}]}"#,
         "ScheduleFields" => r#"{"name": "NAME", "cron": "30 2 * * *", "job": {"class": "echo"}}"#,
+        "PersonFields" => r#"{"role": "read", "token_sha256": "HASH"}"#,
+        "InvitationFields" => r#"{"kind": "user", "user": "NAME"}"#,
         "JobIds" => r#"{"ids": ["ID"]}"#,
         "WebhookFields" => r#"{"url": "https://hooks.example.org/x"}"#,
         "MessageFields" => r#"{"kind": "weather", "name": "hall", "value": 21.5}"#,

@@ -150,6 +150,7 @@ impl LogStore {
         };
         let reader =
             StoreReader::new(&settings.name, tables.clone(), last_receiver, Arc::clone(&health), directory);
+        follow_people(settings, &stop_switch);
         let mut hosts = settings.allowed_hosts.clone();
         hosts.push(settings.listen_host.clone());
         let access = AccessRules::new(&settings.name, hosts, settings.chaos, Arc::clone(&stop_switch));
@@ -221,6 +222,13 @@ impl LogStore {
         let _ = tokio::time::timeout(SHUTDOWN_PATIENCE, self.writer).await;
         self.tables.close().await;
     }
+}
+
+/// The copy of the people lies beside the database.
+fn follow_people(settings: &LogStoreSettings, stop_switch: &StopSwitch) {
+    let (security, sources) = (settings.security.clone(), settings.sources.clone());
+    security.people.keep_in(settings.database.with_extension(http_service::PEOPLE_FILE));
+    tokio::spawn(security.follow_people(move || sources.clone(), stop_switch.watch()));
 }
 
 fn text_file(path: &Path) -> Result<TextFile, StepError> {

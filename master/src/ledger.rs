@@ -16,6 +16,7 @@ mod leaders;
 mod lookup;
 mod members;
 mod mutants;
+pub(crate) mod people;
 pub(crate) mod recodex;
 pub(crate) mod retention;
 mod schedules;
@@ -47,6 +48,7 @@ use idempotency::IdempotencyKeys;
 use key_usage::KeyUsageTable;
 use leaders::Leaders;
 use members::Members;
+use people::People;
 use recodex::RecodexState;
 use retention::RetentionFloor;
 use schedules::Schedules;
@@ -76,6 +78,7 @@ pub struct Ledger {
     pub(crate) leaders: Leaders,
     pub(crate) members: Members,
     pub(crate) absences: Absences,
+    pub(crate) people: Arc<People>,
     pub(crate) gateways: GatewaySessions,
     pub(crate) facts: RecentFacts,
     pub(crate) open: bool,
@@ -197,6 +200,12 @@ impl Ledger {
     /// All members, in the order of joining.
     pub fn members(&self) -> impl Iterator<Item = &Member> + '_ {
         self.members.iter()
+    }
+
+    /// People and invitations.
+    #[must_use]
+    pub fn people(&self) -> &People {
+        &self.people
     }
 
     /// The name of a member, or of an ephemeral one that was removed recently. For any other node, its id.

@@ -28,6 +28,7 @@
 //! flags, HTTP, files, signals. **Driven by:** `cargo test -p tests` or `scripts/test`. **Leaves out:** the browser
 //! (`tests/browser`, in Python). Without Docker, the container tests print `not run: no Docker`.
 
+pub mod account;
 pub mod bridge;
 pub mod chat;
 pub mod client;

@@ -139,6 +139,31 @@ impl Machine {
         ended.out
     }
 
+    /// The words before a command of the user without rights, who has a home folder and no settings.
+    fn user(&self) -> String {
+        let (etc, ids) = (self.etc.display(), format!("--reuid={USER} --regid={USER} --clear-groups"));
+        format!("setpriv {ids} env -i HOME={etc} PATH={etc}:/usr/bin:/bin")
+    }
+
+    /// Runs commands as that user.
+    #[must_use]
+    pub fn as_user(&self, script: &str) -> ProcessOutput {
+        self.namespaces.shell(&format!("cd /; {} sh -ec '{}'", self.user(), script.replace('\'', r"'\''")))
+    }
+
+    /// Runs a line with `init` or `join` as that user, and waits until the node says that it is ready.
+    pub async fn set_up(&mut self, line: &str) {
+        let own = format!("{} {line}", self.user());
+        self.node.words =
+            self.namespaces.entry().into_iter().chain(own.split_whitespace().map(String::from)).collect();
+        self.node.start();
+        eventually("the node is ready", async || {
+            assert!(self.node.runs(), "{}", self.node.last_lines(10));
+            self.node.printed().contains("may run scripts").then_some(())
+        })
+        .await;
+    }
+
     /// The status, as the node of this machine has it. Null if it gives none.
     #[must_use]
     pub fn status(&self) -> Value {

@@ -237,6 +237,7 @@ fn weight_bytes(request: &Request) -> usize {
         | Request::Forget { .. }
         | Request::ForgetJobs { .. }
         | Request::ForgetFiles { .. }
+        | Request::People(_)
         | Request::Restart
         | Request::Adopt { .. }
         | Request::Recodex(_) => 256 + RECODEX_MESSAGE_BYTES,

@@ -276,6 +276,18 @@ operations! {
         [] WebhookFields => 200: WebhookTest;
     GetCaller: GET "/api/v1/self" "Read name and role of the token that is sent"
         [] => 200: Identity;
+    ListPeople: GET "/api/v1/people" "List the people who were added to the cluster"
+        [] => 200: People;
+    AddToken: POST "/api/v1/people/{name}/tokens" "Give a person a token, of which only the hash is sent"
+        [] PersonFields => 200: Person;
+    RemovePerson: DELETE "/api/v1/people/{name}" "Remove a person with all tokens and invitations"
+        [] => 200: Person;
+    CreateInvitation: POST "/api/v1/invitations" "Invite machines or a person"
+        [] InvitationFields => 201: Invitation;
+    ListInvitations: GET "/api/v1/invitations" "List the open invitations"
+        [] => 200: Invitations;
+    WithdrawInvitation: DELETE "/api/v1/invitations/{name}" "Withdraw the invitation with this id"
+        [] => 200: Invitation;
     GetStatus: GET "/api/v1/status" "Read leader, nodes and the number of jobs by state"
         [] => 200: Status;
     ListNodes: GET "/api/v1/nodes" "List the nodes"

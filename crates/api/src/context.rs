@@ -416,6 +416,7 @@ fn job_of(request: &Request) -> Option<JobId> {
         | Request::Forget { .. }
         | Request::ForgetJobs { .. }
         | Request::ForgetFiles { .. }
+        | Request::People(_)
         | Request::Restart
         | Request::Adopt { .. }
         | Request::Recodex(_) => None,

@@ -23,6 +23,7 @@ mod jobs;
 mod limits;
 mod logs;
 mod messages;
+mod people;
 mod router;
 mod schedules;
 mod series;
@@ -44,6 +45,7 @@ pub fn service(node: NodeContext, pages: impl FnOnce(Router) -> Router) -> Guard
     let context = ApiContext::new(node, rules);
     tokio::spawn(recent::watch(context.clone()));
     tokio::spawn(contacts::watch(context.clone()));
+    tokio::spawn(people::watch(context.clone()));
     let api = router::router(context.clone());
     let cluster_log = logs::ClusterLog::new(context.clone());
     let logging = logdb::logging_router(context.node.log.clone(), Some(cluster_log.source()));

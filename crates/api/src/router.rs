@@ -19,6 +19,7 @@ use crate::http::forwarding::{self, Need, Place};
 use crate::http::owners;
 use crate::http::response::Reply;
 use crate::jobs::{adjust, bulk, job, retry, summary, usage};
+use crate::people::{self, admission, invitations};
 use crate::submit::{batch, webhooks};
 use crate::{backup, batches, disk, events, files, jobs, logs, messages, schedules, submit};
 
@@ -29,6 +30,17 @@ const READ_FILES: Handler = |context, call, _| match call.operation() {
     Operation::GetBatchFiles => files::results::of_batch(context, call).boxed(),
     Operation::GetFileRoom => files::room(context, call).boxed(),
     _ => files::get(context, call).boxed(),
+};
+
+const ADJUST_ALL: Handler = |context, call, body| adjust::all(context, call, body).boxed();
+
+const PEOPLE: Handler = |context, call, body| match call.operation() {
+    Operation::AddToken => people::add(context, call, body).boxed(),
+    Operation::RemovePerson => people::remove(context, call).boxed(),
+    Operation::CreateInvitation => invitations::create(context, call, body).boxed(),
+    Operation::ListInvitations => invitations::list(context).boxed(),
+    Operation::WithdrawInvitation => invitations::withdraw(context, call).boxed(),
+    _ => people::list(context).boxed(),
 };
 
 /// The handler of an operation. `None` for those that every process has.
@@ -43,9 +55,7 @@ fn handler(operation: Operation) -> Option<Handler> {
         SummarizeJobs => |context, call, _| summary::get(context, call).boxed(),
         RetryJobs | ResubmitJobs => |context, call, body| bulk::retry(context, call, body).boxed(),
         CancelJobs => |context, call, _| bulk::cancel(context, call).boxed(),
-        HoldJobs | ReleaseJobs | SetPriorities => {
-            |context, call, body| adjust::all(context, call, body).boxed()
-        }
+        HoldJobs | ReleaseJobs | SetPriorities => ADJUST_ALL,
         HoldJob | ReleaseJob | SetPriority => |context, call, body| adjust::one(context, call, body).boxed(),
         GetJob => |context, call, _| job::get(context, call).boxed(),
         GetOutput => |context, call, _| job::output(context, call).boxed(),
@@ -79,6 +89,8 @@ fn handler(operation: Operation) -> Option<Handler> {
         PreviewSchedule => |_, call, _| schedules::preview::get(call).boxed(),
         TestWebhook => |context, call, body| webhooks::test(context, call, body).boxed(),
         GetCaller => |_, call, _| owners::identity(call).boxed(),
+        ListPeople | AddToken | RemovePerson => PEOPLE,
+        CreateInvitation | ListInvitations | WithdrawInvitation => PEOPLE,
         GetStatus => |context, call, _| nodes::status(context, call).boxed(),
         ListNodes => |context, _, _| nodes::list(context).boxed(),
         ListLosses => |context, _, _| crate::cluster::losses::list(context).boxed(),
@@ -160,6 +172,9 @@ pub(super) fn router(context: ApiContext) -> Router {
         .route(membership::JOIN_PATH, post(membership::join))
         .route(node::membership::JOIN_EPHEMERAL_PATH, post(membership::join_ephemeral))
         .route(membership::CLUSTER_PATH, get(membership::cluster))
+        .route(http_service::invitation::ADMISSION_PATH, post(admission::admit))
+        .route(http_service::CERTIFICATE_PATH, post(admission::sign))
+        .route(http_service::PEOPLE_PATH, get(people::share))
         .route(schedules::runnable::PATH, get(schedules::runnable::get))
         .route(usage::PATH, get(usage::get))
         .route("/api/{*rest}", any(unknown))

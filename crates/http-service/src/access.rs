@@ -82,11 +82,14 @@ impl AccessRules {
         }
     }
 
-    /// Adds tokens and TLS. A token is then required for all paths except `/livez`, `/readyz`, `/stop`, login and the style of pages.
+    /// Adds tokens and TLS. A token is then required for all paths except `/livez`, `/readyz`, `/stop`, login, admission and the style of pages.
     #[must_use]
     pub fn with_security(self, security: HttpSecurity) -> Self {
         Self {
-            token_auth: security.tokens.clone().map(|tokens| Arc::new(TokenAuth::new(tokens))),
+            token_auth: security
+                .tokens
+                .clone()
+                .map(|tokens| Arc::new(TokenAuth::new(tokens, security.people.clone()))),
             security,
             ..self
         }

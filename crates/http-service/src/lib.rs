@@ -15,15 +15,18 @@ mod access;
 mod caller;
 mod client;
 pub mod cut;
+pub mod invitation;
 mod login;
 mod metrics;
 mod neighbour;
 mod page;
+mod people;
 mod problem;
 pub mod proxy;
 mod reloaded;
 mod removed_token;
 mod role;
+pub mod secret;
 mod security;
 mod server;
 mod service;
@@ -47,6 +50,7 @@ pub use metrics::{MetricsText, RequestMetrics};
 pub use neighbour::{ClusterClient, ClusterRequest, Origin, read_body};
 pub use page::wants_html;
 pub use page::{asset, escape as escape_html, read_in_debug_build, sentence};
+pub use people::{PEOPLE_FILE, PEOPLE_PATH, People, PeopleList, PeopleVersion};
 pub use problem::{Problem, ProblemKind};
 pub use reloaded::Reloaded;
 pub use role::Role;
@@ -56,6 +60,9 @@ pub use service::{GuardedService, unknown, wrong_method};
 pub use stop::StopSwitch;
 pub use text::safe;
 pub use text_file::read_text;
-pub use tls::{Authorities, Certificate};
+pub use tls::{
+    Authorities, Authority, CERTIFICATE_LIFETIME_MS, CERTIFICATE_PATH, Certificate, CertificateRequest,
+    Renewal,
+};
 pub use token::{TOKEN_LEAST_BYTES, TOKEN_MOST_BYTES, Token};
-pub use token_list::TokenList;
+pub use token_list::{TokenList, parse_name};

@@ -25,6 +25,7 @@ use serde::Deserialize;
 use crate::access::AccessRules;
 use crate::caller::{AuditLine, Caller, Peer};
 use crate::page;
+use crate::people::People;
 use crate::problem::{Problem, ProblemKind};
 use crate::reloaded::Reloaded;
 use crate::role::Act;
@@ -55,6 +56,7 @@ fn now_s() -> u64 {
 #[derive(Debug)]
 pub(crate) struct TokenAuth {
     tokens: Reloaded<TokenList>,
+    people: People,
     failed_logins: Mutex<FailedLogins>,
 }
 
@@ -87,28 +89,43 @@ enum Credentials {
 }
 
 impl TokenAuth {
-    pub(crate) fn new(tokens: Reloaded<TokenList>) -> Self {
-        Self { tokens, failed_logins: Mutex::new(FailedLogins { count: 0, since: Instant::now() }) }
+    pub(crate) fn new(tokens: Reloaded<TokenList>, people: People) -> Self {
+        Self { tokens, people, failed_logins: Mutex::new(FailedLogins { count: 0, since: Instant::now() }) }
+    }
+
+    /// Looks in the token file, then among the people.
+    pub(crate) fn find(&self, given: &[u8]) -> Option<Token> {
+        self.tokens.now().find(given).cloned().or_else(|| self.people.find(given))
+    }
+
+    /// Returns when this token is no longer accepted.
+    pub(crate) async fn until_removed(&self, token: &Token) {
+        let mut people = self.people.changes();
+        let is_removed = || self.find(token.text().as_bytes()).is_none();
+        tokio::select! {
+            () = self.tokens.until(|_| is_removed()) => {}
+            () = async { while !is_removed() && people.changed().await.is_ok() {} } => {}
+        }
     }
 
     fn check(&self, headers: &mut HeaderMap) -> Credentials {
-        let tokens = self.tokens.now();
         if let Some(given) = headers.get(header::AUTHORIZATION) {
             let token = given.as_bytes().split_first_chunk::<7>();
             let token = token.filter(|(scheme, _)| scheme.eq_ignore_ascii_case(b"Bearer "));
-            let token = token.and_then(|(_, token)| tokens.find(token.trim_ascii()));
-            return token.cloned().map_or(Credentials::Invalid, Credentials::Valid);
+            let token = token.and_then(|(_, token)| self.find(token.trim_ascii()));
+            return token.map_or(Credentials::Invalid, Credentials::Valid);
         }
         let cookies = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());
         let pairs = cookies.flat_map(|value| value.split(';')).filter_map(|pair| pair.trim().split_once('='));
         let mut marks = pairs.filter(|(name, _)| *name == COOKIE).take(MARKS);
         // An expired cookie does not count as a failed attempt.
-        let Some(token) = marks.find_map(|(_, mark)| tokens.of_mark(mark, now_s())) else {
+        let Some(token) = marks.find_map(|(_, mark)| self.find(&self.tokens.now().of_mark(mark, now_s())?))
+        else {
             return Credentials::Missing;
         };
         drop(marks);
         headers.insert(header::AUTHORIZATION, token.bearer());
-        Credentials::Valid(token.clone())
+        Credentials::Valid(token)
     }
 
     /// Counts a failed attempt and returns the error for it.
@@ -133,8 +150,10 @@ impl AccessRules {
         // `/stop` has its own rules: it must be enabled, and pages of other sites cannot use it.
         let path = request.uri.path();
         let is_public = || {
-            matches!(path, "/livez" | "/readyz" | "/stop" | "/login" | "/logout")
-                || page::is_public_file(path)
+            matches!(
+                path,
+                "/livez" | "/readyz" | "/stop" | "/login" | "/logout" | crate::invitation::ADMISSION_PATH
+            ) || page::is_public_file(path)
         };
         let Some(auth) = self.token_auth.as_ref().filter(|_| !is_public()) else {
             if peer.has_tls {
@@ -208,7 +227,7 @@ async fn log_in(
     };
     // People paste their whole line of the token file, too.
     let given = login.token.split_whitespace().next_back().unwrap_or_default();
-    let Some(token) = auth.tokens.now().find(given.as_bytes()).cloned() else {
+    let Some(token) = auth.find(given.as_bytes()) else {
         let problem = auth.count_failure();
         let (status, alert) = match problem.kind {
             ProblemKind::RateLimited => return problem.into_response(),
@@ -216,7 +235,11 @@ async fn log_in(
         };
         return (status, form(&login.to, alert)).into_response();
     };
-    let mark = token.session_mark(now_s() + SESSION_S);
+    let (listed, until_s) = (auth.tokens.now(), now_s() + SESSION_S);
+    let mark = match listed.find(given.as_bytes()) {
+        Some(_) => token.session_mark(None, until_s),
+        None => listed.own().session_mark(Some(&token), until_s),
+    };
     let secure = if Caller::of(&extensions).has_tls() { "; Secure" } else { "" };
     let cookie = mark.map(|mark| {
         format!("{COOKIE}={mark}; Path=/; Max-Age={SESSION_S}; HttpOnly; SameSite=Strict{secure}")
@@ -262,7 +285,7 @@ fn form(to: &str, alert: &str) -> Html<String> {
          <input type=\"hidden\" name=\"to\" value=\"{to}\">\
          <p><label for=\"token\">Token</label>\
          <input id=\"token\" type=\"password\" name=\"token\" autocomplete=\"current-password\" required autofocus></p>\
-         <p class=\"hint\">Yours is in the file that the nodes were started with (<code>--token-file</code>). A login lasts 12 hours.</p>\
+         <p class=\"hint\"><code>understudy login --show-token</code> prints yours, or it is in the nodes' token file (<code>--token-file</code>). A login lasts 12 hours.</p>\
          <p><button class=\"main\">Log in</button></p></form>"
     );
     page::page("Log in", &body)

@@ -56,6 +56,18 @@ impl<T> Reloaded<T> {
         Ok(Self(Arc::new(Source { files, parse, first_texts, value, changed: Notify::new() })))
     }
 
+    /// A value that no file has.
+    pub(crate) fn in_memory(value: T) -> Self {
+        let (files, first_texts, changed) = Default::default();
+        let parse = |_: &[PathBuf], _: &[String]| Err(String::new());
+        Self(Arc::new(Source { files, parse, first_texts, value: RwLock::new(Arc::new(value)), changed }))
+    }
+
+    pub(crate) fn replace(&self, value: T) {
+        *self.0.value.write() = Arc::new(value);
+        self.0.changed.notify_waiters();
+    }
+
     /// The value of the last files that were valid.
     #[must_use]
     pub fn now(&self) -> Arc<T> {
@@ -76,7 +88,7 @@ impl<T> Reloaded<T> {
 
     /// Reads the files again and again, and reports each change once. A pipe can be read only once, so it is left alone.
     pub(crate) async fn follow(self, report: fn(Result<&T, &str>)) {
-        if !self.0.files.iter().all(|file| file.is_file()) {
+        if self.0.files.is_empty() || !self.0.files.iter().all(|file| file.is_file()) {
             return;
         }
         let mut seen = Ok(self.0.first_texts.clone());
@@ -91,8 +103,7 @@ impl<T> Reloaded<T> {
             match seen.as_ref().map_err(String::clone).and_then(|texts| (self.0.parse)(&self.0.files, texts))
             {
                 Ok(value) => {
-                    *self.0.value.write() = Arc::new(value);
-                    self.0.changed.notify_waiters();
+                    self.replace(value);
                     report(Ok(&self.now()));
                 }
                 Err(why) => report(Err(&why)),

@@ -1,6 +1,7 @@
-//! A token that is removed from its file learns nothing more from requests that it has made before.
+//! A token that is removed learns nothing more from requests that it has made before.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use axum::body::{Body, Bytes, HttpBody};
@@ -9,37 +10,32 @@ use axum::http::{Method, header};
 use axum::response::{IntoResponse as _, Response};
 use hyper::body::Frame;
 
+use crate::access::AccessRules;
 use crate::caller::Caller;
+use crate::login::TokenAuth;
 use crate::problem::{Problem, ProblemKind};
-use crate::reloaded::Reloaded;
-use crate::security::HttpSecurity;
 use crate::token::Token;
-use crate::token_list::TokenList;
 
 const REMOVED: &str = "the token has been removed";
 
 /// The token of a request that is being answered.
 pub(crate) struct TokenInUse {
     token: Token,
-    tokens: Reloaded<TokenList>,
+    tokens: Arc<TokenAuth>,
     is_read: bool,
 }
 
 impl TokenInUse {
     /// Returns `None` if the request has needed no token.
-    pub(crate) fn of(security: &HttpSecurity, request: &Parts) -> Option<Self> {
-        let (tokens, token) = (security.tokens.clone()?, Caller::of(&request.extensions).token.clone()?);
+    pub(crate) fn of(access: &AccessRules, request: &Parts) -> Option<Self> {
+        let (tokens, token) = (access.token_auth.clone()?, Caller::of(&request.extensions).token.clone()?);
         Some(Self { token, tokens, is_read: request.method == Method::GET })
-    }
-
-    fn is_missing_in(&self, tokens: &TokenList) -> bool {
-        tokens.find(self.token.text().as_bytes()).is_none()
     }
 
     /// Refuses a read that has waited beyond the removal of its token, and cuts a stream at that moment. A change has been made, so
     /// it gets its answer. A body of known length has nothing that is newer than its head.
     pub(crate) fn guard(self, response: Response) -> Response {
-        if self.is_read && self.is_missing_in(&self.tokens.now()) {
+        if self.is_read && self.tokens.find(self.token.text().as_bytes()).is_none() {
             return Problem::new(ProblemKind::Unauthorized, REMOVED).into_response();
         }
         if response.body().size_hint().exact().is_some()
@@ -47,7 +43,7 @@ impl TokenInUse {
         {
             return response;
         }
-        let removal = async move { self.tokens.until(|tokens| self.is_missing_in(tokens)).await };
+        let removal = async move { self.tokens.until_removed(&self.token).await };
         response.map(|body| Body::new(UntilRemoval { body, removal: Some(Box::pin(removal)) }))
     }
 }

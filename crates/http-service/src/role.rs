@@ -24,7 +24,9 @@ impl Role {
         }
     }
 
-    pub(crate) fn parse(word: &str) -> Option<Self> {
+    /// The role with this word, in any case.
+    #[must_use]
+    pub fn parse(word: &str) -> Option<Self> {
         [Self::Read, Self::Submit, Self::Admin]
             .into_iter()
             .find(|role| role.word().eq_ignore_ascii_case(word))
@@ -45,7 +47,7 @@ pub(crate) enum Act {
 impl Act {
     /// A change below `/api/` that is not named here needs `admin`. Forms of pages change nothing but through the API.
     pub(crate) fn of(method: &Method, path: &str) -> Self {
-        if path.starts_with("/internal/") || path == "/api/v1/backup" {
+        if path.starts_with("/internal/") || matches!(path, "/api/v1/backup" | "/api/v1/invitations") {
             return Self::Administer;
         }
         if matches!(*method, Method::GET | Method::HEAD) {

@@ -1,13 +1,15 @@
 //! What protects the HTTP of a process, towards its clients and towards the processes that it calls.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::OptionFuture;
 use system::clock::wall_ms;
 
 use crate::metrics::MetricsText;
+use crate::people::People;
 use crate::reloaded::Reloaded;
-use crate::tls::{Authorities, Certificate};
+use crate::tls::{Authorities, Certificate, Renewal};
 use crate::token_list::TokenList;
 
 /// Time between two checks of the certificate.
@@ -20,8 +22,12 @@ const REMIND_EVERY: Duration = Duration::from_secs(24 * 60 * 60);
 pub struct HttpSecurity {
     /// The tokens that requests must present. One of them is presented to other processes.
     pub tokens: Option<Reloaded<TokenList>>,
+    /// People whose tokens are accepted beside these.
+    pub people: People,
     /// With a certificate the port speaks TLS, and other nodes are called by TLS.
     pub certificate: Option<Reloaded<Certificate>>,
+    /// What renews the certificate, if this process has made it.
+    pub renewal: Option<Arc<Renewal>>,
     /// Whether plain HTTP is still accepted, and used towards nodes without TLS.
     pub is_tls_optional: bool,
     /// Who vouches for the certificates of others.
@@ -33,12 +39,17 @@ impl HttpSecurity {
         self.certificate.is_some() && !self.is_tls_optional
     }
 
-    /// Checks the certificate as a client would, and with `advertised` also as a node that calls this host. Returns warnings.
+    /// Checks the certificate as a client would, and with `advertised` also as a node that calls this host. Returns warnings. A certificate
+    /// that the process makes itself is checked only while it serves.
     ///
     /// # Errors
     /// Why it would be refused.
     pub fn check_certificate(&self, advertised: Option<&str>) -> Result<Vec<String>, String> {
-        let Some(certificate) = &self.certificate else { return Ok(Vec::new()) };
+        let Some(certificate) =
+            self.certificate.as_ref().filter(|_| self.renewal.is_none() || advertised.is_none())
+        else {
+            return Ok(Vec::new());
+        };
         certificate.now().check(&self.authorities, advertised, wall_ms())
     }
 
@@ -81,6 +92,9 @@ impl HttpSecurity {
     /// Takes over the changes of the files, and logs what is wrong with the certificate.
     pub(crate) async fn follow_files(self) {
         let problems = self.certificate.is_some().then(|| self.clone().log_certificate_problems());
+        // A node without the key has to ask others, which it knows and this server does not.
+        let signs = self.renewal.as_ref().is_some_and(|renewal| renewal.authority.is_some());
+        let renewal = signs.then(|| self.clone().renew_certificate(Vec::new));
         let tokens = self.tokens.map(|tokens| {
             tokens.follow(|read| match read {
                 Ok(list) => {
@@ -105,6 +119,7 @@ impl HttpSecurity {
         });
         tokio::join!(
             OptionFuture::from(problems),
+            OptionFuture::from(renewal),
             OptionFuture::from(tokens),
             OptionFuture::from(certificate),
             OptionFuture::from(authorities)

@@ -145,7 +145,7 @@ impl ServiceState {
             None => {
                 let stamp =
                     self.access.header_stamp.as_ref().filter(|_| head.uri.path().starts_with("/api/"));
-                let token = TokenInUse::of(&self.access.security, &head);
+                let token = TokenInUse::of(&self.access, &head);
                 let Ok(mut response) = self.routes.clone().call(Request::from_parts(head, body)).await;
                 if let Some(token) = token {
                     response = token.guard(response);

@@ -1,11 +1,14 @@
 //! TLS of HTTP: the certificate of a server, and the authorities that a client trusts. Both follow their files.
 
+mod authority;
 mod check;
+mod renewal;
 
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
 
 use http_callbacks::https::{cryptography, machine_authorities};
+use protocol::people::SecretHash;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
@@ -20,13 +23,17 @@ use rustls::{
 use tokio_rustls::TlsAcceptor;
 
 use crate::reloaded::Reloaded;
+pub use authority::Authority;
 use check::Fields;
+pub use renewal::{CERTIFICATE_LIFETIME_MS, CERTIFICATE_PATH, CertificateRequest, Renewal};
 
 /// The first byte of a TLS connection. No HTTP request begins with it.
 pub(crate) const HANDSHAKE_BYTE: u8 = 0x16;
 /// How rustls begins the text of a certificate that it refuses.
 pub(crate) const BAD_CERTIFICATE: &str = "invalid peer certificate";
-const NO_TLS: &str = "it speaks no TLS: use http://, or give it a certificate";
+/// Why a server is refused by the holder of an invitation.
+pub(crate) const OTHER_AUTHORITY: &str = "its certificate is from another authority";
+pub(crate) const NO_TLS: &str = "it speaks no TLS: use http://, or give it a certificate";
 const NO_NAMES: &str = "it has no subjectAltName, which must name the host";
 const BAD_ALGORITHM: &str = "it or an intermediate certificate is signed with an unsupported algorithm, such as SHA-1 or ECDSA with SHA-512; \
      sign it with SHA-256 or SHA-384, by an RSA, P-256 or P-384 key";
@@ -147,30 +154,42 @@ impl Authorities {
         own.map(|own| Self(Some(own)))
     }
 
-    /// Starts a client that trusts these authorities. The processes are in the local network, so a proxy set in the environment is
-    /// ignored, and none of them redirects.
+    /// Starts a client that trusts these authorities.
     pub fn client(&self) -> reqwest::ClientBuilder {
-        let verifier = Verifier {
-            authorities: self.clone(),
-            algorithms: cryptography().signature_verification_algorithms,
-        };
-        let builder =
-            ClientConfig::builder_with_provider(cryptography()).with_safe_default_protocol_versions();
-        let builder = builder.unwrap_or_else(|error| unreachable!("ring has the default versions: {error}"));
-        let tls =
-            builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth();
-        reqwest::Client::builder()
-            .no_proxy()
-            .redirect(reqwest::redirect::Policy::none())
-            .tls_backend_preconfigured(tls)
+        client_with(Trust::Authorities(self.clone()))
     }
+}
+
+/// Starts a client that trusts only the authority whose certificate has this SHA-256.
+pub(crate) fn pinned_client(authority: SecretHash) -> reqwest::ClientBuilder {
+    client_with(Trust::Pinned(authority))
+}
+
+/// The processes are in the local network, so a proxy set in the environment is ignored, and none of them redirects.
+fn client_with(trust: Trust) -> reqwest::ClientBuilder {
+    let verifier = Verifier { trust, algorithms: cryptography().signature_verification_algorithms };
+    let builder = ClientConfig::builder_with_provider(cryptography()).with_safe_default_protocol_versions();
+    let builder = builder.unwrap_or_else(|error| unreachable!("ring has the default versions: {error}"));
+    let tls = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth();
+    reqwest::Client::builder()
+        .no_proxy()
+        .redirect(reqwest::redirect::Policy::none())
+        .tls_backend_preconfigured(tls)
+}
+
+/// Who must have signed the certificate of a server.
+#[derive(Debug)]
+enum Trust {
+    Authorities(Authorities),
+    /// The certificate with this SHA-256, which the server sends along.
+    Pinned(SecretHash),
 }
 
 /// Makes the usual checks of rustls with the authorities of the moment. Those of the machine are read at the first need, so that
 /// a command without TLS starts no later for them.
 #[derive(Debug)]
 struct Verifier {
-    authorities: Authorities,
+    trust: Trust,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
@@ -183,7 +202,15 @@ impl ServerCertVerifier for Verifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        verify_chain(own, chain, self.authorities.now().as_deref(), now)?;
+        let trusted = match &self.trust {
+            Trust::Authorities(authorities) => authorities.now(),
+            Trust::Pinned(pin) => {
+                let pinned = chain.iter().find(|sent| crate::secret::hash(sent) == *pin);
+                let pinned = pinned.ok_or_else(|| Error::General(OTHER_AUTHORITY.into()))?;
+                Some(Arc::new(OwnAuthorities::new(vec![pinned.clone().into_owned()])))
+            }
+        };
+        verify_chain(own, chain, trusted.as_deref(), now)?;
         verify_server_name(&ParsedCertificate::try_from(own)?, name).map(|()| ServerCertVerified::assertion())
     }
 

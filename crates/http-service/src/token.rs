@@ -4,11 +4,12 @@ use std::fmt;
 use std::sync::Arc;
 
 use axum::http::HeaderValue;
+use chacha20poly1305::ChaCha20Poly1305;
 use chacha20poly1305::aead::{AeadInPlace as _, KeyInit as _};
-use chacha20poly1305::{ChaCha20Poly1305, Nonce, Tag};
 use sha2::{Digest as _, Sha256};
 
 use crate::role::Role;
+use crate::secret::random;
 
 /// Minimum length, so that a token cannot be guessed.
 pub const TOKEN_LEAST_BYTES: usize = 32;
@@ -18,7 +19,7 @@ const NONCE_BYTES: usize = 12;
 const UNTIL_BYTES: usize = 8;
 const PROOF_BYTES: usize = 16;
 
-/// One line of a token file.
+/// One line of a token file, or the token of a person.
 #[derive(Clone)]
 pub struct Token(Arc<TokenState>);
 
@@ -57,7 +58,9 @@ impl Token {
         self.0.role
     }
 
-    pub(crate) fn text(&self) -> &str {
+    /// The secret itself.
+    #[must_use]
+    pub fn text(&self) -> &str {
         &self.0.text
     }
 
@@ -71,33 +74,26 @@ impl Token {
         value
     }
 
-    /// Creates a session mark that is valid until `until_s` (wall time in seconds). Returns `None` if the system has no random
-    /// numbers.
-    pub(super) fn session_mark(&self, until_s: u64) -> Option<String> {
-        let mut nonce = [0; NONCE_BYTES];
-        getrandom::fill(&mut nonce).ok()?;
-        let until = until_s.to_be_bytes();
-        let proof = self.0.marks.encrypt_in_place_detached(&nonce.into(), &until, &mut []).ok()?;
-        Some(nonce.iter().chain(&until).chain(proof.iter()).map(|byte| format!("{byte:02x}")).collect())
+    /// Creates a session mark that is valid until `until_s` (wall time in seconds). It stands for this token, or for `other`, which it
+    /// then carries encrypted: of a person's token, processes know only the hash. Returns `None` if the system has no random numbers.
+    pub(super) fn session_mark(&self, other: Option<&Self>, until_s: u64) -> Option<String> {
+        let (nonce, until) = (random::<NONCE_BYTES>().ok()?, until_s.to_be_bytes());
+        let mut carried = other.map_or("", Self::text).as_bytes().to_vec();
+        let proof = self.0.marks.encrypt_in_place_detached(&nonce.into(), &until, &mut carried).ok()?;
+        Some(hex::encode([&nonce[..], &until, &proof, &carried].concat()))
     }
 
-    /// Returns true if this token made the mark and the mark has not expired.
-    pub(super) fn is_valid_mark(&self, mark: &str, now_s: u64) -> bool {
-        let Some(bytes) = unhex(mark) else { return false };
-        let (nonce, rest) = bytes.split_at(NONCE_BYTES);
-        let (until, proof) = rest.split_at(UNTIL_BYTES);
-        let until_s = until.iter().fold(0_u64, |sum, byte| (sum << 8) | u64::from(*byte));
-        let (nonce, proof) = (Nonce::from_slice(nonce), Tag::from_slice(proof));
-        now_s < until_s && self.0.marks.decrypt_in_place_detached(nonce, until, &mut [], proof).is_ok()
+    /// Returns the text of the token that a mark stands for, if this token made the mark and it has not expired.
+    pub(super) fn open_mark(&self, mark: &str, now_s: u64) -> Option<Vec<u8>> {
+        let most = 2 * (NONCE_BYTES + UNTIL_BYTES + PROOF_BYTES + TOKEN_MOST_BYTES);
+        let bytes = hex::decode(Some(mark).filter(|mark| mark.len() <= most)?).ok()?;
+        let (nonce, rest) = bytes.split_first_chunk::<NONCE_BYTES>()?;
+        let (until, rest) = rest.split_first_chunk::<UNTIL_BYTES>()?;
+        let (proof, carried) = rest.split_first_chunk::<PROOF_BYTES>()?;
+        let mut carried = Some(carried).filter(|_| now_s < u64::from_be_bytes(*until))?.to_vec();
+        self.0.marks.decrypt_in_place_detached(nonce.into(), until, &mut carried, proof.into()).ok()?;
+        Some(if carried.is_empty() { self.text().into() } else { carried })
     }
-}
-
-fn unhex(text: &str) -> Option<Vec<u8>> {
-    let is_hex = text.bytes().all(|c| c.is_ascii_hexdigit());
-    if !is_hex || text.len() != 2 * (NONCE_BYTES + UNTIL_BYTES + PROOF_BYTES) {
-        return None;
-    }
-    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).ok()).collect()
 }
 
 #[cfg(test)]
@@ -105,6 +101,22 @@ mod tests {
     use super::*;
 
     const TEXT: &str = "0123456789abcdef0123456789abcdef";
+
+    impl Token {
+        fn is_valid_mark(&self, mark: &str, now_s: u64) -> bool {
+            self.open_mark(mark, now_s).is_some_and(|text| text == self.text().as_bytes())
+        }
+    }
+
+    #[test]
+    fn a_mark_carries_the_token_of_a_person_encrypted() {
+        let (own, person) = (token(TEXT), token(&"x".repeat(TOKEN_MOST_BYTES)));
+        let mark = own.session_mark(Some(&person), 1_000).unwrap();
+        assert_eq!(own.open_mark(&mark, 999).unwrap(), person.text().as_bytes());
+        assert!(!mark.contains("78787878") && own.open_mark(&mark, 1_000).is_none());
+        let without_token = &mark[..2 * (NONCE_BYTES + UNTIL_BYTES + PROOF_BYTES)];
+        assert_eq!(own.open_mark(without_token, 999), None, "it must not become the mark of an admin");
+    }
 
     fn token(text: &str) -> Token {
         Token::new(text, None, Role::Admin).unwrap()
@@ -123,13 +135,13 @@ mod tests {
     #[test]
     fn a_mark_is_good_for_its_token_and_its_time_only() {
         let (token, other) = (token(TEXT), token(&TEXT.replace('0', "1")));
-        let mark = token.session_mark(1_000).unwrap();
+        let mark = token.session_mark(None, 1_000).unwrap();
         assert!(
             token.is_valid_mark(&mark, 999)
                 && !token.is_valid_mark(&mark, 1_000)
                 && !other.is_valid_mark(&mark, 999)
         );
-        assert!(!mark.contains(TEXT) && mark != token.session_mark(1_000).unwrap());
+        assert!(!mark.contains(TEXT) && mark != token.session_mark(None, 1_000).unwrap());
         for at in [0, 30, 50] {
             let digit = if &mark[at..=at] == "0" { "1" } else { "0" };
             let changed = format!("{}{digit}{}", &mark[..at], &mark[at + 1..]);

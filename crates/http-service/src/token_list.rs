@@ -85,7 +85,9 @@ impl TokenList {
         Ok(Self { tokens, own })
     }
 
-    pub(crate) fn own(&self) -> &Token {
+    /// The token that this process sends to others.
+    #[must_use]
+    pub fn own(&self) -> &Token {
         &self.own
     }
 
@@ -97,9 +99,9 @@ impl TokenList {
         self.tokens.get(&<[u8; 32]>::from(Sha256::digest(given)))
     }
 
-    /// The token that has made a session mark which has not expired.
-    pub(crate) fn of_mark(&self, mark: &str, now_s: u64) -> Option<&Token> {
-        self.tokens.values().find(|token| token.is_valid_mark(mark, now_s))
+    /// The text of the token that a session mark stands for, if one of these has made the mark and it has not expired.
+    pub(crate) fn of_mark(&self, mark: &str, now_s: u64) -> Option<Vec<u8>> {
+        self.tokens.values().find_map(|token| token.open_mark(mark, now_s))
     }
 }
 
@@ -131,7 +133,10 @@ fn parse_line(line: &str) -> Result<Option<Token>, String> {
 }
 
 /// Joins accents with their letters, as keyboards type them: both forms of `ü` are one owner of jobs.
-fn parse_name(word: &str) -> Result<Cow<'_, str>, String> {
+///
+/// # Errors
+/// What a name must look like.
+pub fn parse_name(word: &str) -> Result<Cow<'_, str>, String> {
     let is_plain = |c: char| c.is_alphanumeric() || "._-@".contains(c);
     // Some marks have no joined form, as in Hindi and Thai.
     let is_mark =
@@ -177,7 +182,7 @@ mod tests {
     fn of_two_tokens_both_are_accepted_and_the_first_is_sent() {
         let both = TokenList::parse(&format!("{B}\r\n\n {A}\n")).unwrap();
         assert!(holder(&both, A).is_some() && both.own().text() == B);
-        let mark = both.own().session_mark(1_000).unwrap();
+        let mark = both.own().session_mark(None, 1_000).unwrap();
         assert!(TokenList::parse(&format!("{A}\n{B}")).unwrap().of_mark(&mark, 999).is_some());
         let without = TokenList::parse(&format!("{A}\n#{B}")).unwrap();
         assert!(without.of_mark(&mark, 999).is_none() && without.len() == 1, "logins end with their token");

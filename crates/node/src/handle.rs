@@ -51,7 +51,7 @@ pub struct NodeHandle {
     /// Counts attempts, waiting times and elections.
     pub metrics: Arc<crate::WorkMetrics>,
     /// Whether the node has work, for its idle timeout.
-    pub(crate) activity: crate::lifetime::Activity,
+    pub activity: crate::lifetime::Activity,
     /// Whether the node is to restart, and what it hands over.
     pub restarts: Arc<crate::lifecycle::restart::Restarts>,
 }

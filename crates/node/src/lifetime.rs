@@ -10,7 +10,7 @@ use crate::settings::Settings;
 
 /// Whether the node holds an attempt, or a result that the leader has not confirmed. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Activity(watch::Sender<bool>);
+pub struct Activity(watch::Sender<bool>);
 
 impl Activity {
     pub(crate) fn set_busy(&self, is_busy: bool) {

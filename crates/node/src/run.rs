@@ -138,6 +138,11 @@ async fn serve(
     let (close, mut closing) = watch::channel(false);
     let data = settings.data.clone();
     let context = NodeContext { handle, settings, log: log.clone() };
+    tokio::select! {
+        biased;
+        () = prepare_security(&context) => {}
+        () = http_service::shutdown_signal() => return Ok(()),
+    }
     let http = tokio::spawn(http_service::serve(
         listener,
         service(context.clone()),
@@ -170,6 +175,18 @@ async fn serve(
     log.flush(EXIT_TIMEOUT);
     log.close();
     outcome
+}
+
+/// Reads the copy of the people. A node that cannot sign its own certificate waits for one, and has it renewed from then on.
+async fn prepare_security(context: &NodeContext) {
+    let (security, routing) = (context.settings.security.clone(), context.handle.routing.clone());
+    security.people.keep_in(context.settings.data.join(http_service::PEOPLE_FILE));
+    if security.renewal.as_ref().is_some_and(|renewal| renewal.authority.is_none()) {
+        let join = context.settings.join.clone();
+        let signers = move || [routing.now().replicas, join.clone()].concat();
+        security.obtain_certificate(&signers).await;
+        tokio::spawn(security.renew_certificate(signers));
+    }
 }
 
 /// Keeps one thread for blocking work alive. If the system cannot create another thread, work waits for this one. Without any

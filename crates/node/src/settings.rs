@@ -96,6 +96,8 @@ pub struct Settings {
     pub cluster_key: Option<transport::ClusterKey>,
     /// Tokens and TLS of the HTTP interface, and of calls to others.
     pub security: http_service::HttpSecurity,
+    /// The settings that a node gets when it joins with an invitation, in TOML.
+    pub shared_toml: String,
     /// Whether addresses beyond loopback are allowed although a cluster key or a token is missing.
     pub insecure: bool,
     /// Whether `/stop` is enabled.

@@ -7,5 +7,6 @@ pub mod fact;
 pub mod level;
 pub mod member;
 pub mod message;
+pub mod people;
 pub mod replica;
 pub mod request;

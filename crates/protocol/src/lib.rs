@@ -31,7 +31,7 @@ pub use adjustment::Adjustment;
 pub use attempt_details::{AttemptDetails, PlacementReason, ResultRejection};
 pub use batch::{Batch, BatchRecord, BatchRound, FinalJob, RoundStart};
 pub use cluster::cluster_change::ClusterChange;
-pub use cluster::{absence, command, fact, level, member, message, replica, request};
+pub use cluster::{absence, command, fact, level, member, message, people, replica, request};
 pub use command::{Command, CommandBatch, Fire, ForwardId, LossCause};
 pub use fact::{Fact, FactKind};
 pub use file_metadata::FileMetadata;

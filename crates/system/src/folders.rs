@@ -32,6 +32,20 @@ fn make_writable(folder: &Path) {
     }
 }
 
+/// Writes a file that only its owner can read. After a crash it has its old content or the new one.
+pub fn write_private(file: &Path, content: &[u8]) -> Result<()> {
+    use std::io::Write as _;
+    use std::os::unix::fs::OpenOptionsExt as _;
+
+    let mut draft = file.as_os_str().to_owned();
+    draft.push(format!(".{:016x}", crate::random_u64().map_err(std::io::Error::other)?));
+    let mut opened = fs::File::options().write(true).create_new(true).mode(0o600).open(&draft)?;
+    let written =
+        opened.write_all(content).and_then(|()| opened.sync_all()).and_then(|()| fs::rename(&draft, file));
+    // The first error is the one to report.
+    written.inspect_err(|_| drop(fs::remove_file(&draft)))
+}
+
 /// Gives only the owner access to a folder. It contains payloads, outputs and passwords of jobs.
 pub fn keep_private(folder: &Path) -> Result<()> {
     let mode = fs::metadata(folder)?.permissions().mode();

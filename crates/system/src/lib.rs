@@ -9,6 +9,7 @@ mod histogram;
 mod ids;
 mod memory_file;
 pub mod name_lookup;
+pub mod network;
 pub mod open_files;
 mod process_usage;
 mod random;

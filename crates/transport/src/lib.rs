@@ -23,4 +23,5 @@ pub use bulk::{BulkClient, BulkError, BulkHandler, BulkResponse};
 pub use cluster_key::ClusterKey;
 pub use files::FilesClient;
 pub use link::{ConsensusLink, LinkEvent, LinkServices, LocalIdentity};
+pub use listener::PORT_CHECK;
 pub use refusal_log::RefusalLog;

@@ -99,6 +99,31 @@ async fn serve_files(
     Ok(())
 }
 
+/// What a machine sends that only checks whether it reaches the port, before it joins. No refusal is logged for that.
+pub const PORT_CHECK: &[u8; 10] = b"port check";
+
+/// Returns `None` after a [`PORT_CHECK`].
+async fn read_hello(
+    table: &Arc<PeerTable>,
+    stream: TcpStream,
+) -> Result<Option<(PeerConnection, Hello)>, String> {
+    let read = async {
+        let mut first = [0; PORT_CHECK.len()];
+        let is_check = stream.peek(&mut first).await.is_ok() && first == *PORT_CHECK;
+        if is_check { Ok(None) } else { read_handshake(table, stream).await.map(Some) }
+    };
+    match timeout(table.handshake_timeout(), read).await {
+        Err(_) => Err("no hello came in time".to_owned()),
+        Ok(Err(HandshakeError::Ended(ConnectionEnd::Gone))) => {
+            Err("it was closed before its hello".to_owned())
+        }
+        Ok(Err(HandshakeError::Refused(text) | HandshakeError::Ended(ConnectionEnd::Ours(text)))) => {
+            Err(text)
+        }
+        Ok(Ok(accepted)) => Ok(accepted),
+    }
+}
+
 /// Serves one connection from its first byte to its last. Returns an error with the reason if the connection was refused.
 async fn serve(
     table: &Arc<PeerTable>,
@@ -106,16 +131,7 @@ async fn serve(
     permit: tokio::sync::OwnedSemaphorePermit,
 ) -> Result<(), String> {
     stream.set_nodelay(true).map_err(|error| error.to_string())?;
-    let (connection, hello) = match timeout(table.handshake_timeout(), read_handshake(table, stream)).await {
-        Err(_) => return Err("no hello came in time".to_owned()),
-        Ok(Err(HandshakeError::Ended(ConnectionEnd::Gone))) => {
-            return Err("it was closed before its hello".to_owned());
-        }
-        Ok(Err(HandshakeError::Refused(text) | HandshakeError::Ended(ConnectionEnd::Ours(text)))) => {
-            return Err(text);
-        }
-        Ok(Ok(accepted)) => accepted,
-    };
+    let Some((connection, hello)) = read_hello(table, stream).await? else { return Ok(()) };
     let rejection = hello.rejection_reason(&table.identity, None);
     if rejection.is_none() && hello.purpose == ConnectionPurpose::Files {
         drop(permit);

@@ -14,6 +14,7 @@ use crate::commands::cluster::up::UpFlags;
 use crate::commands::maintenance::demo::DemoFlags;
 use crate::commands::maintenance::{completions, config, keygen, recover, repair, restore, simulate};
 use crate::commands::servers::{bridge, listen};
+use crate::commands::setup::{init, join, login};
 use crate::exit::Failure;
 use crate::settings::{ClientWebFlags, LogdbFlags, NodeFlags};
 use crate::submission::{cache, script_name};
@@ -53,26 +54,39 @@ impl Cli {
         cli.common.server_is_given = source.is_some_and(|source| source != ValueSource::DefaultValue);
         // A password is not printed in hints.
         let proxy = cli.common.proxy.as_ref().filter(|url| !url.contains('@')).map(|_| ("proxy", "--proxy"));
-        let typed = [("server", "--server"), ("token_file", "--token-file"), ("ca_file", "--ca-file")]
-            .into_iter()
-            .chain(proxy)
-            .filter(|(id, _)| matches.value_source(id) == Some(ValueSource::CommandLine))
-            .flat_map(|(id, flag)| {
-                let values = matches.get_raw(id).into_iter().flatten().map(|value| value.to_string_lossy());
-                [flag.to_string(), values.collect::<Vec<_>>().join(",")]
-            });
+        let typed = [
+            ("server", "--server"),
+            ("login", "--login"),
+            ("token_file", "--token-file"),
+            ("ca_file", "--ca-file"),
+        ]
+        .into_iter()
+        .chain(proxy)
+        .filter(|(id, _)| matches.value_source(id) == Some(ValueSource::CommandLine))
+        .flat_map(|(id, flag)| {
+            let values = matches.get_raw(id).into_iter().flatten().map(|value| value.to_string_lossy());
+            [flag.to_string(), values.collect::<Vec<_>>().join(",")]
+        });
         crate::interrupt::set_connection_flags(&typed.collect::<Vec<_>>());
         cli
     }
 
     /// For a command that reads settings, refuses an environment variable whose name is nearly a known one.
     pub(crate) fn check_variables(&self) -> Result<(), Failure> {
-        use Command::{ClientWeb, Config, Logdb, Master, Worker};
-        if !matches!(self.command, Master(_) | Worker(_) | ClientWeb(_) | Logdb(_) | Config(_)) {
+        use Command::{ClientWeb, Config, Init, Join, Logdb, Master, Worker};
+        if !matches!(
+            self.command,
+            Master(_) | Worker(_) | Init(_) | Join(_) | ClientWeb(_) | Logdb(_) | Config(_)
+        ) {
             return Ok(());
         }
         let set = std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value)));
         variables::refuse_unknown(&Self::command(), set)
+    }
+
+    /// Returns true for the commands that ask a running cluster.
+    pub(crate) fn uses_login(&self) -> bool {
+        matches!(self.command, Command::Client(_) | Command::Bridge(_))
     }
 
     /// The command line as shown in its help.
@@ -100,6 +114,14 @@ fn command_hint(error: &clap::Error, typed: &[String]) -> Option<String> {
 pub(crate) enum Command {
     /// Start a cluster on this machine and run a first job
     Up(UpFlags),
+    /// Set up the first machine of a cluster, and run its node
+    Init(init::InitFlags),
+    /// Make this machine a node of the cluster that invited it
+    Join(join::JoinFlags),
+    /// Log in with an invitation, or list and choose saved logins
+    Login(login::LoginFlags),
+    /// Remove a saved login from this machine
+    Logout(login::LogoutFlags),
     /// Stop the leader while jobs run, and check that none is lost
     Demo(DemoFlags),
     /// Start a node that can begin a cluster

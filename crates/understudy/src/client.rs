@@ -13,6 +13,7 @@ use http_service::{ApiError, ApiRequest, Authorities, RandomKeyError, ServerList
 use serde::de::DeserializeOwned;
 
 use crate::exit::{Exit, Failure, Outcome};
+use crate::logins::Login;
 use crate::{notes, output};
 
 /// Items in one page of a list that is looked through.
@@ -20,11 +21,11 @@ pub(crate) const PAGE_ITEMS: usize = 500;
 /// Most jobs or batches that one command shows or looks through.
 pub(crate) const MAX_ITEMS: usize = 10_000;
 /// What helps if nothing listens at the addresses of this machine.
-const NO_CLUSTER: &str =
-    "\nif no cluster runs on this machine, start one: understudy up. --server URL names one elsewhere";
+const NO_CLUSTER: &str = "\nif no cluster runs on this machine, start one: understudy up. --server URL names one elsewhere, and so does `understudy login`";
 /// What helps if the token is missing or wrong.
-const NO_TOKEN: &str =
-    "\nname the file with the cluster's token: --token-file FILE, or UNDERSTUDY_TOKEN_FILE";
+const NO_TOKEN: &str = "\nname the file with the cluster's token: --token-file FILE, or UNDERSTUDY_TOKEN_FILE; or ask an admin for an invitation to `understudy login`";
+/// The same if the token is that of a login.
+const STALE_LOGIN: &str = "\nthe cluster does not know the token of your login (see `understudy login`): you may have been removed. Ask an admin for an invitation";
 /// What helps if the files of a job are over a limit.
 pub(crate) const LARGE_FILES: &str =
     "\ninstead of --input, --here runs the job in the current folder, with files of any size";
@@ -39,10 +40,13 @@ static PROXY: OnceLock<String> = OnceLock::new();
 /// The value of `--ca-file`.
 static CA_FILE: OnceLock<Option<PathBuf>> = OnceLock::new();
 
+/// Set if the token is that of a saved login.
+pub(crate) static USES_LOGIN: OnceLock<()> = OnceLock::new();
+
 /// Flags that every command accepts.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ClientFlags {
-    /// Nodes to ask [default: ports 3002, 3004, 3005 and 3006 of 127.0.0.1]
+    /// Nodes to ask [default: those of the login, or ports 3002, 3004, 3005 and 3006 of 127.0.0.1]
     #[arg(
         long,
         global = true,
@@ -53,6 +57,9 @@ pub(crate) struct ClientFlags {
         hide_default_value = true
     )]
     pub(crate) server: Vec<String>,
+    /// Saved login to use [default: the last one of `understudy login`]
+    #[arg(long, global = true, env = "UNDERSTUDY_LOGIN", value_name = "NAME")]
+    pub(crate) login: Option<String>,
     /// File with your HTTP token
     #[arg(long, global = true, env = "UNDERSTUDY_TOKEN_FILE", value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
@@ -74,6 +81,9 @@ pub(crate) struct ClientFlags {
     /// The servers were named, not taken by default.
     #[arg(skip)]
     pub(crate) server_is_given: bool,
+    /// The login that the servers are from.
+    #[arg(skip)]
+    pub(crate) servers_of: Option<Login>,
 }
 
 /// What all client subcommands need.
@@ -242,7 +252,9 @@ impl From<ApiError> for Failure {
         };
         let is_large_file = |fault: &FieldError| fault.field.contains("files") && fault.limit.is_some();
         let advice = match &error {
-            _ if error.kind() == Some(ProblemKind::Unauthorized) => NO_TOKEN,
+            _ if error.kind() == Some(ProblemKind::Unauthorized) => {
+                USES_LOGIN.get().map_or(NO_TOKEN, |()| STALE_LOGIN)
+            }
             ApiError::Refused(problem) if problem.errors.iter().any(is_large_file) => LARGE_FILES,
             ApiError::Refused(problem) if problem.errors_with(ErrorCode::UnknownParameter).count() > 0 => {
                 OLDER_NODE

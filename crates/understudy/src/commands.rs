@@ -4,12 +4,14 @@ pub(crate) mod cluster;
 pub(crate) mod jobs;
 pub(crate) mod maintenance;
 pub(crate) mod servers;
+pub(crate) mod setup;
 
 use clap::{Args, Subcommand};
 
 use self::cluster::{logs, nodes, restart, say, status, top, verify};
 use self::jobs::{adjust, batch, exec, job, retry, run, schedule, selection, submit, wait, webhook};
 use self::maintenance::{backup, disk};
+use self::setup::{invite, people};
 use crate::client::{Client, ClientFlags};
 use crate::exit::Outcome;
 
@@ -51,6 +53,11 @@ pub(crate) enum ClientCommand {
     /// Test a webhook: an address that is called when jobs end
     #[command(subcommand)]
     Webhook(webhook::WebhookCommand),
+    /// Print the line with which a machine joins, or a person logs in
+    Invite(invite::InviteFlags),
+    /// List, add or remove the people who may use the cluster
+    #[command(subcommand)]
+    People(people::PeopleCommand),
     /// Show the leader, the nodes and the number of jobs by state
     Status(StatusFlags),
     /// Show the cluster and its jobs live; q ends it
@@ -101,42 +108,51 @@ pub(crate) struct NodeName {
 /// Runs a client subcommand.
 pub(crate) async fn client(command: ClientCommand, common: ClientFlags) -> Outcome {
     let client = Client::new(common.server.clone(), common.token_file, common.json)?;
+    let shows_nodes = matches!(command, ClientCommand::Status(_) | ClientCommand::Nodes);
+    let exit = run_with(&client, command, common.server).await?;
+    if let Some(login) = common.servers_of {
+        login.refresh(&client, shows_nodes).await;
+    }
+    Ok(exit)
+}
+
+async fn run_with(client: &Client, command: ClientCommand, servers: Vec<String>) -> Outcome {
     match command {
-        ClientCommand::Run(flags) => run::run(&client, &flags.or_command()).await,
-        ClientCommand::Exec(flags) => exec::run(&client, flags).await,
-        ClientCommand::Submit(flags) => submit::run(&client, flags).await,
-        ClientCommand::Jobs(flags) => jobs::list(&client, &flags).await,
-        ClientCommand::Job(jobs) => job::show(&client, &jobs).await,
-        ClientCommand::Wait(flags) => wait::run(&client, &flags).await,
-        ClientCommand::Cancel(jobs) => jobs::cancel(&client, &jobs).await,
-        ClientCommand::Retry(flags) => retry::run(&client, *flags).await,
-        ClientCommand::Hold(jobs) => adjust::hold(&client, &jobs).await,
-        ClientCommand::Release(jobs) => adjust::release(&client, &jobs).await,
-        ClientCommand::Priority(flags) => adjust::priority(&client, &flags).await,
-        ClientCommand::Why(job) => job::why(&client, &job).await,
-        ClientCommand::Output(flags) => job::output(&client, &flags).await,
-        ClientCommand::Batch(command) => batch::run(&client, command).await,
-        ClientCommand::Schedule(command) => schedule::run(&client, command).await,
-        ClientCommand::Webhook(command) => webhook::run(&client, command).await,
-        ClientCommand::Status(flags) if flags.verify => verify::run(&client).await,
-        ClientCommand::Status(_) => status::run(&client).await,
-        ClientCommand::Top(flags) => top::run(&client, common.server, &flags).await,
-        ClientCommand::Nodes => nodes::list(&client).await,
-        ClientCommand::Logs(flags) => logs::run(&client, &flags).await,
-        ClientCommand::Stop(name) => nodes::change(&client, &name.node, "stop", "stopped").await,
-        ClientCommand::Resume(name) => nodes::change(&client, &name.node, "resume", "resumed").await,
+        ClientCommand::Run(flags) => run::run(client, &flags.or_command()).await,
+        ClientCommand::Exec(flags) => exec::run(client, flags).await,
+        ClientCommand::Submit(flags) => submit::run(client, flags).await,
+        ClientCommand::Jobs(flags) => jobs::list(client, &flags).await,
+        ClientCommand::Job(jobs) => job::show(client, &jobs).await,
+        ClientCommand::Wait(flags) => wait::run(client, &flags).await,
+        ClientCommand::Cancel(jobs) => jobs::cancel(client, &jobs).await,
+        ClientCommand::Retry(flags) => retry::run(client, *flags).await,
+        ClientCommand::Hold(jobs) => adjust::hold(client, &jobs).await,
+        ClientCommand::Release(jobs) => adjust::release(client, &jobs).await,
+        ClientCommand::Priority(flags) => adjust::priority(client, &flags).await,
+        ClientCommand::Why(job) => job::why(client, &job).await,
+        ClientCommand::Output(flags) => job::output(client, &flags).await,
+        ClientCommand::Batch(command) => batch::run(client, command).await,
+        ClientCommand::Schedule(command) => schedule::run(client, command).await,
+        ClientCommand::Webhook(command) => webhook::run(client, command).await,
+        ClientCommand::Invite(flags) => invite::run(client, flags).await,
+        ClientCommand::People(command) => people::run(client, command).await,
+        ClientCommand::Status(flags) if flags.verify => verify::run(client).await,
+        ClientCommand::Status(_) => status::run(client).await,
+        ClientCommand::Top(flags) => top::run(client, servers, &flags).await,
+        ClientCommand::Nodes => nodes::list(client).await,
+        ClientCommand::Logs(flags) => logs::run(client, &flags).await,
+        ClientCommand::Stop(name) => nodes::change(client, &name.node, "stop", "stopped").await,
+        ClientCommand::Resume(name) => nodes::change(client, &name.node, "resume", "resumed").await,
         ClientCommand::Drain(name) => {
-            nodes::change(&client, &name.node, "drain", "is drained: it gets no new jobs").await
+            nodes::change(client, &name.node, "drain", "is drained: it gets no new jobs").await
         }
-        ClientCommand::Undrain(name) => {
-            nodes::change(&client, &name.node, "undrain", "gets jobs again").await
-        }
-        ClientCommand::Restart(flags) => restart::run(&client, &flags).await,
-        ClientCommand::Forget(name) => nodes::forget(&client, &name.node).await,
-        ClientCommand::Transfer(flags) => nodes::transfer(&client, &flags).await,
-        ClientCommand::Disk(flags) => disk::run(&client, &flags).await,
-        ClientCommand::Backup(flags) => backup::run(&client, &flags).await,
-        ClientCommand::Say(flags) => say::run(&client, &flags).await,
-        ClientCommand::Health => nodes::health(&client).await,
+        ClientCommand::Undrain(name) => nodes::change(client, &name.node, "undrain", "gets jobs again").await,
+        ClientCommand::Restart(flags) => restart::run(client, &flags).await,
+        ClientCommand::Forget(name) => nodes::forget(client, &name.node).await,
+        ClientCommand::Transfer(flags) => nodes::transfer(client, &flags).await,
+        ClientCommand::Disk(flags) => disk::run(client, &flags).await,
+        ClientCommand::Backup(flags) => backup::run(client, &flags).await,
+        ClientCommand::Say(flags) => say::run(client, &flags).await,
+        ClientCommand::Health => nodes::health(client).await,
     }
 }

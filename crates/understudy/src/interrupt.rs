@@ -56,7 +56,7 @@ fn as_cancel(mut typed: impl Iterator<Item = String>) -> Vec<String> {
     while let Some(word) = typed.next() {
         match word.as_str() {
             "--timeout" => drop(typed.next()),
-            "--server" | "--token-file" => words.extend([word].into_iter().chain(typed.next())),
+            "--server" | "--login" | "--token-file" => words.extend([word].into_iter().chain(typed.next())),
             "wait" if !has_verb => {
                 has_verb = true;
                 words.push("cancel".to_string());

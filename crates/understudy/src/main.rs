@@ -6,6 +6,7 @@
 //!                ├─▶ logdb ──▶ logdb::store::run                serves until a signal
 //!                ├─▶ listen ──▶ node::pubsub                        serves until a signal
 //!                ├─▶ bridge ──▶ bridge::{lab, pattern, amqp}        serves until a signal
+//!                ├─▶ init, join ──▶ settings and keys ──▶ master, worker
 //!                ├─▶ up ──▶ child processes of this program         serves until Ctrl-C
 //!                ├─▶ demo ──▶ the same, and the HTTP API of its nodes      stops the leader, then ends
 //!                ├─▶ run, submit, status … ──▶ http_service::client (HTTP) ──▶ any node
@@ -23,6 +24,7 @@ mod commands;
 mod exit;
 mod interrupt;
 mod local_disk;
+mod logins;
 mod notes;
 mod output;
 mod settings;
@@ -35,7 +37,7 @@ use std::process::ExitCode;
 use crate::exit::{Exit, Failure, Outcome};
 use cli::{Cli, Command};
 use client::ClientFlags;
-use commands::{ClientCommand, cluster, maintenance, servers};
+use commands::{ClientCommand, cluster, maintenance, servers, setup};
 
 // mimalloc replaces `malloc` in the whole program, including SQLite and libzmq. Many threads allocate and free batches of many
 // sizes, for which the system's allocator uses much processor time: it asks the kernel again for each large one. As a
@@ -64,8 +66,11 @@ fn main() -> ExitCode {
     }
 }
 
-fn run_command(cli: Cli) -> Outcome {
+fn run_command(mut cli: Cli) -> Outcome {
     cli.check_variables()?;
+    if cli.uses_login() {
+        logins::apply(&mut cli.common)?;
+    }
     client::trust(cli.common.ca_file.clone());
     // A proxy cannot reach the cluster that a command starts on this machine.
     let starts_cluster = matches!(cli.command, Command::Up(_))
@@ -77,6 +82,10 @@ fn run_command(cli: Cli) -> Outcome {
         Command::ClientWeb(flags) => servers::client_web::run(&flags),
         Command::Listen(flags) => servers::listen::run(&flags),
         Command::Logdb(flags) => servers::logdb::run(&flags),
+        Command::Init(flags) => setup::init::run(&flags),
+        Command::Join(flags) => setup::join::run(&flags),
+        Command::Login(flags) => setup::login::login(&flags, &cli.common),
+        Command::Logout(flags) => setup::login::logout(&flags, &cli.common),
         Command::Up(mut flags) => {
             flags.token_file = cli.common.token_file;
             block_on(cluster::up::run(&flags, cli.common.json))
@@ -111,7 +120,7 @@ fn run_command(cli: Cli) -> Outcome {
 }
 
 /// Runs async work on this thread.
-fn block_on(work: impl Future<Output = Outcome>) -> Outcome {
+fn block_on<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|cause| Failure::error(format!("starting: {cause}")))?;
     let outcome = runtime.block_on(work);

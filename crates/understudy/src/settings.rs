@@ -20,13 +20,16 @@ mod services;
 mod types;
 mod values;
 mod webhooks;
+mod written;
 
 pub(crate) use self::check::{host_and_port, host_name, tcp_host};
+pub(crate) use self::flags::SET_UP_FLAG;
 pub(crate) use self::node_settings::{NodeFlags, Role, read, read_to_start, shown, shown_with_origins};
 pub(crate) use self::origin::ValueWithOrigin;
 pub(crate) use self::replaced::replaced_by_flags;
 pub(crate) use self::row::{ACCESS_TITLE, invalid, is_service_link};
 pub(crate) use self::services::{ClientWebFlags, ClientWebSettings, LogdbFlags};
+pub(crate) use self::written::{SettingsFile, read_file};
 
 #[cfg(test)]
 mod shared_tests;

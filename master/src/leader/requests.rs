@@ -64,6 +64,7 @@ impl Master {
             Request::Adjust { job, adjustment } => Command::Adjust { job, adjustment, origin },
             Request::Schedule(order) => Command::Schedule { order, origin },
             Request::Recodex(command) => Command::Recodex { command, origin },
+            Request::People(change) => Command::People { change, origin },
             Request::Restart => Command::Restart { origin },
             Request::Adopt { since } => {
                 let last = self.losses.adoptions.entry(gateway).or_insert(requester);
@@ -352,6 +353,7 @@ fn adds_data(command: &Command) -> bool {
         Command::CancelBatch { .. }
         | Command::Recodex { .. }
         | Command::Adjust { .. }
+        | Command::People { .. }
         | Command::Restart { .. }
         | Command::Adopt { .. } => false,
         _ => true,

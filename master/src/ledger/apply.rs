@@ -10,6 +10,7 @@ mod cache;
 mod cancel;
 mod cluster;
 mod parents;
+mod people;
 mod recodex;
 mod retry;
 mod schedules;
@@ -110,6 +111,7 @@ impl EntryApplier<'_> {
             Command::Adopt { since, origin } => self.adopt_attempts(*since, origin),
             Command::Silent { node, silence } => self.set_silence(*node, *silence)?,
             Command::KeepTime => {}
+            Command::People { change, origin } => self.change_people(change, origin),
             #[cfg(feature = "next-level")]
             Command::Note { .. } => {}
         }

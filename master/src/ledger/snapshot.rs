@@ -3,7 +3,7 @@
 //! ```text
 //!   Head │ Former │ Members │ [Draining] │ Gateway… │ Facts… │ Jobs… │ Keys… │ EndedKeys… │ Started… │ [Recodex] │
 //!   [Parents…] │ [Schedules…] │ [PauseEnds…] │ [Leaders] │ [Batches…] │ [LastBatches] │
-//!   [OwedCalls…] │ [LastCall] │ [FilesFloor] │ [Absences] │ [Ephemeral] │ End
+//!   [OwedCalls…] │ [LastCall] │ [FilesFloor] │ [Absences] │ [Ephemeral] │ [People] │ End
 //! ```
 //!
 //! Jobs are in the order of acceptance. Equal ledgers give equal pieces. Each piece has a limited size, so neither side
@@ -32,6 +32,7 @@ use crate::ledger::ended_jobs::EndTimeIndex;
 use crate::ledger::idempotency::{EndedKey, KeyRecord};
 use crate::ledger::key_usage::StartCounts;
 use crate::ledger::members::EphemeralNodes;
+use crate::ledger::people::People;
 use crate::ledger::recodex::RecodexRecord;
 use crate::ledger::retention::RetentionFloor;
 use crate::ledger::stored_job::StoredJob;
@@ -94,6 +95,8 @@ enum SnapshotPart {
     Absences(Absences),
     /// From level 3 on, if there ever was an ephemeral member.
     Ephemeral(EphemeralNodes),
+    /// People and invitations, whose numbers limit the size. From level 3 on, if there ever were any.
+    People(Arc<People>),
 }
 
 /// The first piece.
@@ -196,12 +199,13 @@ impl Ledger {
         let files_floor = (self.files_floor > 0).then_some(SnapshotPart::FilesFloor(self.files_floor));
         let absences = self.absences.nodes().next().map(|_| SnapshotPart::Absences(self.absences.clone()));
         let ephemeral = self.members.ephemeral().cloned().map(SnapshotPart::Ephemeral);
+        let people = (self.people.version > 0).then(|| SnapshotPart::People(Arc::clone(&self.people)));
         let end = SnapshotPart::End(self.snapshot_totals());
         let before = [header, former, members].into_iter().chain(draining).chain(gateways).chain(facts);
         let after = keys.chain(ended).chain(started).chain(recodex).chain(parents).chain(schedules);
         let after = after.chain(leaders).chain(all_batches).chain(last_batches);
         let after = after.chain(calls).chain(last_call).chain(corrected).chain(files_floor);
-        let after = after.chain(absences).chain(ephemeral).chain([end]);
+        let after = after.chain(absences).chain(ephemeral).chain(people).chain([end]);
         let encode = |part| protocol::codec::encode(&part);
         before.map(encode).chain(jobs).chain(after.map(encode))
     }
@@ -343,15 +347,12 @@ impl LedgerBuilder {
                 core::mem::replace(&mut self.ledger.absences, all) == Absences::default()
             }
             SnapshotPart::Ephemeral(nodes) => self.ledger.members.restore_ephemeral(nodes),
+            SnapshotPart::People(all) => core::mem::replace(&mut self.ledger.people, all).version == 0,
             SnapshotPart::Started(starts) => {
                 starts.into_iter().all(|started| self.ledger.key_usage.restore(started))
             }
         };
-        if fits {
-            Ok(())
-        } else {
-            Err(BadSnapshot::Contradicts("a piece does not go on from the one before"))
-        }
+        fits.then_some(()).ok_or(BadSnapshot::Contradicts("a piece does not go on from the one before"))
     }
 
     /// Adds the piece `Former`. Returns false if it occurs twice or is too long.

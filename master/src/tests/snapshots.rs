@@ -5,6 +5,7 @@ use crate::{BadSnapshot, Effect, Ledger, LedgerBuilder};
 use alloc::string::ToString;
 use alloc::vec::Vec;
 use protocol::level::ProgramTooOld;
+use protocol::people::{Grant, Invitation, PeopleChange};
 use protocol::{
     Answer, ClusterChange, Command, CommandBatch, ForwardId, JobExtensions, JobId, JobSpec, LEVEL,
 };
@@ -30,6 +31,20 @@ fn full() -> Book {
 
 fn pieces(ledger: &Ledger) -> Vec<Vec<u8>> {
     ledger.pieces().collect()
+}
+
+#[test]
+fn people_and_invitations_are_one_piece_that_keeps_its_bytes() {
+    let mut book = Book::new();
+    let add = PeopleChange::Add { name: "a".into(), role: "b".into(), token: [7; 32] };
+    for change in [add, PeopleChange::Invite([8; 32], Invitation { grant: Grant::Nodes, expires_ms: 9 })] {
+        let origin = book.origin();
+        book.apply(Command::People { change, origin });
+    }
+    let version = book.ledger.applied() as u8;
+    let piece = [&[24, version, 1, 1, 97, 1, 98, 1][..], &[7; 32], &[1], &[8; 32], &[0, 9]].concat();
+    assert!(pieces(&book.ledger).contains(&piece));
+    assert_eq!(through_snapshot(&book.ledger, Ledger::new()).people(), book.ledger.people());
 }
 
 #[test]

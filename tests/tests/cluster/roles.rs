@@ -130,6 +130,7 @@ fn least_role(route: &api_types::Route) -> usize {
     match route.operation {
         ForgetNode | DrainNode | UndrainNode | RestartNode | StopNode | ResumeNode | CleanDisks
         | ShrinkDisk | GetBackup | TransferLeadership | PublishMessage => 2,
+        AddToken | RemovePerson | CreateInvitation | ListInvitations | WithdrawInvitation => 2,
         WaitForJobs => 0,
         _ if route.method == "GET" => 0,
         SubmitJob | SubmitBatch | RunJob | PostFile | PutFile | UploadFile | TestWebhook | CreateSchedule => {

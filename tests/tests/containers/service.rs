@@ -75,6 +75,28 @@ chmod 600 /var/lib/understudy/lock
 eventually understudy health
 "#;
 
+/// `init --service` with the package, and after a purge with the program alone, which root has in its home folder.
+const SETUP: &str = r#"
+set_up() {
+  "$1" init --service >/tmp/said
+  grep 'with all rights of the user understudy' /tmp/said
+  grep '^  sudo understudy join .* --service$' /tmp/said
+  [ "$("$1" run sh 'id -un')" = understudy ]
+  systemctl is-enabled understudy
+  systemctl reload understudy
+  "$1" init --service 2>&1 | grep 'set up already'
+}
+systemctl stop understudy
+if understudy init --service 2>/tmp/said; then exit 1; fi
+grep '/var/lib/understudy exists and belongs to another node' /tmp/said
+rm -r /var/lib/understudy /etc/systemd/system/understudy.service.d
+set_up understudy
+cp /usr/bin/understudy /root
+dpkg --purge understudy
+rm -r /etc/understudy
+set_up /root/understudy
+"#;
+
 fn output(command: &mut Command) -> String {
     let told = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
     let (out, err) = (String::from_utf8_lossy(&told.stdout), String::from_utf8_lossy(&told.stderr));
@@ -131,5 +153,8 @@ fn the_service_sends_mail_as_the_manual_says_keeps_jobs_through_a_reload_and_is_
         let image = output(Command::new(root().join("scripts/mail-image")).arg(server));
         let machine = Machine::boot(&image, given.path());
         output(Command::new("docker").args(["exec", &machine.0, "sh", "-euxc", STORY]));
+        if server == "postfix" {
+            output(Command::new("docker").args(["exec", &machine.0, "sh", "-euxc", SETUP]));
+        }
     }
 }

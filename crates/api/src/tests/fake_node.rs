@@ -239,6 +239,7 @@ impl FakeNode {
             | Request::Forget { .. }
             | Request::ForgetJobs { .. }
             | Request::ForgetFiles { .. }
+            | Request::People(_)
             | Request::Restart
             | Request::Adopt { .. }
             | Request::Recodex(_) => Answer::Done,
@@ -347,6 +348,7 @@ fn settings(chaos: bool, logdb: Option<String>) -> Settings {
         cluster_key: None,
         security: Default::default(),
         insecure: false,
+        shared_toml: String::new(),
         chaos,
         allowed_hosts: vec!["allowed.test".into()],
         logger: None,

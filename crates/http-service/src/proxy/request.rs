@@ -121,7 +121,9 @@ pub(crate) fn goes_by_node(path: &str) -> bool {
 fn path_of(uri: &Uri) -> Result<String, Problem> {
     let plain = uri.path().to_ascii_lowercase().replace("%2e", ".").replace('\\', "/");
     if plain.split('/').any(|part| matches!(part, "." | ".."))
-        || !(plain.starts_with("/api/") || plain == "/logging" || is_run(&plain))
+        || !(plain.starts_with("/api/")
+            || matches!(&*plain, "/logging" | crate::invitation::ADMISSION_PATH)
+            || is_run(&plain))
     {
         return Err(
             Problem::new(ProblemKind::Malformed, "the path must not have . or .. as a part").not_accepted()

@@ -114,6 +114,12 @@ impl Restarts {
     }
 }
 
+/// Returns true if this program was executed by a restart. Ask before the node runs.
+#[must_use]
+pub fn is_restarted() -> bool {
+    HandoverRecord::descriptor().is_some()
+}
+
 /// Checks that the installed program would start with the current settings, and begins the restart.
 ///
 /// # Errors

@@ -21,6 +21,7 @@ use crate::job::JobSpec;
 use crate::job::outcome::Outcome;
 use crate::job::states::FailureReason;
 use crate::limits::ENTRY_COMMANDS;
+use crate::people::PeopleChange;
 use crate::recodex::RecodexCommand;
 use crate::schedule::ScheduleOrder;
 use crate::webhook::CallLoss;
@@ -285,6 +286,13 @@ pub enum Command {
     },
     /// Changes nothing, but its entry brings the cluster time to the ledger.
     KeepTime,
+    /// Changes people or invitations. Repetitions are recognised and answered as for `Submit`.
+    People {
+        /// The change.
+        change: PeopleChange,
+        /// The forwarded request.
+        origin: ForwardId,
+    },
     /// Changes nothing.
     #[cfg(feature = "next-level")]
     Note {
@@ -346,6 +354,7 @@ impl Command {
             | Self::Adopt { .. }
             | Self::Silent { .. }
             | Self::KeepTime
+            | Self::People { .. }
             | Self::CorrectTime { .. } => None,
             #[cfg(feature = "next-level")]
             Self::Note { .. } => None,
@@ -406,6 +415,7 @@ impl Command {
             Self::ForgetFiles { .. } => crate::stored_file::LEVEL,
             Self::Restart { .. } | Self::Adopt { .. } => crate::level::RESTART_LEVEL,
             Self::Silent { .. } | Self::KeepTime => crate::absence::LEVEL,
+            Self::People { .. } => crate::people::LEVEL,
             #[cfg(feature = "next-level")]
             Self::Note { .. } => crate::LEVEL,
         }

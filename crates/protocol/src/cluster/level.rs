@@ -24,6 +24,7 @@
 //! | 3 | [`CERTIFICATE_LEVEL`]: [`crate::CERTIFICATE_HEADER`] |
 //! | 3 | [`RESERVATION_LEVEL`]: [`crate::RESERVED_FOR_HEADER`] |
 //! | 3 | [`crate::file_metadata`]: modes and times of inputs and results |
+//! | 3 | [`crate::people`]: [`crate::Command::People`] and its request |
 //! | 3 | `kill_grace` and `lost_after` of a job |
 //! | 3 | [`crate::absence`]: [`crate::Command::Silent`], [`crate::Command::KeepTime`], [`crate::AttemptDetails::started_clock_ms`] |
 //! | 3 | [`RESTART_LEVEL`]: [`crate::Command::Restart`], [`crate::Command::Adopt`], their requests, [`crate::FactKind::Continued`] |

@@ -9,6 +9,7 @@ use crate::batch::{Batch, BatchRound};
 use crate::ids::{Boot, JobId, NodeId};
 use crate::job::JobSpec;
 use crate::member::Member;
+use crate::people::PeopleChange;
 use crate::recodex::RecodexCommand;
 use crate::schedule::ScheduleOrder;
 
@@ -103,6 +104,8 @@ pub enum Request {
         /// The newest level that its program knows.
         level: u16,
     },
+    /// Change people or invitations. Needs level 3 of the cluster.
+    People(PeopleChange),
 }
 
 impl Request {

@@ -8,7 +8,7 @@ use super::examples::EXAMPLES;
 use crate::settings::ACCESS_TITLE;
 
 /// The commands as the help of the program lists them, everyday ones first.
-const COMMANDS: [(&str, &[&str]); 4] = [
+const COMMANDS: [(&str, &[&str]); 5] = [
     (
         "Jobs",
         &[
@@ -23,6 +23,7 @@ const COMMANDS: [(&str, &[&str]); 4] = [
             "forget", "stop", "resume", "say",
         ],
     ),
+    ("Machines and people", &["init", "join", "invite", "login", "logout", "people"]),
     ("Servers", &["master", "worker", "client-web", "logdb", "listen", "bridge"]),
     (
         "Maintenance and tools",
@@ -46,7 +47,11 @@ const COMMANDS: [(&str, &[&str]); 4] = [
 const CONNECTION: &str = "Connection";
 
 /// Commands that send no requests to a running cluster, and what they use of the flags for that.
-const LOCAL_COMMANDS: [(&str, &[&str]); 16] = [
+const LOCAL_COMMANDS: [(&str, &[&str]); 20] = [
+    ("init", &[]),
+    ("join", &[]),
+    ("login", &["login", "json"]),
+    ("logout", &[]),
     ("up", &["token_file", "json"]),
     ("master", &["token_file", "ca_file"]),
     ("worker", &["token_file", "ca_file"]),
@@ -74,7 +79,12 @@ const VARIABLES: &str = "Each flag has an environment variable: UNDERSTUDY_LISTE
 const SERVER_TOKEN: &str = "File with the HTTP tokens that clients must send";
 
 /// Texts of flags that mean something special in one command: the command, the flag and its text.
-const SPECIAL_TEXTS: [(&str, &str, &str); 10] = [
+const SPECIAL_TEXTS: [(&str, &str, &str); 15] = [
+    ("login", "login", "Name under which the login is saved [default: PERSON@HOST]"),
+    ("init", "listen", "Address for HTTP; all ports use its host [default: 0.0.0.0:3002]"),
+    ("join", "listen", "Address for HTTP; all ports use its host [default: 0.0.0.0:3002]"),
+    ("init", "allow", "Script classes that may run here [default: sh,python]"),
+    ("join", "allow", "Script classes that may run here [default: sh,python]"),
     ("exec", "workdir", "Run in this folder, on a node that has it [default: the current folder]"),
     ("exec", "here", "Run in the current folder, on a node that has it (the default)"),
     ("schedule add", "workdir", "Run in this folder, on a node that has it"),
@@ -134,6 +144,9 @@ fn arranged_subcommand(mut command: Command, path: &str, globals: &[Arg]) -> Com
     for id in MEANINGLESS.iter().filter(|(name, _)| *name == path).flat_map(|(_, ids)| *ids) {
         command = command.mut_arg(id, |flag| flag.hide(true));
     }
+    if matches!(path, "init" | "join") {
+        command = command.mut_args(setup_flag);
+    }
     if path == "schedule add" {
         command = command.mut_arg("name", |flag| flag.help_heading("Schedule"));
     }
@@ -145,6 +158,30 @@ fn arranged_subcommand(mut command: Command, path: &str, globals: &[Arg]) -> Com
         let path = format!("{path} {}", subcommand.get_name());
         arranged_subcommand(subcommand, &path, globals)
     })
+}
+
+/// `init` and `join` take nearly all flags of a node. Their help shows those that a first start needs.
+fn setup_flag(flag: Arg) -> Arg {
+    const SHOWN: [&str; 10] = [
+        "name",
+        "listen",
+        "advertise",
+        "slots",
+        "allow",
+        "header",
+        "resource",
+        "config",
+        "ephemeral",
+        "help",
+    ];
+    let is_of_node = flag.get_help_heading().is_some();
+    let is_hidden = flag.is_hide_set() || (is_of_node && !SHOWN.contains(&flag.get_id().as_str()));
+    let flag = flag.hide(is_hidden);
+    match flag.get_id().as_str() {
+        "advertise" => flag.help("Host that other nodes use for this one [default: its name or address]"),
+        _ => flag,
+    }
+    .hide_env(is_of_node)
 }
 
 /// Display order of the first global flag in a command that sends no requests: behind all flags of its own.
@@ -206,6 +243,11 @@ fn examples(command: &Command, path: &str) -> String {
     }
     if path.is_empty() {
         let _ = write!(text, "\n\n{header}Exit codes:{header:#}\n{EXIT_CODES}");
+    }
+    if matches!(path, "init" | "join") {
+        text.push_str(
+            "\n\nFurther flags of `understudy worker` work too. All are written to the settings file.",
+        );
     }
     if WITH_VARIABLES.contains(&path) {
         text.push_str("\n\n");

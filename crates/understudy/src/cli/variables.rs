@@ -10,8 +10,8 @@ use crate::similar_names::nearest;
 
 /// Variables that a node sets for its jobs. A job may start a node.
 const OF_JOBS: [&str; 3] = ["UNDERSTUDY_JOB", "UNDERSTUDY_ATTEMPT", "UNDERSTUDY_DIR"];
-/// No server reads this variable, so a similar name, such as `UNDERSTUDY_PROD`, is no reason to refuse its start.
-const PROXY: &str = "UNDERSTUDY_PROXY";
+/// No server reads these variables, so a similar name, such as `UNDERSTUDY_PROD`, is no reason to refuse its start.
+const OF_CLIENTS: [&str; 3] = ["UNDERSTUDY_PROXY", "UNDERSTUDY_LOGIN", "UNDERSTUDY_INVITATION"];
 
 /// Refuses a variable that is similar to a known one, as a probable typing error. Other unknown variables are ignored, because
 /// platforms add variables with the service's name to every container.
@@ -23,7 +23,8 @@ pub(super) fn refuse_unknown(
     let known: Vec<&str> = flags.filter_map(|flag| flag.get_env()?.to_str()).chain(OF_JOBS).collect();
     let names = set.filter(|(name, value)| !is_service_link(name, value)).map(|(name, _)| name);
     for name in names.filter(|name| name.starts_with("UNDERSTUDY_") && !known.contains(&name.as_str())) {
-        if let Some(near) = nearest(&name, known.iter().copied().filter(|known| *known != PROXY)) {
+        if let Some(near) = nearest(&name, known.iter().copied().filter(|known| !OF_CLIENTS.contains(known)))
+        {
             return Err(Failure::usage(format!(
                 "environment variable {name} is unknown: did you mean {near}?"
             )));

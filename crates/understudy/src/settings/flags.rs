@@ -10,6 +10,9 @@ use super::row::{FlagValue as _, Given, HIDDEN, Heading, OPTIONS, Table, flag};
 use super::values::{Layer, Values};
 use crate::exit::Failure;
 
+/// With this flag, `init` and `join` tell the node that they execute how it was set up.
+pub(crate) const SET_UP_FLAG: &str = "set-up";
+
 /// The flags of the table `T`, and the two that every server has: `--config` and `--leash`.
 #[derive(Debug)]
 pub(crate) struct Flags<T> {
@@ -28,9 +31,19 @@ impl<T: Table> Flags<T> {
         self.given.matches.get_flag(CHECK_FLAG)
     }
 
+    /// The settings file.
+    pub(crate) fn file(&self) -> Option<PathBuf> {
+        self.given.one("config")
+    }
+
+    /// The value of [`SET_UP_FLAG`].
+    pub(crate) fn set_up(&self) -> Option<String> {
+        self.given.one(SET_UP_FLAG)
+    }
+
     /// The values of all sources. `defaults` overrides the defaults of the rows.
     pub(super) fn values(&self, defaults: Layer) -> Result<Values, Failure> {
-        Values::merge(T::rows(), defaults, self.given.one::<PathBuf>("config").as_deref(), &self.given)
+        Values::merge(T::rows(), defaults, self.file().as_deref(), &self.given)
     }
 }
 
@@ -44,6 +57,7 @@ impl<T: Table> Args for Flags<T> {
         command
             .arg(below(rows.first().map_or(OPTIONS, |row| row.heading), config))
             .args(rows.iter().flat_map(|row| row.flags.iter().map(|flag| below(row.heading, flag.clone()))))
+            .arg(Arg::new(SET_UP_FLAG).long(SET_UP_FLAG).hide(true))
             .arg(Arg::new(CHECK_FLAG).long(CHECK_FLAG).action(ArgAction::SetTrue).hide(true))
             .arg(
                 leash

@@ -107,6 +107,10 @@ rows! {
     TLS_CERT: Option<PathBuf> = setting("http.tls_cert").flag(ACCESS, "tls-cert", "FILE");
     /// Private key of that certificate, in PEM
     TLS_KEY: Option<PathBuf> = setting("http.tls_key").flag(ACCESS, "tls-key", "FILE");
+    /// Make and renew a certificate, signed by the authority in --ca-file
+    TLS_AUTO: bool = setting("http.tls_auto").flag(ACCESS, "tls-auto", "true|false").default(false);
+    /// Private key of that authority; a node without it asks another
+    TLS_CA_KEY: Option<PathBuf> = setting("http.tls_ca_key").flag(ACCESS, "ca-key-file", "FILE");
     /// Still accept plain HTTP, while the nodes get certificates one by one
     TLS_OPTIONAL: bool = setting("http.tls_optional").flag(ACCESS, "tls-optional", "true|false").default(false);
 
@@ -214,6 +218,9 @@ rows! {
     HOLD_DISPATCH: bool = setting("test.hold_dispatch").flag(HIDDEN, "hold-dispatch", "HOLD_DISPATCH").default(false);
     /// For tests: ended jobs that the ledger holds; the same on every node
     ENDED_JOBS: u64 = setting("test.ended_jobs").flag(HIDDEN, "ended-jobs", "ENDED_JOBS").default(limits::ENDED_JOBS);
+    /// For tests: how long a certificate of --tls-auto is valid
+    CERTIFICATE_MS: u64 = setting("test.certificate_ms").flag(HIDDEN, "certificate-ms", "CERTIFICATE_MS")
+        .default(http_service::CERTIFICATE_LIFETIME_MS).check(within(1_000..=http_service::CERTIFICATE_LIFETIME_MS));
     /// For tests: the length of a minute in the rules for deleting files
     FILE_MINUTE_MS: u64 = setting("test.file_minute_ms").flag(HIDDEN, "file-minute-ms", "FILE_MINUTE_MS")
         .default(Times::default().minute_ms).check(within(1..=HOUR_MS));

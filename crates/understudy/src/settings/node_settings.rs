@@ -33,6 +33,13 @@ pub(crate) enum Role {
     Worker,
 }
 
+impl Role {
+    /// The subcommand.
+    pub(crate) fn word(self) -> &'static str {
+        if self == Self::Master { "master" } else { "worker" }
+    }
+}
+
 /// Reads and checks the settings.
 pub(crate) fn read(flags: &NodeFlags, role: Role) -> Result<Settings, Failure> {
     checked(flags, role, Path::new(recodex::DEFAULT_FILE), |_| Ok(())).map(|(settings, _)| settings)
@@ -104,7 +111,10 @@ fn build(values: &Values, role: Role) -> Result<Settings, Failure> {
     let expect = expect(values, voters)?;
     let heartbeat_ms = values.get(&row::HEARTBEAT_MS)?;
     let election_ms = election_ms(values, heartbeat_ms)?;
+    let (hosts, join) = ([advertise.clone(), values.get(&row::NAME)?], values.get(&row::JOIN)?);
     check_exposure(check_ephemeral(Settings {
+        security: super::services::security(values, hosts, !join.is_empty())?,
+        shared_toml: super::written::shared(values)?.to_toml(),
         replace_after_ms: replace_after(values, election_ms)?,
         name: values.get(&row::NAME)?,
         data: values.get(&row::DATA)?,
@@ -117,7 +127,7 @@ fn build(values: &Values, role: Role) -> Result<Settings, Failure> {
         ephemeral: values.get(&row::EPHEMERAL)?,
         idle_timeout_ms: values.get(&row::IDLE_TIMEOUT)?,
         time_limit_ms: values.get(&row::TIME_LIMIT)?,
-        join: values.get(&row::JOIN)?,
+        join,
         waits_for_all: values.get(&row::WAIT_FOR_ALL)?,
         expect,
         voters,
@@ -147,7 +157,6 @@ fn build(values: &Values, role: Role) -> Result<Settings, Failure> {
         policy: values.get(&row::POLICY)?,
         lost_after: values.get(&row::LOST_AFTER)?,
         cluster_key: values.get(&row::CLUSTER_KEY)?,
-        security: super::services::security(values)?,
         insecure: values.get(&row::INSECURE)?,
         chaos: values.get(&row::CHAOS)?,
         allowed_hosts: values.get(&row::ALLOWED_HOSTS)?,

@@ -1,15 +1,17 @@
 //! The settings of `client-web` and `logdb`, one row each. [`super::node_rows`] explains the form of a row.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
-use http_service::{Certificate, HttpSecurity};
+use http_service::{Authority, Certificate, HttpSecurity, People, Renewal};
 use logdb::LogStoreSettings;
 use node::settings::is_loopback;
 
 use super::check;
 use super::flags::Flags;
 use super::node_rows::{
-    ALLOWED_HOSTS, LOGGER_URL, TLS_CA, TLS_CERT, TLS_KEY, TLS_OPTIONAL, TOKEN, logger_url,
+    ALLOWED_HOSTS, CERTIFICATE_MS, LOGGER_URL, TLS_AUTO, TLS_CA, TLS_CA_KEY, TLS_CERT, TLS_KEY, TLS_OPTIONAL,
+    TOKEN, logger_url,
 };
 use super::row::{ACCESS, OPTIONS};
 use super::row::{FlagValue as _, Given, flag, rows, setting};
@@ -39,6 +41,8 @@ rows! {
     TLS_CA;
     TLS_CERT;
     TLS_KEY;
+    TLS_AUTO;
+    TLS_CA_KEY;
     TLS_OPTIONAL;
     /// Log store in which the pages search
     LOG_STORE: Option<String> = setting("logs.store").flag(OPTIONS, "logdb", "http://HOST:PORT")
@@ -76,6 +80,8 @@ rows! {
     TLS_CA;
     TLS_CERT;
     TLS_KEY;
+    TLS_AUTO;
+    TLS_CA_KEY;
     TLS_OPTIONAL;
     CHAOS;
 }
@@ -160,18 +166,26 @@ impl LogdbFlags {
 
 fn service(values: &Values) -> Result<ServiceSettings, Failure> {
     let (host, port) = values.get(&LISTEN)?;
-    let (insecure, security) = (values.get(&INSECURE)?, security(values)?);
+    let name = values.get(&NAME)?;
+    let (insecure, security) =
+        (values.get(&INSECURE)?, security(values, [name.clone(), host.clone()], false)?);
     on_loopback(&host, "its HTTP requires no token (--token-file)", insecure || security.tokens.is_some())
         .map_err(|why| LISTEN.invalid(why))?;
-    let name = values.get(&NAME)?;
     let mut hosts = vec![name.clone(), check::host_name().unwrap_or_default(), host.clone()];
     hosts.extend(values.get(&ALLOWED_HOSTS)?);
     Ok(ServiceSettings { name, host, port, hosts, insecure, chaos: values.get(&CHAOS)?, security })
 }
 
-/// Tokens and TLS, which nodes have too.
-pub(super) fn security(values: &Values) -> Result<HttpSecurity, Failure> {
+/// Tokens and TLS, which nodes have too. `hosts` are names of the process. `has_signers`: it knows nodes that sign its certificate.
+pub(super) fn security(
+    values: &Values,
+    hosts: [String; 2],
+    has_signers: bool,
+) -> Result<HttpSecurity, Failure> {
+    let renewal = renewal(values, hosts, has_signers)?;
     let certificate = match (values.get(&TLS_CERT)?, values.get(&TLS_KEY)?) {
+        (None, None) => renewal.as_deref().map(Renewal::certificate),
+        _ if renewal.is_some() => return Err(TLS_AUTO.invalid("excludes http.tls_cert and http.tls_key")),
         (Some(chain), Some(key)) => {
             Some(Certificate::read(&chain, &key).map_err(|why| TLS_CERT.invalid(why))?)
         }
@@ -181,10 +195,31 @@ pub(super) fn security(values: &Values) -> Result<HttpSecurity, Failure> {
         (None, Some(_)) => {
             return Err(TLS_KEY.invalid("needs its certificate: --tls-cert, or http.tls_cert".to_string()));
         }
-        (None, None) => None,
     };
     let (tokens, authorities) = (values.get(&TOKEN)?, values.get(&TLS_CA)?.unwrap_or_default());
-    Ok(HttpSecurity { tokens, certificate, is_tls_optional: values.get(&TLS_OPTIONAL)?, authorities })
+    let (people, is_tls_optional) = (People::default(), values.get(&TLS_OPTIONAL)?);
+    Ok(HttpSecurity { tokens, people, certificate, renewal, is_tls_optional, authorities })
+}
+
+fn renewal(values: &Values, hosts: [String; 2], has_signers: bool) -> Result<Option<Arc<Renewal>>, Failure> {
+    if !values.get(&TLS_AUTO)? {
+        return Ok(None);
+    }
+    let certificate = values.text(TLS_CA.row.key);
+    let certificate =
+        certificate.ok_or_else(|| TLS_AUTO.invalid("needs the authority: --ca-file, or http.tls_ca"))?;
+    let authority = match values.get(&TLS_CA_KEY)? {
+        Some(key) => {
+            Some(Authority::read(certificate.as_ref(), &key).map_err(|why| TLS_CA_KEY.invalid(why))?)
+        }
+        None if has_signers => None,
+        None => {
+            return Err(TLS_AUTO.invalid("needs the key of the authority: --ca-key-file, or http.tls_ca_key"));
+        }
+    };
+    let hosts = hosts.into_iter().chain(check::host_name()).chain(values.get(&ALLOWED_HOSTS)?).collect();
+    let renewal = Renewal::new(authority, hosts, values.get(&CERTIFICATE_MS)?);
+    Ok(Some(Arc::new(renewal.map_err(|why| TLS_AUTO.invalid(why))?)))
 }
 
 /// Refuses a host beyond loopback unless it `is_allowed`, because the whole network could use the port.

@@ -106,6 +106,26 @@ impl Values {
         (setting.check)(self.tree.find_ref(setting.row.key))
     }
 
+    /// The text that the sources give a key.
+    pub(super) fn text(&self, key: &str) -> Option<&str> {
+        self.tree.find_ref(key)?.as_str()
+    }
+
+    /// The keys that a file, a variable or a flag sets, with their values.
+    pub(super) fn given(&self) -> impl Iterator<Item = (&'static str, &Value)> {
+        let is_given = |key: &&str| {
+            let sets = |source: &Source| {
+                source.key == *key || (source.key.is_empty() && source.value.find_ref(key).is_some())
+            };
+            self.sources.iter().any(|source| source.origin != Origin::Default && sets(source))
+        };
+        self.rows
+            .iter()
+            .map(|row| row.key)
+            .filter(is_given)
+            .filter_map(|key| Some((key, self.tree.find_ref(key)?)))
+    }
+
     /// Returns true if a source has this optional table.
     pub(super) fn has(&self, table: &str) -> bool {
         self.tree.find_ref(table).is_some()

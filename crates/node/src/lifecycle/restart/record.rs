@@ -63,12 +63,17 @@ impl HandoverRecord {
         file.keep_open().map(|()| file)
     }
 
-    /// Returns the record that this process has inherited. If it cannot be read, the programs end as after a crash.
-    pub(super) fn inherited() -> Option<Self> {
+    /// The number of the inherited file, until it is read.
+    pub(super) fn descriptor() -> Option<std::ffi::OsString> {
         let name = format!("/memfd:{NAME} (deleted)");
         let is_record =
             |open: &fs::DirEntry| fs::read_link(open.path()).is_ok_and(|to| to == Path::new(&name));
-        let number = fs::read_dir("/proc/self/fd").ok()?.flatten().find(is_record)?.file_name();
+        Some(fs::read_dir("/proc/self/fd").ok()?.flatten().find(is_record)?.file_name())
+    }
+
+    /// Returns the record that this process has inherited. If it cannot be read, the programs end as after a crash.
+    pub(super) fn inherited() -> Option<Self> {
+        let number = Self::descriptor()?;
         let mut bytes = Vec::new();
         let file = Descriptor::inherited(number.to_str()?.parse().ok()?).take::<File>();
         let record =

@@ -23,6 +23,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use transport::ClusterKey;
 
 use crate::exit::{Exit, Failure, Outcome};
+use crate::logins::Login;
 use crate::{local_disk, output};
 use plan::Plan;
 use process::Child;
@@ -130,6 +131,12 @@ impl ClusterDir {
 pub(crate) async fn run(flags: &UpFlags, json: bool) -> Outcome {
     with_cluster(flags, async |cluster| {
         cluster.run_first_job(json).await?;
+        if let Some(Login { name, .. }) = Login::default() {
+            let server = cluster.plan.user_url();
+            output::print_notice(&format!(
+                "commands use the login {name}; for this cluster: export UNDERSTUDY_SERVER={server}"
+            ));
+        }
         cluster.report_ended_children().await
     })
     .await

@@ -43,6 +43,7 @@ async fn serve_until_signal(settings: ClientWebSettings) -> Outcome {
         let private = std::fs::create_dir_all(data).and_then(|()| system::folders::keep_private(data));
         private
             .map_err(|cause| Failure::error(format!("preparing the folder {}: {cause}", data.display())))?;
+        service.security.people.keep_in(data.join(http_service::PEOPLE_FILE));
     }
     let folder = data.map(|data| data.join(logdb::LOG_FOLDER));
     let log = Log::open(&service.name, folder.as_deref(), Some(console));

@@ -6,6 +6,7 @@ use std::time::Duration;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::getpid;
 
+use crate::commands::setup::first_start;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::settings::{self, NodeFlags, Role};
 use crate::{local_disk, output};
@@ -27,6 +28,7 @@ pub(crate) fn run(flags: &NodeFlags, role: Role) -> Outcome {
     if flags.leash() {
         end_with_parent("the node")?;
     }
+    let _folder = first_start::begin(flags, &settings);
     node::run(settings, |context| api::service(context, client_web::router))
         .map_err(|error| Failure::error(error.to_string()))?;
     Ok(Exit::Ok)

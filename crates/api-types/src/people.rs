@@ -1,0 +1,56 @@
+//! People and invitations.
+
+objects! {
+    /// Somebody who was added to the cluster. The names in token files are not among them.
+    pub struct Person {
+        pub name: String,
+        /// `read`, `submit` or `admin`.
+        pub role: String,
+        /// Number of tokens.
+        pub tokens: u32,
+    }
+
+    /// All people, by name.
+    pub struct People {
+        pub items: Vec<Person>,
+    }
+
+    /// A token for a person, who may be new.
+    pub struct PersonFields {
+        /// The role of all tokens of the person. Without one, the present role, or `submit`.
+        pub role: Option<String>,
+        /// The SHA-256 of a token of 32 to 512 characters, in hexadecimal.
+        pub token_sha256: String,
+    }
+
+    /// An invitation to make.
+    pub struct InvitationFields {
+        /// `node`, `ephemeral` or `user`.
+        pub kind: String,
+        /// The name of the person, for the kind `user`.
+        pub user: Option<String>,
+        /// As for a token.
+        pub role: Option<String>,
+        /// How long it is valid, such as `7d`; `1d` if it is not given.
+        pub expires: Option<String>,
+    }
+
+    /// An invitation.
+    pub struct Invitation {
+        pub id: String,
+        /// `node`, `ephemeral` or `user`.
+        pub kind: String,
+        pub user: Option<String>,
+        pub role: Option<String>,
+        pub expires_at: String,
+        /// The text for `join` or `login`. Only the answer that makes it has it.
+        pub invitation: Option<String>,
+        /// `HOST:PORT` of a node that takes it. Only that answer has it.
+        pub address: Option<String>,
+    }
+
+    /// The invitations that have not expired, those that expire first at the top.
+    pub struct Invitations {
+        pub items: Vec<Invitation>,
+    }
+}

@@ -1,0 +1,172 @@
+//! What `init` and `join` do when their node is ready: they say what was set up, and how to go on.
+
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use api_types::{InvitationFields, NodeChange, Nodes};
+use http_service::{ApiClient, ApiRequest};
+use nix::unistd::{User, geteuid};
+use node::settings::Settings;
+
+use super::invite;
+use crate::client::{Client, PATIENCE};
+use crate::commands::cluster::nodes::node_path;
+use crate::exit::{Exit, Failure, Outcome};
+use crate::output;
+use crate::settings::NodeFlags;
+
+/// Time limit for a service to be ready.
+const START_PATIENCE: Duration = Duration::from_secs(120);
+/// Time after which a node says that it is not ready yet.
+const NOTICE_AFTER: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// How a node was set up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SetUp {
+    /// By `init`.
+    Founded,
+    /// By `join`.
+    Joined,
+    /// By `join`, in a folder that goes when the node ends.
+    Temporary,
+    /// Earlier, by either.
+    Again,
+}
+
+impl SetUp {
+    pub(super) fn word(self) -> &'static str {
+        match self {
+            Self::Founded => "init",
+            Self::Joined => "join",
+            Self::Temporary => "temporary",
+            Self::Again => "again",
+        }
+    }
+}
+
+/// Removes the folder of an ephemeral node, with its secrets, when it is dropped.
+pub(crate) struct TemporaryFolder(PathBuf);
+
+impl Drop for TemporaryFolder {
+    fn drop(&mut self) {
+        if let Err(error) = system::folders::remove(&self.0) {
+            output::print_notice(&format!("understudy: removing {}: {error}", self.0.display()));
+        }
+    }
+}
+
+/// Begins these steps in a node that `init` or `join` has executed.
+pub(crate) fn begin(flags: &NodeFlags, settings: &Settings) -> Option<TemporaryFolder> {
+    let (word, file) = flags.set_up().zip(flags.file())?;
+    let set_up = [SetUp::Founded, SetUp::Joined, SetUp::Temporary, SetUp::Again]
+        .into_iter()
+        .find(|known| known.word() == word)?;
+    let is_own = |folder: &&Path| {
+        folder.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"understudy-"))
+    };
+    let folder = file.parent().filter(|_| set_up == SetUp::Temporary).filter(is_own);
+    let folder = folder.map(|folder| TemporaryFolder(folder.into()));
+    if !node::lifecycle::restart::is_restarted() {
+        let settings = settings.clone();
+        let tell = move || {
+            if let Err(failure) = crate::block_on(tell(&settings, &file, set_up, None)) {
+                output::print_notice(&format!("understudy: {}", failure.message));
+            }
+        };
+        // Without the thread only these lines are missing.
+        let _ = std::thread::Builder::new().name("first-start".into()).spawn(tell);
+    }
+    folder
+}
+
+/// `service_user` is the user of a node that runs as a service.
+pub(super) async fn tell(
+    settings: &Settings,
+    file: &Path,
+    set_up: SetUp,
+    service_user: Option<&str>,
+) -> Outcome {
+    let pages = format!("https://{}:{}", settings.advertise, settings.http_port);
+    // Behind a router, a machine may not reach its own public address.
+    let local =
+        (settings.listen_host == "0.0.0.0").then(|| format!("https://127.0.0.1:{}", settings.http_port));
+    let api = ApiClient::trusting(
+        local.into_iter().chain([pages.clone()]).collect(),
+        &settings.security.authorities,
+        None,
+    )?;
+    let token = settings.security.tokens.as_ref().map(|tokens| tokens.now().own().bearer());
+    let client = Client { api: api.with_authorization(token), json: false, token_file: None };
+    until_ready(&client, service_user.is_some()).await?;
+    let done = match set_up {
+        SetUp::Founded => "has begun a new cluster",
+        SetUp::Joined | SetUp::Temporary => "has joined the cluster",
+        SetUp::Again => "is ready",
+    };
+    let mut text = format!("\n{} {done}.\n", settings.name);
+    // Writing to a string cannot fail.
+    if !settings.ephemeral {
+        let _ = writeln!(
+            text,
+            "  Pages:    {pages} (token: understudy login --show-token)\n  Settings: {}",
+            file.display()
+        );
+    }
+    if !settings.allow.is_empty() {
+        let own =
+            User::from_uid(geteuid()).ok().flatten().map_or_else(|| geteuid().to_string(), |user| user.name);
+        let user = service_user.unwrap_or(&own);
+        let _ = writeln!(
+            text,
+            "Token holders may run scripts on this machine, with all rights of the user {user}."
+        );
+    }
+    if set_up == SetUp::Founded {
+        forget_former_nodes(&client, &settings.name).await?;
+        let invitation =
+            invite::create(&client, &InvitationFields { kind: "node".into(), ..Default::default() }).await?;
+        let (until, line) = (output::local_time(Some(&invitation.expires_at)), invite::line(&invitation));
+        let (sudo, flag) = if service_user.is_some() { ("sudo ", " --service") } else { ("", "") };
+        let _ = writeln!(
+            text,
+            "\nTo add a machine, run this there before {until}. Three survive the loss of one.\n  {sudo}{line}{flag}"
+        );
+        let _ = writeln!(text, "To add a person, run this here:\n  {sudo}understudy invite --user NAME");
+    }
+    if service_user.is_none() {
+        text.push_str(
+            "\nThe node runs until Ctrl-C. The same command starts it again, also after a reboot.\n",
+        );
+    }
+    output::line(&text).map(|()| Exit::Ok)
+}
+
+/// A command that only waits for a service gives up after a while.
+async fn until_ready(client: &Client, gives_up: bool) -> Result<(), Failure> {
+    let (began, mut has_told) = (Instant::now(), false);
+    while let Err(error) = client.api.send(ApiRequest::get("/readyz?verbose")).await {
+        if gives_up && began.elapsed() >= START_PATIENCE {
+            return Err(Failure::error(format!("the node is not ready: {error}")));
+        }
+        if began.elapsed() >= NOTICE_AFTER && !std::mem::replace(&mut has_told, true) {
+            output::print_notice(
+                "waiting for a majority of the voters; `understudy status` shows which are missing",
+            );
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+/// Removes the nodes of the cluster that `init --from` has copied. Nobody else can have joined, because nobody is invited yet.
+async fn forget_former_nodes(client: &Client, own: &str) -> Result<(), Failure> {
+    for node in client.get::<Nodes>("/api/v1/nodes").await?.items.iter().filter(|node| node.name != own) {
+        client
+            .api
+            .json::<NodeChange>(ApiRequest::delete(&node_path(&node.name)).with_patience(PATIENCE))
+            .await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,345 @@
+//! The files of a node that `init` or `join` sets up, and its start. Until then a failure removes all that was written.
+
+use std::fs;
+use std::io;
+use std::net::{IpAddr, TcpListener};
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use clap::Args;
+use node::settings::Settings;
+use system::folders::{keep_private, write_private};
+
+use super::first_start::SetUp;
+use super::{PORT, service};
+use crate::exit::{Failure, Outcome};
+use crate::logins::{self, Login};
+use crate::settings::{self, NodeFlags, Role, SET_UP_FLAG, SettingsFile, host_and_port, host_name};
+use crate::{client, output};
+
+/// The ports beside HTTP, with their defaults. Other nodes need the first three.
+const PORTS: [(&str, u16); 5] = [
+    ("node.broker_port", 9990),
+    ("node.link_port", 9991),
+    ("node.pub_port", 9997),
+    ("node.clients_port", 9998),
+    ("node.workers_port", 9999),
+];
+/// The number of ports that other nodes need, with that of HTTP.
+pub(super) const PEER_PORTS: usize = 4;
+/// Settings that would undo what these commands set up.
+const RESERVED: [&str; 9] = [
+    "cluster.join",
+    "cluster.expect",
+    "cluster.key_file",
+    "http.insecure",
+    "http.tls_cert",
+    "http.tls_key",
+    "http.tls_auto",
+    "http.tls_ca_key",
+    "http.tls_optional",
+];
+const HEADER: &str = "# Settings of this machine's node. After a change: understudy restart NODE\n\n";
+
+/// What `init` and `join` both take.
+#[derive(Debug, Args)]
+pub(crate) struct SetupFlags {
+    /// Folder for settings, keys and data [default: ~/.local/state/understudy/HOST]
+    #[arg(long, value_name = "DIR", conflicts_with = "service")]
+    dir: Option<PathBuf>,
+    /// Run the node as a systemd service, with settings in /etc/understudy; needs root
+    #[arg(long)]
+    service: bool,
+    #[command(flatten)]
+    node: NodeFlags,
+}
+
+/// The secrets of a cluster, as the texts of their files.
+pub(super) struct Secrets {
+    pub(super) cluster_key: String,
+    pub(super) token: String,
+    pub(super) authority: String,
+    pub(super) authority_key: Option<String>,
+}
+
+/// A node that is being set up.
+pub(super) struct NodeFiles {
+    pub(super) settings: SettingsFile,
+    folder: PathBuf,
+    is_service: bool,
+    is_temporary: bool,
+    has_leash: bool,
+    /// What a failure removes, in reverse order.
+    made: Vec<PathBuf>,
+    /// A file that a failure puts back, with the name that it had.
+    set_aside: Option<(PathBuf, PathBuf)>,
+}
+
+fn failed(path: &Path) -> impl Fn(io::Error) -> Failure {
+    move |error| Failure::error(format!("writing {}: {error}", path.display()))
+}
+
+impl NodeFiles {
+    /// Plans the node. Nothing is written yet. `is_ephemeral` adds to the flags.
+    pub(super) fn plan(flags: &SetupFlags, is_ephemeral: bool) -> Result<Self, Failure> {
+        let mut settings = SettingsFile::of_flags(&flags.node)?;
+        if let Some(key) = RESERVED.iter().find(|key| settings.get(key).is_some()) {
+            return Err(settings::invalid(
+                key,
+                "cannot be given here; change it in the settings file afterwards",
+            ));
+        }
+        if is_ephemeral {
+            settings.set("node.ephemeral", true);
+        }
+        let is_temporary = settings.is_on("node.ephemeral") && flags.dir.is_none() && !flags.service;
+        let folder = match &flags.dir {
+            Some(dir) => std::path::absolute(dir).map_err(failed(dir))?,
+            None if flags.service => service::check().map(|()| service::SETTINGS.into())?,
+            None if is_temporary => {
+                let number = system::random_u64().map_err(|error| Failure::error(error.to_string()))?;
+                // Several may run on one machine.
+                settings.set_default("node.name", format!("{}-{:04x}", host_name()?, number as u16));
+                std::env::temp_dir().join(format!("understudy-{number:016x}"))
+            }
+            // Machines may share the home folder.
+            None => logins::xdg_folder("XDG_STATE_HOME", ".local/state")
+                .ok_or_else(|| Failure::usage("there is no home folder; name a folder with --dir"))?
+                .join(host_name()?),
+        };
+        let data = if flags.service { service::DATA.into() } else { folder.join("data") };
+        settings.set_default("node.data", &*data.to_string_lossy());
+        settings.set_default("node.name", host_name()?);
+        Ok(Self {
+            settings,
+            folder,
+            is_service: flags.service,
+            is_temporary,
+            has_leash: flags.node.leash(),
+            made: Vec::new(),
+            set_aside: None,
+        })
+    }
+
+    pub(super) fn file(&self, name: &str) -> PathBuf {
+        self.folder.join(name)
+    }
+
+    fn data(&self) -> PathBuf {
+        self.settings.text("node.data").unwrap_or_default().into()
+    }
+
+    /// Returns true if one of these commands has set this machine up before. Fails if something else is in the way.
+    pub(super) fn is_set_up(&self) -> Result<bool, Failure> {
+        let file = self.file("node.toml");
+        if file.exists() && SettingsFile::read(&file)?.is_on("http.tls_auto") {
+            return Ok(true);
+        }
+        let in_the_way = ["cluster.key", "token", "ca.pem", "ca.key"].map(|name| self.file(name));
+        let data = Some(self.data()).filter(|data| data.join("identity").exists());
+        match in_the_way.into_iter().filter(|file| file.exists()).chain(data).next() {
+            None => Ok(false),
+            Some(path) => Err(Failure::error(format!(
+                "{} exists and belongs to another node, so nothing was done; move it away, or name another folder with --dir. \
+                 `understudy init --from FOLDER` keeps the jobs of a data folder",
+                path.display()
+            ))),
+        }
+    }
+
+    /// Opens all ports of the node, HTTP first. An ephemeral node takes free ones for those that no setting names.
+    pub(super) fn listen(&mut self) -> Result<Vec<TcpListener>, Failure> {
+        let usual = |port| if self.is_temporary { 0 } else { port };
+        let given = self.settings.text("node.listen").map(host_and_port).transpose();
+        let given = given.map_err(|why| settings::invalid("node.listen", why))?;
+        let (host, http) = given.unwrap_or(("0.0.0.0".into(), usual(PORT)));
+        let port_of = |(key, default): (&'static str, u16)| {
+            (
+                key,
+                self.settings
+                    .get(key)
+                    .and_then(|port| port.as_integer()?.try_into().ok())
+                    .unwrap_or(usual(default)),
+            )
+        };
+        let mut listeners = Vec::new();
+        for (key, port) in [("node.listen", http)].into_iter().chain(PORTS.map(port_of)) {
+            let opened = TcpListener::bind(format!("{host}:{port}"))
+                .and_then(|open| Ok((open.local_addr()?.port(), open)));
+            let flag = key.trim_start_matches("node.").replace('_', "-");
+            let (open_port, listener) = opened.map_err(|error| {
+                Failure::error(format!("cannot listen on {host}:{port}: {error}; end the program that has the port, such as `understudy up`, or name another with --{flag}"))
+            })?;
+            match key {
+                "node.listen" => self.settings.set(key, format!("{host}:{open_port}")),
+                _ if port == 0 => self.settings.set(key, i64::from(open_port)),
+                _ => {}
+            }
+            listeners.push(listener);
+        }
+        Ok(listeners)
+    }
+
+    /// The host that flags tell other nodes to use.
+    pub(super) fn given_host(&self) -> Option<String> {
+        let is_any =
+            |host: &String| host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_unspecified());
+        let listening =
+            || Some(host_and_port(self.settings.text("node.listen")?).ok()?.0).filter(|host| !is_any(host));
+        self.settings.text("node.advertise").map(String::from).or_else(listening)
+    }
+
+    /// Makes a folder with those above it. One that is new is private.
+    fn make_folder(&mut self, folder: &Path) -> Result<(), Failure> {
+        let Some(outermost) = folder.ancestors().take_while(|folder| !folder.exists()).last() else {
+            return Ok(());
+        };
+        // Other nodes may be set up in the folders above at the same time.
+        self.made
+            .push(if folder.starts_with(&self.folder) { outermost.max(&self.folder) } else { folder }.into());
+        fs::create_dir_all(folder).and_then(|()| keep_private(folder)).map_err(failed(folder))
+    }
+
+    /// Makes the data folder, which must be empty, and has `fill` put the data of a cluster into it.
+    pub(super) fn fill_data(
+        &mut self,
+        fill: impl FnOnce(&Path) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let data = self.data();
+        self.make_folder(&data)?;
+        let entries = || {
+            fs::read_dir(&data)
+                .into_iter()
+                .flatten()
+                .flatten()
+                .filter(|entry| entry.file_name() != "lost+found")
+        };
+        if entries().next().is_some() {
+            return Err(Failure::error(format!("the data folder {} is not empty", data.display())));
+        }
+        let filled = fill(&data);
+        self.made.extend(entries().map(|entry| entry.path()));
+        filled
+    }
+
+    fn write_file(&mut self, name: &str, text: &str) -> Result<String, Failure> {
+        let file = self.file(name);
+        write_private(&file, text.as_bytes()).map_err(failed(&file))?;
+        self.made.push(file.clone());
+        Ok(file.to_string_lossy().into_owned())
+    }
+
+    /// Writes secrets and settings, checks them, and starts the node.
+    pub(super) fn finish(mut self, secrets: &Secrets, set_up: SetUp) -> Outcome {
+        self.make_folder(&self.folder.clone())?;
+        self.make_folder(&self.data())?;
+        let files = [
+            ("cluster.key_file", "cluster.key", Some(format!("{}\n", secrets.cluster_key))),
+            ("http.token_file", "token", Some(format!("{}\n", secrets.token))),
+            ("http.tls_ca", "ca.pem", Some(secrets.authority.clone())),
+            ("http.tls_ca_key", "ca.key", secrets.authority_key.clone()),
+        ];
+        for (key, name, text) in files.into_iter().filter_map(|(key, name, text)| Some((key, name, text?))) {
+            let file = self.write_file(name, &text)?;
+            self.settings.set(key, file);
+        }
+        self.settings.set("http.tls_auto", true);
+        self.settings.set_default("worker.allow", vec!["sh", "python"]);
+        self.settings.set_default("queue.lost_after", "auto");
+        let (file, earlier) = (self.file("node.toml"), self.file("node.toml.before-setup"));
+        if file.exists() {
+            fs::rename(&file, &earlier).map_err(failed(&earlier))?;
+            output::print_notice(&format!("the earlier settings are now in {}", earlier.display()));
+            self.set_aside = Some((earlier, file.clone()));
+        }
+        self.write_file("node.toml", &format!("{HEADER}{}", self.settings.to_toml()))?;
+        let settings = settings::read_file(&file, role_of(&self.settings))?;
+        if self.is_service {
+            service::install(role_of(&self.settings), &self.folder, &self.made, &settings)?;
+        }
+        self.log_in(&settings, true);
+        (self.made, self.set_aside) = (Vec::new(), None);
+        match self.is_service {
+            true => service::wait_for_start(&settings, set_up),
+            false => self
+                .execute(role_of(&self.settings), if self.is_temporary { SetUp::Temporary } else { set_up }),
+        }
+    }
+
+    /// Saves a login with the admin token. Unless the node `is_new`, only if the account has none.
+    fn log_in(&self, settings: &Settings, is_new: bool) {
+        if settings.ephemeral || !(is_new || Login::all().is_empty()) {
+            return;
+        }
+        let save = || {
+            let own = format!("{}:{}", settings.advertise, settings.http_port);
+            let token = client::token("the admin token", &self.file("token"))?;
+            let authority = fs::read_to_string(self.file("ca.pem"))
+                .map_err(|error| Failure::error(format!("ca.pem: {error}")))?;
+            let login = Login::named(&Login::name_for("admin", &own))?;
+            login.save(&[vec![own], settings.join.clone()].concat(), token.text(), &authority)
+        };
+        if let Err(Failure { message, .. }) = save() {
+            output::print_notice(&format!("warning: commands on this machine are not logged in: {message}"));
+        }
+    }
+
+    /// Starts a node that was set up before.
+    pub(super) fn start_again(self) -> Outcome {
+        let file = self.file("node.toml");
+        output::print_notice(&format!(
+            "this machine is set up already, so flags are ignored; its settings are in {}",
+            file.display()
+        ));
+        let role = role_of(&SettingsFile::read(&file)?);
+        let settings = settings::read_file(&file, role)?;
+        self.log_in(&settings, false);
+        if self.is_service {
+            return service::start().and_then(|_| service::wait_for_start(&settings, SetUp::Again));
+        }
+        let address = format!("{}:{}", settings.listen_host, settings.http_port);
+        if TcpListener::bind(&address).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse) {
+            return Err(Failure::error(format!(
+                "its node runs already, or another program listens on {address}; `understudy status` shows the cluster, \
+                 and `understudy invite` prints a line for further machines"
+            )));
+        }
+        self.execute(role, SetUp::Again)
+    }
+
+    /// Returns only with an error.
+    fn execute(&self, role: Role, set_up: SetUp) -> Outcome {
+        let mut node =
+            Command::new(std::env::current_exe().map_err(|error| Failure::error(error.to_string()))?);
+        // `restart` finds the installed program by this name.
+        node.arg0(std::env::args_os().next().unwrap_or_default());
+        node.args([role.word(), "--config"]).arg(self.file("node.toml"));
+        node.arg(format!("--{SET_UP_FLAG}={}", set_up.word()));
+        node.args(self.has_leash.then_some("--leash"));
+        // Settings are in the file now. The others belong to a client, or hold the invitation.
+        for (name, _) in
+            std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"UNDERSTUDY_"))
+        {
+            node.env_remove(name);
+        }
+        Err(Failure::error(format!("starting the node: {}", node.exec())))
+    }
+}
+
+/// Only the first machine may ever found a cluster.
+fn role_of(settings: &SettingsFile) -> Role {
+    if settings.get("cluster.join").is_some() { Role::Worker } else { Role::Master }
+}
+
+impl Drop for NodeFiles {
+    /// The failure that has led here is the one to report, so errors are ignored.
+    fn drop(&mut self) {
+        for path in self.made.iter().rev() {
+            let _ = fs::remove_file(path).or_else(|_| system::folders::remove(path));
+        }
+        if let Some((earlier, file)) = &self.set_aside {
+            let _ = fs::rename(earlier, file);
+        }
+    }
+}
