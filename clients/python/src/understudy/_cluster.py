@@ -22,6 +22,7 @@ from ._files import Sender
 from ._function import Function
 from ._http import Nodes, encode, read_token
 from ._job import Job
+from ._logins import find_login
 from ._preload import Preload
 from ._programs import Script
 from ._schedule import Schedule, local_zone
@@ -51,7 +52,8 @@ class Cluster(concurrent.futures.Executor):
     script, a list is a command, a `Path` is a script file, and a callable is a function, which gets other keywords.
 
     Without `servers`, `token`, `token_file` and `ca_file`, the variables UNDERSTUDY_SERVER, UNDERSTUDY_TOKEN_FILE and
-    UNDERSTUDY_CA_FILE count. `patience` is for how many seconds a request is repeated while no node can take it.
+    UNDERSTUDY_CA_FILE count, and then what `understudy login` has saved; `login` or UNDERSTUDY_LOGIN names one of
+    several logins. `patience` is for how many seconds a request is repeated while no node can take it.
     `proxy`, or else UNDERSTUDY_PROXY, names an HTTP proxy for all requests. `http_proxy` and the like are ignored.
     `trust_results`, or else UNDERSTUDY_TRUST_RESULTS=1, lets functions return objects of any class, and so lets the
     cluster run code in this program. `preload` names further packages that nodes import once for many calls; with
@@ -61,6 +63,7 @@ class Cluster(concurrent.futures.Executor):
     def __init__(
         self,
         *servers: str | Iterable[str],
+        login: str | None = None,
         token: str | None = None,
         token_file: StrPath | None = None,
         ca_file: StrPath | None = None,
@@ -70,11 +73,16 @@ class Cluster(concurrent.futures.Executor):
         preload: bool | Iterable[str] = True,
     ) -> None:
         named = [one for given in servers for one in ([given] if isinstance(given, str) else given)]
+        named = named or os.environ.get("UNDERSTUDY_SERVER", "").split(",")
         token_file = token_file or os.environ.get("UNDERSTUDY_TOKEN_FILE")
+        ca_file = ca_file or os.environ.get("UNDERSTUDY_CA_FILE")
+        if saved := find_login(login or os.environ.get("UNDERSTUDY_LOGIN", ""), named):
+            named = named if "".join(named).strip() else saved.servers
+            token_file, ca_file = token_file or saved.token_file, ca_file or saved.ca_file
         token = read_token(token_file) if token is None and token_file else token
-        authorities = os.fspath(ca_file or os.environ.get("UNDERSTUDY_CA_FILE", ""))
+        authorities = os.fspath(ca_file or "")
         proxy = os.environ.get("UNDERSTUDY_PROXY", "") if proxy is None else proxy
-        self._nodes = Nodes(named or [os.environ.get("UNDERSTUDY_SERVER", "")], token, authorities, patience, proxy)
+        self._nodes = Nodes(named, token, authorities, patience, proxy)
         self._waiter = Waiter(self._nodes)
         is_set = os.environ.get("UNDERSTUDY_TRUST_RESULTS", "").lower() in ("1", "true", "yes")
         self._trusts_results = is_set if trust_results is None else trust_results

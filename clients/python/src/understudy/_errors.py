@@ -65,6 +65,7 @@ def refusal(status: int, problem: dict[str, Any]) -> Refused:
     message = str(problem.get("detail") or problem.get("title") or f"HTTP status {status}")
     if status == 401 or word == "rate-limited":
         advice = "give Cluster(token_file=…) or Cluster(token=…), or set UNDERSTUDY_TOKEN_FILE"
+        advice += ", or run `understudy login` with a new invitation"
         return Unauthorized(f"the token is missing or wrong: {advice}", word, status)
     kinds = {400: Invalid, 413: Invalid, 422: Invalid, 404: NotFound, 410: NotFound}
     return (Unauthorized if word == "forbidden" else kinds.get(status, Refused))(message, word, status)
