@@ -384,6 +384,13 @@ fn the_readme_asks_for_the_compiler_the_workspace_asks_for() {
 }
 
 #[test]
+fn the_chart_has_the_version_of_the_program() {
+    let chart = read(&root().join("packaging/helm/understudy/Chart.yaml"));
+    let version = env!("CARGO_PKG_VERSION");
+    assert!(chart.contains(&format!("\nversion: {version}\nappVersion: \"{version}\"\n")), "{chart}");
+}
+
+#[test]
 fn the_changelog_has_a_place_for_what_is_next() {
     let text = read(&root().join("CHANGELOG.md"));
     let first = text.lines().find_map(|line| line.strip_prefix("## ")).unwrap_or_default();

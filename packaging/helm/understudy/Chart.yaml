@@ -1,0 +1,6 @@
+apiVersion: v2
+name: understudy
+description: Replicated job queue and scheduler
+type: application
+version: 0.4.0
+appVersion: "0.4.0"
