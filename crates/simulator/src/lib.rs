@@ -86,7 +86,9 @@ impl Plan {
             return Self { seed, nodes: 3 + (seed % 5) as usize, minutes: 1, verbose: false, mutant: None };
         }
         let least = if seed >= limits::FIRST_SEED_WITH_WORKERS { 6 } else { 3 };
-        Self { seed, nodes: least + (seed % 3) as usize, minutes: 1, verbose: false, mutant: None }
+        let nodes =
+            if limits::SEEDS_WITH_EPHEMERAL.contains(&seed) { 8 } else { least + (seed % 3) as usize };
+        Self { seed, nodes, minutes: 1, verbose: false, mutant: None }
     }
 }
 

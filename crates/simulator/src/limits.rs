@@ -120,6 +120,11 @@ pub const FIRST_SEED_WITH_HANDOVERS: u64 = 500_000;
 pub const FIRST_SEED_WITH_HOLDS: u64 = 1_000_000;
 /// From this seed on, clusters have workers, and no ReCodEx programs: with those every node is a replica.
 pub const FIRST_SEED_WITH_WORKERS: u64 = 2_000_000;
+/// From this seed up to those with handovers, clusters have eight nodes. The last two are ephemeral, unless older programs run.
+pub const FIRST_SEED_WITH_EPHEMERAL: u64 = 2_400_000;
+/// Those seeds.
+pub(crate) const SEEDS_WITH_EPHEMERAL: std::ops::Range<u64> =
+    FIRST_SEED_WITH_EPHEMERAL..FIRST_SEED_WITH_WORKERS + FIRST_SEED_WITH_HANDOVERS;
 /// How many of a thousand requests come to any node, which then wants a ledger.
 pub(crate) const WANT_PERMILLE: u64 = 8;
 /// Longest time for the history that a snapshot has skipped to arrive.

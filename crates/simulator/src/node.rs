@@ -13,8 +13,8 @@ use crate::handovers::Handover;
 use crate::job_history::SimHistory;
 use crate::lab_workers::SimLabWorkers;
 use crate::limits::{
-    CLOCK_SKEW_MS, ELECTION_TICKS, ENDED_JOBS, HEARTBEAT_TICKS, MS, REPLACE_AFTER_MS, SMALL_ENTRY_BYTES,
-    STEP_INPUTS, TICK_MS,
+    CLOCK_SKEW_MS, ELECTION_TICKS, ENDED_JOBS, HEARTBEAT_TICKS, MS, NODES_WITHOUT_WORKERS, REPLACE_AFTER_MS,
+    SEEDS_WITH_EPHEMERAL, SMALL_ENTRY_BYTES, STEP_INPUTS, TICK_MS,
 };
 use crate::rng::Rng;
 use crate::schedules;
@@ -257,6 +257,13 @@ impl ClusterConfig {
     pub(crate) fn has_old_programs(self) -> bool {
         self.seed % 4 == 2
     }
+
+    /// Six ordinary nodes remain, so that five replicas outlast the loss of one.
+    pub(crate) fn is_ephemeral(self, id: NodeId) -> bool {
+        SEEDS_WITH_EPHEMERAL.contains(&self.seed)
+            && !self.has_old_programs()
+            && host_of(id) > NODES_WITHOUT_WORKERS
+    }
 }
 
 /// The newest level that the program of this run knows. In every fourth simulation, the nodes that form the cluster begin with
@@ -269,7 +276,7 @@ pub(crate) fn level(config: ClusterConfig, node: &Node) -> u16 {
 /// Creates the settings of a run.
 pub(crate) fn settings(config: ClusterConfig, node: &Node) -> CoreSettings {
     CoreSettings {
-        is_ephemeral: false,
+        is_ephemeral: config.is_ephemeral(node.id),
         member: node.member(),
         founder: first_id(0),
         seed: config.seed ^ node.id.0 << 32 ^ node.boot.0,

@@ -81,6 +81,7 @@ impl World<'_> {
 
     /// `copies_kept`: a member leaves the configuration only if as many others remain as there are to be replicas, and each of
     /// them has had the whole log and history since it entered. `index_before`: that of the ledger before this step.
+    /// `worker_is_empty`: no configuration names an ephemeral node.
     pub(crate) fn check_configuration(&mut self, host: usize, index_before: u64) -> CheckResult {
         let Some(running) = self.nodes[host].running.as_ref().filter(|running| running.core.is_master())
         else {
@@ -90,6 +91,10 @@ impl World<'_> {
         let nodes: BTreeSet<NodeId> =
             status.voters.iter().chain(&status.learners).map(|peer| NodeId(peer.0)).collect();
         known.named.extend(&nodes);
+        let ephemeral = nodes.iter().find(|id| self.config.is_ephemeral(**id));
+        must(ephemeral.is_none(), "worker_is_empty", || {
+            format!("the configuration of n{} names the ephemeral node {ephemeral:?}", host + 1)
+        })?;
         if status.applied <= known.configuration_index {
             return Ok(());
         }

@@ -309,7 +309,11 @@ impl<'a> World<'a> {
         let others: Vec<usize> = (0..self.nodes.len()).filter(is_reachable).collect();
         if let Some(via) = self.rng.pick(&others) {
             let node = &self.nodes[host];
-            let request = Request::Join { member: node.member(), level: node::level(self.config, node) };
+            let request = Request::join(
+                node.member(),
+                node::level(self.config, node),
+                self.config.is_ephemeral(node.id),
+            );
             self.ask(via, ClientOperation::Join { of: host, boot }, request);
         }
     }

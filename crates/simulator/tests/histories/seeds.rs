@@ -4,7 +4,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use simulator::limits::{
-    FIRST_SEED_WITH_FILES, FIRST_SEED_WITH_HANDOVERS, FIRST_SEED_WITH_HOLDS, FIRST_SEED_WITH_WORKERS,
+    FIRST_SEED_WITH_EPHEMERAL, FIRST_SEED_WITH_FILES, FIRST_SEED_WITH_HANDOVERS, FIRST_SEED_WITH_HOLDS,
+    FIRST_SEED_WITH_WORKERS,
 };
 use simulator::{Fault, Plan, Summary, Violation, run};
 
@@ -36,6 +37,11 @@ fn every_history_with_holds_keeps_every_promise() {
 #[test]
 fn every_history_with_workers_keeps_every_promise() {
     simulate_all(FIRST_SEED_WITH_WORKERS, SEEDS_PER_OTHER_SEED).expect("numbers");
+}
+
+#[test]
+fn every_history_with_ephemeral_nodes_keeps_every_promise() {
+    simulate_all(FIRST_SEED_WITH_EPHEMERAL, 16 * SEEDS_PER_OTHER_SEED).expect("numbers");
 }
 
 #[test]
