@@ -112,7 +112,7 @@ async fn twenty_ephemeral_workers_come_and_go_under_load_beside_one_voter() {
 }
 
 #[tokio::test]
-async fn jobs_move_when_all_processes_get_the_signal_and_workers_end_by_their_own_limits() {
+async fn jobs_move_when_all_processes_get_the_signal() {
     // The voter would wait for an hour before it forgot a silent node.
     let cluster = Cluster::start(Plan::of(1).slots(0).flag("--replace-after=1h")).await;
     let (ports, client) = (Ports::take(), cluster.client(1));
@@ -128,14 +128,19 @@ async fn jobs_move_when_all_processes_get_the_signal_and_workers_end_by_their_ow
     until_none_is_left(&cluster).await;
 
     fs::write(cluster.folder().join("end"), "").expect("a file");
-    let mut idle = start(&cluster, &ports, 2, "idle", &["--idle-timeout=3s"]);
+    let _second = start(&cluster, &ports, 2, "second", &[]);
     let (moving, once) = (client.ended(id(&moving)).await, client.ended(id(&once)).await);
     assert_eq!((&moving["state"], attempts(&moving, "failed")), (&json!("succeeded"), 0), "{moving}");
-    assert_eq!([&moving["attempts"][0]["node"], &moving["attempts"][1]["node"]], ["first", "idle"]);
+    assert_eq!([&moving["attempts"][0]["node"], &moving["attempts"][1]["node"]], ["first", "second"]);
     assert_eq!([&once["state"], &once["reason"]], ["failed", "lost"], "{once}");
     assert_eq!(once["attempts"].as_array().map(Vec::len), Some(1), "{once}");
+}
 
-    let mut limited = start(&cluster, &ports, 3, "limited", &["--time-limit=3s"]);
+#[tokio::test]
+async fn the_idle_timeout_and_the_time_limit_end_a_worker_with_exit_code_0() {
+    let (cluster, ports) = (one_voter().await, Ports::take());
+    let mut idle = start(&cluster, &ports, 1, "idle", &["--idle-timeout=2s"]);
+    let mut limited = start(&cluster, &ports, 2, "limited", &["--time-limit=2s"]);
     for (node, why) in [(&mut idle, "idle timeout"), (&mut limited, "time limit")] {
         assert!(node.wait_end(PATIENCE).success() && node.printed().contains(why), "{}", node.printed());
     }
