@@ -139,8 +139,9 @@ async fn workers_take_the_place_of_all_replicas_one_after_another() {
         })
         .await;
     }
-    let now = replicas(&cluster, last).await.expect("a status");
-    assert_eq!(now.len(), REPLICAS);
+    // A surplus replica stays until enough others are complete.
+    let settled = async || replicas(&cluster, last).await.filter(|now| now.len() == REPLICAS);
+    let now = eventually("only the voters are replicas", settled).await;
 
     // The founder still regards itself as a voter.
     cluster.restart(1);
