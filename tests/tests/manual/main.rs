@@ -45,6 +45,8 @@ fn the_commands_of_the_readme_work_on_a_clean_clone() {
         environment: vec![
             path_with(&installed.join("bin")),
             variable("CARGO_INSTALL_ROOT", &installed),
+            // With a saved login, the commands would go to a real cluster.
+            variable("XDG_CONFIG_HOME", &folder.path().join("config")),
             variable("CARGO_TARGET_DIR", &clone.join("target")),
         ],
         folder: clone,
@@ -81,6 +83,7 @@ fn the_commands_of_the_manual_work_beside_a_cluster() {
             environment: vec![
                 path_with(&programs),
                 variable("HOME", &desk),
+                variable("XDG_CONFIG_HOME", &desk.join(".config")),
                 variable("CHECKOUT", &root()),
                 variable("PYTHONPATH", &root().join("clients/python/src")),
             ],
