@@ -132,6 +132,9 @@ impl ListAddress {
         let mut query = Serializer::new(String::new());
         for (name, value) in self.filters() {
             match name {
+                "q" if let Some(number) = protocol::numbering::parse(value) => {
+                    query.append_pair("number", &number.to_string())
+                }
                 "q" => query.append_pair(search, value),
                 // The API searches lines, of which each begins with the name of a label.
                 "name" => query.append_pair("q", &format!("\nname={value}")),

@@ -34,6 +34,7 @@ pub(crate) fn routes() -> Router<Api> {
         "batch.css",
         "job.css",
         "job.js",
+        "pictures.css",
         // All others
         "cluster.css",
         "docs.css",

@@ -4,8 +4,9 @@ mod actions;
 mod graph;
 mod list;
 mod progress;
+mod results;
 
-use api_types::{Batch, BatchStep, BatchSummary, Job};
+use api_types::{Batch, BatchSummary, Job};
 use askama::Template;
 use axum::extract::{Path, Query, State};
 use serde::Deserialize;
@@ -14,18 +15,16 @@ use crate::api::Api;
 use crate::causes::Causes;
 use crate::frame::{Frame, PageError, Shown, rendered};
 use crate::job::Relative;
-use crate::limits::{GRAPH_JOBS, LINKED_TILES};
+use crate::limits::{GRAPH_JOBS, LINKED_TILES, RESULT_ROWS};
 use crate::rows::JobRow;
 use crate::screen;
 use crate::text::{self, When};
 use graph::Graph;
 use progress::Progress;
+use results::Results;
 
 pub(crate) use actions::{act, confirm};
 pub(crate) use list::list;
-
-/// Most steps that a row names of those that it waits for.
-const NAMED_PARENTS: usize = 4;
 
 #[derive(Template)]
 #[template(path = "batch.html")]
@@ -35,12 +34,12 @@ struct BatchPage {
     progress: Progress,
     tiles: Vec<Tile>,
     graph: Option<Graph>,
-    steps: Vec<StepRow>,
-    /// Steps before those of the list.
+    results: Results,
     skip: u32,
+    step: String,
     causes: Causes,
     running: Vec<JobRow>,
-    /// One job of the batch, which says who submitted it.
+    /// One job of the batch, if possible a successful one. It says who submitted them.
     first: Job,
     last: Option<Relative>,
 }
@@ -53,20 +52,20 @@ struct Tile {
     link: Option<(String, String)>,
 }
 
-/// A job in the list of a batch with dependencies.
-struct StepRow {
-    number: u32,
-    job: Relative,
-    /// The numbers of the steps that it waits for.
-    after: String,
-    took: String,
-}
-
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Address {
-    /// Steps before those of the list.
+    /// Jobs before those of the table.
     skip: String,
+    /// The step of a pipeline whose jobs the table has. Empty for all.
+    step: String,
+}
+
+fn query(skip: u32, step: &str) -> String {
+    match step {
+        "" => format!("skip={skip}"),
+        _ => format!("step={}&skip={skip}", crate::schedules::encoded(step)),
+    }
 }
 
 pub(crate) async fn one(
@@ -75,24 +74,35 @@ pub(crate) async fn one(
     Query(address): Query<Address>,
 ) -> Shown {
     let skip: u32 = address.skip.parse().unwrap_or(0);
-    let summary = summary(&api, &id, &format!("skip={skip}")).await?;
+    let summary = match summary(&api, &id, &format!("results=1&{}", query(skip, &address.step))).await {
+        // Nodes of earlier versions do not know this parameter.
+        Err(error) if error.0.errors.iter().any(|error| error.field == "results") => {
+            summary(&api, &id, &query(skip, "")).await?
+        }
+        answer => answer?,
+    };
     let frame = Frame::load(&api, "batches").await;
     let batch = &summary.batch;
     let progress = Progress::of_summary(&summary);
     let job = async |id: Option<&String>| api.get::<Job>(&format!("/api/v1/jobs/{}?stale=1", id?)).await.ok();
     let final_id = batch.final_job.as_ref().map(|last| &last.id);
-    let is_small = skip == 0 && progress.total <= GRAPH_JOBS && !summary.steps.is_empty();
-    let graph = is_small.then(|| Graph::new(&summary.steps, final_id, frame.now_ms));
-    let steps = summary.steps.iter().filter(|_| graph.is_none());
+    let is_small =
+        skip == 0 && progress.total <= GRAPH_JOBS && summary.steps.iter().any(|step| !step.after.is_empty());
+    let graph = match batch.steps.as_slice() {
+        [] => is_small.then(|| Graph::of_jobs(&summary.steps, final_id, frame.now_ms)),
+        steps => Some(Graph::of_pipeline(steps)),
+    };
+    let sample = summary.parts.iter().find(|part| part.state == "succeeded").or(summary.parts.first());
     Ok(rendered(&BatchPage {
         tiles: if graph.is_none() { tiles(&summary, progress.total) } else { Vec::new() },
-        steps: steps.map(|step| StepRow::new(step, final_id, frame.now_ms)).collect(),
+        results: Results::new(&summary, frame.now_ms),
+        step: address.step,
         causes: match progress.count("failed") {
             0 => Causes::default(),
             _ => Causes::read(&api, &[("batch", &batch.id)], &format!("/batches/{}", batch.id)).await,
         },
         running: summary.running.iter().map(|job| JobRow::new(job, frame.now_ms)).collect(),
-        first: job(summary.parts.first().map(|part| &part.job)).await.unwrap_or_default(),
+        first: job(sample.map(|part| &part.job)).await.unwrap_or_default(),
         last: job(final_id).await.as_ref().map(Relative::new),
         graph,
         skip,
@@ -135,29 +145,43 @@ fn tiles(summary: &BatchSummary, total: u64) -> Vec<Tile> {
     summary.parts.iter().zip(0..).map(tile).collect()
 }
 
-impl StepRow {
-    fn new(step: &BatchStep, final_id: Option<&String>, now_ms: u64) -> Self {
-        let named: Vec<String> =
-            step.after.iter().take(NAMED_PARENTS).map(|at| (at + 1).to_string()).collect();
-        let after = match step.after.len().saturating_sub(NAMED_PARENTS) {
-            _ if Some(&step.job.id) == final_id => "all others".into(),
-            0 => named.join(", "),
-            more => format!("{} and {more} more", named.join(", ")),
-        };
-        Self {
-            number: step.position + 1,
-            job: Relative::new(&step.job),
-            after,
-            took: took(&step.job, now_ms),
-        }
-    }
-}
-
 impl BatchPage {
-    /// Whether the first job has files in its result, as the others of its batch probably have.
+    /// Whether there are probably result files: the jobs of a batch are mostly like its first, and pipelines pass files on.
     fn has_result_files(&self) -> bool {
-        self.succeeded() > 0
-            && self.first.result.iter().flat_map(|result| &result.files).any(|files| !files.is_empty())
+        let mut of_first = self.first.result.iter().flat_map(|result| &result.files);
+        let is_likely = !self.summary.batch.steps.is_empty() || !self.results.gallery.pictures.is_empty();
+        self.succeeded() > 0 && (is_likely || of_first.any(|files| !files.is_empty()))
+    }
+
+    /// The number of jobs on all pages of the results.
+    fn listed(&self) -> u32 {
+        let step = self.summary.batch.steps.iter().find(|step| step.name == self.step);
+        step.map_or(self.progress.listed() as u32, |step| step.total)
+    }
+
+    /// Which of them this page has.
+    fn range(&self) -> String {
+        let (skip, rows, all) = (u64::from(self.skip), self.results.rows.len() as u64, self.listed().into());
+        if rows == 0 || rows >= all {
+            return text::counted(all, "job");
+        }
+        format!("{} to {} of {}", text::count(skip + 1), text::count(skip + rows), text::count(all))
+    }
+
+    /// Words and addresses of the other pages.
+    fn pages(&self) -> Vec<(&'static str, String)> {
+        let (previous, next) =
+            ((self.skip > 0).then(|| self.skip.saturating_sub(RESULT_ROWS)), self.summary.next_steps);
+        let last = self.listed().saturating_sub(1) / RESULT_ROWS * RESULT_ROWS;
+        let all = [
+            ("First", previous.and(Some(0))),
+            ("Previous", previous),
+            ("Next", next),
+            ("Last", next.and(Some(last))),
+        ];
+        all.into_iter()
+            .filter_map(|(word, skip)| Some((word, format!("?{}#results", query(skip?, &self.step)))))
+            .collect()
     }
 
     fn is_running(&self) -> bool {

@@ -16,7 +16,7 @@ use crate::schedules::encoded;
 /// The groups of operations, each with the beginnings of its paths. The last one has all others.
 const TOPICS: [(&str, &[&str]); 4] = [
     ("Jobs", &["/api/v1/jobs", "/api/v1/failures", "/run/"]),
-    ("Batches", &["/api/v1/batches"]),
+    ("Batches", &["/api/v1/batches", "/api/v1/pipelines"]),
     ("Schedules", &["/api/v1/schedule"]),
     ("Cluster and logs", &["/"]),
 ];
@@ -106,10 +106,12 @@ fn example(body: &str) -> String {
     let json = match body {
         "JobFields" => r#"{"class": "echo", "payload": "hello"}"#,
         "BatchFields" => r#"{"jobs": [{"class": "echo", "payload": "hello"}]}"#,
+        "PipelineFields" => r#"{"steps": [{"name": "greet", "class": "echo"}]}"#,
         "ScheduleFields" => r#"{"name": "NAME", "cron": "30 2 * * *", "job": {"class": "echo"}}"#,
         "PersonFields" => r#"{"role": "read", "token_sha256": "HASH"}"#,
         "InvitationFields" => r#"{"kind": "user", "user": "NAME"}"#,
         "JobIds" => r#"{"ids": ["ID"]}"#,
+        "SecretFields" => r#"{"value": "PASSWORD"}"#,
         "WebhookFields" => r#"{"url": "https://hooks.example.org/x"}"#,
         "MessageFields" => r#"{"kind": "weather", "name": "hall", "value": 21.5}"#,
         _ => return String::new(),

@@ -14,7 +14,7 @@ use crate::text::When;
 use crate::visit::Visit;
 
 /// The navigation: section, address, word.
-pub(crate) const SECTIONS: [(&str, &str, &str); 6] = [
+const SECTIONS: [(&str, &str, &str); 6] = [
     ("overview", "/", "Overview"),
     ("jobs", "/jobs", "Jobs"),
     ("batches", "/batches", "Batches"),
@@ -22,6 +22,11 @@ pub(crate) const SECTIONS: [(&str, &str, &str); 6] = [
     ("cluster", "/cluster", "Cluster"),
     ("logs", "/logs", "Logs"),
 ];
+/// Those that the caller may open.
+pub(crate) fn sections() -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
+    SECTIONS.into_iter().filter(|(section, ..)| *section != "logs" || crate::visit::sees_logs())
+}
+
 pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The frame of a page.

@@ -10,7 +10,7 @@ mod output;
 mod relatives;
 
 use ::text::parse_time;
-use api_types::{Dependencies, Failures, Job, LogLine, Logs, Retries, Why};
+use api_types::{Dependencies, Failures, Job, LogLine, Logs, Pictures, Retries, Why};
 use askama::Template;
 use axum::extract::{Path, Query, State};
 use axum::http::Method;
@@ -20,6 +20,7 @@ use serde_json::{Map, Value};
 use crate::api::Api;
 use crate::frame::{Frame, PageError, Shown, rendered};
 use crate::limits::{ALIKE_MS, FIND_CHARS, JOB_LIST_ITEMS, LATE_OUTPUT_MS, LOG_LINES};
+use crate::pictures::{Gallery, Picture};
 use crate::rows::JobRow;
 use crate::text::{self, When};
 use attempts::Timeline;
@@ -84,6 +85,7 @@ struct JobPage {
     timeline: Timeline,
     output: Output,
     input: Input,
+    gallery: Gallery,
     parents: Vec<Relative>,
     dependents: Vec<Relative>,
     dependencies: Dependencies,
@@ -136,6 +138,7 @@ pub(crate) async fn page(
         logs: logs.items.iter().take(most).rev().map(line).collect(),
         log_lines: logs.items.len(),
         command: command::curl(&origin, &job.id, &fields),
+        gallery: gallery(&api, &job, &part("pictures")).await,
         retries: retries.ids,
         alike: alike(&api, &job, frame.now_ms).await,
         dependencies,
@@ -179,7 +182,11 @@ impl JobPage {
 
     /// The labels that have no place of their own.
     fn labels(&self) -> Vec<(&String, &String)> {
-        self.job.labels.iter().filter(|(name, _)| !matches!(name.as_str(), "name" | "schedule")).collect()
+        self.job
+            .labels
+            .iter()
+            .filter(|(name, _)| !matches!(name.as_str(), "name" | "schedule" | api_types::COLUMNS_LABEL))
+            .collect()
     }
 
     fn when(&self, time: &str) -> When {
@@ -245,6 +252,12 @@ impl JobPage {
     fn download(&self, stream: &str) -> String {
         format!("/api/v1/jobs/{}/output?{}stream={stream}", self.job.id, self.attempt_query())
     }
+}
+
+async fn gallery(api: &Api, job: &Job, path: &str) -> Gallery {
+    let has_files = job.result.iter().flat_map(|result| &result.files).any(|files| !files.is_empty());
+    let found: Pictures = if has_files { api.get_or_default(path).await } else { Pictures::default() };
+    Gallery { pictures: found.names.iter().map(|name| Picture::new(&job.id, name, name)).collect() }
 }
 
 /// The jobs that have failed with the same cause lately and were not retried, if there are several.

@@ -34,12 +34,14 @@ mod jobs;
 mod limits;
 mod logs;
 mod nodes;
+mod pictures;
 mod proxy;
 mod rows;
 mod schedules;
 mod screen;
 mod submit;
 mod text;
+mod usage;
 mod visit;
 
 use std::convert::Infallible;
@@ -89,6 +91,7 @@ where
         .route("/schedules/{name}/{action}", get(schedules::confirm).post(schedules::act))
         .route("/demo", get(demo::page).post(demo::begin))
         .route("/logs", get(logs::page))
+        .route("/usage", get(usage::page))
         .route("/cluster", get(cluster::page))
         .route("/nodes/{name}/{action}", get(nodes::confirm).post(nodes::submit))
         .merge(assets::routes())

@@ -20,11 +20,19 @@ pub(crate) const LATE_OUTPUT_MS: u64 = 30_000;
 pub(crate) const ALIKE_MS: u64 = 24 * 3_600_000;
 /// Batches on a page of their list.
 pub(crate) const BATCH_ROWS: usize = 30;
+/// Submitters on the page of usage.
+pub(crate) const USAGE_ROWS: usize = 200;
 /// Most batches of that page whose time left is estimated, and most jobs of those together.
 pub(crate) const ESTIMATED_BATCHES: usize = 5;
 pub(crate) const ESTIMATED_JOBS: u64 = protocol::limits::BATCH_JOBS as u64;
 /// Most jobs of a batch that is drawn as a graph.
 pub(crate) const GRAPH_JOBS: u64 = 40;
+/// Jobs on a page of its results, as the API lists them.
+pub(crate) const RESULT_ROWS: u32 = 50;
+/// Most parameters that get a column each. More are written in one.
+pub(crate) const RESULT_COLUMNS: usize = 6;
+/// Most pictures on that page.
+pub(crate) const BATCH_PICTURES: usize = 50;
 /// Most tiles of a batch that are links.
 pub(crate) const LINKED_TILES: usize = 120;
 /// Maximum characters of a text in a table row.

@@ -13,6 +13,7 @@ use crate::text::{self, When};
 /// A job in a list.
 pub(crate) struct JobRow {
     pub(crate) id: String,
+    number: Option<u64>,
     pub(crate) class: String,
     pub(crate) state: String,
     /// The state for people.
@@ -51,6 +52,7 @@ impl JobRow {
         let took = text::between(job.started_at.as_deref(), job.finished_at.as_deref(), now_ms);
         Self {
             id: job.id.clone(),
+            number: job.number,
             class: text::cut(&job.class, LABEL_CHARS),
             state: job.state.clone(),
             word: match job.reason.as_deref() {

@@ -45,6 +45,8 @@ struct FormPart {
     values: ScheduleForm,
     errors: FieldErrors,
     preview: Preview,
+    /// The form then has only the times.
+    is_pipeline: bool,
 }
 
 #[derive(Template)]
@@ -73,6 +75,7 @@ struct SchedulePage {
     frame: Frame,
     row: ScheduleRow,
     runs: Vec<RunRow>,
+    steps: Vec<[String; 3]>,
     /// The fields of its job that the form does not show: name and value.
     kept: Vec<(String, String)>,
     /// A payload that the form cannot show, as HTML.
@@ -94,7 +97,7 @@ impl SchedulesAddress {
 impl FormPart {
     async fn load(api: &Api, values: ScheduleForm, mut errors: FieldErrors) -> Self {
         let preview = Preview::load(api, &values.cron, &values.timezone, &mut errors).await;
-        Self { values, errors, preview }
+        Self { values, errors, preview, is_pipeline: false }
     }
 }
 
@@ -182,8 +185,9 @@ async fn show(api: &Api, schedule: Schedule, values: ScheduleForm, errors: Field
         payload: payload
             .filter(|_| form.values.payload.is_none())
             .map(|payload| crate::screen::html(&text::cut(payload, definition::PAYLOAD_CHARS))),
+        steps: definition::steps(&schedule),
+        form: FormPart { is_pipeline: schedule.pipeline.is_some(), ..form },
         row: ScheduleRow::new(schedule, &[], now_ms),
-        form,
         frame,
     };
     (status, rendered(&page)).into_response()
@@ -200,7 +204,7 @@ pub(crate) async fn confirm(State(api): State<Api>, Path((name, action)): Path<(
     Ok(rendered(&page))
 }
 
-/// Handles a button: `run` leads to the new job, `remove` to the list, the others back to where the button was.
+/// Handles a button: `run` leads to the new job or batch, `remove` to the list, the others back to where the button was.
 pub(crate) async fn act(
     State(api): State<Api>,
     Path((name, action)): Path<(String, String)>,
@@ -209,10 +213,10 @@ pub(crate) async fn act(
     let path = path_of(&name);
     let Button { back, .. } = form::read(request).await.unwrap_or_default();
     match action.as_str() {
-        "run" => redirect(&format!(
-            "/jobs/{}",
-            api.post::<Job>(&format!("{path}/run"), None, &json!({})).await?.id
-        )),
+        "run" => {
+            let job: Job = api.post(&format!("{path}/run"), None, &json!({})).await?;
+            redirect(&page_of_run(&job.id, job.batch.as_deref()))
+        }
         "pause" | "resume" => {
             api.change(Method::POST, &format!("{path}/{action}")).await?;
             redirect(&if back == "list" { "/schedules".to_string() } else { page_of(&name) })
@@ -224,6 +228,11 @@ pub(crate) async fn act(
 
 fn unknown() -> PageError {
     PageError::new(404, "There is no such page", "A schedule can be run, paused, resumed and removed.")
+}
+
+/// The page of a run: that of its batch if it is a pipeline.
+fn page_of_run(job: &str, batch: Option<&str>) -> String {
+    batch.map_or_else(|| format!("/jobs/{job}"), |batch| format!("/batches/{batch}"))
 }
 
 fn page_of(name: &str) -> String {

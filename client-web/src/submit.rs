@@ -106,7 +106,10 @@ async fn fields_of(api: &Api, id: &str) -> Result<JobFields, PageError> {
 
 async fn show(api: &Api, form: JobForm, old: Option<JobFields>, error: Option<String>) -> Response {
     let frame = Frame::load(api, "jobs").await;
-    let name = |old: &JobFields| text::excerpt(old.labels.get("name").unwrap_or(&form.copy));
+    let name = |old: &JobFields| {
+        let title = Job { labels: old.labels.clone(), ..Job::default() }.title();
+        text::excerpt(title.as_ref().unwrap_or(&form.copy))
+    };
     let edited = old.as_ref().map(|old| (form.copy.clone(), name(old)));
     let is_given = !form.class.is_empty() || error.is_some();
     let kept = old.as_ref().map(fields::kept).unwrap_or_default();

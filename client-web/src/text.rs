@@ -4,7 +4,7 @@ use api_types::{Job, LogLine, Outcome};
 pub(crate) use text::{count, counted, exact_size, text_of_bytes as bytes};
 use text::{parse_time, plain_text};
 
-use crate::limits::EXCERPT_CHARS;
+use crate::limits::{EXCERPT_CHARS, LABEL_CHARS};
 use crate::screen;
 
 /// Output counts as text if at most one in this many characters is invalid.
@@ -104,10 +104,19 @@ pub(crate) fn excerpt(text: &str) -> String {
     cut(&screen::line(&cut(text.trim(), 2 * EXCERPT_CHARS)), EXCERPT_CHARS)
 }
 
-/// What people call a job: its label `name`, else its schedule, else what it runs, else its class.
+/// What people call a job: its name and item, else its schedule, else what it runs, else its class.
 pub(crate) fn name(job: &Job) -> String {
     let first_line = || job.payload_excerpt.as_deref()?.lines().map(str::trim).find(|line| !line.is_empty());
-    let label = job.labels.get("name").or_else(|| job.labels.get("schedule"));
+    let title = job.title().map(|title| match &job.command {
+        // An item alone does not say what is done with it, and a long command may be cut before the item.
+        Some(command) if !job.labels.contains_key("name") => match cut(command, LABEL_CHARS).contains(&title)
+        {
+            true => command.clone(),
+            false => format!("{title}: {command}"),
+        },
+        _ => title,
+    });
+    let label = title.as_ref().or_else(|| job.labels.get("schedule"));
     let name = label.map(String::as_str).or(job.command.as_deref()).or_else(first_line);
     Some(excerpt(name.unwrap_or_default()))
         .filter(|name| !name.trim().is_empty())

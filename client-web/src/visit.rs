@@ -48,12 +48,17 @@ impl Visit {
 
 /// Whether the caller gets the buttons that need the role `submit`.
 pub(crate) fn may_submit() -> bool {
-    Visit::current().caller.role() >= Role::Submit
+    Visit::current().caller.role() != Role::Read
 }
 
 /// Whether the caller gets the buttons for what belongs to this submitter.
 pub(crate) fn may_change(submitter: &str) -> bool {
     Visit::current().caller.may_change(submitter)
+}
+
+/// Whether the caller gets log lines, and links to them.
+pub(crate) fn sees_logs() -> bool {
+    Visit::current().caller.scope().is_none()
 }
 
 /// Whether the caller gets the buttons for nodes.

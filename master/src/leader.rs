@@ -27,6 +27,7 @@ mod mutants;
 pub mod placement;
 mod prefetch;
 pub(crate) mod queue;
+mod quotas;
 mod replicas;
 mod requests;
 mod reservation;
@@ -114,6 +115,13 @@ pub enum Action {
     },
     /// Call a webhook. [`Master::on_calls_settled`] reports what became of it.
     Call(Arc<OwedCall>),
+    /// Resolve jobs with [`protocol::Request::Resolve`], until [`Ledger::resolvable`] finds none or this node stops leading.
+    Resolve {
+        /// A batch, or a job without one.
+        group: JobId,
+        /// The calendar time up to which jobs are due.
+        wall_ms: u64,
+    },
     /// The loads that a placement decision compared. Reported at most once a second.
     Loads {
         /// Each candidate with its last reported load.
@@ -251,22 +259,27 @@ impl Master {
         };
         master.queue.set_time(now_ms);
         master.add_known_nodes(ledger);
-        for id in ledger.queued().chain(ledger.scheduled()).chain(ledger.blocked()) {
-            if master.breaks(Mutant::ForgetsDelayed) && ledger.waits_for_start(id) {
-                continue;
-            }
-            master.sync_job(ledger, id);
-            let fails = |spec: &Arc<JobSpec>| spec.if_unsatisfiable == IfUnsatisfiable::Fail;
-            if ledger.spec(id).is_some_and(fails) && master.queue.contains(ledger, id) {
-                master.undecided.insert(id);
-            }
-        }
+        master.add_waiting_jobs(ledger);
         ledger.schedules().into_iter().for_each(|schedule| master.due_slots.wake(&schedule.spec.name));
         master.found_level(ledger);
+        master.propose_quotas(ledger);
         if master.settings.expected_voters <= 1 {
             master.open(ledger);
         }
         master
+    }
+
+    fn add_waiting_jobs(&mut self, ledger: &Ledger) {
+        for id in ledger.queued().chain(ledger.scheduled()).chain(ledger.blocked()) {
+            if self.breaks(Mutant::ForgetsDelayed) && ledger.waits_for_start(id) {
+                continue;
+            }
+            self.sync_job(ledger, id);
+            let fails = |spec: &Arc<JobSpec>| spec.if_unsatisfiable == IfUnsatisfiable::Fail;
+            if ledger.spec(id).is_some_and(fails) && self.queue.contains(ledger, id) {
+                self.undecided.insert(id);
+            }
+        }
     }
 
     /// Fills the roster with the members and their running attempts.
@@ -446,6 +459,13 @@ fn weight_bytes(command: &Command) -> usize {
             Command::SubmitAll { batch, .. } => batch.weight_bytes() as usize,
             Command::SubmitBatch { round, .. } => round.weight_bytes() as usize,
             Command::Schedule { order, .. } => order.weight_bytes() as usize,
+            Command::Secret { .. } => protocol::secret::VALUE_BYTES,
+            Command::Resolve { jobs, .. } => {
+                jobs.iter().map(|(_, resolution)| resolution.weight_bytes()).sum()
+            }
+            Command::Configure(ClusterChange::Quotas(quotas)) => {
+                quotas.named.keys().map(|name| name.len() + fixed).sum()
+            }
             Command::Fire(fire) => fire.name.len() + fire.slots.len() * 8,
             Command::SettleCalls { delivered, lost } => 8 * delivered.len() + 9 * lost.len(),
             Command::Finish { outcome, .. }
@@ -457,5 +477,8 @@ fn weight_bytes(command: &Command) -> usize {
 
 /// Number of jobs that a command adds or changes: the work of applying it.
 fn jobs_of(command: &Command) -> usize {
-    command.batch().map_or(1, |batch| batch.specs.len())
+    match command {
+        Command::Resolve { jobs, .. } => jobs.iter().map(|(_, resolution)| resolution.jobs()).sum(),
+        _ => command.batch().map_or(1, |batch| batch.specs.len()),
+    }
 }

@@ -17,13 +17,17 @@ mod lookup;
 mod members;
 mod mutants;
 pub(crate) mod people;
+mod pipelines;
+mod quotas;
 pub(crate) mod recodex;
 pub(crate) mod retention;
 mod schedules;
+mod secrets;
 mod sharded_map;
 pub(crate) mod snapshot;
 mod stored_files;
 pub(crate) mod stored_job;
+pub(crate) mod usage;
 mod webhooks;
 
 use alloc::collections::BTreeMap;
@@ -33,8 +37,8 @@ use alloc::vec::Vec;
 
 use protocol::level::CORRECTION_LEVEL;
 use protocol::{
-    Answer, AttemptRef, AttemptState, Boot, ClusterId, Fact, ForwardId, Job, JobId, JobSpec, JobState,
-    Member, Mutant, NodeId, Outcome, Revision,
+    Answer, AttemptRef, AttemptState, Boot, ClusterId, Fact, ForwardId, Job, JobId, JobNumbering, JobSpec,
+    JobState, Member, Mutant, NodeId, Outcome, Quotas, Revision,
 };
 
 use crate::limits::{CORRECTION_MS, LedgerLimits};
@@ -67,6 +71,7 @@ pub struct Ledger {
     pub(crate) jobs: ShardedMap<JobId, StoredJob>,
     pub(crate) specs: SpecInterner,
     pub(crate) order: AcceptanceOrder,
+    pub(crate) numbering: JobNumbering,
     pub(crate) keys: IdempotencyKeys,
     pub(crate) ended_jobs: EndedJobs,
     pub(crate) end_times: EndTimeIndex,
@@ -79,6 +84,7 @@ pub struct Ledger {
     pub(crate) members: Members,
     pub(crate) absences: Absences,
     pub(crate) people: Arc<People>,
+    pub(crate) secrets: secrets::Secrets,
     pub(crate) gateways: GatewaySessions,
     pub(crate) facts: RecentFacts,
     pub(crate) open: bool,
@@ -96,9 +102,15 @@ pub struct Ledger {
     scheduled: JobBitmap,
     blocked: JobBitmap,
     awaited: ShardedMap<JobId, awaited::AwaitedJob>,
+    /// Numbers of the open jobs that need results of others, by the oldest job or batch that they need.
+    readers: Arc<BTreeMap<JobId, u32>>,
     /// Positions of running jobs, by the node of their current attempt.
     running: Arc<BTreeMap<NodeId, JobBitmap>>,
     pub(crate) key_usage: KeyUsageTable,
+    quotas: Arc<Quotas>,
+    /// Only submitters with open jobs, and only while there are limits.
+    submitter_jobs: ShardedMap<String, quotas::SubmitterJobs>,
+    usage: Arc<usage::Months>,
     pub(crate) recodex: RecodexState,
     pub(crate) schedules: Schedules,
     pub(crate) batches: Batches,
@@ -177,6 +189,12 @@ impl Ledger {
     #[must_use]
     pub fn last_order(&self) -> u64 {
         self.order.last()
+    }
+
+    /// The numbers of the jobs.
+    #[must_use]
+    pub fn numbering(&self) -> &JobNumbering {
+        &self.numbering
     }
 
     /// Number of the newest end of a job ([`EndRecord::number`]), or 0 if there is none.

@@ -41,6 +41,7 @@ pub use ledger::people::People;
 pub use ledger::recodex::RecodexCounts;
 pub use ledger::retention::RetentionFloor;
 pub use ledger::snapshot::{BadSnapshot, LedgerBuilder};
+pub use ledger::usage::{MonthUsage, UsageSums};
 pub use ledger::{Effect, Ledger, is_recorded};
 pub use limits::LedgerLimits;
 

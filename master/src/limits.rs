@@ -74,6 +74,10 @@ pub const DEPARTED_NAMES: usize = 1_000;
 pub const LEADERS: usize = 20;
 /// Most manual recoveries of a cluster. Each adds the cluster's previous id to the ledger.
 pub const RECOVERIES: u32 = 1_000;
+/// Months for which the usage of submitters is kept.
+pub const USAGE_MONTHS: usize = 24;
+/// Submitters with sums of their own in one month.
+pub const USAGE_NAMES: usize = 2_000;
 /// Checkpoints of its own ledger that a leader keeps for comparing the digests of others.
 pub const CHECKPOINTS: usize = 64;
 /// Leadership transfers that wait for a suitable voter. Above it, the oldest is refused.
@@ -176,3 +180,6 @@ impl Default for LedgerLimits {
         }
     }
 }
+
+/// How far the clock of a gateway may be ahead, without results being deleted that an open job needs.
+pub const SOURCE_CLOCK_MS: u64 = 3600 * 1000;

@@ -13,6 +13,7 @@ print("Traceback (most recent call last):", file=sys.stderr)
 print('  File "load.py", line 41, in main', file=sys.stderr)
 sys.exit("psycopg.OperationalError: connection refused: db.internal:5432")
 """
+FIT = 'wc "${EACH}" | tee "${EACH}".out'
 
 
 def named(name, payload, kind="sh", labels=(), **fields):
@@ -24,6 +25,16 @@ def batch(url, name, jobs, wait=True):
     if wait:
         read(url, f"/batches/{made}?wait=60s")
     return f"/batches/{made}"
+
+
+def pipeline(failing=""):
+    check = f'test "$EACH" != "{failing}" || exit 3; ' if failing else ""
+    steps = [
+        {"name": "split", "payload": "mkdir parts; cd parts; seq 9 | tee a 'b c' d", "outputs": ["parts/*"]},
+        {"name": "fit", "payload": check + FIT, "each": "split:parts/*", "outputs": ["{}.out"], "memory": "64M"},
+        {"name": "merge", "payload": "cat parts/*.out", "needs": ["fit"]},
+    ]
+    return {"name": "report", "steps": [{"class": "sh", "max_attempts": 1, **step} for step in steps]}
 
 
 def running(url, fields):
@@ -54,6 +65,8 @@ def in_use(url):
         named("browser tests", "echo 'FAILED test_login: no button Log in' >&2; exit 1", ref="browser", after=["#build"], max_attempts=1),
         named("publish", "echo published", after=["#unit", "#browser"]),
     ])
+    report = send(url, "/pipelines", pipeline(failing="parts/d"))["batch"]
+    read(url, f"/batches/{report}?wait=60s")
     orders = {"labels": {"project": "orders"}, "submitter": "anna", "max_attempts": 2, "retry": {"base": "100ms"}}
     failed = job(named("import orders", REFUSED, "python", args=["--day", "2026-12-22"], env={"PGHOST": "db.internal"}, **orders), "30s")
     job(named("nightly report", REFUSED, "python", **orders), "30s")
@@ -84,9 +97,11 @@ def in_use(url):
         "batches": "/batches",
         "batch": encoded,
         "batch-steps": steps,
+        "batch-pipeline": f"/batches/{report}",
         "schedules": "/schedules",
         "schedule": "/schedules/heartbeat",
         "cluster": "/cluster",
+        "usage": "/usage",
         "drain": "/nodes/master/drain",
         "logs": "/logs",
         "logs-context": "/logs?q=result&around=40",

@@ -103,7 +103,7 @@ class Batches(BrowserTest):
         expect(page.locator('#graph a[data-state="succeeded"]')).to_have_count(3)
         self.assertEqual([step.locator("text").first.bounding_box()["x"] for step in steps], places)
 
-    def test_a_large_batch_has_a_list_of_steps_and_several_jobs_a_tile(self):
+    def test_a_large_batch_has_pages_of_results_and_several_jobs_a_tile(self):
         last = {**WAITS, "labels": {"name": "n" * 200}, "after": ["#gate"]}
         batch = self.batch("large", [{**WAITS, "ref": "gate"}] + [last] * 1_999)
         self.addCleanup(send, self.url, f"/batches/{batch}/cancel", {})
@@ -111,8 +111,10 @@ class Batches(BrowserTest):
         self.assertLess(len(page.goto(f"{self.url}/batches/{batch}").body()), 60_000)
         self.assertEqual((len(self.tiles(page)), page.locator("#graph").count()), (1_000, 0))
         expect(page.locator("#scale")).to_contain_text("2 jobs")
-        page.get_by_role("link", name="Next steps").click()
-        expect(page.locator("#steps tbody tr").first.locator(".name .of, .whole")).to_have_text(["51", "1"])
+        page.get_by_role("link", name="Next").click()
+        expect(page.locator("#results tbody tr").first.locator(".name .of")).to_have_text(["51", "after 1"])
+        page.get_by_role("link", name="Last").click()
+        expect(page.locator("#range")).to_have_text("1,951 to 2,000 of 2,000")
 
 
 if __name__ == "__main__":

@@ -27,8 +27,8 @@ class Pages(BrowserTest):
         job = self.job(**{"class": "echo", "payload": "read me"})["id"]
         page = self.page()
         page.goto(self.url + "/docs")
-        for name in ("SubmitJob", "SubmitBatch", "GetStatus"):
-            command = page.locator(f"#curl-{name}").text_content()
+        for name in ("SubmitJob", "SubmitBatch", "RunPipeline", "GetStatus"):
+            command = page.locator(f"#{name} pre").text_content()
             answer = subprocess.run(command, shell=True, capture_output=True, text=True, check=True).stdout
             self.assertNotIn("/problems/", answer, command)
         self.assertEqual(page.locator("#ToggleStop button, #CancelJob button").count(), 0, "only reads have a button")

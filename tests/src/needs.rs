@@ -36,3 +36,16 @@ pub fn installed(program: &str) -> bool {
     }
     starts
 }
+
+/// Returns true if bubblewrap can isolate programs here. Otherwise reports that the test is left out.
+#[must_use]
+pub fn bubblewrap() -> bool {
+    let tried = Command::new("bwrap")
+        .args("--unshare-user --unshare-pid --ro-bind / / --proc /proc true".split(' '))
+        .output();
+    let works = tried.is_ok_and(|ended| ended.status.success());
+    if !works {
+        not_run("no working bubblewrap");
+    }
+    works
+}

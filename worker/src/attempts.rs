@@ -266,6 +266,14 @@ impl Worker {
         };
     }
 
+    /// Lets reports say which limits of submitters this node would apply as the leader.
+    pub fn announce_quotas(&mut self, quotas: &protocol::Quotas) {
+        let (headers, name) = (&mut self.offer.headers, protocol::quota::HEADER);
+        if !headers.contains_key(name) {
+            headers.extend(quotas.checksum().map(|checksum| (name.to_string(), [checksum].into())));
+        }
+    }
+
     /// Whether the node may idle, and neither attempts nor attached workers need it.
     fn is_idle(&self) -> bool {
         let holds_nothing =
@@ -315,7 +323,11 @@ impl Worker {
             || self.waiting.contains(attempt)
             || self.unsettled.contains_key(&attempt)
             || self.returned.contains_key(&attempt);
-        if !known && (self.accepts_none() || !self.start(&dispatch)) {
+        if !known && self.offer.unprotected(&dispatch.spec).is_some() {
+            // The leader has decided by an earlier offer.
+            self.give_back(attempt, LossCause::NotStarted);
+            self.report();
+        } else if !known && (self.accepts_none() || !self.start(&dispatch)) {
             self.waiting.push(dispatch);
             self.return_unserved();
             self.give_back_waiting();

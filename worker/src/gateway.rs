@@ -227,6 +227,8 @@ fn weight_bytes(request: &Request) -> usize {
         Request::SubmitAll(batch) => usize::try_from(batch.weight_bytes()).unwrap_or(usize::MAX),
         Request::SubmitBatch(round) => usize::try_from(round.weight_bytes()).unwrap_or(usize::MAX),
         Request::Schedule(order) => usize::try_from(order.weight_bytes()).unwrap_or(usize::MAX),
+        Request::Resolve(jobs) => jobs.iter().map(|(_, resolution)| resolution.weight_bytes()).sum(),
+        Request::Secret(_) => protocol::secret::VALUE_BYTES,
         Request::Cancel { .. }
         | Request::CancelBatch { .. }
         | Request::Adjust { .. }

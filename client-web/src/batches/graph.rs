@@ -1,8 +1,8 @@
-//! The graph of a small batch: each job stands to the right of those that it waits for.
+//! The graph of a pipeline or a small batch: each step stands to the right of those that it waits for.
 
 use std::fmt::Write as _;
 
-use api_types::BatchStep;
+use api_types::{BatchStep, PipelineStep};
 
 use crate::job::Relative;
 use crate::text;
@@ -30,15 +30,15 @@ pub(super) struct StepBox {
     pub(super) y: usize,
     pub(super) job: Relative,
     pub(super) short_name: String,
-    /// State and time.
+    /// State and time, or counts.
     pub(super) note: String,
     /// What it waits for, in words.
     pub(super) after: String,
 }
 
 impl Graph {
-    /// `steps` are all jobs of the batch, at most 64.
-    pub(super) fn new(steps: &[BatchStep], final_id: Option<&String>, now_ms: u64) -> Self {
+    /// `steps` are all jobs of the batch.
+    pub(super) fn of_jobs(steps: &[BatchStep], final_id: Option<&String>, now_ms: u64) -> Self {
         let parents_of = |(at, step): (usize, &BatchStep)| {
             let is_parent = |other: &usize| match Some(&step.job.id) == final_id {
                 true => *other != at,
@@ -46,36 +46,83 @@ impl Graph {
             };
             (0..steps.len()).filter(is_parent).collect()
         };
-        let parents = direct(&steps.iter().enumerate().map(parents_of).collect::<Vec<_>>());
+        let of_job = |step: &BatchStep| {
+            let (job, took) = (Relative::new(&step.job), super::took(&step.job, now_ms));
+            let note = if took.is_empty() { job.word().into() } else { format!("{}, {took}", job.word()) };
+            (job, note)
+        };
+        Self::new(
+            &steps.iter().map(of_job).collect::<Vec<_>>(),
+            &steps.iter().enumerate().map(parents_of).collect::<Vec<_>>(),
+        )
+    }
+
+    /// A box for each step, which leads to the results of its jobs.
+    pub(super) fn of_pipeline(steps: &[PipelineStep]) -> Self {
+        let steps = &steps[..steps.len().min(u128::BITS as usize)];
+        let parents_of = |step: &PipelineStep| -> Vec<usize> {
+            (0..steps.len()).filter(|at| step.after.contains(&steps[*at].name)).collect()
+        };
+        let of_step = |step: &PipelineStep| {
+            let has_failed = |at: usize| matches!(steps[at].state.as_str(), "failed" | "cancelled");
+            let link = Relative {
+                path: format!("?step={}#results", crate::schedules::encoded(&step.name)),
+                name: text::excerpt(&step.name),
+                state: step.state.clone(),
+                has_not_started: step.state == "failed" && parents_of(step).into_iter().any(has_failed),
+                condition: "",
+            };
+            let note = counts(step).filter(|_| !link.has_not_started).unwrap_or_else(|| link.word().into());
+            (link, note)
+        };
+        Self::new(
+            &steps.iter().map(of_step).collect::<Vec<_>>(),
+            &steps.iter().map(parents_of).collect::<Vec<_>>(),
+        )
+    }
+
+    /// At most 128 steps, each with its note.
+    fn new(steps: &[(Relative, String)], parents: &[Vec<usize>]) -> Self {
+        let parents = direct(parents);
         let places = places(&parents);
         let mut arrows = String::new();
         for (child, parents) in parents.iter().enumerate() {
             parents.iter().for_each(|parent| arrow(&mut arrows, places[*parent], places[child]));
         }
-        let short_name = |step: &BatchStep| text::cut(&text::name(&step.job), NAME_CHARS);
-        let step_box = |(at, step): (usize, &BatchStep)| {
-            let (job, took) = (Relative::new(&step.job), super::took(&step.job, now_ms));
+        let short_name = |at: usize| text::cut(&steps[at].0.name, NAME_CHARS);
+        let step_box = |(at, (job, note)): (usize, (Relative, String))| {
             let (x, y) = corner(places[at]);
             let after = match parents[at].as_slice() {
                 [] => String::new(),
                 many @ [_, _, _, _, ..] => format!(", after {} others", many.len()),
                 few => format!(
                     ", after {}",
-                    few.iter().map(|at| short_name(&steps[*at])).collect::<Vec<_>>().join(" and ")
+                    few.iter().map(|at| short_name(*at)).collect::<Vec<_>>().join(" and ")
                 ),
             };
-            let note = if took.is_empty() { job.word().into() } else { format!("{}, {took}", job.word()) };
-            StepBox { x, y, short_name: short_name(step), note, after, job }
+            StepBox { x, y, short_name: short_name(at), note, after, job }
         };
-        let boxes: Vec<StepBox> = steps.iter().enumerate().map(step_box).collect();
+        let boxes: Vec<StepBox> = steps.iter().cloned().enumerate().map(step_box).collect();
         let (right, bottom) = boxes.iter().fold((0, 0), |(x, y), one| (one.x.max(x), one.y.max(y)));
         Self { width: right + BOX_WIDTH + MARGIN, height: bottom + ROW, boxes, arrows }
     }
 }
 
+/// How many jobs of a step have succeeded, and the most notable other count. `None` if its state says it all.
+fn counts(step: &PipelineStep) -> Option<String> {
+    if step.total <= 1 {
+        return (step.cached > 0).then(|| "cached".into());
+    }
+    let jobs = |state: &str| step.counts.get(state).copied().unwrap_or_default();
+    let others = ["failed", "running", "cancelled"].map(|state| (state, jobs(state)));
+    let other = others.into_iter().chain([("cached", step.cached)]).find(|(_, jobs)| *jobs > 0);
+    let rest = other.map_or(" succeeded".into(), |(word, jobs)| format!(", {jobs} {word}"));
+    Some(format!("{}/{}{rest}", jobs("succeeded"), step.total))
+}
+
 /// Leaves out each parent that a step also waits for through another one.
 fn direct(parents: &[Vec<usize>]) -> Vec<Vec<usize>> {
-    let mut ancestors = vec![0_u64; parents.len()];
+    let mut ancestors = vec![0_u128; parents.len()];
     for _ in parents {
         for (step, own) in parents.iter().enumerate() {
             ancestors[step] = own.iter().fold(0, |all, parent| all | ancestors[*parent] | (1 << parent));

@@ -18,13 +18,14 @@ const SHOWN: [&str; 9] = [
     "after",
 ];
 /// Fields that are part of the input, with their words. All others are details.
-const INPUTS: [(&str, &str); 7] = [
+const INPUTS: [(&str, &str); 8] = [
     ("args", "Arguments"),
     ("env", "Environment"),
     ("stdin", "Standard input"),
     ("stdin_base64", "Standard input (base64)"),
     ("workdir", "Runs in"),
     ("requires", "Requires"),
+    ("input_from", "Files from"),
     ("outputs", "Result files"),
 ];
 /// Words for details whose names do not say enough.
@@ -89,6 +90,10 @@ fn detail_word(name: &str) -> String {
 fn words(value: &Value) -> String {
     let quoted = |value: &Value| match value.as_str() {
         Some(text) if !text.is_empty() && !text.contains(char::is_whitespace) => text.to_string(),
+        None if let Some(job) = value["job"].as_str() => value["pattern"]
+            .as_str()
+            .filter(|pattern| !pattern.is_empty())
+            .map_or(job.into(), |pattern| format!("{job}:{pattern}")),
         _ => value.to_string(),
     };
     match value {

@@ -48,6 +48,13 @@ fn failed(job: &Job) -> Outcome {
         let said = "A dependency did not reach the required state.".into();
         return Outcome { title: "Did not start".into(), said, ..Outcome::default() };
     }
+    if job.reason.as_deref() == Some("input") {
+        let said = crate::screen::line(&text::cut(
+            job.text.as_deref().unwrap_or_default(),
+            crate::limits::LINE_CHARS,
+        ));
+        return Outcome { title: "Did not get its input".into(), said, ..Outcome::default() };
+    }
     let (error, last_line) = text::failure(job).unwrap_or_default();
     // Without a line of the program, the cause repeats the error.
     let cause = job.cause.as_ref().map(|cause| text::excerpt(&cause.text));

@@ -8,6 +8,7 @@ use crate::text;
 const NAME_CHARS: usize = 60;
 
 /// Another job, or a batch.
+#[derive(Clone)]
 pub(crate) struct Relative {
     pub(crate) path: String,
     pub(crate) name: String,

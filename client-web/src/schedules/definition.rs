@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use api_types::{ProblemKind, Schedule};
 use axum::http::StatusCode;
 use http_service::sentence;
+use protocol::item::{PathPart, VARIABLE};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -133,7 +134,10 @@ impl ScheduleForm {
     }
 
     pub(super) async fn save(&self, api: &Api, stored: &Schedule) -> Result<(), FieldErrors> {
-        let body = self.definition(&Self::of(stored), stored.job.clone().unwrap_or_default())?;
+        let body = match &stored.pipeline {
+            Some(pipeline) => self.with_times("pipeline", pipeline),
+            None => self.definition(&Self::of(stored), stored.job.clone().unwrap_or_default())?,
+        };
         api.put::<Schedule>(&path_of(&stored.name), &body).await?;
         Ok(())
     }
@@ -166,11 +170,16 @@ impl ScheduleForm {
         if self.class.trim().is_empty() {
             self.make_command(&mut job)?;
         }
+        Ok(self.with_times("job", &job))
+    }
+
+    /// The definition of a schedule that runs a job or a pipeline.
+    fn with_times(&self, kind: &str, work: &Map<String, Value>) -> Value {
         let given = |text: &str| Some(text.trim().to_string()).filter(|text| !text.is_empty());
-        Ok(json!({
+        json!({
             "cron": self.cron, "timezone": given(&self.timezone), "overlap": given(&self.overlap),
-            "catch_up": given(&self.catch_up), "job": job,
-        }))
+            "catch_up": given(&self.catch_up), kind: work,
+        })
     }
 
     /// Lets the job run as a command of `understudy schedule add` does: once, and with the home folder of the node's user.
@@ -247,6 +256,30 @@ pub(super) fn kept_fields(schedule: &Schedule) -> Vec<(String, String)> {
         (name.clone(), text::excerpt(&parts.join(", ")))
     };
     job.iter().filter(|(name, _)| !is_shown(name)).map(told).collect()
+}
+
+/// Name, command and dependencies of each step of a pipeline.
+pub(super) fn steps(schedule: &Schedule) -> Vec<[String; 3]> {
+    let steps = schedule.pipeline.iter().filter_map(|pipeline| pipeline.get("steps")?.as_array()).flatten();
+    let row = |step: &Map<String, Value>| {
+        let field = |name: &str| match step.get(name)? {
+            Value::Array(items) => Some(items.iter().map(plain).collect::<Vec<_>>().join(", ")),
+            value => value.as_str().map(String::from),
+        };
+        let command =
+            typed_command(step).or_else(|| field("payload")).or_else(|| field("class")).unwrap_or_default();
+        let waits = ["each", "needs", "after"].into_iter().filter_map(|name| {
+            field(name).filter(|steps| !steps.is_empty()).map(|steps| format!("{name} {steps}"))
+        });
+        let command = PathPart::ALL.into_iter().fold(command, |command, part| {
+            let (variable, mark) =
+                (format!("${{{VARIABLE}{}}}", part.suffix()), format!("{{{}}}", part.mark()));
+            command.replace(&format!("\"{variable}\""), &mark).replace(&variable, &mark)
+        });
+        [field("name").unwrap_or_default(), command, waits.collect::<Vec<_>>().join("; ")]
+            .map(|cell| text::excerpt(&cell))
+    };
+    steps.filter_map(Value::as_object).map(row).collect()
 }
 
 #[cfg(test)]

@@ -128,6 +128,8 @@ impl ScheduleRow {
 impl RunRow {
     /// `jobs` are the newest of the schedule.
     pub(super) fn new(slot: &RecentSlot, jobs: &[Job], now_ms: u64) -> Self {
+        // The first job of a pipeline says nothing about its run.
+        let jobs = if slot.batch.is_some() { &[] } else { jobs };
         let job = jobs.iter().find(|job| Some(&job.id) == slot.job.as_ref());
         // The list is the newer of the two answers, and nodes before 0.3.0 tell the state only there.
         let slot = job.map_or_else(

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use api_types::JobFields;
+use api_types::{Amount, JobFields};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -32,6 +32,8 @@ pub(crate) struct JobForm {
     pub(crate) timeout: String,
     pub(crate) max_attempts: String,
     pub(crate) priority: String,
+    pub(crate) memory: String,
+    pub(crate) cpu: String,
     /// `header=condition`, separated by commas.
     pub(crate) requires: String,
     /// Id of the job that is edited. Its other fields stay.
@@ -41,13 +43,15 @@ pub(crate) struct JobForm {
 }
 
 /// Fields that the form always shows, and those that a job which runs again does not inherit.
-const NOT_NAMED: [&str; 11] = [
+const NOT_NAMED: [&str; 13] = [
     "class",
     "payload",
     "labels",
     "timeout",
     "max_attempts",
     "priority",
+    "memory",
+    "cpu",
     "requires",
     "delay",
     "run_at",
@@ -80,6 +84,8 @@ impl JobForm {
             timeout: job.timeout.unwrap_or_default(),
             max_attempts: job.max_attempts.map(|number| number.to_string()).unwrap_or_default(),
             priority: job.priority.map(|number| number.to_string()).unwrap_or_default(),
+            memory: job.memory.map(|bytes| amount(bytes, text::exact_size)).unwrap_or_default(),
+            cpu: job.cpu.map(|cores| amount(cores, |whole| whole.to_string())).unwrap_or_default(),
             requires: pairs(job.requires),
             ..Self::default()
         }
@@ -119,6 +125,8 @@ impl JobForm {
             ("timeout", self.timeout != shown.timeout),
             ("max_attempts", self.max_attempts != shown.max_attempts),
             ("priority", self.priority != shown.priority),
+            ("memory", self.memory != shown.memory),
+            ("cpu", self.cpu != shown.cpu),
         ] {
             if is_changed {
                 changes[name] = now[name].clone();
@@ -171,7 +179,9 @@ impl JobForm {
         if let Some(stdin) = self.stdin.as_deref().filter(|stdin| !stdin.is_empty()) {
             fields["stdin"] = json!(lines(stdin));
         }
-        for (name, text) in [("delay", &self.delay), ("timeout", &self.timeout)] {
+        for (name, text) in
+            [("delay", &self.delay), ("timeout", &self.timeout), ("memory", &self.memory), ("cpu", &self.cpu)]
+        {
             if !text.trim().is_empty() {
                 fields[name] = json!(text.trim());
             }
@@ -202,11 +212,19 @@ pub(super) fn kept(job: &JobFields) -> Vec<String> {
         ("env" | "client_env", _) => Some(format!("variables {}", names(value))),
         ("file_metadata", _) => None,
         ("files", _) => Some(format!("files {}", names(value))),
+        ("input_from", _) => Some("files from other jobs".to_string()),
         ("webhook" | "after", _) | (_, Value::Bool(_)) => Some(name.clone()),
         (_, Value::String(text)) => Some(format!("{name} {text}")),
         _ => Some(format!("{name} {}", value.to_string().replace(['"', '{', '}'], "").replace(':', " "))),
     });
     words.map(|words| text::cut(&words, EXCERPT_CHARS)).collect()
+}
+
+fn amount(amount: Amount, of_whole: fn(u64) -> String) -> String {
+    match amount {
+        Amount::Number(number) => number.as_u64().map_or_else(|| number.to_string(), of_whole),
+        Amount::Text(text) => text,
+    }
 }
 
 /// Browsers send line ends as CR LF. Scripts need LF.

@@ -95,6 +95,16 @@ def test_a_cancelled_job_keeps_what_it_has_printed(nodes):
     assert eventually("its output is recorded", lambda: job.output) == b"started\n"
 
 
+def test_a_job_gets_the_outputs_of_jobs_and_batches(cluster):
+    parts = cluster.batch("echo $1 > $1.txt", "abc", outputs="*.txt")
+    sources = [parts, parts[0], (parts, "[bc].*"), (parts[0].id, parts[2].id), [parts[1], f"{parts.ids[0]}:a*"]]
+    jobs = [cluster.submit("cat *.txt | xargs", input_from=source) for source in sources]
+    assert [job.result() for job in jobs] == ["a b c", "a", "b c", "a c", "a b"]
+    assert cluster.submit(lambda: Path("b.txt").read_text(), input_from=parts).result() == "b\n"
+    failure = cluster.submit("true", input_from=(parts, "*.png")).exception()
+    assert failure.reason == "input" and "*.png" in str(failure)
+
+
 def test_a_batch_keeps_every_job_and_others_can_come_after_it(cluster, tmp_path, capsys):
     frames = cluster.batch("[ $1 != 2 ] && echo $1 > $1.png", range(4), name="film", workdir=tmp_path)
     film = cluster.submit("cat *.png", after=(frames, "ended"), workdir=tmp_path)
@@ -157,3 +167,12 @@ def test_the_same_key_gives_the_same_job_and_a_schedule_can_be_declared_twice(cl
     backup.remove()
     with pytest.raises(NotFound):
         backup.info()
+
+
+def test_a_job_is_found_by_its_number_and_requeued(cluster):
+    job = cluster.submit("[ $UNDERSTUDY_ATTEMPT = 2 ] || sleep 600; echo $KEY", private_env={"KEY": "k"})
+    eventually("it runs", job.running)
+    cluster.job(job.number).requeue()
+    assert cluster.job(f"%{job.number}").result() == "k"
+    with pytest.raises(NotFound):
+        cluster.job(0)

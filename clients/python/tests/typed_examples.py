@@ -16,6 +16,7 @@ async def examples(cluster: Cluster) -> None:
     frames = cluster.batch("./render $1", range(250), name="film", workdir="/srv/film")
     cluster.submit(["make", "-j4"], workdir=Path.cwd(), cpu=4, timeout="10m", after=[frames, (number, "ended")])
     cluster.submit(Path("plot.py"), "data.csv", files=["data.csv"], outputs=["plot.png"]).save("results")
+    cluster.submit("./encode *.png", input_from=[number, (frames, "*.png")])
     try:
         cluster.schedule("30 2 * * *", "./backup --all", name="backup", timezone="Europe/Prague").run().result(60)
     except JobFailed as failure:

@@ -27,6 +27,26 @@ objects! {
         pub finished_at: Option<String>,
         /// Duration of the current round so far.
         pub elapsed_ms: u64,
+        /// If the batch is a run of a pipeline: its steps, in the order of the definition.
+        #[serde(skip_serializing_if = "is_default")]
+        pub steps: Vec<PipelineStep>,
+    }
+
+    /// A step in a run of a pipeline.
+    pub struct PipelineStep {
+        pub name: String,
+        /// The steps that it waits for.
+        pub after: Vec<String>,
+        /// Whether it has a job for each item. Until the items are known, it has one.
+        pub each: bool,
+        /// Like that of a batch, but `blocked` while all its jobs are.
+        pub state: String,
+        /// Number of its jobs.
+        pub total: u32,
+        /// The same jobs by state.
+        pub counts: BTreeMap<String, u32>,
+        /// Those that were answered from the cache.
+        pub cached: u32,
     }
 
     /// A part of the list of batches.
@@ -62,7 +82,7 @@ objects! {
         pub nodes: Vec<BatchNode>,
         /// The 5 jobs that have run longest and still run.
         pub running: Vec<Job>,
-        /// If jobs wait for others of the batch: 50 jobs in the order of submission.
+        /// With `results`, or if jobs wait for others of the batch: 50 jobs in the order of submission.
         pub steps: Vec<BatchStep>,
         /// The parameter `skip` of the next steps. Null if there are none.
         pub next_steps: Option<u32>,
@@ -91,7 +111,7 @@ objects! {
         pub median_ms: Option<u64>,
     }
 
-    /// A job of a batch with dependencies.
+    /// A job in the summary of a batch.
     pub struct BatchStep {
         /// Its place in the order of submission, from 0.
         pub position: u32,
@@ -99,6 +119,12 @@ objects! {
         pub job: Job,
         /// The places of the jobs of the batch that it waits for. Empty for the final job.
         pub after: Vec<u32>,
+        /// With `results`: the beginning of the last line of an output that is too long for lists.
+        #[serde(skip_serializing_if = "is_default")]
+        pub last_line: Option<String>,
+        /// With `results`: the names of the first 6 pictures of its result.
+        #[serde(skip_serializing_if = "is_default")]
+        pub pictures: Vec<String>,
     }
 
     /// The job that starts when all others of its batch have ended.
@@ -115,6 +141,9 @@ objects! {
         pub batch: Option<String>,
         /// In the order of the request.
         pub ids: Vec<String>,
+        /// The number of the first job. The others follow it.
+        #[serde(skip_serializing_if = "is_default")]
+        pub first_number: Option<u64>,
         #[serde(rename = "final", skip_serializing_if = "is_default")]
         pub final_job: Option<String>,
         /// The round that a retry began.

@@ -11,7 +11,7 @@ objects! {
     pub struct Identity {
         /// Null if the token has no name, or none is needed.
         pub name: Option<String>,
-        /// `read`, `submit` or `admin`.
+        /// `read`, `own`, `submit` or `admin`.
         pub role: String,
     }
 
@@ -57,6 +57,9 @@ objects! {
         /// For how long the node has been without a leader that has a majority. Absent while it has one.
         #[serde(skip_serializing_if = "is_default")]
         pub leaderless_ms: u64,
+        /// The nodes whose setting `limits` differs from the leader's.
+        #[serde(skip_serializing_if = "is_default")]
+        pub other_limits: Vec<String>,
     }
 
     /// One leader of the cluster.
@@ -97,6 +100,9 @@ objects! {
         /// What it lacks for running programs. Such a node gets no jobs.
         #[serde(skip_serializing_if = "is_default")]
         pub lacks: Option<String>,
+        /// Its cores, in thousandths. Absent while they are unknown, and before 0.4.0.
+        #[serde(skip_serializing_if = "is_default")]
+        pub cpu_total_milli: u32,
         pub cpu_percent: u32,
         pub memory_used_bytes: u64,
         pub memory_total_bytes: u64,
@@ -112,6 +118,12 @@ objects! {
         pub slots: u32,
         pub running: u32,
         pub classes: BTreeSet<String>,
+        /// Whether it isolates all its programs.
+        #[serde(skip_serializing_if = "is_default")]
+        pub isolates: bool,
+        /// The images that jobs can run in.
+        #[serde(skip_serializing_if = "is_default")]
+        pub images: Vec<String>,
         pub headers: BTreeMap<String, BTreeSet<String>>,
         pub resources: BTreeMap<String, Number>,
         /// That of its program. A node knows only its own.

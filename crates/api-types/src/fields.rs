@@ -83,6 +83,18 @@ requests! {
         lost_after: Option<String>,
         /// 0 to 19: how much lower than usual the processor priority of the program is.
         nice: Option<u8>,
+        /// Run only on a node that isolates programs.
+        isolated: bool,
+        /// Name of the image to run in.
+        image: Option<String>,
+        /// Names of the submitter's secrets, which become variables.
+        secrets: Vec<String>,
+        /// Variables that no answer shows. `env` wins.
+        private_env: BTreeMap<String, String>,
+        /// Give each attempt a token to read and requeue this job.
+        credential: bool,
+        /// Do not start until released.
+        held: bool,
         /// Attempts that may fail.
         max_attempts: Option<u32>,
         /// Attempts that may be lost with their worker.
@@ -91,6 +103,8 @@ requests! {
         /// Whether the job never gets a second attempt.
         at_most_once: bool,
         after: Vec<ParentFields>,
+        /// Jobs and batches whose result files the job gets. It waits for them.
+        input_from: Vec<SourceFields>,
         /// Who is told how the job ended: an address, an object with `url`, or a list of both.
         webhook: Option<Value>,
         /// Name of the job for `after` of others in its batch.
@@ -127,13 +141,34 @@ requests! {
     pub struct ParentFields {
         /// Its id, or `#` and the `ref` of a job in the same batch.
         job: String;
-        /// `succeeded`, `failed` or `ended`.
+        /// `succeeded`, `failed`, `unsuccessful` or `ended`.
         on: Option<String>,
+    }
+
+    /// Result files of a job or batch.
+    pub struct SourceFields {
+        /// Its id, or `#` and the `ref` of a job in the same batch.
+        job: String;
+        /// A name or pattern, as in `outputs`. By default all files.
+        pattern: Option<String>,
+    }
+
+    /// Steps that pass files on.
+    pub struct PipelineFields {
+        /// Each has the fields of a job, a `name`, and may name other steps: `needs` (a list of `STEP` or `STEP:PATTERN`) for their
+        /// results, `each` (`STEP:PATTERN`) for one job per result, and `after` (a list) only to wait.
+        steps: Vec<serde_json::Map<String, Value>>;
+        /// The name of the run. In a schedule, that of the schedule.
+        name: Option<String>,
+        /// Who is told how a run ended.
+        webhook: Option<Value>,
     }
 
     /// Jobs to submit together: all are accepted, or none.
     pub struct BatchFields {
         jobs: Vec<JobFields>;
+        /// Fields for all `jobs`, which then need no `class`. Their own win; `env` and `labels` are merged.
+        common: Option<JobFields>,
         name: Option<String>,
         /// The job that starts when all others have ended.
         r#final: Option<JobFields>,
@@ -165,8 +200,10 @@ requests! {
     /// A schedule to make or change.
     pub struct ScheduleFields {
         /// Times as in a crontab: `30 2 * * *`, `@hourly`.
-        cron: String,
-        job: JobFields;
+        cron: String;
+        /// Required unless there is a pipeline.
+        job: JobFields,
+        pipeline: Option<PipelineFields>,
         /// Required unless it is in the path.
         name: Option<String>,
         timezone: Option<String>,
@@ -223,7 +260,7 @@ objects! {
 }
 
 /// Fields of a job that differ from the old one, as a JSON merge patch (RFC 7396): objects such as `env` are merged, and null removes
-/// a field or a member. All fields of a job but `after`, `ref` and `webhook`.
+/// a field or a member. All fields of a job but `after`, `input_from`, `ref` and `webhook`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ChangedFields(pub serde_json::Map<String, Value>);

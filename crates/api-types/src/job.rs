@@ -12,6 +12,9 @@ objects! {
     /// A job, and what has become of it.
     pub struct Job {
         pub id: String,
+        /// A short name that rises with each job. Jobs from before version 0.4 have none.
+        #[serde(skip_serializing_if = "is_default")]
+        pub number: Option<u64>,
         pub class: String,
         /// `scheduled`, `blocked`, `queued`, `running`, `succeeded`, `failed` or `cancelled`.
         pub state: String,
@@ -27,6 +30,9 @@ objects! {
         /// The jobs that must end before this one starts. Not in lists.
         #[serde(skip_serializing_if = "is_default")]
         pub after: Vec<Parent>,
+        /// The jobs, batches or steps whose results it gets, each with `:` and the pattern or item if it has one. Not in lists.
+        #[serde(skip_serializing_if = "is_default")]
+        pub files_from: Vec<String>,
         pub priority: u8,
         pub labels: BTreeMap<String, String>,
         pub requires: BTreeMap<String, String>,
@@ -185,6 +191,12 @@ objects! {
         /// Missing in results from before 0.4.0.
         #[serde(skip_serializing_if = "is_default")]
         pub metadata: Option<crate::FileMetadata>,
+    }
+
+    /// Files of a result that are PNG, JPEG or WebP of at most 8 MiB.
+    pub struct Pictures {
+        /// The first 24, also inside folders.
+        pub names: Vec<String>,
     }
 
     /// Why a job does not run yet, or why it runs on its node.

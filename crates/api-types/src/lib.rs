@@ -21,19 +21,23 @@ macro_rules! objects {
 
 mod batch;
 mod cluster;
+pub mod csv;
 mod disk;
 mod error_codes;
 mod failures;
 mod fields;
+mod item;
 mod job;
 mod logs;
 mod people;
 mod problem;
 mod receipt;
+mod result_table;
 mod routes;
 mod schedule;
 mod series;
 mod summary;
+mod usage;
 
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -45,15 +49,18 @@ pub use disk::*;
 pub use error_codes::ErrorCode;
 pub use failures::*;
 pub use fields::*;
+pub use item::*;
 pub use job::*;
 pub use logs::*;
 pub use people::*;
 pub use problem::*;
 pub use receipt::*;
+pub use result_table::*;
 pub use routes::*;
 pub use schedule::*;
 pub use series::*;
 pub use summary::*;
+pub use usage::*;
 
 /// The description of the API in OpenAPI 3.1.
 pub const OPENAPI: &str = include_str!("../openapi.json");

@@ -1,13 +1,31 @@
-//! People and invitations.
+//! People, their secrets, and invitations.
 
 objects! {
     /// Somebody who was added to the cluster. The names in token files are not among them.
     pub struct Person {
         pub name: String,
-        /// `read`, `submit` or `admin`.
+        /// `read`, `own`, `submit` or `admin`.
         pub role: String,
         /// Number of tokens.
         pub tokens: u32,
+    }
+
+    /// A secret without its value, which no route returns.
+    pub struct Secret {
+        pub name: String,
+        pub submitter: String,
+        pub set_at: String,
+    }
+
+    /// Secrets by submitter and name.
+    pub struct Secrets {
+        pub items: Vec<Secret>,
+    }
+
+    /// A new value of a secret.
+    pub struct SecretFields {
+        /// 6 bytes to 16 KiB of text.
+        pub value: String,
     }
 
     /// All people, by name.

@@ -58,12 +58,14 @@ parameters! {
     RETRIED "retried" Flag, "Jobs that have been retried, or that have not"
     ENDED_FROM "ended_from" Text, "Jobs that ended at this time or later: RFC 3339, or counted back from now, such as `-24h`"
     ID "id" Text, "Jobs with one of these ids, separated by commas. Can be repeated"
+    NUMBER "number" Text, "The same for their numbers"
     ON_NODE "node" Text, "Jobs whose last attempt is or was on the node with this name"
     HELD "held" Flag, "Jobs that are held, or that are not"
     FIND "search" Text, "Jobs with this text where `q` looks, in their command, or in what they printed when they failed. Can be repeated"
     UNCHANGED "unchanged_since" Text, "Jobs that have not changed after this `rev`"
     AS_OF "as_of" Number(0, u64::MAX), "Jobs that had ended when the answer with this `as_of` was made"
     RANGE "range" Text, "How far back from now, from `1m` to `7d`; `1h` if it is not given"
+    MONTH "month" Text, "Such as `2027-03`; this one if it is not given"
     UNTIL "until" Text, "When the schedule resumes by itself: RFC 3339, a duration such as `2h`, or a time in its zone such as `mon 08:00`"
     ONLY "only" Text, "`failed`: schedules whose last job has failed; `paused`: those that are paused"
     CRON "cron" Text, "Times as in a crontab: `30 2 * * *`, `@hourly`"
@@ -79,6 +81,8 @@ parameters! {
     BATCH_STATE "state" Text, "Batches in this state: `running`, `succeeded`, `failed` or `cancelled`"
     PARTS "parts" Number(1, BATCH_PARTS), "Most parts"
     SKIP_STEPS "skip" Number(0, u32::MAX as u64), "Steps to leave out"
+    RESULTS "results" Flag, "List `steps` also without dependencies, each with its last line and its pictures"
+    OF_STEP "step" Text, "List only the jobs of this step of a pipeline"
     STREAM "stream" Text, "`stdout` or `stderr`"
     ATTEMPT "attempt" Number(1, u32::MAX as u64), "Number of an attempt; the last one if it is not given"
     FOLLOW "follow" Flag, "Go on with what comes later"
@@ -107,6 +111,8 @@ parameters! {
     VERBOSE "verbose" Flag, "List the checks"
     BYTES "bytes" Number(0, u64::MAX), "Refuse as an upload of this size would be refused"
     BY_JOB "by_job" Flag, "A folder for each job. Without it, only if jobs have different files of one name"
+    OF_RESULT "job" Text, "A job whose result has the file; the role `own` must name one"
+    OWNER "submitter" Text, "Whose secrets; an admin can name somebody else"
     FILES_ONLY "files_only" Flag, "Keep the jobs, and delete only their stored files"
     ARG "arg" Text, "An argument of the script. Can be repeated"
     ENV "env" Text, "A variable of the program: `NAME=VALUE`. Can be repeated"
@@ -171,27 +177,29 @@ operations! {
     SubmitJob: POST "/api/v1/jobs" "Submit a job"
         [RAW_CLASS, WAIT] JobFields => 201 200: Job;
     ListJobs: GET "/api/v1/jobs" "List jobs, newest first"
-        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, LIMIT, AFTER] => 200: Page<Job>;
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, NUMBER, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, LIMIT, AFTER] => 200: Page<Job>;
     SummarizeJobs: GET "/api/v1/jobs/summary" "Count the jobs of a filter by state, and list those that changed last"
-        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, LIMIT, AFTER] => 200: JobSummary;
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, NUMBER, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, LIMIT, AFTER] => 200: JobSummary;
     SubmitBatch: POST "/api/v1/jobs/batch" "Submit several jobs, all or none"
         [NAME] BatchFields => 201 200: AcceptedBatch;
+    RunPipeline: POST "/api/v1/pipelines" "Run a pipeline as a batch"
+        [] PipelineFields => 201 200: AcceptedBatch;
     WaitForJobs: POST "/api/v1/jobs/wait" "Wait until one of many jobs has ended"
         [WAIT] JobIds => 200: EndedJobs;
     RunJob: PUT "/run/{class}" "Run the body as a job and send its output; the transfer is cut unless it succeeds"
         [ARG, ENV, JOB_NAME, NEW_LABEL, WORKDIR, REQUIRE, RESOURCE, CPU, MEMORY, TIMEOUT, PRIORITY, MAX_ATTEMPTS, AT_MOST_ONCE, IF_UNSATISFIABLE] Bytes => 200: Bytes;
     RetryJobs: POST "/api/v1/jobs/retry" "Run the failed and cancelled jobs again that match a filter"
-        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, BULK_LIMIT, AFTER] RetryChanges => 200: ChangedJobs;
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, NUMBER, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, BULK_LIMIT, AFTER] RetryChanges => 200: ChangedJobs;
     CancelJobs: POST "/api/v1/jobs/cancel" "Cancel the jobs that match a filter"
-        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, BULK_LIMIT, AFTER] => 200: ChangedJobs;
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, NUMBER, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, BULK_LIMIT, AFTER] => 200: ChangedJobs;
     ResubmitJobs: POST "/api/v1/jobs/resubmit" "Run the failed and cancelled jobs that match a filter again, with changes"
-        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, BULK_LIMIT, AFTER, DEPENDENTS] ChangedFields => 200: ChangedJobs;
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, NUMBER, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, BULK_LIMIT, AFTER, DEPENDENTS] ChangedFields => 200: ChangedJobs;
     HoldJobs: POST "/api/v1/jobs/hold" "Hold the waiting jobs that match a filter"
-        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, BULK_LIMIT, AFTER] => 200: ChangedJobs;
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, NUMBER, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, BULK_LIMIT, AFTER] => 200: ChangedJobs;
     ReleaseJobs: POST "/api/v1/jobs/release" "Release the held jobs that match a filter"
-        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, BULK_LIMIT, AFTER] => 200: ChangedJobs;
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, NUMBER, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, BULK_LIMIT, AFTER] => 200: ChangedJobs;
     SetPriorities: POST "/api/v1/jobs/priority" "Change the priority of the waiting jobs that match a filter"
-        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, BULK_LIMIT, AFTER] PriorityFields => 200: ChangedJobs;
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, NUMBER, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, BULK_LIMIT, AFTER] PriorityFields => 200: ChangedJobs;
     GetJob: GET "/api/v1/jobs/{id}" "Read a job, or wait for its end"
         [STALE, WAIT] => 200: Job, or [Forgotten];
     GetOutput: GET "/api/v1/jobs/{id}/output" "Read what a job has printed"
@@ -209,6 +217,7 @@ operations! {
     GetFile: GET "/api/v1/jobs/{id}/files/{*name}" "Read a file of the result, or one that came with the job"
         [STALE] => 200 206: Bytes, or [Forgotten, OutOfRange, Copying];
     GetResultFiles: GET "/api/v1/jobs/{id}/files.tar" "Read all files of the result as a tar archive" [STALE] => 200: Bytes, or [Forgotten];
+    ListPictures: GET "/api/v1/jobs/{id}/pictures" "List the files of the result that are pictures" [STALE] => 200: Pictures, or [Forgotten];
     ExplainJob: GET "/api/v1/jobs/{id}/why" "Explain why a job waits, or why it runs on its node"
         [STALE] => 200: Why, or [Forgotten];
     ListJobLogs: GET "/api/v1/jobs/{id}/logs" "List the log lines about a job"
@@ -223,20 +232,26 @@ operations! {
         [] => 200: Job, or [Ended, Running, Forgotten];
     ReleaseJob: POST "/api/v1/jobs/{id}/release" "Let a held job start"
         [] => 200: Job, or [Ended, Forgotten];
+    RequeueJob: POST "/api/v1/jobs/{id}/requeue" "Stop the running attempt, and queue the job again"
+        [] => 200: Job, or [Ended, Forgotten];
     SetPriority: POST "/api/v1/jobs/{id}/priority" "Change the priority of a waiting job"
         [] PriorityFields => 200: Job, or [Ended, Running, Forgotten];
     ListFailures: GET "/api/v1/failures" "Group the failed jobs that have not been retried by their cause"
-        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, LIMIT] => 200: Failures;
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, NUMBER, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, LIMIT] => 200: Failures;
     GetSeries: GET "/api/v1/series" "Read throughput, queue, waiting time and slots in use over time"
         [RANGE] => 200: Series;
+    GetUsage: GET "/api/v1/usage" "Read what each submitter has used"
+        [MONTH] => 200: UsageReport;
     ListBatches: GET "/api/v1/batches" "List batches, newest first"
         [BATCH_STATE, LIMIT, AFTER] => 200: BatchPage;
     GetBatch: GET "/api/v1/batches/{id}" "Read a batch, or wait for its end"
         [WAIT] => 200: Batch, or [Forgotten];
     GetBatchSummary: GET "/api/v1/batches/{id}/summary" "Read the states of all jobs of a batch, its nodes, its steps and the time left"
-        [PARTS, SKIP_STEPS, STALE] => 200: BatchSummary, or [Forgotten];
+        [PARTS, SKIP_STEPS, RESULTS, OF_STEP, STALE] => 200: BatchSummary, or [Forgotten];
     GetBatchFiles: GET "/api/v1/batches/{id}/files.tar" "Read the result files of the jobs that have succeeded as a tar archive" [BY_JOB]
         => 200: Bytes, or [Forgotten];
+    GetBatchTable: GET "/api/v1/batches/{id}/results.csv" "Read parameters, output and state of each job as CSV" []
+        => 200: Bytes, or [Forgotten, TooLarge];
     CancelBatch: POST "/api/v1/batches/{id}/cancel" "Cancel the jobs of a batch that have not ended"
         [] => 200: Batch, or [Ended, Forgotten];
     RetryBatch: POST "/api/v1/batches/{id}/retry" "Run the failed and cancelled jobs of a batch again"
@@ -267,7 +282,7 @@ operations! {
     PutFile: PUT "/api/v1/files" "Store a file of any size, as `curl -T` sends it" [] Bytes => 201: StoredFile, or [Copying, NoRoom];
     UploadFile: PUT "/api/v1/files/{sum}" "Store a file with this SHA-256; with `Content-Range`, go on where a transfer was cut" [] Bytes
         => 201 200: StoredFile, or [UploadConflict, Copying, NoRoom];
-    GetStoredFile: GET "/api/v1/files/{sum}" "Read a stored file. If there is none, `Upload-Offset` says how much of it has arrived" []
+    GetStoredFile: GET "/api/v1/files/{sum}" "Read a stored file. If there is none, `Upload-Offset` says how much of it has arrived" [OF_RESULT]
         => 200 206: Bytes, or [OutOfRange, Copying];
     GetFileRoom: GET "/api/v1/file-room" "Ask how large an upload through this node may be" [BYTES]
         => 200: FileRoom, or [TooLarge, Copying, NoRoom];
@@ -276,6 +291,9 @@ operations! {
         [] WebhookFields => 200: WebhookTest;
     GetCaller: GET "/api/v1/self" "Read name and role of the token that is sent"
         [] => 200: Identity;
+    ListSecrets: GET "/api/v1/secrets" "List the names of secrets" [OWNER] => 200: Secrets;
+    SetSecret: PUT "/api/v1/secrets/{name}" "Store a secret" [OWNER] SecretFields => 200: Secret;
+    RemoveSecret: DELETE "/api/v1/secrets/{name}" "Remove a secret" [OWNER] => 200: Secret;
     ListPeople: GET "/api/v1/people" "List the people who were added to the cluster"
         [] => 200: People;
     AddToken: POST "/api/v1/people/{name}/tokens" "Give a person a token, of which only the hash is sent"

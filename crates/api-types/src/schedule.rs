@@ -25,6 +25,10 @@ objects! {
         #[serde(skip_serializing_if = "is_default")]
         #[cfg_attr(test, schemars(with = "Option<crate::JobFields>"))]
         pub job: Option<Map<String, Value>>,
+        /// The pipeline that runs instead of a job. Not in lists.
+        #[serde(skip_serializing_if = "is_default")]
+        #[cfg_attr(test, schemars(with = "Option<crate::PipelineFields>"))]
+        pub pipeline: Option<Map<String, Value>>,
         /// When the pause ends by itself. Absent if it does not.
         #[serde(skip_serializing_if = "is_default")]
         pub paused_until: Option<String>,
@@ -34,6 +38,9 @@ objects! {
         /// The submitter of its jobs, who owns it. Absent if there is none.
         #[serde(skip_serializing_if = "is_default")]
         pub submitter: String,
+        /// No token has that name.
+        #[serde(skip_serializing_if = "is_default")]
+        pub submitter_lacks_token: bool,
         /// Why no present node could run its job. Not in lists.
         #[serde(skip_serializing_if = "is_default")]
         pub warning: Option<String>,
@@ -88,6 +95,9 @@ objects! {
     /// The newest job of a schedule.
     pub struct LastJob {
         pub id: String,
+        /// The run of a pipeline that began with the job. Then state and times are those of the run.
+        #[serde(skip_serializing_if = "is_default")]
+        pub batch: Option<String>,
         /// Absent if no node knows the job any more.
         #[serde(skip_serializing_if = "is_default")]
         pub state: Option<String>,
@@ -99,6 +109,9 @@ objects! {
         pub time: String,
         pub local: String,
         pub job: Option<String>,
+        /// The run of a pipeline that began with the job. Then state and times are those of the run.
+        #[serde(skip_serializing_if = "is_default")]
+        pub batch: Option<String>,
         /// Why there is no job, in a word, or `by-hand`.
         pub reason: Option<String>,
         /// The same in a sentence.

@@ -2,6 +2,7 @@
 
 pub(super) mod batch_json;
 pub(super) mod items;
+pub(super) mod results;
 pub(super) mod retry;
 pub(super) mod summary;
 
@@ -39,7 +40,7 @@ pub(super) async fn list(context: ApiContext, call: Call) -> Reply {
     let ledger = view.ledger.clone();
     let scan = move || {
         let (mut page, mut counts) = (Vec::new(), BTreeMap::from(STATES.map(|state| (state, 0))));
-        for record in ledger.newest_batches(None) {
+        for record in ledger.newest_batches(None).filter(|record| context.sees_batch(record)) {
             let state = record.end().unwrap_or(JobState::Running);
             *counts.entry(state).or_default() += 1;
             let fits = wanted.is_none_or(|wanted| wanted == state);
@@ -158,7 +159,7 @@ async fn known(
     view: NodeView,
     id: JobId,
 ) -> Result<(NodeView, Arc<BatchRecord>), Problem> {
-    match view.ledger.batch(id).cloned() {
+    match context.batch(&view.ledger, id).cloned() {
         Some(record) => Ok((view, record)),
         None => Err(unknown(context, &view, id).await),
     }
@@ -167,7 +168,9 @@ async fn known(
 /// Says why there is no such batch. Its jobs may outlive its record.
 async fn unknown(context: &ApiContext, view: &NodeView, id: JobId) -> Problem {
     let first = context.job(view, JobId(id.0.wrapping_add(1))).await;
-    if first.is_ok_and(|job| job.is_some_and(|job| job.spec.extensions.batch == Some(id))) {
+    if view.ledger.batch(id).is_none()
+        && first.is_ok_and(|job| job.is_some_and(|job| job.spec.extensions.batch == Some(id)))
+    {
         let kept = limits::ENDED_BATCHES;
         let detail = format!(
             "only the last {kept} ended batches are kept; GET /jobs?batch={id} still lists the jobs of this one"

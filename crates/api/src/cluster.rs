@@ -11,3 +11,4 @@ pub(crate) mod nodes;
 pub(crate) mod recent;
 pub(crate) mod restart;
 pub(crate) mod transfer;
+pub(crate) mod usage;

@@ -2,6 +2,7 @@
 
 pub(crate) mod cached_view;
 pub(crate) mod level;
+pub(crate) mod scope;
 pub(crate) mod state;
 
 use std::collections::BTreeMap;
@@ -32,7 +33,11 @@ use crate::http::problem;
 
 /// State that all handlers share.
 #[derive(Clone)]
-pub(super) struct ApiContext(Arc<ApiState>);
+pub(super) struct ApiContext {
+    state: Arc<ApiState>,
+    /// In a request of the role `own`: the only submitter whose work is found ([`scope`]).
+    scope: Option<Arc<str>>,
+}
 
 pub(super) struct ApiState {
     pub(super) node: NodeContext,
@@ -75,7 +80,7 @@ impl std::ops::Deref for ApiContext {
     type Target = ApiState;
 
     fn deref(&self) -> &ApiState {
-        &self.0
+        &self.state
     }
 }
 
@@ -90,7 +95,7 @@ impl ApiContext {
         let log_store = log_store
             .and_then(|url| logdb::LogStoreClient::new(url, security, node.handle.stop_switch.watch()).ok());
         let to_replicas = ClusterClient::new(security, |limits| limits.connect_timeout(CONNECT_PATIENCE));
-        Self(Arc::new(ApiState {
+        let state = Arc::new(ApiState {
             forwarder: Forwarder::new(to_replicas, Arc::clone(&node.handle.stop_switch)),
             access_rules,
             node,
@@ -113,7 +118,8 @@ impl ApiContext {
             shrink: Mutex::default(),
             recent: Mutex::default(),
             usage: Mutex::default(),
-        }))
+        });
+        Self { state, scope: None }
     }
 
     pub(super) fn is_stopped(&self) -> bool {
@@ -358,13 +364,14 @@ impl ApiContext {
     /// Finds a job in the ledger of `view`, or else in history. `None` if neither has it. Fails if the job may be in a part of
     /// history that this node still lacks.
     pub(super) async fn job(&self, view: &NodeView, id: JobId) -> Result<Option<Arc<Job>>, Problem> {
+        let is_shown = |job: &Arc<Job>| !view.ledger.has_forgotten(job) && self.sees(&job.spec);
         if let Some(job) = view.ledger.job(id) {
-            return Ok(Some(job).filter(|job| !view.ledger.has_forgotten(job)));
+            return Ok(Some(job).filter(is_shown));
         }
         match self.node.handle.history.now() {
             Some(history) => match history.job(id).await.map_err(|error| problem::history(&error))? {
                 None if !history.is_complete() => Err(problem::incomplete()),
-                found => Ok(found.filter(|job| !view.ledger.has_forgotten(job))),
+                found => Ok(found.filter(is_shown)),
             },
             None => Ok(None),
         }
@@ -417,6 +424,8 @@ fn job_of(request: &Request) -> Option<JobId> {
         | Request::ForgetJobs { .. }
         | Request::ForgetFiles { .. }
         | Request::People(_)
+        | Request::Secret(_)
+        | Request::Resolve(_)
         | Request::Restart
         | Request::Adopt { .. }
         | Request::Recodex(_) => None,

@@ -196,7 +196,8 @@ impl EventStream {
                     return Ok(());
                 }
                 self.upto = fact.rev;
-                if !self.filter.jobs || self.filter.job.is_some_and(|wanted| wanted != job.id) {
+                let is_other = self.filter.job.is_some_and(|wanted| wanted != job.id);
+                if !self.filter.jobs || is_other || !self.context.sees(&job.spec) {
                     return Ok(());
                 }
                 let view = self.context.view().await.map_err(|_| StreamClosed)?;
@@ -272,7 +273,12 @@ impl EventStream {
 
     /// Sends the progress of running attempts that has changed since it was last sent.
     async fn progress(&mut self, roster: &[NodeLoad]) -> Result<(), StreamClosed> {
-        let all = || roster.iter().flat_map(|node| &node.progress);
+        let ledger = self.context.view().await.map_err(|_| StreamClosed)?.ledger;
+        let all = roster.iter().flat_map(|node| &node.progress);
+        let seen: Vec<_> = all.filter(|one| self.context.sees_id(&ledger, one.attempt.job)).collect();
+        // A slow client must not keep an old ledger alive.
+        drop(ledger);
+        let all = || seen.iter();
         self.sent_progress.retain(|attempt, _| all().any(|progress| progress.attempt == *attempt));
         for progress in all().filter(|one| self.filter.job.is_none_or(|wanted| wanted == one.attempt.job)) {
             let now = (progress.permille, progress.text.clone());

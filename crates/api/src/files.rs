@@ -1,6 +1,7 @@
 //! Stored files: uploads and downloads of any size, as streams, through any node.
 
 pub(super) mod inputs;
+pub(super) mod pictures;
 pub(super) mod results;
 pub(super) mod single;
 

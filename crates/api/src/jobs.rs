@@ -12,6 +12,8 @@ pub(crate) mod usage;
 pub(crate) mod wait;
 pub(crate) mod whole_output;
 
+use std::collections::BTreeSet;
+
 use api_types::Page;
 use axum::http::HeaderValue;
 use http_service::{Problem, ProblemKind};
@@ -30,8 +32,15 @@ pub(super) async fn list(context: ApiContext, call: Call) -> Reply {
     let mut filter = read_filter(&call)?;
     let limit = call.number("limit")?.map_or(PAGE_JOBS_DEFAULT, |limit| limit as usize);
     let below = call.get("after").map(read_cursor).transpose()?;
-    let view = context.view().await?;
-    filter.details.node = node_named(call.get("node"), &view.ledger)?;
+    let mut view = context.view().await?;
+    let next_number = view.ledger.numbering().number(view.ledger.last_order() + 1);
+    if filter.numbers.last().is_some_and(|last| Some(*last) >= next_number) {
+        // Another node may have accepted that job a moment ago. As for an id, only a majority can tell that it does not exist.
+        let detail = "this node does not know a job with such a number, and cannot reach a majority";
+        view =
+            context.majority_view(std::time::Duration::from_millis(limits::WRITE_TIMEOUT_MS), detail).await?;
+    }
+    complete_filter(&mut filter, call.get("node"), &view.ledger)?;
     let history = context.node.handle.history.now();
     let is_complete = history.as_ref().is_none_or(History::is_complete);
     let page = storage::list_jobs(view.ledger.clone(), history, filter, below, limit).await;
@@ -75,12 +84,16 @@ pub(super) fn read_filter(call: &Call) -> Result<JobFilter, Problem> {
             label.split_once('=').ok_or_else(|| Problem::invalid("label", "must be name=value"))?;
         labels.push((name.to_string(), value.to_string()));
     }
+    let submitter = call.get("submitter").or(call.caller().scope());
+    if call.caller().scope().is_some_and(|own| Some(own) != submitter) {
+        return Err(call.caller().refusal("naming another submitter", http_service::Role::Read));
+    }
     Ok(JobFilter {
         states,
         class: call.get("class").map(str::to_string),
         batch: call.get("batch").map(read_batch).transpose()?,
         labels,
-        submitter: call.get("submitter").map(str::to_string),
+        submitter: submitter.map(str::to_string),
         user: call.get("user").map(str::to_string),
         texts: texts(call)?,
         printed: printed(call)?,
@@ -89,10 +102,12 @@ pub(super) fn read_filter(call: &Call) -> Result<JobFilter, Problem> {
         to_ms: time(call, "to")?,
         end: read_end(call)?,
         details: read_details(call)?,
+        numbers: read_numbers(call)?,
+        orders: BTreeSet::new(),
     })
 }
 
-/// Leaves out the node, which only a ledger can name: see [`node_named`].
+/// Leaves out the node, which only a ledger can name: see [`complete_filter`].
 fn read_details(call: &Call) -> Result<DetailFilter, Problem> {
     let too_many = |name, most: usize| {
         Problem::field(
@@ -128,8 +143,29 @@ fn read_details(call: &Call) -> Result<DetailFilter, Problem> {
     })
 }
 
-/// Reads the parameter `node`.
-pub(super) fn node_named(name: Option<&str>, ledger: &Ledger) -> Result<Option<NodeId>, Problem> {
+fn read_numbers(call: &Call) -> Result<BTreeSet<u64>, Problem> {
+    let numbers: Option<BTreeSet<u64>> =
+        call.all("number").flat_map(|list| list.split(',')).map(|text| text.parse().ok()).collect();
+    let most = limits::PAGE_JOBS;
+    numbers.filter(|numbers| numbers.len() <= most).ok_or_else(|| {
+        let detail = format!("must be up to {most} numbers of jobs, separated by commas");
+        Problem::field(ProblemKind::Invalid, "number", detail, Some(most as u64))
+    })
+}
+
+/// Adds what only a ledger knows: the node with this name, and the jobs with the wanted numbers.
+pub(super) fn complete_filter(
+    filter: &mut JobFilter,
+    node: Option<&str>,
+    ledger: &Ledger,
+) -> Result<(), Problem> {
+    let orders = filter.numbers.iter().filter_map(|number| ledger.numbering().order(*number));
+    filter.orders = orders.filter(|order| *order <= ledger.last_order()).collect();
+    filter.details.node = node_named(node, ledger)?;
+    Ok(())
+}
+
+fn node_named(name: Option<&str>, ledger: &Ledger) -> Result<Option<NodeId>, Problem> {
     let Some(name) = name else { return Ok(None) };
     let meant =
         || submit::suggestion(name, ledger.members().map(|member| member.name.as_str()).collect::<Vec<_>>());

@@ -24,6 +24,7 @@ mod limits;
 mod logs;
 mod messages;
 mod people;
+mod resolve;
 mod router;
 mod schedules;
 mod series;
@@ -46,6 +47,7 @@ pub fn service(node: NodeContext, pages: impl FnOnce(Router) -> Router) -> Guard
     tokio::spawn(recent::watch(context.clone()));
     tokio::spawn(contacts::watch(context.clone()));
     tokio::spawn(people::watch(context.clone()));
+    tokio::spawn(resolve::watch(context.clone()));
     let api = router::router(context.clone());
     let cluster_log = logs::ClusterLog::new(context.clone());
     let logging = logdb::logging_router(context.node.log.clone(), Some(cluster_log.source()));

@@ -154,3 +154,16 @@ pub(super) const ARCHIVE_READER_PATIENCE: Duration = Duration::from_secs(300);
 /// After so many bytes no further job is added to the answer about ended ones. A job counts with its output and so many more.
 pub(super) const ENDED_BYTES: usize = 8 << 20;
 pub(super) const ENDED_JOB_BYTES: usize = 1 << 10;
+
+/// Batches or single jobs whose inputs from other jobs are collected at once.
+pub(super) const RESOLVED_GROUPS: usize = 8;
+/// A manifest takes no further job when so many files are listed in memory for it.
+pub(super) const RESOLVED_ENTRIES: usize = 1_000_000;
+/// Jobs whose cached results are read at once. Each may have megabytes.
+pub(super) const RESOLVED_ANSWERS: usize = 16;
+/// Most jobs that one command resolves or makes, unless one step has more items.
+pub(super) const RESOLVED_JOBS: usize = 1_000;
+/// Pause after inputs could not be collected.
+pub(super) const RESOLVE_PAUSE: Duration = Duration::from_secs(1);
+/// The same if that was not for lack of a leader. Each time it is logged, and archives are read again.
+pub(super) const RESOLVE_ERROR_PAUSE: Duration = Duration::from_secs(10);

@@ -2,6 +2,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod invitations;
+pub(crate) mod secrets;
 
 use std::time::Duration;
 
@@ -90,7 +91,7 @@ fn parse_hash(text: &str) -> Result<SecretHash, Problem> {
 fn role_of(view: &NodeView, name: &str, asked: Option<String>) -> Result<String, Problem> {
     let present = || view.ledger.people().persons.get(name).map(|person| person.role.clone());
     let role = asked.or_else(present).map_or(Some(Role::Submit), |word| Role::parse(&word));
-    Ok(role.ok_or_else(|| Problem::invalid("role", "must be read, submit or admin"))?.word().into())
+    Ok(role.ok_or_else(|| Problem::invalid("role", "must be read, own, submit or admin"))?.word().into())
 }
 
 /// The state on which a change is based.

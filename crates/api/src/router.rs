@@ -26,12 +26,22 @@ use crate::{backup, batches, disk, events, files, jobs, logs, messages, schedule
 type Handler = fn(ApiContext, Call, Body) -> BoxFuture<'static, Reply>;
 
 const READ_FILES: Handler = |context, call, _| match call.operation() {
+    Operation::GetPayload => job::payload(context, call).boxed(),
+    Operation::GetFile => job::file(context, call).boxed(),
     Operation::GetResultFiles => files::results::of_job(context, call).boxed(),
     Operation::GetBatchFiles => files::results::of_batch(context, call).boxed(),
+    Operation::GetBatchTable => batches::results::table(context, call).boxed(),
+    Operation::ListPictures => files::pictures::list(context, call).boxed(),
     Operation::GetFileRoom => files::room(context, call).boxed(),
     _ => files::get(context, call).boxed(),
 };
 
+const STATISTICS: Handler = |context, call, _| match call.operation() {
+    Operation::GetUsage => crate::cluster::usage::get(context, call).boxed(),
+    _ => crate::series::get(context, call).boxed(),
+};
+
+const ADJUST_ONE: Handler = |context, call, body| adjust::one(context, call, body).boxed();
 const ADJUST_ALL: Handler = |context, call, body| adjust::all(context, call, body).boxed();
 
 const PEOPLE: Handler = |context, call, body| match call.operation() {
@@ -40,6 +50,9 @@ const PEOPLE: Handler = |context, call, body| match call.operation() {
     Operation::CreateInvitation => invitations::create(context, call, body).boxed(),
     Operation::ListInvitations => invitations::list(context).boxed(),
     Operation::WithdrawInvitation => invitations::withdraw(context, call).boxed(),
+    Operation::ListSecrets => people::secrets::list(context, call).boxed(),
+    Operation::SetSecret => people::secrets::set(context, call, body).boxed(),
+    Operation::RemoveSecret => people::secrets::remove(context, call).boxed(),
     _ => people::list(context).boxed(),
 };
 
@@ -50,29 +63,29 @@ fn handler(operation: Operation) -> Option<Handler> {
         SubmitJob => |context, call, body| submit::submit(context, call, body).boxed(),
         ListJobs => |context, call, _| jobs::list(context, call).boxed(),
         SubmitBatch => |context, call, body| batch::submit(context, call, body).boxed(),
+        RunPipeline => |context, call, body| submit::pipeline::run(context, call, body).boxed(),
         WaitForJobs => |context, call, body| crate::jobs::wait::wait(context, call, body).boxed(),
         RunJob => |context, call, body| crate::submit::run::run(context, call, body).boxed(),
         SummarizeJobs => |context, call, _| summary::get(context, call).boxed(),
         RetryJobs | ResubmitJobs => |context, call, body| bulk::retry(context, call, body).boxed(),
         CancelJobs => |context, call, _| bulk::cancel(context, call).boxed(),
         HoldJobs | ReleaseJobs | SetPriorities => ADJUST_ALL,
-        HoldJob | ReleaseJob | SetPriority => |context, call, body| adjust::one(context, call, body).boxed(),
+        HoldJob | ReleaseJob | SetPriority | RequeueJob => ADJUST_ONE,
         GetJob => |context, call, _| job::get(context, call).boxed(),
         GetOutput => |context, call, _| job::output(context, call).boxed(),
         GetStreams => |context, call, _| job::streams::get(context, call).boxed(),
         GetDependencies => |context, call, _| job::dependencies::get(context, call).boxed(),
-        GetPayload => |context, call, _| job::payload(context, call).boxed(),
         GetFields => |context, call, _| job::fields(context, call).boxed(),
         ListRetries => |context, call, _| job::retries(context, call).boxed(),
-        GetFile => |context, call, _| job::file(context, call).boxed(),
-        GetResultFiles | GetBatchFiles | GetStoredFile | GetFileRoom => READ_FILES,
+        GetResultFiles | GetBatchFiles | GetBatchTable | ListPictures => READ_FILES,
+        GetPayload | GetFile | GetStoredFile | GetFileRoom => READ_FILES,
         PostFile | PutFile | UploadFile => |context, call, body| files::upload(context, call, body).boxed(),
         ExplainJob => |context, call, _| job::why(context, call).boxed(),
         ListJobLogs => |context, call, _| logs::of_job(context, call).boxed(),
         CancelJob => |context, call, _| submit::cancel(context, call).boxed(),
         RetryJob | ResubmitJob => |context, call, body| retry::one(context, call, body).boxed(),
         ListFailures => |context, call, _| crate::jobs::failures::list(context, call).boxed(),
-        GetSeries => |context, call, _| crate::series::get(context, call).boxed(),
+        GetSeries | GetUsage => STATISTICS,
         ListBatches => |context, call, _| batches::list(context, call).boxed(),
         GetBatch => |context, call, _| batches::get(context, call).boxed(),
         GetBatchSummary => |context, call, _| summary_of_batch(context, call).boxed(),
@@ -89,7 +102,7 @@ fn handler(operation: Operation) -> Option<Handler> {
         PreviewSchedule => |_, call, _| schedules::preview::get(call).boxed(),
         TestWebhook => |context, call, body| webhooks::test(context, call, body).boxed(),
         GetCaller => |_, call, _| owners::identity(call).boxed(),
-        ListPeople | AddToken | RemovePerson => PEOPLE,
+        ListPeople | AddToken | RemovePerson | ListSecrets | SetSecret | RemoveSecret => PEOPLE,
         CreateInvitation | ListInvitations | WithdrawInvitation => PEOPLE,
         GetStatus => |context, call, _| nodes::status(context, call).boxed(),
         ListNodes => |context, _, _| nodes::list(context).boxed(),
@@ -126,7 +139,12 @@ async fn answer(
     request: Request,
 ) -> Reply {
     let name = path.first().map_or("", String::as_str);
-    let need = forwarding::need_of(&context, route.operation, request.headers(), name);
+    let caller = http_service::Caller::of(request.extensions());
+    let context = context.for_caller(caller);
+    let need = match forwarding::need_of(&context, route.operation, request.headers(), name) {
+        Need::Nothing if caller.scope().is_some() => owners::need_of_own(route.operation, &request)?,
+        need => need,
+    };
     // Boxed to keep the future of every request small.
     let place = match forwarding::place_now(&context, need) {
         Some(place) => place,
@@ -137,7 +155,10 @@ async fn answer(
         Place::At(replicas) => return Ok(Box::pin(forwarding::forward(&context, request, replicas)).await),
     };
     let (head, body) = request.into_parts();
-    let call = Call::read(route, head, path)?;
+    let mut call = Call::read(route, head, path)?;
+    if call.caller().scope().is_some() && need == Need::Ledger {
+        Box::pin(owners::check_scope(&context, &mut call)).await?;
+    }
     if call.caller().only_submitter().is_some() && need == Need::Ledger {
         Box::pin(owners::check(&context, &call)).await?;
     }

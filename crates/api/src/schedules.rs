@@ -15,11 +15,11 @@ use axum::body::Body;
 use axum::http::HeaderMap;
 use axum::response::Response;
 use calendar::{TimeError, Zone, parse_typed_time};
-use http_service::{Problem, ProblemKind};
+use http_service::{Caller, Problem, ProblemKind};
 use node::NodeView;
 use protocol::schedule::PAUSE_END_LEVEL;
 use protocol::submit::fingerprint;
-use protocol::{Refusal, Request, Schedule, ScheduleOrder, ScheduleSpec, limits};
+use protocol::{JobId, Refusal, Request, Schedule, ScheduleOrder, ScheduleSpec, limits};
 use serde_json::{Map, Value, json};
 use system::clock::wall_ms;
 
@@ -41,6 +41,7 @@ pub(super) async fn list(context: ApiContext, call: Call) -> Reply {
     let view = context.view().await?;
     let after = call.get("after").unwrap_or_default();
     let rest = view.ledger.schedules().into_iter().filter(|schedule| schedule.spec.name.as_str() > after);
+    let rest = rest.filter(|schedule| context.sees_schedule(schedule));
     let mut page: Vec<Arc<Schedule>> = rest.take(limit + 1).cloned().collect();
     let next = if page.len() > limit { page.pop().and(page.last()) } else { None };
     let next = next.map(|schedule| schedule.spec.name.clone());
@@ -55,13 +56,12 @@ pub(super) async fn list(context: ApiContext, call: Call) -> Reply {
 pub(super) async fn create(context: ApiContext, call: Call, body: Body) -> Reply {
     let key = call.key().map_err(Problem::not_accepted)?;
     let mut fields = read(call.headers(), body).await.map_err(Problem::not_accepted)?;
-    fields.get_mut("job").map_or(Ok(()), |job| owners::sign(call.caller(), job))?;
-    let schedule = parse(&context, &fields, None).map_err(Problem::not_accepted)?;
-    let (name, mut value) = (schedule.name.clone(), Value::Object(fields));
-    value.get_mut("job").into_iter().for_each(protocol::submit::remove_client_fields);
-    let request = key.map(|key| fingerprint(&key, &value));
+    definition::jobs(&mut fields).iter_mut().try_for_each(|job| owners::sign(call.caller(), job))?;
+    let schedule = parse(&context, &fields, None).await.map_err(Problem::not_accepted)?;
+    definition::jobs(&mut fields).iter_mut().for_each(protocol::submit::remove_client_fields);
+    let (name, request) = (schedule.name.clone(), key.map(|key| fingerprint(&key, &Value::Object(fields))));
     send(&context, ScheduleOrder::Put { schedule: Arc::new(schedule), is_new: true, request }).await?;
-    let response = shown(&context, &name).await?;
+    let response = shown(&context, call.caller(), &name).await?;
     Ok(created(response, &name))
 }
 
@@ -72,23 +72,26 @@ pub(super) async fn put(context: ApiContext, call: Call, body: Body) -> Reply {
     // An address that was just changed through another node must not come back.
     let stored = context.newest_view(APPLY_PATIENCE).await?.ledger.schedule(&name).cloned();
     let pause = sent_back::take_state(&mut fields, &name, wall_ms()).map_err(Problem::not_accepted)?;
-    let addresses = stored.as_ref().map_or(&[][..], |stored| &stored.spec.job.extensions.webhooks);
-    sent_back::complete_addresses(&mut fields, addresses).map_err(Problem::not_accepted)?;
+    stored
+        .iter()
+        .try_for_each(|stored| sent_back::complete_all_addresses(&mut fields, &stored.spec))
+        .map_err(Problem::not_accepted)?;
     let caller = call.caller();
-    match (fields.get_mut("job"), stored.as_ref().filter(|_| caller.name().is_some())) {
-        // A change by an admin leaves the schedule with its owner.
-        (Some(Value::Object(job)), Some(stored)) if job.get("submitter").is_none_or(Value::is_null) => {
-            job.insert("submitter".to_string(), json!(stored.spec.job.submitter));
+    for job in definition::jobs(&mut fields) {
+        match (job, stored.as_ref().filter(|_| caller.name().is_some())) {
+            // A change by an admin leaves the schedule with its owner.
+            (Value::Object(job), Some(stored)) if job.get("submitter").is_none_or(Value::is_null) => {
+                job.insert("submitter".to_string(), json!(stored.spec.job.submitter));
+            }
+            (job, _) => owners::sign(caller, job)?,
         }
-        (Some(job), _) => owners::sign(caller, job)?,
-        (None, _) => {}
     }
     stored
         .iter()
         .try_for_each(|stored| caller.check_owner("the schedule belongs to", &stored.spec.job.submitter))?;
     // Somebody else may take the name meanwhile.
     let is_new = stored.is_none() && caller.only_submitter().is_some();
-    let schedule = parse(&context, &fields, Some(&name)).map_err(Problem::not_accepted)?;
+    let schedule = parse(&context, &fields, Some(&name)).await.map_err(Problem::not_accepted)?;
     if matches!(pause, Some(ScheduleOrder::PauseUntil { .. })) {
         check_pause_end(&context, "paused_until").await?;
     }
@@ -97,7 +100,7 @@ pub(super) async fn put(context: ApiContext, call: Call, body: Body) -> Reply {
         let sent = send(&context, order).await;
         sent.map_err(|problem| problem.in_part("the definition is stored; repeat the request for `paused`"))?;
     }
-    let response = shown(&context, &name).await?;
+    let response = shown(&context, call.caller(), &name).await?;
     Ok(if stored.is_some() { response } else { created(response, &name) })
 }
 
@@ -106,8 +109,8 @@ pub(super) async fn get(context: ApiContext, call: Call) -> Reply {
     let name = call.name().to_string();
     // A schedule that was just made through another node is there already.
     let view = context.newest_view(APPLY_PATIENCE).await?;
-    let schedule = view.ledger.schedule(&name).ok_or_else(|| unknown(&view, &name))?;
-    Ok(response::json(&schedule_json::whole(&context, &view, schedule).await))
+    let schedule = view.ledger.schedule(&name).ok_or_else(|| unknown(&context, &view.ledger, &name))?;
+    Ok(response::json(&schedule_json::whole(&context, call.caller(), &view, schedule).await))
 }
 
 /// `DELETE /schedules/{name}`: its jobs stay.
@@ -135,7 +138,7 @@ pub(super) async fn set_paused(context: ApiContext, call: Call) -> Reply {
         None => ScheduleOrder::Resume { name },
     };
     send(&context, order).await?;
-    shown(&context, call.name()).await
+    shown(&context, call.caller(), call.name()).await
 }
 
 /// Reads the parameter `until`: a time that is still to come, or a duration. Rounds up to a second, as times are shown.
@@ -172,12 +175,23 @@ pub(super) async fn run(context: ApiContext, call: Call) -> Reply {
     let key = call.key()?;
     let view = context.view().await?;
     check_level(&view)?;
-    let schedule = view.ledger.schedule(&name).ok_or_else(|| unknown(&view, &name))?;
-    let (job, spec) = (context.generate_id()?, Arc::new(schedule.spec.job_at(wall_ms())));
+    let schedule = view.ledger.schedule(&name).ok_or_else(|| unknown(&context, &view.ledger, &name))?;
+    // The schedule may have a pipeline when the order arrives.
+    let batch = context.generate_ids(protocol::pipeline::RUN_IDS)?;
+    let run = schedule.spec.pipeline().map(|pipeline| pipeline.run(batch));
+    if run.is_some() && matches!(mode, ReplyMode::End(_)) {
+        return Err(Problem::invalid(
+            "wait",
+            "cannot be given for a pipeline; wait for the batch that the answer names",
+        )
+        .not_accepted());
+    }
+    let first = run.as_ref().map_or(&schedule.spec.job, |run| &run.jobs.specs[0]);
+    let (job, spec) = (JobId(batch.0.wrapping_add(1)), Arc::new(schedule.spec.for_slot(first, wall_ms())));
     let fingerprint = fingerprint("schedule", &json!(name));
     let order = ScheduleOrder::Run { name: name.clone(), job, key, fingerprint };
     let reply = submit::request_job(&context, Request::Schedule(order), (job, spec), mode).await;
-    reply.map_err(|problem| about_schedule(problem, &view, &name))
+    reply.map_err(|problem| about_schedule(&context, problem, &view, &name))
 }
 
 /// Reads the fields of a body.
@@ -190,13 +204,24 @@ async fn read(headers: &HeaderMap, body: Body) -> Result<Map<String, Value>, Pro
 }
 
 /// Parses a definition. `name` is that of the path, if it has one.
-fn parse(
+async fn parse(
     context: &ApiContext,
     fields: &Map<String, Value>,
     name: Option<&str>,
 ) -> Result<ScheduleSpec, Problem> {
-    let schedule = definition::parse(fields, name, wall_ms()).map_err(problem::submission)?;
-    webhooks::check(context, std::iter::once(("job.".to_string(), &*schedule.job.extensions.webhooks)))?;
+    let mut fields = fields.clone();
+    if let Some(Value::String(given)) = fields.get_mut("name").filter(|given| given.as_str() != name) {
+        *given = context.prefixed(given);
+    }
+    let mut schedule = definition::parse(&fields, name, wall_ms()).map_err(problem::submission)?;
+    context.confine(schedule.jobs_mut());
+    match schedule.pipeline() {
+        Some(pipeline) => submit::pipeline::check(context, &pipeline, "pipeline.").await?,
+        None => webhooks::check(
+            context,
+            std::iter::once(("job.".to_string(), &*schedule.job.extensions.webhooks)),
+        )?,
+    }
     Ok(schedule)
 }
 
@@ -206,7 +231,7 @@ async fn send(context: &ApiContext, order: ScheduleOrder) -> Result<(), Problem>
     check_level(&view)?;
     let name = order.name().to_string();
     let sent = inputs::send(context, Request::Schedule(order), false).await.map(|(answer, _)| answer);
-    sent.map(|_| ()).map_err(|problem| about_schedule(problem, &view, &name))
+    sent.map(|_| ()).map_err(|problem| about_schedule(context, problem, &view, &name))
 }
 
 /// Refuses schedules while some node may run a program that does not know them.
@@ -221,9 +246,9 @@ fn check_level(view: &NodeView) -> Result<(), Problem> {
 }
 
 /// Says of the schedule what a refusal says of jobs and nodes.
-fn about_schedule(problem: Problem, view: &NodeView, name: &str) -> Problem {
+fn about_schedule(context: &ApiContext, problem: Problem, view: &NodeView, name: &str) -> Problem {
     match problem.kind {
-        ProblemKind::NotFound => unknown(view, name),
+        ProblemKind::NotFound => unknown(context, &view.ledger, name),
         ProblemKind::NameTaken => {
             let detail = format!("there is a schedule {name:?} already; PUT /schedules/{name} changes it");
             Problem::new(ProblemKind::NameTaken, detail)
@@ -232,18 +257,18 @@ fn about_schedule(problem: Problem, view: &NodeView, name: &str) -> Problem {
     }
 }
 
-fn unknown(view: &NodeView, name: &str) -> Problem {
-    let schedules = view.ledger.schedules();
-    let meant = protocol::submit::suggestion(name, schedules.iter().map(|known| known.spec.name.as_str()));
+pub(crate) fn unknown(context: &ApiContext, ledger: &master::Ledger, name: &str) -> Problem {
+    let seen = ledger.schedules().into_iter().filter(|known| context.sees_schedule(known));
+    let meant = protocol::submit::suggestion(name, seen.map(|known| known.spec.name.as_str()));
     let name: String = name.chars().take(limits::SCHEDULE_NAME_BYTES).collect();
     Problem::new(ProblemKind::NotFound, format!("no schedule has the name {name:?}{meant}"))
 }
 
 /// The schedule after a change that the leader has confirmed.
-async fn shown(context: &ApiContext, name: &str) -> Reply {
+async fn shown(context: &ApiContext, caller: &Caller, name: &str) -> Reply {
     let view = context.confirmed_view(APPLY_PATIENCE).await.ok_or_else(|| problem::outcome_unknown(None))?;
-    let schedule = view.ledger.schedule(name).ok_or_else(|| unknown(&view, name))?;
-    Ok(response::json(&schedule_json::whole(context, &view, schedule).await))
+    let schedule = view.ledger.schedule(name).ok_or_else(|| unknown(context, &view.ledger, name))?;
+    Ok(response::json(&schedule_json::whole(context, caller, &view, schedule).await))
 }
 
 /// Sets the status 201 and the schedule's location.

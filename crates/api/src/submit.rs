@@ -4,6 +4,7 @@ pub(crate) mod batch;
 pub(crate) mod cache;
 pub(crate) mod feasibility;
 pub(crate) mod parents;
+pub(crate) mod pipeline;
 pub(crate) mod run;
 pub(crate) mod webhooks;
 
@@ -151,9 +152,10 @@ pub(super) async fn reply(
         JobState::Queued => feasibility::of_one(context, &snapshot.job.spec).await,
         _ => None,
     };
+    let number = context.node.handle.numbering.of(&snapshot.job);
     let dependents = dependents.iter().map(|(old, new)| (old.to_string(), new.to_string())).collect();
     Ok(with_location(
-        response::json(&api_types::Job { warning, dependents, ..json::job_snapshot(&snapshot) }),
+        response::json(&api_types::Job { warning, dependents, ..json::job_snapshot(&snapshot, number) }),
         snapshot.job.id,
         replayed,
     ))

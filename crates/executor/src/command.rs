@@ -10,7 +10,13 @@ use system::open_files;
 
 use crate::control::{StartOptions, StartRequest};
 use crate::executor::{ExecutorSettings, SCRIPTS, SHELL, find_program, is_program};
+use crate::launcher::{Sandbox, resolved};
 use crate::program::{ProgramLimits, ProgramSpec};
+
+/// After `#!`, this names the node's own program, whose path a client cannot know.
+const OWN_NAME: &str = "understudy";
+/// That program, for the supervisor that starts it.
+pub(crate) const OWN_PROGRAM: &str = "/proc/self/exe";
 
 impl ExecutorSettings {
     /// Returns the program of a job, or `None` if this node does not serve its class. `units` are
@@ -20,12 +26,13 @@ impl ExecutorSettings {
         attempt: AttemptRef,
         spec: &JobSpec,
         units: impl Iterator<Item = (String, String)>,
+        mut sandbox: Option<Sandbox>,
     ) -> Option<ProgramSpec> {
         let class = self.classes.get(&spec.class);
         let command = class.and_then(|class| class.command.split_first());
         // A configured command runs with the programs that the operator chose.
         let folders = if command.is_none() { client_programs(spec) } else { Vec::new() };
-        let mut env = self.surroundings(spec, &folders);
+        let mut env = self.surroundings(spec, &folders, sandbox.as_ref());
         env.extend(spec.env.clone());
         // The operator's variables override the job's.
         env.extend(class.map(|class| class.env.clone()).unwrap_or_default());
@@ -45,7 +52,7 @@ impl ExecutorSettings {
                     None,
                 )
             }
-            None => self.script(spec, &folders)?,
+            None => self.script(spec, &folders, sandbox.as_mut())?,
         };
         let class_memory_bytes = class.and_then(|class| class.memory_bytes).unwrap_or(0);
         let request = StartRequest {
@@ -58,12 +65,14 @@ impl ExecutorSettings {
             interpreter_arg,
             open_files: open_files::limit_at_start(),
             understands_lacks: true,
-            workdir: spec.extensions.workdir.as_ref().map(PathBuf::from),
+            workdir: real_workdir(spec, sandbox.as_ref()),
             executables: spec.extensions.executables.clone(),
             nice: spec.extensions.nice,
             prepared: None,
             kill_grace_ms: spec.extensions.kill_grace_ms,
-            preload: crate::preload::key(spec, &request),
+            // The warm interpreter is outside the sandbox.
+            preload: crate::preload::key(spec, &request).filter(|_| sandbox.is_none()),
+            sandbox,
         };
         let timeout_ms = spec.timeout_ms.or(class.and_then(|class| class.timeout_ms));
         let limits = ProgramLimits { timeout_ms, quiet_ms: spec.extensions.quiet_limit_ms };
@@ -76,10 +85,24 @@ impl ExecutorSettings {
 
     /// Returns the variables that the job's own ones override: those of the node, and of the user's environment. `folders` come first
     /// in `PATH`.
-    fn surroundings(&self, spec: &JobSpec, folders: &[String]) -> BTreeMap<String, String> {
+    fn surroundings(
+        &self,
+        spec: &JobSpec,
+        folders: &[String],
+        sandbox: Option<&Sandbox>,
+    ) -> BTreeMap<String, String> {
         let mut env = base_env(&self.inherit_env);
+        if sandbox.is_some() {
+            env.retain(|name, _| name != "HOME" && name != "TMPDIR");
+        }
+        if sandbox.is_some_and(Sandbox::has_image) {
+            env.remove("PATH");
+            env.extend(private_env(spec).filter(|(name, _)| crate::supervisor::direct::is_shell_name(name)));
+            return env;
+        }
+        env.extend(private_env(spec));
         env.extend(spec.extensions.client_env.clone());
-        if spec.extensions.node_home {
+        if spec.extensions.node_home && sandbox.is_none() {
             env.extend(node_home(&self.scratch).map(|home| ("HOME".to_owned(), home)));
         }
         if let Some(path) = env.get_mut("PATH").filter(|_| !folders.is_empty()) {
@@ -90,21 +113,52 @@ impl ExecutorSettings {
 
     /// Returns the start request for a job whose payload is a script, and the argument between the interpreter and the script.
     /// Interpreters in `folders` go first.
-    fn script(&self, spec: &JobSpec, folders: &[String]) -> Option<(StartRequest, Option<String>)> {
+    fn script(
+        &self,
+        spec: &JobSpec,
+        folders: &[String],
+        sandbox: Option<&mut Sandbox>,
+    ) -> Option<(StartRequest, Option<String>)> {
         let index = SCRIPTS.iter().position(|(class, _)| *class == spec.class)?;
         if !self.allow.contains(&spec.class) {
             return None;
         }
         let payload =
             if spec.class == SHELL { with_unix_line_ends(&spec.payload) } else { spec.payload.clone() };
-        let mut of_user = folders.iter().map(|folder| format!("{folder}/{}", SCRIPTS[index].1));
-        let interpreter = of_user.find(|path| is_program(path)).or_else(|| interpreter(index))?;
-        let script = plan_script(interpreter, &payload, is_program);
+        let script =
+            if let Some((OWN_NAME, first_arg)) = named_program(&payload).filter(|_| spec.class == SHELL) {
+                ScriptPlan { program: OWN_PROGRAM.into(), first_arg, text: payload.clone() }
+            } else if let Some(sandbox) = sandbox {
+                plan_isolated(sandbox, SCRIPTS[index].1, folders, &payload)
+            } else {
+                let mut of_user = folders.iter().map(|folder| format!("{folder}/{}", SCRIPTS[index].1));
+                let interpreter = of_user.find(|path| is_program(path)).or_else(|| interpreter(index))?;
+                plan_script(interpreter, &payload, is_program)
+            };
         let (program, args, stdin) = (script.program, spec.args.clone(), spec.stdin.clone());
         let request =
             StartRequest { program, args, stdin, script: Some(script.text), ..StartRequest::default() };
         Some((request, script.first_arg))
     }
+}
+
+/// The job's `workdir` without links, since none is followed when its outputs are read.
+fn real_workdir(spec: &JobSpec, sandbox: Option<&Sandbox>) -> Option<PathBuf> {
+    let folder = Path::new(spec.extensions.workdir.as_ref()?);
+    sandbox.map_or_else(|| Some(resolved(folder)), Sandbox::real_workdir)
+}
+
+/// Chooses among the interpreters that are there in a sandbox. `name` is that of the class.
+fn plan_isolated(sandbox: &mut Sandbox, name: &str, folders: &[String], text: &Bytes) -> ScriptPlan {
+    if sandbox.has_image() {
+        // What an image contains shows only inside.
+        sandbox.set_interpreter(name);
+        return plan_script(name.into(), text, |_| true);
+    }
+    let of_node = search_path();
+    let folders = folders.iter().map(String::as_str).chain(of_node.split(':'));
+    let found = folders.map(|folder| format!("{folder}/{name}")).find(|path| sandbox.has_program(path));
+    plan_script(found.unwrap_or_else(|| name.into()), text, |path| sandbox.has_program(path))
 }
 
 /// Returns the path of the interpreter of `SCRIPTS[index]`. Remembers it, because the search takes longer than the start of a program.
@@ -130,6 +184,14 @@ fn base_env(inherited: &[String]) -> BTreeMap<String, String> {
     env.entry("PYTHONUNBUFFERED".into()).or_insert_with(|| "1".into());
     crate::login_env::add_to(&mut env);
     env
+}
+
+/// A job that is submitted from within another one may bring variables that describe that one.
+fn private_env(spec: &JobSpec) -> impl Iterator<Item = (String, String)> {
+    let variables = spec.extensions.private_env.iter().flat_map(protocol::PrivateEnv::variables);
+    variables
+        .filter(|(name, _)| !name.starts_with("UNDERSTUDY_JOB_"))
+        .map(|(name, value)| (name.into(), value.into()))
 }
 
 /// Variables that name the folder of an active environment of Python.
@@ -213,11 +275,17 @@ pub(super) fn with_unix_line_ends(text: &Bytes) -> Bytes {
 
 /// Returns the program and its single argument from a first line `#!`. Returns `None` if that line names no absolute path.
 fn first_line(text: &Bytes) -> Option<(String, Option<String>)> {
+    named_program(text)
+        .filter(|(program, _)| program.starts_with('/'))
+        .map(|(program, arg)| (program.into(), arg))
+}
+
+fn named_program(text: &[u8]) -> Option<(&str, Option<String>)> {
     let line = text.split(|byte| *byte == b'\n').next()?.strip_prefix(b"#!")?;
     let line = str::from_utf8(line).ok()?.trim();
     let (program, arg) = line.split_once([' ', '\t']).unwrap_or((line, ""));
     let arg = Some(arg.trim()).filter(|arg| !arg.is_empty()).map(str::to_owned);
-    Some((program.to_owned(), arg)).filter(|(program, _)| program.starts_with('/'))
+    Some((program, arg))
 }
 
 #[cfg(test)]

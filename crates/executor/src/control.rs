@@ -18,6 +18,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::launcher::Sandbox;
 use crate::preload::PreloadKey;
 
 /// Longest message. The limits for a job's payload, standard input and texts keep start requests well below this.
@@ -67,6 +68,8 @@ pub(crate) struct StartOptions {
     pub(crate) kill_grace_ms: Option<u64>,
     /// Set if a fork server for this key may start the program.
     pub(crate) preload: Option<PreloadKey>,
+    /// Set if the program must be isolated.
+    pub(crate) sandbox: Option<Sandbox>,
 }
 
 /// Name of the program's folder within the attempt's folder.

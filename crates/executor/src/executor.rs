@@ -29,6 +29,7 @@ use crate::attempt::{RunningAttempt, StopLevel};
 use crate::command::search_path;
 use crate::input_files::{self, InputError, PreparedFolder};
 use crate::lacks::{DISK_SPACE, LackState, NoOutcome, NotStarted};
+use crate::launcher::{self, ImageState, IsolationSettings, Launchers, NOT_LAUNCHED, Refusal};
 use crate::output::AttemptOutputs;
 use crate::pool::SupervisorPool;
 use crate::program::{Held, StartedProgram};
@@ -68,6 +69,10 @@ pub struct ExecutorSettings {
     pub classes: BTreeMap<String, ProgramClass>,
     /// Environment variables of the node that programs inherit: names, or prefixes followed by `*`.
     pub inherit_env: Vec<String>,
+    /// File with the keys of secrets.
+    pub secrets_key_file: Option<PathBuf>,
+    /// Whether and how programs are isolated.
+    pub isolation: IsolationSettings,
     /// Countable resources of this node, in thousandths of a unit.
     pub resources: BTreeMap<String, u64>,
     /// Folder for the attempts' folders and the records of running supervisors. No other process may use it.
@@ -95,6 +100,8 @@ pub enum ExecutorEvent {
     Killed(AttemptRef, LossCause),
     /// The list of what the node lacks to start programs has changed.
     Lacks(MissingResources),
+    /// The node has these images now.
+    Images(BTreeSet<String>),
 }
 
 pub(crate) struct ExecutorShared {
@@ -106,6 +113,8 @@ pub(crate) struct ExecutorShared {
     units: Arc<ResourceUnits>,
     pub(crate) on_event: Box<dyn Fn(ExecutorEvent) + Send + Sync>,
     pub(crate) lacks: Mutex<LackState>,
+    pub(crate) launchers: Launchers,
+    pub(crate) images: Mutex<ImageState>,
     state: Mutex<ExecutorState>,
     attempt_ended: Condvar,
     next_serial: AtomicU64,
@@ -154,6 +163,8 @@ impl Executor {
                 scratch.attempts.clone(),
                 scratch.records.clone(),
             )),
+            launchers: Launchers::new(&settings.isolation),
+            images: Mutex::default(),
             settings,
             scratch,
             outputs,
@@ -165,6 +176,9 @@ impl Executor {
         });
         handover.into_iter().for_each(|handover| shared.adopt(handover));
         shared.handle.spawn(crate::usage::measure_programs(Arc::downgrade(&shared)));
+        if shared.settings.isolation.images.is_some() {
+            shared.handle.spawn(launcher::watch_images(Arc::downgrade(&shared)));
+        }
         Ok(Self { shared })
     }
 
@@ -335,6 +349,14 @@ impl ExecutorShared {
             };
             let missing = match ended {
                 Err(NoOutcome::NotStarted(missing)) => missing,
+                Ok(outcome)
+                    if outcome.error.as_ref().is_some_and(|error| error.starts_with(NOT_LAUNCHED)) =>
+                {
+                    let Some(missing) = self.launcher_lack(spec.extensions.image.clone()).await else {
+                        return Ok(outcome);
+                    };
+                    missing
+                }
                 ended => return ended,
             };
             running.set_storing(false);
@@ -343,6 +365,9 @@ impl ExecutorShared {
                 return Err(NoOutcome::NotStarted(missing));
             }
             // An at-most-once attempt must not move to another node. It fails, or waits until this node can start it.
+            if let NotStarted::Protection(what) = missing {
+                return Ok(Outcome::failure(FailureReason::Exit, format!("its node lacks {what}")));
+            }
             if let NotStarted::Folder(folder) = missing {
                 return Ok(Outcome::failure(FailureReason::Exit, format!("its node has no folder {folder}")));
             }
@@ -354,12 +379,26 @@ impl ExecutorShared {
     }
 
     async fn program(&self, dispatch: &Dispatch, running: &RunningAttempt) -> Result<Outcome, NoOutcome> {
-        let (attempt, spec) = (dispatch.attempt, &dispatch.spec);
+        let spec = match crate::secrets::decrypted(&dispatch.spec, self.settings.secrets_key_file.as_deref())
+        {
+            Ok(spec) => spec,
+            Err(InputError::Lacks(what)) => return Err(NoOutcome::NotStarted(what)),
+            Err(InputError::Invalid(error)) => return Ok(Outcome::failure(FailureReason::Input, error)),
+        };
+        let (attempt, spec) = (dispatch.attempt, &*spec);
         let units = tokio::select! {
             units = self.units.take(&spec.extensions.resources) => units,
             ended = running.interrupted() => return ended,
         };
-        let Some(mut program) = self.settings.program_spec(attempt, spec, units.variables()) else {
+        let sandbox = match self.launchers.sandbox(spec, units.variables()) {
+            Ok(sandbox) => sandbox,
+            Err(Refusal::Invalid(error)) => return Ok(Outcome::failure(FailureReason::Exit, error)),
+            Err(Refusal::Lacks(what)) => {
+                self.update_images(None);
+                return Err(NoOutcome::NotStarted(NotStarted::Protection(what)));
+            }
+        };
+        let Some(mut program) = self.settings.program_spec(attempt, spec, units.variables(), sandbox) else {
             let text = format!("this node does not serve the class {:?}", spec.class);
             return Ok(Outcome::failure(FailureReason::Exit, text));
         };
@@ -376,6 +415,7 @@ impl ExecutorShared {
         }
         let whole = spec.extensions.whole_output.then(|| self.settings.scratch.clone());
         let capture = self.outputs.open(attempt, whole);
+        capture.mask_secrets(spec);
         let mut prepared = None;
         if !spec.extensions.stored_files.is_empty() || !spec.extensions.file_metadata.is_empty() {
             let store = self.settings.files.as_ref();

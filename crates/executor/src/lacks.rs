@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use nix::libc;
 use nix::unistd::{AccessFlags, access};
+use protocol::secret::SecretName;
 use protocol::{FileLack, FileSum, LossCause};
 use system::{Backoff, free_space};
 use worker::MissingResources;
@@ -23,6 +24,9 @@ const MAX_FOLDERS: usize = 256;
 /// The same for stored files, and how long it remembers one: no job may need it any more.
 const MAX_FILES: usize = 256;
 const FILE_REMEMBERED: Duration = Duration::from_secs(3_600);
+/// The same for secrets. Only the next attempt shows whether one has been set again, or the key has arrived.
+const MAX_SECRETS: usize = 256;
+const SECRET_REMEMBERED: Duration = Duration::from_secs(30);
 
 /// What a node with a full disk lacks.
 pub const DISK_SPACE: &str = "room on its disk";
@@ -36,12 +40,18 @@ pub(super) enum NotStarted {
     Folder(String),
     /// The node cannot get a stored input of the job.
     File(NeededFile),
+    /// The node cannot decrypt this secret, for this reason.
+    Secret(SecretName, String),
+    /// The node lacks the isolation or the image that the job asks for. Its offer says so already.
+    Protection(String),
 }
 
 /// A stored input that a node cannot get.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct NeededFile {
     pub(super) sum: FileSum,
+    /// What cannot be fetched: the same file, or one that this manifest lists.
+    pub(super) content: FileSum,
     pub(super) name: String,
     pub(super) lack: FileLack,
     /// Size of all inputs of the job.
@@ -92,8 +102,10 @@ pub fn has_program(program: &str) -> bool {
 #[derive(Debug, Default)]
 pub(super) struct LackState {
     lacks: MissingResources,
-    /// For each of its files, the size of the folder that needs it, and when it was found lacking.
-    files: BTreeMap<FileSum, (u64, Instant)>,
+    /// For each of its files, what cannot be fetched, the size of the folder that needs it, and when it was found lacking.
+    files: BTreeMap<FileSum, (FileSum, u64, Instant)>,
+    /// When each of its secrets was found lacking.
+    secrets: BTreeMap<String, Instant>,
     is_checking: bool,
     backoff: Backoff,
 }
@@ -106,26 +118,36 @@ impl ExecutorShared {
         let before = state.lacks.clone();
         match missing {
             NotStarted::Lacks(what) => state.lacks.for_all = Some(what),
+            NotStarted::Protection(_) => return,
             NotStarted::Folder(folder) => {
                 if state.lacks.folders.len() >= MAX_FOLDERS {
                     state.lacks.folders.pop_first();
                 }
                 state.lacks.folders.insert(folder);
             }
-            NotStarted::File(NeededFile { sum, name, lack, folder_bytes }) => {
+            NotStarted::Secret(secret, why) => {
+                if state.secrets.len() >= MAX_SECRETS {
+                    state.secrets.pop_first();
+                }
+                if state.secrets.insert(secret.digest(), Instant::now()).is_none() {
+                    tracing::warn!(name: "lacks", "Takes no jobs of {:?} that need the secret {}: {why}", secret.owner, secret.name);
+                }
+                state.lacks.secrets = state.secrets.keys().cloned().collect();
+            }
+            NotStarted::File(NeededFile { sum, content, name, lack, folder_bytes }) => {
                 if state.files.len() >= MAX_FILES
                     && let Some((first, _)) = state.files.pop_first()
                 {
                     state.lacks.files.remove(&first);
                 }
-                state.files.insert(sum, (folder_bytes, Instant::now()));
+                state.files.insert(sum, (content, folder_bytes, Instant::now()));
                 if state.lacks.files.insert(sum, lack) != Some(lack) {
                     let why = if lack == FileLack::Missing {
                         "no node that answers has it"
                     } else {
                         "there is no room for it here"
                     };
-                    tracing::warn!(name: "lacks", "Takes no jobs that need the file {name:?} ({sum}): {why}");
+                    tracing::warn!(name: "lacks", "Takes no jobs that need the file {name:?} ({content}): {why}");
                 }
             }
         }
@@ -153,9 +175,15 @@ impl ExecutorShared {
             state.lacks.folders.difference(&known.folders).cloned().chain::<Vec<String>>(folders).collect();
         let for_all =
             if state.lacks.for_all == known.for_all { for_all } else { state.lacks.for_all.clone() };
+        state.secrets.retain(|_, since| since.elapsed() < SECRET_REMEMBERED);
+        let secrets = state.secrets.keys().cloned().collect();
         let files = state.lacks.files.iter().filter(|(sum, _)| state.files.contains_key(sum));
-        let now =
-            MissingResources { for_all, folders, files: files.map(|(sum, lack)| (*sum, *lack)).collect() };
+        let now = MissingResources {
+            for_all,
+            folders,
+            secrets,
+            files: files.map(|(sum, lack)| (*sum, *lack)).collect(),
+        };
         let is_complete = now == MissingResources::default();
         if state.lacks != now {
             state.lacks = now.clone();
@@ -171,18 +199,21 @@ impl ExecutorShared {
     /// Forgets the stored files that this node could get now.
     async fn check_files(&self) {
         let (Some(store), files) = (&self.settings.files, self.lacks.lock().files.clone()) else { return };
-        for (sum, (folder_bytes, since)) in files {
+        for (sum, (content, folder_bytes, since)) in files {
             let has_room = crate::input_files::has_room(&self.scratch.attempts, folder_bytes);
-            if since.elapsed() >= FILE_REMEMBERED || (has_room && store.lack(sum).await.is_none()) {
+            if since.elapsed() >= FILE_REMEMBERED || (has_room && store.lack(content).await.is_none()) {
                 self.lacks.lock().files.remove(&sum);
             }
         }
     }
 
-    /// Checks the free disk space and starts a further supervisor. The error is what the node lacks.
-    async fn try_to_start(&self) -> Result<(), String> {
+    /// Checks the free disk space and the isolation, and starts a further supervisor. The error is what the node lacks.
+    async fn try_to_start(self: &Arc<Self>) -> Result<(), String> {
         if free_space(&self.scratch.attempts).is_some_and(|space| space.free_bytes < 2 * MIN_FREE_BYTES) {
             return Err(DISK_SPACE.to_owned());
+        }
+        if let Some(NotStarted::Lacks(what)) = self.launcher_lack(None).await {
+            return Err(what);
         }
         let supervisor = self.supervisors.start_supervisor().await;
         self.supervisors.give_back(supervisor.map_err(|error| without_supervisor(&error))?).await;

@@ -2,6 +2,7 @@
 //! its whole output, the rest goes to a file and stays readable for a while after the end.
 
 mod handover;
+mod mask;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -24,6 +25,7 @@ use super::stream_order::StreamOrder;
 use super::usage::{ProgramUsage, UsageMeter};
 use super::whole_stream::StreamFile;
 pub(super) use handover::HandedOutputs;
+use mask::SecretMask;
 
 /// Time after its end, or after it was last read, for which the whole output of an attempt is kept.
 const WHOLE_OUTPUT_KEPT: Duration = Duration::from_secs(600);
@@ -191,6 +193,8 @@ pub(super) struct OutputCapture {
     stdout: Stream,
     stderr: Stream,
     order: Mutex<StreamOrder>,
+    /// For standard output and standard error.
+    masks: Mutex<[SecretMask; 2]>,
     last_output: Mutex<Moment>,
     progress: Mutex<Option<ReportedProgress>>,
     /// Is there while the program runs.
@@ -237,6 +241,7 @@ impl OutputCapture {
             stdout: Stream::new(OUTPUT_HEAD_BYTES, OUTPUT_TAIL_BYTES, whole.clone()),
             stderr: Stream::new(0, STDERR_TAIL_BYTES, whole),
             order: Mutex::default(),
+            masks: Mutex::default(),
             last_output: Mutex::new(Moment::now()),
             progress: Mutex::new(None),
             meter: Mutex::new(None),
@@ -244,10 +249,19 @@ impl OutputCapture {
         }
     }
 
+    /// Masks the secrets of a job that has them among its variables.
+    pub(super) fn mask_secrets(&self, job: &protocol::JobSpec) {
+        let mask = SecretMask::new(
+            job.extensions.secrets.iter().filter_map(|name| Some(job.env.get(name)?.as_str())),
+        );
+        *self.masks.lock() = [mask.clone(), mask];
+    }
+
     /// Adds a piece of standard output, or of standard error.
     pub(super) async fn append(&self, piece: &[u8], is_stderr: bool) {
         let stream = if is_stderr { &self.stderr } else { &self.stdout };
-        let (overflow, reported) = self.change(is_stderr, |memory| memory.push(piece));
+        let piece = self.masks.lock()[usize::from(is_stderr)].push(piece);
+        let (overflow, reported) = self.change(is_stderr, |memory| memory.push(&piece));
         *self.last_output.lock() = Moment::now();
         if reported.is_some() {
             *self.progress.lock() = reported;
@@ -281,9 +295,13 @@ impl OutputCapture {
         *self.last_output.lock()
     }
 
-    /// Ends the capture and adds text that was held back as a possible progress line.
+    /// Ends the capture and adds text that was held back as a possible secret or progress line.
     pub(super) async fn end(&self) {
         for (stream, is_stderr) in [(&self.stdout, false), (&self.stderr, true)] {
+            let rest = self.masks.lock()[usize::from(is_stderr)].end();
+            if !rest.is_empty() {
+                self.append(&rest, is_stderr).await;
+            }
             let overflow = self.change(is_stderr, HeadAndTail::end);
             stream.write(overflow).await;
         }

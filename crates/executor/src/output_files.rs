@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use file_store::archive::{self, Entry, EntryKind};
-use file_store::{CancelFlag, FileStore, PacedWriter, ResultFile, metadata};
+use file_store::{CancelFlag, FileStore, PacedWriter, ResultFile, Tree, metadata};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use protocol::lasting_failure::over_limit;
 use protocol::limits::{RESULT_FILES_BYTES, STORED_FILES};
@@ -42,7 +42,7 @@ pub(super) struct ExpectedFiles {
     pub(super) names: Vec<String>,
     /// Names of the files that came with the job.
     pub(super) given: Vec<String>,
-    /// Existing folder that the job chose. It is not removed.
+    /// Existing folder that the job chose, without links. It is not removed.
     pub(super) workdir: Option<PathBuf>,
     /// `None` until all nodes know stored files.
     #[serde(skip)]
@@ -53,7 +53,7 @@ pub(super) struct ExpectedFiles {
 enum Content {
     File(Entry),
     /// Entries of this folder, as an archive.
-    Archive(PathBuf, Vec<Entry>),
+    Archive(Tree, Vec<Entry>),
     /// Modes and times of the entries of an archive.
     Metadata(Vec<Entry>),
 }
@@ -90,7 +90,8 @@ impl ExpectedFiles {
             return outcome;
         }
         let archives = work.with_file_name(ARCHIVES);
-        let (folder, can_store) = (workdir.unwrap_or(work), store.is_some());
+        // Other jobs may still run in a `workdir`, and the node can read more than an isolated one.
+        let (folder, can_store) = (workdir.map_or_else(|| Tree::from(&work), Tree::guarded), store.is_some());
         let own = folder.clone();
         let collected =
             CancelFlag::run(move |_| Ok(collect(&own, &names, is_own.then_some(&given), can_store))).await;
@@ -121,7 +122,7 @@ impl ExpectedFiles {
 }
 
 /// Reads the small outputs, and lists the others. `given` is `None` for a folder that is not removed.
-fn collect(folder: &Path, names: &[String], given: Option<&Vec<String>>, can_store: bool) -> Collected {
+fn collect(folder: &Tree, names: &[String], given: Option<&Vec<String>>, can_store: bool) -> Collected {
     let (mut entries, error) = output_names::find(folder, names);
     // Links need an archive. Without one, they are named as left behind.
     entries.retain(|entry| can_store || entry.kind != EntryKind::Link);
@@ -135,7 +136,7 @@ fn collect(folder: &Path, names: &[String], given: Option<&Vec<String>>, can_sto
 }
 
 impl Collected {
-    fn add(&mut self, folder: &Path, entries: Vec<Entry>, can_store: bool) -> Result<(), String> {
+    fn add(&mut self, folder: &Tree, entries: Vec<Entry>, can_store: bool) -> Result<(), String> {
         let is_small = entries.iter().map(|entry| entry.bytes).sum::<u64>() <= RESULT_FILES_BYTES as u64;
         let (mut free_names, mut left_bytes) =
             (STORED_FILES.saturating_sub(entries.len() + 1), RESULT_FILES_BYTES);
@@ -146,15 +147,18 @@ impl Collected {
             let has_name = index + 1 < STORED_FILES
                 && entry.kind != EntryKind::Link
                 && entry.path.to_str().is_some_and(is_file_name);
-            let (path, is_folder) = (folder.join(&entry.path), entry.kind == EntryKind::Folder);
+            let (part, is_folder) = (folder.below(&entry.path), entry.kind == EntryKind::Folder);
             let failed = |error: io::Error| unreadable(&name, &error);
             if !can_store && (is_folder || !has_name) {
                 return Err(failed(io::Error::other(
                     "folders and further files are kept only after all nodes are updated",
                 )));
             }
-            let mut below =
-                if is_folder { archive::list(&path, |_, _| false).map_err(failed)? } else { Vec::new() };
+            let mut below = if is_folder {
+                archive::list(part.clone(), |_, _| false).map_err(failed)?
+            } else {
+                Vec::new()
+            };
             let in_top = |inner: Entry| Entry { path: entry.path.join(&inner.path), ..inner };
             self.metadata.extend(has_name.then(|| (name.clone(), entry.metadata)));
             if !has_name {
@@ -166,9 +170,11 @@ impl Collected {
                 self.metadata.extend(large.iter().map(|(name, inner)| (name.clone(), inner.metadata)));
                 self.to_store
                     .extend(large.into_iter().map(|(name, inner)| (name, Content::File(in_top(inner)))));
-                self.add_archive(name, path, below);
+                self.add_archive(name, part, below);
             } else if is_small || !can_store {
-                let bytes = read(&path, left_bytes).map_err(failed)?.ok_or_else(|| over_limit(&name))?;
+                let bytes = read(folder, &entry.path, left_bytes)
+                    .map_err(failed)?
+                    .ok_or_else(|| over_limit(&name))?;
                 left_bytes -= bytes.len();
                 self.inline.insert(name, bytes);
             } else {
@@ -176,30 +182,30 @@ impl Collected {
             }
         }
         if !others.is_empty() {
-            let top = folder.metadata().map_err(|error| unreadable(TOP_FOLDER, &error))?;
-            self.metadata.insert(TOP_FOLDER.to_string(), metadata::of(&top));
-            self.add_archive(TOP_FOLDER.to_string(), folder.to_path_buf(), others);
+            let top = folder.entry(PathBuf::new()).map_err(|error| unreadable(TOP_FOLDER, &error))?;
+            self.metadata.insert(TOP_FOLDER.to_string(), top.metadata);
+            self.add_archive(TOP_FOLDER.to_string(), folder.clone(), others);
         }
         Ok(())
     }
 
-    fn add_archive(&mut self, name: String, folder: PathBuf, entries: Vec<Entry>) {
+    fn add_archive(&mut self, name: String, folder: Tree, entries: Vec<Entry>) {
         self.to_store.push((name.clone(), Content::Archive(folder, entries.clone())));
         self.to_store.extend((!entries.is_empty()).then_some((name, Content::Metadata(entries))));
     }
 }
 
 /// `None` if the file is larger.
-fn read(path: &Path, max_bytes: usize) -> io::Result<Option<Bytes>> {
+fn read(folder: &Tree, path: &Path, max_bytes: usize) -> io::Result<Option<Bytes>> {
     let mut bytes = Vec::new();
-    archive::open_file(path)?.take(max_bytes as u64 + 1).read_to_end(&mut bytes)?;
+    folder.open(path)?.take(max_bytes as u64 + 1).read_to_end(&mut bytes)?;
     Ok((bytes.len() <= max_bytes).then(|| bytes.into()))
 }
 
 /// Brings the outputs of one attempt to the store.
 struct ResultStore<'a> {
     store: FileStore,
-    folder: PathBuf,
+    folder: Tree,
     /// The folder is removed afterwards, so its files may be moved.
     is_own: bool,
     archives: PathBuf,
@@ -239,9 +245,9 @@ impl ResultStore<'_> {
         let made = self.archives.join(index.to_string());
         let (path, kind) = match &content {
             Content::File(Entry { path, kind: EntryKind::File { is_executable: true }, .. }) => {
-                (self.folder.join(path), FileKind::Executable)
+                (self.folder.top().join(path), FileKind::Executable)
             }
-            Content::File(entry) => (self.folder.join(&entry.path), FileKind::Plain),
+            Content::File(entry) => (self.folder.top().join(&entry.path), FileKind::Plain),
             Content::Archive(..) => (made, FileKind::Archive),
             Content::Metadata(_) => (made, FileKind::Metadata),
         };
@@ -250,7 +256,11 @@ impl ResultStore<'_> {
             wait_for_room(format!("waits for room on its node for the archive of {name}"));
             tokio::time::sleep(ROOM_PAUSE).await;
         }
-        let file = archive::open_file(&path).map_err(failed)?;
+        let file = match &*content {
+            Content::File(entry) => self.folder.open(&entry.path),
+            _ => archive::open_file(&path),
+        };
+        let file = file.map_err(failed)?;
         let result = ResultFile { file, movable: (self.is_own || is_made).then_some(path) };
         let on_wait = |lacks_room: bool, states: String| match lacks_room {
             true => wait_for_room(format!("waits for room for {name}: {states}")),
@@ -270,7 +280,7 @@ async fn make(content: Arc<Content>, to: PathBuf) -> io::Result<bool> {
                 if !has_room(above, entries.iter().map(|entry| entry.bytes + ENTRY_BYTES).sum()) {
                     return Err(ErrorKind::StorageFull.into());
                 }
-                archive::pack(folder, entries, PacedWriter::new(File::create(&to)?, 0), cancel)
+                archive::pack(folder.clone(), entries, PacedWriter::new(File::create(&to)?, 0), cancel)
             }
             Content::Metadata(entries) => metadata::write_list(entries, File::create(&to)?),
             Content::File(_) => Ok(()),
@@ -294,7 +304,7 @@ mod tests {
     use super::*;
 
     fn collected(folder: &Path, names: &[&str], can_store: bool) -> Collected {
-        collect(folder, &names.iter().map(ToString::to_string).collect::<Vec<_>>(), None, can_store)
+        collect(&folder.into(), &names.iter().map(ToString::to_string).collect::<Vec<_>>(), None, can_store)
     }
 
     #[test]

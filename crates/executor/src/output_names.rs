@@ -6,19 +6,17 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use file_store::archive::{Entry, EntryKind};
-use file_store::pattern::{Glob, expand_braces};
+use file_store::{Tree, search};
 use protocol::submit::is_file_name;
 
 /// Characters that can make a name a pattern.
 const SPECIAL: [char; 5] = ['*', '?', '[', '{', '\\'];
 /// Most files named in a result as left behind, and in an error as being there.
 const MAX_NAMED: usize = 10;
-/// Most entries that the search for one pattern looks at.
-const MAX_VISITED: usize = 1_000_000;
 
 /// The files, folders and links that the names stand for, sorted, and none below another one. Also the error of the first name that stands
 /// for nothing.
-pub(super) fn find(folder: &Path, names: &[String]) -> (Vec<Entry>, Option<String>) {
+pub(super) fn find(folder: &Tree, names: &[String]) -> (Vec<Entry>, Option<String>) {
     let (mut found, mut first_error) = (BTreeMap::new(), None);
     for name in names {
         // A file may have such characters in its name.
@@ -51,9 +49,9 @@ pub(super) fn find(folder: &Path, names: &[String]) -> (Vec<Entry>, Option<Strin
     (found.values().filter(is_top).cloned().collect(), first_error)
 }
 
-fn leads_to_output(folder: &Path, link: &Path, outputs: &BTreeMap<PathBuf, Entry>) -> bool {
-    let link = folder.join(link);
-    let (Ok(top), Ok(target)) = (folder.canonicalize(), link.canonicalize()) else { return false };
+fn leads_to_output(folder: &Tree, link: &Path, outputs: &BTreeMap<PathBuf, Entry>) -> bool {
+    let link = folder.top().join(link);
+    let (Ok(top), Ok(target)) = (folder.top().canonicalize(), link.canonicalize()) else { return false };
     link.read_link().is_ok_and(|written| written.is_relative())
         && target
             .strip_prefix(top)
@@ -65,73 +63,39 @@ pub(super) fn unreadable(name: &str, error: &io::Error) -> String {
     format!("its output file {name:?} cannot be read: {error}")
 }
 
-fn exact(folder: &Path, name: &str) -> io::Result<Entry> {
+fn exact(folder: &Tree, name: &str) -> io::Result<Entry> {
     let invalid = |what: &str| io::Error::new(ErrorKind::InvalidInput, format!("it is {what}"));
     if !is_file_name(name) {
         return Err(invalid("no name of a file"));
     }
-    let mut path = PathBuf::from(folder);
+    let mut path = PathBuf::new();
     for component in Path::new(name).parent().into_iter().flatten() {
         path.push(component);
-        if fs::symlink_metadata(&path)?.is_symlink() {
+        if folder.entry(path.clone())?.kind == EntryKind::Link {
             return Err(invalid("a link, or lies behind one"));
         }
     }
-    Some(Entry::of(folder, name.into())?)
+    Some(folder.entry(name.into())?)
         .filter(|entry| entry.kind != EntryKind::Special)
         .ok_or_else(|| invalid("no file"))
 }
 
-/// Brackets and braces are first taken as parts of names. Fails with `NotFound` if nothing matches.
-fn matching(folder: &Path, pattern: &str) -> io::Result<Vec<Entry>> {
-    let mut found = search(folder, pattern, Glob::plain)?;
-    if found.is_empty() {
-        for alternative in expand_braces(pattern)? {
-            found.extend(search(folder, alternative.trim_end_matches('/'), Glob::new)?);
-        }
-    }
+/// Fails with `NotFound` if nothing matches.
+fn matching(folder: &Tree, pattern: &str) -> io::Result<Vec<Entry>> {
+    let child = |found: io::Result<fs::DirEntry>| {
+        found.and_then(|found| Ok((found.file_name(), found.file_type()?.is_dir())))
+    };
+    let paths = search::matching(pattern, &|below| Ok(Box::new(folder.read_dir(below)?.map(child))))?;
+    let mut found = paths.into_iter().map(|path| folder.entry(path)).collect::<io::Result<Vec<_>>>()?;
+    found.retain(|entry| entry.kind != EntryKind::Special);
     if found.is_empty() { Err(ErrorKind::NotFound.into()) } else { Ok(found) }
 }
 
-/// `**` stands for any number of folders. As in a shell, a dot in front must be written, but `DIR/**` is all that is in DIR.
-fn search(folder: &Path, pattern: &str, glob_of: fn(&str) -> Glob) -> io::Result<Vec<Entry>> {
-    let parts: Vec<(&str, Glob)> = pattern.split('/').map(|part| (part, glob_of(part))).collect();
-    let (mut open, mut seen, mut found, mut visited) =
-        (vec![(PathBuf::new(), 0)], BTreeSet::new(), Vec::new(), 0);
-    while let Some((below, index)) = open.pop() {
-        if !seen.insert((below.clone(), index)) {
-            continue;
-        }
-        let ((part, glob), is_last) = (&parts[index], index + 1 == parts.len());
-        let is_any_depth = *part == "**" && !is_last;
-        let takes_hidden = part.starts_with('.') || (*part == "**" && is_last && index > 0);
-        open.extend(is_any_depth.then(|| (below.clone(), index + 1)));
-        for child in fs::read_dir(folder.join(&below))? {
-            visited += 1;
-            if visited > MAX_VISITED {
-                return Err(io::Error::other(format!("the search passes more than {MAX_VISITED} files")));
-            }
-            let name = child?.file_name();
-            let text = name.to_string_lossy();
-            if (text.starts_with('.') && !takes_hidden) || !glob.matches(&text) {
-                continue;
-            }
-            let entry = Entry::of(folder, below.join(name))?;
-            match entry.kind {
-                EntryKind::Folder | EntryKind::File { .. } | EntryKind::Link if is_last => found.push(entry),
-                EntryKind::Folder => open.push((entry.path, index + usize::from(!is_any_depth))),
-                _ => {}
-            }
-        }
-    }
-    Ok(found)
-}
-
 /// Names what is in the last folder of `name` that exists.
-fn instead(folder: &Path, name: &str) -> String {
+fn instead(folder: &Tree, name: &str) -> String {
     let mut above = Path::new(name).ancestors().skip(1).filter_map(Path::to_str);
     let last = above.find(|above| exact(folder, above).is_ok_and(|entry| entry.kind == EntryKind::Folder));
-    let names = visible(&folder.join(last.unwrap_or_default()), |_| true);
+    let names = visible(&folder.below(last.unwrap_or_default()), |_| true);
     if names.is_empty() {
         String::new()
     } else {
@@ -140,8 +104,9 @@ fn instead(folder: &Path, name: &str) -> String {
 }
 
 /// Some names in a folder, sorted. Leaves out hidden files and Python's caches.
-fn visible(folder: &Path, is_wanted: impl Fn(&str) -> bool) -> Vec<String> {
-    let names = fs::read_dir(folder)
+fn visible(folder: &Tree, is_wanted: impl Fn(&str) -> bool) -> Vec<String> {
+    let names = folder
+        .read_dir(Path::new(""))
         .into_iter()
         .flatten()
         .flatten()
@@ -154,7 +119,7 @@ fn visible(folder: &Path, is_wanted: impl Fn(&str) -> bool) -> Vec<String> {
 }
 
 /// Returns names of files that a program created in its folder and that are removed with the folder.
-pub(super) fn left_behind(folder: &Path, kept: &[Entry], given: &[String]) -> Vec<String> {
+pub(super) fn left_behind(folder: &Tree, kept: &[Entry], given: &[String]) -> Vec<String> {
     let known = kept.iter().filter_map(|entry| entry.path.to_str()).chain(given.iter().map(String::as_str));
     let known: BTreeSet<&str> = known.filter_map(|name| name.split('/').next()).collect();
     visible(folder, |name| !known.contains(name))
@@ -184,7 +149,7 @@ mod tests {
         }
         std::os::unix::fs::symlink("out", folder.path().join("link")).unwrap();
         let (entries, error) =
-            find(folder.path(), &names.iter().map(ToString::to_string).collect::<Vec<_>>());
+            find(&folder.path().into(), &names.iter().map(ToString::to_string).collect::<Vec<_>>());
         (entries.iter().map(|entry| entry.path.to_str().unwrap()).collect::<Vec<_>>().join(" "), error)
     }
 

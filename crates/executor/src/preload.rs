@@ -9,7 +9,14 @@ use crate::control::StartRequest;
 /// First line of a Python script that imports its modules, and does nothing else, if `__name__` is `__preload__`.
 const FIRST_LINE: &[u8] = b"# understudy: preload\n";
 /// Variables that differ between the attempts of a fork server.
-pub(crate) const ATTEMPT_VARIABLES: [&str; 3] = ["UNDERSTUDY_JOB", "UNDERSTUDY_ATTEMPT", TIME_VARIABLE];
+pub(crate) const ATTEMPT_VARIABLES: [&str; 6] = [
+    "UNDERSTUDY_JOB",
+    protocol::numbering::VARIABLE,
+    protocol::numbering::ORIGINAL_VARIABLE,
+    "UNDERSTUDY_JOB_TOKEN",
+    "UNDERSTUDY_ATTEMPT",
+    TIME_VARIABLE,
+];
 
 /// A sum of all that the imports of a script could depend on, and of whose they are.
 pub(crate) type PreloadKey = [u8; 32];

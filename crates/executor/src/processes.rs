@@ -67,6 +67,12 @@ pub(crate) fn all(proc: &Path) -> Vec<i32> {
     entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
 }
 
+/// Returns a process of this machine and its descendants, as many as a node would measure.
+#[must_use]
+pub fn process_tree(pid: i32) -> Vec<i32> {
+    tree(Path::new(PROC), pid, MEASURED_PROCESSES)
+}
+
 /// Returns a process and its descendants, parents before children, at most `max` processes.
 pub(crate) fn tree(proc: &Path, pid: i32, max: usize) -> Vec<i32> {
     // Kernels without CONFIG_PROC_CHILDREN do not list children. There, the parent of each process is read instead.

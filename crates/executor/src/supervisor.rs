@@ -14,6 +14,7 @@ pub(crate) mod direct;
 mod folder;
 mod fork_server;
 mod inherited;
+mod isolated;
 mod memory;
 mod reaping;
 pub(crate) mod start;
@@ -42,6 +43,7 @@ use self::watch::{WatchEnd, WatchedProgram};
 use crate::attempt_cgroup::AttemptCgroup;
 use crate::control::{AttemptReport, ExitReport, MemoryKill, POOLED};
 use crate::lacks::lacking;
+use crate::launcher::NOT_LAUNCHED;
 
 /// Grace period between TERM and KILL, unless the job names one.
 pub(crate) const GRACE_PERIOD: Duration = Duration::from_millis(protocol::limits::DEFAULT_KILL_GRACE_MS);
@@ -169,8 +171,8 @@ impl Supervisor {
                 )
             });
         let has_script = start.request.script.is_some();
-        let pid = match started {
-            Ok(pid) => pid,
+        let (pid, launch) = match started {
+            Ok(started) => started,
             Err(error) => {
                 cgroup.iter().for_each(AttemptCgroup::remove);
                 let exit = not_started(&start, &error);
@@ -186,7 +188,9 @@ impl Supervisor {
         let measured_bytes = if cgroup.is_some() { 0 } else { limit_bytes };
         let meter = MemoryMeter::new(measured_bytes, Instant::now());
         let mut program = WatchedProgram::new(pid, self.starts, meter, kill_grace, &mut self.server);
+        program.launch = launch;
         let ended = program.watch(&mut self.node);
+        program.note_cpu_time();
         cgroup.iter().for_each(AttemptCgroup::kill);
         // Runs even after an error of `watch`, so that no process remains.
         let left = program.kill_remaining(&self.node);
@@ -201,7 +205,7 @@ impl Supervisor {
         let kernel_killed = || killed_in_cgroup || self.oom_kills.has_killed();
         let is_reusable = is_small && !left && ended.is_ok_and(|end| end == WatchEnd::Ended);
         Ok(AttemptReport {
-            exit: exit_report(&program, left, limit_bytes, kernel_killed),
+            exit: exit_report(&mut program, left, limit_bytes, kernel_killed),
             // Without its node, the supervisor changes nothing on disk.
             is_folder_clean: is_reusable && self.folder.is_reusable(has_script),
             is_reusable,
@@ -212,6 +216,9 @@ impl Supervisor {
 fn not_started(start: &ProgramStart, error: &std::io::Error) -> ExitReport {
     match lacking(error).filter(|_| start.options.understands_lacks) {
         Some(what) => ExitReport::Lacks { what: what.to_owned() },
+        None if start.options.sandbox.is_some() => {
+            ExitReport::NotStarted { error: format!("{NOT_LAUNCHED}: {error}") }
+        }
         None => {
             ExitReport::NotStarted { error: format!("cannot start `{}`: {error}", start.request.program) }
         }
@@ -219,11 +226,18 @@ fn not_started(start: &ProgramStart, error: &std::io::Error) -> ExitReport {
 }
 
 fn exit_report(
-    program: &WatchedProgram<'_>,
+    program: &mut WatchedProgram<'_>,
     left: bool,
     limit_bytes: u64,
     kernel_killed: impl Fn() -> bool,
 ) -> ExitReport {
+    if let Some(launch) = program.launch.take() {
+        program.status = program.status.map(isolated::program_status);
+        let has_exited = program.status.is_some_and(|status| status.code().is_some());
+        if has_exited && !program.term_sent && program.memory.is_none() && !launch.has_started_program() {
+            return ExitReport::NotStarted { error: format!("{NOT_LAUNCHED}; its output says why") };
+        }
+    }
     let exit_code = program.status.and_then(|status| status.code());
     let signal = program.status.and_then(|status| status.signal());
     // A shell exits with 128 + 9 if its command was killed. After a TERM request, the KILL may have come from the supervisor.
@@ -240,7 +254,7 @@ fn exit_report(
         exit_code,
         signal,
         term_sent: program.term_sent,
-        cpu_ms: program.usage.cpu_ms(),
+        cpu_ms: program.usage.cpu_ms().max(program.seen_cpu_us / 1_000),
         memory_peak_bytes: peak_bytes,
         memory: memory.filter(|_| exit_code != Some(0)),
         left,

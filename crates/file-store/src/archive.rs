@@ -1,6 +1,7 @@
 //! A folder as one file: a tar archive with sorted names, without times and owners, so that the same content has the same sum.
 //! Modes and times travel beside it ([`crate::metadata`]).
 
+use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufWriter, ErrorKind, Read, Write};
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
@@ -16,6 +17,7 @@ use crate::content::{CancelFlag, Hasher};
 use crate::limits::{ARCHIVED_BYTES, FOLDER_ENTRIES};
 use crate::metadata;
 use crate::pacing::FolderWriteback;
+use crate::tree::Tree;
 
 /// What an entry of a folder is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +72,7 @@ impl Entry {
     }
 }
 
-fn at(path: &Path) -> impl Fn(io::Error) -> io::Error {
+pub(crate) fn at(path: &Path) -> impl Fn(io::Error) -> io::Error {
     move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
@@ -79,10 +81,11 @@ fn at(path: &Path) -> impl Fn(io::Error) -> io::Error {
 ///
 /// # Errors
 /// An entry cannot be read, or there are too many.
-pub fn list(folder: &Path, is_excluded: impl Fn(&Path, bool) -> bool) -> io::Result<Vec<Entry>> {
+pub fn list(folder: impl Into<Tree>, is_excluded: impl Fn(&Path, bool) -> bool) -> io::Result<Vec<Entry>> {
+    let folder = folder.into();
     let (mut entries, mut open) = (Vec::new(), vec![PathBuf::new()]);
     while let Some(below) = open.pop() {
-        for found in fs::read_dir(folder.join(&below)).map_err(at(&below))? {
+        for found in folder.read_dir(&below).map_err(at(&below))? {
             let found = found?;
             let path = below.join(found.file_name());
             if is_excluded(&path, found.file_type()?.is_dir()) {
@@ -91,7 +94,7 @@ pub fn list(folder: &Path, is_excluded: impl Fn(&Path, bool) -> bool) -> io::Res
             if entries.len() == FOLDER_ENTRIES {
                 return Err(io::Error::other(format!("it has more than {FOLDER_ENTRIES} entries")));
             }
-            let entry = Entry::of(folder, path.clone()).map_err(at(&path))?;
+            let entry = folder.entry(path.clone()).map_err(at(&path))?;
             open.extend((entry.kind == EntryKind::Folder).then_some(path));
             entries.push(entry);
         }
@@ -174,18 +177,24 @@ pub fn append_link(
 ///
 /// # Errors
 /// An entry cannot be read or has changed its size, or `out` cannot be written.
-pub fn pack(folder: &Path, entries: &[Entry], out: impl Write, cancel: &CancelFlag) -> io::Result<()> {
+pub fn pack(
+    folder: impl Into<Tree>,
+    entries: &[Entry],
+    out: impl Write,
+    cancel: &CancelFlag,
+) -> io::Result<()> {
+    let folder = folder.into();
     let mut archive = tar::Builder::new(BufWriter::with_capacity(FILE_PIECE_BYTES, out));
     for Entry { path, kind, bytes, .. } in entries {
         cancel.check()?;
-        let (mut header, source) = (header(*kind, *bytes), folder.join(path));
+        let mut header = header(*kind, *bytes);
         match kind {
             EntryKind::Folder => archive.append_data(&mut header, path, io::empty()),
-            EntryKind::Link => {
-                fs::read_link(source).and_then(|target| append_link(&mut archive, &mut header, path, &target))
-            }
+            EntryKind::Link => folder
+                .read_link(path)
+                .and_then(|target| append_link(&mut archive, &mut header, path, &target)),
             EntryKind::Special => Ok(()),
-            EntryKind::File { .. } => open_file(&source).and_then(|file| {
+            EntryKind::File { .. } => folder.open(path).and_then(|file| {
                 let mut content = (&file).take(*bytes);
                 archive.append_data(&mut header, path, &mut content)?;
                 let is_whole = content.limit() == 0 && file.metadata()?.len() == *bytes;
@@ -231,11 +240,18 @@ fn checked_mtime(entry: &mut tar::Entry<'_, impl Read>) -> io::Result<Option<i64
     Ok(mtime_ns.filter(|mtime_ns| *mtime_ns != 0))
 }
 
-/// Unpacks an archive into the folder `name` below `top`. Nothing is written outside of it, whatever the archive holds.
+/// Unpacks an archive into the folder `name` below `top`. Nothing is written outside of it, whatever the archive holds. The paths
+/// `left_out`, which begin at `top`, are skipped with all that is in them.
 ///
 /// # Errors
 /// It is no tar archive, an entry leads elsewhere, or the folder cannot be written.
-pub fn unpack(archive: File, top: &Path, name: &str, cancel: &CancelFlag) -> io::Result<()> {
+pub fn unpack(
+    archive: File,
+    top: &Path,
+    name: &str,
+    left_out: &[String],
+    cancel: &CancelFlag,
+) -> io::Result<()> {
     let mut folder = top.to_path_buf();
     for part in name.split('/') {
         folder.push(part);
@@ -257,18 +273,22 @@ pub fn unpack(archive: File, top: &Path, name: &str, cancel: &CancelFlag) -> io:
         None => io::Error::new(ErrorKind::InvalidData, "not an uncompressed tar archive"),
     };
     let mut writeback = FolderWriteback::default();
+    let left_out: BTreeSet<PathBuf> = left_out.iter().map(|name| top.join(name)).collect();
     let mut put = |mut entry: tar::Entry<'_, _>| {
         let mtime_ns = checked_mtime(&mut entry)?;
+        // Without `/` at either end: it would lead to the root, or through a link.
+        let below: PathBuf =
+            entry.path()?.components().filter(|part| matches!(part, Component::Normal(_))).collect();
+        let path = folder.join(below);
+        if path.ancestors().any(|above| left_out.contains(above)) {
+            return Ok(());
+        }
         if !entry.unpack_in(&folder)? {
             return Err(io::Error::new(
                 ErrorKind::InvalidData,
                 "a name in the archive leads out of its folder",
             ));
         }
-        // Without `/` at either end: it would lead to the root, or through a link.
-        let below: PathBuf =
-            entry.path()?.components().filter(|part| matches!(part, Component::Normal(_))).collect();
-        let path = folder.join(below);
         mtime_ns.map_or(Ok(()), |mtime_ns| metadata::set_mtime(&path, mtime_ns))?;
         cancel.check()?;
         writeback.on_written(entry.size(), || open_file(&path).ok())
@@ -299,7 +319,7 @@ mod tests {
         assert!(
             std::process::Command::new("sh").args(["-ec", &script]).current_dir(&top).status()?.success()
         );
-        unpack(File::open(top.path().join("a.tar"))?, top.path(), "out", &CancelFlag::default())?;
+        unpack(File::open(top.path().join("a.tar"))?, top.path(), "out", &[], &CancelFlag::default())?;
         Entry::of(top.path(), "out/holes".into()).map(|entry| (entry.bytes, entry.metadata.mtime_ns))
     }
 

@@ -17,6 +17,8 @@ pub mod exclude;
 mod fetch;
 mod folder;
 mod limits;
+pub mod listing;
+pub mod manifest;
 pub mod metadata;
 mod pacing;
 mod part;
@@ -24,7 +26,9 @@ pub mod pattern;
 mod place;
 mod read;
 mod result;
+pub mod search;
 mod store;
+mod tree;
 mod upload;
 
 pub use content::{CancelFlag, Hasher, sum_of};
@@ -33,6 +37,7 @@ pub use place::PlaceError;
 pub use read::FoundFile;
 pub use result::ResultFile;
 pub use store::{Cluster, FileStore, StoreSettings, StoreUsage};
+pub use tree::Tree;
 pub use upload::{Upload, UploadError};
 
 /// The folder of the store in a data folder, unless a setting names another one.

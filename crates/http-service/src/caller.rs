@@ -83,10 +83,25 @@ impl Caller {
         self.name().filter(|_| self.role() != Role::Admin)
     }
 
+    /// The only submitter whose work the caller may see. `None`: that of all.
+    #[must_use]
+    pub fn scope(&self) -> Option<&str> {
+        (self.role() == Role::Own).then(|| self.name().unwrap_or_default())
+    }
+
+    /// Writes a submitter that the caller names as the name of a token is written. Without tokens it is any text.
+    pub fn normalize_submitter(&self, submitter: &mut String) {
+        if self.token.is_some()
+            && let Ok(name) = crate::parse_name(submitter)
+        {
+            *submitter = name.into_owned();
+        }
+    }
+
     /// Whether the caller may change what belongs to this submitter.
     #[must_use]
     pub fn may_change(&self, submitter: &str) -> bool {
-        self.role() >= Role::Submit && self.only_submitter().is_none_or(|name| name == submitter)
+        self.role() != Role::Read && self.only_submitter().is_none_or(|name| name == submitter)
     }
 
     /// Checks that the caller may act for this submitter. `what` leads to the name: `the job belongs to`.
@@ -106,7 +121,9 @@ impl Caller {
         }
     }
 
-    pub(crate) fn refusal(&self, what: &str, needed: Role) -> Problem {
+    /// The answer if `what` needs another role.
+    #[must_use]
+    pub fn refusal(&self, what: &str, needed: Role) -> Problem {
         let (name, role) = (self.name().unwrap_or("the token"), self.role().word());
         let detail = format!("{what} needs the role {}; {name} has the role {role}", needed.word());
         Problem::new(ProblemKind::Forbidden, detail).not_accepted()

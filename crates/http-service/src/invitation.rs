@@ -247,6 +247,8 @@ pub struct NodeAdmission {
     pub host: String,
     /// The cluster key.
     pub cluster_key: String,
+    /// The lines of the key of secrets, if the cluster has one.
+    pub secrets_key: Option<String>,
     /// The token with which processes call each other.
     pub token: String,
     /// The private key of the authority, in PEM. An ephemeral node does not get it.

@@ -59,7 +59,7 @@ pub use server::{listen, serve, shutdown_signal};
 pub use service::{GuardedService, unknown, wrong_method};
 pub use stop::StopSwitch;
 pub use text::safe;
-pub use text_file::read_text;
+pub use text_file::{read_text, read_text_from};
 pub use tls::{
     Authorities, Authority, CERTIFICATE_LIFETIME_MS, CERTIFICATE_PATH, Certificate, CertificateRequest,
     Renewal,

@@ -30,6 +30,7 @@ use crate::problem::{Problem, ProblemKind};
 use crate::reloaded::Reloaded;
 use crate::role::Act;
 use crate::token::Token;
+use crate::token::attempt::AttemptToken;
 use crate::token_list::TokenList;
 
 /// Failed attempts in a row before further ones are answered with 429.
@@ -140,6 +141,15 @@ impl TokenAuth {
 }
 
 impl AccessRules {
+    /// Checks the token of an attempt, and adds the attempt to the request.
+    fn check_attempt(&self, token: &AttemptToken, request: &mut Parts) -> Option<Problem> {
+        if let Some(auth) = self.token_auth.as_ref().filter(|auth| !auth.tokens.now().has_signed(token)) {
+            return Some(auth.count_failure());
+        }
+        request.extensions.insert(token.attempt);
+        token.refuses(request)
+    }
+
     /// Checks the token or session cookie of a request and its role, and adds the [`Caller`] to it. Returns the refusal, if there is
     /// one. Browsers without token or cookie are redirected to the login page.
     pub(crate) fn check_token(
@@ -147,6 +157,9 @@ impl AccessRules {
         request: &mut Parts,
         peer: Peer,
     ) -> (Option<Response>, Option<AuditLine>) {
+        if let Some(token) = AttemptToken::of(request) {
+            return (self.check_attempt(&token, request).map(IntoResponse::into_response), None);
+        }
         // `/stop` has its own rules: it must be enabled, and pages of other sites cannot use it.
         let path = request.uri.path();
         let is_public = || {
@@ -164,9 +177,9 @@ impl AccessRules {
         let act = Act::of(&request.method, path);
         let refusal = match auth.check(&mut request.headers) {
             Credentials::Valid(token) => {
-                let (caller, needed) = (Caller::new(Some(token), peer), act.least_role());
-                let refusal =
-                    (caller.role() < needed).then(|| caller.refusal("this", needed).into_response());
+                let caller = Caller::new(Some(token), peer);
+                let needed = caller.role().lacks(act, &request.method, path);
+                let refusal = needed.map(|needed| caller.refusal("this", needed).into_response());
                 let audit = AuditLine::begin(&caller, act, request);
                 request.extensions.insert(caller);
                 return (refusal, audit);

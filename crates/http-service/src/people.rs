@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -64,6 +65,8 @@ pub struct PeopleList {
 #[derive(Clone, Debug, Default)]
 pub struct People {
     list: watch::Sender<Arc<PeopleList>>,
+    /// Whether somebody in the list has the role `own`. This is asked for each event.
+    has_private: Arc<AtomicBool>,
     /// Locked while the file is written.
     file: Arc<OnceLock<tokio::sync::Mutex<PathBuf>>>,
 }
@@ -81,10 +84,16 @@ impl People {
         Arc::clone(&self.list.borrow())
     }
 
+    fn noted(&self, list: PeopleList) -> Arc<PeopleList> {
+        self.has_private
+            .store(list.tokens.values().any(|(_, role)| role == Role::Own.word()), Ordering::Relaxed);
+        Arc::new(list)
+    }
+
     /// Begins with the copy in this file, if there is one, and writes each change to it.
     pub fn keep_in(&self, file: PathBuf) {
         match std::fs::read(&file).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
-            Ok(list) => drop(self.list.send_replace(Arc::new(list))),
+            Ok(list) => drop(self.list.send_replace(self.noted(list))),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => tracing::warn!(name: "tokens", "Ignoring {}: {error}", file.display()),
         }
@@ -99,9 +108,9 @@ impl People {
 
     /// Takes a list, unless the copy is newer. Returns true if it was taken.
     pub async fn update(&self, list: PeopleList) -> bool {
-        let is_taken = self
-            .list
-            .send_if_modified(|known| list.of.replaces(&known.of).then(|| *known = Arc::new(list)).is_some());
+        let is_taken = self.list.send_if_modified(|known| {
+            list.of.replaces(&known.of).then(|| *known = self.noted(list)).is_some()
+        });
         if let Some(file) = self.file.get().filter(|_| is_taken) {
             let locked = file.lock().await;
             let (file, list) = (locked.clone(), self.now());
@@ -136,6 +145,14 @@ impl People {
 }
 
 impl HttpSecurity {
+    /// Whether some token has the role `own`. What everybody can read must then tell nothing about the work of others.
+    #[must_use]
+    pub fn has_private_jobs(&self) -> bool {
+        self.tokens
+            .as_ref()
+            .is_some_and(|tokens| tokens.now().has_private || self.people.has_private.load(Ordering::Relaxed))
+    }
+
     /// Keeps the copy current by asking `nodes` in turn, until the process ends. Asks nobody while it is stopped.
     pub async fn follow_people(self, nodes: impl Fn() -> Vec<String>, mut stopped: watch::Receiver<bool>) {
         if self.tokens.is_none() {

@@ -71,7 +71,8 @@ impl Problem {
     }
 
     /// What is wrong with this request.
-    pub(crate) fn detail(&self) -> &str {
+    #[must_use]
+    pub fn detail(&self) -> &str {
         &self.detail
     }
 

@@ -1,12 +1,15 @@
-//! The three roles, and which of them a request needs.
+//! The roles, and which of them a request needs.
 
+use api_types::{Operation, ROUTES};
 use axum::http::Method;
 
-/// Each role may do all that the ones before it may.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// What a token may do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     /// Sees everything.
     Read,
+    /// Submits jobs, and sees and changes only its own.
+    Own,
     /// Submits jobs, and changes its own.
     Submit,
     /// Changes the jobs of all, and the cluster.
@@ -19,6 +22,7 @@ impl Role {
     pub fn word(self) -> &'static str {
         match self {
             Self::Read => "read",
+            Self::Own => "own",
             Self::Submit => "submit",
             Self::Admin => "admin",
         }
@@ -27,9 +31,21 @@ impl Role {
     /// The role with this word, in any case.
     #[must_use]
     pub fn parse(word: &str) -> Option<Self> {
-        [Self::Read, Self::Submit, Self::Admin]
+        [Self::Read, Self::Own, Self::Submit, Self::Admin]
             .into_iter()
             .find(|role| role.word().eq_ignore_ascii_case(word))
+    }
+
+    /// The role that a request needs, if this one is not enough.
+    pub(crate) fn lacks(self, act: Act, method: &Method, path: &str) -> Option<Self> {
+        let needed = act.least_role();
+        let is_enough = match self {
+            Self::Admin => true,
+            Self::Submit => needed != Self::Admin,
+            Self::Read => needed == Self::Read,
+            Self::Own => needed != Self::Admin && is_open_to_own(method, path),
+        };
+        (!is_enough).then_some(needed)
     }
 }
 
@@ -59,16 +75,15 @@ impl Act {
         let mut parts = path.split('/');
         match (parts.next(), parts.next(), parts.next()) {
             (Some("v1"), Some("jobs"), Some("wait")) if parts.next().is_none() => Self::Read,
-            (Some("v1"), Some("jobs"), None | Some("batch")) | (Some("v1"), Some("schedules"), None) => {
-                Self::Submit
-            }
+            (Some("v1"), Some("jobs"), None | Some("batch"))
+            | (Some("v1"), Some("schedules" | "pipelines"), None) => Self::Submit,
             (Some("v1"), Some("files" | "webhooks"), _) => Self::Submit,
-            (Some("v1"), Some("jobs" | "batches" | "schedules"), _) => Self::Change,
+            (Some("v1"), Some("jobs" | "batches" | "schedules" | "secrets"), _) => Self::Change,
             _ => Self::Administer,
         }
     }
 
-    pub(crate) fn least_role(self) -> Role {
+    fn least_role(self) -> Role {
         match self {
             Self::Read => Role::Read,
             Self::Submit | Self::Change => Role::Submit,
@@ -80,4 +95,55 @@ impl Act {
 /// Returns true for the path that runs a job and sends its output.
 pub(crate) fn is_run(path: &str) -> bool {
     path == "/run" || path.starts_with("/run/")
+}
+
+/// What the role `own` may call: the handlers of these show it nothing of others. A new operation is closed until it is listed.
+#[rustfmt::skip]
+const OWN_OPERATIONS: &[Operation] = {
+    use Operation::*;
+    &[
+        SubmitJob, SubmitBatch, RunPipeline, RunJob, WaitForJobs, ListJobs, SummarizeJobs, ListFailures,
+        RetryJobs, CancelJobs, ResubmitJobs, HoldJobs, ReleaseJobs, SetPriorities,
+        GetJob, GetOutput, GetStreams, GetDependencies, GetPayload, GetFields, ListRetries, GetFile, GetResultFiles, ListPictures,
+        ExplainJob, CancelJob, RetryJob, ResubmitJob, HoldJob, ReleaseJob, SetPriority, RequeueJob,
+        ListBatches, GetBatch, GetBatchSummary, GetBatchFiles, GetBatchTable, CancelBatch, RetryBatch, ResubmitBatch,
+        CreateSchedule, ListSchedules, GetSchedule, PutSchedule, RemoveSchedule, RunSchedule, PauseSchedule, ResumeSchedule,
+        ListScheduleRuns, PreviewSchedule, PostFile, PutFile, UploadFile, GetStoredFile, GetFileRoom, TestWebhook,
+        ListSecrets, SetSecret, RemoveSecret, GetCaller, GetStatus, ListNodes, GetNode, GetSeries, GetUsage, FollowEvents, GetDescription,
+    ]
+};
+
+/// The first parts of the paths of its pages. They read all that they show from the API, with the caller's token.
+const OWN_PAGES: &[&str] = &[
+    "",
+    "assets",
+    "batches",
+    "cluster",
+    "docs",
+    "failures",
+    "jobs",
+    "schedule-preview",
+    "schedules",
+    "submit",
+    "theme",
+    "usage",
+];
+
+fn is_open_to_own(method: &Method, path: &str) -> bool {
+    let method = if method == Method::HEAD { "GET" } else { method.as_str() };
+    // A path can fit several routes, as `/jobs/summary` does.
+    let mut routes =
+        ROUTES.iter().filter(|route| route.method == method && fits(route.path, path)).peekable();
+    match routes.peek() {
+        Some(_) => routes.all(|route| OWN_OPERATIONS.contains(&route.operation)),
+        None => path.split('/').nth(1).is_some_and(|first| OWN_PAGES.contains(&first)),
+    }
+}
+
+fn fits(route: &str, path: &str) -> bool {
+    let mut parts = path.split('/');
+    let begins = route
+        .split('/')
+        .all(|wanted| parts.next().is_some_and(|part| wanted == part || wanted.starts_with('{')));
+    begins && (parts.next().is_none() || route.contains("{*"))
 }

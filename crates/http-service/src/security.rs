@@ -59,6 +59,13 @@ impl HttpSecurity {
         self.certificate.as_ref()?.now().near_expiry_ms(&self.authorities, wall_ms())
     }
 
+    /// A token with which an attempt can read and requeue its job. `None` if the system has no random numbers.
+    #[must_use]
+    pub fn attempt_token(&self, attempt: protocol::AttemptRef) -> Option<String> {
+        let tokens = self.tokens.as_ref().map(Reloaded::now);
+        crate::token::attempt::AttemptToken::issue(attempt, tokens.as_deref().map(TokenList::own))
+    }
+
     /// Adds the expiry of the certificate, if there is one.
     #[must_use]
     pub fn add_metrics(&self, metrics: MetricsText) -> MetricsText {

@@ -9,8 +9,16 @@ use std::path::Path;
 /// # Errors
 /// It cannot be read, has more than `max_bytes`, or is no text. The error does not name the file.
 pub fn read_text(file: &Path, max_bytes: u64) -> io::Result<String> {
+    read_text_from(File::open(file)?, max_bytes)
+}
+
+/// The same for what is open already.
+///
+/// # Errors
+/// As for [`read_text`].
+pub fn read_text_from(source: impl io::Read, max_bytes: u64) -> io::Result<String> {
     let mut bytes = Vec::new();
-    File::open(file)?.take(max_bytes + 1).read_to_end(&mut bytes)?;
+    source.take(max_bytes + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > max_bytes {
         return Err(io::Error::other(format!("it has more than {max_bytes} bytes")));
     }

@@ -135,6 +135,18 @@ impl OwnAuthorities {
 }
 
 impl Authorities {
+    /// The certificates in PEM. `None` for those of the system.
+    #[must_use]
+    pub fn pem(&self) -> Option<String> {
+        Some(
+            self.now()?
+                .certificates
+                .iter()
+                .map(|certificate| authority::pem("CERTIFICATE", certificate))
+                .collect(),
+        )
+    }
+
     fn now(&self) -> Option<Arc<OwnAuthorities>> {
         self.0.as_ref().map(Reloaded::now)
     }

@@ -1,5 +1,7 @@
 //! An access token, and the session marks that browsers store in a cookie instead of it.
 
+pub(crate) mod attempt;
+
 use std::fmt;
 use std::sync::Arc;
 

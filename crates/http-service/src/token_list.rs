@@ -27,6 +27,8 @@ pub struct TokenList {
     tokens: BTreeMap<[u8; 32], Token>,
     /// The one that is sent to others: the first with the role `admin`, or else the first.
     own: Token,
+    /// Whether some token has the role `own`.
+    pub(crate) has_private: bool,
 }
 
 impl TokenList {
@@ -82,7 +84,7 @@ impl TokenList {
                 return Err(format!("line {number}: an earlier line has the same token"));
             }
         }
-        Ok(Self { tokens, own })
+        Ok(Self { has_private: tokens.values().any(|token| token.role() == Role::Own), tokens, own })
     }
 
     /// The token that this process sends to others.
@@ -91,12 +93,21 @@ impl TokenList {
         &self.own
     }
 
+    /// The names of the tokens that have one.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.tokens.values().filter_map(Token::name)
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.tokens.len()
     }
 
     pub(crate) fn find(&self, given: &[u8]) -> Option<&Token> {
         self.tokens.get(&<[u8; 32]>::from(Sha256::digest(given)))
+    }
+
+    pub(crate) fn has_signed(&self, given: &crate::token::attempt::AttemptToken) -> bool {
+        self.tokens.values().any(|token| given.is_signed_by(token))
     }
 
     /// The text of the token that a session mark stands for, if one of these has made the mark and it has not expired.
@@ -124,7 +135,7 @@ fn parse_line(line: &str) -> Result<Option<Token>, String> {
         [] => return Ok(None),
         [text] if !is_row(text) => (text, None, Role::Admin),
         [name, role, text] => {
-            (text, Some(name), Role::parse(role).ok_or("the second word must be read, submit or admin")?)
+            (text, Some(name), Role::parse(role).ok_or("the second word must be read, own, submit or admin")?)
         }
         _ => return Err(LINE_FORM.to_string()),
     };

@@ -314,6 +314,9 @@ impl NodeCore {
                 }
                 master::Action::LeaderDiverged { index } => self.stop_diverged(index),
                 master::Action::Outdated { nodes } => self.outputs.push(Output::Outdated(nodes)),
+                master::Action::Resolve { group, wall_ms } => {
+                    self.outputs.push(Output::Resolve(group, wall_ms))
+                }
                 master::Action::Call(call) => self.outputs.push(Output::Call(call)),
                 master::Action::Loads { loads } => self.outputs.push(Output::LoadsCompared(loads)),
             }

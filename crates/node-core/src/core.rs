@@ -225,6 +225,7 @@ impl NodeCore {
             Input::SnapshotFetched { index, ledger } => self.snapshot_fetched(index, ledger),
             Input::SnapshotLost { index } => self.consensus.snapshot_failed(index),
             Input::BatchReady => self.batch_ready(),
+            Input::Images(images) => self.worker.set_images(images),
             Input::Load(load) => self.worker.set_load(load),
             Input::CertificateExpiry(expiry_ms) => self.worker.set_certificate_expiry(expiry_ms),
             Input::Progress(progress) => self.worker.set_progress(progress),
@@ -353,6 +354,9 @@ impl NodeCore {
         self.tick_outside();
         self.update_outside();
         self.links.tick(tick_ms);
+        if self.level() >= protocol::quota::LEVEL {
+            self.worker.announce_quotas(&self.settings.master.quotas);
+        }
         self.worker.tick(tick_ms);
         self.gateway.tick(tick_ms);
         self.leader_silent_ms = self.leader_silent_ms.saturating_add(tick_ms);

@@ -128,6 +128,8 @@ pub enum Input {
     },
     /// What this node lacks to start programs has changed.
     Lacks(worker::MissingResources),
+    /// This node has these images now.
+    Images(std::collections::BTreeSet<String>),
     /// An event of a worker that is attached to this node.
     Attached(WorkerId, AttachedEvent),
     /// A ReCodEx worker that counted as lost returned a result.
@@ -268,6 +270,8 @@ pub enum Output {
     /// This node, as the leader, found that these members keep the level of the cluster from rising: their program is older, or
     /// they are silent. Reported after each change.
     Outdated(Vec<NodeId>),
+    /// Resolve the jobs of a group that are due at this time: see [`master::Action::Resolve`].
+    Resolve(protocol::JobId, u64),
     /// This node, as the leader, found that the ledger of another node has diverged.
     Diverged {
         /// The other node.

@@ -78,6 +78,9 @@ impl NodeCore {
                 WorkerAction::Send(ToMaster::Report(mut report)) => {
                     // The worker has no clock, and its program is that of the whole node.
                     (report.level, report.wall_ms) = (self.settings.master.level, self.wall_ms);
+                    if self.level() < protocol::protection::LEVEL {
+                        report.offer.set_protection(false, [].into());
+                    }
                     self.send_to_leader(match self.ledger_status() {
                         Some(status) => ToMaster::ReportWithLedger(report, status),
                         None => ToMaster::Report(report),

@@ -298,3 +298,22 @@ fn a_program_ends_on_the_log_of_a_higher_level_and_says_why() {
     let why = "a newer program is needed: the level is 2 here, and this program knows only levels up to 1";
     assert_eq!(reopened(2, 1).as_deref(), Some(why));
 }
+
+#[test]
+fn isolation_and_images_are_reported_only_from_their_level_on() {
+    for (level, is_reported) in [(2, false), (3, true)] {
+        let mut settings = settings();
+        (settings.master.level, settings.offer.slots) = (level, 1);
+        settings.offer.set_protection(true, ["torch".to_string()].into());
+        let mut core = leader_with(settings);
+        for _ in 0..100 {
+            core.handle(Input::Tick, WALL_MS);
+            process(&mut core);
+        }
+        let offer = core.roster()[0].offer.clone();
+        assert_eq!(
+            (offer.slots, offer.isolates(), offer.images().count() == 1),
+            (1, is_reported, is_reported)
+        );
+    }
+}

@@ -38,6 +38,7 @@ use ports::{LAB_REQUESTS, RECODEX_REQUESTS};
 use replies::PendingReplies;
 use start::{core_settings, open_broker_link, open_executor, open_link, open_pubsub, own_member, watch_load};
 
+mod credential;
 mod dialing;
 mod executor_events;
 mod history_feed;
@@ -85,6 +86,8 @@ pub(crate) struct Driver {
     /// `None` without a front end to tell.
     callbacks: Option<CallbackFeed>,
     webhooks: WebhookFeed,
+    numbering: crate::handle::CurrentNumbering,
+    unresolved: Arc<crate::unresolved::Unresolved>,
 }
 
 /// What is known before the driver opens.
@@ -171,6 +174,8 @@ impl Driver {
             history_feed,
             callbacks: ports::open_callbacks(context, handle),
             webhooks: WebhookFeed::new(handle, context),
+            numbering: context.handle.numbering.clone(),
+            unresolved: Arc::clone(&context.handle.unresolved),
         };
         if identity.founder == identity.node {
             // The founder always gets number 1. Its first log lines need the number before the ledger has it.
@@ -298,6 +303,7 @@ impl Driver {
 
     /// Executes the outputs of one iteration in order. Messages are batched for each recipient; log writes come last.
     pub(crate) fn execute(&mut self, core: &mut NodeCore, outputs: Vec<Output>) -> Result<(), NodeError> {
+        self.numbering.follow(core.ledger());
         let mut messages: BTreeMap<PeerId, Vec<consensus::Message>> = BTreeMap::new();
         let mut outbox = Outbox::default();
         let mut writes = Vec::new();
@@ -323,7 +329,7 @@ impl Driver {
                     }
                     self.observer.logger.started(dispatch.attempt.job);
                     self.stored_files.store.set_level(core.level());
-                    self.executor.run(&dispatch);
+                    self.executor.run(&credential::added_to(dispatch, &self.settings));
                 }
                 Output::Kill(attempt) => self.executor.kill(attempt),
                 Output::Attached(worker, action) => self.execute_attached(worker, action),
@@ -346,6 +352,7 @@ impl Driver {
                     return Err(NodeError::NotAdmitted(membership::describe_refusal(&refusal)));
                 }
                 Output::Fatal(text) => return Err(NodeError::Fatal(text)),
+                Output::Resolve(group, wall_ms) => self.unresolved.add(group, wall_ms),
                 Output::Call(call) => self.webhooks.add(call),
                 other => self.observe(core, other),
             }

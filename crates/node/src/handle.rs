@@ -36,8 +36,12 @@ pub struct NodeHandle {
     pub outputs: executor::AttemptOutputs,
     /// Job history, for jobs that have ended.
     pub history: storage::CurrentHistory,
+    /// The numbers of the jobs.
+    pub numbering: CurrentNumbering,
     /// The file store.
     pub files: crate::CurrentFiles,
+    /// Jobs that wait for this node to collect their inputs.
+    pub unresolved: Arc<crate::unresolved::Unresolved>,
     /// Present and former members, for their names in log lines.
     pub members: crate::log_lines::KnownMembers,
     /// Jobs for which a client-web waits here, for their log lines.
@@ -75,10 +79,31 @@ impl NodeHandle {
             pubsub: pubsub::PubSubState::default(),
             routing: crate::Routing::default(),
             search: crate::membership::Search::default(),
+            numbering: CurrentNumbering::default(),
+            unresolved: Arc::default(),
             metrics: Arc::default(),
             activity: crate::lifetime::Activity::default(),
             restarts: Arc::default(),
         }
+    }
+}
+
+/// The numbering of this node's ledger, for those who show a job without having the ledger.
+#[derive(Clone, Debug, Default)]
+pub struct CurrentNumbering(Arc<parking_lot::RwLock<protocol::JobNumbering>>);
+
+impl CurrentNumbering {
+    /// Takes it from the ledger.
+    pub fn follow(&self, ledger: &master::Ledger) {
+        if *self.0.read() != *ledger.numbering() {
+            self.0.write().clone_from(ledger.numbering());
+        }
+    }
+
+    /// The number of a job, if it has one.
+    #[must_use]
+    pub fn of(&self, job: &protocol::Job) -> Option<u64> {
+        self.0.read().number(job.order)
     }
 }
 

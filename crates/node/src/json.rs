@@ -8,6 +8,7 @@ use api_types::{self as api, Reason, ResultFile};
 use base64::Engine as _;
 pub use executor::EXEC;
 use master::Ledger;
+use protocol::item::{PathPart, VARIABLE};
 use protocol::{Attempt, AttemptEnd, AttemptRef, Job, JobSpec, JobState, NodeId, NodeLoad, Outcome, Parent};
 use serde_json::Number;
 use storage::{Cause, ListedJob};
@@ -38,14 +39,36 @@ const STDERR_TAIL_LISTED: usize = 512;
 
 /// Converts a job to JSON.
 pub fn job(job: &Job, ledger: &Ledger, detail: JobDetail) -> api::Job {
-    let mut shown = job_named(job, &|id| node_name(ledger, id), detail);
+    let mut shown = job_named(job, ledger.numbering().number(job.order), &|id| node_name(ledger, id), detail);
     shown.text = crate::silence::wait_text(job, ledger).or(shown.text);
+    if detail == JobDetail::Whole {
+        shown.files_from = files_from(&job.spec, ledger);
+    }
     if job.state != JobState::Blocked || detail != JobDetail::Whole {
         return shown;
     }
     // The job itself gets the ends of its parents only when it stops waiting.
     let after = ledger.parents(&job.spec.extensions.after).map(parent).collect();
     api::Job { after, ..shown }
+}
+
+/// The sources of a job's inputs, as they are typed. The names of steps are forgotten with their run.
+fn files_from(job: &JobSpec, ledger: &Ledger) -> Vec<String> {
+    let typed =
+        |name: &str, files: Option<&str>| files.map_or(name.into(), |files| format!("{name}:{files}"));
+    let mut all: Vec<String> =
+        job.extensions.sources().map(|(id, files)| typed(&id.to_string(), files)).collect();
+    if let Some(step) = &job.extensions.step
+        && let Some(run) = ledger.batch(step.run)
+    {
+        let each =
+            step.each.iter().map(|each| (each.position, step.item.as_deref().or(each.pattern.as_deref())));
+        let sources = each.chain(step.needs.iter().map(|need| (need.position, need.pattern.as_deref())));
+        all.extend(
+            sources.filter_map(|(position, files)| Some(typed(&run.steps.get(position)?.name, files))),
+        );
+    }
+    all
 }
 
 /// Converts thousandths to a number from 0 to 1.
@@ -97,15 +120,21 @@ fn cause(cause: &Cause) -> api::Cause {
 }
 
 /// Converts a job that came with the members of its time.
-pub fn job_snapshot(snapshot: &JobSnapshot) -> api::Job {
-    job_named(&snapshot.job, &|id| snapshot.node_name(id), JobDetail::Whole)
+pub fn job_snapshot(snapshot: &JobSnapshot, number: Option<u64>) -> api::Job {
+    job_named(&snapshot.job, number, &|id| snapshot.node_name(id), JobDetail::Whole)
 }
 
 /// Converts a job. `name` returns the names of nodes.
-pub(crate) fn job_named(job: &Job, name: &dyn Fn(NodeId) -> String, detail: JobDetail) -> api::Job {
+pub(crate) fn job_named(
+    job: &Job,
+    number: Option<u64>,
+    name: &dyn Fn(NodeId) -> String,
+    detail: JobDetail,
+) -> api::Job {
     let spec = &job.spec;
     api::Job {
         id: job.id.to_string(),
+        number,
         class: spec.class.clone(),
         state: job.state.name().into(),
         reason: job.reason.map(|reason| reason.name().into()),
@@ -117,6 +146,7 @@ pub(crate) fn job_named(job: &Job, name: &dyn Fn(NodeId) -> String, detail: JobD
             // There can be hundreds of them.
             JobDetail::Listed | JobDetail::Event => Vec::new(),
         },
+        files_from: Vec::new(),
         priority: spec.priority,
         labels: spec.labels.clone(),
         requires: spec.requires.clone(),
@@ -161,7 +191,10 @@ pub(crate) fn text<'a>(job: &'a Job, name: &dyn Fn(NodeId) -> String) -> Option<
         JobState::Queued => "waits for a worker".into(),
         JobState::Running => {
             let at = job.attempts.last().map(|a| name(a.node)).unwrap_or_default();
-            format!("runs on {at}").into()
+            match job.current().is_some_and(|current| current.details.is_requeued) {
+                true => format!("is being stopped on {at}, and is queued again then").into(),
+                false => format!("runs on {at}").into(),
+            }
         }
         JobState::Succeeded => return None,
         JobState::Failed => match job.result.as_ref().and_then(|outcome| outcome.error.as_deref()) {
@@ -288,12 +321,25 @@ fn files(outcome: &Outcome) -> Vec<ResultFile> {
 fn command(spec: &JobSpec) -> Option<String> {
     let args =
         spec.args.iter().map(|arg| if arg.contains([' ', '\n']) { format!("{arg:?}") } else { arg.clone() });
-    let head = excerpt(&spec.payload);
+    let mut head = excerpt(&spec.payload);
+    // Long items would leave no room for the command behind them.
+    if head.contains(VARIABLE) {
+        head = String::from_utf8_lossy(&spec.payload[..spec.payload.len().min(EXCERPT_CHARS * 4)]).into();
+    }
     let line = head.lines().map(str::trim).find(|line| !line.is_empty() && !line.starts_with('#'));
-    let line = line.filter(|_| *spec.payload != *EXEC).map(with_values);
+    let line = line.filter(|_| *spec.payload != *EXEC).map(with_values).map(|line| with_item(line, spec));
     let words: Vec<String> = line.into_iter().chain(args).collect();
     let text: String = words.join(" ").chars().take(EXCERPT_CHARS).collect();
     Some(text).filter(|text| !text.is_empty())
+}
+
+/// The job of a step has its item in variables of the environment.
+fn with_item(line: String, spec: &JobSpec) -> String {
+    let Some(item) = spec.extensions.step.as_ref().and_then(|step| step.item.as_ref()) else { return line };
+    let fill = |line: String, part: PathPart| {
+        line.replace(&format!("${{{VARIABLE}{}}}", part.suffix()), part.of(item))
+    };
+    PathPart::ALL.into_iter().fold(line, fill)
 }
 
 /// `submit --each` puts lines with special characters into variables before the script: `EACH='a b'; wc "${EACH}"`. People know the

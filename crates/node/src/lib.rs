@@ -36,12 +36,15 @@ pub mod silence;
 mod slots;
 mod snapshots;
 mod stored_files;
+pub mod unresolved;
 pub mod webhooks;
 
 pub use broker::DropReason;
 pub use error::NodeError;
 pub use executor::supervisor::lower_thread_priority;
-pub use executor::{CapturedOutput, DISK_SPACE, MEASURED_AFTER, OutputFollower, has_program, is_folder};
+pub use executor::{
+    CapturedOutput, DISK_SPACE, MEASURED_AFTER, OutputFollower, SecretsKey, has_program, is_folder,
+};
 pub use handle::{NodeContext, NodeHandle};
 pub use metrics::WorkMetrics;
 pub use pubsub;

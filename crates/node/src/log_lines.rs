@@ -149,7 +149,9 @@ impl EventLogger {
             return self.step(step, job);
         }
         let members = self.known.all();
-        if let FactKind::Requeued { attempt, node, cause, .. } = fact.kind {
+        if let FactKind::Requeued { attempt, node, cause, .. } = fact.kind
+            && cause != protocol::LossCause::Requested
+        {
             // The cause has the time of the fact, because it stands before it.
             let lost = lost_sentence(attempt, &name_of(node, &members), cause);
             self.log.record_at(fact.wall_ms, Level::Warn, "lost", Some(attempt.job), lost);

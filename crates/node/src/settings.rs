@@ -5,6 +5,7 @@ mod webhooks;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
+pub use executor::IsolationSettings;
 use executor::ProgramClass;
 pub use file_policy::Times;
 pub use file_store::StoreSettings;
@@ -84,6 +85,8 @@ pub struct Settings {
     pub allow: BTreeSet<String>,
     /// Environment variables that programs inherit: names, or prefixes followed by `*`.
     pub inherit_env: Vec<String>,
+    /// Whether and how programs are isolated.
+    pub isolation: IsolationSettings,
     /// Job classes from the configuration, and settings for the script classes.
     pub classes: BTreeMap<String, ProgramClass>,
     /// Whether a leader runs jobs itself.
@@ -92,8 +95,12 @@ pub struct Settings {
     pub policy: Policy,
     /// How long a leader waits for attempts of a silent node, unless their job says so itself.
     pub lost_after: Option<protocol::LostAfter>,
+    /// The limits of submitters, which hold while this node leads.
+    pub quotas: std::sync::Arc<protocol::Quotas>,
     /// Key that encrypts and authenticates the links between nodes. `None` leaves them unprotected.
     pub cluster_key: Option<transport::ClusterKey>,
+    /// File with the keys that encrypt secrets. `None`: this node can neither store nor use any.
+    pub secrets_key_file: Option<PathBuf>,
     /// Tokens and TLS of the HTTP interface, and of calls to others.
     pub security: http_service::HttpSecurity,
     /// The settings that a node gets when it joins with an invitation, in TOML.

@@ -26,9 +26,11 @@ pub mod job_extensions;
 pub mod lasting_failure;
 pub(crate) mod outcome;
 pub mod parents;
+pub mod pipeline;
 pub mod recodex;
 pub mod requires;
 pub mod schedule;
+pub mod sharing;
 pub mod start_time;
 pub(crate) mod states;
 pub mod stored_file;
@@ -52,7 +54,7 @@ use crate::job_extensions::JobExtensions;
 pub const BUILT_IN_CLASSES: [&str; 4] = ["echo", "sleep", "burn", "hash"];
 
 /// The specification of a job, checked against the limits and with all defaults filled in. After the job is accepted, only the
-/// ends of its parents are added, and it can be [adjusted](crate::adjustment) while it waits.
+/// ends of its parents and [its inputs from them](crate::inputs) are added, and it can be [adjusted](crate::adjustment) while it waits.
 /// (During decoding, the payload borrows from the input.)
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobSpec<Payload = Bytes> {
@@ -221,9 +223,12 @@ impl Job {
         self.spec.extensions.expires.map(|expires| expires.wall_ms(self.submitted_wall_ms))
     }
 
-    /// Says which parent ended otherwise than this job needed, if the job failed for that reason.
+    /// Says which parent ended otherwise than this job needed, or what is wrong with its files, if the job failed for that reason.
     #[must_use]
     pub fn dependency_error(&self) -> Option<String> {
+        if let Some(error) = &self.spec.extensions.start_error {
+            return Some(error.clone());
+        }
         let fails = self.reason == Some(FailureReason::Dependency);
         let mut parents = self.spec.extensions.after.iter().filter(|_| fails);
         parents.find_map(|parent| {
@@ -271,6 +276,7 @@ impl Attempt {
     #[must_use]
     pub fn rejection(&self) -> Option<ResultRejection> {
         match self.state {
+            _ if self.details.is_requeued => None,
             AttemptState::Lost => self.reason.map(|_| ResultRejection::LateFailure),
             AttemptState::Superseded => self.finished_wall_ms.map(|_| ResultRejection::JobEnded),
             AttemptState::Cancelled => self.finished_wall_ms.map(|_| ResultRejection::JobCancelled),

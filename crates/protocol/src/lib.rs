@@ -31,19 +31,24 @@ pub use adjustment::Adjustment;
 pub use attempt_details::{AttemptDetails, PlacementReason, ResultRejection};
 pub use batch::{Batch, BatchRecord, BatchRound, FinalJob, RoundStart};
 pub use cluster::cluster_change::ClusterChange;
-pub use cluster::{absence, command, fact, level, member, message, people, replica, request};
+pub use cluster::protection::{self, Unprotected};
+pub use cluster::{
+    absence, command, fact, level, member, message, numbering, people, quota, replica, request, secret,
+};
 pub use command::{Command, CommandBatch, Fire, ForwardId, LossCause};
 pub use fact::{Fact, FactKind};
 pub use file_metadata::FileMetadata;
 pub use ids::{AttemptRef, Boot, ClusterId, JobId, NodeId, Revision};
+pub use inputs::Resolution;
 pub use job::cache_rule::{CacheKey, CacheRule, EarlierResult};
 pub use job::outcome::{Outcome, StderrRun};
 pub use job::states::{AttemptEnd, AttemptState, BatchCounts, FailureReason, JobState};
 pub use job::{Attempt, BUILT_IN_CLASSES, EndRecord, IfUnsatisfiable, Job, JobSpec};
 pub use job::{
     adjustment, attempt_details, batch, cache, file_metadata, job_extensions, lasting_failure, parents,
-    recodex, requires, schedule, start_time, stored_file, webhook,
+    pipeline, recodex, requires, schedule, sharing, start_time, stored_file, webhook,
 };
+pub use job_extensions::private_env::PrivateEnv;
 pub use job_extensions::{JobExtensions, KeyLimits, RetryRule};
 pub use level::LEVEL;
 pub use member::{
@@ -56,7 +61,10 @@ pub use message::{
     WorkerReport,
 };
 pub use mutant::Mutant;
+pub use numbering::JobNumbering;
 pub use parents::{Parent, ParentsVerdict, WantedEnd};
+pub use pipeline::{Pipeline, inputs, item, step};
+pub use quota::{Quota, Quotas};
 pub use replica::{ClusterSummary, LedgerStatus, WorkerSummary};
 pub use request::{Answer, Refusal, Request};
 pub use schedule::{

@@ -16,8 +16,14 @@ pub const OUTPUT_TAIL_BYTES: usize = 256 << 10;
 pub const STDERR_TAIL_BYTES: usize = 16 << 10;
 /// Maximum number of changes from standard output to standard error whose place is kept, the last ones.
 pub const STDERR_RUNS: usize = 512;
+/// Priority of a job that names none.
+pub const DEFAULT_PRIORITY: u8 = 4;
 /// Maximum total size of `requires`, `labels`, `env` and `args` of a job.
 pub const HEADERS_BYTES: usize = 16 << 10;
+/// Names and values of `private_env` together.
+pub const PRIVATE_ENV_BYTES: usize = 256 << 10;
+/// Name and value of one variable. Linux starts no program with a longer one.
+pub const VARIABLE_BYTES: usize = (128 << 10) - 2;
 /// Maximum length of a class name.
 pub const CLASS_BYTES: usize = 200;
 /// Maximum length of a submitter's name, and of a user's.
@@ -74,6 +80,8 @@ pub const REF_BYTES: usize = 200;
 pub const BATCH_ERRORS: usize = 100;
 /// Maximum size of a request with a batch. Its commands fit into one log entry.
 pub const BATCH_BODY_BYTES: usize = 8 << 20;
+/// The common payload and `private_env` of a batch, times its jobs. The job history has a copy for each.
+pub const BATCH_SHARED_BYTES: usize = 512 << 20;
 /// How long a write request waits for a leader with a majority before it is answered with 503.
 pub const WRITE_TIMEOUT_MS: u64 = 10_000;
 /// Maximum number of open jobs.
@@ -227,3 +235,10 @@ const _: () =
 pub const PROGRESS_SHOWN: usize = 64;
 /// Maximum length of a progress text. Longer ones are cut.
 pub const PROGRESS_TEXT_BYTES: usize = 200;
+
+/// Most steps of a pipeline.
+pub const PIPELINE_STEPS: usize = 100;
+/// Longest name of a step.
+pub const STEP_NAME_BYTES: usize = 100;
+/// Largest size of the jobs of one step together.
+pub const STEP_BYTES: u64 = 256 << 20;

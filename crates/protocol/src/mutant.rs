@@ -76,6 +76,8 @@ mutants! {
     FiresAgain,
     /// The retry of a job counts for its batch as one more item.
     CountsRetries,
+    /// All jobs of a step get its first item.
+    RepeatsItem,
     /// An assignment that was proposed before a hold takes effect after it.
     AssignsHeld,
     /// A leader raises the level of the cluster before all nodes are updated.

@@ -21,23 +21,30 @@ mod client_fields;
 mod fields;
 mod files;
 mod final_job;
+mod input_from;
 mod key_limits;
 mod parents;
+mod pipeline;
 mod placement;
 mod reader;
 mod retry;
+mod secrets;
 mod start_times;
 #[cfg(test)]
 mod tests;
+mod variables;
 mod webhooks;
 
+pub use batch::common::spread_common;
 pub use batch::parse_batch;
 pub use changes::JobChanges;
 pub use client_fields::{CLIENT_FIELDS, ClientFields, remove_client_fields};
 pub use fields::{field_names, fields_of};
 pub use files::is_file_name;
 pub use final_job::{check_batch_name, parse_final};
+pub use pipeline::{parse_pipeline, pipeline_fields};
 pub use placement::{check_resource, resource_range};
+pub use variables::{HIDDEN_VALUE, hide_variables};
 pub use webhooks::{parse_webhooks, shown_webhooks};
 
 /// An error that programs act on, so that they need not read its text.
@@ -117,7 +124,7 @@ pub fn defaults(class: &str) -> JobSpec {
         requires: BTreeMap::new(),
         cpu_milli: 0,
         memory_bytes: 0,
-        priority: 4,
+        priority: limits::DEFAULT_PRIORITY,
         submitter: String::new(),
         timeout_ms: None,
         max_attempts: 3,

@@ -114,6 +114,8 @@ fn batches_and_their_commands_keep_their_bytes() {
     let ended = FactKind::BatchEnded { batch: JobId(5), round: 6, state: JobState::Failed, counts };
     assert_eq!(codec::encode(&ended)[1..], [5, 6, 5, 1, 2, 3, 4]);
     let record = BatchRecord {
+        steps: Vec::new(),
+        submitter: None,
         id: JobId(5),
         name: "a".into(),
         order: 6,

@@ -56,13 +56,18 @@ use state::PublisherHandle;
 use subscriber::Subscriber;
 
 /// Converts what is published as the HTTP interface shows it.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone)]
 pub struct JsonFormats {
+    /// Whether jobs are private now. Only their ids, classes and states are published then.
+    pub is_private: Arc<dyn Fn() -> bool + Send + Sync>,
     /// A job as JSON text.
-    pub job: fn(&Job, NodeNames<'_>) -> Option<String>,
+    pub job: Arc<JobFormat>,
     /// Resources, which are given in thousandths.
     pub amounts: fn(&BTreeMap<String, u64>) -> serde_json::Value,
 }
+
+/// Writes a job.
+pub type JobFormat = dyn Fn(&Job, NodeNames<'_>) -> Option<String> + Send + Sync;
 
 /// Returns the name of a node.
 pub type NodeNames<'a> = &'a dyn Fn(NodeId) -> String;

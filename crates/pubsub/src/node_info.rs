@@ -90,14 +90,18 @@ impl StaticInfo {
             == (memory_bytes, offer.slots, &offer.headers, &offer.classes)
     }
 
-    pub(crate) fn of(status: &NodeStatus, load: &Load, formats: JsonFormats) -> Self {
+    pub(crate) fn of(status: &NodeStatus, load: &Load, formats: &JsonFormats) -> Self {
         let offer = &status.offer;
+        let mut headers = offer.headers.clone();
+        if (formats.is_private)() {
+            headers.remove(protocol::LACKS_FOLDER_HEADER);
+        }
         Self {
             cores: std::thread::available_parallelism().map_or(1, usize::from),
             memory_bytes: load.memory_total_bytes,
             kernel: kernel(Path::new("/")),
             slots: offer.slots,
-            headers: offer.headers.clone(),
+            headers,
             resources: (formats.amounts)(&offer.resources),
             classes: offer.classes.clone(),
         }

@@ -107,7 +107,7 @@ impl StatusReporter {
     fn publish_static(&self, last: &mut LastReport, repeat: bool) {
         let load = *self.load.borrow();
         let (common, fixed) =
-            (CommonInfo::of(&self.me), StaticInfo::of(&self.status.borrow(), &load, self.formats));
+            (CommonInfo::of(&self.me), StaticInfo::of(&self.status.borrow(), &load, &self.formats));
         self.publish_if_changed(InfoKind::Common, common, &mut last.common, repeat);
         self.publish_if_changed(InfoKind::Static, fixed, &mut last.fixed, repeat);
     }
@@ -141,7 +141,14 @@ impl StatusReporter {
         let quiet_index = self.quiet_index.max(self.status.borrow().quiet_index);
         let (topic, text) = match event {
             NodeEvent::Job { fact, job } if fact.rev.index > quiet_index && self.queue.jobs_wanted() => {
-                let Some(text) = (self.formats.job)(job, &name) else { return };
+                let text = match (self.formats.is_private)() {
+                    true => Some(
+                        json!({"id": job.id.to_string(), "class": job.spec.class, "state": job.state.name()})
+                            .to_string(),
+                    ),
+                    false => (self.formats.job)(job, &name),
+                };
+                let Some(text) = text else { return };
                 (topics::job(&job.spec.class), text)
             }
             NodeEvent::Leader { term, leader, previous, gap_ms } => {

@@ -131,7 +131,7 @@ impl World<'_> {
         }
         let record = Arc::clone(&newest[self.rng.index(newest.len())]);
         if record.end().is_none() && self.rng.percent(50) {
-            self.ask(host, ClientOperation::CancelBatch, Request::CancelBatch { batch: record.id });
+            self.ask(host, ClientOperation::Unchecked, Request::CancelBatch { batch: record.id });
         } else if record.end().is_none() || self.rng.percent(30) {
             self.retry_one(host, &record);
         } else {
@@ -208,6 +208,7 @@ fn retried(old: &Job, after: Vec<Parent>) -> JobSpec {
         retry_of: Some(old.id),
         start: None,
         expires: None,
+        start_error: None,
         after,
         ..old.spec.extensions.clone()
     };

@@ -50,7 +50,8 @@ pub(crate) enum ClientOperation {
     /// Several jobs at once: the id of the first one and their number.
     Graph(JobId, usize),
     Cancel(JobId),
-    CancelBatch,
+    /// A request whose answer does not matter.
+    Unchecked,
     Adjust(JobId, Adjustment),
     /// Withdrawal of a job whose front end was told that it is rejected.
     Withdrawn(JobId),
@@ -156,6 +157,9 @@ impl World<'_> {
         }
         if !full && self.rng.below(1_000) < BATCH_CHANGE_PERMILLE {
             self.change_batch();
+        }
+        if !full {
+            self.submit_pipeline();
         }
         self.adjust_jobs();
     }
@@ -263,7 +267,7 @@ impl World<'_> {
             }
             ClientOperation::Submitted(..)
             | ClientOperation::Graph(..)
-            | ClientOperation::CancelBatch
+            | ClientOperation::Unchecked
             | ClientOperation::Withdrawn(_)
             | ClientOperation::Join { .. } => {}
         }

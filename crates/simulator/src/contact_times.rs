@@ -97,6 +97,8 @@ impl ContactTimes {
             LossCause::WorkerGone => checker.lost_attempts.contains(&attempt),
             // The simulator has no real programs, so these causes cannot occur.
             LossCause::OutOfMemory | LossCause::Unsupervised => false,
+            // Its clients requeue nothing.
+            LossCause::Requested => false,
             LossCause::Silent if boot_now(assigned.node) == Boot(u64::MAX) => true,
             LossCause::Abandoned => checker.exiting.contains(&(assigned.node, assigned.boot)),
             LossCause::NotStarted => !checker.starts.contains_key(&attempt),

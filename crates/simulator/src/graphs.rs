@@ -106,6 +106,10 @@ impl InvariantChecker {
     pub(crate) fn no_child_is_forgotten(&mut self, now_us: u64, ledger: &master::Ledger) -> CheckResult {
         let is_calm = self.calm_since(now_us).is_some();
         let blocked = ledger.blocked().filter(|_| is_calm).filter_map(|id| ledger.job(id));
+        let blocked = blocked.filter(|job| {
+            let is_held = job.spec.extensions.held && job.spec.extensions.needs_resolution();
+            !is_held && self.states_before(&job.spec).all(JobState::is_terminal)
+        });
         let due = blocked.filter(|job| match self.parents_verdict(job.id, &job.spec.extensions.after) {
             ParentsVerdict::Open => false,
             ParentsVerdict::Broken => true,

@@ -114,10 +114,13 @@ impl InvariantChecker {
                 Self::time_has_come(now_us, id, expires_ms)?;
                 self.set_state(id, JobState::Failed, after)
             }
-            FactKind::Answered { by, .. } => self.answered(*by, after),
+            FactKind::Answered { by, .. } => {
+                self.resolved_in_step(after).and_then(|()| self.answered(*by, after))
+            }
             FactKind::Adjusted { adjustment, .. } => self.adjusted(id, *adjustment),
             FactKind::Released { .. } => {
                 self.released_in_batch(id);
+                self.resolved_in_step(after)?;
                 self.set_state(id, JobState::Queued, after)
             }
             _ => Ok(()),
@@ -129,6 +132,7 @@ impl InvariantChecker {
         Some(match &fact.kind {
             FactKind::Accepted { job: id, gateway } => {
                 let payload = job.map(|job| job.spec.payload.clone()).unwrap_or_default();
+                job.into_iter().for_each(|job| self.accepted_in_step(job));
                 let made = if *gateway == NodeId(0) { self.made_by_schedule(*id, payload) } else { Ok(()) };
                 made.and_then(|()| self.accepted(*id, job))
             }

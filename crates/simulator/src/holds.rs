@@ -66,6 +66,7 @@ impl InvariantChecker {
             Adjustment::Hold => self.held.insert(job),
             Adjustment::Release => self.held.remove(&job),
             Adjustment::Priority(_) => false,
+            Adjustment::Requeue(_) => return Ok(()),
         };
         let current = self.jobs.get(&job).and_then(|known| known.current());
         must(current.is_none(), "held_never_starts", || {

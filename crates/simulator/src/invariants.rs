@@ -90,6 +90,7 @@ pub(crate) struct InvariantChecker {
     pub(crate) lost_attempts: BTreeSet<AttemptRef>,
     pub(crate) schedules: ScheduleHistory,
     pub(crate) webhooks: WebhookHistory,
+    pub(crate) steps: crate::pipelines::StepHistory,
     pub(crate) replicas: crate::replicas::ReplicaHistory,
     pub(crate) handovers: crate::handovers::HandoverHistory,
     pub(crate) batches: BTreeMap<JobId, BatchHistory>,

@@ -41,6 +41,7 @@ mod network;
 mod network_faults;
 mod node;
 mod node_step;
+mod pipelines;
 mod process_faults;
 mod queue_checks;
 mod recodex_workers;
@@ -111,6 +112,8 @@ pub struct Summary {
     pub attempts: u64,
     /// Number of linearizable reads that were answered and checked.
     pub reads: u64,
+    /// Number of items of pipelines that got their inputs.
+    pub items: u64,
     /// Digest of all events. Equal plans give equal digests.
     pub digest: u64,
 }
@@ -152,7 +155,7 @@ pub struct Violation {
 }
 
 /// All invariants, by the names that code, tests and documents use.
-pub const INVARIANTS: [&str; 32] = [
+pub const INVARIANTS: [&str; 33] = [
     "acked_survives",
     "one_result",
     "result_is_of_its_payload",
@@ -173,6 +176,7 @@ pub const INVARIANTS: [&str; 32] = [
     "nobody_forgotten",
     "fires_once",
     "batch_counts",
+    "item_is_one_job",
     "queue_moves",
     "nobody_starves",
     "logs_complete",
@@ -223,6 +227,7 @@ fn to_result(plan: &Plan, world: &World<'_>, result: CheckResult) -> Result<Summ
         crashes: world.counts.crashes,
         attempts: world.checker.starts.len() as u64,
         reads: world.counts.reads,
+        items: world.checker.steps.values().flat_map(|jobs| jobs.values().flatten()).count() as u64,
         digest: world.digest.value(),
     };
     result

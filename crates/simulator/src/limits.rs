@@ -118,6 +118,11 @@ pub(crate) const EVENTS_MAX: usize = 200_000;
 pub const FIRST_SEED_WITH_HANDOVERS: u64 = 500_000;
 /// From this seed on, clients also hold and release jobs and change their priority.
 pub const FIRST_SEED_WITH_HOLDS: u64 = 1_000_000;
+/// From this seed up to those with handovers, clients also run pipelines, by hand and by schedules.
+pub const FIRST_SEED_WITH_PIPELINES: u64 = 1_300_000;
+/// Those seeds.
+pub(crate) const SEEDS_WITH_PIPELINES: std::ops::Range<u64> =
+    FIRST_SEED_WITH_PIPELINES..FIRST_SEED_WITH_HOLDS + FIRST_SEED_WITH_HANDOVERS;
 /// From this seed on, clusters have workers, and no ReCodEx programs: with those every node is a replica.
 pub const FIRST_SEED_WITH_WORKERS: u64 = 2_000_000;
 /// From this seed up to those with handovers, clusters have eight nodes. The last two are ephemeral, unless older programs run.

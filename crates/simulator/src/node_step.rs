@@ -121,6 +121,7 @@ impl World<'_> {
             Output::Fetch { from, base } => self.fetch(host, from, base),
             Output::Restored { index, last_fact } => self.restored(host, index, last_fact),
             Output::LeaderChanged { term, leader } => return self.checker.followed(host + 1, term, leader),
+            Output::Resolve(group, wall_ms) => self.begin_resolving(host, group, wall_ms),
             Output::Call(call) => self.call_webhook(host, &call),
             Output::Links => {
                 if let Some(running) = &mut self.nodes[host].running {

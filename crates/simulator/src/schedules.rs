@@ -96,6 +96,8 @@ impl World<'_> {
         let program =
             SimProgram { number: self.clients.new_job_number(), run_ms: self.rng.between(5, 900), fails: 0 };
         self.checker.schedules.payloads.insert(program.payload());
+        let job = self.new_pipeline(60).map_or_else(|| program.spec(), protocol::Pipeline::into_job);
+        self.checker.schedules.payloads.extend(job.extensions.steps.iter().map(|step| step.payload.clone()));
         let overlaps = Overlap::NAMES.map(|(_, overlap)| overlap);
         let catch_ups = CatchUp::NAMES.map(|(_, catch_up)| catch_up);
         ScheduleSpec {
@@ -104,7 +106,7 @@ impl World<'_> {
             timezone: String::new(),
             overlap: overlaps[self.rng.index(overlaps.len())],
             catch_up: catch_ups[self.rng.index(catch_ups.len())],
-            job: Arc::new(program.spec()),
+            job: Arc::new(job),
         }
     }
 

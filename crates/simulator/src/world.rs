@@ -45,6 +45,8 @@ pub(crate) enum Event {
     AttemptEnd(usize, Boot, AttemptRef, bool),
     /// A receiver answers the call with this number, which the node made as the leader of this term.
     Webhook(usize, Boot, u64, u64),
+    /// A leader's node looks at the jobs of a group that are due at this time.
+    Resolve(usize, Boot, protocol::JobId, u64),
     /// A consensus message from one node to another, in this session of their link.
     Peer(usize, usize, u64, Box<consensus::Message>),
     /// The first message of a broker session is due.
@@ -204,6 +206,7 @@ impl<'a> World<'a> {
             Event::AttemptEnd(host, boot, attempt, by_itself) => {
                 self.end_attempt(host, boot, attempt, by_itself)
             }
+            Event::Resolve(host, boot, group, wall_ms) => self.resolve(host, boot, group, wall_ms),
             Event::Webhook(host, boot, term, call) => self.answer_webhook(host, boot, term, call),
             Event::DiskHangs(host, boot, number) => self.disk_hangs(host, boot, number),
             Event::DiskFailed(host, boot) => self.disk_failed(host, boot),

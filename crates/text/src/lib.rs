@@ -15,8 +15,9 @@ mod words;
 
 pub use size::{exact_size, parse_bytes, text_of_bytes};
 pub use terminal::plain_text;
-pub use time::{parse_time, text_of_time};
+pub use time::{month_of, parse_month, parse_time, text_of_month, text_of_time};
 pub use values::{
-    DURATION_MS, DurationError, parse_milli, parse_ms, parse_seconds_or_duration_ms, text_of_milli,
+    DURATION_MS, DurationError, exact_duration, parse_milli, parse_ms, parse_seconds_or_duration_ms,
+    text_of_milli,
 };
 pub use words::{count, counted, truncated};

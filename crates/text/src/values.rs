@@ -104,6 +104,15 @@ pub fn parse_milli(text: &str, max: u64) -> Option<u64> {
     (milli <= max.saturating_mul(1_000)).then_some(milli)
 }
 
+/// Writes a duration as [`parse_ms`] reads it, in its largest whole unit.
+#[must_use]
+pub fn exact_duration(ms: u64) -> String {
+    let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1_000, "s")];
+    let unit = units.into_iter().find(|(unit_ms, _)| ms > 0 && ms.is_multiple_of(*unit_ms));
+    let (unit_ms, name) = unit.unwrap_or((1, "ms"));
+    format!("{}{name}", ms / unit_ms)
+}
+
 /// Formats thousandths as a decimal number: `2`, `0.5`.
 #[must_use]
 pub fn text_of_milli(milli: u64) -> String {

@@ -153,6 +153,9 @@ pub(crate) enum Command {
     Repair(repair::RepairFlags),
     /// Continue from one data folder after the loss of a majority
     Recover(recover::RecoverFlags),
+    /// Provide sbatch, squeue and other commands of Slurm
+    #[command(subcommand)]
+    Slurm(crate::commands::slurm::install::SlurmCommand),
     /// Print a completion script for a shell
     Completions(completions::CompletionFlags),
     /// Print the manual page, or write one for each command

@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use api_types::ErrorCode;
-use api_types::{Answer, FieldError, Page, ProblemKind};
+use api_types::{Answer, FieldError, Identity, Page, ProblemKind};
 use clap::Args;
 use http_service::{ApiError, ApiRequest, Authorities, RandomKeyError, ServerListError, Token, TokenList};
 use serde::de::DeserializeOwned;
@@ -105,6 +105,17 @@ impl Client {
 
     pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ApiError> {
         self.api.json(ApiRequest::get(path)).await
+    }
+
+    /// The name of the token, if it has one.
+    pub(crate) async fn token_name(&self) -> Result<Option<String>, ApiError> {
+        if self.token_file.is_none() {
+            return Ok(None);
+        }
+        match self.get::<Identity>("/api/v1/self").await {
+            Err(error) if lacks_route(&error) => Ok(None),
+            identity => Ok(identity?.name),
+        }
     }
 
     /// Sends a change without a body, and repeats it while no node can decide.

@@ -5,11 +5,14 @@ pub(crate) mod jobs;
 pub(crate) mod maintenance;
 pub(crate) mod servers;
 pub(crate) mod setup;
+pub(crate) mod slurm;
 
 use clap::{Args, Subcommand};
 
-use self::cluster::{logs, nodes, restart, say, status, top, verify};
-use self::jobs::{adjust, batch, exec, job, retry, run, schedule, selection, submit, wait, webhook};
+use self::cluster::{logs, nodes, restart, say, status, top, usage, verify};
+use self::jobs::{
+    adjust, batch, exec, job, pipeline, retry, run, schedule, selection, submit, wait, webhook,
+};
 use self::maintenance::{backup, disk};
 use self::setup::{invite, people};
 use crate::client::{Client, ClientFlags};
@@ -38,6 +41,8 @@ pub(crate) enum ClientCommand {
     Hold(jobs::ChangeFlags),
     /// Let held jobs start
     Release(jobs::ChangeFlags),
+    /// Stop running jobs and queue them again
+    Requeue(jobs::ChangeFlags),
     /// Change the priority of waiting jobs
     Priority(adjust::PriorityFlags),
     /// Explain why a job waits, or why it runs on its node
@@ -47,6 +52,9 @@ pub(crate) enum ClientCommand {
     /// List, show, retry or cancel batches: jobs submitted together
     #[command(subcommand)]
     Batch(batch::BatchCommand),
+    /// Run steps that pass files on, now or at fixed times
+    #[command(subcommand)]
+    Pipeline(pipeline::PipelineCommand),
     /// Run jobs at fixed times
     #[command(subcommand)]
     Schedule(schedule::ScheduleCommand),
@@ -58,12 +66,17 @@ pub(crate) enum ClientCommand {
     /// List, add or remove the people who may use the cluster
     #[command(subcommand)]
     People(people::PeopleCommand),
+    /// Store passwords and keys that jobs get as variables
+    #[command(subcommand)]
+    Secret(setup::secret::SecretCommand),
     /// Show the leader, the nodes and the number of jobs by state
     Status(StatusFlags),
     /// Show the cluster and its jobs live; q ends it
     Top(top::TopFlags),
     /// List the nodes
     Nodes,
+    /// Show what each submitter has used in a month
+    Usage(usage::UsageFlags),
     /// Search the log lines of all nodes, or print the log of one
     Logs(logs::LogsFlags),
     /// Simulate a crash of a node that runs with --chaos
@@ -126,20 +139,24 @@ async fn run_with(client: &Client, command: ClientCommand, servers: Vec<String>)
         ClientCommand::Wait(flags) => wait::run(client, &flags).await,
         ClientCommand::Cancel(jobs) => jobs::cancel(client, &jobs).await,
         ClientCommand::Retry(flags) => retry::run(client, *flags).await,
+        ClientCommand::Requeue(jobs) => adjust::requeue(client, &jobs).await,
         ClientCommand::Hold(jobs) => adjust::hold(client, &jobs).await,
         ClientCommand::Release(jobs) => adjust::release(client, &jobs).await,
         ClientCommand::Priority(flags) => adjust::priority(client, &flags).await,
         ClientCommand::Why(job) => job::why(client, &job).await,
         ClientCommand::Output(flags) => job::output(client, &flags).await,
         ClientCommand::Batch(command) => batch::run(client, command).await,
+        ClientCommand::Pipeline(command) => pipeline::run(client, command).await,
         ClientCommand::Schedule(command) => schedule::run(client, command).await,
         ClientCommand::Webhook(command) => webhook::run(client, command).await,
         ClientCommand::Invite(flags) => invite::run(client, flags).await,
         ClientCommand::People(command) => people::run(client, command).await,
+        ClientCommand::Secret(command) => setup::secret::run(client, command).await,
         ClientCommand::Status(flags) if flags.verify => verify::run(client).await,
         ClientCommand::Status(_) => status::run(client).await,
         ClientCommand::Top(flags) => top::run(client, servers, &flags).await,
         ClientCommand::Nodes => nodes::list(client).await,
+        ClientCommand::Usage(flags) => usage::run(client, &flags).await,
         ClientCommand::Logs(flags) => logs::run(client, &flags).await,
         ClientCommand::Stop(name) => nodes::change(client, &name.node, "stop", "stopped").await,
         ClientCommand::Resume(name) => nodes::change(client, &name.node, "resume", "resumed").await,

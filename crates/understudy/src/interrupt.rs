@@ -22,6 +22,11 @@ pub(crate) fn set_connection_flags(words: &[String]) {
     CONNECTION_FLAGS.get_or_init(|| joined(words));
 }
 
+/// The end of a suggested command.
+pub(crate) fn connection_flags() -> &'static str {
+    CONNECTION_FLAGS.get().map_or("", String::as_str)
+}
+
 fn joined(words: &[String]) -> String {
     words.iter().map(|word| format!(" {}", output::safe(&output::quoted(word)))).collect()
 }
@@ -30,9 +35,14 @@ fn set_advice(advice: Option<String>) {
     *ADVICE.lock().unwrap_or_else(PoisonError::into_inner) = advice;
 }
 
+/// Adds lines to what is said of the current wait.
+pub(crate) fn add_advice(lines: &str) {
+    ADVICE.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_default().push_str(lines);
+}
+
 /// The command now waits for these jobs or batches.
 pub(crate) fn waits_for(ids: &[JobId]) {
-    let flags = CONNECTION_FLAGS.get().map_or("", String::as_str);
+    let flags = connection_flags();
     let ids = ids.iter().map(JobId::to_string).collect::<Vec<_>>();
     let (what, them) = match ids.as_slice() {
         [id] => (format!("{id} goes on"), "it"),

@@ -31,7 +31,8 @@ pub(crate) fn xdg_folder(variable: &str, below_home: &str) -> Option<PathBuf> {
     Some(absolute(variable).or_else(|| Some(absolute("HOME")?.join(below_home)))?.join("understudy"))
 }
 
-fn root() -> Option<PathBuf> {
+/// The folder with all logins.
+pub(crate) fn root() -> Option<PathBuf> {
     xdg_folder("XDG_CONFIG_HOME", ".config")
 }
 

@@ -12,6 +12,7 @@
 //!                ├─▶ run, submit, status … ──▶ http_service::client (HTTP) ──▶ any node
 //!                ├─▶ bench ──▶ bench::run                           measures, then ends
 //!                └─▶ simulate ──▶ simulator;  keeper ──▶ executor::supervisor
+//!   links named sbatch, squeue … ──▶ slurm ──▶ http_service::client
 //! ```
 //!
 //! **Decides:** arguments, settings, which server to ask, exit codes ([`exit`]).
@@ -31,6 +32,7 @@ mod settings;
 mod similar_names;
 mod submission;
 mod terminal;
+mod yaml;
 
 use std::process::ExitCode;
 
@@ -50,6 +52,9 @@ fn main() -> ExitCode {
         return executor::supervisor::main(std::env::args_os().skip(2));
     }
     system::name_lookup::use_built_in_sources();
+    if let Some(exit) = commands::slurm::run_if_called() {
+        return exit.into();
+    }
     let cli = Cli::read();
     let outcome = run_command(cli);
     if outcome.as_ref().map_or_else(|failure| failure.exit, |exit| *exit) != Exit::Ok {
@@ -107,11 +112,13 @@ fn run_command(mut cli: Cli) -> Outcome {
         Command::Recover(flags) => maintenance::recover::run(&flags),
         Command::Completions(flags) => maintenance::completions::completions(&flags),
         Command::Man(flags) => maintenance::completions::man(&flags),
+        Command::Slurm(command) => commands::slurm::install::run(&command),
         Command::Keygen(flags) => maintenance::keygen::run(&flags),
         Command::Keeper => Err(Failure::usage("keeper is started by a node, not by people")),
         Command::Client(command) => {
             notes::configure(&cli.common);
-            if matches!(command, ClientCommand::Run(_) | ClientCommand::Exec(_)) {
+            if matches!(command, ClientCommand::Run(_) | ClientCommand::Exec(_) | ClientCommand::Pipeline(_))
+            {
                 interrupt::report_termination();
             }
             block_on(interrupt::until_ctrl_c(commands::client(command, cli.common)))

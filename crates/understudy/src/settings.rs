@@ -10,9 +10,11 @@
 
 mod check;
 mod flags;
+mod isolation;
 mod node_rows;
 mod node_settings;
 mod origin;
+mod quotas;
 mod recodex;
 mod replaced;
 mod row;
@@ -24,6 +26,7 @@ mod written;
 
 pub(crate) use self::check::{host_and_port, host_name, tcp_host};
 pub(crate) use self::flags::SET_UP_FLAG;
+pub(crate) use self::isolation::probe_isolation;
 pub(crate) use self::node_settings::{NodeFlags, Role, read, read_to_start, shown, shown_with_origins};
 pub(crate) use self::origin::ValueWithOrigin;
 pub(crate) use self::replaced::replaced_by_flags;

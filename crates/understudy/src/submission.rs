@@ -3,7 +3,6 @@
 pub(crate) mod after;
 pub(crate) mod cache;
 pub(crate) mod client_fields;
-pub(crate) mod csv;
 pub(crate) mod each;
 pub(crate) mod files;
 pub(crate) mod job_options;
@@ -11,3 +10,5 @@ pub(crate) mod script_name;
 pub(crate) mod shell_text;
 pub(crate) mod start_times;
 pub(crate) mod stdin;
+
+pub(crate) use api_types::csv;

@@ -16,6 +16,10 @@ use protocol::{
 impl Master {
     /// Processes the effects of an applied entry. `ledger` already contains the entry.
     pub fn on_applied(&mut self, ledger: &Ledger, effects: &[Effect]) {
+        if !self.settings.quotas.is_empty() {
+            // A submitter may have reached its limit of running jobs, or be below it again.
+            self.queue.wake();
+        }
         for effect in effects {
             match effect {
                 Effect::Fact(fact) => self.on_fact(ledger, fact),
@@ -96,9 +100,12 @@ impl Master {
             FactKind::BatchEnded { batch, .. } if ledger.is_awaited(*batch) => {
                 self.delayed_jobs.add_ended_parent(*batch);
             }
-            #[cfg(feature = "next-level")]
-            FactKind::Upgraded { level: protocol::LEVEL.. } => {
-                self.push(protocol::Command::Note { text: "upgraded".into() })
+            FactKind::Upgraded { .. } => {
+                self.propose_quotas(ledger);
+                #[cfg(feature = "next-level")]
+                if ledger.level() >= protocol::LEVEL {
+                    self.push(protocol::Command::Note { text: "upgraded".into() });
+                }
             }
             _ => {}
         }
@@ -191,6 +198,11 @@ impl Master {
         self.delayed_jobs.update(id, stored.map(|stored| ledger.times_of(stored)).unwrap_or_default());
         if state.is_some_and(JobState::is_terminal) && ledger.is_awaited(id) {
             self.delayed_jobs.add_ended_parent(id);
+        }
+        if let Some(step) =
+            job.filter(|job| job.state.is_terminal()).and_then(|job| job.spec.extensions.step.as_ref())
+        {
+            self.delayed_jobs.add_ended_step(ledger, step);
         }
         match state {
             Some(JobState::Queued) if !stored.is_some_and(|stored| stored.spec().extensions.held) => {

@@ -77,7 +77,7 @@ impl Master {
         wall_ms: u64,
     ) -> Option<Command> {
         let is_known = ledger.holds(job) || self.queue.arriving(job).is_some();
-        if is_known || spec.extensions.first_state(wall_ms) != JobState::Queued {
+        if is_known || spec.extensions.held || spec.extensions.first_state(wall_ms) != JobState::Queued {
             return None;
         }
         if spec.extensions.cache.as_ref().is_some_and(|rule| rule.answer_at(wall_ms).is_some()) {
@@ -86,6 +86,9 @@ impl Master {
         if spec.extensions.expires.is_some_and(|expires| expires.wall_ms(wall_ms) <= wall_ms) {
             return Some(Command::Expire { job, reason: FailureReason::Expired });
         }
+        // The job is placed with the values that the ledger will give it.
+        let spec = &mut Arc::clone(spec);
+        self.settings.quotas.fit(spec);
         if spec.if_unsatisfiable == IfUnsatisfiable::Fail {
             match self.unsatisfiable(spec) {
                 Some(true) => return Some(Command::Expire { job, reason: FailureReason::Unsatisfiable }),
@@ -102,6 +105,7 @@ impl Master {
         if !self.queue.is_paused() {
             self.reservations.begin_scan();
         }
+        self.release_submitters(ledger);
         let Some(mut scan) = self.queue.begin_scan(self.scan_steps()) else { return };
         self.update_queue_order();
         let mut open = self.open_nodes();
@@ -120,6 +124,10 @@ impl Master {
                 self.queue.remove_entry(&entry);
                 continue;
             };
+            if self.is_at_limit(ledger, spec.turn()) {
+                self.queue.set_at_limit(spec.turn(), true);
+                continue;
+            }
             if self.must_wait(ledger, &spec) {
                 self.queue.hold_back(&entry);
                 continue;
@@ -325,7 +333,7 @@ impl Master {
         self.end_reservation(job);
         self.last_chosen = node;
         self.planned.insert(job, PendingAssign { attempt, node, boot });
-        self.key_limiter.add(job, spec);
+        self.key_limiter.add(job, spec, &self.settings.quotas);
         Some(Command::AssignWithReason { job, attempt, node, boot, reason })
     }
 

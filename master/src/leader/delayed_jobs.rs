@@ -4,9 +4,10 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use protocol::{Command, FailureReason, JobId};
+use protocol::step::Step;
+use protocol::{Command, FailureReason, JobId, JobState};
 
-use crate::leader::Master;
+use crate::leader::{Action, Master};
 use crate::ledger::Ledger;
 use crate::ledger::stored_job::JobTimes;
 use crate::limits::DUE_JOBS;
@@ -22,6 +23,8 @@ pub(crate) struct DelayedJobs {
     expiries: TimeIndex<JobId>,
     /// Ended jobs that others wait for. The value is the order of the next of these that has to be checked.
     ended_parents: BTreeMap<JobId, u64>,
+    /// Runs of pipelines in which a step has ended.
+    advanced_runs: BTreeSet<JobId>,
 }
 
 impl DelayedJobs {
@@ -35,6 +38,12 @@ impl DelayedJobs {
     /// Notes that a job has ended that others wait for.
     pub(crate) fn add_ended_parent(&mut self, job: JobId) {
         self.ended_parents.insert(job, 0);
+    }
+
+    /// Notes that a job has ended, if its step has ended with it.
+    pub(crate) fn add_ended_step(&mut self, ledger: &Ledger, step: &Step) {
+        let record = ledger.batch(step.run).and_then(|run| run.steps.get(step.position));
+        self.advanced_runs.extend(record.filter(|record| record.counts.open == 0).map(|_| step.run));
     }
 
     /// Returns true if any waiting job has a latest time to start.
@@ -93,12 +102,20 @@ impl Master {
             self.push(Command::Release { job });
         }
         self.check_children(ledger);
+        self.check_steps(ledger);
         let wall_ms = self.calendar.due_ms(self.now_ms);
+        let mut groups = BTreeSet::new();
         for _ in 0..DUE_JOBS {
             // Jobs that waited only for others need no calendar time.
             let Some(job) = self.delayed_jobs.starts.pop(wall_ms.unwrap_or(0)) else { break };
-            self.push(Command::Ready { job });
+            if ledger.is_resolvable(job, wall_ms.unwrap_or(0)) {
+                groups.insert(ledger.spec(job).and_then(|spec| spec.extensions.batch).unwrap_or(job));
+            } else {
+                self.push(Command::Ready { job });
+            }
         }
+        self.outputs
+            .extend(groups.into_iter().map(|group| Action::Resolve { group, wall_ms: wall_ms.unwrap_or(0) }));
         let Some(wall_ms) = wall_ms else { return };
         for _ in 0..DUE_JOBS {
             let Some(job) = self.delayed_jobs.expiries.pop(wall_ms) else { break };
@@ -106,6 +123,23 @@ impl Master {
             self.push(Command::Expire { job, reason: FailureReason::Expired });
         }
         self.propose_slots(ledger, wall_ms);
+    }
+
+    /// Finds jobs that no longer wait for steps, in a limited number of runs a tick.
+    fn check_steps(&mut self, ledger: &Ledger) {
+        let mut checked = 0;
+        while checked < DUE_JOBS
+            && let Some(run) = self.delayed_jobs.advanced_runs.pop_first()
+        {
+            for job in ledger.batch(run).into_iter().flat_map(|record| record.newest_jobs()) {
+                checked += 1;
+                if let Some(stored) =
+                    ledger.jobs.get(&job).filter(|stored| stored.state() == JobState::Blocked)
+                {
+                    self.delayed_jobs.update(job, ledger.times_of(stored));
+                }
+            }
+        }
     }
 
     /// Finds jobs that no longer wait for others, a limited number of children a tick.

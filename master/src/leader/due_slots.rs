@@ -54,6 +54,9 @@ impl DueSlots {
 impl Master {
     /// Proposes to settle what is due by calendar time, for a limited number of schedules a tick.
     pub(crate) fn propose_slots(&mut self, ledger: &Ledger, wall_ms: u64) {
+        if self.early_quotas(ledger).is_some() {
+            return;
+        }
         let now_ms = self.now_ms;
         if self.calendar.take_step() {
             ledger.schedules().iter().for_each(|schedule| self.due_slots.wake(&schedule.spec.name));
@@ -125,7 +128,9 @@ impl Master {
     fn waiting_slot(&self, ledger: &Ledger, schedule: &Schedule) -> Option<Fire> {
         schedule.waiting.first()?;
         let is_free = ledger.open_job_of(schedule).is_none()
-            && schedule.last_job.is_none_or(|job| !self.is_held(ledger, job));
+            && schedule
+                .last_job
+                .is_none_or(|job| !ledger.jobs_of_slot(job).into_iter().any(|job| self.is_held(ledger, job)));
         is_free.then(|| fire(schedule, schedule.settled_ms, Vec::new(), 0))
     }
 

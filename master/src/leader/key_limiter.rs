@@ -12,7 +12,7 @@ use crate::leader::Master;
 use crate::leader::slot_usage::decrement;
 use crate::ledger::Ledger;
 use crate::ledger::key_usage::LimitReached;
-use protocol::{JobId, JobSpec, KeyLimits, Mutant};
+use protocol::{JobId, JobSpec, KeyLimits, Mutant, Quotas};
 
 /// `Assign` commands in flight of jobs with key limits, and the times at which held back jobs are checked again.
 #[derive(Clone, Debug, Default)]
@@ -23,13 +23,20 @@ pub(crate) struct KeyLimiter {
     /// Number of such commands for each key and period.
     starts: BTreeMap<(String, u64), u32>,
     due: BTreeSet<(u64, KeyLimits)>,
+    /// The same commands for submitters with a [limit](super::quotas) of running jobs, and their number for each.
+    submitters: BTreeMap<JobId, String>,
+    by_submitter: BTreeMap<String, u32>,
 }
 
 impl KeyLimiter {
     /// Counts a job whose `Assign` command is proposed.
-    pub(crate) fn add(&mut self, job: JobId, spec: &JobSpec) {
-        let Some(limits) = &spec.extensions.limits else { return };
+    pub(crate) fn add(&mut self, job: JobId, spec: &JobSpec, quotas: &Quotas) {
         self.remove(job);
+        if quotas.of(spec.turn()).running.is_some() {
+            self.submitters.insert(job, spec.turn().into());
+            *self.by_submitter.entry(spec.turn().into()).or_default() += 1;
+        }
+        let Some(limits) = &spec.extensions.limits else { return };
         *self.running.entry(limits.key.clone()).or_default() += 1;
         if let Some((_, period_ms)) = limits.rate {
             *self.starts.entry((limits.key.clone(), period_ms)).or_default() += 1;
@@ -39,12 +46,19 @@ impl KeyLimiter {
 
     /// Removes a job whose `Assign` command is applied or obsolete. Returns its limits, if it was counted.
     pub(crate) fn remove(&mut self, job: JobId) -> Option<KeyLimits> {
+        if let Some(submitter) = self.submitters.remove(&job) {
+            decrement(&mut self.by_submitter, &submitter);
+        }
         let limits = self.by_job.remove(&job)?;
         if let Some((_, period_ms)) = limits.rate {
             decrement(&mut self.starts, &(limits.key.clone(), period_ms));
         }
         decrement(&mut self.running, &limits.key);
         Some(limits)
+    }
+
+    pub(crate) fn of_submitter(&self, submitter: &str) -> u64 {
+        self.by_submitter.get(submitter).copied().map_or(0, u64::from)
     }
 
     fn running(&self, key: &String) -> u64 {

@@ -4,7 +4,7 @@
 //! 1. is alive: it has reported in time, in the run that the ledger knows;
 //! 2. is not draining;
 //! 3. serves the job's class, itself or through an attached worker;
-//! 4. has the headers that the job requires ([`protocol::requires`]), and does not lack its working directory;
+//! 4. has the headers that the job requires ([`protocol::requires`]), its isolation and its image, and does not lack its working directory;
 //! 5. has a free slot, or a free attached worker of the class. If no node has one, a node that completes attempts of
 //!    this class quickly may get the job in advance (prefetching);
 //! 6. has enough processor time, memory and resources that its other attempts have not reserved;
@@ -90,8 +90,12 @@ pub(crate) enum Obstacle<'a> {
         name: &'a str,
         wanted: &'a str,
     },
+    /// The job would run there without its isolation or image.
+    Unprotected(protocol::Unprotected<'a>),
     /// The node does not have the job's working directory.
     Folder(&'a str),
+    /// The node cannot decrypt this secret.
+    Secret(&'a str),
     /// The node cannot get the stored input with this name.
     File(&'a str, protocol::FileLack),
     /// The node has no slots, and no worker of the class is attached to it.
@@ -211,6 +215,9 @@ fn check_offer<'a>(spec: &'a JobSpec, offer: &Offer, found: &mut impl FnMut(Obst
     if !offer.serves(&spec.class) {
         found(Obstacle::Class(&spec.class));
     }
+    if let Some(why) = offer.unprotected(spec) {
+        found(Obstacle::Unprotected(why));
+    }
     for (name, wanted) in &spec.requires {
         if !has_header(offer, name, wanted) {
             found(Obstacle::Requires { name, wanted });
@@ -218,6 +225,9 @@ fn check_offer<'a>(spec: &'a JobSpec, offer: &Offer, found: &mut impl FnMut(Obst
     }
     if let Some(folder) = spec.extensions.workdir.as_deref().filter(|folder| offer.lacks_folder(folder)) {
         found(Obstacle::Folder(folder));
+    }
+    if let Some(name) = offer.lacking_secret(spec) {
+        found(Obstacle::Secret(name));
     }
     let mut inputs = spec.extensions.stored_files.iter();
     if let Some(lacking) =

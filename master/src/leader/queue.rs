@@ -144,6 +144,8 @@ pub(crate) struct JobQueue {
     last_start_ms: [u64; LEVELS],
     /// Job groups held back by the limits of their key.
     held_back: BTreeMap<KeyLimits, BTreeSet<JobGroup>>,
+    /// Submitters that run as many jobs as they may, so no more than there are attempts. Scans leave them out.
+    at_limit: BTreeSet<Arc<str>>,
     /// Jobs that are proposed but not applied yet.
     arriving: BTreeMap<JobId, NewJob>,
     /// Those of them that are in the queue, by their order.

@@ -12,9 +12,9 @@ use crate::ledger::{Ledger, is_recorded};
 use crate::limits::{PEERS, WAITING_BYTES};
 use protocol::recodex::RecodexCommand;
 use protocol::{
-    Answer, Attempt, AttemptEnd, AttemptRef, AttemptState, Boot, Command, Dispatch, ExpectedAttempts,
-    Forward, ForwardId, JobId, JobState, LedgerStatus, LossCause, NodeId, Outcome, Refusal, Request,
-    ResultVerdict, ScheduleOrder, ToMaster, ToNode, WorkerReport,
+    Adjustment, Answer, Attempt, AttemptEnd, AttemptRef, AttemptState, Boot, Command, Dispatch,
+    ExpectedAttempts, Forward, ForwardId, JobId, JobState, LedgerStatus, LossCause, NodeId, Outcome, Refusal,
+    Request, ResultVerdict, ScheduleOrder, ToMaster, ToNode, WorkerReport,
 };
 
 impl Master {
@@ -65,6 +65,8 @@ impl Master {
             Request::Schedule(order) => Command::Schedule { order, origin },
             Request::Recodex(command) => Command::Recodex { command, origin },
             Request::People(change) => Command::People { change, origin },
+            Request::Secret(change) => Command::Secret { change, origin },
+            Request::Resolve(jobs) => Command::Resolve { jobs, origin },
             Request::Restart => Command::Restart { origin },
             Request::Adopt { since } => {
                 let last = self.losses.adoptions.entry(gateway).or_insert(requester);
@@ -114,12 +116,14 @@ impl Master {
         } else if self.needs_calendar(&command) {
             // Ignored: the gateway repeats the request, and by then the voters have reported their clocks.
             return;
+        } else if matches!(command, Command::Adjust { adjustment: Adjustment::Priority(_), .. }) {
+            self.early_quotas(ledger)
         } else if !adds_data(&command) {
             None
         } else if self.overloaded || self.waiting_bytes >= WAITING_BYTES {
             Some(Refusal::Full)
         } else {
-            self.shortage(ledger).map(Refusal::Short)
+            self.early_quotas(ledger).or_else(|| self.shortage(ledger).map(Refusal::Short))
         };
         if let Some(refusal) = refusal {
             return self.answer(requester, Answer::Refused(refusal));
@@ -192,8 +196,14 @@ impl Master {
             self.queue.release_all();
         }
         let committed = ledger.attempts_on(from).filter(|(_, assigned_to)| *assigned_to == boot);
-        let expected: Vec<AttemptRef> = committed.map(|(attempt, _)| attempt).collect();
+        // A worker stops what is not expected.
+        let is_requeued = |attempt: &AttemptRef| {
+            attempt_of(ledger, *attempt).is_some_and(|known| known.details.is_requeued)
+        };
+        let (requeued, expected): (Vec<_>, Vec<_>) =
+            committed.map(|(attempt, _)| attempt).partition(is_requeued);
         self.reconcile(ledger, from, report, &expected);
+        requeued.into_iter().for_each(|attempt| self.requeue_if_gone(from, report, attempt));
         if let Some(checkpoint) = report.checkpoint {
             self.compare_digest(from, checkpoint);
         }
@@ -262,6 +272,19 @@ impl Master {
         missing.into_iter().for_each(|attempt| self.dispatch(ledger, from, attempt));
     }
 
+    /// Queues a requeued job whose attempt will have no result, because it never started.
+    fn requeue_if_gone(&mut self, from: NodeId, report: &WorkerReport, attempt: AttemptRef) {
+        let has_slot = self.peers.get(&from).is_some_and(|peer| peer.slots().contains_key(&attempt));
+        let has_result = report.unsettled.contains(&attempt) || self.results.contains_key(&attempt);
+        if !has_slot && !has_result && self.requeueing.insert(attempt) {
+            self.push(Command::Requeue {
+                job: attempt.job,
+                attempt: attempt.attempt,
+                cause: LossCause::Requested,
+            });
+        }
+    }
+
     /// Requeues a job whose attempt a worker gives back. A late attempt stays with its worker, so its job is not
     /// requeued if as many nodes as allowed already hold attempts of the job.
     fn requeue_returned(&mut self, ledger: &Ledger, from: NodeId, attempt: AttemptRef, cause: LossCause) {
@@ -292,7 +315,18 @@ impl Master {
         if self.settings.hold_dispatch {
             return;
         }
-        let dispatch = Dispatch { attempt, term: current.term, spec: Arc::clone(&job.spec) };
+        let mut spec = ledger.with_secrets(&job.spec);
+        // Built-in classes have no variables, and a copy of the job would slow them down.
+        if let Some(number) = ledger.numbering().number(job.order)
+            && !protocol::BUILT_IN_CLASSES.contains(&spec.class.as_str())
+        {
+            let (original, env) = (job.spec.extensions.original_number, &mut Arc::make_mut(&mut spec).env);
+            env.insert(protocol::numbering::VARIABLE.into(), number.to_string());
+            env.extend(
+                original.map(|number| (protocol::numbering::ORIGINAL_VARIABLE.into(), number.to_string())),
+            );
+        }
+        let dispatch = Dispatch { attempt, term: current.term, spec };
         self.send(to, ToNode::Dispatch(dispatch));
     }
 
@@ -354,6 +388,8 @@ fn adds_data(command: &Command) -> bool {
         | Command::Recodex { .. }
         | Command::Adjust { .. }
         | Command::People { .. }
+        | Command::Secret { .. }
+        | Command::Resolve { .. }
         | Command::Restart { .. }
         | Command::Adopt { .. } => false,
         _ => true,

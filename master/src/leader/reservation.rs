@@ -88,6 +88,11 @@ impl Master {
         for holder in holders {
             let Some(entry) = self.queue.entry_of(ledger, holder.job) else { continue };
             let Some((_, spec, attempt)) = self.next_attempt(ledger, holder.job) else { continue };
+            if self.is_at_limit(ledger, spec.turn()) {
+                // The node would idle for a job that may not start.
+                self.end_reservation(holder.job);
+                continue;
+            }
             if self.must_wait(ledger, &spec) {
                 continue;
             }

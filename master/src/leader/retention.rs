@@ -36,7 +36,7 @@ impl Ledger {
                 || bytes - mark.bytes >= retention.keep_bytes
         };
         let by_mark = self.end_times.newest(is_past).map_or(0, |mark| mark.number);
-        let upto = by_mark.max(self.last_end().saturating_sub(retention.keep_jobs));
+        let upto = by_mark.max(self.last_end().saturating_sub(retention.keep_jobs)).min(self.unneeded_ends());
         (upto > self.retention_floor.upto).then_some(upto)
     }
 }
@@ -47,7 +47,7 @@ impl Master {
         let is_past = |mark: &EndMark| {
             mark.clock_ms.saturating_add(self.settings.retention.keep_files_ms) <= self.now_ms
         };
-        let upto = ledger.end_times.newest(is_past).map_or(0, |mark| mark.number);
+        let upto = ledger.end_times.newest(is_past).map_or(0, |mark| mark.number).min(ledger.unneeded_ends());
         if upto > ledger.files_floor().max(self.forgetting_files)
             && ledger.level() >= protocol::stored_file::LEVEL
         {

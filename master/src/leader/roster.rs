@@ -310,7 +310,7 @@ impl RosterNode {
         let class = &spec.class;
         let attached_free = match &spec.extensions.recodex {
             Some(_) => self.pool_for(spec, limit).is_some(),
-            None => self.attached_free(class, limit),
+            None => !spec.needs_protection() && self.attached_free(class, limit),
         };
         let prefetched = self.max_prefetched(class, limit);
         Candidate {

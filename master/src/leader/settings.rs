@@ -1,7 +1,9 @@
 //! Settings of the leader.
 
+use alloc::sync::Arc;
+
 use protocol::level::WORKERS_LEVEL;
-use protocol::{LostAfter, Mutant, NodeId};
+use protocol::{LostAfter, Mutant, NodeId, Quotas};
 
 use crate::leader::disk_shortage::DiskThresholds;
 use crate::leader::due_slots::SlotFunctions;
@@ -27,6 +29,8 @@ pub struct MasterSettings {
     pub replace_after_ms: u64,
     /// For jobs without a `lost_after` of their own. `None`: their attempts are not waited for.
     pub lost_after: Option<LostAfter>,
+    /// The limits of submitters.
+    pub quotas: Arc<Quotas>,
     /// Length of one [`crate::Master::tick`].
     pub tick_ms: u64,
     /// Whether the leader runs jobs itself.
@@ -74,6 +78,7 @@ impl MasterSettings {
             replicas: protocol::limits::REPLICAS,
             replace_after_ms: REPLACE_AFTER_MS,
             lost_after: None,
+            quotas: Arc::default(),
             tick_ms,
             runs_jobs: RunsJobs::Auto,
             policy: Policy::Single,

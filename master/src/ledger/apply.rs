@@ -12,6 +12,8 @@ mod cluster;
 mod parents;
 mod people;
 mod recodex;
+mod requeue;
+mod resolve;
 mod retry;
 mod schedules;
 mod waiting;
@@ -25,10 +27,10 @@ use crate::ledger::idempotency::KeyRecord;
 use crate::ledger::{Effect, Ledger, is_recorded};
 use protocol::{
     Answer, Attempt, AttemptDetails, AttemptEnd, AttemptRef, AttemptState, Boot, Command, CommandBatch, Fact,
-    FactKind, FailureReason, ForwardId, Job, JobId, JobState, LossCause, Mutant, NodeId, Outcome,
-    PlacementReason, Refusal, Revision,
+    FactKind, FailureReason, ForwardId, Job, JobId, JobState, Mutant, NodeId, Outcome, PlacementReason,
+    Refusal, Revision,
 };
-use retry::{RetryRules, counts, pause_after_failure};
+use retry::{RetryRules, pause_after_failure};
 
 impl Ledger {
     /// Applies the entry at `index` of the log. Returns its effects, in order.
@@ -112,6 +114,8 @@ impl EntryApplier<'_> {
             Command::Silent { node, silence } => self.set_silence(*node, *silence)?,
             Command::KeepTime => {}
             Command::People { change, origin } => self.change_people(change, origin),
+            Command::Secret { change, origin } => self.change_secret(change, origin),
+            Command::Resolve { jobs, origin } => self.resolve_all(jobs, origin),
             #[cfg(feature = "next-level")]
             Command::Note { .. } => {}
         }
@@ -185,7 +189,8 @@ impl EntryApplier<'_> {
             let repeated = this.repeated_answer(job, key.as_ref(), fingerprint, origin.gateway);
             let repeated = repeated.or_else(|| this.evaluation_answer(spec));
             let refused = || this.refusal(1).or_else(|| this.unsettled(spec));
-            repeated.or_else(refused).unwrap_or_else(|| {
+            let limited = || this.ledger.quota_refusal(core::slice::from_ref(spec)).map(Answer::Refused);
+            repeated.or_else(refused).or_else(limited).unwrap_or_else(|| {
                 let spec = this.in_batch(job, spec);
                 this.accept(job, &spec, key, fingerprint, origin.gateway)
             })
@@ -241,6 +246,7 @@ impl EntryApplier<'_> {
         let wall_ms = if spec.extensions.has_times() { self.wall_ms } else { self.ledger.wall_ms };
         let accepted = (self.rev(), wall_ms);
         let (mut spec, answer) = self.take_answer(spec);
+        self.ledger.quotas.fit(&mut spec);
         let clock_lead_ms = self.ledger.latest_wall_ms - self.ledger.wall_ms;
         if spec.extensions.clock_lead_ms != clock_lead_ms {
             Arc::make_mut(&mut spec).extensions.clock_lead_ms = clock_lead_ms;
@@ -284,7 +290,7 @@ impl EntryApplier<'_> {
             started_wall_ms: self.ledger.wall_ms,
             finished_wall_ms: None,
             cpu_ms: None,
-            details: AttemptDetails { memory_peak_bytes: None, placement, started_clock_ms },
+            details: AttemptDetails { placement, started_clock_ms, ..AttemptDetails::default() },
         };
         let what = FactKind::Assigned { attempt: AttemptRef { job: id, attempt: number }, node };
         self.change(id, what, |job| {
@@ -330,6 +336,9 @@ impl EntryApplier<'_> {
         let current = current || self.ledger.breaks(Mutant::LateFailureCounts);
         match outcome.end {
             _ if job.state.is_terminal() => self.record_late_result(id, index, node, outcome),
+            _ if attempt.details.is_requeued => {
+                self.end_requeued(attempt_ref(id, index), node, Some(outcome))
+            }
             AttemptEnd::Success => self.succeed(id, index, node, outcome),
             AttemptEnd::Failure(reason) if current => self.fail(id, index, node, (reason, outcome), rules),
             AttemptEnd::Failure(reason) => {
@@ -417,34 +426,6 @@ impl EntryApplier<'_> {
         if self.ledger.breaks(Mutant::TellsTwice) {
             self.add_end_callback(id);
         }
-    }
-
-    fn requeue(&mut self, id: JobId, number: u32, cause: LossCause) -> Option<()> {
-        let job = self.changed_job(id)?;
-        let attempt = job.current().filter(|a| a.number == number)?;
-        if job.spec.extensions.at_most_once && cause == LossCause::Late {
-            // The late attempt may still deliver its result, and no other node may start the job.
-            return None;
-        }
-        let node = attempt.node;
-        let lost = job.lost + u32::from(counts(cause));
-        let decision = self.after_loss(job, lost, cause);
-        let (clock_ms, wall_ms) = (self.ledger.clock_ms, self.ledger.wall_ms);
-        let attempt = AttemptRef { job: id, attempt: number };
-        self.change(id, FactKind::Requeued { attempt, node, cause, state: decision.state }, |job| {
-            if let Some(attempt) = job.attempts.last_mut() {
-                attempt.state = AttemptState::Lost;
-                attempt.finished_wall_ms = Some(wall_ms);
-            }
-            job.lost = lost;
-            match decision.state {
-                JobState::Failed => end_job(job, JobState::Failed, decision.reason, wall_ms),
-                JobState::Scheduled => schedule(job, clock_ms, wall_ms, decision.pause_ms),
-                _ => job.state = JobState::Queued,
-            }
-        });
-        self.add_end_callback(id);
-        Some(())
     }
 
     fn forget(&mut self, after: u64, upto: u64) -> Option<()> {

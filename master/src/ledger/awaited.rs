@@ -3,7 +3,7 @@
 
 use alloc::vec::Vec;
 
-use protocol::{JobId, JobState, Mutant, Parent, ParentsVerdict};
+use protocol::{JobId, JobSpec, JobState, Mutant, Parent, ParentsVerdict, WantedEnd};
 
 use super::Ledger;
 use crate::ledger::sharded_map::JobBitmap;
@@ -32,12 +32,18 @@ impl Ledger {
         })
     }
 
-    /// What the ends of these parents mean for the blocked job that waits for them.
-    pub(crate) fn parents_verdict(&self, after: &[Parent]) -> ParentsVerdict {
+    /// What the ends of its parents, or of the steps before it, mean for a blocked job.
+    #[must_use]
+    pub fn parents_verdict(&self, job: &JobSpec) -> ParentsVerdict {
         if self.breaks(Mutant::StartsBlocked) {
             return ParentsVerdict::Fulfilled;
         }
-        ParentsVerdict::of(self.parents(after))
+        let steps = self.awaited_steps(job).map(|step| Parent {
+            job: JobId(0),
+            on: WantedEnd::Succeeded,
+            ended: step.counts.end(),
+        });
+        ParentsVerdict::of(self.parents(&job.extensions.after).chain(steps))
     }
 
     /// The times that decide what happens to a job next. A blocked job has no time to start before its parents have ended. Then
@@ -47,8 +53,10 @@ impl Ledger {
         if stored.state() != JobState::Blocked {
             return times;
         }
-        let start_wall_ms = match self.parents_verdict(&stored.spec().extensions.after) {
+        let extensions = &stored.spec().extensions;
+        let start_wall_ms = match self.parents_verdict(stored.spec()) {
             ParentsVerdict::Open => None,
+            ParentsVerdict::Fulfilled if extensions.held && extensions.needs_resolution() => None,
             ParentsVerdict::Fulfilled => Some(times.start_wall_ms.unwrap_or(0)),
             ParentsVerdict::Broken => Some(0),
         };

@@ -1,7 +1,9 @@
 //! The records of batches in the ledger.
 
 use alloc::collections::BTreeMap;
+use alloc::string::String;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use protocol::limits::BATCHES_BYTES;
 use protocol::{BatchCounts, BatchRecord, JobId, JobState};
@@ -61,6 +63,24 @@ impl Batches {
         self.bytes -= record.weight_bytes();
         self.order.remove(record.order);
         Some(id)
+    }
+
+    /// A batch that gets a job of somebody else belongs to nobody.
+    pub(crate) fn note_submitters(&mut self, id: JobId, jobs: &[Arc<protocol::JobSpec>]) {
+        self.change(id, |record| {
+            record.submitter.take_if(|name| jobs.iter().any(|job| job.submitter != *name))
+        });
+    }
+
+    /// The submitters of the batches that have one.
+    pub(crate) fn submitters(&self) -> impl Iterator<Item = (JobId, String)> + '_ {
+        self.in_order().filter_map(|record| Some((record.id, record.submitter.clone()?)))
+    }
+
+    /// Restores them. Returns false if a batch is unknown, or comes twice.
+    pub(crate) fn restore_submitters(&mut self, all: Vec<(JobId, String)>) -> bool {
+        all.into_iter()
+            .all(|(id, name)| self.change(id, |record| record.submitter.replace(name)) == Some(None))
     }
 
     /// Batches in the order of acceptance.

@@ -8,6 +8,7 @@ use super::{Ledger, bytes_of, level_of, result_bytes, state_index};
 use crate::ledger::ended_jobs::EndMark;
 use crate::ledger::sharded_map::JobBitmap;
 use crate::ledger::stored_job::StoredJob;
+use crate::ledger::usage::OpenRecords;
 use crate::limits::LedgerLimits;
 
 impl Ledger {
@@ -22,9 +23,11 @@ impl Ledger {
         let order = self.order.push(id);
         self.totals.bytes += spec.weight_bytes();
         self.recodex.add(spec, id);
+        self.count_reader(spec, true);
         let accepted = (key, self.clock_ms);
         let stored = StoredJob::new((spec, &mut self.specs), order, submitted_wall_ms, rev, accepted);
         self.totals.by_state[state_index(stored.state())] += 1;
+        self.count_for_submitter(spec, stored.state(), true);
         match stored.state() {
             JobState::Scheduled => self.scheduled.insert(order),
             JobState::Blocked => {
@@ -43,7 +46,15 @@ impl Ledger {
         }
     }
 
-    /// Changes a job. All changes go through this function: it maintains every index and total, and asserts the
+    /// Replaces the specification of a blocked job by one with the same parents and priority.
+    pub(crate) fn replace_spec(&mut self, id: JobId, spec: Arc<JobSpec>) {
+        if let Some(stored) = self.jobs.get_mut(&id) {
+            self.totals.bytes = self.totals.bytes - stored.bytes() + spec.weight_bytes();
+            Arc::make_mut(stored.job_mut(id)).spec = spec;
+        }
+    }
+
+    /// Changes a job. All other changes go through this function: it maintains every index and total, and asserts the
     /// invariants of ended jobs. Returns the job's batch and its state if the change has ended the job.
     pub(crate) fn change(
         &mut self,
@@ -57,6 +68,7 @@ impl Ledger {
         };
         let before = current(self);
         self.index(&before, false);
+        let open_records = OpenRecords::of(&before);
         // Drops this reference first: `make_mut` copies a job that is shared.
         let (state, result) = (before.state, before.result.clone());
         drop(before);
@@ -79,6 +91,7 @@ impl Ledger {
         let after_bytes = after.result.as_ref().map_or(0, |outcome| result_bytes(outcome));
         self.totals.bytes = self.totals.bytes - before_bytes + after_bytes;
         self.index(&after, true);
+        self.count_usage(open_records, &after);
         if state == JobState::Blocked && after.state != state {
             self.stop_awaiting(after.order, &after.spec.extensions.after);
         }
@@ -86,6 +99,7 @@ impl Ledger {
             self.ended_jobs.update_bytes(before_bytes, after_bytes);
         } else if after.state.is_terminal() {
             self.recodex.remove(&after);
+            self.count_reader(&after.spec, false);
             self.on_end(&after, key);
             return after.spec.extensions.batch.map(|batch| (batch, after.state));
         }
@@ -132,6 +146,7 @@ impl Ledger {
 
     /// Adds a job to the indexes of its state, or removes it from them.
     pub(super) fn index(&mut self, job: &Job, added: bool) {
+        self.count_for_submitter(&job.spec, job.state, added);
         let count = &mut self.totals.by_state[state_index(job.state)];
         *count = if added { *count + 1 } else { *count - 1 };
         let update =

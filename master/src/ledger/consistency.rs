@@ -62,10 +62,12 @@ impl Ledger {
         assert!(self.blocked().all(|id| in_state(JobState::Blocked, id)), "only blocked jobs are indexed so");
         self.check_awaited();
         self.check_key_usage();
+        self.check_submitters();
         let open = self.jobs.iter().filter(|(_, stored)| !stored.state().is_terminal());
         self.recodex.check(open.map(|(id, stored)| (*id, &**stored.spec(), stored.state())));
         self.schedules.check();
         self.check_batches();
+        self.check_pipelines();
         self.owed_calls.check();
         self.members.check();
         assert!(self.absences.nodes().all(|node| self.member(node).is_some()), "only members are waited for");

@@ -94,6 +94,7 @@ impl Ledger {
         self.index(&job, true);
         if !job.state.is_terminal() {
             self.recodex.add(&job.spec, job.id);
+            self.count_reader(&job.spec, true);
         }
         match job.state {
             JobState::Blocked => self.await_parents(job.order, &job.spec.extensions.after),

@@ -2,8 +2,9 @@
 //!
 //! ```text
 //!   Head │ Former │ Members │ [Draining] │ Gateway… │ Facts… │ Jobs… │ Keys… │ EndedKeys… │ Started… │ [Recodex] │
-//!   [Parents…] │ [Schedules…] │ [PauseEnds…] │ [Leaders] │ [Batches…] │ [LastBatches] │
-//!   [OwedCalls…] │ [LastCall] │ [FilesFloor] │ [Absences] │ [Ephemeral] │ [People] │ End
+//!   [Parents…] │ [Schedules…] │ [PauseEnds…] │ [Leaders] │ [Batches…] │ [Steps…] │ [LastBatches] │
+//!   [OwedCalls…] │ [LastCall] │ [FilesFloor] │ [Absences] │ [Ephemeral] │ [People] │ [Submitters…] │ [Secrets…] │
+//!   [Numbering] │ [Quotas] │ [Usage…] │ End
 //! ```
 //!
 //! Jobs are in the order of acceptance. Equal ledgers give equal pieces. Each piece has a limited size, so neither side
@@ -18,9 +19,10 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use protocol::level::{self, ProgramTooOld};
+use protocol::sharing::SharedValues;
 use protocol::{
-    Answer, BatchRecord, Boot, ClusterId, Fact, Job, JobId, JobState, LEVEL, LeaderTerm, Member, NodeId,
-    OwedCall, Schedule,
+    Answer, BatchRecord, Boot, ClusterId, Fact, Job, JobId, JobNumbering, JobState, LEVEL, LeaderTerm,
+    Member, NodeId, OwedCall, Schedule,
 };
 use serde::{Deserialize, Serialize};
 
@@ -36,7 +38,9 @@ use crate::ledger::people::People;
 use crate::ledger::recodex::RecodexRecord;
 use crate::ledger::retention::RetentionFloor;
 use crate::ledger::stored_job::StoredJob;
+use crate::ledger::usage::MonthUsage;
 use crate::limits::{PIECE_BYTES, PIECE_ITEMS, RECOVERIES};
+use protocol::secret::{Secret, SecretName};
 
 /// Version of the format at level 0 of the cluster ([`protocol::level`]). Each level has the next one, so that an older program
 /// refuses a snapshot by its first piece. All earlier versions can be read.
@@ -97,6 +101,18 @@ enum SnapshotPart {
     Ephemeral(EphemeralNodes),
     /// People and invitations, whose numbers limit the size. From level 3 on, if there ever were any.
     People(Arc<People>),
+    /// The steps of the batches that are runs of pipelines. From level 3 on, if there are any.
+    Steps(Vec<(JobId, Vec<protocol::step::StepRecord>)>),
+    /// The submitters of batches. From level 3 on, if there are any.
+    Submitters(Vec<(JobId, String)>),
+    /// From level 3 on, if there are any.
+    Secrets(Vec<(SecretName, Secret)>),
+    /// From level 3 on, unless the numbers of the jobs are their orders.
+    Numbering(JobNumbering),
+    /// The limits of submitters. From level 3 on, if there are any.
+    Quotas(Arc<protocol::Quotas>),
+    /// What submitters have used in one month. From level 3 on.
+    Usage(u32, Arc<MonthUsage>),
 }
 
 /// The first piece.
@@ -172,8 +188,13 @@ impl Ledger {
             core::iter::once(part(Vec::new())).chain(batches(answers, |_| 0, part))
         });
         let facts = self.facts.chunks().map(|chunk| SnapshotPart::Facts(chunk.to_vec()));
+        let shared = core::cell::RefCell::default();
         // Cannot overflow: the job is in memory.
-        let jobs = batches(self.jobs_in_order(), |(_, stored)| stored.bytes() as usize, jobs::encode);
+        let jobs = batches(
+            self.jobs_in_order(),
+            |(_, stored)| stored.bytes() as usize,
+            move |jobs| jobs::encode(jobs, &shared),
+        );
         let keys = batches(self.keys.records(), |(key, _)| key.len(), SnapshotPart::Keys);
         let ended = batches(self.keys.ended_records(), |ended| ended.key.len(), SnapshotPart::EndedKeys);
         let started =
@@ -189,6 +210,8 @@ impl Ledger {
         let leaders = (!self.leaders.is_empty()).then(|| SnapshotPart::Leaders(self.leaders.to_vec()));
         let weight = |record: &Arc<BatchRecord>| record.weight_bytes() as usize;
         let all_batches = batches(self.batches.in_order().cloned(), weight, SnapshotPart::Batches);
+        let all_batches =
+            all_batches.chain(batches(self.all_steps(), |(_, steps)| 256 * steps.len(), SnapshotPart::Steps));
         let last = self.batches.last();
         let last_batches = (last != LastBatches::default()).then_some(SnapshotPart::LastBatches(last));
         let calls = self.owed_calls(0).cloned();
@@ -200,14 +223,26 @@ impl Ledger {
         let absences = self.absences.nodes().next().map(|_| SnapshotPart::Absences(self.absences.clone()));
         let ephemeral = self.members.ephemeral().cloned().map(SnapshotPart::Ephemeral);
         let people = (self.people.version > 0).then(|| SnapshotPart::People(Arc::clone(&self.people)));
+        let numbering = (self.numbering != usual_numbering(self.level))
+            .then(|| SnapshotPart::Numbering(self.numbering.clone()));
+        let quotas = (!self.quotas.is_empty()).then(|| SnapshotPart::Quotas(Arc::clone(&self.quotas)));
+        let usage = self.usage.iter().map(|(month, usage)| SnapshotPart::Usage(*month, Arc::clone(usage)));
         let end = SnapshotPart::End(self.snapshot_totals());
         let before = [header, former, members].into_iter().chain(draining).chain(gateways).chain(facts);
         let after = keys.chain(ended).chain(started).chain(recodex).chain(parents).chain(schedules);
         let after = after.chain(leaders).chain(all_batches).chain(last_batches);
         let after = after.chain(calls).chain(last_call).chain(corrected).chain(files_floor);
-        let after = after.chain(absences).chain(ephemeral).chain(people).chain([end]);
+        let after = after.chain(absences).chain(ephemeral).chain(people).chain(self.private_parts());
+        let after = after.chain(numbering).chain(quotas).chain(usage).chain([end]);
         let encode = |part| protocol::codec::encode(&part);
         before.map(encode).chain(jobs).chain(after.map(encode))
+    }
+
+    /// Who owns each batch, and the secrets.
+    fn private_parts(&self) -> impl Iterator<Item = SnapshotPart> + '_ {
+        let secrets = self.secrets().map(|(name, secret)| (name.clone(), secret.clone()));
+        batches(self.batches.submitters(), |(_, name)| 32 + name.len(), SnapshotPart::Submitters)
+            .chain(batches(secrets, |(_, secret)| secret.weight_bytes(), SnapshotPart::Secrets))
     }
 
     fn header(&self) -> SnapshotHeader {
@@ -245,6 +280,15 @@ impl Ledger {
     }
 }
 
+/// The numbering in a snapshot without a piece for it.
+fn usual_numbering(level: u16) -> JobNumbering {
+    if level >= protocol::numbering::LEVEL {
+        JobNumbering::starting_at(1, 0)
+    } else {
+        JobNumbering::default()
+    }
+}
+
 /// Groups items into parts of limited size and number. No part is empty.
 fn batches<'a, T: 'a, P>(
     items: impl Iterator<Item = T> + 'a,
@@ -271,6 +315,7 @@ pub struct LedgerBuilder {
     ledger: Ledger,
     header: Option<SnapshotHeader>,
     has_former: bool,
+    shared: SharedValues,
     totals: Option<SnapshotTotals>,
 }
 
@@ -278,7 +323,7 @@ impl LedgerBuilder {
     /// Starts with an empty ledger, whose limits are kept.
     #[must_use]
     pub fn new(empty: Ledger) -> Self {
-        Self { ledger: empty, header: None, has_former: false, totals: None }
+        Self { ledger: empty, header: None, has_former: false, shared: SharedValues::default(), totals: None }
     }
 
     /// Adds the next piece.
@@ -293,6 +338,10 @@ impl LedgerBuilder {
         if self.totals.is_some() || self.header.is_some() == matches!(part, SnapshotPart::Head(_)) {
             return Err(BadSnapshot::Contradicts("its pieces are out of order"));
         }
+        self.add_part(part)
+    }
+
+    fn add_part(&mut self, part: SnapshotPart) -> Result<(), BadSnapshot> {
         let fits = match part {
             SnapshotPart::Head(header) => return self.begin(header),
             SnapshotPart::End(totals) => {
@@ -310,9 +359,8 @@ impl LedgerBuilder {
                 self.ledger.gateways.restore(node, boot, floor, answers)
             }
             SnapshotPart::Facts(chunk) => self.ledger.facts.restore(chunk),
-            SnapshotPart::Jobs(jobs) => jobs
-                .into_iter()
-                .all(|SnapshotJob { job, key, accepted_ms }| self.ledger.restore_job(job, key, accepted_ms)),
+            SnapshotPart::Jobs(jobs) => jobs.into_iter().all(|job| self.take_job(job)),
+            SnapshotPart::Numbering(all) => self.take_numbering(all),
             SnapshotPart::Keys(keys) => {
                 keys.into_iter().for_each(|(key, record)| self.ledger.keys.insert(key, record));
                 true
@@ -333,6 +381,14 @@ impl LedgerBuilder {
             SnapshotPart::Batches(records) => {
                 records.into_iter().all(|record| self.ledger.batches.restore(record))
             }
+            SnapshotPart::Quotas(quotas) => {
+                self.ledger.set_quotas(quotas);
+                true
+            }
+            SnapshotPart::Usage(month, usage) => self.ledger.restore_usage(month, usage),
+            SnapshotPart::Steps(runs) => self.ledger.restore_steps(runs),
+            SnapshotPart::Submitters(all) => self.ledger.batches.restore_submitters(all),
+            SnapshotPart::Secrets(all) => self.ledger.secrets.restore(all),
             SnapshotPart::LastBatches(last) => self.ledger.batches.restore_last(last),
             SnapshotPart::OwedCalls(calls) => {
                 calls.into_iter().all(|call| self.ledger.owed_calls.restore(call))
@@ -355,6 +411,15 @@ impl LedgerBuilder {
         fits.then_some(()).ok_or(BadSnapshot::Contradicts("a piece does not go on from the one before"))
     }
 
+    fn take_job(&mut self, SnapshotJob { mut job, key, accepted_ms }: SnapshotJob) -> bool {
+        self.shared.complete(&mut Arc::make_mut(&mut job).spec);
+        self.ledger.restore_job(job, key, accepted_ms)
+    }
+
+    fn take_numbering(&mut self, numbering: JobNumbering) -> bool {
+        core::mem::replace(&mut self.ledger.numbering, numbering) == usual_numbering(self.ledger.level)
+    }
+
     /// Adds the piece `Former`. Returns false if it occurs twice or is too long.
     fn take_former(&mut self, former: Vec<ClusterId>) -> bool {
         let fits = !core::mem::replace(&mut self.has_former, true) && former.len() <= RECOVERIES as usize;
@@ -370,7 +435,7 @@ impl LedgerBuilder {
         ledger.clock_ms = header.clock_ms;
         (ledger.wall_ms, ledger.latest_wall_ms) = (header.wall_ms, header.wall_ms);
         ledger.open = header.open;
-        ledger.level = level;
+        (ledger.level, ledger.numbering) = (level, usual_numbering(level));
         ledger.digest = RunningDigest::of_value(header.digest);
         ledger.keys.restore_range(header.ended_keys);
         ledger.ended_jobs.restore_range(header.ends);

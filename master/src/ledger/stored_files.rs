@@ -24,10 +24,12 @@ impl Ledger {
         self.newest(None).filter(|job| self.keeps_files(job) && job.stored_files().next().is_some())
     }
 
-    /// The schedules with stored files: the name of each, and its job.
+    /// The schedules with stored files: the name of each, and its job or each step.
     pub fn schedules_with_files(&self) -> impl Iterator<Item = (&str, &JobSpec)> {
         let all = self.schedules().into_iter().filter(|_| !self.breaks(Mutant::ForgetsSchedules));
-        let jobs = all.map(|schedule| (schedule.spec.name.as_str(), &*schedule.spec.job));
+        let jobs = all.flat_map(|schedule| {
+            schedule.spec.jobs().iter().map(|job| (schedule.spec.name.as_str(), &**job))
+        });
         jobs.filter(|(_, job)| !job.extensions.stored_files.is_empty())
     }
 

@@ -305,3 +305,27 @@ fn a_batch_runs_to_its_end_although_the_leader_changes() {
         Some(Answer::Refused(Refusal::NotFound))
     );
 }
+
+#[test]
+fn from_level_3_on_a_batch_belongs_to_the_submitter_of_all_its_jobs() {
+    let of = |name: &str, retry_of| JobSpec { submitter: name.into(), ..item(retry_of) };
+    let accepted = |level, second| {
+        let mut book = Book::new();
+        book.apply(Command::Configure(protocol::ClusterChange::Level(level)));
+        submit(
+            &mut book,
+            round(first_round(0, None).start, 100, [of("anna", None), of(second, None)].into()),
+        );
+        book
+    };
+    assert_eq!(
+        (&record(&accepted(2, "anna")).submitter, &record(&accepted(3, "bert")).submitter),
+        (&None, &None)
+    );
+    let mut book = accepted(3, "anna");
+    let restored = through_snapshot(&book.ledger, Ledger::new());
+    assert_eq!(restored.batch(BATCH).unwrap().submitter.as_deref(), Some("anna"));
+    end(&mut book, 100, false);
+    book.submit(200, of("bert", Some(100)));
+    assert_eq!(record(&book).submitter, None);
+}

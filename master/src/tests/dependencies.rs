@@ -235,7 +235,7 @@ enum Step {
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
-    let on = prop::sample::select(WantedEnd::ALL.to_vec());
+    let on = prop::sample::select([WantedEnd::Succeeded, WantedEnd::Failed, WantedEnd::Ended].to_vec());
     let parents = prop::collection::vec((0_usize..40, on), 0..4);
     let step = prop_oneof![
         4 => (parents, any::<bool>()).prop_map(|(parents, looks)| Step::Submit { parents, looks }),

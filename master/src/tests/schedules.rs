@@ -51,14 +51,14 @@ fn backup(ledger: &Ledger) -> &Arc<Schedule> {
 }
 
 /// A book with the schedule, whose time is settled up to [`WALL_MS`].
-fn book(overlap: Overlap) -> Book {
+pub(super) fn book(overlap: Overlap) -> Book {
     let mut book = Book::new();
     assert_eq!(order(&mut book, put(overlap, CatchUp::Last)), Answer::Done);
     book
 }
 
 /// A command that settles the time up to the last of these slots, which count from [`WALL_MS`].
-fn fire(book: &Book, slots: &[u64]) -> Fire {
+pub(super) fn fire(book: &Book, slots: &[u64]) -> Fire {
     let schedule = backup(&book.ledger);
     let slots: Vec<u64> = slots.iter().map(|slot_ms| WALL_MS + slot_ms).collect();
     let upto_ms = slots.last().copied().unwrap_or(schedule.settled_ms);

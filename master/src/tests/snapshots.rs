@@ -241,3 +241,14 @@ fn what_a_job_asks_beyond_the_first_version_is_in_a_snapshot() {
     let restored = through_snapshot(&book.ledger, Ledger::new());
     assert_eq!(restored.job(JobId(4)).map(|job| job.spec.extensions.clone()), Some(extensions));
 }
+
+#[test]
+fn secrets_are_a_piece_that_keeps_its_bytes() {
+    let (mut book, name) = (Book::new(), protocol::secret::SecretName::new("a", "B"));
+    let change = protocol::secret::SecretChange { name: name.clone(), ciphertext: Some("c".into()) };
+    let origin = book.origin();
+    book.apply(Command::Secret { change, origin });
+    let set = protocol::codec::encode(&book.ledger.secret(&name).unwrap().set_ms);
+    assert!(pieces(&book.ledger).contains(&[&[27, 1, 1, 97, 1, 66, 1, 99], &set[..]].concat()));
+    assert_eq!(through_snapshot(&book.ledger, Ledger::new()).secret(&name), book.ledger.secret(&name));
+}

@@ -206,6 +206,8 @@ async fn a_cut_or_changed_backup_is_refused_and_a_used_folder_says_what_to_do() 
     cluster.whole().await;
     assert_eq!(listed(&cluster, 1, "class=echo").await.len(), 12);
     assert_eq!(cluster.get(1, &format!("/api/v1/jobs/{}", id(&later))).await.expect("an answer").0, 404);
+    let next = cluster.client(1).run(&job("echo", "next")).await;
+    assert!(next["number"].as_u64() > later["number"].as_u64(), "the number of a lost job is not used again");
 }
 
 #[tokio::test]

@@ -7,22 +7,26 @@ use tests::process::{program, without_settings};
 use tests::{Cluster, Plan};
 
 /// A shell in a folder of its own, beside a cluster.
-struct Shell {
-    cluster: Cluster,
+pub(crate) struct Shell {
+    pub(crate) cluster: Cluster,
     folder: TempDir,
 }
 
 impl Shell {
     async fn start() -> Self {
-        Self { cluster: Cluster::start(Plan::of(1)).await, folder: tempfile::tempdir().expect("a folder") }
+        Self::beside(Plan::of(1)).await
     }
 
-    fn write(&self, name: &str, bytes: impl AsRef<[u8]>) {
+    pub(crate) async fn beside(plan: Plan) -> Self {
+        Self { cluster: Cluster::start(plan).await, folder: tempfile::tempdir().expect("a folder") }
+    }
+
+    pub(crate) fn write(&self, name: &str, bytes: impl AsRef<[u8]>) {
         std::fs::write(self.folder.path().join(name), bytes).expect("a file");
     }
 
     /// Exit code, standard output and standard error of a script in which `u` is the program.
-    fn run(&self, script: &str) -> (Option<i32>, String, String) {
+    pub(crate) fn run(&self, script: &str) -> (Option<i32>, String, String) {
         let mut bash = without_settings("bash");
         bash.args(["-ec", &format!("u() {{ \"$U\" \"$@\"; }}; {script}")]).current_dir(self.folder.path());
         bash.env("U", program()).env("UNDERSTUDY_SERVER", self.cluster.node(1).url()).env("LC_ALL", "C");
@@ -31,13 +35,13 @@ impl Shell {
         (ran.status.code(), text(ran.stdout), text(ran.stderr))
     }
 
-    fn printed(&self, script: &str) -> String {
+    pub(crate) fn printed(&self, script: &str) -> String {
         let (code, out, err) = self.run(script);
         assert_eq!(code, Some(0), "{script}: {err}");
         out
     }
 
-    fn fails(&self, script: &str, code: i32, message: &str) {
+    pub(crate) fn fails(&self, script: &str, code: i32, message: &str) {
         let (exit, _, err) = self.run(script);
         assert!(exit == Some(code) && err.contains(message), "{script}: {exit:?} {err}");
     }

@@ -53,6 +53,7 @@ async fn check_kept(cluster: &Cluster, jobs: &[Value]) {
             result.remove("error");
         }
         assert!(holds(&found, &shown), "{name}: {found}\n is not as it was: {shown}");
+        assert_eq!(found["number"], shown["number"], "{name}");
         assert_eq!(text(cluster, &format!("{path}/payload")).await, expected["payload"], "{name}");
         assert_eq!(
             text(cluster, &format!("{path}/output?stream=stderr")).await,

@@ -1,128 +1,16 @@
 //! Names and roles in the token file: what each may do, whose job is whose, and the audit lines.
 
 use api_types::{Operation, ROUTES};
-use reqwest::{Method, RequestBuilder, header};
 use serde_json::{Value, json};
-use tests::client::{answer, id, plain_http, problem};
-use tests::process::Node;
-use tests::{Cluster, Plan, eventually};
+use tests::client::{answer, id, problem};
+use tests::eventually;
+
+use crate::team::{Team, Visitor, token, token_file};
 
 /// In the order of their rights; the first three have one role each.
-const USERS: [(&str, &str); 4] =
+pub(crate) const USERS: [(&str, &str); 4] =
     [("grafana", "read"), ("anna", "submit"), ("ops", "admin"), ("jiří", "submit")];
 const NO_JOB: &str = "01ARZ3NDEKTSV4RRFFQ69G5FAV";
-
-fn token(name: &str) -> String {
-    format!(
-        "the-token-in-the-tests-of-{}",
-        name.bytes().map(|byte| format!("{byte:02x}")).collect::<String>()
-    )
-}
-
-fn token_file(users: &[(&str, &str)]) -> String {
-    users.iter().map(|(name, role)| format!("{name} {role} {}\n", token(name))).collect()
-}
-
-/// A replica, a worker that forwards to it, and client-web.
-struct Team {
-    cluster: Cluster,
-    web: Node,
-    file: tempfile::NamedTempFile,
-}
-
-/// One person at one process.
-struct Visitor {
-    http: reqwest::Client,
-    url: String,
-    credentials: (header::HeaderName, String),
-}
-
-impl Team {
-    async fn start(tokens: &str) -> Self {
-        let file = tempfile::NamedTempFile::new().expect("a file");
-        std::fs::write(&file, tokens).expect("it is written");
-        let flag = format!("--token-file={}", file.path().display());
-        let plan = Plan::of(2).without_chaos().flag(&flag).flag("--voters=1").flag("--replicas=1");
-        let mut cluster = Cluster::laid_out(plan);
-        let mut web = cluster.client_web(&[&flag]);
-        web.start();
-        cluster.all().for_each(|k| cluster.restart(k));
-        let team = Self { cluster, web, file };
-        let ops = Visitor::with_token(&team.cluster.node(2).url(), "ops");
-        eventually("the second node is a worker", async || {
-            let (_, node) = answer(ops.request("GET", "/api/v1/nodes/self")).await.ok()?;
-            answer(ops.http.get(format!("{}/readyz", team.web.url()))).await.ok()?;
-            (node["replica"] == false && node["alive"] == true).then_some(())
-        })
-        .await;
-        team
-    }
-
-    fn node(&self, k: usize) -> String {
-        self.cluster.node(k).url()
-    }
-}
-
-impl Visitor {
-    fn with_token(url: &str, name: &str) -> Self {
-        let http =
-            plain_http().no_proxy().redirect(reqwest::redirect::Policy::none()).build().expect("a client");
-        Self {
-            http,
-            url: url.to_string(),
-            credentials: (header::AUTHORIZATION, format!("Bearer {}", token(name))),
-        }
-    }
-
-    async fn logged_in(url: &str, name: &str) -> Self {
-        let visitor = Self::with_token(url, name);
-        let form = visitor
-            .http
-            .post(format!("{url}/login"))
-            .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
-        let login = form.body(format!("token={}", token(name))).send().await.expect("an answer");
-        let cookie =
-            login.headers()[header::SET_COOKIE].to_str().expect("text").split(';').next().expect("a cookie");
-        Self { credentials: (header::COOKIE, cookie.to_string()), ..visitor }
-    }
-
-    fn request(&self, method: &str, path: &str) -> RequestBuilder {
-        let method = Method::from_bytes(method.as_bytes()).expect("a method");
-        self.http
-            .request(method, format!("{}{path}", self.url))
-            .header(&self.credentials.0, &self.credentials.1)
-    }
-
-    async fn send(&self, method: &str, path: &str, body: Value) -> (u16, Value) {
-        let request = self.request(method, path);
-        let (status, body) =
-            answer(if body.is_null() { request } else { request.json(&body) }).await.expect("an answer");
-        (status.as_u16(), body)
-    }
-
-    async fn may(&self, method: &str, path: &str, body: Value) -> Value {
-        let (status, body) = self.send(method, &format!("/api/v1{path}"), body).await;
-        assert!(status < 300, "{method} {path} at {}: {body}", self.url);
-        body
-    }
-
-    async fn may_not(&self, method: &str, path: &str, body: Value) {
-        let (status, body) = self.send(method, &format!("/api/v1{path}"), body).await;
-        assert_eq!((status, problem(&body)), (403, "forbidden"), "{method} {path} at {}: {body}", self.url);
-    }
-
-    async fn page(&self, path: &str) -> String {
-        let (status, page) = self.send("GET", path, Value::Null).await;
-        assert_eq!(status, 200, "{path}");
-        page.as_str().expect("a page").to_string()
-    }
-
-    async fn form(&self, path: &str, fields: &str) -> u16 {
-        let request =
-            self.request("POST", path).header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
-        request.body(fields.to_string()).send().await.expect("an answer").status().as_u16()
-    }
-}
 
 /// The place in [`USERS`] of the first one that may.
 fn least_role(route: &api_types::Route) -> usize {
@@ -137,8 +25,9 @@ fn least_role(route: &api_types::Route) -> usize {
             1
         }
         RetryJobs | CancelJobs | ResubmitJobs | HoldJobs | ReleaseJobs | SetPriorities => 1,
-        CancelJob | RetryJob | ResubmitJob | HoldJob | ReleaseJob | SetPriority | CancelBatch
-        | RetryBatch | ResubmitBatch => 1,
+        RunPipeline | SetSecret | RemoveSecret => 1,
+        CancelJob | RetryJob | ResubmitJob | HoldJob | ReleaseJob | SetPriority | RequeueJob
+        | CancelBatch | RetryBatch | ResubmitBatch => 1,
         PutSchedule | RemoveSchedule | RunSchedule | PauseSchedule | ResumeSchedule => 1,
         other => panic!("which role does {other:?} need?"),
     }
@@ -194,6 +83,7 @@ async fn changes_are_for_owners(owner: &Visitor, other: &Visitor, allowed: &Visi
     let (none, absent) = (json!({}), json!({"requires": {"absent": "*"}}));
     for (method, path, body) in [
         ("POST", format!("{job}/hold"), &none),
+        ("POST", format!("{job}/requeue"), &none),
         ("POST", format!("{job}/release"), &none),
         ("POST", format!("{job}/priority"), &json!({"priority": 9})),
         ("POST", format!("{job}/cancel"), &none),
@@ -348,7 +238,7 @@ async fn a_changed_token_file_counts_without_a_restart_and_a_faulty_one_does_not
     eventually("the fault is logged", async || {
         ops.page("/logging")
             .await
-            .contains("line 1: the second word must be read, submit or admin")
+            .contains("line 1: the second word must be read, own, submit or admin")
             .then_some(())
     })
     .await;

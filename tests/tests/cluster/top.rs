@@ -50,13 +50,13 @@ async fn top_follows_jobs_and_the_window_and_restores_the_terminal() {
     let mut terminal = Terminal::open(&cluster.urls(), TOP);
     shows_rows(&terminal, &[&["leader master"], &["jobs: 0 running, 0 queued"], &["master", "0/1", "alive"]])
         .await;
-    let [failed, running, waiting] = submit_three(&cluster).await;
+    submit_three(&cluster).await;
     let rows = [
         &["jobs: 1 running, 1 queued, 1 failed"] as &[&str],
         &["master", "[##########] 1/1"],
-        &[&running[18..], r"Übung \u{1b}]0;", "master"],
-        &[&waiting[18..], "next one", "queued"],
-        &[&failed[18..], "exit code 3: no such table"],
+        &["%2", r"Übung \u{1b}]0;", "master"],
+        &["%3", "next one", "queued"],
+        &["%1", "exit code 3: no such table"],
     ];
     assert_eq!(shows_rows(&terminal, &rows).await.len(), 30);
     eventually("the rate shows new jobs", async || {

@@ -75,6 +75,35 @@ chmod 600 /var/lib/understudy/lock
 eventually understudy health
 "#;
 
+/// Isolation under the unit, with the secrets below `/etc`, which jobs see.
+const ISOLATED: &str = r#"
+# As on a real machine: Docker covers parts of /proc.
+mount -t proc proc /proc
+systemctl restart understudy
+timeout 60 sh -c 'until /root/understudy health; do sleep 0.2; done'
+look="cat /etc/understudy/token /etc/understudy/cluster.key /var/lib/understudy/identity 2>/dev/null | wc -c
+  kill -0 $(systemctl show --value -p MainPID understudy) 2>/dev/null || echo alone; id -un"
+run() { /root/understudy run sh "$@" --max-attempts 1 2>&1; }
+run "$look" | xargs | grep -x '[1-9][0-9]* understudy'
+install -d -o understudy /srv/lab
+printf '[isolation]\nenabled = true\nwrite = ["/srv/lab"]\n' >>/etc/understudy/node.toml
+systemctl reload understudy
+run "$look" | xargs | grep -x '0 alone understudy'
+run true --workdir /etc/understudy --output token | grep isolation.write
+run 'ln -s /etc/understudy way' --workdir /srv/lab --output way/token | grep 'a link'
+run 'tail /dev/zero' --memory 64M | grep 'memory limit'
+
+# A running job does not see a token file that replaces the old one.
+job=$(/root/understudy submit sh 'touch /tmp/mine began; until [ -e end ]; do sleep 0.1; done; [ ! -e /etc/understudy/token ]' \
+  --workdir /srv/lab --output began --at-most-once)
+timeout 60 sh -c 'until [ -e /srv/lab/began ]; do sleep 0.1; done'
+run '[ ! -e /tmp/mine ] && [ ! -e /var/lib/understudy/scratch ]'
+sed -i '' /etc/understudy/token
+systemctl reload understudy
+touch /srv/lab/end
+/root/understudy wait "$job"
+"#;
+
 /// `init --service` with the package, and after a purge with the program alone, which root has in its home folder.
 const SETUP: &str = r#"
 set_up() {
@@ -120,6 +149,8 @@ impl Machine {
         ]);
         // systemd mounts file systems, for itself and for the service.
         run.args(["--cap-add=SYS_ADMIN", "--security-opt=apparmor=unconfined", "--env=container=docker"]);
+        // Bubblewrap needs namespaces and `pivot_root`.
+        run.arg("--security-opt=seccomp=unconfined");
         run.arg(format!("--volume={}:/given:ro", given.display()));
         Self(output(run.args(["--hostname=localhost", image, "sh", "-c", BOOT])))
     }
@@ -155,6 +186,7 @@ fn the_service_sends_mail_as_the_manual_says_keeps_jobs_through_a_reload_and_is_
         output(Command::new("docker").args(["exec", &machine.0, "sh", "-euxc", STORY]));
         if server == "postfix" {
             output(Command::new("docker").args(["exec", &machine.0, "sh", "-euxc", SETUP]));
+            output(Command::new("docker").args(["exec", &machine.0, "sh", "-euxc", ISOLATED]));
         }
     }
 }

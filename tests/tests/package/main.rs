@@ -37,7 +37,8 @@ fn check_service(unit: &str, control: &str) {
     // systemd ignores this key in `[Service]`.
     assert_eq!(of_unit(head, "StartLimitIntervalSec"), "0");
     assert_eq!((of_unit(service, "Delegate"), of_unit(service, "RestartPreventExitStatus")), ("yes", "2"));
-    assert!(control.lines().any(|line| line == "Recommends: ca-certificates"), "{control}");
+    let recommended = control.lines().find_map(|line| line.strip_prefix("Recommends: "));
+    assert_eq!(recommended, Some("ca-certificates, bubblewrap"), "{control}");
 }
 
 /// Creates a root folder without packages and users for dpkg.

@@ -13,8 +13,8 @@ use crate::arrows::ARROWS;
 /// Packages without the standard library, so that the compiler keeps clocks, files, sockets and threads out.
 const NO_STD_PACKAGES: &[&str] = &["file-policy", "master", "protocol", "text", "worker"];
 
-/// Packages with the same restriction whose engine needs the standard library.
-const PURE_PACKAGES: &[&str] = &["node-core", "consensus", "simulator"];
+/// Packages with the same restriction whose libraries need the standard library.
+const PURE_PACKAGES: &[&str] = &["node-core", "consensus", "simulator", "slurm"];
 
 /// Names that pure packages must not use: access to the outside, and anything that differs between two runs with the same input.
 const WORLDLY: &[&str] = &[

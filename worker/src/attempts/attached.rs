@@ -207,6 +207,7 @@ impl Worker {
     /// Gives an attempt to a free worker that accepts it. Returns false if there is none.
     pub(super) fn start_attached(&mut self, dispatch: &Dispatch) -> bool {
         let worker = match &dispatch.spec.extensions.recodex {
+            _ if dispatch.spec.needs_protection() => None,
             Some(evaluation) => {
                 self.attached.assign_in_pools(&self.offer.pools_for(evaluation), dispatch.attempt)
             }

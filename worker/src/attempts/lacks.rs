@@ -16,6 +16,8 @@ pub struct MissingResources {
     pub folders: BTreeSet<String>,
     /// Stored files that the node cannot get. It accepts no jobs that need them.
     pub files: BTreeMap<FileSum, FileLack>,
+    /// The digests of secrets that the node cannot decrypt. It accepts no jobs that need them.
+    pub secrets: BTreeSet<String>,
 }
 
 impl MissingResources {
@@ -27,6 +29,9 @@ impl MissingResources {
         if !self.folders.is_empty() {
             offer.headers.insert(LACKS_FOLDER_HEADER.to_string(), self.folders.clone());
         }
+        if !self.secrets.is_empty() {
+            offer.headers.insert(protocol::secret::LACKS_SECRET_HEADER.to_string(), self.secrets.clone());
+        }
         for (sum, lack) in &self.files {
             offer.headers.entry(lack.header().to_string()).or_default().insert(FileLack::value(*sum));
         }
@@ -34,6 +39,12 @@ impl MissingResources {
 }
 
 impl Worker {
+    /// Updates the images that the node offers.
+    pub fn set_images(&mut self, images: BTreeSet<String>) {
+        self.offer.set_protection(self.offer.isolates(), images);
+        self.report();
+    }
+
     /// Updates the missing resources.
     pub fn set_missing_resources(&mut self, lacks: MissingResources) {
         if self.lacks != lacks {

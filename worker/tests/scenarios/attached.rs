@@ -188,3 +188,20 @@ fn a_jobs_own_timeout_ends_it_and_the_late_answer_is_dropped() {
     let outputs = node.drain();
     assert_eq!((results(&outputs), handed(&outputs)), (vec![], vec![(ANNA, attempt(2, 1))]));
 }
+
+#[test]
+fn an_isolated_job_goes_to_no_attached_worker_and_back_unless_the_node_isolates_it() {
+    for (isolates, class, runs) in [(true, "sh", true), (false, "sh", false), (true, "B", false)] {
+        let mut offer = Offer { slots: 1, classes: ["sh".to_string()].into(), ..Offer::default() };
+        offer.set_protection(isolates, [].into());
+        let mut node = Worker::new(offer).with_answer_timeouts(AnswerTimeouts::default());
+        node.on_session(true);
+        node.attach_lab_worker(ANNA, class);
+        let mut spec = submit::defaults(class);
+        spec.extensions.isolated = true;
+        give(&mut node, attempt(1, 1), spec);
+        let outputs = node.drain();
+        assert_eq!(handed(&outputs), []);
+        assert_eq!((node.running() == 1, last_report(&outputs).returned.is_empty()), (runs, runs), "{class}");
+    }
+}

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypeVar, overload
 from urllib.parse import quote
 
 from ._batch import Batch
-from ._errors import Invalid, UnderstudyError
+from ._errors import Invalid, NotFound, UnderstudyError
 from ._fields import JobFields, StrPath, converted, split_keywords
 from ._files import Sender
 from ._function import Function
@@ -200,8 +200,10 @@ class Cluster(concurrent.futures.Executor):
         submission.send("PUT", schedule._path, {"cron": cron, "job": submission.job([args]), **given})
         return schedule
 
-    def job(self, id: str) -> Job[Any]:
-        """The job with this id, whoever has submitted it. Raises `NotFound` if there is none."""
+    def job(self, id: str | int) -> Job[Any]:
+        """The job with this id or number (`42`, `"%42"`), whoever submitted it. Raises `NotFound` if there is none."""
+        if isinstance(id, int) or id.startswith("%"):
+            id = self._id_of(str(id).removeprefix("%"))
         path = f"/api/v1/jobs/{quote(id, safe='')}"
         info = self._nodes.json("GET", path)
         is_function = "\ndef _understudy_run(" in (self._nodes.json("GET", f"{path}/fields").get("payload") or "")
@@ -209,6 +211,12 @@ class Cluster(concurrent.futures.Executor):
         job._end(info)
         self._waiter.add([] if job.done() else [job])
         return job
+
+    def _id_of(self, number: str) -> str:
+        found = self._nodes.json("GET", f"/api/v1/jobs?number={int(number)}")["items"]
+        if not found:
+            raise NotFound(f"no job has the number %{number}", "not-found", 404)
+        return str(found[0]["id"])
 
     def status(self) -> dict[str, Any]:
         """Leader, nodes and the number of jobs by state."""

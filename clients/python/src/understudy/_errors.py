@@ -47,7 +47,7 @@ class JobFailed(UnderstudyError):
     """A job has failed. That of a function is also an instance of the class that the function has raised."""
 
     job: Job[Any]
-    #: `exit`, `signal`, `timeout`, `quiet`, `memory`, `lost`, `unsatisfiable`, `expired` or `dependency`.
+    #: `exit`, `signal`, `timeout`, `quiet`, `memory`, `lost`, `unsatisfiable`, `expired`, `dependency` or `input`.
     reason: str
     exit_code: int | None
     #: The end of standard error.

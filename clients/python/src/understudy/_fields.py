@@ -6,6 +6,7 @@ import difflib
 import getpass
 import inspect
 import os
+import re
 import sys
 import warnings
 from collections.abc import Iterable, Mapping, Sequence
@@ -20,7 +21,8 @@ StrPath: TypeAlias = "str | os.PathLike[str]"
 #: Seconds, or a text such as `10m`.
 Duration: TypeAlias = "float | str | timedelta"
 Parent: TypeAlias = "Job[Any] | Batch[Any] | str"
-ParentEnd: TypeAlias = "Parent | tuple[Parent, Literal['succeeded', 'failed', 'ended']]"
+ParentEnd: TypeAlias = "Parent | tuple[Parent, Literal['succeeded', 'failed', 'unsuccessful', 'ended']]"
+Source: TypeAlias = "Parent | tuple[Parent, StrPath]"
 
 
 class JobFields(TypedDict, total=False):
@@ -36,6 +38,8 @@ class JobFields(TypedDict, total=False):
     env: Mapping[str, object]
     #: Files and folders to send, or their paths or contents by the names that they get.
     files: StrPath | Iterable[StrPath] | Mapping[str, StrPath | bytes]
+    #: Jobs and batches whose outputs the job waits for and gets; `(job, "parts/*")` for those that match.
+    input_from: Source | Sequence[Source]
     workdir: StrPath
     outputs: StrPath | Iterable[StrPath]
     labels: Mapping[str, object]
@@ -60,6 +64,16 @@ class JobFields(TypedDict, total=False):
     #: A duration, or `auto`.
     lost_after: Duration
     nice: int
+    isolated: bool
+    image: str
+    #: Names of stored secrets, which the program gets as variables.
+    secrets: Sequence[str]
+    #: Variables that no answer shows. `env` wins.
+    private_env: Mapping[str, str]
+    #: Give each attempt a token to read and requeue its job.
+    credential: bool
+    #: Do not start until released.
+    held: bool
     #: 1 unless `retry` is given.
     max_attempts: int
     max_lost: int
@@ -116,6 +130,8 @@ def _converted(name: str, value: Any) -> Any:
         return str(Path(value).expanduser().absolute())
     if name == "outputs":
         return [os.fspath(one) for one in ([value] if isinstance(value, (str, os.PathLike)) else value)]
+    if name == "input_from":
+        return _sources(value)
     return _parents(value) if name == "after" else value
 
 
@@ -145,9 +161,22 @@ def _parents(after: Any, on: str = "succeeded") -> list[dict[str, str]]:
         return [{"job": after if isinstance(after, str) else after.id, "on": on}]
     if isinstance(after, Batch):
         return [{"job": batch, "on": on} for batch in after.ids]
-    if isinstance(after, tuple) and len(after) == 2 and after[1] in ("succeeded", "failed", "ended"):
+    if isinstance(after, tuple) and len(after) == 2 and after[1] in ("succeeded", "failed", "unsuccessful", "ended"):
         return _parents(*after)
     return [parent for one in after for parent in _parents(one, on)]
+
+
+def _sources(given: Any) -> list[dict[str, str]]:
+    if isinstance(given, str) and ":" in given:
+        given = tuple(given.split(":", 1))
+    if isinstance(given, (str, Job, Batch)):
+        return [{"job": parent["job"]} for parent in _parents(given)]
+    if isinstance(given, tuple) and len(given) == 2 and isinstance(given[1], (str, os.PathLike)):
+        pattern = os.fsdecode(given[1])
+        # Two ids are two jobs.
+        if not re.fullmatch("[0-7][0-9A-Z]{25}(:.*)?", pattern):
+            return [{**source, "pattern": pattern} for source in _sources(given[0])]
+    return [source for one in given for source in _sources(one)]
 
 
 def _of_user() -> dict[str, Any]:

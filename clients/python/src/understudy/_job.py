@@ -59,6 +59,11 @@ class Job(Future[T]):
         return str(self.info()["state"])
 
     @property
+    def number(self) -> int | None:
+        """What commands and pages show as `%42`. Jobs from before version 0.4 have none."""
+        return self.info().get("number")
+
+    @property
     def url(self) -> str:
         """The page of the job."""
         return f"{self._nodes.preferred}/jobs/{self.id}"
@@ -89,6 +94,10 @@ class Job(Future[T]):
                     raise
                 self._end(self.info())
         return self.cancelled()
+
+    def requeue(self) -> None:
+        """Stops the running attempt without counting it. The job then waits for the next one."""
+        self._nodes.json("POST", f"{self._path}/requeue")
 
     def save(self, folder: str | os.PathLike[str] = ".") -> list[Path]:
         """Waits for the end, and writes the files of `outputs` to this folder. It replaces those of the same name."""

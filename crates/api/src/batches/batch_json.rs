@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api_types::{Batch, FinalJob};
+use api_types::{Batch, FinalJob, PipelineStep};
 use master::Ledger;
 use node::NodeView;
-use protocol::{BatchRecord, JobState};
+use protocol::{BatchCounts, BatchRecord, JobState};
 use system::clock::wall_ms;
 use text::text_of_time;
 
@@ -18,18 +18,22 @@ pub(crate) async fn of_all(view: NodeView, records: Vec<Arc<BatchRecord>>) -> Ve
 
 fn of(ledger: &Ledger, record: &BatchRecord, now_ms: u64) -> Batch {
     let counts = record.counts;
-    let mut by_state: BTreeMap<String, u32> =
-        JobState::ALL.into_iter().map(|state| (state.name().to_string(), 0)).collect();
-    let ended = [
-        (JobState::Succeeded, counts.succeeded),
-        (JobState::Failed, counts.failed),
-        (JobState::Cancelled, counts.cancelled),
-    ];
-    by_state.extend(ended.map(|(state, jobs)| (state.name().to_string(), jobs)));
+    let (mut by_state, mut steps) = (ended_by_state(counts), steps(record));
     let final_id = record.final_job.map(|last| last.job);
     let items = record.newest_jobs().filter(|job| counts.open > 0 && Some(*job) != final_id);
-    for state in items.filter_map(|job| ledger.state(job)).filter(|state| !state.is_terminal()) {
+    for (job, state) in
+        items.filter_map(|job| Some((job, ledger.state(job).filter(|state| !state.is_terminal())?)))
+    {
         *by_state.entry(state.name().to_string()).or_default() += 1;
+        if let Some(step) =
+            ledger.spec(job).and_then(|spec| steps.get_mut(spec.extensions.step.as_ref()?.position))
+        {
+            let count = step.counts.entry(state.name().to_string()).or_default();
+            *count += 1;
+            if state == JobState::Blocked && *count == step.total {
+                step.state = state.name().to_string();
+            }
+        }
     }
     let final_job = record.final_job.map(|last| FinalJob {
         id: last.job.to_string(),
@@ -46,11 +50,32 @@ fn of(ledger: &Ledger, record: &BatchRecord, now_ms: u64) -> Batch {
         progress: share(total - counts.open, total),
         counts: by_state,
         final_job,
+        steps,
         submitted_at: text_of_time(record.submitted_wall_ms),
         started_at: text_of_time(record.started_wall_ms),
         finished_at: record.finished_wall_ms.map(text_of_time),
         elapsed_ms: record.finished_wall_ms.unwrap_or(now_ms).saturating_sub(record.started_wall_ms),
     }
+}
+
+/// The open states have 0.
+fn ended_by_state(mut counts: BatchCounts) -> BTreeMap<String, u32> {
+    counts.open = 0;
+    JobState::ALL.into_iter().map(|state| (state.name().to_string(), *counts.of(state))).collect()
+}
+
+/// The steps without their open jobs.
+fn steps(record: &BatchRecord) -> Vec<PipelineStep> {
+    let steps = record.steps.iter().map(|step| PipelineStep {
+        name: step.name.clone(),
+        after: step.parents.iter().map(|parent| record.steps[*parent].name.clone()).collect(),
+        each: step.has_each,
+        state: step.counts.end().unwrap_or(JobState::Running).name().to_string(),
+        total: step.counts.items(),
+        counts: ended_by_state(step.counts),
+        cached: step.cached,
+    });
+    steps.collect()
 }
 
 #[expect(clippy::float_arithmetic, reason = "only shown")]

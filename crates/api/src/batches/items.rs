@@ -1,4 +1,4 @@
-//! The newest job of each item of a batch, in the order of submission. The record of a batch has only counts, so its jobs are read
+//! The newest job of each item of a batch, in the order of steps and of submission. The record of a batch has only counts, so its jobs are read
 //! from ledger and history, and a few numbers of each are kept.
 
 use std::collections::BTreeMap;
@@ -18,6 +18,8 @@ pub(crate) struct Item {
     pub(crate) id: JobId,
     /// The oldest known job of the same item.
     pub(crate) first: JobId,
+    /// The position of its step in a pipeline.
+    pub(crate) step: Option<usize>,
     pub(crate) state: JobState,
     pub(crate) has_not_started: bool,
     pub(crate) finished_ms: Option<u64>,
@@ -84,6 +86,7 @@ impl Scan {
         let newest = self.by_first.remove(&job.id).unwrap_or_else(|| Item {
             id: job.id,
             first: job.id,
+            step: extensions.step.as_ref().map(|step| step.position),
             state: job.state,
             has_not_started: job.reason == Some(FailureReason::Dependency),
             finished_ms: job.finished_wall_ms,
@@ -100,7 +103,9 @@ impl Scan {
     }
 
     fn finish(self) -> Items {
-        let all: Vec<Item> = self.by_first.into_iter().map(|(first, item)| Item { first, ..item }).collect();
+        let mut all: Vec<Item> =
+            self.by_first.into_iter().map(|(first, item)| Item { first, ..item }).collect();
+        all.sort_by_key(|item| item.step);
         let positions = all.iter().map(|item| item.id).zip(0..).collect();
         Items { all, positions, ..self.items }
     }

@@ -9,6 +9,7 @@ use axum::body::Body;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use http_service::{Problem, ProblemKind};
 use node::NodeView;
+use protocol::pipeline::RUN_IDS;
 use protocol::submit::fingerprint;
 use protocol::{
     Answer, Batch, BatchRecord, BatchRound, FailureReason, JobId, JobSpec, JobState, Parent, Refusal,
@@ -29,7 +30,7 @@ use crate::submit::parents;
 pub(crate) async fn retry(context: ApiContext, call: Call, body: Body) -> Reply {
     let id = call.id()?;
     let key = call.key()?;
-    let options = RetryOptions::read(&call, body).await?;
+    let options = RetryOptions::read(&context, &call, body).await?;
     check_level(&context).await?;
     let Some(view) = context.confirmed_view(CONFIRM_PATIENCE).await else {
         let detail =
@@ -39,7 +40,7 @@ pub(crate) async fn retry(context: ApiContext, call: Call, body: Body) -> Reply 
     let (view, record) = known(&context, view, id).await?;
     let hash = fingerprint("retry batch", &json!(format!("{id}{}", options.text)));
     if let Some((first, known_hash)) = key.as_ref().and_then(|key| view.ledger.job_of_key(key)) {
-        return repeated(&record, first, known_hash == hash);
+        return repeated(&context, &record, first, known_hash == hash).await;
     }
     if record.end().is_none() {
         return Err(problem::refused(Refusal::BatchOpen { batch: id }, Some(id)));
@@ -50,7 +51,7 @@ pub(crate) async fn retry(context: ApiContext, call: Call, body: Body) -> Reply 
         let detail = "every job of the batch has succeeded, so there is none to retry";
         return Err(Problem::new(ProblemKind::Ended, detail).about(Some(id)).not_accepted());
     }
-    let first = context.generate_ids(old.len())?;
+    let first = context.generate_ids(if record.steps.is_empty() { old.len() } else { RUN_IDS })?;
     let specs = specs(&context, &view, &record, (&old, first), &options).await?;
     drop(view);
     let jobs = Batch { first, specs, key, fingerprint: hash };
@@ -65,12 +66,12 @@ pub(crate) async fn retry(context: ApiContext, call: Call, body: Body) -> Reply 
     if context.is_stopped() {
         return Err(problem::outcome_unknown(Some(id)));
     }
-    let reply = reply(Some(id), (first, jobs as usize), has_final);
+    let reply = reply(&context, Some(id), (first, jobs as usize), has_final).await;
     Ok(response::created(response::json(&AcceptedBatch { round: Some(record.round + 1), ..reply }), replayed))
 }
 
 /// Answers a request whose idempotency key is known: `first` is the first job that it made.
-fn repeated(record: &BatchRecord, first: JobId, is_same: bool) -> Reply {
+async fn repeated(context: &ApiContext, record: &BatchRecord, first: JobId, is_same: bool) -> Reply {
     if !is_same {
         return Err(problem::refused(Refusal::KeyReused { job: first }, None));
     }
@@ -81,7 +82,7 @@ fn repeated(record: &BatchRecord, first: JobId, is_same: bool) -> Reply {
     }
     let is_final = |job: JobId| record.final_job.is_some_and(|last| last.job == job);
     let has_final = first.following(jobs as usize).any(is_final);
-    let reply = reply(Some(record.id), (first, jobs as usize), has_final);
+    let reply = reply(context, Some(record.id), (first, jobs as usize), has_final).await;
     Ok(response::created(response::json(&AcceptedBatch { round: Some(record.round), ..reply }), true))
 }
 
@@ -112,8 +113,9 @@ async fn specs(
         // Changes are meant for the jobs that went wrong, not for those that only follow them.
         let is_final = record.final_job.is_some_and(|last| last.job == id) && old.len() > 1;
         let is_new = |parent: &Parent| parent.job.0.wrapping_sub(first.0) < old.len() as u128;
-        let follows = job.reason == Some(FailureReason::Dependency) && after.iter().any(is_new);
-        let mut spec = if is_final || follows { options.unchanged(&job) } else { options.changed(&job)? };
+        let follows = job.reason == Some(FailureReason::Dependency)
+            && (after.iter().any(is_new) || job.spec.extensions.step.is_some());
+        let mut spec = if is_final || follows { options.following(&job)? } else { options.changed(&job)? };
         spec.extensions.after = after;
         Ok(Arc::new(spec))
     };
@@ -167,6 +169,8 @@ mod tests {
     #[test]
     fn new_jobs_wait_for_the_newest_of_their_parents() {
         let record = BatchRecord {
+            steps: Vec::new(),
+            submitter: None,
             id: JobId(99),
             name: String::new(),
             webhooks: Vec::new(),

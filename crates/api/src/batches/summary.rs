@@ -6,16 +6,23 @@ use std::sync::Arc;
 use api_types::{BATCH_PARTS, BatchNode, BatchPart, BatchStep, BatchSummary};
 use http_service::Problem;
 use node::{NodeView, json};
-use protocol::{JobState, NodeId};
+use protocol::{BatchRecord, JobState, NodeId};
 use system::clock::wall_ms;
+use tokio::time::Instant;
 
 use super::items::{Item, Items};
 use super::{batch_json, find};
 use crate::context::ApiContext;
+use crate::files::pictures;
 use crate::http::call::Call;
 use crate::http::response::{self, Reply, with_age};
 use crate::limits::{RATE_ENDS, RATE_WINDOW_MS, SUMMARY_RUNNING, SUMMARY_STEPS};
 
+/// Most pictures of a listed job.
+const STEP_PICTURES: usize = 6;
+/// The end of an output in which its last line is searched, and the most characters of that line.
+const TAIL_BYTES: usize = 4 << 10;
+const LINE_CHARS: usize = 200;
 /// A part has the first of these states that one of its jobs has.
 const WORST_FIRST: [JobState; 7] = {
     use JobState::*;
@@ -27,7 +34,7 @@ pub(crate) async fn summary(context: ApiContext, call: Call) -> Reply {
     let most_parts = call.number("parts")?.unwrap_or(BATCH_PARTS) as usize;
     let skip = call.number("skip")?.unwrap_or(0) as usize;
     let own = if call.flag("stale")? { Some(context.view().await?) } else { None };
-    let (view, record) = match own.and_then(|view| Some((view.ledger.batch(id).cloned()?, view))) {
+    let (view, record) = match own.and_then(|view| Some((context.batch(&view.ledger, id).cloned()?, view))) {
         Some((record, view)) => (view, record),
         None => find(&context, id).await?,
     };
@@ -35,6 +42,12 @@ pub(crate) async fn summary(context: ApiContext, call: Call) -> Reply {
     let all = &items.all;
     let count = |state: JobState| all.iter().filter(|item| item.state == state).count() as u32;
     let jobs_per_part = all.len().div_ceil(most_parts).max(1);
+    let has_results = call.flag("results")?;
+    let listed = if has_results || items.has_parents {
+        listed(&items, &record, call.get("step"))?
+    } else {
+        Vec::new()
+    };
     let steps_end = skip.saturating_add(SUMMARY_STEPS);
     let batch = batch_json::of_all(view.clone(), vec![Arc::clone(&record)]).await.pop().unwrap_or_default();
     // The final job has a limit of its own.
@@ -51,13 +64,28 @@ pub(crate) async fn summary(context: ApiContext, call: Call) -> Reply {
         parts: all.chunks(jobs_per_part).filter_map(part).collect(),
         nodes: nodes(all, &view),
         running: running(all, &view),
-        steps: if items.has_parents { steps(&context, &view, &items, skip).await? } else { Vec::new() },
-        next_steps: (items.has_parents && steps_end < all.len()).then_some(steps_end as u32),
+        steps: steps(&context, &view, &items, listed.get(skip..).unwrap_or_default(), has_results).await?,
+        next_steps: (steps_end < listed.len()).then_some(steps_end as u32),
         memory_peak_bytes: alike().filter_map(|item| item.memory_peak_bytes).max(),
         suggested_memory_bytes: alike().filter_map(|item| item.suggested_memory_bytes).max(),
     };
-    crate::jobs::usage::add(&context, &view, body.running.iter_mut().collect()).await;
+    let shown = body.running.iter_mut().chain(body.steps.iter_mut().map(|step| &mut step.job));
+    crate::jobs::usage::add(&context, &view, shown.collect()).await;
     Ok(with_age(response::json(&body), Some(view.leaderless_ms).filter(|age_ms| *age_ms > 0)))
+}
+
+/// All items, or those of one step, with their places among all.
+fn listed<'a>(
+    items: &'a Items,
+    record: &BatchRecord,
+    step: Option<&str>,
+) -> Result<Vec<(&'a Item, u32)>, Problem> {
+    let position = |name| {
+        let position = record.steps.iter().position(|step| step.name == name);
+        position.ok_or_else(|| Problem::invalid("step", "is not a step of this batch"))
+    };
+    let wanted = step.map(position).transpose()?;
+    Ok(items.all.iter().zip(0..).filter(|(item, _)| wanted.is_none() || item.step == wanted).collect())
 }
 
 fn part(items: &[Item]) -> Option<BatchPart> {
@@ -115,10 +143,11 @@ async fn steps(
     context: &ApiContext,
     view: &NodeView,
     items: &Items,
-    skip: usize,
+    listed: &[(&Item, u32)],
+    has_results: bool,
 ) -> Result<Vec<BatchStep>, Problem> {
-    let mut steps = Vec::new();
-    for (item, position) in items.all.iter().zip(0..).skip(skip).take(SUMMARY_STEPS) {
+    let (mut steps, deadline) = (Vec::new(), Instant::now() + pictures::SEARCH_TIME);
+    for &(item, position) in listed.iter().take(SUMMARY_STEPS) {
         let Some(job) = context.job(view, item.id).await? else { continue };
         let mut after = job.spec.extensions.after.clone();
         // A job that is retried by itself waits for no other one, but keeps its place among them.
@@ -129,9 +158,21 @@ async fn steps(
             after.clone_from(&first.spec.extensions.after);
         }
         let after = after.iter().filter_map(|parent| items.position(parent.job)).collect();
-        steps.push(BatchStep { position, job: json::listed_job(&job.into(), view), after });
+        let shown = json::listed_job(&Arc::clone(&job).into(), view);
+        let mut step = BatchStep { position, job: shown, after, ..BatchStep::default() };
+        if has_results && let Some(result) = &job.result {
+            let is_long = step.job.result.as_ref().is_some_and(|listed| listed.output.is_none());
+            step.last_line = is_long.then(|| last_line(&result.output));
+            step.pictures = pictures::of_job(context, view, &job, STEP_PICTURES, deadline).await;
+        }
+        steps.push(step);
     }
     Ok(steps)
+}
+
+fn last_line(output: &[u8]) -> String {
+    let tail = text::plain_text(&String::from_utf8_lossy(&output[output.len().saturating_sub(TAIL_BYTES)..]));
+    tail.trim_end().lines().next_back().unwrap_or_default().chars().take(LINE_CHARS).collect()
 }
 
 #[cfg(test)]
@@ -142,6 +183,7 @@ mod tests {
 
     fn item(state: JobState, times_ms: Option<(u64, u64)>) -> Item {
         Item {
+            step: None,
             id: JobId(1),
             first: JobId(1),
             state,

@@ -35,6 +35,7 @@ pub(crate) fn node(context: &ApiContext, member: &Member, view: &NodeView) -> No
         // A node that is stopped may not have reported to a new leader.
         chaos: stopped || offer.headers.contains_key(CHAOS_HEADER),
         lacks: offer.missing_resource().map(str::to_owned),
+        cpu_total_milli: load.cpu_total_milli,
         cpu_percent: cpu_percent(load),
         memory_used_bytes: load.memory_used_bytes,
         memory_total_bytes: load.memory_total_bytes,
@@ -49,12 +50,20 @@ pub(crate) fn node(context: &ApiContext, member: &Member, view: &NodeView) -> No
         slots: offer.slots,
         running: entry.map_or(0, |entry| entry.running),
         classes: offer.served_classes().map(String::from).collect(),
+        isolates: offer.isolates(),
+        images: offer.images().cloned().collect(),
         headers: offer
             .headers
             .into_iter()
             .filter(|(name, _)| {
                 ![LACKS_HEADER, CHAOS_HEADER, CERTIFICATE_HEADER, RESERVED_FOR_HEADER]
                     .contains(&name.as_str())
+                    && !protocol::protection::HEADERS.contains(&name.as_str())
+                    && name != protocol::quota::HEADER
+            })
+            // The folders are those that jobs have asked for.
+            .filter(|(name, _)| {
+                name != protocol::LACKS_FOLDER_HEADER || !context.node.settings.security.has_private_jobs()
             })
             .collect(),
         resources: amounts(&offer.resources),

@@ -53,8 +53,22 @@ pub(crate) async fn status(context: ApiContext, call: Call) -> Reply {
         nodes: all(&context, &view).await,
         jobs: counts(&view),
         leaderless_ms: leaderless_ms(&view),
+        other_limits: with_other_limits(&view),
     });
     Ok(with_age(response, Some(view.leaderless_ms).filter(|age_ms| *age_ms > 0)))
+}
+
+/// The nodes that would change the limits of submitters if they became the leader.
+fn with_other_limits(view: &NodeView) -> Vec<String> {
+    let in_force = view.ledger.quotas().checksum();
+    let has_reported = view.roster.iter().filter(|node| node.alive && node.level.is_some());
+    has_reported
+        .filter(|node| Some(node.id) != view.leader && !view.ledger.is_ephemeral(node.id))
+        .filter(|node| {
+            node.offer.headers.get(protocol::quota::HEADER).and_then(|sums| sums.first()) != in_force.as_ref()
+        })
+        .map(|node| json::node_name(&view.ledger, node.id))
+        .collect()
 }
 
 /// Number of jobs by state.

@@ -28,13 +28,20 @@ pub(crate) fn newer_fields(request: &Request) -> Vec<NewerField> {
         Request::SubmitAll(batch) => of_batch(batch, 0),
         // The request itself needs this level already.
         Request::SubmitBatch(round) => of_batch(&round.jobs, BATCH_LEVEL),
+        Request::Schedule(ScheduleOrder::Put { schedule, .. }) => {
+            let newer = asked_fields(&schedule.job).filter(|(_, level)| *level > CLIENT_FIELDS_LEVEL);
+            newer.map(|(name, level)| NewerField { name: format!("job.{name}"), level }).collect()
+        }
         _ => Vec::new(),
     }
 }
 
 /// The fields that a user asked for, and that need a level above 0.
 fn asked_fields(spec: &JobSpec) -> impl Iterator<Item = (&'static str, u16)> + use<> {
-    spec.extensions.newer_fields().filter(|(name, _)| !CLIENT_FIELDS.contains(name))
+    let asked = spec.extensions.newer_fields().filter(|(name, _)| !CLIENT_FIELDS.contains(name));
+    // Older programs store a hold, but do not expect it in a submission.
+    asked
+        .map(|(name, level)| (name, if name == "held" { protocol::adjustment::REQUEUE_LEVEL } else { level }))
 }
 
 /// Whether some job of a request has fields that its program added by itself.
@@ -59,9 +66,7 @@ pub(crate) fn specs_mut(request: &mut Request) -> &mut [Arc<JobSpec>] {
         Request::Submit { spec, .. } => std::slice::from_mut(spec),
         Request::SubmitAll(batch) => &mut batch.specs,
         Request::SubmitBatch(round) => &mut round.jobs.specs,
-        Request::Schedule(ScheduleOrder::Put { schedule, .. }) => {
-            std::slice::from_mut(&mut Arc::make_mut(schedule).job)
-        }
+        Request::Schedule(ScheduleOrder::Put { schedule, .. }) => Arc::make_mut(schedule).jobs_mut(),
         _ => &mut [],
     }
 }

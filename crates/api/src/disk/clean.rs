@@ -162,7 +162,8 @@ impl Needs {
             }
         }
         for job in ledger.newest(None).filter(|job| !job.state.is_terminal()) {
-            for parent in job.spec.extensions.after.iter().map(|parent| parent.job) {
+            let run = job.spec.extensions.step.as_ref().map(|step| step.run);
+            for parent in job.spec.extensions.after.iter().map(|parent| parent.job).chain(run) {
                 let why = || format!("the open job {} comes after {parent}", job.id);
                 match ledger.batch(parent) {
                     Some(batch) if batch.end().is_some() => needs.add_since(batch.submitted_wall_ms, why),

@@ -21,7 +21,7 @@ fn specs(request: &Request) -> &[Arc<JobSpec>] {
         Request::Submit { spec, .. } => std::slice::from_ref(spec),
         Request::SubmitAll(batch) => &batch.specs,
         Request::SubmitBatch(round) => &round.jobs.specs,
-        Request::Schedule(ScheduleOrder::Put { schedule, .. }) => std::slice::from_ref(&schedule.job),
+        Request::Schedule(ScheduleOrder::Put { schedule, .. }) => schedule.jobs(),
         _ => &[],
     }
 }
@@ -34,6 +34,9 @@ pub(crate) async fn send(
 ) -> Result<(Answer, Option<JobSnapshot>), Problem> {
     // A node whose disk has failed refuses at once.
     if context.node.handle.disk.failure().is_none() {
+        if specs(&request).iter().any(|spec| !spec.extensions.secrets.is_empty()) {
+            Box::pin(crate::people::secrets::check(context, specs(&request))).await?;
+        }
         if level::has_client_fields(&request) {
             // Boxed to keep this future small.
             Box::pin(context.fit_client_fields(&mut request)).await;

@@ -44,7 +44,8 @@ pub(crate) fn check_kept(view: &NodeView, job: &Job, name: &str) -> Result<(), P
     Err(Problem::new(ProblemKind::Forgotten, detail))
 }
 
-fn check_result(view: &NodeView, job: &Job) -> Result<(), Problem> {
+/// The same for all stored files of its result.
+pub(crate) fn check_result(view: &NodeView, job: &Job) -> Result<(), Problem> {
     let first = job.result.as_ref().and_then(|result| result.stored_files.first());
     first.map_or(Ok(()), |file| check_kept(view, job, &file.name))
 }
@@ -249,14 +250,14 @@ impl Write for BodyWriter {
 }
 
 /// Blocks.
-pub(super) struct StoredReader {
+pub(crate) struct StoredReader {
     runtime: Handle,
     pieces: Pin<Box<dyn Stream<Item = io::Result<Bytes>> + Send>>,
     piece: Bytes,
 }
 
 impl StoredReader {
-    pub(super) fn open(runtime: &Handle, store: &FileStore, file: &StoredFile) -> io::Result<Self> {
+    pub(crate) fn open(runtime: &Handle, store: &FileStore, file: &StoredFile) -> io::Result<Self> {
         let found = runtime.block_on(store.find(file.sum)).map_err(io::Error::other)?;
         Ok(Self {
             runtime: runtime.clone(),

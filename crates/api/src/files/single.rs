@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
@@ -13,12 +15,16 @@ use protocol::stored_file::TOP_FOLDER;
 use protocol::submit::is_file_name;
 use protocol::{FileKind, Job, StoredFile};
 use tokio::runtime::Handle;
+use tokio::time::timeout;
 
 use super::results::{StoredReader, archive_permit, check_kept};
-use super::{content, place_problem, store};
+use super::{content, pictures, place_problem, store};
 use crate::context::ApiContext;
 use crate::http::call::Call;
 use crate::http::response::Reply;
+
+/// Longest wait until an archive may be read.
+const TURN_PATIENCE: Duration = Duration::from_secs(2);
 
 /// A file of the result, or else an input.
 pub(crate) async fn of_job(context: &ApiContext, view: &NodeView, job: &Job, call: &Call) -> Reply {
@@ -29,7 +35,9 @@ pub(crate) async fn of_job(context: &ApiContext, view: &NodeView, job: &Job, cal
     for (inline, stored) in sides {
         if let Some(bytes) = inline.get(name).filter(|_| is_file_name(name)) {
             let read = |range: Range<u64>| bytes.slice(range.start as usize..range.end as usize).into();
-            return Ok(content(call, bytes.len() as u64, crate::jobs::job::media_type(bytes), read));
+            let picture = pictures::media_type(bytes, bytes.len() as u64);
+            let media_type = picture.unwrap_or_else(|| crate::jobs::job::media_type(bytes));
+            return Ok(content(call, bytes.len() as u64, media_type, read));
         }
         for (file, entry) in candidates(stored, name) {
             check_kept(view, job, name)?;
@@ -41,10 +49,12 @@ pub(crate) async fn of_job(context: &ApiContext, view: &NodeView, job: &Job, cal
                 None => Some(0..found.bytes),
             };
             if let Some(Range { start, end }) = extent {
+                let head = pictures::head(&store, found.clone(), start..end).await.unwrap_or_default();
+                let other = pictures::media_type(&head, end - start).unwrap_or("application/octet-stream");
                 let read = |range: Range<u64>| {
                     Body::from_stream(store.read(found, start + range.start..start + range.end))
                 };
-                let media_type = if is_tar { "application/x-tar" } else { "application/octet-stream" };
+                let media_type = if is_tar { "application/x-tar" } else { other };
                 return Ok(content(call, end - start, media_type, read));
             }
         }
@@ -71,7 +81,10 @@ async fn find_entry(
     archive: StoredFile,
     path: PathBuf,
 ) -> Result<Option<Range<u64>>, Problem> {
-    let (permit, runtime) = (archive_permit(context)?, Handle::current());
+    // A page asks for many pictures at once, and a browser does not ask again.
+    let turn = timeout(TURN_PATIENCE, Arc::clone(&context.result_archives).acquire_owned()).await;
+    let permit = if let Ok(Ok(permit)) = turn { permit } else { archive_permit(context)? };
+    let runtime = Handle::current();
     let search = move |cancel: &CancelFlag| {
         let _held = permit;
         for entry in tar::Archive::new(StoredReader::open(&runtime, &store, &archive)?).entries()? {

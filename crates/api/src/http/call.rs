@@ -35,8 +35,11 @@ impl Call {
     /// Parses the query. A name that the route does not list is an error.
     pub(crate) fn read(route: &'static Route, head: Parts, path: Vec<String>) -> Result<Self, Problem> {
         use Operation::*;
-        let query: Vec<_> =
+        let mut query: Vec<_> =
             form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes()).into_owned().collect();
+        for (_, submitter) in query.iter_mut().filter(|(name, _)| name == "submitter") {
+            Caller::of(&head.extensions).normalize_submitter(submitter);
+        }
         let known = route.parameters.iter().map(|parameter| parameter.name);
         let unknown =
             query.iter().filter(|(name, _)| known.clone().all(|known| known != name)).map(|(name, _)| {
@@ -54,8 +57,10 @@ impl Call {
             return Ok(Self { head, route, path, query });
         }
         let problem = Problem::fields(ProblemKind::Invalid, unknown);
-        let makes =
-            matches!(route.operation, SubmitJob | RunJob | SubmitBatch | CreateSchedule | PutSchedule);
+        let makes = matches!(
+            route.operation,
+            SubmitJob | RunJob | SubmitBatch | RunPipeline | CreateSchedule | PutSchedule
+        );
         Err(if makes { problem.not_accepted() } else { problem })
     }
 
@@ -84,6 +89,11 @@ impl Call {
     /// The first value in the path: the name of a node or schedule.
     pub(crate) fn name(&self) -> &str {
         self.path.first().map_or("", String::as_str)
+    }
+
+    /// Replaces it.
+    pub(crate) fn set_name(&mut self, name: String) {
+        self.path = vec![name];
     }
 
     /// The last value in the path.

@@ -2,14 +2,17 @@
 //! name to what it submits, and only the role `admin` acts for others.
 
 use api_types::{Identity, Operation};
-use http_service::{Caller, Problem, ProblemKind};
+use axum::extract::Request;
+use axum::http::Method;
+use http_service::{Caller, Problem, ProblemKind, Role};
 use protocol::JobId;
 use protocol::level::CLIENT_FIELDS_LEVEL;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::batches;
 use crate::context::ApiContext;
 use crate::http::call::Call;
+use crate::http::forwarding::Need;
 use crate::http::problem;
 use crate::http::response::{self, Reply};
 use crate::jobs::job;
@@ -21,9 +24,20 @@ pub(crate) async fn identity(call: Call) -> Reply {
     Ok(response::json(&Identity { name: caller.name().map(String::from), role: caller.role().word().into() }))
 }
 
+/// Hides the values of variables in the fields of a job, unless the caller is its owner or an admin.
+pub(crate) fn hide_from(caller: &Caller, job: &mut Map<String, Value>) {
+    let owner = job.get("submitter").and_then(Value::as_str);
+    if caller.only_submitter().is_some_and(|name| Some(name) != owner) {
+        protocol::submit::hide_variables(job);
+    }
+}
+
 /// Gives a submitted job the caller's name, unless it names a submitter that the caller may act for. This happens before the job is
 /// parsed, because the key of its cached result depends on the submitter.
 pub(crate) fn sign(caller: &Caller, job: &mut Value) -> Result<(), Problem> {
+    if let Some(Value::String(given)) = job.get_mut("submitter") {
+        caller.normalize_submitter(given);
+    }
     let (Some(name), Value::Object(fields)) = (caller.name(), job) else { return Ok(()) };
     match fields.entry("submitter").or_insert(Value::Null) {
         Value::String(given) if !given.is_empty() => return caller.check_owner("the submitter is", given),
@@ -32,6 +46,48 @@ pub(crate) fn sign(caller: &Caller, job: &mut Value) -> Result<(), Problem> {
         _ => {}
     }
     Ok(())
+}
+
+/// What a request of the role `own` needs that others get answered without a ledger, and so without a look at the owner.
+pub(crate) fn need_of_own(operation: Operation, request: &Request) -> Result<Need, Problem> {
+    match operation {
+        Operation::GetOutput | Operation::GetStreams => {
+            Err(Caller::of(request.extensions()).refusal("a request between nodes", Role::Read))
+        }
+        // An upload asks with HEAD how much has arrived.
+        Operation::GetStoredFile if request.method() != Method::HEAD => Ok(Need::Ledger),
+        _ => Ok(Need::Nothing),
+    }
+}
+
+/// For the role `own`: refuses stored files and schedules of others, and completes the name of a schedule.
+pub(crate) async fn check_scope(context: &ApiContext, call: &mut Call) -> Result<(), Problem> {
+    use Operation::*;
+    match call.operation() {
+        GetStoredFile => {
+            let refusal = || {
+                call.caller().refusal("reading a file that is not a result of the job in ?job=", Role::Read)
+            };
+            let id = crate::http::call::job_id(call.get("job").ok_or_else(refusal)?)?;
+            let job = job::find(context, id, false).await?.job;
+            let mut files = job.result.iter().flat_map(|result| &result.stored_files);
+            files.any(|file| call.name().parse().ok() == Some(file.sum)).then_some(()).ok_or_else(refusal)
+        }
+        GetSchedule | RemoveSchedule | RunSchedule | PauseSchedule | ResumeSchedule | PutSchedule => {
+            let ledger = context.newest_view(APPLY_PATIENCE).await?.ledger;
+            let is_seen = |name: &str| ledger.schedule(name).map(|schedule| context.sees_schedule(schedule));
+            // A schedule lacks the prefix if it was made with another role.
+            if is_seen(call.name()) != Some(true) {
+                call.set_name(context.prefixed(call.name()));
+            }
+            match is_seen(call.name()) {
+                Some(true) => Ok(()),
+                None if call.operation() == PutSchedule => Ok(()),
+                _ => Err(crate::schedules::unknown(context, &ledger, call.name())),
+            }
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Refuses a change of a job, batch or schedule of somebody else. For callers that may change only their own.
@@ -51,7 +107,7 @@ pub(crate) async fn check(context: &ApiContext, call: &Call) -> Result<(), Probl
         return Err(Problem::new(ProblemKind::Starting, detail).not_accepted());
     }
     match call.operation() {
-        CancelJob | RetryJob | ResubmitJob | HoldJob | ReleaseJob | SetPriority => {
+        CancelJob | RetryJob | ResubmitJob | HoldJob | ReleaseJob | SetPriority | RequeueJob => {
             let found = job::named(context, call).await.map_err(Problem::not_accepted)?;
             caller.check_owner("the job belongs to", &found.job.spec.submitter)
         }
@@ -68,6 +124,17 @@ pub(crate) async fn check(context: &ApiContext, call: &Call) -> Result<(), Probl
                 .schedule(call.name())
                 .map(|schedule| schedule.spec.job.submitter.clone());
             owner.map_or(Ok(()), |owner| caller.check_owner("the schedule belongs to", &owner))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Refuses the token of an attempt that is not the current one of its job.
+pub(crate) fn check_attempt(call: &Call, job: &protocol::Job) -> Result<(), Problem> {
+    match call.head.extensions.get::<protocol::AttemptRef>() {
+        Some(own) if job.current().is_none_or(|current| current.number != own.attempt) => {
+            Err(Problem::new(ProblemKind::Unauthorized, "the attempt that this token belongs to has ended")
+                .not_accepted())
         }
         _ => Ok(()),
     }

@@ -38,14 +38,11 @@ pub(crate) async fn forward_as(context: &ApiContext, http: &str, call: &Call, pa
             format!("asking the node at {http}: {}", error.without_url()),
         )
     };
-    let answer = context
-        .client
-        .request(call.head.method.clone(), format!("{http}{path}"))
-        .with_token_of(call.headers())
-        .header(FORWARDED, "1")
-        .send()
-        .await
-        .map_err(failed)?;
+    let request = context.client.request(call.head.method.clone(), format!("{http}{path}"));
+    // The other node may not know whose job it is, so it refuses the role `own`. This node has checked that.
+    let request =
+        if call.caller().scope().is_some() { request } else { request.with_token_of(call.headers()) };
+    let answer = request.header(FORWARDED, "1").send().await.map_err(failed)?;
     let status = answer.status();
     let kind = answer.headers().get(header::CONTENT_TYPE).cloned();
     let Some(bytes) = http_service::read_body(answer, PEER_ANSWER_BYTES).await.map_err(failed)? else {

@@ -1,4 +1,4 @@
-//! `POST /jobs/{id}/hold`, `/release` and `/priority`, and the same for all waiting jobs that match a filter.
+//! `POST /jobs/{id}/hold`, `/release` and `/priority`, and the same for all waiting jobs that match a filter; `/requeue`.
 
 use std::time::Instant;
 
@@ -93,6 +93,7 @@ async fn read(context: &ApiContext, call: &Call, body: Body) -> Result<Adjustmen
     let adjustment = match call.operation() {
         Operation::HoldJob | Operation::HoldJobs => Adjustment::Hold,
         Operation::ReleaseJob | Operation::ReleaseJobs => Adjustment::Release,
+        Operation::RequeueJob => return requeue(context, call).await.map_err(Problem::not_accepted),
         _ => Adjustment::Priority(priority(call, body).await?),
     };
     if context.allows(adjustment::LEVEL).await {
@@ -102,6 +103,19 @@ async fn read(context: &ApiContext, call: &Call, body: Body) -> Result<Adjustmen
     bulk::confirmed_view(context, CONFIRM_PATIENCE).await?;
     let detail = "jobs can be held, released or given another priority only after all nodes are updated";
     Err(Problem::new(ProblemKind::Invalid, detail).not_accepted())
+}
+
+/// Names the attempt, so that a request that is delayed does not stop a later one.
+async fn requeue(context: &ApiContext, call: &Call) -> Result<Adjustment, Problem> {
+    let job = super::job::ended_as_far_as_known(context, call.id()?).await?;
+    crate::http::owners::check_attempt(call, &job)?;
+    if !context.allows(adjustment::REQUEUE_LEVEL).await {
+        return Err(Problem::new(
+            ProblemKind::Invalid,
+            "jobs can be requeued only after all nodes are updated",
+        ));
+    }
+    Ok(Adjustment::Requeue(job.attempts.len() as u32))
 }
 
 async fn priority(call: &Call, body: Body) -> Result<u8, Problem> {

@@ -22,7 +22,7 @@ use storage::{History, JobFilter, ListedJob, retry_key};
 
 use super::dependents;
 use super::retry::{self, RetryOptions};
-use super::{cursor, node_named, read_cursor, read_filter};
+use super::{complete_filter, cursor, read_cursor, read_filter};
 use crate::context::ApiContext;
 use crate::http::call::Call;
 use crate::http::response::Reply;
@@ -30,7 +30,7 @@ use crate::http::{problem, response};
 use crate::limits::{APPLY_PATIENCE, BULK_AT_ONCE, BULK_AT_ONCE_BYTES, BULK_TIME, CONFIRM_PATIENCE};
 use crate::submit::parents;
 
-const FILTERS: [&str; 17] = [
+const FILTERS: [&str; 18] = [
     "state",
     "class",
     "batch",
@@ -43,6 +43,7 @@ const FILTERS: [&str; 17] = [
     "cause",
     "ended_from",
     "id",
+    "number",
     "node",
     "held",
     "search",
@@ -74,7 +75,7 @@ pub(crate) async fn retry(context: ApiContext, call: Call, body: Body) -> Reply 
     let deadline = Instant::now() + BULK_TIME;
     let mut selection = JobSelection::read(&call, &retry::STATES)?;
     let key = call.key()?;
-    let options = RetryOptions::read(&call, body).await?;
+    let options = RetryOptions::read(&context, &call, body).await?;
     let view = confirmed_view(&context, CONFIRM_PATIENCE).await?;
     let history = context.node.handle.history.now();
     if history.as_ref().is_some_and(|history| !history.is_complete()) {
@@ -179,7 +180,7 @@ impl JobSelection {
     ) -> Result<(Vec<ListedJob>, Option<u64>), Problem> {
         let (mut jobs, mut below) = (Vec::new(), self.below);
         let mut filter = self.filter.clone();
-        filter.details.node = node_named(self.node.as_deref(), &view.ledger)?;
+        complete_filter(&mut filter, self.node.as_deref(), &view.ledger)?;
         loop {
             let (ledger, filter) = (view.ledger.clone(), filter.clone());
             let wanted = self.limit - jobs.len();

@@ -15,6 +15,7 @@ use storage::JobFilter;
 
 use super::bulk::{self, CallMark};
 use super::retry::RetryOptions;
+use crate::batches::items::Items;
 use crate::context::ApiContext;
 use crate::http::problem;
 use crate::limits::{
@@ -33,7 +34,7 @@ pub(crate) async fn follow(
     let view = settled_view(context).await?;
     let mut steps = Steps::read(context, &view, retried, (call, &options.caller)).await?;
     let mut waiting = steps.dependents();
-    let mut followed = Vec::new();
+    let mut followed = follow_steps(context, &view, retried, (call, options)).await?;
     loop {
         let ready = steps.take_ready(&mut waiting);
         if ready.is_empty() {
@@ -41,7 +42,7 @@ pub(crate) async fn follow(
         }
         for chunk in ready.chunks(BATCH_READS) {
             let spec = |old: &Job| {
-                let mut spec = options.unchanged(old);
+                let mut spec = options.following(old)?;
                 spec.extensions.after =
                     old.spec.extensions.after.iter().map(|parent| steps.parent(parent)).collect();
                 Ok(spec)
@@ -58,6 +59,35 @@ pub(crate) async fn follow(
     }
 }
 
+/// In the pipelines of retried jobs, runs the steps again that did not start, and that wait for no failed job any more.
+async fn follow_steps(
+    context: &ApiContext,
+    view: &NodeView,
+    retried: &[(JobId, JobId)],
+    (call, options): (CallMark, &RetryOptions),
+) -> Result<Vec<(JobId, JobId)>, Problem> {
+    let runs: BTreeSet<JobId> =
+        retried.iter().filter_map(|(_, new)| view.ledger.spec(*new)?.extensions.batch).collect();
+    let mut followed = Vec::new();
+    for run in runs.into_iter().filter_map(|run| view.ledger.batch(run)).filter(|run| !run.steps.is_empty()) {
+        let items =
+            Items::read(context, view, run).await?.all.into_iter().filter(|item| item.has_not_started);
+        let mut waiting: Vec<(usize, JobId)> = items.filter_map(|item| Some((item.step?, item.id))).collect();
+        let mut has_failed: Vec<bool> =
+            run.steps.iter().map(|step| step.counts.failed + step.counts.cancelled > 0).collect();
+        while let Some(index) = waiting
+            .iter()
+            .position(|(step, _)| run.steps[*step].parents.iter().all(|parent| !has_failed[*parent]))
+        {
+            let (step, old) = waiting.remove(index);
+            let made = bulk::retry_once(context, view, old, call, |old| options.following(old)).await?;
+            followed.extend(made.map(|(new, _)| (old, new)));
+            has_failed[step] = false;
+        }
+    }
+    Ok(followed)
+}
+
 /// A confirmed state in which no job is about to fail because of a parent, or the one after [`APPLY_PATIENCE`]. Dependents fail a moment
 /// after their parents, and a script may be quicker than that.
 async fn settled_view(context: &ApiContext) -> Result<NodeView, Problem> {
@@ -67,9 +97,7 @@ async fn settled_view(context: &ApiContext) -> Result<NodeView, Problem> {
         let ledger = view.ledger.clone();
         let scan = move || {
             let mut blocked = ledger.blocked().take(SCANNED_JOBS).filter_map(|id| ledger.spec(id));
-            blocked.any(|spec| {
-                ParentsVerdict::of(ledger.parents(&spec.extensions.after)) == ParentsVerdict::Broken
-            })
+            blocked.any(|spec| ledger.parents_verdict(spec) == ParentsVerdict::Broken)
         };
         if Instant::now() >= deadline || !tokio::task::spawn_blocking(scan).await.unwrap_or_default() {
             return Ok(view);

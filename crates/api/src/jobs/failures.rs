@@ -17,7 +17,7 @@ use crate::context::state::Question;
 use crate::http::call::Call;
 use crate::http::response::{Reply, with_age};
 use crate::http::{problem, response};
-use crate::jobs::{node_named, read_filter};
+use crate::jobs::{complete_filter, read_filter};
 use crate::limits::{
     FAILURE_ANSWERS, FAILURE_CAUSES, FAILURE_JOBS, FAILURE_PAGE_JOBS, FAILURE_TIME, PAGE_JOBS_DEFAULT,
 };
@@ -39,7 +39,7 @@ pub(crate) async fn list(context: ApiContext, call: Call) -> Reply {
     // Held until the answer is made: those who ask the same meanwhile get that one.
     let mut answers = context.failures.lock().await;
     let view = context.view().await?;
-    filter.details.node = node_named(call.get("node"), &view.ledger)?;
+    complete_filter(&mut filter, call.get("node"), &view.ledger)?;
     let history = context.node.handle.history.now();
     let retries = match &history {
         Some(history) => Some(history.retries(&view.ledger, u64::MAX).await),

@@ -25,7 +25,7 @@ use crate::context::ApiContext;
 use crate::files;
 use crate::http::call::Call;
 use crate::http::response::{Reply, with_age};
-use crate::http::{peers, problem, response};
+use crate::http::{owners, peers, problem, response};
 use crate::jobs::output::{self, OutputQuery};
 use crate::jobs::whole_output::{self, WholeOutput};
 use crate::limits::{CONFIRM_PATIENCE, SCANNED_JOBS};
@@ -77,7 +77,8 @@ async fn known(
 
 /// Finds the job in the path of a request.
 pub(crate) async fn named(context: &ApiContext, call: &Call) -> Result<FoundJob, Problem> {
-    find(context, call.id()?, call.flag("stale")?).await
+    let found = find(context, call.id()?, call.flag("stale")?).await?;
+    owners::check_attempt(call, &found.job).map(|()| found)
 }
 
 /// Finds a job for a request that needs its end. Fails if the job had not ended when this node last heard of it and no majority
@@ -103,6 +104,7 @@ pub(crate) async fn get(context: ApiContext, call: Call) -> Reply {
         let view = context.view().await?;
         let age_ms = (view.leaderless_ms > 0).then_some(view.leaderless_ms).or(found.age_ms);
         found = known(&context, view, id, age_ms).await?;
+        owners::check_attempt(&call, &found.job)?;
     }
     let body = json::job(&found.job, &found.view.ledger, JobDetail::Whole);
     let progress = json::progress(&found.job, &found.view.roster);
@@ -120,8 +122,9 @@ pub(crate) async fn payload(context: ApiContext, call: Call) -> Reply {
 /// `GET /jobs/{id}/fields`: the job as it was submitted. It can be sent again.
 pub(crate) async fn fields(context: ApiContext, call: Call) -> Reply {
     let found = named(&context, &call).await?;
-    let response = response::json(&fields_of(&found.job.spec));
-    Ok(found.answer(response))
+    let mut fields = fields_of(&found.job.spec);
+    owners::hide_from(call.caller(), &mut fields);
+    Ok(found.answer(response::json(&fields)))
 }
 
 /// `GET /jobs/{id}/retries`: the jobs that repeat this one, newest first, among the newest [`SCANNED_JOBS`].
@@ -131,7 +134,7 @@ pub(crate) async fn retries(context: ApiContext, call: Call) -> Reply {
     let (ledger, order) = (found.view.ledger.clone(), found.job.order);
     let scan = move || {
         let newer = ledger.newest(None).take(SCANNED_JOBS).take_while(|job| job.order > order);
-        let retries = newer.filter(|job| job.spec.extensions.retry_of == Some(id));
+        let retries = newer.filter(|job| job.spec.extensions.retry_of == Some(id) && context.sees(&job.spec));
         retries.map(|job| job.id.to_string()).collect::<Vec<_>>()
     };
     let ids = tokio::task::spawn_blocking(scan).await.unwrap_or_default();

@@ -9,7 +9,7 @@ use api_types::Operation;
 use axum::body::Body;
 use http_service::{Caller, Problem, ProblemKind};
 use protocol::submit::{CLIENT_FIELDS, ClientFields, JobChanges, fingerprint};
-use protocol::{CacheRule, Job, JobExtensions, JobSpec, JobState, Request, StartTime, limits};
+use protocol::{CacheRule, Job, JobExtensions, JobSpec, JobState, Parent, Request, StartTime, limits};
 use serde_json::{Map, Value, json};
 use system::clock::wall_ms;
 
@@ -34,13 +34,14 @@ pub(crate) struct RetryOptions {
     /// Whether jobs that failed because of the old ones run again too.
     pub(crate) with_dependents: bool,
     pub(crate) caller: Caller,
+    numbering: node::handle::CurrentNumbering,
 }
 
 pub(crate) async fn one(context: ApiContext, call: Call, body: Body) -> Reply {
     let id = call.id()?;
     let mode = ReplyMode::of(&call)?;
     let key = call.key()?;
-    let options = RetryOptions::read(&call, body).await?;
+    let options = RetryOptions::read(&context, &call, body).await?;
     let job = job::ended_as_far_as_known(&context, id).await?;
     let is_retry = STATES.contains(&job.state);
     if !is_retry && !call.flag("copy")? {
@@ -70,7 +71,7 @@ pub(crate) async fn one(context: ApiContext, call: Call, body: Body) -> Reply {
 
 impl RetryOptions {
     /// Reads the query and the body of a call of `/retry` or `/resubmit`.
-    pub(crate) async fn read(call: &Call, body: Body) -> Result<Self, Problem> {
+    pub(crate) async fn read(context: &ApiContext, call: &Call, body: Body) -> Result<Self, Problem> {
         use Operation::{ResubmitBatch, ResubmitJob, ResubmitJobs};
         let has_changes = matches!(call.operation(), ResubmitJob | ResubmitJobs | ResubmitBatch);
         let with_dependents =
@@ -84,24 +85,32 @@ impl RetryOptions {
         let invalid = |errors| problem::submission(errors).not_accepted();
         let client = ClientFields::parse(&client).map_err(invalid)?;
         let changes = JobChanges::parse(changes, wall_ms()).map_err(invalid)?;
-        Ok(Self { client, changes, text, with_dependents, caller: call.caller().clone() })
+        let numbering = context.node.handle.numbering.clone();
+        Ok(Self { client, changes, text, with_dependents, caller: call.caller().clone(), numbering })
     }
 
     /// The new job for one that the call names.
     pub(crate) fn changed(&self, job: &Job) -> Result<JobSpec, Problem> {
-        let spec = self.unchanged(job);
-        if self.changes.is_empty() {
+        self.with(&self.changes, job)
+    }
+
+    /// The new job for one that only follows others: the changes are not meant for it. But the steps of a pipeline take their inputs
+    /// from one folder, so a fixed file is fixed for all.
+    pub(crate) fn following(&self, job: &Job) -> Result<JobSpec, Problem> {
+        let changes = job.spec.extensions.step.as_ref().map(|_| self.changes.of_inputs(&job.spec));
+        self.with(&changes.unwrap_or_default(), job)
+    }
+
+    fn with(&self, changes: &JobChanges, job: &Job) -> Result<JobSpec, Problem> {
+        let mut spec = retry_spec(job, &self.client);
+        spec.extensions.original_number = spec.extensions.original_number.or(self.numbering.of(job));
+        if changes.is_empty() {
             return Ok(spec);
         }
-        let changed = self.changes.apply(&spec, wall_ms());
+        let changed = changes.apply(&spec, wall_ms());
         let changed =
             changed.map_err(|errors| problem::submission(errors).about(Some(job.id)).not_accepted())?;
         self.caller.check_owner("the new job would belong to", &changed.submitter).map(|()| changed)
-    }
-
-    /// The new job for one that only follows others: the changes are not meant for it.
-    pub(crate) fn unchanged(&self, job: &Job) -> JobSpec {
-        retry_spec(job, &self.client)
     }
 }
 
@@ -121,24 +130,38 @@ async fn fields(call: &Call, body: Body, has_changes: bool) -> Result<Map<String
     }
 }
 
-/// Copies a job's specification for its retry, with a reference to the old job. The retry starts at once and waits for no other
-/// job: the user has seen how those ended. It expires after the
+/// Copies a job's specification for its retry, with a reference to the old job. The retry starts at once and waits only for
+/// the jobs whose files it gets: the user has seen how the others ended. It expires after the
 /// same duration, but not at a time that may have passed.
 fn retry_spec(job: &Job, fields: &ClientFields) -> JobSpec {
     let spec = &*job.spec;
     let expires = spec.extensions.expires.filter(|expires| matches!(expires, StartTime::After(_)));
     // Whoever retries a job wants it to run. Its result can answer later ones.
-    let cache = spec.extensions.cache.as_ref();
-    let cache = cache.map(|rule| Box::new(CacheRule { key: rule.key, max_age_ms: 0, answer: None }));
+    // One that has not got its inputs has not been compared with earlier ones yet.
+    let is_unresolved = spec.extensions.needs_resolution()
+        && spec.extensions.answer_rule().is_some()
+        && job.attempts.is_empty()
+        && job.result.is_none();
+    let cache = spec.extensions.cache.as_ref().map(|rule| {
+        Box::new(CacheRule {
+            key: rule.key,
+            max_age_ms: if is_unresolved { rule.max_age_ms } else { 0 },
+            answer: None,
+        })
+    });
+    // A batch may have been retried since.
+    let source =
+        |parent: &Parent| Parent { ended: parent.ended.filter(|end| parent.on.accepts(*end)), ..*parent };
     let mut extensions = JobExtensions {
         retry_of: Some(job.id),
         start: None,
         expires,
-        after: Vec::new(),
+        after: spec.extensions.source_parents().iter().map(source).collect(),
         cache,
         held: false,
         ..spec.extensions.clone()
     };
+    extensions.clear_resolution();
     fields.replace_in(&mut extensions);
     JobSpec { extensions, ..spec.clone() }
 }

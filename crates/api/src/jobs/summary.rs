@@ -7,7 +7,7 @@ use protocol::JobState;
 use storage::{Group, GroupPage, History, ListedJob, Place};
 
 use super::usage;
-use super::{cursor, node_named, read_filter};
+use super::{complete_filter, cursor, read_filter};
 use crate::context::ApiContext;
 use crate::http::call::Call;
 use crate::http::response::{Reply, with_age};
@@ -19,7 +19,7 @@ pub(crate) async fn get(context: ApiContext, call: Call) -> Reply {
     let limit = call.number("limit")?.map_or(PAGE_JOBS_DEFAULT, |limit| limit as usize);
     let below = call.get("after").map(read_place).transpose()?;
     let view = context.view().await?;
-    filter.details.node = node_named(call.get("node"), &view.ledger)?;
+    complete_filter(&mut filter, call.get("node"), &view.ledger)?;
     let history = context.node.handle.history.now();
     let is_complete = history.as_ref().is_none_or(History::is_complete);
     let summary = storage::summarize_jobs(view.ledger.clone(), history, filter, below, limit).await;

@@ -65,7 +65,10 @@ async fn ended(context: &ApiContext, view: &NodeView, ids: &BTreeSet<JobId>) -> 
     let not_open: Vec<JobId> = ids
         .iter()
         .copied()
-        .filter(|id| view.ledger.state(*id).is_none_or(|state| state.is_terminal()))
+        .filter(|id| {
+            view.ledger.state(*id).is_none_or(|state| state.is_terminal())
+                || !context.sees_id(&view.ledger, *id)
+        })
         .collect();
     let mut jobs = stream::iter(not_open)
         .map(|id| async move { (id, context.job(view, id).await) })

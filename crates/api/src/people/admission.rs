@@ -133,6 +133,7 @@ async fn admit_node(
     Ok(NodeAdmission {
         host: host.clone(),
         cluster_key: key.text(),
+        secrets_key: node::SecretsKey::read(settings.secrets_key_file.as_deref()).ok().map(|key| key.text()),
         token: tokens.now().own().text().into(),
         authority_key: (!node.is_ephemeral).then(|| authority.key_pem()),
         settings: settings.shared_toml.clone(),

@@ -8,7 +8,7 @@ use protocol::submit::{self, FieldError, suggestion};
 use protocol::{CatchUp, JobSpec, Overlap, ScheduleSpec, StartTime};
 use serde_json::{Map, Value};
 
-const FIELDS: [&str; 6] = ["name", "cron", "timezone", "overlap", "catch_up", "job"];
+const FIELDS: [&str; 7] = ["name", "cron", "timezone", "overlap", "catch_up", "job", "pipeline"];
 
 /// Parses a definition. `path_name` is the name in the path, which the body may leave out.
 pub(super) fn parse(
@@ -30,12 +30,24 @@ pub(super) fn parse(
     // Slots that are made up for come all at once. Skipping would leave only the first.
     let usual = if catch_up == CatchUp::All { Overlap::Queue } else { Overlap::default() };
     let overlap = reader.choice("overlap", &Overlap::NAMES).unwrap_or(usual);
-    let job = Arc::new(reader.job(now_ms));
+    let job = Arc::new(match fields.get("pipeline").filter(|value| !value.is_null()) {
+        Some(pipeline) => reader.pipeline(pipeline, now_ms),
+        None => reader.job(now_ms),
+    });
     if reader.errors.is_empty() {
         Ok(ScheduleSpec { name, cron, timezone, overlap, catch_up, job })
     } else {
         Err(reader.errors)
     }
+}
+
+/// The job of a definition that is not parsed yet, or the steps of its pipeline.
+pub(super) fn jobs(fields: &mut Map<String, Value>) -> &mut [Value] {
+    let jobs = match fields.get("pipeline") {
+        None | Some(Value::Null) => fields.get_mut("job").map(std::slice::from_mut),
+        Some(_) => fields.get_mut("pipeline").map(crate::submit::pipeline::steps),
+    };
+    jobs.unwrap_or_default()
 }
 
 /// Parses only the fields `cron` and `timezone`.
@@ -162,17 +174,52 @@ impl Reader<'_> {
         }
         if !job.extensions.after.is_empty() {
             let detail = "cannot be given: each job of the schedule would wait for the same jobs";
-            self.add_error("job.after", detail.to_string(), None);
+            let field = if job.extensions.input_from.is_empty() { "job.after" } else { "job.input_from" };
+            self.add_error(field, detail.to_string(), None);
         }
         if job.extensions.cache.is_some() {
             let detail = "cannot be given: every job of a schedule runs";
             self.add_error("job.cache", detail.to_string(), None);
         }
+        self.check_repeatable("job", &job);
+        job
+    }
+
+    fn check_repeatable(&mut self, path: &str, job: &JobSpec) {
+        // No answer has these two, so a schedule that is read, changed and sent back would lose them.
+        if job.extensions.private_env.is_some() {
+            self.add_error(
+                &format!("{path}.private_env"),
+                "cannot be given in a schedule; use secrets".to_string(),
+                None,
+            );
+        }
+        if job.extensions.held {
+            self.add_error(
+                &format!("{path}.held"),
+                "cannot be given in a schedule; pause it".to_string(),
+                None,
+            );
+        }
         if matches!(job.extensions.expires, Some(StartTime::At(_))) {
             let detail = "must be a duration, such as 1h: it counts from the start of each job's time";
-            self.add_error("job.expires", detail.to_string(), None);
+            self.add_error(&format!("{path}.expires"), detail.to_string(), None);
         }
-        job
+    }
+
+    fn pipeline(&mut self, value: &Value, now_ms: u64) -> JobSpec {
+        if self.fields.get("job").is_some_and(|job| !job.is_null()) {
+            self.add_error("job", "cannot be given together with pipeline".to_string(), None);
+        }
+        let parsed = submit::parse_pipeline(value.as_object().unwrap_or(&Map::new()), now_ms);
+        let inner = |error: FieldError| FieldError { field: format!("pipeline.{}", error.field), ..error };
+        let Ok(pipeline) = parsed.map_err(|errors| self.errors.extend(errors.into_iter().map(inner))) else {
+            return submit::defaults("");
+        };
+        for (position, step) in pipeline.steps.iter().enumerate() {
+            self.check_repeatable(&format!("pipeline.steps[{position}]"), step);
+        }
+        pipeline.into_job()
     }
 }
 

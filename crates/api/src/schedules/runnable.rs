@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use axum::extract::RawQuery;
+use axum::extract::{RawQuery, State};
 use axum::response::Response;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
@@ -33,6 +33,7 @@ static LOOKUPS: Semaphore = Semaphore::const_new(4);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Found {
+    NotShared,
     NoFolder,
     NoProgram,
     All,
@@ -41,6 +42,8 @@ enum Found {
 /// What a job needs of the file system of its node.
 #[derive(Clone, Debug)]
 struct Needs {
+    /// An isolating node tells only of the paths that this submitter sees.
+    submitter: String,
     folder: Option<String>,
     /// An absolute path, or a name in the node's `PATH`.
     program: Option<String>,
@@ -55,11 +58,18 @@ pub(super) async fn warning(context: &ApiContext, view: &NodeView, spec: &JobSpe
         Ok(nodes) => nodes,
         Err(warning) => return Some(warning),
     };
-    let needs = Needs { folder: spec.extensions.workdir.clone(), program: program_of(spec) };
+    let needs = Needs {
+        submitter: spec.submitter.clone(),
+        folder: spec.extensions.workdir.clone(),
+        program: program_of(spec),
+    };
     if nodes.is_empty() || (needs.folder.is_none() && needs.program.is_none()) {
         return None;
     }
     let missing = match timeout(ANSWER_TIMEOUT, best_of(context, view, &nodes, &needs)).await.ok()?? {
+        Found::NotShared => {
+            format!("the folder {} among the paths that isolation shares with it", needs.folder?)
+        }
         Found::NoFolder => format!("the folder {}", needs.folder?),
         Found::NoProgram => format!("an executable file {}", needs.program?),
         Found::All => return None,
@@ -72,10 +82,10 @@ pub(super) async fn warning(context: &ApiContext, view: &NodeView, spec: &JobSpe
     })
 }
 
-/// The program of a typed command. `None` for a script, and if the job brings the program or has a `PATH` of its own.
+/// The program of a typed command. `None` for a script, and if the job brings the program or has an image or a `PATH` of its own.
 fn program_of(spec: &JobSpec) -> Option<String> {
     let is_typed = spec.class == "sh" && spec.payload == node::json::EXEC;
-    let program = spec.args.first().filter(|_| is_typed)?;
+    let program = spec.args.first().filter(|_| is_typed && spec.extensions.image.is_none())?;
     match program.find('/') {
         Some(0) => Some(program.clone()),
         Some(_) => Some(format!(
@@ -91,7 +101,8 @@ fn program_of(spec: &JobSpec) -> Option<String> {
 
 /// The best answer of these nodes. `None` if one gives none.
 async fn best_of(context: &ApiContext, view: &NodeView, nodes: &[NodeId], needs: &Needs) -> Option<Found> {
-    let mut best = if nodes.contains(&view.node) { look_up(needs.clone()).await? } else { Found::NoFolder };
+    let mut best =
+        if nodes.contains(&view.node) { look_up(context, needs.clone()).await? } else { Found::NotShared };
     let mut answers = FuturesUnordered::new();
     for node in nodes.iter().take(ASKED_NODES).filter(|node| **node != view.node) {
         answers.push(ask(context, &view.member(*node)?.http, needs));
@@ -106,6 +117,7 @@ async fn best_of(context: &ApiContext, view: &NodeView, nodes: &[NodeId], needs:
 
 async fn ask(context: &ApiContext, http: &str, needs: &Needs) -> Option<Found> {
     let pairs = [
+        Some(("submitter", &needs.submitter)),
         needs.folder.as_ref().map(|folder| ("folder", folder)),
         needs.program.as_ref().map(|program| ("program", program)),
     ];
@@ -116,21 +128,30 @@ async fn ask(context: &ApiContext, http: &str, needs: &Needs) -> Option<Found> {
 }
 
 /// `GET /internal/v1/runnable`. The answer is null if the file system hangs.
-pub(crate) async fn get(RawQuery(query): RawQuery) -> Response {
+pub(crate) async fn get(State(context): State<ApiContext>, RawQuery(query): RawQuery) -> Response {
     let value = |name: &str| {
         let mut pairs = form_urlencoded::parse(query.as_deref()?.as_bytes());
         pairs.find(|(key, _)| key == name).map(|(_, value)| value.into_owned())
     };
-    let needs = Needs { folder: value("folder"), program: value("program") };
-    response::json(&timeout(ANSWER_TIMEOUT, look_up(needs)).await.ok().flatten())
+    let needs = Needs {
+        submitter: value("submitter").unwrap_or_default(),
+        folder: value("folder"),
+        program: value("program"),
+    };
+    response::json(&timeout(ANSWER_TIMEOUT, look_up(&context, needs)).await.ok().flatten())
 }
 
-async fn look_up(Needs { folder, program }: Needs) -> Option<Found> {
+async fn look_up(context: &ApiContext, Needs { submitter, folder, program }: Needs) -> Option<Found> {
+    let isolation = context.node.settings.isolation.clone();
     let permit = LOOKUPS.acquire().await.ok()?;
     let found = tokio::task::spawn_blocking(move || {
         let _permit = permit;
         match (folder, program) {
+            (Some(folder), _) if !isolation.shares(&submitter, folder.as_ref()) => Found::NotShared,
             (Some(folder), _) if !node::is_folder(&folder) => Found::NoFolder,
+            (_, Some(path)) if path.contains('/') && !isolation.shows(&submitter, path.as_ref()) => {
+                Found::NoProgram
+            }
             (_, Some(program)) if !node::has_program(&program) => Found::NoProgram,
             _ => Found::All,
         }

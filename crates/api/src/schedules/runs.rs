@@ -11,7 +11,7 @@ use protocol::{Job, JobId, JobState, Schedule};
 use system::clock::wall_ms;
 use text::text_of_time;
 
-use super::schedule_json::{self, zone_of};
+use super::schedule_json::{self, SlotRun, zone_of};
 use crate::context::ApiContext;
 use crate::http::call::Call;
 use crate::http::response::Reply;
@@ -30,7 +30,8 @@ pub(crate) async fn list(context: ApiContext, call: Call) -> Reply {
         return Err(Problem::invalid("only", "must be failed or paused"));
     }
     let view = context.view().await?;
-    let all: Vec<Arc<Schedule>> = view.ledger.schedules().into_iter().cloned().collect();
+    let all: Vec<Arc<Schedule>> =
+        view.ledger.schedules().into_iter().filter(|one| context.sees_schedule(one)).cloned().collect();
     let failed = failed_jobs(&context, &view, &all).await?;
     let has_failed = |schedule: &Schedule| schedule.last_job.is_some_and(|job| failed.contains(&job));
     let counts = ScheduleCounts {
@@ -71,9 +72,10 @@ async fn failed_jobs(
 ) -> Result<BTreeSet<JobId>, Problem> {
     let mut failed = BTreeSet::new();
     for schedules in all.chunks(LOOKUP_JOBS) {
-        let found =
-            jobs(context, view, schedules.iter().filter_map(|schedule| schedule.last_job).collect()).await?;
-        failed.extend(found.values().filter(|job| job.state == JobState::Failed).map(|job| job.id));
+        let ids = || schedules.iter().filter_map(|schedule| schedule.last_job);
+        let found = jobs(context, view, ids().collect()).await?;
+        failed
+            .extend(ids().filter(|id| SlotRun::of(view, *id, found.get(id)).state == Some(JobState::Failed)));
     }
     Ok(failed)
 }

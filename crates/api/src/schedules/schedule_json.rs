@@ -1,27 +1,47 @@
 //! JSON of schedules.
 
+use std::sync::Arc;
+
 use api_types as api;
 use calendar::{Cron, Slot, Zone};
+use http_service::Caller;
 use node::{NodeView, json};
-use protocol::submit::fields_of;
-use protocol::{Job, JobId, RecentSlot, Schedule, SlotOutcome};
+use protocol::submit::{fields_of, pipeline_fields};
+use protocol::{Job, JobId, JobState, RecentSlot, Schedule, SlotOutcome};
+use serde_json::Value;
 use system::clock::wall_ms;
 use text::text_of_time;
 
 use super::{runnable, runs};
 use crate::context::ApiContext;
+use crate::http::owners;
 
 /// Number of future slots that are shown.
 const NEXT_SLOTS: usize = 5;
 
-/// A schedule with everything.
-pub(super) async fn whole(context: &ApiContext, view: &NodeView, schedule: &Schedule) -> api::Schedule {
-    let warning = runnable::warning(context, view, &schedule.spec.job).await;
-    api::Schedule {
-        job: Some(fields_of(&schedule.spec.job)),
-        warning,
-        ..with_runs(context, view, schedule).await
+/// A schedule with everything that the caller may see.
+pub(super) async fn whole(
+    context: &ApiContext,
+    caller: &Caller,
+    view: &NodeView,
+    schedule: &Schedule,
+) -> api::Schedule {
+    let pipeline = schedule.spec.pipeline();
+    let lacking = crate::people::secrets::missing(&view.ledger, schedule.spec.jobs());
+    let warning = match &pipeline {
+        _ if lacking.is_some() => lacking,
+        Some(pipeline) => crate::submit::feasibility::of_batch(context, &pipeline.steps).await,
+        None => runnable::warning(context, view, &schedule.spec.job).await,
+    };
+    let lack_of_room = || view.ledger.lack_of_room(schedule.spec.jobs());
+    let warning = warning.or_else(|| lack_of_room().map(|why| format!("it can make no job now: {why}")));
+    let mut job = pipeline.is_none().then(|| fields_of(&schedule.spec.job));
+    let mut pipeline = pipeline.as_ref().map(pipeline_fields);
+    let steps = pipeline.as_mut().and_then(|fields| fields.get_mut("steps")?.as_array_mut());
+    for fields in steps.into_iter().flatten().filter_map(Value::as_object_mut).chain(&mut job) {
+        owners::hide_from(caller, fields);
     }
+    api::Schedule { job, pipeline, warning, ..with_runs(context, view, schedule).await }
 }
 
 /// A schedule with its last times, and what became of their jobs.
@@ -31,7 +51,12 @@ pub(super) async fn with_runs(context: &ApiContext, view: &NodeView, schedule: &
     // A history that cannot be read leaves the states out; the schedule itself is in the ledger.
     let jobs = runs::jobs(context, view, ids).await.unwrap_or_default();
     let shown = |slot: &RecentSlot| {
-        recent_slot(slot, &zone, slot.outcome.job().and_then(|id| jobs.get(&id)).map(|job| &**job))
+        recent_slot(
+            view,
+            slot,
+            &zone,
+            slot.outcome.job().map(|id| SlotRun::of(view, id, jobs.get(&id))).unwrap_or_default(),
+        )
     };
     let recent = schedule.recent.iter().rev().map(shown).collect();
     api::Schedule { recent: Some(recent), ..listed(context, view, schedule).await }
@@ -57,20 +82,64 @@ pub(super) async fn listed(context: &ApiContext, view: &NodeView, schedule: &Sch
         missed: schedule.missed,
         recent: None,
         job: None,
+        pipeline: None,
         paused_until: schedule.paused_until_ms.map(text_of_time),
         description: cron.and_then(|cron| cron.words()),
         submitter: spec.job.submitter.clone(),
+        submitter_lacks_token: lacks_token(context, view, &spec.job.submitter),
         warning: None,
     }
 }
 
+/// Whether tokens have names in this cluster, and none has this one. Older nodes refuse a schedule that is sent back with the mark.
+fn lacks_token(context: &ApiContext, view: &NodeView, submitter: &str) -> bool {
+    let Some(tokens) = &context.node.settings.security.tokens else { return false };
+    let (tokens, people) = (tokens.now(), view.ledger.people());
+    view.ledger.level() >= protocol::people::LEVEL
+        && !submitter.is_empty()
+        && (people.version > 0 || tokens.names().next().is_some())
+        && !people.persons.contains_key(submitter)
+        && tokens.names().all(|name| name != submitter)
+}
+
 async fn last_job(context: &ApiContext, view: &NodeView, id: JobId) -> api::LastJob {
     let job = context.job(view, id).await.ok().flatten();
-    let finished_ms = job.as_ref().and_then(|job| job.finished_wall_ms);
+    let run = SlotRun::of(view, id, job.as_ref());
     api::LastJob {
         id: id.to_string(),
-        state: job.map(|job| job.state.name().into()),
-        finished_at: finished_ms.map(text_of_time),
+        batch: run.batch.map(|batch| batch.to_string()),
+        state: run.state.map(|state| state.name().into()),
+        finished_at: run.finished_ms.map(text_of_time),
+    }
+}
+
+/// What has become of the job of a slot, or of the run that began with it.
+#[derive(Default)]
+pub(super) struct SlotRun {
+    batch: Option<JobId>,
+    pub(super) state: Option<JobState>,
+    started_ms: Option<u64>,
+    finished_ms: Option<u64>,
+}
+
+impl SlotRun {
+    pub(super) fn of(view: &NodeView, id: JobId, job: Option<&Arc<Job>>) -> Self {
+        // One step says nothing about a run that is forgotten.
+        match (view.ledger.run_of(id), job.filter(|job| job.spec.extensions.step.is_none())) {
+            (Some(run), _) => Self {
+                batch: Some(run.id),
+                state: run.end().or(Some(JobState::Running)),
+                started_ms: Some(run.started_wall_ms),
+                finished_ms: run.finished_wall_ms,
+            },
+            (None, Some(job)) => Self {
+                batch: None,
+                state: Some(job.state),
+                started_ms: job.started_wall_ms,
+                finished_ms: job.finished_wall_ms,
+            },
+            (None, None) => Self::default(),
+        }
     }
 }
 
@@ -99,12 +168,16 @@ pub(super) fn next_slot(slot: Slot, zone: &Zone) -> api::NextSlot {
     }
 }
 
-fn recent_slot(slot: &RecentSlot, zone: &Zone, job: Option<&Job>) -> api::RecentSlot {
+fn recent_slot(view: &NodeView, slot: &RecentSlot, zone: &Zone, run: SlotRun) -> api::RecentSlot {
+    let named =
+        |job: JobId| view.ledger.run_of(job).map_or(job.to_string(), |run| format!("batch {}", run.id));
     let (reason, text) = match slot.outcome {
         SlotOutcome::Job(_) => (None, None),
         SlotOutcome::ByHand(_) => (Some("by-hand"), Some("started by hand".to_string())),
-        SlotOutcome::Waits(job) => (Some("waits"), Some(format!("its job waits for the end of {job}"))),
-        SlotOutcome::Overlapped(job) => (Some("overlap"), Some(format!("{job} was still open"))),
+        SlotOutcome::Waits(job) => {
+            (Some("waits"), Some(format!("its job waits for the end of {}", named(job))))
+        }
+        SlotOutcome::Overlapped(job) => (Some("overlap"), Some(format!("{} was still open", named(job)))),
         SlotOutcome::Dropped => {
             (Some("dropped"), Some("waited until it was replaced, paused or changed".to_string()))
         }
@@ -119,8 +192,9 @@ fn recent_slot(slot: &RecentSlot, zone: &Zone, job: Option<&Job>) -> api::Recent
         job: slot.outcome.job().map(|job| job.to_string()),
         reason: reason.map(String::from),
         text,
-        state: job.map(|job| job.state.name().into()),
-        started_at: job.and_then(|job| job.started_wall_ms).map(json::time),
-        finished_at: job.and_then(|job| job.finished_wall_ms).map(json::time),
+        batch: run.batch.map(|batch| batch.to_string()),
+        state: run.state.map(|state| state.name().into()),
+        started_at: run.started_ms.map(json::time),
+        finished_at: run.finished_ms.map(json::time),
     }
 }

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use http_service::Problem;
 use protocol::limits::WEBHOOKS;
 use protocol::webhook::HIDDEN_PATH;
-use protocol::{ScheduleOrder, Webhook};
+use protocol::{ScheduleOrder, ScheduleSpec, Webhook};
 use serde_json::{Map, Value};
 
 /// Fields that only the cluster sets.
-const IGNORED: [&str; 7] = ["next", "last_job", "missed", "recent", "description", "submitter", "warning"];
+const IGNORED: [&str; 8] =
+    ["next", "last_job", "missed", "recent", "description", "submitter", "submitter_lacks_token", "warning"];
 
 /// Removes what is no part of the definition. Returns the order that `paused` asks for, if it is given.
 pub(super) fn take_state(
@@ -37,12 +38,27 @@ pub(super) fn take_state(
     })
 }
 
-/// Replaces each address that is shortened as it is shown by the stored one. Several of one host count in their order.
-pub(super) fn complete_addresses(
+/// Completes the addresses of the job, or those of the pipeline and of each step.
+pub(super) fn complete_all_addresses(
     fields: &mut Map<String, Value>,
-    stored: &[Arc<Webhook>],
+    stored: &ScheduleSpec,
 ) -> Result<(), Problem> {
-    let webhooks = match fields.get_mut("job").and_then(|job| job.get_mut("webhook")) {
+    for (_, holder) in fields.iter_mut().filter(|(name, _)| *name == "job" || *name == "pipeline") {
+        complete_addresses(holder, &stored.job.extensions.webhooks)?;
+        for step in crate::submit::pipeline::steps(holder) {
+            let same = stored
+                .jobs()
+                .iter()
+                .find(|job| job.extensions.step.as_ref().is_some_and(|old| step["name"] == old.name));
+            same.map_or(Ok(()), |job| complete_addresses(step, &job.extensions.webhooks))?;
+        }
+    }
+    Ok(())
+}
+
+/// Replaces each address that is shortened as it is shown by the stored one. Several of one host count in their order.
+fn complete_addresses(job: &mut Value, stored: &[Arc<Webhook>]) -> Result<(), Problem> {
+    let webhooks = match job.get_mut("webhook") {
         Some(Value::Array(webhooks)) => webhooks.as_mut_slice(),
         Some(webhook) => std::slice::from_mut(webhook),
         None => return Ok(()),
@@ -87,7 +103,7 @@ mod tests {
         let stored = ["https://a.test/1", "https://b.test/2", "https://a.test/3"]
             .map(|url| Arc::new(Webhook { url: url.into(), on: Vec::new(), body: None }));
         let mut fields = json!({"job": {"webhook": webhook}});
-        complete_addresses(fields.as_object_mut().unwrap(), &stored).ok()?;
+        complete_addresses(&mut fields["job"], &stored).ok()?;
         Some(fields["job"]["webhook"].take())
     }
 

@@ -7,6 +7,7 @@ use axum::body::Body;
 use axum::http::HeaderMap;
 use http_service::{Problem, ProblemKind};
 use protocol::level::BATCH_LEVEL;
+use protocol::sharing::{self, SharedValues};
 use protocol::submit::{self, FieldError};
 use protocol::{Answer, Batch, BatchRound, JobId, JobSpec, Request, RoundStart, limits};
 use serde_json::{Value, json};
@@ -20,7 +21,11 @@ use crate::http::{body, owners, problem, response};
 use crate::submit::feasibility;
 
 /// A request that was read, but not checked.
+#[derive(Default)]
 struct BatchRequest {
+    common: Option<Value>,
+    /// What `items` have not got of `common`.
+    shared: SharedValues,
     name: Option<String>,
     items: Vec<Value>,
     last: Option<Value>,
@@ -33,6 +38,9 @@ pub(crate) async fn submit(context: ApiContext, call: Call, body: Body) -> Reply
     let mut request = read.map_err(Problem::not_accepted)?;
     request.items.iter_mut().chain(&mut request.last).try_for_each(|job| owners::sign(call.caller(), job))?;
     drop(call);
+    if request.common.is_some() && !context.allows(sharing::LEVEL).await {
+        return Err(Problem::invalid("common", "works only after all nodes are updated").not_accepted());
+    }
     let has_record = context.allows(BATCH_LEVEL).await;
     if !has_record {
         request.check_plain().map_err(Problem::not_accepted)?;
@@ -41,7 +49,8 @@ pub(crate) async fn submit(context: ApiContext, call: Call, body: Body) -> Reply
     let batch = context.generate_ids(request.items.len() + 2)?;
     let first = JobId(batch.0.wrapping_add(1));
     let specs = request.specs((batch, first), has_record);
-    let specs = specs.map_err(|errors| Problem::fields(ProblemKind::Invalid, errors).not_accepted())?;
+    let mut specs = specs.map_err(|errors| Problem::fields(ProblemKind::Invalid, errors).not_accepted())?;
+    context.confine(&mut specs);
     let of_jobs = specs.iter().map(|spec| &*spec.extensions.webhooks).enumerate();
     webhooks::check(&context, of_jobs.map(|(position, of_job)| (format!("[{position}]."), of_job)))?;
     let webhooks = webhooks::of_batch(&context, request.webhook.as_ref())?;
@@ -69,16 +78,30 @@ pub(crate) async fn submit(context: ApiContext, call: Call, body: Body) -> Reply
     if context.is_stopped() {
         return Err(problem::outcome_unknown(Some(accepted)));
     }
-    let mut reply = reply(batch, (accepted, jobs as usize), has_final);
+    let mut reply = reply(&context, batch, (accepted, jobs as usize), has_final).await;
     reply.warning = warning;
     Ok(response::created(response::json(&reply), replayed))
 }
 
 /// The answer with these jobs: the first one, and their number.
-pub(crate) fn reply(batch: Option<JobId>, (first, jobs): (JobId, usize), has_final: bool) -> AcceptedBatch {
+pub(crate) async fn reply(
+    context: &ApiContext,
+    batch: Option<JobId>,
+    (first, jobs): (JobId, usize),
+    has_final: bool,
+) -> AcceptedBatch {
     let mut ids: Vec<String> = first.following(jobs).map(|id| id.to_string()).collect();
     let final_job = if has_final { ids.pop() } else { None };
-    AcceptedBatch { batch: batch.map(|id| id.to_string()), ids, final_job, round: None, warning: None }
+    let applied = context.applied(first, |_| true).await;
+    let first_number = applied.and_then(|(view, job)| view.ledger.numbering().number(job.order));
+    AcceptedBatch {
+        batch: batch.map(|id| id.to_string()),
+        ids,
+        first_number,
+        final_job,
+        round: None,
+        warning: None,
+    }
 }
 
 impl BatchRequest {
@@ -96,10 +119,11 @@ impl BatchRequest {
     fn specs(&self, ids: (JobId, JobId), has_record: bool) -> Result<Vec<Arc<JobSpec>>, Vec<FieldError>> {
         let (batch, first) = ids;
         let mut errors = Vec::new();
-        let mut specs = submit::parse_batch(&self.items, first, wall_ms()).unwrap_or_else(|found| {
-            errors.extend(found);
-            Vec::new()
-        });
+        let mut specs =
+            submit::parse_batch(&self.items, &self.shared, first, wall_ms()).unwrap_or_else(|found| {
+                errors.extend(found);
+                Vec::new()
+            });
         match self.last.as_ref().map(|last| submit::parse_final(last, batch, wall_ms())) {
             Some(Ok(spec)) => specs.push(Arc::new(spec)),
             Some(Err(found)) => errors.extend(found),
@@ -117,7 +141,12 @@ impl BatchRequest {
 
     /// The same as before batches had names and final jobs, if this one has none.
     fn fingerprint(mut self) -> [u8; 32] {
-        self.items.iter_mut().chain(&mut self.last).for_each(submit::remove_client_fields);
+        self.items
+            .iter_mut()
+            .chain(&mut self.last)
+            .chain(&mut self.common)
+            .for_each(submit::remove_client_fields);
+        self.items.extend(self.common.map(|common| json!({"common": common})));
         let items = Value::Array(self.items);
         match (self.name, self.last, self.webhook) {
             (None, None, None) => submit::fingerprint("", &items),
@@ -141,8 +170,8 @@ async fn read(headers: &HeaderMap, name: Option<String>, body: Body) -> Result<B
         }
     };
     let bytes = body::read(headers, body, "body", limits::BATCH_BODY_BYTES).await?;
-    let request = if by_line {
-        BatchRequest { name, items: lines(&body::text(&bytes)?)?, last: None, webhook: None }
+    let mut request = if by_line {
+        BatchRequest { name, items: lines(&body::text(&bytes)?)?, ..BatchRequest::default() }
     } else {
         list(body::json(&bytes)?, name)?
     };
@@ -150,6 +179,10 @@ async fn read(headers: &HeaderMap, name: Option<String>, body: Body) -> Result<B
     if jobs == 0 || jobs > limits::BATCH_JOBS {
         let detail = format!("has {jobs} jobs; a batch has 1 to {}", limits::BATCH_JOBS);
         return Err(Problem::field(ProblemKind::Invalid, "jobs", detail, Some(limits::BATCH_JOBS as u64)));
+    }
+    if let Some(common) = &request.common {
+        let spread = submit::spread_common(common, &mut request.items, bytes.len());
+        request.shared = spread.map_err(|errors| Problem::fields(ProblemKind::Invalid, errors))?;
     }
     Ok(request)
 }
@@ -163,12 +196,13 @@ fn lines(bytes: &[u8]) -> Result<Vec<Value>, Problem> {
 fn list(value: Value, name: Option<String>) -> Result<BatchRequest, Problem> {
     let wrong = |field: &str, detail: &str| Problem::invalid(field, detail);
     let mut fields = match value {
-        Value::Array(items) => return Ok(BatchRequest { name, items, last: None, webhook: None }),
+        Value::Array(items) => return Ok(BatchRequest { name, items, ..BatchRequest::default() }),
         Value::Object(fields) => fields,
         _ => return Err(wrong("body", "must be a list of jobs, or an object with jobs")),
     };
     let (jobs, last) = (fields.remove("jobs"), fields.remove("final").filter(|last| !last.is_null()));
     let webhook = fields.remove("webhook").filter(|webhook| !webhook.is_null());
+    let common = fields.remove("common").filter(|common| !common.is_null());
     let name = match (fields.remove("name"), name) {
         (None | Some(Value::Null), name) => name,
         (Some(Value::String(name)), None) => Some(name),
@@ -180,7 +214,9 @@ fn list(value: Value, name: Option<String>) -> Result<BatchRequest, Problem> {
         return Err(wrong(&field, "is not supported by this version"));
     }
     match jobs {
-        Some(Value::Array(items)) => Ok(BatchRequest { name, items, last, webhook }),
+        Some(Value::Array(items)) => {
+            Ok(BatchRequest { name, items, last, webhook, common, shared: SharedValues::default() })
+        }
         _ => Err(wrong("jobs", "must be a list of jobs")),
     }
 }

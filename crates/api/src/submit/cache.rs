@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use node::NodeView;
 use protocol::limits::ANSWER_BYTES;
-use protocol::{CacheKey, EarlierResult, Job, JobSpec};
+use protocol::{CacheKey, CacheRule, EarlierResult, Job, JobSpec};
 
 use crate::context::ApiContext;
 use crate::limits::{ANSWERS_READ_BYTES, CONFIRM_PATIENCE};
@@ -17,26 +18,39 @@ pub(crate) async fn add_answers(context: &ApiContext, specs: &mut [Arc<JobSpec>]
     if keys.is_empty() {
         return;
     }
-    let looked_up = keys.len() as u64;
     let mut seen = BTreeSet::new();
     keys.retain(|key| seen.insert(*key));
-    let (found, now_ms) = find(context, &keys).await.unwrap_or_default();
-    let (mut hits, mut left_bytes) = (0, ANSWER_BYTES);
-    for spec in specs {
-        let Some(rule) = spec.extensions.lookup_rule() else { continue };
-        let Some(answer) = found.get(&rule.key).and_then(|job| earlier_result(job)) else { continue };
-        let bytes = answer.outcome.as_ref().map_or(0, |outcome| outcome.weight_bytes());
-        if !rule.accepts_age(answer.finished_wall_ms, now_ms) || bytes > left_bytes {
-            continue;
+    // Confirmed, so that a result is found as soon as any client has seen it.
+    let (found, now_ms) = match context.confirmed_view(CONFIRM_PATIENCE).await {
+        Some(view) => {
+            (find(context, &view, &keys, ANSWERS_READ_BYTES).await.unwrap_or_default(), view.ledger.wall_ms())
         }
-        left_bytes -= bytes;
-        hits += 1;
+        None => Default::default(),
+    };
+    let mut left_bytes = ANSWER_BYTES;
+    for spec in specs.iter_mut().filter(|spec| spec.extensions.lookup_rule().is_some()) {
         if let Some(rule) = &mut Arc::make_mut(spec).extensions.cache {
-            rule.answer = Some(answer);
+            rule.answer = answer(context, rule, &found, (now_ms, &mut left_bytes));
         }
     }
-    context.cache.hits.fetch_add(hits, Ordering::Relaxed);
-    context.cache.misses.fetch_add(looked_up - hits, Ordering::Relaxed);
+}
+
+/// The result that answers a job, if it fits into `left_bytes`. Counts the hit or miss. The ledger's time `now_ms` stands still while
+/// nothing happens, so the age is checked again when the command is applied.
+pub(crate) fn answer(
+    context: &ApiContext,
+    rule: &CacheRule,
+    found: &BTreeMap<CacheKey, Arc<Job>>,
+    (now_ms, left_bytes): (u64, &mut usize),
+) -> Option<EarlierResult> {
+    let bytes = |answer: &EarlierResult| answer.outcome.as_ref().map_or(0, |outcome| outcome.weight_bytes());
+    let answer = found.get(&rule.key).and_then(|job| earlier_result(job));
+    let answer = answer
+        .filter(|answer| rule.accepts_age(answer.finished_wall_ms, now_ms) && bytes(answer) <= *left_bytes);
+    *left_bytes -= answer.as_ref().map_or(0, bytes);
+    let counter = if answer.is_some() { &context.cache.hits } else { &context.cache.misses };
+    counter.fetch_add(1, Ordering::Relaxed);
+    answer
 }
 
 fn earlier_result(job: &Job) -> Option<EarlierResult> {
@@ -44,12 +58,15 @@ fn earlier_result(job: &Job) -> Option<EarlierResult> {
     Some(EarlierResult { job: job.id, finished_wall_ms: job.finished_wall_ms?, outcome })
 }
 
-/// The newest results for these keys, and the cluster's time. The state of this node is confirmed first, so that a result is found as
-/// soon as any client has seen it.
-async fn find(context: &ApiContext, keys: &[CacheKey]) -> Option<(BTreeMap<CacheKey, Arc<Job>>, u64)> {
-    let view = context.confirmed_view(CONFIRM_PATIENCE).await?;
+/// The newest results for these keys, as many as have about `limit_bytes`.
+pub(crate) async fn find(
+    context: &ApiContext,
+    view: &NodeView,
+    keys: &[CacheKey],
+    limit_bytes: u64,
+) -> Option<BTreeMap<CacheKey, Arc<Job>>> {
     let history = context.node.handle.history.now()?;
-    let mut found = history.answers(keys, ANSWERS_READ_BYTES).await.ok()?;
+    let mut found = history.answers(keys, limit_bytes).await.ok()?;
     found.retain(|_, job| !view.ledger.has_forgotten(job));
     for (key, job) in found.clone() {
         let files = job.result.as_ref().map(|result| result.stored_files.clone()).unwrap_or_default();
@@ -63,6 +80,5 @@ async fn find(context: &ApiContext, keys: &[CacheKey]) -> Option<(BTreeMap<Cache
             found.remove(&key);
         }
     }
-    // This time stands still while nothing happens. Whether a result is too old is decided when the job is accepted.
-    Some((found, view.ledger.wall_ms()))
+    Some(found)
 }

@@ -16,8 +16,9 @@ const KINDS: usize = 100;
 /// The parts of a job that decide which nodes could run it.
 pub(crate) fn kind(spec: &JobSpec) -> impl Ord {
     let evaluation = spec.extensions.recodex.as_ref().map(|recodex| &recodex.headers);
+    let protection = (spec.extensions.isolated, &spec.extensions.image);
     let more = (&spec.extensions.resources, &spec.extensions.workdir, evaluation);
-    (&spec.class, &spec.requires, spec.cpu_milli, spec.memory_bytes, more)
+    (&spec.class, &spec.requires, spec.cpu_milli, spec.memory_bytes, more, protection)
 }
 
 /// Returns why no present node could ever run this job. `None` if one could, or if the nodes are unknown.
@@ -37,6 +38,8 @@ pub(crate) async fn of_one(context: &ApiContext, spec: &JobSpec) -> Option<Strin
         extensions: JobExtensions {
             resources: spec.extensions.resources.clone(),
             workdir: spec.extensions.workdir.clone(),
+            isolated: spec.extensions.isolated,
+            image: spec.extensions.image.clone(),
             ..JobExtensions::default()
         },
         ..submit::defaults(&spec.class)
@@ -62,9 +65,11 @@ pub(crate) async fn of_batch(context: &ApiContext, specs: &[Arc<JobSpec>]) -> Op
         warned.extend(warning.as_ref().map(|warning| (position, warning.clone())));
     }
     let (position, first) = warned.first()?;
+    let step = specs[*position].extensions.step.as_ref();
+    let place = step.map_or_else(|| format!("[{position}]"), |step| format!("step {}", step.name));
     Some(match warned.len() - 1 {
-        0 => format!("[{position}]: {first}"),
-        more => format!("[{position}]: {first}; and {more} more jobs of this batch that none could"),
+        0 => format!("{place}: {first}"),
+        more => format!("{place}: {first}; and {more} more jobs of this batch that none could"),
     })
 }
 

@@ -23,6 +23,7 @@ pub(crate) async fn submit(
     mut request: Request,
     with_job: bool,
 ) -> Result<(Answer, Option<JobSnapshot>), Problem> {
+    context.confine(specs(&mut request));
     if specs(&mut request).iter().any(|spec| spec.extensions.lookup_rule().is_some()) {
         // Boxed to keep the future of other submissions small.
         Box::pin(cache::add_answers(context, specs(&mut request))).await;
@@ -103,6 +104,8 @@ async fn look_up(context: &ApiContext, own: OwnJobs, request: &mut Request) -> R
     let (mut known, mut errors) = (BTreeMap::new(), Vec::new());
     let waiting = specs(request).iter_mut().enumerate().filter(|(_, spec)| own.has_other_parents(spec));
     for (position, spec) in waiting {
+        let (sources, source_parents) =
+            (spec.extensions.input_from.clone(), spec.extensions.source_parents().len());
         for (index, parent) in Arc::make_mut(spec).extensions.after.iter_mut().enumerate() {
             if parent.ended.is_some() || own.contain(parent.job) {
                 continue;
@@ -123,7 +126,11 @@ async fn look_up(context: &ApiContext, own: OwnJobs, request: &mut Request) -> R
                         true => "names a job that was deleted after its retention time",
                         false => "names no known job",
                     };
-                    errors.push(FieldError::new(format!("{place}after[{index}]"), detail));
+                    let field = match sources.iter().position(|source| source.position == index) {
+                        Some(source) => format!("{place}input_from[{source}]"),
+                        None => format!("{place}after[{}]", index - source_parents),
+                    };
+                    errors.push(FieldError::new(field, detail));
                 }
                 None => {}
             }
@@ -134,11 +141,11 @@ async fn look_up(context: &ApiContext, own: OwnJobs, request: &mut Request) -> R
 
 /// The state of a job in the ledger or in history, or that of a batch. `None`: it is unknown or forgotten.
 async fn state(context: &ApiContext, view: &NodeView, id: JobId) -> Result<Option<JobState>, Problem> {
-    if let Some(batch) = view.ledger.batch(id) {
+    if let Some(batch) = context.batch(&view.ledger, id) {
         return Ok(Some(batch.end().unwrap_or(JobState::Running)));
     }
     match view.ledger.state(id) {
-        Some(state) if !state.is_terminal() => Ok(Some(state)),
+        Some(state) if !state.is_terminal() && context.sees_id(&view.ledger, id) => Ok(Some(state)),
         _ => Ok(context.job(view, id).await?.map(|job| job.state)),
     }
 }

@@ -142,7 +142,7 @@ impl Transfer {
                 Err(interrupted(id, "the job has succeeded, but a part of its output is not kept"))
             }
             JobState::Failed | JobState::Cancelled => {
-                Err(failure(job, node::json::job_snapshot(&snapshot).text))
+                Err(failure(job, node::json::job_snapshot(&snapshot, None).text))
             }
             _ if job.attempts.len() > 1 => Err(interrupted(
                 id,

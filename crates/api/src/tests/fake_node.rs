@@ -240,6 +240,8 @@ impl FakeNode {
             | Request::ForgetJobs { .. }
             | Request::ForgetFiles { .. }
             | Request::People(_)
+            | Request::Resolve(_)
+            | Request::Secret(_)
             | Request::Restart
             | Request::Adopt { .. }
             | Request::Recodex(_) => Answer::Done,
@@ -340,12 +342,15 @@ fn settings(chaos: bool, logdb: Option<String>) -> Settings {
         headers: BTreeMap::new(),
         resources: BTreeMap::new(),
         allow: BTreeSet::new(),
+        isolation: node::settings::IsolationSettings::default(),
         inherit_env: Vec::new(),
         classes: BTreeMap::new(),
         runs_jobs: RunsJobs::Auto,
         policy: node::settings::Policy::Single,
         lost_after: None,
+        quotas: Arc::default(),
         cluster_key: None,
+        secrets_key_file: None,
         security: Default::default(),
         insecure: false,
         shared_toml: String::new(),
@@ -432,6 +437,7 @@ fn start_with_ledger(
         Command::Configure(ClusterChange::Open),
         Command::Configure(ClusterChange::Level(level)),
     ]);
+    handle.numbering.follow(&fake.state.lock().unwrap().ledger);
     let event_loop = fake.clone();
     let mut requested = handle.stop_switch.watch();
     let stop_switch = Arc::clone(&handle.stop_switch);

@@ -167,6 +167,8 @@ impl Fixture {
 fn settings(scratch: &Path, classes: BTreeMap<String, ProgramClass>) -> ExecutorSettings {
     let allow = BTreeSet::from(["sh".to_owned(), "python".to_owned()]);
     ExecutorSettings {
+        secrets_key_file: None,
+        isolation: crate::IsolationSettings::default(),
         files: None,
         allow,
         classes,

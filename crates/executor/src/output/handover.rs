@@ -30,6 +30,8 @@ struct HandedCapture {
     /// Standard output and standard error.
     streams: [(HeadAndTail, Option<HandedFile>); 2],
     order: StreamOrder,
+    /// They have the values of secrets. A handover is a file in memory only.
+    masks: [super::SecretMask; 2],
     last_output: Moment,
     progress: Option<ReportedProgress>,
     meter: Option<UsageMeter>,
@@ -69,7 +71,15 @@ impl OutputCapture {
         let streams = [&self.stdout, &self.stderr]
             .map(|stream| (stream.memory.lock().clone(), stream.file.as_deref().map(StreamFile::hand_over)));
         let (order, progress) = (self.order.lock().clone(), self.progress.lock().clone());
-        HandedCapture { streams, order, last_output: self.last_output(), progress, meter: *self.meter.lock() }
+        let masks = self.masks.lock().clone();
+        HandedCapture {
+            streams,
+            order,
+            masks,
+            last_output: self.last_output(),
+            progress,
+            meter: *self.meter.lock(),
+        }
     }
 }
 
@@ -83,6 +93,7 @@ impl HandedCapture {
             stdout,
             stderr,
             order: Mutex::new(self.order),
+            masks: Mutex::new(self.masks),
             last_output: Mutex::new(self.last_output),
             progress: Mutex::new(self.progress),
             meter: Mutex::new(self.meter),

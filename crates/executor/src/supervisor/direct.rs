@@ -26,11 +26,13 @@ pub(super) fn program(request: &StartRequest) -> Option<String> {
     find_program_in(request.env.get("PATH").filter(is_plain)?, name)
 }
 
+/// Whether a shell can have a variable of this name.
+pub(crate) fn is_shell_name(name: &str) -> bool {
+    name.starts_with(|first: char| !first.is_ascii_digit())
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+}
+
 /// Whether a shell leaves these variables as they are. It drops those whose names it could not use.
 fn is_passed_on(env: &BTreeMap<String, String>) -> bool {
-    env.keys().all(|name| {
-        name.starts_with(|first: char| !first.is_ascii_digit())
-            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
-            && !SHELL_VARIABLES.contains(&name.as_str())
-    })
+    env.keys().all(|name| is_shell_name(name) && !SHELL_VARIABLES.contains(&name.as_str()))
 }

@@ -24,15 +24,16 @@ use crate::attempt_cgroup::AttemptCgroup;
 use crate::control::{STDIN, StartRequest, WORK};
 use crate::executor::find_program_in;
 use crate::lacks::lacking;
+use crate::launcher::Launch;
 
 /// Starts a program. Returns its pid, which also is its process group. The program joins `cgroup` if there is one. A script that
-/// was not needed is removed from the request.
+/// was not needed is removed from the request. The pid of an isolated program is that of its launcher.
 pub(super) fn start(
     start: &mut ProgramStart,
     folder: &AttemptFolder,
     cgroup: Option<&AttemptCgroup>,
     server: (&mut ForkServer, BorrowedFd<'_>),
-) -> Result<Pid> {
+) -> Result<(Pid, Option<Launch>)> {
     let (request, options, work) = (&start.request, &start.options, folder.work());
     let prepared_input =
         options.prepared.as_deref().map(|prepared| take_over(prepared, work)).transpose()?.flatten();
@@ -42,11 +43,22 @@ pub(super) fn start(
         None => request.stdin.as_deref().filter(|bytes| !bytes.is_empty()).map(stdin).transpose()?,
     };
     let streams = Streams { input, outputs: start.outputs.take() };
+    if let Some(sandbox) = &options.sandbox {
+        env::set_current_dir(folder.path())?;
+        let (mut command, launch) = sandbox.command(request, options, folder.path())?;
+        connect(&mut command, streams);
+        if cgroup.is_some() || options.nice > 0 {
+            start_by_fork(&mut command, cgroup.map(AttemptCgroup::procs_file), options.nice);
+        }
+        // The launch removes its own script.
+        start.request.script = None;
+        return Ok((spawn(&mut command)?, Some(launch)));
+    }
     env::set_current_dir(options.workdir.as_deref().unwrap_or(work))?;
     let pid = start_here(start, folder, cgroup, streams, server);
     // A folder that the supervisor stayed in could not be unmounted.
     env::set_current_dir(folder.path())?;
-    pid
+    Ok((pid?, None))
 }
 
 /// Standard input, output and error of a program.
@@ -133,13 +145,17 @@ pub(super) fn configure(
     if !request.env.contains_key("TMPDIR") {
         command.env("TMPDIR", folder.create_temporary()?);
     }
+    connect(command, streams);
+    Ok(())
+}
+
+fn connect(command: &mut Command, streams: Streams) {
     if let Some((stdout, stderr)) = streams.outputs {
         command.stdout(stdout).stderr(stderr);
     }
     command.stdin(streams.input.map_or_else(Stdio::null, Stdio::from));
     // A separate process group, so that killing it does not kill the supervisor.
     command.process_group(0);
-    Ok(())
 }
 
 /// Returns the command for a program. Looks its name up, because the standard library does that only in a forked child.

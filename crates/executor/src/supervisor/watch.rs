@@ -14,8 +14,9 @@ use super::connection::{NodeConnection, NodeMessage};
 use super::fork_server::ForkServer;
 use super::memory::MemoryMeter;
 use super::reaping::{ProcessUsage, Reaped, reap};
-use super::{GRACE_PERIOD, SWEEP_TIMEOUT};
+use super::{GRACE_PERIOD, SWEEP_TIMEOUT, isolated};
 use crate::control::MemoryKill;
+use crate::launcher::Launch;
 use crate::processes::{PROC, stat, tree};
 
 /// Pause between two passes that kill remaining processes.
@@ -48,6 +49,10 @@ pub(super) struct WatchedProgram<'a> {
     pub(super) memory: Option<MemoryKill>,
     pub(super) status: Option<ExitStatus>,
     pub(super) usage: ProcessUsage,
+    /// Set if the program is isolated. `pid` is then that of its launcher.
+    pub(super) launch: Option<Launch>,
+    /// Processor time before the sandbox was killed.
+    pub(super) seen_cpu_us: u64,
 }
 
 impl<'a> WatchedProgram<'a> {
@@ -69,6 +74,8 @@ impl<'a> WatchedProgram<'a> {
             memory: None,
             status: None,
             usage: ProcessUsage::default(),
+            launch: None,
+            seen_cpu_us: 0,
         }
     }
 
@@ -80,6 +87,9 @@ impl<'a> WatchedProgram<'a> {
             }
             let now = Instant::now();
             if self.kill_at.is_some_and(|at| at <= now) {
+                if self.launch.is_some() {
+                    return Ok(WatchEnd::Ended);
+                }
                 self.kill_at = None;
                 let _ = killpg(self.pid, Signal::SIGKILL);
                 continue;
@@ -105,6 +115,13 @@ impl<'a> WatchedProgram<'a> {
         }
     }
 
+    /// To be called before the remaining processes are killed.
+    pub(super) fn note_cpu_time(&mut self) {
+        if self.launch.is_some() {
+            self.seen_cpu_us = self.usage.cpu_us + isolated::cpu_us(&self.processes());
+        }
+    }
+
     /// Whether processes that got TERM still use the job's own grace period. A script's shell ends at once, while its command
     /// may be writing a checkpoint.
     fn is_group_ending(&self) -> bool {
@@ -113,6 +130,9 @@ impl<'a> WatchedProgram<'a> {
 
     /// Whether a process of the program's group lives.
     fn has_group(&self) -> bool {
+        if self.launch.is_some() {
+            return !isolated::members(&self.processes()).is_empty();
+        }
         let mut stats = self.processes().into_iter().filter_map(|pid| stat(Path::new(PROC), pid.as_raw()));
         stats.any(|stat| stat.group == self.pid.as_raw() && !stat.zombie)
     }
@@ -132,10 +152,23 @@ impl<'a> WatchedProgram<'a> {
     fn terminate(&mut self) {
         if !std::mem::replace(&mut self.term_sent, true) {
             self.kill_at = Some(Instant::now() + self.kill_grace.unwrap_or(GRACE_PERIOD));
+            if self.launch.is_some() {
+                return self.terminate_isolated();
+            }
             // A stopped program must continue to receive the signal.
             let _ = killpg(self.pid, Signal::SIGTERM);
             let _ = killpg(self.pid, Signal::SIGCONT);
         }
+    }
+
+    fn terminate_isolated(&mut self) {
+        let members = isolated::members(&self.processes());
+        if members.is_empty() {
+            // The program has not begun, and would miss the signal.
+            self.kill_at = Some(Instant::now());
+        }
+        isolated::signal(&members, self.pid, Signal::SIGTERM);
+        isolated::signal(&members, self.pid, Signal::SIGCONT);
     }
 
     /// Reaps exited processes that this subreaper inherited. Returns true if the program itself has exited, and does not reap it.

@@ -58,7 +58,7 @@ fn parameters(
     Ok(parameters)
 }
 
-fn pem(label: &str, bytes: &[u8]) -> String {
+pub(super) fn pem(label: &str, bytes: &[u8]) -> String {
     // Three bytes give four characters.
     let lines: Vec<String> = bytes.chunks(PEM_LINE / 4 * 3).map(|line| STANDARD.encode(line)).collect();
     format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", lines.join("\n"))

@@ -23,6 +23,7 @@ impl Driver {
                 inputs.push(Input::Returned { attempt, cause: LossCause::NotStarted })
             }
             ExecutorEvent::Killed(attempt, cause) => inputs.push(Input::Returned { attempt, cause }),
+            ExecutorEvent::Images(images) => inputs.push(Input::Images(images)),
             ExecutorEvent::Lacks(lacks) => {
                 log_lacks(&lacks);
                 inputs.push(Input::Lacks(lacks));
@@ -62,8 +63,8 @@ fn log_lacks(lacks: &MissingResources) {
             name: "lacks",
             "Cannot start programs: this node lacks {what}. Its jobs go to other nodes, and none come here"
         ),
-        // The executor has named the files.
-        None if folders.is_empty() && !lacks.files.is_empty() => {}
+        // The executor has named the files and secrets.
+        None if folders.is_empty() && !(lacks.files.is_empty() && lacks.secrets.is_empty()) => {}
         None if folders.is_empty() => {
             tracing::info!(name: "lacks", "Can start every program that it was given")
         }

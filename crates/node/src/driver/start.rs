@@ -101,6 +101,8 @@ pub(crate) fn open_pubsub(
     quiet_index: u64,
 ) -> Result<PubSub, NodeError> {
     let settings = &context.settings;
+    let security = settings.security.clone();
+    let (numbering, has_tokens) = (context.handle.numbering.clone(), security.tokens.is_some());
     let options = PubSubOptions {
         state: context.handle.pubsub.clone(),
         listen: format!("{}:{}", settings.listen_host, settings.pub_port),
@@ -113,15 +115,13 @@ pub(crate) fn open_pubsub(
         events: context.handle.events.subscribe(),
         quiet_index,
         formats: JsonFormats {
-            job: if settings.security.tokens.is_some() {
+            is_private: Arc::new(move || security.has_private_jobs()),
+            job: Arc::new(move |job, names| {
+                let mut event = json::job_named(job, numbering.of(job), names, JobDetail::Event);
                 // Subscribers have no token, and a command may contain a password.
-                |job, names| {
-                    let event = json::job_named(job, names, JobDetail::Event);
-                    serde_json::to_string(&api_types::Job { command: None, ..event }).ok()
-                }
-            } else {
-                |job, names| serde_json::to_string(&json::job_named(job, names, JobDetail::Event)).ok()
-            },
+                event.command.take_if(|_| has_tokens);
+                serde_json::to_string(&event).ok()
+            }),
             amounts: |thousandths| serde_json::json!(json::amounts(thousandths)),
         },
     };
@@ -138,7 +138,7 @@ pub(crate) fn offer(settings: &Settings) -> Offer {
     if settings.chaos {
         headers.insert(CHAOS_HEADER.to_string(), ["on".to_string()].into());
     }
-    Offer {
+    let mut offer = Offer {
         slots: settings.slots,
         classes,
         headers,
@@ -146,7 +146,9 @@ pub(crate) fn offer(settings: &Settings) -> Offer {
         draining: false,
         lab_workers: BTreeMap::new(),
         pools: BTreeMap::new(),
-    }
+    };
+    offer.set_protection(settings.isolation.enabled, settings.isolation.find_images().into_keys().collect());
+    offer
 }
 
 pub(crate) fn executor_settings(settings: &Settings) -> ExecutorSettings {
@@ -154,6 +156,8 @@ pub(crate) fn executor_settings(settings: &Settings) -> ExecutorSettings {
         allow: settings.allow.clone(),
         classes: settings.classes.clone(),
         inherit_env: settings.inherit_env.clone(),
+        secrets_key_file: settings.secrets_key_file.clone(),
+        isolation: settings.isolation.clone(),
         resources: settings.resources.clone(),
         scratch: settings.data.join(SCRATCH_FOLDER),
         // The running program itself, not a newer file at its path: both sides of the supervisor's protocol must match.
@@ -252,6 +256,7 @@ pub(crate) fn core_settings(
             runs_jobs: settings.runs_jobs,
             policy: settings.policy,
             lost_after: settings.lost_after,
+            quotas: settings.quotas.clone(),
             max_offers: settings.lab.max_offers,
             disk: settings.disk.thresholds(),
             calendar: crate::slots::CALENDAR,

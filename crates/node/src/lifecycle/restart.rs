@@ -153,7 +153,8 @@ async fn view(context: &NodeContext) -> Option<NodeView> {
 }
 
 /// Returns the path by which this program was started. Links are not followed, because an upgrade may change where they lead.
-fn installed_program() -> PathBuf {
+#[must_use]
+pub fn installed_program() -> PathBuf {
     let running = std::env::current_exe().unwrap_or_default();
     let typed = PathBuf::from(std::env::args_os().next().unwrap_or_default());
     let candidates: Vec<PathBuf> = match typed.components().count() {

@@ -40,6 +40,9 @@ pub(super) fn line_of(what: &FactKind, members: &Members) -> LogLine {
             Some(*node),
             format!("Gave up {}: too many workers were lost under it", attempt.job),
         ),
+        FactKind::Requeued { attempt, node, cause: cause @ LossCause::Requested, .. } => {
+            info("requeued", Some(*node), lost_sentence(*attempt, &name_of(*node, members), *cause))
+        }
         FactKind::Requeued { attempt, node, .. } => {
             let (job, name) = (attempt.job, name_of(*node, members));
             warn("requeued", Some(*node), format!("Requeued {job}: {name} is not counted on for it any more"))
@@ -102,6 +105,9 @@ fn adjusted(job: JobId, adjustment: Adjustment) -> String {
         Adjustment::Hold => format!("Held {job}: it does not start until it is released"),
         Adjustment::Release => format!("Released {job}: it is not held any more"),
         Adjustment::Priority(priority) => format!("Gave {job} the priority {priority}"),
+        Adjustment::Requeue(attempt) => {
+            format!("Stopping attempt {attempt} of {job}, to queue the job again")
+        }
     }
 }
 
@@ -237,6 +243,7 @@ pub(super) fn lost_sentence(attempt: AttemptRef, name: &str, cause: LossCause) -
         LossCause::Abandoned => {
             format!("Took back attempt {attempt} of {job}: {name} was told to end and left it unfinished")
         }
+        LossCause::Requested => format!("Took back attempt {attempt} of {job} from {name} on request"),
         LossCause::NotStarted => {
             format!("Took back attempt {attempt} of {job}: {name} has not begun it and another node is free")
         }

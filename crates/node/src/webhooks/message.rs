@@ -20,6 +20,8 @@ use crate::requests::JobSnapshot;
 
 /// What a call tells.
 pub(super) struct CallMessage<'a> {
+    /// The number of the job.
+    pub(super) number: Option<u64>,
     pub(super) delivery: &'a str,
     pub(super) about: Ended<'a>,
     /// Address of the web pages, if it is known.
@@ -61,9 +63,15 @@ impl CallMessage<'_> {
             }
             None => {
                 let (job, batch) = match self.about {
-                    Ended::Job(job) | Ended::Test(job) => {
-                        (Some(json::job_named(&job.job, &|id| job.node_name(id), JobDetail::Listed)), None)
-                    }
+                    Ended::Job(job) | Ended::Test(job) => (
+                        Some(json::job_named(
+                            &job.job,
+                            self.number,
+                            &|id| job.node_name(id),
+                            JobDetail::Listed,
+                        )),
+                        None,
+                    ),
                     Ended::Batch(batch) => (None, Some(batch_values::json(batch))),
                 };
                 let (event, id) = (self.event(), self.id().to_string());
@@ -144,7 +152,7 @@ pub(super) fn test_body(webhook: &Webhook, delivery: &str, pages: Option<&str>) 
         rev: Revision::default(),
     };
     let job = JobSnapshot { job: Arc::new(job), members: Arc::default() };
-    CallMessage { delivery, about: Ended::Test(&job), pages }.body(webhook)
+    CallMessage { number: None, delivery, about: Ended::Test(&job), pages }.body(webhook)
 }
 
 #[cfg(test)]
@@ -180,7 +188,7 @@ mod tests {
 
     fn filled(about: Ended<'_>, template: &Value) -> Value {
         let webhook = Webhook { url: String::new(), on: Vec::new(), body: Some(template.to_string()) };
-        let message = CallMessage { delivery: "d1", about, pages: Some("https://pages.test/") };
+        let message = CallMessage { number: None, delivery: "d1", about, pages: Some("https://pages.test/") };
         serde_json::from_slice(&message.body(&webhook)).unwrap()
     }
 
@@ -224,7 +232,7 @@ mod tests {
             json!(["backup failed: failed", "failed", "failed", "a"])
         );
         let webhook = Webhook { url: String::new(), on: Vec::new(), body: None };
-        let message = CallMessage { delivery: "d1", about: Ended::Job(&job), pages: None };
+        let message = CallMessage { number: None, delivery: "d1", about: Ended::Job(&job), pages: None };
         let body: Value = serde_json::from_slice(&message.body(&webhook)).unwrap();
         assert_eq!(body["job"]["result"]["output"], "\u{1b}[1ma");
     }
@@ -249,7 +257,7 @@ mod tests {
     fn the_usual_body_has_the_job_as_in_a_list() {
         let job = ended(JobState::Succeeded, Some(Outcome::success(Bytes::from_static(b"hi"))));
         let webhook = Webhook { url: String::new(), on: Vec::new(), body: None };
-        let message = CallMessage { delivery: "d1", about: Ended::Job(&job), pages: None };
+        let message = CallMessage { number: None, delivery: "d1", about: Ended::Job(&job), pages: None };
         let body: Value = serde_json::from_slice(&message.body(&webhook)).unwrap();
         assert_eq!((&body["event"], &body["delivery"]), (&json!("job.ended"), &json!("d1")));
         assert_eq!(
@@ -275,9 +283,10 @@ mod tests {
             assert_ne!(filled(about, &json!([format!("{{{{{name}}}}}")])), json!([""]), "{name}");
         }
         let webhook = Webhook { url: String::new(), on: Vec::new(), body: None };
-        let body: Value =
-            serde_json::from_slice(&CallMessage { delivery: "d1", about, pages: None }.body(&webhook))
-                .unwrap();
+        let body: Value = serde_json::from_slice(
+            &CallMessage { number: None, delivery: "d1", about, pages: None }.body(&webhook),
+        )
+        .unwrap();
         assert_eq!((&body["event"], &body["batch"]["counts"]["failed"]), (&json!("batch.ended"), &json!(3)));
         assert!(body.get("job").is_none());
     }

@@ -29,6 +29,7 @@ const LOGGED_HOSTS: usize = 1_000;
 pub(super) struct CallContext {
     pub(super) client: WebhookClient,
     pub(super) history: CurrentHistory,
+    pub(super) numbering: crate::handle::CurrentNumbering,
     pub(super) log: logdb::Log,
     /// Takes the reports.
     pub(super) requests: mpsc::Sender<NodeRequest>,
@@ -89,6 +90,7 @@ impl WebhookFeed {
             Some(WebhookCaller::new(CallContext {
                 client,
                 history: node.history,
+                numbering: node.numbering,
                 log,
                 requests: node.requests,
                 members,
@@ -208,8 +210,8 @@ impl WebhookCaller {
 async fn attempt(context: CallContext, call: Arc<OwedCall>) -> Attempt {
     let members = Arc::clone(&context.members.borrow());
     let job;
-    let about = match &call.about {
-        CallSubject::Batch(ended) => Ended::Batch(ended),
+    let (about, number) = match &call.about {
+        CallSubject::Batch(ended) => (Ended::Batch(ended), None),
         CallSubject::Job(id) => {
             let Some(history) = context.history.now() else { return Attempt::Unreadable };
             job = match history.job(*id).await {
@@ -217,11 +219,11 @@ async fn attempt(context: CallContext, call: Arc<OwedCall>) -> Attempt {
                 Ok(None) if history.is_complete() => return Attempt::Forgotten,
                 Ok(None) | Err(_) => return Attempt::Unreadable,
             };
-            Ended::Job(&job)
+            (Ended::Job(&job), context.numbering.of(&job.job))
         }
     };
     let (delivery, pages) = (call.delivery(), context.client.pages.as_deref());
-    let body = CallMessage { delivery: &delivery, about, pages }.body(&call.webhook);
+    let body = CallMessage { number, delivery: &delivery, about, pages }.body(&call.webhook);
     match context.client.call(&call.webhook.url, &delivery, body).await {
         Ok(status) => Attempt::Delivered(status),
         Err(error) => Attempt::Failed(error),

@@ -180,7 +180,14 @@ async fn queue(folder: &std::path::Path) -> (CallQueue<OwedCall>, tokio::sync::m
     history.set(Some(History::open(folder, protocol::ClusterId(1)).await.unwrap()));
     let (requests, reports) = tokio::sync::mpsc::channel(10);
     let (_, members) = tokio::sync::watch::channel(Arc::default());
-    let context = CallContext { client: client(&["127.0.0.1"], &[]), history, log, requests, members };
+    let context = CallContext {
+        client: client(&["127.0.0.1"], &[]),
+        numbering: Default::default(),
+        history,
+        log,
+        requests,
+        members,
+    };
     let pause = Duration::from_millis(20);
     let limits = CallLimits { first: pause, longest: pause, ..CallLimits::WEBHOOKS };
     (CallQueue::start(&Handle::current(), limits, async { Some(WebhookCaller::new(context)) }), reports)

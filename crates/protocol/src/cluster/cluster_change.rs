@@ -1,9 +1,12 @@
 //! Commands that change the cluster itself. The rules of compatibility in [`crate::command`] hold here too.
 
+use alloc::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 use crate::ids::NodeId;
 use crate::member::Member;
+use crate::quota::Quotas;
 
 /// A change of the cluster itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +35,8 @@ pub enum ClusterChange {
     },
     /// Like [`ClusterChange::Member`], for an ephemeral node. Expects that the node is not an ordinary member.
     Ephemeral(Member),
+    /// Replaces the limits of all submitters. Jobs that were accepted before stay as they are.
+    Quotas(Arc<Quotas>),
 }
 
 impl ClusterChange {
@@ -41,6 +46,7 @@ impl ClusterChange {
             Self::Member(_) | Self::Open | Self::Leave(_) | Self::Drain { .. } | Self::Level(_) => 0,
             Self::Lead { .. } => 1,
             Self::Ephemeral(_) => crate::level::EPHEMERAL_LEVEL,
+            Self::Quotas(_) => crate::quota::LEVEL,
         }
     }
 }

@@ -17,6 +17,7 @@ use crate::batch::{Batch, BatchRound};
 use crate::cluster::cluster_change::ClusterChange;
 use crate::codec::{self, DecodeError};
 use crate::ids::{Boot, ClusterId, JobId, NodeId};
+use crate::inputs::Resolution;
 use crate::job::JobSpec;
 use crate::job::outcome::Outcome;
 use crate::job::states::FailureReason;
@@ -248,7 +249,7 @@ pub enum Command {
         /// The latest of those clocks, in milliseconds since 1970.
         wall_ms: u64,
     },
-    /// Holds or releases a job, or changes its priority. Expects that the job waits. Repetitions are recognised and answered as for
+    /// Changes a job that waits, or requeues one that runs. Repetitions are recognised and answered as for
     /// `Submit`, so a late one does not undo a later change.
     Adjust {
         /// The job.
@@ -290,6 +291,20 @@ pub enum Command {
     People {
         /// The change.
         change: PeopleChange,
+        /// The forwarded request.
+        origin: ForwardId,
+    },
+    /// [Resolves](crate::inputs) jobs. Expects of each that it is blocked and waits for nothing else; others are ignored.
+    Resolve {
+        /// The jobs.
+        jobs: Arc<Vec<(JobId, Resolution)>>,
+        /// The forwarded request.
+        origin: ForwardId,
+    },
+    /// Sets or removes a secret. Repetitions are recognised and answered as for `Submit`.
+    Secret {
+        /// The change.
+        change: crate::secret::SecretChange,
         /// The forwarded request.
         origin: ForwardId,
     },
@@ -355,6 +370,8 @@ impl Command {
             | Self::Silent { .. }
             | Self::KeepTime
             | Self::People { .. }
+            | Self::Secret { .. }
+            | Self::Resolve { .. }
             | Self::CorrectTime { .. } => None,
             #[cfg(feature = "next-level")]
             Self::Note { .. } => None,
@@ -389,6 +406,7 @@ impl Command {
             Self::SubmitBatch { round, .. } => level_of(&round.jobs).max(1),
             Self::Configure(change) => change.level(),
             Self::Finish { outcome, .. } | Self::FinishByRule { outcome, .. } => outcome.level(),
+            Self::Requeue { cause: LossCause::Requested, .. } => crate::adjustment::REQUEUE_LEVEL,
             Self::Assign { .. }
             | Self::Requeue { .. }
             | Self::Cancel { .. }
@@ -411,11 +429,14 @@ impl Command {
             | Self::SettleCalls { .. } => 1,
             Self::FinishFinal { .. } => crate::lasting_failure::LEVEL,
             Self::CorrectTime { .. } => crate::level::CORRECTION_LEVEL,
+            Self::Adjust { adjustment: Adjustment::Requeue(_), .. } => crate::adjustment::REQUEUE_LEVEL,
             Self::Adjust { .. } => crate::adjustment::LEVEL,
             Self::ForgetFiles { .. } => crate::stored_file::LEVEL,
             Self::Restart { .. } | Self::Adopt { .. } => crate::level::RESTART_LEVEL,
             Self::Silent { .. } | Self::KeepTime => crate::absence::LEVEL,
             Self::People { .. } => crate::people::LEVEL,
+            Self::Secret { .. } => crate::secret::LEVEL,
+            Self::Resolve { .. } => crate::inputs::LEVEL,
             #[cfg(feature = "next-level")]
             Self::Note { .. } => crate::LEVEL,
         }
@@ -469,4 +490,6 @@ pub enum LossCause {
     OutOfMemory,
     /// The supervisor process of its program was killed.
     Unsupervised,
+    /// A user has requeued its job.
+    Requested,
 }

@@ -21,11 +21,17 @@
 //! | 2 | [`crate::Outcome::stderr_runs`] |
 //! | 2 | [`crate::stored_file`]: stored files of jobs and results, [`crate::Command::ForgetFiles`], connections for files |
 //! | 2 | [`WORKERS_LEVEL`]: [`crate::ToMaster::ReportWithLedger`], [`crate::ToNode::ExpectedWithSummary`] |
+//! | 3 | [`crate::protection`]: the headers for isolation and images |
 //! | 3 | [`CERTIFICATE_LEVEL`]: [`crate::CERTIFICATE_HEADER`] |
 //! | 3 | [`RESERVATION_LEVEL`]: [`crate::RESERVED_FOR_HEADER`] |
+//! | 3 | [`crate::quota`]: [`crate::ClusterChange::Quotas`], [`crate::quota::HEADER`]; the usage of each submitter |
 //! | 3 | [`crate::file_metadata`]: modes and times of inputs and results |
 //! | 3 | [`crate::people`]: [`crate::Command::People`] and its request |
-//! | 3 | `kill_grace` and `lost_after` of a job |
+//! | 3 | [`crate::secret`]: [`crate::Command::Secret`], its request, values in a dispatch; [`OWNERS_LEVEL`] |
+//! | 3 | [`crate::inputs`], [`crate::pipeline`]: `input_from` and steps, [`crate::Command::Resolve`], [`crate::FailureReason::Input`] |
+//! | 3 | `kill_grace`, `lost_after`, `isolated`, `image` and `secrets` of a job |
+//! | 3 | [`crate::numbering`], [`crate::sharing`]; `private_env` and `credential` of a job; [`crate::WantedEnd::Unsuccessful`] |
+//! | 3 | [`crate::Adjustment::Requeue`], [`crate::LossCause::Requested`]; `held` in a submission |
 //! | 3 | [`crate::absence`]: [`crate::Command::Silent`], [`crate::Command::KeepTime`], [`crate::AttemptDetails::started_clock_ms`] |
 //! | 3 | [`RESTART_LEVEL`]: [`crate::Command::Restart`], [`crate::Command::Adopt`], their requests, [`crate::FactKind::Continued`] |
 //! | 3 | [`EPHEMERAL_LEVEL`]: [`crate::ClusterChange::Ephemeral`], [`crate::Request::JoinEphemeral`] |
@@ -63,6 +69,9 @@ pub const CERTIFICATE_LEVEL: u16 = 3;
 
 /// From this level on, the roster names reserved nodes. An older program would show the header as one of the node.
 pub const RESERVATION_LEVEL: u16 = 3;
+
+/// From this level on, the record of a batch names its submitter.
+pub const OWNERS_LEVEL: u16 = 3;
 
 /// From this level on, a node can restart while its attempts go on.
 pub const RESTART_LEVEL: u16 = 3;

@@ -170,6 +170,17 @@ impl Offer {
         self.headers.get(LACKS_FOLDER_HEADER).is_some_and(|folders| folders.contains(folder))
     }
 
+    /// A secret of the job that the node has failed to decrypt.
+    #[must_use]
+    pub fn lacking_secret<'a>(&self, job: &'a JobSpec) -> Option<&'a String> {
+        use crate::secret::{LACKS_SECRET_HEADER, SecretName};
+        let digest = |name: &str| SecretName::new(&job.submitter, name).digest();
+        let lacks = |name: &&String| {
+            self.headers.get(LACKS_SECRET_HEADER).is_some_and(|all| all.contains(&digest(name)))
+        };
+        job.extensions.secrets.iter().find(lacks)
+    }
+
     /// Why the node has reported that it cannot give this file to a job. `None` if it has not.
     #[must_use]
     pub fn file_lack(&self, sum: FileSum) -> Option<FileLack> {

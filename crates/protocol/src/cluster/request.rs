@@ -2,11 +2,13 @@
 
 use alloc::string::String;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use crate::adjustment::Adjustment;
 use crate::batch::{Batch, BatchRound};
 use crate::ids::{Boot, JobId, NodeId};
+use crate::inputs::Resolution;
 use crate::job::JobSpec;
 use crate::member::Member;
 use crate::people::PeopleChange;
@@ -106,6 +108,10 @@ pub enum Request {
     },
     /// Change people or invitations. Needs level 3 of the cluster.
     People(PeopleChange),
+    /// Propose a [`crate::Command::Resolve`]. Needs level 3 of the cluster.
+    Resolve(Arc<Vec<(JobId, Resolution)>>),
+    /// Set or remove a secret. Needs level 3 of the cluster.
+    Secret(crate::secret::SecretChange),
 }
 
 impl Request {
@@ -171,7 +177,7 @@ pub enum Refusal {
     },
     /// The request is impossible, with the reason.
     Impossible(String),
-    /// Voters lack a resource, as described: no jobs are accepted until that ends.
+    /// Voters lack a resource, or the submitter has too many open jobs, as described: jobs are refused until that ends.
     Short(String),
     /// The request is impossible at the moment, with the reason.
     NotNow(String),

@@ -25,6 +25,8 @@ pub struct AttemptDetails {
     pub placement: Option<PlacementReason>,
     /// Cluster time of the assignment, from [`crate::absence::LEVEL`] on. It is dropped with the attempt's result.
     pub started_clock_ms: Option<u64>,
+    /// A user has [requeued](crate::Adjustment::Requeue) the job: the attempt is stopped, and its result does not count.
+    pub is_requeued: bool,
 }
 
 /// Why the leader chose the node of an attempt.
@@ -126,13 +128,18 @@ enum Note {
     MemoryPeak(u64),
     Why(PlacementReason),
     Started(u64),
+    Requeued,
 }
 
 impl Serialize for AttemptDetails {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         // Destructured, so that a new field cannot be forgotten here.
-        let AttemptDetails { memory_peak_bytes, placement, started_clock_ms } = self;
-        let added = [placement.map(Note::Why), started_clock_ms.map(Note::Started)];
+        let AttemptDetails { memory_peak_bytes, placement, started_clock_ms, is_requeued } = self;
+        let added = [
+            placement.map(Note::Why),
+            started_clock_ms.map(Note::Started),
+            is_requeued.then_some(Note::Requeued),
+        ];
         if added.iter().all(Option::is_none) {
             return memory_peak_bytes.serialize(serializer);
         }
@@ -153,6 +160,7 @@ impl From<AttemptDetailsWire> for AttemptDetails {
                     Note::MemoryPeak(bytes) => Self { memory_peak_bytes: Some(bytes), ..details },
                     Note::Why(why) => Self { placement: Some(why), ..details },
                     Note::Started(at_ms) => Self { started_clock_ms: Some(at_ms), ..details },
+                    Note::Requeued => Self { is_requeued: true, ..details },
                 })
             }
         }
@@ -178,8 +186,9 @@ mod tests {
 
     #[test]
     fn every_note_reads_back_from_bytes_that_never_change() {
-        let cases: [(AttemptDetails, &[u8]); 4] = [
+        let cases: [(AttemptDetails, &[u8]); 5] = [
             (AttemptDetails { started_clock_ms: Some(7), ..AttemptDetails::default() }, &[2, 1, 2, 7]),
+            (AttemptDetails { is_requeued: true, ..AttemptDetails::default() }, &[2, 1, 3]),
             (
                 AttemptDetails { placement: Some(PlacementReason::Only), ..AttemptDetails::default() },
                 &[2, 1, 1, 0],
@@ -188,7 +197,7 @@ mod tests {
                 AttemptDetails {
                     memory_peak_bytes: Some(5),
                     placement: Some(PlacementReason::LeastLoaded { candidates: 3, score: 300 }),
-                    started_clock_ms: None,
+                    ..AttemptDetails::default()
                 },
                 &[2, 2, 0, 5, 1, 1, 3, 172, 2],
             ),
@@ -196,7 +205,7 @@ mod tests {
                 AttemptDetails {
                     memory_peak_bytes: None,
                     placement: Some(PlacementReason::Prefetched { candidates: 2 }),
-                    started_clock_ms: None,
+                    ..AttemptDetails::default()
                 },
                 &[2, 1, 1, 2, 2],
             ),

@@ -17,7 +17,11 @@ use crate::ids::JobId;
 use crate::job::JobSpec;
 use crate::job::states::{BatchCounts, JobState};
 use crate::parents::WantedEnd;
+use crate::step::StepRecord;
 use crate::webhook::Webhook;
+
+/// The fixed part of the size of a record. Sizes decide which batches are kept, so all versions must agree on it.
+const RECORD_BYTES: usize = 272;
 
 /// Jobs that are accepted together. Their ids are consecutive, so the first one identifies them all.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,6 +29,7 @@ pub struct Batch {
     /// The id of the first job.
     pub first: JobId,
     /// The checked specifications, with defaults; at least one.
+    #[serde(with = "crate::sharing")]
     pub specs: Vec<Arc<JobSpec>>,
     /// The user's idempotency key for all jobs.
     pub key: Option<String>,
@@ -37,7 +42,8 @@ impl Batch {
     #[must_use]
     pub fn weight_bytes(&self) -> u64 {
         let key = self.key.as_ref().map_or(0, String::len) as u64;
-        key + self.specs.iter().map(|spec| spec.weight_bytes()).sum::<u64>()
+        let mut shared = crate::sharing::SharedValues::default();
+        key + self.specs.iter().map(|spec| spec.weight_bytes() - shared.repeated_bytes(spec)).sum::<u64>()
     }
 
     /// All jobs with their ids, in order.
@@ -130,6 +136,14 @@ pub struct BatchRecord {
     pub finished_wall_ms: Option<u64>,
     /// Position of its end among those of all batches, once the current round has ended.
     pub ending: Option<u64>,
+    /// The steps, if the batch is a run of a pipeline. Snapshots have them in a piece of their own, so that a record keeps the bytes
+    /// of level 1.
+    #[serde(skip)]
+    pub steps: Vec<StepRecord>,
+    /// The submitter of all its jobs. `None` if they have several or none, or if the batch is older than [`crate::level::OWNERS_LEVEL`].
+    /// Stored like the steps.
+    #[serde(skip)]
+    pub submitter: Option<String>,
 }
 
 impl BatchRecord {
@@ -146,6 +160,14 @@ impl BatchRecord {
         Some(worst.unwrap_or(JobState::Succeeded))
     }
 
+    /// Changes the counts of the batch, and those of the step at this position.
+    pub fn change_counts(&mut self, step: Option<usize>, change: impl Fn(&mut BatchCounts)) {
+        change(&mut self.counts);
+        if let Some(step) = step.and_then(|position| self.steps.get_mut(position)) {
+            change(&mut step.counts);
+        }
+    }
+
     /// All jobs of the batch that may be open, the final one first.
     pub fn newest_jobs(&self) -> impl Iterator<Item = JobId> + '_ {
         let (first, jobs) = self.jobs;
@@ -158,7 +180,8 @@ impl BatchRecord {
     #[must_use]
     pub fn weight_bytes(&self) -> u64 {
         let maps = self.unsuccessful.len() * 32 + self.retried.len() * 48;
-        (size_of::<Self>() + 64 + self.name.len() + maps) as u64 + weight_of(&self.webhooks)
+        let steps: usize = self.steps.iter().map(|step| 72 + step.name.len() + 8 * step.parents.len()).sum();
+        (RECORD_BYTES + self.name.len() + maps + steps) as u64 + weight_of(&self.webhooks)
     }
 }
 
@@ -172,6 +195,8 @@ mod tests {
 
     fn record(counts: BatchCounts, last: Option<Option<JobState>>) -> BatchRecord {
         BatchRecord {
+            steps: Vec::new(),
+            submitter: None,
             id: JobId(99),
             name: String::new(),
             order: 1,

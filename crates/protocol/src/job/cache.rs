@@ -15,12 +15,20 @@ use crate::job::{Job, JobSpec};
 use crate::job_extensions::JobExtensions;
 
 impl JobExtensions {
-    /// The rule by which the gateway looks for an earlier result. `None` if the job runs in any case. That includes jobs that start
-    /// later, because what they depend on may have changed by then.
+    /// The rule by which an earlier result is looked for. `None` if the job runs in any case. That includes jobs that wait for anything
+    /// but their files, because what they depend on may have changed by then.
+    #[must_use]
+    pub fn answer_rule(&self) -> Option<&CacheRule> {
+        let rule = self.cache.as_deref().filter(|rule| rule.max_age_ms > 0)?;
+        let waits = self.after.len() > self.source_parents().len()
+            || self.step.as_ref().is_some_and(|step| !step.after.is_empty());
+        (self.start.is_none() && !waits).then_some(rule)
+    }
+
+    /// The same if the gateway looks for it. For other jobs that happens when they are [resolved](crate::inputs).
     #[must_use]
     pub fn lookup_rule(&self) -> Option<&CacheRule> {
-        let starts_now = self.start.is_none() && self.after.is_empty();
-        self.cache.as_deref().filter(|rule| starts_now && rule.max_age_ms > 0)
+        self.answer_rule().filter(|_| !self.needs_resolution() && !self.held)
     }
 }
 

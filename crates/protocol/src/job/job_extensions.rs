@@ -16,6 +16,7 @@
 
 #[macro_use]
 mod encoding;
+pub(crate) mod private_env;
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -29,15 +30,19 @@ use serde::{Deserialize, Serialize, Serializer};
 use crate::absence::{self, LostAfter};
 use crate::file_metadata::{self, FileMetadata};
 use crate::ids::JobId;
+use crate::inputs::{self, InputSource, Section};
+use crate::job::JobSpec;
 use crate::job::cache_rule::CacheRule;
 use crate::job::evaluation::Evaluation;
 use crate::job::states::{FailureReason, JobState};
 use crate::level::{CLIENT_FIELDS_LEVEL, CORRECTION_LEVEL};
-use crate::parents::{Parent, ParentsVerdict};
+use crate::parents::{Parent, ParentsVerdict, WantedEnd};
 use crate::start_time::StartTime;
-use crate::stored_file::StoredFile;
+use crate::step::Step;
+use crate::stored_file::{FileKind, StoredFile};
 use crate::webhook::Webhook;
 use encoding::{Stored, Wire};
+use private_env::PrivateEnv;
 
 // A row: the variant in the encoding, the field, its type, the level of the cluster that it needs ([`crate::level`]), whether jobs that
 // differ in it have different results ([`crate::cache`]), and its name in a submission if that is another one. New rows go last,
@@ -90,7 +95,7 @@ extensions! {
     ClockLead clock_lead_ms: u64, level CORRECTION_LEVEL, cached false, as "clock_lead";
     /// How much lower than usual the priority of the program is, in the steps of `nice`.
     Nice nice: u8, level 2, cached false;
-    /// Whether the job gets no attempt until it is released ([`crate::adjustment`]). Set by the ledger, and only while the job waits.
+    /// Whether the job gets no attempt until it is released ([`crate::adjustment`]). Set only while the job waits.
     Held held: bool, level crate::adjustment::LEVEL, cached false;
     /// Files, folders and standard input whose content is in the file store, sorted by name.
     StoredFiles stored_files: Vec<StoredFile>, level crate::stored_file::LEVEL, cached true, as "files";
@@ -100,6 +105,36 @@ extensions! {
     KillGrace kill_grace_ms: Option<u64>, level 3, cached false, as "kill_grace";
     /// After which silence of its node an attempt counts as lost. `None`: as the leader's settings say.
     LostAfter lost_after: Option<LostAfter>, level absence::LEVEL, cached false;
+    /// The parents whose result files the job gets. They are the first ones in `after`.
+    InputFrom input_from: Vec<InputSource>, level inputs::LEVEL, cached false;
+    /// The step of a pipeline that the job belongs to.
+    Step step: Option<Box<Step>>, level inputs::LEVEL, cached false;
+    /// The job's parts of the manifest in `stored_files`. Set by the ledger.
+    Sections sections: Vec<Section>, level inputs::LEVEL, cached false;
+    /// Why the job has failed before its first attempt, if `after` does not tell. Set by the ledger.
+    StartError start_error: Option<String>, level inputs::LEVEL, cached false;
+    /// Only in a schedule: the steps of a pipeline that runs instead of this job ([`crate::ScheduleSpec::pipeline`]).
+    Steps steps: Vec<Arc<JobSpec>>, level inputs::LEVEL, cached false;
+    /// Whether the program runs only where it is isolated from the node and from other jobs.
+    Isolated isolated: bool, level 3, cached true;
+    /// The name of the image that the program runs in.
+    Image image: Option<String>, level 3, cached true;
+    /// The submitter's secrets that the program gets as variables, sorted.
+    Secrets secrets: Vec<String>, level 3, cached false;
+    /// Only in a dispatch: the encrypted values of those of `secrets` that exist.
+    Ciphertexts ciphertexts: BTreeMap<String, Bytes>, level 3, cached false;
+    /// Variables that no answer shows. All other variables of the job win.
+    PrivateEnv private_env: Option<PrivateEnv>, level 3, cached true;
+    /// Whether an attempt gets a token for its own job.
+    Credential credential: bool, level 3, cached false;
+    /// Whether the payload is that of the batch ([`crate::sharing`]).
+    SharesPayload shares_payload: bool, level 3, cached false, as "common";
+    /// The same for `private_env`.
+    SharesPrivateEnv shares_private_env: bool, level 3, cached false, as "common";
+    /// In a retry or copy: the number of the job that was submitted first.
+    OriginalNumber original_number: Option<u64>, level crate::numbering::LEVEL, cached false;
+    /// Inputs that retries have laid over a folder of the job, the newest last.
+    Overlays overlays: Vec<String>, level 3, cached false, as "files";
     /// Any text.
     [feature "next-level"]
     Note note: Option<String>, level crate::LEVEL, cached false;
@@ -109,7 +144,8 @@ impl JobExtensions {
     /// The fields in use that need a level of the cluster above 0: the name in a submission, and the level.
     pub fn newer_fields(&self) -> impl Iterator<Item = (&'static str, u16)> + use<> {
         let is_at = matches!(self.start, Some(StartTime::At(_)));
-        let newer = self.levels().into_iter();
+        let is_newer = self.after.iter().any(|parent| parent.on == WantedEnd::Unsuccessful);
+        let newer = self.levels().into_iter().chain(is_newer.then_some(("after", 3)));
         newer.map(move |(name, level)| (if is_at && name == "delay" { "run_at" } else { name }, level))
     }
 
@@ -130,13 +166,41 @@ impl JobExtensions {
     /// time to start. Parents that have ended otherwise than wanted block the job too, until the ledger ends it.
     #[must_use]
     pub fn first_state(&self, accepted_ms: u64) -> JobState {
-        if ParentsVerdict::of(self.after.iter().copied()) != ParentsVerdict::Fulfilled {
+        if self.needs_resolution()
+            || ParentsVerdict::of(self.after.iter().copied()) != ParentsVerdict::Fulfilled
+        {
             JobState::Blocked
         } else if self.start_wall_ms(accepted_ms).is_some() {
             JobState::Scheduled
         } else {
             JobState::Queued
         }
+    }
+
+    /// Whether the job is blocked until it is [resolved](crate::inputs).
+    #[must_use]
+    pub fn needs_resolution(&self) -> bool {
+        self.step.is_some() || !self.input_from.is_empty()
+    }
+
+    /// The jobs and batches of `input_from`, each with its pattern.
+    pub fn sources(&self) -> impl Iterator<Item = (JobId, Option<&str>)> {
+        self.input_from
+            .iter()
+            .filter_map(|source| Some((self.after.get(source.position)?.job, source.pattern.as_deref())))
+    }
+
+    /// The parents whose result files the job gets.
+    #[must_use]
+    pub fn source_parents(&self) -> &[Parent] {
+        let count = self.input_from.iter().map(|source| source.position + 1).max().unwrap_or(0);
+        self.after.get(..count).unwrap_or_default()
+    }
+
+    /// Removes what its resolution has added to a job, for a retry.
+    pub fn clear_resolution(&mut self) {
+        (self.sections, self.start_error) = (Vec::new(), None);
+        self.stored_files.retain(|file| file.kind != FileKind::Manifest);
     }
 
     /// Whether calendar time decides when the job may start.
@@ -153,7 +217,8 @@ impl JobExtensions {
         let key = self.limits.as_ref().map_or(0, |key_limits| key_limits.key.len() + 48);
         let rule = self.retry.as_ref().map_or(0, |rule| rule.on.len() + rule.not_exit_codes.len() * 4 + 48);
         let recodex = self.recodex.as_ref().map_or(0, |evaluation| evaluation.weight_bytes());
-        let executables: usize = self.executables.iter().map(|name| name.len() + 24).sum();
+        let executables: usize =
+            self.executables.iter().chain(&self.overlays).map(|name| name.len() + 24).sum();
         let workdir = self.workdir.as_ref().map_or(0, String::len);
         // With the ledger's index of awaited jobs.
         let after = self.after.len() * 400;
@@ -169,8 +234,24 @@ impl JobExtensions {
             + webhooks
             + self.user.len()
             + client_env
+            + self.private_env.as_ref().map_or(0, PrivateEnv::bytes)
             + stored
             + file_metadata::weight_bytes(&self.file_metadata)
+            + self.pipeline_bytes()
+            + self.image.iter().chain(&self.secrets).map(|name| name.len() + 24).sum::<usize>()
+    }
+
+    fn pipeline_bytes(&self) -> usize {
+        let text = |text: &Option<String>| text.as_ref().map_or(0, String::len);
+        let of_step = self.step.iter().flat_map(|step| step.each.iter().chain(&step.needs));
+        let sources: usize =
+            self.input_from.iter().chain(of_step).map(|source| 32 + text(&source.pattern)).sum();
+        let step = self
+            .step
+            .as_ref()
+            .map_or(0, |step| 160 + step.name.len() + text(&step.item) + 8 * step.after.len());
+        let steps: u64 = self.steps.iter().map(|job| job.weight_bytes()).sum();
+        sources + step + 24 * self.sections.len() + text(&self.start_error) + steps as usize
     }
 }
 

@@ -26,19 +26,22 @@ pub enum WantedEnd {
     Failed,
     /// In any way.
     Ended,
+    /// As failed or cancelled. From level 3 on.
+    Unsuccessful,
 }
 
 impl WantedEnd {
     /// All variants.
-    pub const ALL: [Self; 3] = [Self::Succeeded, Self::Failed, Self::Ended];
+    pub const ALL: [Self; 4] = [Self::Succeeded, Self::Failed, Self::Ended, Self::Unsuccessful];
 
-    /// Whether a parent that ended in this state fulfils the condition. A cancelled one fulfils only `Ended`.
+    /// Whether a parent that ended in this state fulfils the condition.
     #[must_use]
     pub fn accepts(self, end: JobState) -> bool {
         match self {
             Self::Succeeded => end == JobState::Succeeded,
             Self::Failed => end == JobState::Failed,
             Self::Ended => end.is_terminal(),
+            Self::Unsuccessful => matches!(end, JobState::Failed | JobState::Cancelled),
         }
     }
 
@@ -49,6 +52,7 @@ impl WantedEnd {
             Self::Succeeded => "succeeded",
             Self::Failed => "failed",
             Self::Ended => "ended",
+            Self::Unsuccessful => "unsuccessful",
         }
     }
 
@@ -59,6 +63,7 @@ impl WantedEnd {
             Self::Succeeded => "succeed",
             Self::Failed => "fail",
             Self::Ended => "end",
+            Self::Unsuccessful => "fail or be cancelled",
         }
     }
 }
@@ -103,6 +108,7 @@ mod tests {
         assert_eq!(accepted(WantedEnd::Succeeded), [false, false, false, false, true, false, false]);
         assert_eq!(accepted(WantedEnd::Failed), [false, false, false, false, false, true, false]);
         assert_eq!(accepted(WantedEnd::Ended), [false, false, false, false, true, true, true]);
+        assert_eq!(accepted(WantedEnd::Unsuccessful), [false, false, false, false, false, true, true]);
     }
 
     #[test]

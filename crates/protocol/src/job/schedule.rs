@@ -14,6 +14,7 @@ use sha2::{Digest, Sha256};
 use crate::ids::JobId;
 use crate::job::JobSpec;
 use crate::limits::{RECENT_SLOTS, WAITING_SLOTS};
+use crate::pipeline::Pipeline;
 use text::text_of_time;
 
 /// The label that names the schedule of a job.
@@ -188,7 +189,10 @@ impl JobSpec {
     #[must_use]
     pub fn schedule(&self) -> Option<&str> {
         // Users can give a job the label alone, to find it beside those of the schedule.
-        let name = self.labels.get(LABEL).filter(|_| self.env.contains_key(TIME_VARIABLE));
+        let name = self
+            .labels
+            .get(LABEL)
+            .filter(|_| self.env.contains_key(TIME_VARIABLE) || self.extensions.step.is_some());
         name.map(String::as_str)
     }
 }
@@ -201,13 +205,47 @@ impl ScheduleSpec {
         (self.name.len() + self.cron.len() + self.timezone.len() + slots) as u64 + self.job.weight_bytes()
     }
 
-    /// The job of the slot at `at_ms`.
+    /// A job or step with label and variable of the slot at `at_ms`.
     #[must_use]
-    pub fn job_at(&self, at_ms: u64) -> JobSpec {
-        let mut job = (*self.job).clone();
+    pub fn for_slot(&self, job: &JobSpec, at_ms: u64) -> JobSpec {
+        let mut job = job.clone();
         job.labels.insert(LABEL.to_string(), self.name.clone());
-        job.env.insert(TIME_VARIABLE.to_string(), text_of_time(at_ms));
+        // With the time, a step would never be the same as in an earlier run.
+        if job.extensions.step.is_none() || job.extensions.cache.is_none() {
+            job.env.insert(TIME_VARIABLE.to_string(), text_of_time(at_ms));
+        }
         job
+    }
+
+    /// The pipeline that each slot runs, if there is one. Then `job` only holds its steps, webhooks and submitter, and the job of a slot
+    /// is that of the first step.
+    #[must_use]
+    pub fn pipeline(&self) -> Option<Pipeline> {
+        let (steps, webhooks) = (&self.job.extensions.steps, &self.job.extensions.webhooks);
+        (!steps.is_empty()).then(|| Pipeline {
+            name: self.name.clone(),
+            steps: steps.clone(),
+            webhooks: webhooks.clone(),
+        })
+    }
+
+    /// The job, or the steps of the pipeline.
+    #[must_use]
+    pub fn jobs(&self) -> &[Arc<JobSpec>] {
+        if self.job.extensions.steps.is_empty() {
+            core::slice::from_ref(&self.job)
+        } else {
+            &self.job.extensions.steps
+        }
+    }
+
+    /// The same, for changes.
+    pub fn jobs_mut(&mut self) -> &mut [Arc<JobSpec>] {
+        if self.job.extensions.steps.is_empty() {
+            core::slice::from_mut(&mut self.job)
+        } else {
+            &mut Arc::make_mut(&mut self.job).extensions.steps
+        }
     }
 }
 
@@ -376,7 +414,7 @@ mod tests {
 
     #[test]
     fn a_job_names_its_schedule_and_its_slot() {
-        let job = schedule().spec.job_at(1_803_868_200_000);
+        let job = schedule().spec.for_slot(&schedule().spec.job, 1_803_868_200_000);
         assert_eq!(job.labels[LABEL], "backup");
         assert_eq!(job.env[TIME_VARIABLE], "2027-03-01T02:30:00Z");
         assert_eq!(job.schedule(), Some("backup"));

@@ -77,11 +77,13 @@ pub enum FailureReason {
     Dependency,
     /// No node could ever run the job, and it was submitted to fail in that case.
     Unsatisfiable,
+    /// The results of other jobs that it needs are missing, deleted, in conflict or too many.
+    Input,
 }
 
 impl FailureReason {
     /// All reasons.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Exit,
         Self::Signal,
         Self::Timeout,
@@ -91,6 +93,7 @@ impl FailureReason {
         Self::Expired,
         Self::Dependency,
         Self::Unsatisfiable,
+        Self::Input,
     ];
 
     /// The name in the public interfaces.
@@ -106,6 +109,7 @@ impl FailureReason {
             Self::Expired => "expired",
             Self::Dependency => "dependency",
             Self::Unsatisfiable => "unsatisfiable",
+            Self::Input => "input",
         }
     }
 }

@@ -7,12 +7,26 @@ use core::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use crate::job::Job;
+use crate::job_extensions::JobExtensions;
 
 /// From this level of the cluster on, jobs and results can have stored files ([`crate::level`]).
 pub const LEVEL: u16 = 2;
 
 /// The name of an archive whose content goes into the job's folder itself.
 pub const TOP_FOLDER: &str = ".";
+
+/// Whether the input `name` is `other`, or lies in the folder of that name.
+#[must_use]
+pub fn is_within(name: &str, other: &str) -> bool {
+    other == TOP_FOLDER
+        || name.strip_prefix(other).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+/// Whether two inputs are the same, or one lies in the other.
+#[must_use]
+pub fn overlap(one: &str, other: &str) -> bool {
+    is_within(one, other) || is_within(other, one)
+}
 
 const PREFIX: &str = "sha256:";
 
@@ -81,6 +95,8 @@ pub enum FileKind {
     Stdin,
     /// Modes and times of the entries of the archive with the same name ([`crate::file_metadata`]).
     Metadata,
+    /// The list of the inputs from other jobs ([`crate::inputs`]). It has no name.
+    Manifest,
 }
 
 /// Stored content under the name that it has in the folder of a job.
@@ -100,18 +116,30 @@ impl StoredFile {
     /// Whether this is a file or folder that the program sees under its name.
     #[must_use]
     pub fn is_in_folder(&self) -> bool {
-        !matches!(self.kind, FileKind::Stdin | FileKind::Metadata)
+        !matches!(self.kind, FileKind::Stdin | FileKind::Metadata | FileKind::Manifest)
     }
 
     /// The name for messages.
     #[must_use]
     pub fn shown_name(&self) -> &str {
-        if self.kind == FileKind::Stdin { "standard input" } else { &self.name }
+        match self.kind {
+            FileKind::Stdin => "standard input",
+            FileKind::Manifest => "results of other jobs",
+            _ => &self.name,
+        }
     }
 
     /// Approximate size of the entry, not of the content.
     pub(crate) fn weight_bytes(&self) -> usize {
         self.name.len() + 80
+    }
+}
+
+impl JobExtensions {
+    /// The names of the files and folders that were sent with the job.
+    pub fn input_names(&self) -> impl Iterator<Item = &str> {
+        let stored = self.stored_files.iter().filter(|file| file.is_in_folder());
+        self.files.keys().chain(stored.map(|file| &file.name)).map(String::as_str)
     }
 }
 

@@ -1,5 +1,7 @@
 //! Reads the jobs of a batch. They can name each other by `ref`, and so form a graph, which must have no cycle.
 
+pub(super) mod common;
+
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -13,20 +15,27 @@ use super::{FieldError, read_job};
 use crate::ids::JobId;
 use crate::job::JobSpec;
 use crate::limits::{BATCH_EDGES, BATCH_ERRORS, REF_BYTES};
+use crate::sharing::SharedValues;
 
 /// Most jobs of a cycle that an error names.
 const CYCLE_NAMES: usize = 10;
 
-/// The names of the jobs in a batch. The ids are consecutive.
+/// The names of the jobs in a batch, and the values that they share. The ids are consecutive.
 #[derive(Debug)]
 pub(super) struct BatchNames<'a> {
     first: JobId,
     positions: BTreeMap<&'a str, usize>,
+    shared: &'a SharedValues,
 }
 
 impl<'a> BatchNames<'a> {
     /// Reads `ref` of each job.
-    fn read(items: &'a [Value], first: JobId, errors: &mut Vec<FieldError>) -> Self {
+    fn read(
+        items: &'a [Value],
+        shared: &'a SharedValues,
+        first: JobId,
+        errors: &mut Vec<FieldError>,
+    ) -> Self {
         let mut positions = BTreeMap::new();
         for (position, item) in items.iter().enumerate() {
             let detail = match item.get("ref") {
@@ -51,7 +60,7 @@ impl<'a> BatchNames<'a> {
                 break;
             }
         }
-        Self { first, positions }
+        Self { first, positions, shared }
     }
 
     /// The id of the job with this name.
@@ -70,9 +79,14 @@ impl<'a> BatchNames<'a> {
 ///
 /// # Errors
 /// About [`BATCH_ERRORS`] errors at most, each with the position of its job: `[17].timeout`.
-pub fn parse_batch(items: &[Value], first: JobId, now_ms: u64) -> Result<Vec<Arc<JobSpec>>, Vec<FieldError>> {
+pub fn parse_batch(
+    items: &[Value],
+    shared: &SharedValues,
+    first: JobId,
+    now_ms: u64,
+) -> Result<Vec<Arc<JobSpec>>, Vec<FieldError>> {
     let mut errors = Vec::new();
-    let names = BatchNames::read(items, first, &mut errors);
+    let names = BatchNames::read(items, shared, first, &mut errors);
     let (mut specs, mut edges) = (Vec::with_capacity(items.len()), 0);
     for (position, item) in items.iter().enumerate() {
         if errors.len() >= BATCH_ERRORS {
@@ -102,8 +116,12 @@ pub fn parse_batch(items: &[Value], first: JobId, now_ms: u64) -> Result<Vec<Arc
             code: None,
         });
     }
+    let parent = |job: usize, index: usize| {
+        let offset = specs[job].extensions.after.get(index)?.job.0.wrapping_sub(first.0);
+        Some(usize::try_from(offset).unwrap_or(usize::MAX))
+    };
     if errors.is_empty()
-        && let Some(cycle) = find_cycle(first, &specs)
+        && let Some(cycle) = find_cycle(specs.len(), parent)
     {
         errors.push(cycle_error(&cycle, &names));
     }
@@ -119,27 +137,26 @@ fn with_position(position: usize, error: FieldError) -> FieldError {
 /// A job on a path through the graph: its position in the batch, and the index of the next one in its `after`.
 type Step = (usize, usize);
 
-/// Finds jobs of the batch that wait for each other. Follows every edge once.
-fn find_cycle(first: JobId, specs: &[Arc<JobSpec>]) -> Option<Vec<Step>> {
-    let (mut is_done, mut is_on_path) = (vec![false; specs.len()], vec![false; specs.len()]);
-    for root in 0..specs.len() {
+/// Finds jobs of the batch that wait for each other. `parent` gives the position of each parent of a job. Follows every edge once.
+pub(super) fn find_cycle(jobs: usize, parent: impl Fn(usize, usize) -> Option<usize>) -> Option<Vec<Step>> {
+    let (mut is_done, mut is_on_path) = (vec![false; jobs], vec![false; jobs]);
+    for root in 0..jobs {
         let mut path: Vec<Step> = Vec::new();
         if !is_done[root] {
             is_on_path[root] = true;
             path.push((root, 0));
         }
         while let Some((job, next)) = path.last_mut() {
-            let Some(parent) = specs[*job].extensions.after.get(*next) else {
+            let Some(position) = parent(*job, *next) else {
                 (is_done[*job], is_on_path[*job]) = (true, false);
                 path.pop();
                 continue;
             };
             *next += 1;
             // Other parents existed before the batch, so they cannot wait for it.
-            let offset = parent.job.0.wrapping_sub(first.0);
-            let Some(position) = usize::try_from(offset).ok().filter(|at| *at < specs.len()) else {
+            if position >= jobs {
                 continue;
-            };
+            }
             if is_on_path[position] {
                 let begin = path.iter().position(|(job, _)| *job == position).unwrap_or_default();
                 return Some(path[begin..].iter().map(|(job, next)| (*job, next - 1)).collect());
@@ -176,7 +193,7 @@ mod tests {
 
     fn parse(items: Value) -> Result<Vec<Arc<JobSpec>>, Vec<(String, String)>> {
         let Value::Array(items) = items else { panic!("a list") };
-        let read = parse_batch(&items, FIRST, 0);
+        let read = parse_batch(&items, &SharedValues::default(), FIRST, 0);
         read.map_err(|errors| errors.into_iter().map(|error| (error.field, error.detail)).collect())
     }
 

@@ -7,15 +7,19 @@ use alloc::vec::Vec;
 use serde_json::{Map, Value};
 
 use super::{FieldError, defaults, fields_of, parse};
+use crate::JobExtensions;
 use crate::job::JobSpec;
+use crate::stored_file::{FileKind, is_within, overlap};
 
 /// Fields that stay as they are.
-const FIXED: [&str; 3] = ["after", "ref", "webhook"];
+const FIXED: [&str; 4] = ["after", "input_from", "ref", "webhook"];
 /// Fields that the worker of an evaluation gets as they came.
 const FIXED_OF_EVALUATION: [&str; 3] = ["class", "payload", "payload_base64"];
+/// Fields with a member for each input.
+const FILE_FIELDS: [&str; 2] = ["files", crate::file_metadata::FIELD];
 
 /// Fields whose old value gives way to a change of another one: the changed field, and the old one.
-const REPLACED: [(&str, &str); 6] = [
+pub(super) const REPLACED: [(&str, &str); 6] = [
     ("payload", "payload_base64"),
     ("payload_base64", "payload"),
     ("stdin", "stdin_base64"),
@@ -49,6 +53,31 @@ impl JobChanges {
         self.0.is_empty()
     }
 
+    /// Only the changes that replace inputs of this job, or parts of them.
+    #[must_use]
+    pub fn of_inputs(&self, job: &JobSpec) -> Self {
+        let shared: Vec<&str> = self
+            .new_inputs()
+            .filter(|new| job.extensions.input_names().any(|old| overlap(old, new)))
+            .collect();
+        let part = |field: &str| {
+            let mut files = self.0.get(field)?.as_object()?.clone();
+            // The large files of a folder have entries of their own.
+            files.retain(|name, _| shared.iter().any(|input| is_within(name, input)));
+            (!files.is_empty()).then(|| (field.into(), files.into()))
+        };
+        Self(FILE_FIELDS.into_iter().filter_map(part).collect())
+    }
+
+    /// The names of the inputs that get new content.
+    fn new_inputs(&self) -> impl Iterator<Item = &str> {
+        let has_content = |file: &Value| {
+            file.is_string() || ["base64", "file", "archive"].iter().any(|member| file.get(member).is_some())
+        };
+        let files = self.0.get("files").and_then(Value::as_object).into_iter().flatten();
+        files.filter(move |(_, file)| has_content(file)).map(|(name, _)| name.as_str())
+    }
+
     /// Returns the job with these changes.
     ///
     /// # Errors
@@ -58,6 +87,9 @@ impl JobChanges {
             self.refuse(&FIXED_OF_EVALUATION, "cannot be changed in an evaluation of ReCodEx")?;
         }
         let mut fields = fields_of(old);
+        fields.extend(
+            old.extensions.private_env.iter().map(|env| ("private_env".into(), env.variables().collect())),
+        );
         fields.retain(|name, _| !FIXED.contains(&name.as_str()));
         for (_, replaced) in REPLACED.iter().filter(|(changed, _)| self.0.contains_key(*changed)) {
             fields.remove(*replaced);
@@ -66,12 +98,13 @@ impl JobChanges {
             fields.retain(|name, _| !["max_attempts", "max_lost", "cache"].contains(&name.as_str()));
         }
         // A file is replaced as a whole: the members of the old one may not fit the new one.
-        let has_content = |file: &Value| {
-            file.is_string() || ["base64", "file", "archive"].iter().any(|member| file.get(member).is_some())
-        };
-        for field in ["files", crate::file_metadata::FIELD] {
-            if let (Some(Value::Object(old)), Some(new)) = (fields.get_mut(field), self.0.get("files")) {
-                old.retain(|name, _| !new.get(name).is_some_and(has_content));
+        // In a pipeline a folder also replaces the inputs in it, which would hide its new files.
+        let (is_step, inputs) = (old.extensions.step.is_some(), self.new_inputs().collect::<Vec<_>>());
+        for field in FILE_FIELDS {
+            if let Some(Value::Object(old)) = fields.get_mut(field) {
+                old.retain(|name, _| {
+                    !inputs.iter().any(|new| name == new || (is_step && is_within(name, new)))
+                });
             }
         }
         merge(&mut fields, &self.0);
@@ -79,7 +112,20 @@ impl JobChanges {
         // No submission has these as the job has them.
         let (kept, extensions) = (&old.extensions, &mut new.extensions);
         (extensions.retry_of, extensions.batch) = (kept.retry_of, kept.batch);
+        extensions.original_number = kept.original_number;
+        extensions.overlays = overlays(&kept.overlays, &inputs, extensions);
+        extensions.shares_payload = kept.shares_payload && !new.payload.is_empty();
+        extensions.shares_private_env = kept.shares_private_env && extensions.private_env.is_some();
         extensions.after.clone_from(&kept.after);
+        extensions.input_from.clone_from(&kept.input_from);
+        extensions.step.clone_from(&kept.step);
+        let has_needs = kept.step.as_ref().is_some_and(|step| step.each.is_some() || !step.needs.is_empty());
+        if extensions.workdir.is_some() && (has_needs || !kept.input_from.is_empty()) {
+            return Err(alloc::vec![FieldError::new(
+                "workdir",
+                "cannot be given for a job that gets files from other jobs"
+            )]);
+        }
         extensions.webhooks.clone_from(&kept.webhooks);
         extensions.recodex.clone_from(&kept.recodex);
         Ok(new)
@@ -90,6 +136,18 @@ impl JobChanges {
         let errors: Vec<FieldError> = named.map(|name| FieldError::new(*name, detail)).collect();
         if errors.is_empty() { Ok(()) } else { Err(errors) }
     }
+}
+
+/// The [overlays](JobExtensions::overlays) of a job after its `new` inputs. Without them, an older archive would overwrite those.
+fn overlays(earlier: &[String], new: &[&str], job: &JobExtensions) -> Vec<String> {
+    let archives = job.stored_files.iter().filter(|file| file.kind == FileKind::Archive);
+    let older: Vec<&str> =
+        archives.map(|file| file.name.as_str()).filter(|name| !new.contains(name)).collect();
+    let stays = |name: &&str| {
+        job.input_names().any(|input| input == *name) && !new.iter().any(|input| is_within(name, input))
+    };
+    let added = new.iter().copied().filter(|name| older.iter().any(|archive| overlap(name, archive)));
+    earlier.iter().map(String::as_str).filter(stays).chain(added).map(String::from).collect()
 }
 
 /// Applies a merge patch. The depth of the patch is limited where it is read.

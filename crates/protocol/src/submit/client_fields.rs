@@ -13,7 +13,7 @@ use serde_json::{Map, Value};
 use super::FieldError;
 use super::reader::FieldReader;
 use crate::job_extensions::JobExtensions;
-use crate::limits::{HEADERS_BYTES, JOB_LIST};
+use crate::limits::HEADERS_BYTES;
 
 /// The names of these fields.
 pub const CLIENT_FIELDS: [&str; 4] = ["user", "client_env", "home", "whole_output"];
@@ -90,7 +90,7 @@ impl JobExtensions {
 impl FieldReader<'_> {
     /// Reads `client_env`. It has a limit of its own, so that what a program adds never makes a job too large.
     pub(super) fn client_env(&mut self) -> BTreeMap<String, String> {
-        let variables = self.map("client_env", JOB_LIST);
+        let variables = self.variables("client_env");
         let bytes: usize = variables.iter().map(|(name, value)| name.len() + value.len()).sum();
         if bytes > HEADERS_BYTES {
             let detail = format!("has {bytes} bytes, the limit is {HEADERS_BYTES}");

@@ -14,7 +14,7 @@ use crate::absence::LostAfter;
 use crate::job::states::FailureReason;
 use crate::job::{IfUnsatisfiable, JobSpec};
 use crate::job_extensions::{KeyLimits, RetryRule};
-use crate::limits::{JOB_LIST, LABELS, RATE_PERIODS_MS};
+use crate::limits::{LABELS, RATE_PERIODS_MS};
 use crate::parents::Parent;
 use crate::start_time::StartTime;
 use crate::stored_file::{FileKind, StoredFile};
@@ -31,16 +31,18 @@ const WITH_EARLIER: fn(&mut FieldReader<'_>, &mut JobSpec) = |_, _| {};
 #[rustfmt::skip]
 const FIELDS: &[Field] = &[
     Field("class", WITH_EARLIER, |job| json!(job.class)),
-    Field("payload", |r, job| job.payload = r.bytes("payload", "payload_base64").unwrap_or_default(), |job| text(&job.payload)),
+    Field("payload", |r, job| r.payload(job), |job| text(&job.payload)),
     Field("payload_base64", WITH_EARLIER, |job| base64(&job.payload)),
     Field("stdin", |r, job| r.stdin(job), stdin),
     Field("stdin_base64", WITH_EARLIER, |job| json!(job.stdin.as_deref().map(base64))),
     Field("files", |r, job| r.files(&mut job.extensions), files),
     Field("file_metadata", |r, job| r.file_metadata(&mut job.extensions), file_metadata),
     Field("workdir", |r, job| job.extensions.workdir = r.workdir(), |job| json!(job.extensions.workdir)),
+    Field("isolated", |r, job| job.extensions.isolated = r.flag("isolated"), |job| json!(job.extensions.isolated)),
+    Field("image", |r, job| job.extensions.image = r.text("image"), |job| json!(job.extensions.image)),
     Field("outputs", |r, job| { job.extensions.outputs = r.outputs(); r.check_payload(job) }, |job| json!(job.extensions.outputs)),
     Field("args", |r, job| job.args = r.list("args"), |job| json!(job.args)),
-    Field("env", |r, job| job.env = r.map("env", JOB_LIST), |job| json!(job.env)),
+    Field("env", |r, job| job.env = r.variables("env"), |job| json!(job.env)),
     Field("requires", |r, job| job.requires = r.requires(), |job| json!(job.requires)),
     Field("labels", |r, job| { job.labels = r.map("labels", LABELS); r.check_headers(job) }, |job| json!(job.labels)),
     Field("cpu", |r, job| job.cpu_milli = r.cores(), |job| json!(text_of_milli(job.cpu_milli.into()))),
@@ -59,6 +61,7 @@ const FIELDS: &[Field] = &[
     Field("run_at", WITH_EARLIER, |job| time(job.extensions.start.filter(is_at))),
     Field("expires", WITH_EARLIER, |job| time(job.extensions.expires)),
     Field("after", |r, job| job.extensions.after = r.parents(), |job| job.extensions.after.iter().map(parent).collect()),
+    Field("input_from", |r, job| r.input_from(&mut job.extensions), super::input_from::written),
     Field("ref", WITH_EARLIER, |_| Value::Null),
     Field("webhook", |r, job| job.extensions.webhooks = r.webhooks(), |job| shown_webhooks(&job.extensions.webhooks)),
     Field("max_attempts", |r, job| r.retries(job), |job| json!((!job.extensions.at_most_once).then_some(job.max_attempts))),
@@ -71,6 +74,11 @@ const FIELDS: &[Field] = &[
     Field("nice", |r, job| job.extensions.nice = r.number("nice", 0, 19).unwrap_or(0) as u8, |job| json!(job.extensions.nice)),
     Field("kill_grace", |r, job| job.extensions.kill_grace_ms = r.kill_grace(), |job| duration(job.extensions.kill_grace_ms)),
     Field("lost_after", |r, job| job.extensions.lost_after = r.lost_after(), lost_after),
+    Field("secrets", |r, job| job.extensions.secrets = r.secrets(job), |job| json!(job.extensions.secrets)),
+    Field("private_env", |r, job| r.private_env(job), |_| Value::Null),
+    Field("credential", |r, job| job.extensions.credential = r.flag("credential"), |job| json!(job.extensions.credential)),
+    // A copy of a held job is not held.
+    Field("held", |r, job| job.extensions.held = r.flag("held"), |_| Value::Null),
     #[cfg(feature = "next-level")]
     Field("note", |r, job| job.extensions.note = r.text("note"), |job| json!(job.extensions.note)),
     // Last, because its key is made of the others.
@@ -90,7 +98,7 @@ impl FieldReader<'_> {
 }
 
 /// The fields of a submission that [`super::parse`] reads as this job. Fields with default values are left out, and those that no
-/// submission has. Addresses of webhooks lack their path, which may contain a secret.
+/// submission has, and `private_env`. Addresses of webhooks lack their path, which may contain a secret.
 #[must_use]
 pub fn fields_of(job: &JobSpec) -> Map<String, Value> {
     let usual = defaults("");
@@ -144,7 +152,9 @@ fn stdin(job: &JobSpec) -> Value {
 fn stored(file: &StoredFile) -> Value {
     let (sum, bytes) = (file.sum.to_string(), file.bytes);
     match file.kind {
-        FileKind::Plain | FileKind::Stdin | FileKind::Metadata => json!({"file": sum, "bytes": bytes}),
+        FileKind::Plain | FileKind::Stdin | FileKind::Metadata | FileKind::Manifest => {
+            json!({"file": sum, "bytes": bytes})
+        }
         FileKind::Executable => json!({"file": sum, "bytes": bytes, "executable": true}),
         FileKind::Archive => json!({"archive": sum, "bytes": bytes}),
     }
@@ -170,13 +180,8 @@ fn time(time: Option<StartTime>) -> Value {
     }
 }
 
-/// A duration in its largest whole unit.
 fn duration(ms: Option<u64>) -> Value {
-    let Some(ms) = ms else { return Value::Null };
-    let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1_000, "s")];
-    let unit = units.into_iter().find(|(unit_ms, _)| ms > 0 && ms.is_multiple_of(*unit_ms));
-    let (unit_ms, name) = unit.unwrap_or((1, "ms"));
-    json!(format!("{}{name}", ms / unit_ms))
+    json!(ms.map(text::exact_duration))
 }
 
 fn lost_after(job: &JobSpec) -> Value {

@@ -23,7 +23,7 @@ pub fn is_file_name(name: &str) -> bool {
 }
 
 /// The error text for an invalid name.
-fn no_name() -> String {
+pub(super) fn no_name() -> String {
     format!(
         "must be named by at most {FILE_NAME_BYTES} bytes: a path below its folder, without a / in front, .., or control characters"
     )
@@ -172,7 +172,8 @@ impl FieldReader<'_> {
             if name.len() > 1 && name.ends_with('/') {
                 name.pop();
             }
-            if !is_file_name(name) {
+            // `{//}` is a placeholder in a pipeline.
+            if !is_file_name(&name.replace("{//}", "{..}")) {
                 self.add_error(&format!("outputs[{index}]"), no_name(), Some(FILE_NAME_BYTES as u64));
             }
         }

@@ -13,7 +13,7 @@ use crate::job::JobSpec;
 use crate::parents::{Parent, WantedEnd};
 
 /// Fields of a job that say when it starts. The batch decides that here.
-const DECIDED: [&str; 4] = ["after", "delay", "run_at", "ref"];
+const DECIDED: [&str; 5] = ["after", "input_from", "delay", "run_at", "ref"];
 
 /// Parses the final job of `batch`: a job with the further field `on`. `now_ms` is the time since 1970.
 ///

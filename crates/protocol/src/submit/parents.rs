@@ -56,7 +56,7 @@ impl FieldReader<'_> {
     }
 
     /// The id of a parent. `#NAME` means the job of the same batch with this `ref`.
-    fn parent_id(&self, text: &str) -> Result<JobId, String> {
+    pub(super) fn parent_id(&self, text: &str) -> Result<JobId, String> {
         let Some(name) = text.strip_prefix('#') else {
             return text.parse().map_err(|error: crate::ids::InvalidJobId| error.to_string());
         };
@@ -74,7 +74,7 @@ fn wanted_end(value: Option<&Value>) -> Result<WantedEnd, String> {
         Some(value) => value.as_str().unwrap_or_default(),
     };
     let known = WantedEnd::ALL.into_iter().find(|on| on.name() == text);
-    known.ok_or_else(|| "on must be succeeded, failed or ended".to_string())
+    known.ok_or_else(|| "on must be succeeded, failed, unsuccessful or ended".to_string())
 }
 
 #[cfg(test)]
@@ -110,7 +110,10 @@ mod tests {
             (json!([id, 5]), "after[1]: must be the id of a job"),
             (json!(["latest"]), "after[0]: a job id is 26 characters"),
             (json!([{"on": "failed"}]), "after[0]: must be the id of a job"),
-            (json!([{"job": id, "on": "late"}]), "after[0]: on must be succeeded, failed or ended"),
+            (
+                json!([{"job": id, "on": "late"}]),
+                "after[0]: on must be succeeded, failed, unsuccessful or ended",
+            ),
             (json!([{"job": id, "when": "failed"}]), "after[0]: has the member when"),
             (json!([id, {"job": id, "on": "failed"}]), "after[1]: names the same job as after[0]"),
             (json!(["#a"]), "after[0]: names a job of the same batch"),

@@ -219,6 +219,8 @@ fn schedules_in_snapshots_are_read() {
 #[test]
 fn batches_in_snapshots_are_read() {
     let ended = BatchRecord {
+        steps: Vec::new(),
+        submitter: None,
         id: BATCH,
         name: "převod".to_string(),
         order: 300,

@@ -61,7 +61,8 @@ fn fixture() -> Fixture {
         events: events.subscribe(),
         quiet_index: 10,
         formats: JsonFormats {
-            job: |job, _| Some(json!({"id": job.id.to_string()}).to_string()),
+            is_private: Arc::new(|| false),
+            job: Arc::new(|job, _| Some(json!({"id": job.id.to_string()}).to_string())),
             amounts: |amounts| json!(amounts),
         },
     };

@@ -45,6 +45,7 @@ const EXPECTED: &[(Mutant, &[&str])] = &[
     (Mutant::ForgetsDelayed, &["nobody_forgotten"]),
     (Mutant::FiresAgain, &["fires_once"]),
     (Mutant::CountsRetries, &["batch_counts"]),
+    (Mutant::RepeatsItem, &["item_is_one_job"]),
     (Mutant::LevelTooEarly, &["same_ledger"]),
     (Mutant::DeliveredUnsent, &["told_once"]),
     (Mutant::EndsWithLead, &["no_repeat_in_calm"]),
@@ -76,6 +77,7 @@ fn find(mutant: Mutant) -> Option<Violation> {
     let first = match mutant {
         Mutant::RequeuesHanded | Mutant::IgnoresLostAfter => FIRST_SEED_WITH_HANDOVERS,
         Mutant::AssignsHeld => FIRST_SEED_WITH_HOLDS,
+        Mutant::RepeatsItem => simulator::limits::FIRST_SEED_WITH_PIPELINES,
         // In every third history the first leader's clock is ahead. In others, a late schedule may show the fault first.
         Mutant::OwnClock => 3,
         _ if mutant >= Mutant::HaveBeforeSync => FIRST_SEED_WITH_FILES,

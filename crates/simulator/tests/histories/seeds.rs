@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use simulator::limits::{
     FIRST_SEED_WITH_EPHEMERAL, FIRST_SEED_WITH_FILES, FIRST_SEED_WITH_HANDOVERS, FIRST_SEED_WITH_HOLDS,
-    FIRST_SEED_WITH_WORKERS,
+    FIRST_SEED_WITH_PIPELINES, FIRST_SEED_WITH_WORKERS,
 };
 use simulator::{Fault, Plan, Summary, Violation, run};
 
@@ -32,6 +32,11 @@ fn every_history_keeps_every_promise() {
 #[test]
 fn every_history_with_holds_keeps_every_promise() {
     simulate_all(FIRST_SEED_WITH_HOLDS, SEEDS_PER_OTHER_SEED).expect("numbers");
+}
+
+#[test]
+fn every_history_with_pipelines_keeps_every_promise() {
+    simulate_all(FIRST_SEED_WITH_PIPELINES, 2 * SEEDS_PER_OTHER_SEED).expect("numbers");
 }
 
 #[test]
@@ -109,6 +114,11 @@ fn simulate_all(offset: u64, parts: u64) -> Result<(), String> {
     });
     println!("{}", sum.report(began.elapsed(), cores));
     sum.check(first % FIRST_SEED_WITH_HOLDS >= FIRST_SEED_WITH_HANDOVERS);
+    assert!(
+        offset != FIRST_SEED_WITH_PIPELINES || sum.all.items > 5 * sum.seeds,
+        "{} items only",
+        sum.all.items
+    );
     Ok(())
 }
 
@@ -129,6 +139,7 @@ impl Sum {
         all.crashes += part.crashes;
         all.attempts += part.attempts;
         all.reads += part.reads;
+        all.items += part.items;
         all.faults.iter_mut().zip(part.faults).for_each(|(sum, count)| *sum += count);
     }
 

@@ -39,7 +39,7 @@ pub(super) fn prevent_repeats(ledger: &Ledger, wall_ms: u64) -> (Vec<Command>, P
     for schedule in ledger.schedules() {
         let stays_paused =
             schedule.paused && schedule.paused_until_ms.is_none_or(|until_ms| until_ms > wall_ms);
-        if schedule.spec.job.extensions.at_most_once && !stays_paused {
+        if schedule.spec.jobs().iter().any(|job| job.extensions.at_most_once) && !stays_paused {
             // The end of a pause settles all earlier times without a job.
             let name = || schedule.spec.name.clone();
             let orders = [ScheduleOrder::Pause { name: name() }, ScheduleOrder::Resume { name: name() }];

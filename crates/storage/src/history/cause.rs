@@ -89,6 +89,7 @@ impl Cause {
         let result = job.result.as_deref().filter(|_| reason != FailureReason::Lost);
         let error = result.and_then(|result| result.error.as_deref());
         let error = error.and_then(|error| error_line(error.as_bytes())).or_else(|| job.command_error());
+        let error = error.or_else(|| job.dependency_error().filter(|_| reason == FailureReason::Input));
         let text = result.and_then(|result| printed_error(reason, result)).or(error);
         let text = text.unwrap_or_else(|| reason_text(reason).to_string());
         let digest = Sha256::digest(format!("{}\n{}", reason.name(), pattern(&text, &job.spec.args)));
@@ -164,6 +165,7 @@ fn reason_text(reason: FailureReason) -> &'static str {
         FailureReason::Lost => "too many nodes were lost while they ran it",
         FailureReason::Expired => "did not start before it expired",
         FailureReason::Dependency => "did not start: a job that it waited for did not end as required",
+        FailureReason::Input => "did not start: its inputs from other jobs cannot be used",
         FailureReason::Unsatisfiable => "did not start: no node can run it",
     }
 }

@@ -1,5 +1,6 @@
 //! Filters for job lists, for jobs in memory and for database rows.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use protocol::{FailureReason, Job, JobId, JobState};
@@ -37,6 +38,10 @@ pub struct JobFilter {
     pub end: EndFilter,
     /// What else it must have.
     pub details: DetailFilter,
+    /// The job has one of these numbers. Empty for all.
+    pub numbers: BTreeSet<u64>,
+    /// The orders of those jobs, which only a ledger knows.
+    pub orders: BTreeSet<u64>,
 }
 
 /// Written as by 0.2.0 if `user`, `printed` and `reasons` are not set: this text is a part of the fingerprint of bulk calls, which can be repeated through
@@ -58,6 +63,8 @@ impl fmt::Debug for JobFilter {
             to_ms,
             end,
             details,
+            numbers,
+            orders: _,
         } = self;
         let mut fields = f.debug_struct("JobFilter");
         fields.field("states", states).field("class", class).field("labels", labels).field("batch", batch);
@@ -70,6 +77,9 @@ impl fmt::Debug for JobFilter {
         }
         if end.is_set() {
             fields.field("end", end);
+        }
+        if !numbers.is_empty() {
+            fields.field("numbers", numbers);
         }
         if *details != DetailFilter::default() {
             fields.field("details", details);
@@ -91,6 +101,7 @@ impl JobFilter {
             && self.fits_time(job)
             && self.fits_reason(job)
             && self.details.fits(job)
+            && (self.numbers.is_empty() || self.orders.contains(&job.order))
             && (self.texts.is_empty() || {
                 let search = search_text(job);
                 self.texts.iter().all(|text| search.contains(text))
@@ -169,6 +180,13 @@ impl JobFilter {
             query.push(" AND instr(search, ").push_bind(text.clone()).push(") > 0");
         }
         self.details.push(query);
+        if !self.numbers.is_empty() {
+            let mut list = query.push(" AND ord IN (").separated(", ");
+            for order in &self.orders {
+                list.push_bind(super::tables::signed(*order));
+            }
+            query.push(")");
+        }
     }
 }
 

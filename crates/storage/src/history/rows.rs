@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use protocol::{Job, codec};
+use protocol::{Job, PrivateEnv, codec};
 use serde::{Deserialize, Serialize};
 
 use super::cause::Cause;
@@ -39,7 +39,7 @@ struct RowBody {
     stderr: Bytes,
 }
 
-/// Files of the job and of its result. Follows [`RowBody`] if there are any.
+/// Files of the job and of its result. Follows [`RowBody`] if there are any, or if a [`PrivateEnv`] comes after it.
 #[derive(Serialize, Deserialize)]
 struct RowFiles {
     job_files: BTreeMap<String, Bytes>,
@@ -85,7 +85,7 @@ impl JobRow {
         // Lossless: no job has a level above that of this program.
         let level = job.spec.extensions.level().max(job.result.as_ref().map_or(0, |result| result.level()));
         let format = LEVEL_0_FORMAT + level as u8;
-        let files = files_of(job);
+        let (files, private_env) = (files_of(job), &job.spec.extensions.private_env);
         let body = body_of(job, files.is_some());
         let job = if body.is_some() { Cow::Owned(shortened(job)) } else { Cow::Borrowed(job) };
         let payload_bytes = body.as_ref().map_or(job.spec.payload.len(), |body| body.payload.len()) as u64;
@@ -95,7 +95,11 @@ impl JobRow {
             let stdin_bytes = stdin.as_ref().map_or(0, Bytes::len);
             let bytes = payload.len() + stdin_bytes + output.len() + stderr.len() + USUAL_BYTES;
             match files {
-                Some(files) => codec::append(&files, encode(format, &body, bytes)),
+                Some(files) => private_env
+                    .iter()
+                    .fold(codec::append(&files, encode(format, &body, bytes)), |row, env| {
+                        codec::append(env, row)
+                    }),
                 None => encode(format, &body, bytes),
             }
         });
@@ -107,10 +111,14 @@ impl JobRow {
         let RowHead { job, .. } = decode(head)?;
         let mut job = job.into_owned();
         if let Some(body) = body {
-            let (RowBody { payload, stdin, output, stderr }, RowFiles { job_files, result_files }) =
-                decode_body(body)?;
+            let (
+                RowBody { payload, stdin, output, stderr },
+                RowFiles { job_files, result_files },
+                private_env,
+            ) = decode_body(body)?;
             let spec = Arc::make_mut(&mut job.spec);
             (spec.payload, spec.stdin, spec.extensions.files) = (payload, stdin, job_files);
+            spec.extensions.private_env = private_env;
             if let Some(result) = &mut job.result {
                 let result = Arc::make_mut(result);
                 (result.output, result.stderr, result.files) = (output, stderr, result_files);
@@ -147,7 +155,7 @@ fn files_of(job: &Job) -> Option<RowFiles> {
     let (job_files, result_files) =
         (&job.spec.extensions.files, job.result.as_ref().map(|result| &result.files));
     let has_some = !job_files.is_empty() || result_files.is_some_and(|result_files| !result_files.is_empty());
-    has_some.then(|| RowFiles {
+    (has_some || job.spec.extensions.private_env.is_some()).then(|| RowFiles {
         job_files: job_files.clone(),
         result_files: result_files.cloned().unwrap_or_default(),
     })
@@ -158,7 +166,7 @@ fn shortened(job: &Job) -> Job {
     let spec = Arc::make_mut(&mut job.spec);
     spec.extensions.files.clear();
     spec.payload.truncate(EXCERPT_BYTES);
-    spec.stdin = None;
+    (spec.stdin, spec.extensions.private_env) = (None, None);
     if let Some(result) = &mut job.result {
         let result = Arc::make_mut(result);
         result.output.truncate(SHOWN_OUTPUT_BYTES);
@@ -180,14 +188,15 @@ fn decode<T: for<'de> Deserialize<'de>>(bytes: &[u8]) -> Option<T> {
     (OLDEST_FORMAT..=NEWEST_FORMAT).contains(format).then(|| codec::decode(rest).ok())?
 }
 
-fn decode_body(bytes: &[u8]) -> Option<(RowBody, RowFiles)> {
+fn decode_body(bytes: &[u8]) -> Option<(RowBody, RowFiles, Option<PrivateEnv>)> {
     let (format, rest) = bytes.split_first()?;
     if !(OLDEST_FORMAT..=NEWEST_FORMAT).contains(format) {
         return None;
     }
     let (body, rest) = postcard::take_from_bytes(rest).ok()?;
     let none = RowFiles { job_files: BTreeMap::new(), result_files: BTreeMap::new() };
-    Some((body, if rest.is_empty() { none } else { codec::decode(rest).ok()? }))
+    let (files, rest) = if rest.is_empty() { (none, rest) } else { postcard::take_from_bytes(rest).ok()? };
+    Some((body, files, if rest.is_empty() { None } else { Some(codec::decode(rest).ok()?) }))
 }
 
 #[cfg(test)]

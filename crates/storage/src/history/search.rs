@@ -192,6 +192,13 @@ impl History {
 
     /// Returns the acceptance numbers between which the wanted time lies.
     pub(super) async fn orders(&self, filter: &JobFilter) -> Result<(u64, u64), HistoryError> {
+        if !filter.numbers.is_empty() {
+            return Ok(filter
+                .orders
+                .first()
+                .zip(filter.orders.last())
+                .map_or((0, 0), |(first, last)| (*first, last + 1)));
+        }
         let first = match filter.from_ms {
             Some(from_ms) => self.first_order(from_ms).await?,
             None => 0,
@@ -333,7 +340,17 @@ pub async fn list_jobs(
     let scan = move || {
         let query =
             PageQuery { ledger: &ledger, filter: &filter, retries: &retries, below, limit: limit + 1 };
-        let page = query.in_memory(ledger.newest(Some(below)));
+        let page = if filter.numbers.is_empty() {
+            query.in_memory(ledger.newest(Some(below)))
+        } else {
+            query.in_memory(
+                filter
+                    .orders
+                    .range(..below)
+                    .rev()
+                    .filter_map(|order| ledger.job(ledger.job_by_order(*order)?)),
+            )
+        };
         (ledger, filter, retries, page)
     };
     // The scan may cover hundreds of thousands of jobs, so it runs on a thread for blocking work.

@@ -4,6 +4,8 @@
 pub(super) const EXAMPLES: &[(&str, &[&str])] = &[
     ("", &["understudy up", "understudy run sh 'echo $((6*7))'", "understudy jobs --state failed"]),
     ("run", &["understudy run sh 'echo $((6*7))'", "echo 6 7 | understudy run sh 'read a b; echo $((a*b))'"]),
+    ("slurm", &["understudy slurm install ~/slurm-commands"]),
+    ("slurm install", &["understudy slurm install ~/slurm-commands"]),
     ("exec", &["understudy exec uname -a", "understudy exec --cpu 1 --timeout 10m sort /etc/passwd"]),
     (
         "submit",
@@ -30,6 +32,10 @@ pub(super) const EXAMPLES: &[(&str, &[&str])] = &[
     ("people list", &["understudy people list"]),
     ("people add", &["understudy people add prometheus --role read > token"]),
     ("people remove", &["understudy people remove anna"]),
+    ("secret", &["understudy secret list"]),
+    ("secret set", &["understudy secret set DB_PASSWORD"]),
+    ("secret list", &["understudy secret list"]),
+    ("secret remove", &["understudy secret remove DB_PASSWORD"]),
     ("job", &["understudy job latest"]),
     ("wait", &["understudy wait latest --timeout 1m", "understudy wait --batch count"]),
     (
@@ -51,6 +57,7 @@ pub(super) const EXAMPLES: &[(&str, &[&str])] = &[
             "understudy retry latest -- sort -r /etc/passwd",
         ],
     ),
+    ("requeue", &["understudy requeue %42", "understudy requeue --name train"]),
     ("hold", &["understudy hold latest", "understudy hold --name count"]),
     ("release", &["understudy release latest", "understudy release --state queued,scheduled,blocked"]),
     ("priority", &["understudy priority 9 latest", "understudy priority 0 --name count"]),
@@ -59,7 +66,17 @@ pub(super) const EXAMPLES: &[(&str, &[&str])] = &[
     ("batch show", &["understudy batch show latest"]),
     ("batch retry", &["understudy batch retry latest", "understudy batch retry latest --timeout 10m"]),
     ("batch cancel", &["understudy batch cancel latest"]),
+    ("pipeline", &["understudy pipeline run report.yaml"]),
+    (
+        "pipeline run",
+        &["understudy pipeline run report.yaml", "understudy pipeline run report.yaml --detach"],
+    ),
+    (
+        "pipeline apply",
+        &["understudy pipeline apply report.yaml --dry-run", "understudy pipeline apply report.yaml"],
+    ),
     ("schedule", &["understudy schedule add '30 2 * * *' -- df -h"]),
+    ("schedule import", &["understudy schedule import crontab.txt --dry-run"]),
     (
         "schedule add",
         &[
@@ -87,6 +104,7 @@ pub(super) const EXAMPLES: &[(&str, &[&str])] = &[
     ("webhook test", &["understudy webhook test https://hooks.example.org/x --webhook-form slack"]),
     ("up", &["understudy up", "understudy up --workers 2 --dir ./cluster"]),
     ("status", &["understudy status", "understudy status --verify"]),
+    ("usage", &["understudy usage", "understudy usage --month 2027-03 --csv"]),
     ("top", &["understudy top", "understudy top --interval 5s"]),
     ("nodes", &["understudy nodes"]),
     (

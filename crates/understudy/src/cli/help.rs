@@ -13,14 +13,14 @@ const COMMANDS: [(&str, &[&str]); 5] = [
         "Jobs",
         &[
             "run", "exec", "submit", "jobs", "job", "wait", "output", "why", "cancel", "retry", "hold",
-            "release", "priority", "batch", "schedule", "webhook",
+            "release", "requeue", "priority", "batch", "pipeline", "schedule", "secret", "webhook",
         ],
     ),
     (
         "Cluster",
         &[
-            "up", "status", "top", "nodes", "logs", "health", "drain", "undrain", "restart", "transfer",
-            "forget", "stop", "resume", "say",
+            "up", "status", "top", "nodes", "usage", "logs", "health", "drain", "undrain", "restart",
+            "transfer", "forget", "stop", "resume", "say",
         ],
     ),
     ("Machines and people", &["init", "join", "invite", "login", "logout", "people"]),
@@ -37,6 +37,7 @@ const COMMANDS: [(&str, &[&str]); 5] = [
             "demo",
             "simulate",
             "bench",
+            "slurm",
             "completions",
             "man",
         ],
@@ -47,7 +48,7 @@ const COMMANDS: [(&str, &[&str]); 5] = [
 const CONNECTION: &str = "Connection";
 
 /// Commands that send no requests to a running cluster, and what they use of the flags for that.
-const LOCAL_COMMANDS: [(&str, &[&str]); 20] = [
+const LOCAL_COMMANDS: [(&str, &[&str]); 21] = [
     ("init", &[]),
     ("join", &[]),
     ("login", &["login", "json"]),
@@ -65,6 +66,7 @@ const LOCAL_COMMANDS: [(&str, &[&str]); 20] = [
     ("recover", &[]),
     ("simulate", &["json"]),
     ("bench", &[]),
+    ("slurm", &[]),
     ("completions", &[]),
     ("man", &[]),
     ("keygen", &[]),
@@ -99,8 +101,8 @@ const SPECIAL_TEXTS: [(&str, &str, &str); 15] = [
 
 /// Flags of a job that make no sense in one command: a schedule decides itself when its jobs start, and `exec` has all arguments.
 const MEANINGLESS: [(&str, &[&str]); 3] = [
-    ("schedule add", &["delay", "at", "after", "cache"]),
-    ("schedule edit", &["delay", "at", "after", "cache", "name", "key"]),
+    ("schedule add", &["delay", "at", "after", "input_from", "cache"]),
+    ("schedule edit", &["delay", "at", "after", "input_from", "cache", "name", "key"]),
     ("exec", &["args"]),
 ];
 
@@ -162,7 +164,10 @@ fn arranged_subcommand(mut command: Command, path: &str, globals: &[Arg]) -> Com
 
 /// `init` and `join` take nearly all flags of a node. Their help shows those that a first start needs.
 fn setup_flag(flag: Arg) -> Arg {
-    const SHOWN: [&str; 10] = [
+    const SHOWN: [&str; 13] = [
+        "isolate",
+        "isolate-read",
+        "isolate-write",
         "name",
         "listen",
         "advertise",

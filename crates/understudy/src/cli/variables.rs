@@ -9,7 +9,16 @@ use crate::settings::is_service_link;
 use crate::similar_names::nearest;
 
 /// Variables that a node sets for its jobs. A job may start a node.
-const OF_JOBS: [&str; 3] = ["UNDERSTUDY_JOB", "UNDERSTUDY_ATTEMPT", "UNDERSTUDY_DIR"];
+const OF_JOBS: [&str; 8] = [
+    "UNDERSTUDY_JOB",
+    "UNDERSTUDY_JOB_NUMBER",
+    "UNDERSTUDY_JOB_ORIGINAL_NUMBER",
+    "UNDERSTUDY_JOB_SERVER",
+    "UNDERSTUDY_JOB_CA",
+    "UNDERSTUDY_JOB_TOKEN",
+    "UNDERSTUDY_ATTEMPT",
+    "UNDERSTUDY_DIR",
+];
 /// No server reads these variables, so a similar name, such as `UNDERSTUDY_PROD`, is no reason to refuse its start.
 const OF_CLIENTS: [&str; 3] = ["UNDERSTUDY_PROXY", "UNDERSTUDY_LOGIN", "UNDERSTUDY_INVITATION"];
 

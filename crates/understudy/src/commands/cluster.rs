@@ -7,4 +7,5 @@ pub(crate) mod say;
 pub(crate) mod status;
 pub(crate) mod top;
 pub(crate) mod up;
+pub(crate) mod usage;
 pub(crate) mod verify;

@@ -6,6 +6,7 @@ pub(crate) mod exec;
 pub(crate) mod follow;
 pub(crate) mod job;
 pub(crate) mod other_users;
+pub(crate) mod pipeline;
 pub(crate) mod results;
 pub(crate) mod retry;
 pub(crate) mod run;
@@ -28,7 +29,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use self::batch::JobOrBatch;
-use self::selection::{Filters, SomeJobs, short_id};
+use self::selection::{Filters, SomeJobs, short_name};
 use crate::client::{self, Client, with_query};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output::{self, cell, row, safe};
@@ -36,7 +37,7 @@ use crate::terminal::list::{self, PageFlags};
 
 /// Most jobs in one request that changes all matching jobs, so that each answer arrives in time.
 const BATCH_JOBS: &str = "1000";
-/// Longest command in the list, in characters.
+/// Longest command or item in the list, in characters.
 const COMMAND_CHARS: usize = 40;
 
 /// Which jobs are listed.
@@ -69,7 +70,7 @@ pub(crate) async fn list(client: &Client, flags: &JobsFlags) -> Outcome {
 /// Index of the state column.
 const STATE_COLUMN: usize = 4;
 
-/// The rows of the table. Ids are shortened only for a terminal, so that programs get whole ones. The user is left out if these are all
+/// The rows of the table. Only a terminal gets numbers or short ids, and items behind the names. The user is left out if these are all
 /// jobs of the table, and it is the same for all.
 fn rows(jobs: &[Job], now: Timestamp, is_terminal: bool, is_whole: bool) -> Vec<Vec<String>> {
     let mut rows = vec![row!["ID", "NAME", "CLASS", "COMMAND", "STATE", "NODE", "DURATION", "AGE", "USER"]];
@@ -79,8 +80,8 @@ fn rows(jobs: &[Job], now: Timestamp, is_terminal: bool, is_whole: bool) -> Vec<
     };
     for job in jobs {
         rows.push(row![
-            if is_terminal { short_id(&job.id) } else { &job.id },
-            cell(job.labels.get("name")),
+            if is_terminal { short_name(job) } else { job.id.clone() },
+            if is_terminal { title(job) } else { cell(job.labels.get("name")) },
             job.class,
             cell(job.command.as_ref()).chars().take(COMMAND_CHARS).collect::<String>(),
             state(job),
@@ -95,6 +96,12 @@ fn rows(jobs: &[Job], now: Timestamp, is_terminal: bool, is_whole: bool) -> Vec<
         rows.iter_mut().for_each(|row| drop(row.pop()));
     }
     rows
+}
+
+/// The whole name, and the beginning of the item.
+fn title(job: &Job) -> String {
+    let most = COMMAND_CHARS + job.labels.get("name").map_or(0, |name| name.chars().count() + 1);
+    cell(job.title().map(|title| title.chars().take(most).collect::<String>()))
 }
 
 /// The state, with a hold, or the exit code or the reason of a failure.
@@ -198,7 +205,7 @@ mod tests {
     #[test]
     fn the_list_shows_what_people_look_for() {
         let job = json!({"id": "01MAF0VFY5VSTZSYG6Q3GE9ZV5", "class": "sh", "command": "./render 17\u{1b}[2J", "state": "failed",
-            "reason": "exit", "labels": {"name": "frame 17"}, "submitted_at": "2026-12-22T14:00:00Z",
+            "reason": "exit", "labels": {"name": "frame", "item": "17"}, "submitted_at": "2026-12-22T14:00:00Z",
             "started_at": "2026-12-22T14:00:10Z", "finished_at": "2026-12-22T14:01:15Z",
             "attempts": [{"node": "a"}, {"node": "b"}], "result": {"exit_code": 3}});
         let waits = json!({"id": "01MAF0VFY5VSTZSYG6Q3GE9ZV6", "class": "echo", "state": "queued", "labels": {},
@@ -210,6 +217,6 @@ mod tests {
         Q3GE9ZV5  frame 17  sh     ./render 17\u{1b}[2J  failed (3)  b     1m 5s     1h
         Q3GE9ZV6  -         echo   -                     queued      -     -         1s
         ");
-        assert_eq!(rows(&response, now, false, true)[1][0], "01MAF0VFY5VSTZSYG6Q3GE9ZV5");
+        assert_eq!(rows(&response, now, false, true)[1][..2], ["01MAF0VFY5VSTZSYG6Q3GE9ZV5", "frame"]);
     }
 }

@@ -10,6 +10,7 @@ pub(crate) mod join;
 pub(crate) mod login;
 mod node_files;
 pub(crate) mod people;
+pub(crate) mod secret;
 mod service;
 mod takeover;
 

@@ -164,6 +164,9 @@ pub(super) fn headers(
         if name == protocol::LAB_HEADER {
             return Err(format!("{name:?} is reserved; see lab.allow"));
         }
+        if protocol::protection::HEADERS.contains(&name.as_str()) {
+            return Err(format!("{name:?} is reserved; see isolation.enabled and worker.images"));
+        }
         if name.is_empty() || bytes > limits::HEADERS_BYTES {
             return Err(format!(
                 "names must not be empty, all together at most {} bytes",

@@ -23,6 +23,7 @@ use protocol::{LostAfter, limits};
 use transport::ClusterKey;
 
 use super::check::{self, bytes, duration, within};
+use super::quotas::QuotaTable;
 use super::row::{ACCESS, CLUSTER, HIDDEN, JOBS, LOGS, NODE, PORTS, WEBHOOKS};
 use super::row::{FlagValue as _, Given, flag, list, rows, setting};
 use super::types::{Amount, ClassTable, OneOrMany, Shown, TimeoutSetting};
@@ -83,6 +84,10 @@ rows! {
     CLUSTER_KEY: Option<ClusterKey> = setting::<PathBuf>("cluster.key_file")
         .flag(ACCESS, "cluster-key-file", "FILE")
         .check_if_set(|file| ClusterKey::read(&file).map_err(|error| format!("{}: {error}", file.display())));
+    /// File with the key that encrypts the secrets of jobs
+    SECRETS_KEY: Option<PathBuf> = setting::<PathBuf>("secrets.key_file")
+        .flag(ACCESS, "secrets-key-file", "FILE")
+        .check_if_set(|file| node::SecretsKey::read(Some(&file)).map(|_| file));
 
     HEARTBEAT_MS: u64 = setting("raft.heartbeat_ms").shown_default(100).check(within(10..=10_000));
     /// Milliseconds without a leader before an election [default: 500]
@@ -132,6 +137,20 @@ rows! {
     RESOURCES: BTreeMap<String, u64> = setting("worker.resources").shown_as(Shown::unless_empty)
         .flags(JOBS, [pairs("resource", "NAME=N")], resources).place(3)
         .default(BTreeMap::new()).check(check::resources);
+    /// Folder with the Apptainer images that jobs can name
+    IMAGES: Option<PathBuf> = setting("worker.images").flag(JOBS, "images", "DIR").place(7);
+
+    /// Isolate jobs from the node and from each other; needs bubblewrap
+    ISOLATE: bool = setting("isolation.enabled").flag(JOBS, "isolate", "true|false").place(6).default(false);
+    /// Paths that isolated jobs can read, such as /opt/conda
+    ISOLATE_READ: Vec<String> = setting("isolation.read").flag(JOBS, "isolate-read", "PATH,…").place(6)
+        .default(Vec::new());
+    /// Paths that isolated jobs can change, such as /srv/lab/{submitter}
+    ISOLATE_WRITE: Vec<String> = setting("isolation.write").flag(JOBS, "isolate-write", "PATH,…").place(6)
+        .default(Vec::new());
+    /// Let isolated jobs use the network [default: true]
+    ISOLATE_NETWORK: bool = setting("isolation.network").flag(JOBS, "isolate-network", "true|false").place(6)
+        .default(true);
 
     /// Program that runs the jobs of --class, with the payload as its input
     CLASSES: BTreeMap<String, ProgramClass> = setting("class").shown_as(Shown::classes)
@@ -142,6 +161,9 @@ rows! {
     POLICY: Policy = setting("queue.policy").shown_default("single".into()).check(check::policy);
     LOST_AFTER: Option<LostAfter> = setting::<String>("queue.lost_after")
         .check_if_set(|text| text.parse().map_err(|why| format!("{why}, this is {text:?}")));
+
+    DEFAULT_LIMITS: QuotaTable = setting("limits.default").default(QuotaTable::default());
+    SUBMITTER_LIMITS: BTreeMap<String, QuotaTable> = setting("limits.submitter").default(BTreeMap::new());
 
     LAB_ANSWER_TIMEOUT: AnswerTimeouts = setting::<TimeoutSetting>("lab.answer_timeout")
         .check_if_set(check::by_class(duration(1..=HOUR_MS, "from 1ms to 1h"))).default(AnswerTimeouts::default());

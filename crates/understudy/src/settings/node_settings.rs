@@ -12,10 +12,10 @@ use super::check::{duration, host_name};
 use super::flags::Flags;
 use super::node_rows::{self as row, NodeRows};
 use super::origin::ValueWithOrigin;
-use super::recodex;
 use super::row::invalid;
 use super::types::Shown;
 use super::values::{Layer, Values};
+use super::{quotas, recodex};
 use crate::exit::Failure;
 
 /// Default time without contact after which a voter is replaced.
@@ -136,11 +136,7 @@ fn build(values: &Values, role: Role) -> Result<Settings, Failure> {
         link_port: values.get(&row::LINK_PORT)?,
         clients_port: values.get(&row::CLIENTS_PORT)?,
         workers_port: values.get(&row::WORKERS_PORT)?,
-        lab: LabSettings {
-            answer_timeouts: values.get(&row::LAB_ANSWER_TIMEOUT)?,
-            max_offers: values.get(&row::LAB_MAX_OFFERS)?,
-            allow: values.get(&row::LAB_ALLOW)?,
-        },
+        lab: lab(values)?,
         pub_port: values.get(&row::PUB_PORT)?,
         share: values.get(&row::SHARE)?,
         heartbeat_ms,
@@ -152,11 +148,14 @@ fn build(values: &Values, role: Role) -> Result<Settings, Failure> {
         resources: values.get(&row::RESOURCES)?,
         allow: values.get(&row::ALLOW)?,
         inherit_env: values.get(&row::INHERIT_ENV)?,
+        isolation: super::isolation::build(values)?,
         classes: values.get(&row::CLASSES)?,
         runs_jobs: values.get(&row::RUNS_JOBS)?,
         policy: values.get(&row::POLICY)?,
         lost_after: values.get(&row::LOST_AFTER)?,
+        quotas: quotas::build(values.get(&row::DEFAULT_LIMITS)?, values.get(&row::SUBMITTER_LIMITS)?)?.into(),
         cluster_key: values.get(&row::CLUSTER_KEY)?,
+        secrets_key_file: values.get(&row::SECRETS_KEY)?,
         insecure: values.get(&row::INSECURE)?,
         chaos: values.get(&row::CHAOS)?,
         allowed_hosts: values.get(&row::ALLOWED_HOSTS)?,
@@ -208,6 +207,14 @@ fn files(values: &Values) -> Result<StoreSettings, Failure> {
     };
     let times = Times { minute_ms: values.get(&row::FILE_MINUTE_MS)? };
     Ok(StoreSettings { folder, limit_bytes: values.get(&row::FILES_DISK)?, times })
+}
+
+fn lab(values: &Values) -> Result<LabSettings, Failure> {
+    Ok(LabSettings {
+        answer_timeouts: values.get(&row::LAB_ANSWER_TIMEOUT)?,
+        max_offers: values.get(&row::LAB_MAX_OFFERS)?,
+        allow: values.get(&row::LAB_ALLOW)?,
+    })
 }
 
 fn disk(values: &Values) -> Result<DiskSettings, Failure> {

@@ -84,6 +84,8 @@ fn resources_are_numbers_down_to_thousandths_and_a_policy_is_one_of_two() {
         ("[worker]\nresources = { gpu = 1e12 }\n", "worker.resources.gpu"),
         ("[worker]\nresources = { gpu = true }\n", "worker.resources.gpu"),
         ("[queue]\npolicy = 'fifo'\n", "must be single or multi"),
+        ("[limits.default]\nrunning = 0\n", "limits.default.running: must be a whole number from 1 on"),
+        ("[limits.submitter.ci]\nruning = 1\n", "limits.submitter.ci.runing is unknown"),
         ("[queue]\nlost_after = 'never'\n", "must be auto, or a duration"),
     ] {
         let message = refusal(text);
@@ -260,7 +262,7 @@ fn what_is_shown_has_the_order_of_the_rows_and_reads_as_the_same_settings() {
     let given = file("[worker]\nheaders = {}\n[class.a]\nmemory = '1MiB'\ntimeout = '3s'\ncommand = ['x']\n");
     let text = shown_with(&["-c", given.path().to_str().unwrap(), "--name", "b", "--slots", "2"]);
     assert!(text.starts_with("[node]\nname = \"b\"\ndata = "), "{text}");
-    let part = "[http]\n\n[worker]\nslots = 2\n\n[class.a]\ncommand = [\"x\"]\ntimeout = \"3s\"\nmemory = ";
+    let part = "[http]\n\n[worker]\nslots = 2\n\n[isolation]\n\n[class.a]\ncommand = [\"x\"]\ntimeout = \"3s\"\nmemory = ";
     assert!(text.contains(part) && !text.contains("recodex"), "{text}");
     assert_eq!(shown_with(&["-c", file(&text).path().to_str().unwrap()]), text);
 }

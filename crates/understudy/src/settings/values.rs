@@ -18,12 +18,11 @@ use crate::similar_names::hint;
 pub(super) const FILE_BYTES: u64 = 256 << 10;
 
 /// Documented settings that this version does not support yet. A table stands for all its keys.
-const UNSUPPORTED: [&str; 5] =
-    ["queue.max_jobs", "queue.max_bytes", "logs.keep_bytes", "logs.keep_days", "limits"];
+const UNSUPPORTED: [&str; 4] = ["queue.max_jobs", "queue.max_bytes", "logs.keep_bytes", "logs.keep_days"];
 
 /// Tables that exist only if a source has them, because an empty one differs from a missing one: `[recodex]` switches that
-/// service on. All other tables always exist.
-const OPTIONAL_TABLES: [&str; 1] = ["recodex"];
+/// service on, and 0.3.0 refuses `[limits]`. All other tables always exist.
+const OPTIONAL_TABLES: [&str; 2] = ["recodex", "limits"];
 
 /// Values by their full keys. Of two with the same key, the later one counts.
 pub(super) type Layer = Vec<(String, Value)>;
@@ -94,6 +93,14 @@ impl Values {
                 source.origin = Origin::File(file.into());
             }
         }
+    }
+
+    /// The files that values were read from.
+    pub(super) fn files(&self) -> impl Iterator<Item = &Path> {
+        self.sources.iter().filter_map(|source| match &source.origin {
+            Origin::File(file) => Some(file.as_path()),
+            _ => None,
+        })
     }
 
     /// What `config show --origin` prints.

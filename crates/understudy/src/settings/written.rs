@@ -11,22 +11,30 @@ use super::values::{Values, text_of};
 use crate::exit::Failure;
 
 /// Beginnings of the keys whose value should be the same on all nodes.
-const SHARED: [&str; 11] = [
+const SHARED: [&str; 13] = [
     "cluster.voters",
     "cluster.replicas",
     "cluster.replace_after",
     "raft.",
     "disk.low",
+    "isolation.",
     "master.",
     "queue.",
+    "limits.",
     "lab.max_offers",
     "retention.",
     "webhooks.allow",
     "webhooks.pages",
 ];
 /// Keys with paths. A node that is started later has another working folder.
-const PATHS: [&str; 5] =
-    ["node.data", "files.folder", "webhooks.secret_file", "recodex.config", "recodex.logger.file"];
+const PATHS: [&str; 6] = [
+    "node.data",
+    "files.folder",
+    "worker.images",
+    "webhooks.secret_file",
+    "recodex.config",
+    "recodex.logger.file",
+];
 
 /// The content of a settings file. Keys are written with their table: `node.name`.
 #[derive(Clone, Debug, Default)]

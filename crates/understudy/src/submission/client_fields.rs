@@ -1,5 +1,8 @@
 //! What this program adds to a job by itself: who typed it, and in which environment ([`protocol::submit::CLIENT_FIELDS`]).
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
 use api_types::JobFields;
 use http_service::{ApiError, ApiRequest};
 use protocol::file_metadata;
@@ -9,6 +12,8 @@ use serde_json::Value;
 
 use crate::client::{Client, CopyWait};
 
+/// The answer to a batch may take a second longer for so many stored files, whose copies the node has to confirm.
+const FILES_A_SECOND: u64 = 100;
 /// Variables of an active environment of Python, which the job's program needs to find the same packages.
 const ENVIRONMENTS: [&str; 2] = ["VIRTUAL_ENV", "CONDA_PREFIX"];
 
@@ -16,6 +21,12 @@ const ENVIRONMENTS: [&str; 2] = ["VIRTUAL_ENV", "CONDA_PREFIX"];
 pub(crate) fn user() -> Option<String> {
     let names = ["USER", "LOGNAME"].into_iter().filter_map(|variable| std::env::var(variable).ok());
     names.into_iter().find(|name| !name.is_empty())
+}
+
+/// The same, or else the name or number of the account.
+pub(crate) fn user_or_account() -> String {
+    let id = nix::unistd::getuid();
+    user().or_else(|| Some(nix::unistd::User::from_uid(id).ok()??.name)).unwrap_or_else(|| id.to_string())
 }
 
 /// Adds the user, and for a command that runs as typed also the environment.
@@ -37,7 +48,12 @@ pub(crate) async fn send<T: DeserializeOwned>(
     key: &str,
     body: Value,
 ) -> Result<T, ApiError> {
-    send_as(client, || ApiRequest::post(path, key), body).await
+    let files =
+        body["jobs"].as_array().into_iter().flatten().filter_map(|job| job["files"].as_object()).flatten();
+    let sums: BTreeSet<&str> =
+        files.filter_map(|(_, file)| file["file"].as_str().or(file["archive"].as_str())).collect();
+    let wait = Duration::from_secs(sums.len() as u64 / FILES_A_SECOND);
+    send_as(client, || ApiRequest::post(path, key).with_wait(wait), body).await
 }
 
 /// Like [`send`], with any method.

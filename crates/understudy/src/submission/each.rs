@@ -3,11 +3,13 @@
 mod columns;
 mod evaluators;
 mod odd_rows;
+mod per_item;
 mod placeholders;
 mod python;
 mod script;
 mod shell;
 mod table;
+mod unreplaced;
 
 use std::fs::File;
 use std::io::Read as _;
@@ -24,8 +26,10 @@ use crate::output::{self, safe};
 use placeholders::Placeholders;
 use table::Table;
 
-pub(crate) use columns::cells_of;
+pub(crate) use per_item::PerItem;
 pub(crate) use placeholders::PlaceholderFlags;
+pub(crate) use script::{is_shell, script_of_step, shell_script_of_step};
+pub(crate) use unreplaced::{first_in_field, unreplaced};
 
 /// Longest file of lines: a full batch in UTF-16.
 const LIST_BYTES: u64 = 2 * BATCH_BODY_BYTES as u64;
@@ -150,6 +154,11 @@ pub(crate) fn batch(
         Items::Lines(lines) => jobs_of_lines(job, lines, placeholders, has_script)?,
         Items::Table(table) => columns::jobs(job.clone(), table, placeholders, has_script)?,
     };
+    check_size(&jobs)?;
+    Ok(json!({ "jobs": jobs }))
+}
+
+fn check_size(jobs: &[Value]) -> Result<(), Failure> {
     let bytes: usize = jobs.iter().map(|job| job.to_string().len()).sum();
     if bytes > BATCH_BODY_BYTES {
         let text = format!(
@@ -157,7 +166,7 @@ pub(crate) fn batch(
         );
         return Err(Failure::usage(text));
     }
-    Ok(json!({ "jobs": jobs }))
+    Ok(())
 }
 
 /// A text in the job that would be a placeholder with `--replace-parts`, such as `{.}`.

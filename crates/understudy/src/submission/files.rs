@@ -19,7 +19,7 @@ use text::file as text_file;
 
 use crate::client::Client;
 use crate::exit::Failure;
-use inputs::Input;
+use inputs::{Input, Uploads};
 use version::SentFiles;
 
 /// Number of words in a script that are checked for file names.
@@ -35,7 +35,7 @@ pub(crate) struct FileFlags {
     inputs: Vec<String>,
     /// What to leave out of the folders of --input, written as in .gitignore: .git, /build, '*.pyc' (repeatable)
     #[arg(long, value_name = "PATTERN", requires = "inputs")]
-    exclude: Vec<String>,
+    pub(crate) exclude: Vec<String>,
     /// File, folder or pattern such as 'frames/*.png' to keep with the result; `run` writes it to this folder (repeatable)
     #[arg(long = "output", value_name = "PATH")]
     outputs: Vec<String>,
@@ -47,6 +47,9 @@ pub(crate) struct FileFlags {
     here: bool,
     #[arg(skip)]
     sent: OnceLock<Arc<SentFiles>>,
+    /// Whether small inputs are stored files too. The cache tells those from files in the submission.
+    #[arg(skip)]
+    pub(crate) stores_all: bool,
 }
 
 impl FileFlags {
@@ -59,6 +62,13 @@ impl FileFlags {
     pub(crate) fn or_here(self) -> Self {
         let here = self.inputs.is_empty() && self.workdir.is_none();
         Self { here, ..self }
+    }
+
+    /// Takes out the inputs that differ from job to job.
+    pub(crate) fn take_inputs(&mut self, differs: impl Fn(&str) -> bool) -> Vec<String> {
+        let taken: Vec<String> = self.inputs.extract_if(.., |path| differs(path)).collect();
+        self.stores_all |= !taken.is_empty();
+        taken
     }
 
     /// Returns true if the job brings or keeps files.
@@ -87,7 +97,10 @@ impl FileFlags {
         jobs: usize,
     ) -> Result<(), Failure> {
         let inputs: Vec<Input> = self.inputs.iter().map(|path| Input::of(path)).collect::<Result<_, _>>()?;
-        let sent = inputs::add(client, inputs, &self.exclude, job, jobs).await?;
+        let is_inline = !self.stores_all && inputs::fit(client, &inputs, job, jobs).await;
+        let mut uploads = Uploads::new(Some(client));
+        uploads.add_for(jobs, is_inline, inputs, &self.exclude, job).await?;
+        let sent = uploads.finish().await?;
         self.sent.get_or_init(|| sent.into());
         Ok(())
     }
@@ -179,7 +192,8 @@ fn name_in_folder(path: &str) -> Result<&str, Failure> {
 
 fn check_name<'a>(flag: &str, name: &'a str) -> Result<&'a str, Failure> {
     let name = name.strip_prefix("./").unwrap_or(name);
-    if is_file_name(name) {
+    // `{//}` stands for the folder of an item.
+    if is_file_name(&name.replace("//}", "}")) {
         return Ok(name);
     }
     Err(Failure::usage(format!(

@@ -79,6 +79,9 @@ pub(crate) struct WorkFlags {
     /// Variables to pass from this environment, such as PGHOST,PGUSER
     #[arg(long, value_name = "NAME,…", value_delimiter = ',', value_parser = exported)]
     export: Vec<(String, String)>,
+    /// Stored secret to pass as a variable of the same name (repeatable)
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    secret: Vec<String>,
     /// Pass standard input to the job, even if the calling script reads it too
     #[arg(long, overrides_with = "no_stdin")]
     pub(crate) stdin: bool,
@@ -105,6 +108,12 @@ struct PlacementFlags {
     /// Resource to reserve, such as gpu=1 or licence=0.5 (repeatable)
     #[arg(long, value_name = "NAME=N", value_parser = pair)]
     resource: Vec<(String, String)>,
+    /// Run only on a node that isolates programs
+    #[arg(long)]
+    isolated: bool,
+    /// Image to run in, one of those that the nodes offer
+    #[arg(long, value_name = "NAME")]
+    image: Option<String>,
     /// Fail at once if no present node could ever run the job
     #[arg(long)]
     fail_if_unsatisfiable: bool,
@@ -237,6 +246,9 @@ impl JobOptions {
             kill_grace: limits.kill_grace.clone(),
             lost_after: limits.lost_after.clone(),
             nice: limits.nice,
+            isolated: placement.isolated,
+            image: placement.image.clone(),
+            secrets: work.secret.clone(),
             max_attempts: retries.max_attempts,
             retry: RetryFields {
                 base: retries.retry_base.clone(),

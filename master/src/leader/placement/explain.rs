@@ -18,7 +18,7 @@ use crate::leader::roster::{attached_free, pools_free};
 use crate::ledger::Ledger;
 use crate::ledger::key_usage::held_back_text;
 use crate::limits::OVERFLOW_AFTER_MS;
-use protocol::{Job, JobId, JobSpec, JobState, NodeId, NodeLoad, RESERVED_FOR_HEADER};
+use protocol::{Job, JobId, JobSpec, JobState, NodeId, NodeLoad, RESERVED_FOR_HEADER, Unprotected};
 use text::text_of_time;
 
 /// The nodes, as the explaining node knows them.
@@ -113,7 +113,8 @@ pub fn explain(job: &Job, ledger: &Ledger, cluster: &ClusterView<'_>, wall_ms: u
         others = false;
         assessments = assess(others);
     }
-    let held_back = held_back_text(ledger, job);
+    let held_back = held_back_text(ledger, job)
+        .or_else(|| ledger.running_limit_text(spec).filter(|_| job.state == JobState::Queued));
     let chosen = match job.state {
         _ if held_back.is_some() || spec.extensions.held => None,
         JobState::Running => job.current().map(|attempt| attempt.node),
@@ -248,6 +249,7 @@ impl HeldResources {
         }
         let attached_free = match &job.spec.extensions.recodex {
             Some(evaluation) => pools_free(&node.offer, evaluation, classes.iter().copied()),
+            None if job.spec.needs_protection() => false,
             None => attached_free(&node.offer, &job.spec.class, classes.iter().copied()),
         };
         // The leader's own count is exact, but does not tell which attempts run on attached workers.
@@ -281,7 +283,15 @@ impl Obstacle<'_> {
             Self::Requires { name, wanted } => {
                 ("requires", format!("does not carry the header {name}={wanted}"))
             }
+            Self::Unprotected(Unprotected::Isolation) => ("isolated", "does not isolate jobs".to_string()),
+            Self::Unprotected(Unprotected::Image(name)) => {
+                ("image", format!("does not have the image {name}"))
+            }
+            Self::Unprotected(Unprotected::Attached) => {
+                ("isolated", "has only attached workers for it, which are not isolated".to_string())
+            }
             Self::Folder(folder) => ("workdir", format!("has no folder {folder}")),
+            Self::Secret(name) => ("secrets", format!("has no key for the secret {name}")),
             Self::File(name, protocol::FileLack::Missing) => {
                 ("files", format!("finds no node that has {name}"))
             }

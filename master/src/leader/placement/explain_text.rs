@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use protocol::recodex::{CLASS, Evaluation};
 use protocol::{
     AttemptState, FailureReason, Job, JobSpec, JobState, NodeId, NodeLoad, Outcome, PlacementReason,
-    RetryRule,
+    RetryRule, Unprotected,
 };
 use text::{text_of_milli, text_of_time};
 
@@ -251,7 +251,12 @@ fn unmet_requirement(spec: &JobSpec, present: &[&NodeLoad]) -> String {
     {
         return format!("no present node that serves class {class} has the folder {folder}");
     }
-    if let Some(text) = lacking_file_text(spec, &serving) {
+    if serving.iter().all(|node| node.offer.lacking_secret(spec).is_some()) {
+        return format!(
+            "no present node that serves class {class} has the key of its secrets (secrets.key_file)"
+        );
+    }
+    if let Some(text) = unprotected_text(spec, &serving).or_else(|| lacking_file_text(spec, &serving)) {
         return text;
     }
     let suited: Vec<&NodeLoad> = serving.into_iter().filter(|node| suits_offer(spec, node)).collect();
@@ -282,6 +287,25 @@ fn unmet_requirement(spec: &JobSpec, present: &[&NodeLoad]) -> String {
         .map(|(resource, wanted)| format!("{}{}", resource.amount(*wanted), resource.unit()))
         .collect();
     format!("{subject} has all that it asks for: {}", listed(&all))
+}
+
+/// Explains why none of these nodes can protect the job. `None` if one can.
+fn unprotected_text(spec: &JobSpec, serving: &[&NodeLoad]) -> Option<String> {
+    let working =
+        serving.iter().filter(|node| node.offer.slots > 0 || node.offer.workers_for(&spec.class) > 0);
+    let reasons: Vec<_> = working.map(|node| node.offer.unprotected(spec)).collect::<Option<_>>()?;
+    let lacking = match &spec.extensions.image {
+        _ if reasons.is_empty() => return None,
+        _ if reasons.contains(&Unprotected::Attached) => {
+            "can protect it: attached workers are not isolated".to_string()
+        }
+        Some(name) if reasons.contains(&Unprotected::Image(name)) => {
+            let isolates = if spec.extensions.isolated { "isolates jobs and " } else { "" };
+            format!("{isolates}has the image {name} (setting worker.images)")
+        }
+        _ => "isolates jobs (setting isolation.enabled)".to_string(),
+    };
+    Some(format!("no present node that serves class {} {lacking}", spec.class))
 }
 
 fn headers(evaluation: &Evaluation) -> String {
@@ -323,12 +347,16 @@ pub(super) fn delayed_text(job: &Job, wall_ms: u64) -> String {
 /// Explains for which jobs a blocked job waits.
 pub(super) fn blocked_text(job: &Job, ledger: &Ledger) -> String {
     let parents = ledger.parents(&job.spec.extensions.after).filter(|parent| parent.ended.is_none());
+    let steps = ledger.awaited_steps(&job.spec).map(|step| format!("the step {}", step.name));
     let parents: Vec<String> =
-        parents.map(|parent| format!("{} to {}", parent.job, parent.on.verb())).collect();
+        parents.map(|parent| format!("{} to {}", parent.job, parent.on.verb())).chain(steps).collect();
     let start =
         job.not_before_wall_ms.map(|start_ms| format!("starts at {} or later", text_of_time(start_ms)));
     match (parents.as_slice(), start) {
         ([], Some(start)) => format!("the jobs that it waited for have ended; {start}"),
+        ([], None) if job.spec.extensions.needs_resolution() => {
+            "waits while the leader collects its inputs; the leader's log names any obstacle".to_string()
+        }
         ([], None) => "waits: the jobs before it have ended just now".to_string(),
         (_, Some(start)) => format!("waits for {}; {start}", listed(&parents)),
         (_, None) => format!("waits for {}", listed(&parents)),

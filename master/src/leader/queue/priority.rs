@@ -53,6 +53,8 @@ struct SubmitterQueue {
     share: u64,
     /// The round in which its next job starts.
     round: u64,
+    /// It runs as many jobs as it may.
+    is_at_limit: bool,
     groups: BTreeMap<u64, GroupQueue>,
     /// The first job of each group that is not held back, with the number of its requirements.
     heads: BTreeSet<(QueuePosition, u64)>,
@@ -68,7 +70,7 @@ struct GroupQueue {
 impl SubmitterQueue {
     /// The submitter's share, round and oldest job that can be scanned. Returns `None` if there is no such job.
     fn rank(&self) -> Option<(u64, u64, QueuePosition)> {
-        self.heads.first().map(|(oldest, _)| (self.share, self.round, *oldest))
+        self.heads.first().filter(|_| !self.is_at_limit).map(|(oldest, _)| (self.share, self.round, *oldest))
     }
 
     /// Changes one group and updates its entry in `heads`. Removes an empty group.
@@ -115,6 +117,7 @@ impl PriorityLevel {
                     share: shares.of(&name),
                     submitter,
                     round,
+                    is_at_limit: false,
                     groups: BTreeMap::new(),
                     heads: BTreeSet::new(),
                 };
@@ -186,6 +189,10 @@ impl PriorityLevel {
 
     pub(super) fn set_share(&mut self, submitter: &str, share: u64) {
         self.change(submitter, |queue| queue.share = share);
+    }
+
+    pub(super) fn set_at_limit(&mut self, submitter: &str, is_at_limit: bool) {
+        self.change(submitter, |queue| queue.is_at_limit = is_at_limit);
     }
 
     pub(super) fn contains(&self, submitter: &str, requirements_id: u64, position: QueuePosition) -> bool {

@@ -5,6 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::starts_at_once;
+use protocol::secret::SecretName;
 use protocol::{JobSpec, KeyLimits, NodeId};
 
 /// Everything that decides on which nodes a job may run, and whether it may start.
@@ -20,8 +21,12 @@ pub(super) struct Requirements {
     /// See [`timeout_class`].
     timeout: Option<u32>,
     workdir: Option<String>,
+    isolated: bool,
+    image: Option<String>,
     /// Stored inputs, which a node may lack.
     files: Vec<u64>,
+    /// Secrets, which a node may be unable to decrypt.
+    secrets: Vec<SecretName>,
     pub(super) key_limits: Option<KeyLimits>,
     /// Headers that an evaluation requires of its worker, sorted.
     evaluation: Option<Vec<(String, String)>>,
@@ -40,8 +45,11 @@ impl Requirements {
             resources: spec.extensions.resources.clone(),
             timeout: timeout_class(spec),
             workdir: spec.extensions.workdir.clone(),
+            isolated: spec.extensions.isolated,
+            image: spec.extensions.image.clone(),
             files: spec.extensions.stored_files.iter().map(|file| file.sum.short()).collect(),
             key_limits: spec.extensions.limits.clone(),
+            secrets: secrets_of(spec).collect(),
             evaluation: spec.extensions.recodex.as_ref().map(|evaluation| {
                 let mut headers = evaluation.headers.clone();
                 headers.sort();
@@ -63,7 +71,10 @@ impl Requirements {
             resources,
             timeout,
             workdir,
+            isolated,
+            image,
             files,
+            secrets,
             key_limits,
             evaluation,
             failed_on,
@@ -76,8 +87,10 @@ impl Requirements {
             && *resources == spec.extensions.resources
             && *timeout == timeout_class(spec)
             && *workdir == spec.extensions.workdir
+            && (*isolated, image) == (spec.extensions.isolated, &spec.extensions.image)
             && files.iter().copied().eq(spec.extensions.stored_files.iter().map(|file| file.sum.short()))
             && *key_limits == spec.extensions.limits
+            && secrets.iter().cloned().eq(secrets_of(spec))
             && failed_on == nodes
     }
 }
@@ -87,4 +100,8 @@ impl Requirements {
 fn timeout_class(spec: &JobSpec) -> Option<u32> {
     let reserves = spec.cpu_milli > 0 || spec.memory_bytes > 0 || !spec.extensions.resources.is_empty();
     spec.timeout_ms.filter(|_| reserves)?.checked_ilog2()
+}
+
+fn secrets_of(spec: &JobSpec) -> impl Iterator<Item = SecretName> {
+    spec.extensions.secrets.iter().map(|name| SecretName::new(&spec.submitter, name))
 }

@@ -3,6 +3,7 @@
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::JobQueue;
@@ -104,6 +105,26 @@ impl Shares {
 }
 
 impl JobQueue {
+    /// Number of slots that a submitter uses.
+    pub(crate) fn slots_of(&self, submitter: &str) -> u64 {
+        self.shares.held.get(submitter).map_or(0, |held| held.slots)
+    }
+
+    /// Sets whether scans leave out all jobs of a submitter.
+    pub(crate) fn set_at_limit(&mut self, submitter: &str, is_at_limit: bool) {
+        self.levels.iter_mut().for_each(|level| level.set_at_limit(submitter, is_at_limit));
+        if is_at_limit {
+            self.at_limit.insert(submitter.into());
+        } else {
+            self.at_limit.remove(submitter);
+        }
+    }
+
+    /// The submitters that are left out, if anything has changed since the last scan began.
+    pub(crate) fn submitters_to_recheck(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.at_limit.iter().take_while(|_| self.changed)
+    }
+
     /// Brings the shares in line with the slots of one node. Those of a lost node stay in use until it returns, but their jobs
     /// start elsewhere and must not count twice.
     fn count_slots(&mut self, peer: &mut RosterNode, counts: bool) {

@@ -23,6 +23,9 @@ impl EntryApplier<'_> {
         if state.is_terminal() {
             return Err(Refusal::Ended { job: id });
         }
+        if let Adjustment::Requeue(attempt) = adjustment {
+            return self.mark_requeued(id, attempt);
+        }
         if adjustment.is_met_by(spec) {
             return Ok(());
         }
@@ -31,6 +34,11 @@ impl EntryApplier<'_> {
         }
         if !adjustment.suits(spec) {
             return Err(Refusal::Impossible("an evaluation of ReCodEx cannot be held".to_string()));
+        }
+        if let Adjustment::Priority(priority) = adjustment
+            && let Some(why) = self.ledger.quotas.priority_excess(spec.turn(), priority)
+        {
+            return Err(Refusal::Impossible(why));
         }
         let what = FactKind::Adjusted { job: id, adjustment, priority_before: spec.priority };
         self.change(id, what, |job| adjustment.apply_to(Arc::make_mut(&mut job.spec)));

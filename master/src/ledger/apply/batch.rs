@@ -33,7 +33,8 @@ impl EntryApplier<'_> {
         if let Some(answer) = self.refusal(u64::from(jobs)).or_else(|| self.unsettled_batch(batch)) {
             return answer;
         }
-        if let Some(refusal) = round.and_then(|round| self.begin_round(round).err()) {
+        let limited = self.ledger.quota_refusal(&batch.specs);
+        if let Some(refusal) = limited.or_else(|| self.begin_round(round?).err()) {
             return Answer::Refused(refusal);
         }
         for (job, spec) in batch.jobs() {
@@ -47,7 +48,7 @@ impl EntryApplier<'_> {
     }
 
     /// Makes the record of a new batch, or opens that of a retried one. The jobs are accepted next.
-    fn begin_round(&mut self, round: &BatchRound) -> Result<(), Refusal> {
+    pub(super) fn begin_round(&mut self, round: &BatchRound) -> Result<(), Refusal> {
         let (id, jobs) = (round.batch, &round.jobs);
         let last = jobs.jobs().last().filter(|_| round.has_final).map(|(job, spec)| {
             let wanted = spec.extensions.after.iter().find(|parent| parent.job == id);
@@ -58,9 +59,12 @@ impl EntryApplier<'_> {
         match &round.start {
             RoundStart::First { name, webhooks } if !is_known => {
                 let wall_ms = self.ledger.wall_ms;
+                let first =
+                    jobs.specs.first().filter(|_| self.ledger.level() >= protocol::level::OWNERS_LEVEL);
                 self.ledger.batches.add(BatchRecord {
                     id,
                     name: name.clone(),
+                    submitter: first.map(|spec| spec.submitter.clone()).filter(|name| !name.is_empty()),
                     order: 0,
                     round: 1,
                     counts: BatchCounts { open: items, ..BatchCounts::default() },
@@ -73,14 +77,18 @@ impl EntryApplier<'_> {
                     started_wall_ms: wall_ms,
                     finished_wall_ms: None,
                     ending: None,
+                    steps: jobs
+                        .specs
+                        .iter()
+                        .filter_map(|spec| spec.extensions.step.as_deref())
+                        .map(Into::into)
+                        .collect(),
                 });
             }
             RoundStart::Retry { ended } if is_known => {
                 self.check_retry(round, *ended)?;
                 self.ledger.reopen_batch(id);
-                let replaced = jobs.specs.iter().take(items as usize);
-                let replaced: Vec<JobId> = replaced.filter_map(|spec| spec.extensions.retry_of).collect();
-                self.replace_items(id, &replaced);
+                self.replace_items(id, &jobs.specs[..items as usize]);
                 self.ledger.batches.change(id, |record| {
                     record.final_job = last.or(record.final_job);
                     record.jobs = (jobs.first, jobs.specs.len() as u32);
@@ -89,6 +97,7 @@ impl EntryApplier<'_> {
             }
             _ => return Err(if is_known { Refusal::BatchOpen { batch: id } } else { Refusal::NotFound }),
         }
+        self.ledger.batches.note_submitters(id, &jobs.specs);
         Ok(())
     }
 
@@ -112,17 +121,23 @@ impl EntryApplier<'_> {
         if fits { Ok(()) } else { Err(Refusal::BatchOpen { batch: round.batch }) }
     }
 
-    /// Counts items as open whose jobs did not succeed and are replaced.
-    fn replace_items(&mut self, batch: JobId, replaced: &[JobId]) {
+    /// Counts items as open whose jobs did not succeed and are replaced by these.
+    fn replace_items(&mut self, batch: JobId, retries: &[Arc<JobSpec>]) {
         if self.ledger.breaks(Mutant::CountsRetries) {
-            self.ledger.batches.change(batch, |record| record.counts.open += replaced.len() as u32);
+            self.ledger.batches.change(batch, |record| record.counts.open += retries.len() as u32);
             return;
         }
         self.ledger.batches.change(batch, |record| {
-            let unsuccessful = Arc::make_mut(&mut record.unsuccessful);
-            for state in replaced.iter().filter_map(|job| unsuccessful.remove(job)) {
-                *record.counts.of(state) -= 1;
-                record.counts.open += 1;
+            for retry in retries.iter().map(|spec| &spec.extensions) {
+                let Some(state) =
+                    retry.retry_of.and_then(|old| Arc::make_mut(&mut record.unsuccessful).remove(&old))
+                else {
+                    continue;
+                };
+                record.change_counts(retry.step.as_ref().map(|step| step.position), |counts| {
+                    *counts.of(state) -= 1;
+                    counts.open += 1;
+                });
             }
         });
     }
@@ -131,14 +146,14 @@ impl EntryApplier<'_> {
     /// not count any more, because it was retried before or its batch is forgotten, the new job belongs to no batch.
     pub(super) fn in_batch(&mut self, job: JobId, spec: &Arc<JobSpec>) -> Arc<JobSpec> {
         let Some(batch) = spec.extensions.batch else { return Arc::clone(spec) };
-        if spec.extensions.retry_of.is_some_and(|old| self.retry_in_batch(batch, old, job)) {
+        if spec.extensions.retry_of.is_some_and(|old| self.retry_in_batch(batch, old, job, spec)) {
             return Arc::clone(spec);
         }
         let extensions = JobExtensions { batch: None, ..spec.extensions.clone() };
         Arc::new(JobSpec { extensions, ..JobSpec::clone(spec) })
     }
 
-    fn retry_in_batch(&mut self, batch: JobId, old: JobId, new: JobId) -> bool {
+    fn retry_in_batch(&mut self, batch: JobId, old: JobId, new: JobId, spec: &Arc<JobSpec>) -> bool {
         let Some(record) = self.ledger.batch(batch) else { return false };
         let has_ended = record.finished_wall_ms.is_some();
         let is_final = record.final_job.is_some_and(|last| last.job == old);
@@ -154,7 +169,7 @@ impl EntryApplier<'_> {
             self.ledger.reopen_batch(batch);
         }
         if !is_final {
-            self.replace_items(batch, &[old]);
+            self.replace_items(batch, core::slice::from_ref(spec));
         }
         self.ledger.batches.change(batch, |record| {
             if let Some(last) = record.final_job.as_mut().filter(|_| is_final) {
@@ -162,6 +177,7 @@ impl EntryApplier<'_> {
             }
             Arc::make_mut(&mut record.retried).insert(old, new);
         });
+        self.ledger.batches.note_submitters(batch, core::slice::from_ref(spec));
         true
     }
 

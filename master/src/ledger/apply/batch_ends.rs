@@ -8,11 +8,19 @@ use protocol::{FactKind, FinalJob, JobId, JobState, Parent};
 impl EntryApplier<'_> {
     /// Counts the end of a job for its batch.
     pub(super) fn count_end(&mut self, batch: JobId, job: JobId, state: JobState) {
+        let ended = self.changed_job(job);
+        let step = ended.and_then(|job| job.spec.extensions.step.as_ref()).map(|step| step.position);
+        let cached_step = step.filter(|_| ended.is_some_and(|job| job.answered_by().is_some()));
         self.ledger.batches.change(batch, |record| match &mut record.final_job {
             Some(last) if last.job == job => last.end = Some(state),
             _ => {
-                record.counts.open -= 1;
-                *record.counts.of(state) += 1;
+                record.change_counts(step, |counts| {
+                    counts.open -= 1;
+                    *counts.of(state) += 1;
+                });
+                if let Some(step) = cached_step.and_then(|position| record.steps.get_mut(position)) {
+                    step.cached += 1;
+                }
                 if state != JobState::Succeeded {
                     alloc::sync::Arc::make_mut(&mut record.unsuccessful).insert(job, state);
                 }

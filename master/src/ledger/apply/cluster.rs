@@ -1,6 +1,6 @@
 //! Changes of the cluster: its members, their drains, and whether it accepts jobs, and its manual recovery.
 
-use protocol::{ClusterChange, ClusterId, FactKind, NodeId};
+use protocol::{ClusterChange, ClusterId, FactKind, JobNumbering, NodeId, numbering};
 
 use super::EntryApplier;
 use crate::limits::RECOVERIES;
@@ -39,9 +39,14 @@ impl EntryApplier<'_> {
             }
             ClusterChange::Level(level) => {
                 (*level > self.ledger.level).then_some(())?;
+                if self.ledger.level < numbering::LEVEL && *level >= numbering::LEVEL {
+                    self.ledger.numbering =
+                        JobNumbering::starting_at(self.ledger.last_order() + 1, self.ledger.epoch());
+                }
                 self.ledger.level = *level;
                 self.add_fact(FactKind::Upgraded { level: *level });
             }
+            ClusterChange::Quotas(quotas) => self.ledger.set_quotas(quotas.clone()),
             ClusterChange::Lead { node, silent_ms } => self.lead(*node, *silent_ms)?,
         }
         Some(())
@@ -51,6 +56,8 @@ impl EntryApplier<'_> {
     pub(super) fn recover(&mut self, epoch: u32, node: NodeId, former: ClusterId) -> Option<()> {
         (epoch == self.ledger.epoch() + 1 && epoch <= RECOVERIES).then_some(())?;
         self.ledger.former.push(former);
+        let age_ms = self.ledger.facts.newest().map_or(0, |fact| self.wall_ms.saturating_sub(fact.wall_ms));
+        self.ledger.numbering.skip_lost(self.ledger.last_order() + 1, age_ms);
         let name = self.ledger.name_of(node);
         self.add_fact(FactKind::Recovered { epoch, node, name });
         Some(())

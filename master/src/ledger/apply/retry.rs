@@ -94,7 +94,11 @@ impl EntryApplier<'_> {
 pub(super) fn counts(cause: LossCause) -> bool {
     match cause {
         LossCause::Silent | LossCause::WorkerGone | LossCause::OutOfMemory | LossCause::Unsupervised => true,
-        LossCause::Restarted | LossCause::Late | LossCause::NotStarted | LossCause::Abandoned => false,
+        LossCause::Restarted
+        | LossCause::Late
+        | LossCause::NotStarted
+        | LossCause::Abandoned
+        | LossCause::Requested => false,
     }
 }
 

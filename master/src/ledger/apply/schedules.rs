@@ -68,6 +68,9 @@ impl EntryApplier<'_> {
         if known.as_ref().is_some_and(|known| known.spec == *spec) {
             return Ok(());
         }
+        if let Some(why) = self.ledger.quota_excess(spec.jobs()) {
+            return Err(Refusal::Impossible(why));
+        }
         let bytes_before = known.as_ref().map_or(0, |known| known.spec.weight_bytes());
         if known.is_none() && schedules.len() >= SCHEDULES {
             return Err(Refusal::Impossible(format!(
@@ -145,11 +148,31 @@ impl EntryApplier<'_> {
         if let Some(answer) = self.refusal(1) {
             return Ok(answer);
         }
-        let spec = Arc::new(schedule.spec.job_at(self.wall_ms));
-        let answer = self.accept(job, &spec, key, fingerprint, origin.gateway);
+        if let Some(why) = self.ledger.lack_of_room(schedule.spec.jobs()) {
+            return Err(Refusal::Short(why));
+        }
+        self.start_run(&schedule.spec, (job, self.wall_ms), (key, fingerprint), origin.gateway);
         self.add_run(&schedule, job);
         self.slot_decided(name, self.wall_ms, SlotOutcome::ByHand(job));
-        Ok(answer)
+        Ok(Answer::Accepted { job, replayed: false })
+    }
+
+    /// Accepts the job of a schedule for a time, or a run of its pipeline that begins with this job.
+    fn start_run(
+        &mut self,
+        schedule: &ScheduleSpec,
+        (first, at_ms): (JobId, u64),
+        (mut key, fingerprint): (Option<Arc<str>>, &[u8; 32]),
+        gateway: NodeId,
+    ) {
+        let run = schedule.pipeline().map(|pipeline| pipeline.run(JobId(first.0.wrapping_sub(1))));
+        if run.as_ref().is_some_and(|run| self.begin_round(run).is_err()) {
+            return;
+        }
+        let jobs = run.as_ref().map_or(schedule.jobs(), |run| &run.jobs.specs);
+        for (id, job) in first.following(jobs.len()).zip(jobs) {
+            self.accept(id, &Arc::new(schedule.for_slot(job, at_ms)), key.take(), fingerprint, gateway);
+        }
     }
 
     /// Lets later slots care for a job that no slot made, unless an earlier job is open.
@@ -167,7 +190,8 @@ impl EntryApplier<'_> {
             return;
         }
         if let Some(schedule) = spec.schedule().and_then(|name| self.ledger.schedule(name)).cloned() {
-            self.add_run(&schedule, id);
+            let run = spec.extensions.batch.filter(|_| spec.extensions.step.is_some());
+            self.add_run(&schedule, run.map_or(id, |run| JobId(run.0.wrapping_add(1))));
         }
     }
 
@@ -193,13 +217,20 @@ impl EntryApplier<'_> {
         let has_room =
             schedule.spec.overlap != Overlap::Queue || schedule.waiting.len() + slots.len() <= WAITING_SLOTS;
         // The first slot may get a job at once. It must not get lost when the queue is full.
-        (has_room && (slots.is_empty() || self.refusal(1).is_none())).then_some(())?;
+        (has_room && (slots.is_empty() || self.may_fire(&schedule))).then_some(())?;
         self.ledger.schedules.get_mut(name)?.settled_ms = *upto_ms;
         if *missed > 0 {
             let at_ms = slots.first().copied().unwrap_or(*upto_ms);
             self.slot_decided(name, at_ms, SlotOutcome::Missed(*missed));
         }
         slots.iter().try_for_each(|slot_ms| self.fire_slot(name, *slot_ms))
+    }
+
+    /// Whether the queue and the submitter have room for a slot. Beside an open job of the schedule, the slot makes none yet.
+    fn may_fire(&self, schedule: &Schedule) -> bool {
+        self.refusal(1).is_none()
+            && (self.ledger.lack_of_room(schedule.spec.jobs()).is_none()
+                || self.ledger.open_job_of(schedule).is_some())
     }
 
     /// Lets a schedule begin anew that was used while a clock was ahead. As after any change, its slots get jobs of their own, also
@@ -228,7 +259,9 @@ impl EntryApplier<'_> {
             Overlap::Queue => SlotOutcome::Waits(job),
             Overlap::Replace => {
                 self.drop_waiting(name);
-                self.cancel(job);
+                for job in self.ledger.jobs_of_slot(job) {
+                    self.cancel(job);
+                }
                 SlotOutcome::Waits(job)
             }
         };
@@ -241,7 +274,7 @@ impl EntryApplier<'_> {
 
     fn fire_waiting(&mut self, schedule: &Schedule) -> Option<()> {
         let slot_ms = *schedule.waiting.first()?;
-        (self.ledger.open_job_of(schedule).is_none() && self.refusal(1).is_none()).then_some(())?;
+        (self.ledger.open_job_of(schedule).is_none() && self.may_fire(schedule)).then_some(())?;
         self.ledger.schedules.get_mut(&schedule.spec.name)?.waiting.remove(0);
         self.start_slot(schedule, slot_ms);
         Some(())
@@ -257,7 +290,7 @@ impl EntryApplier<'_> {
         } else {
             id
         };
-        self.accept(id, &Arc::new(schedule.spec.job_at(slot_ms)), None, &[0; 32], NO_GATEWAY);
+        self.start_run(&schedule.spec, (id, slot_ms), (None, &[0; 32]), NO_GATEWAY);
         if let Some(schedule) = self.ledger.schedules.get_mut(name) {
             schedule.last_job = Some(id);
         }

@@ -18,10 +18,17 @@ impl EntryApplier<'_> {
         if stored.state() == JobState::Blocked {
             let after = &stored.spec().extensions.after;
             parents.extend(self.ledger.parents(after));
-            match self.ledger.parents_verdict(after) {
+            match self.ledger.parents_verdict(stored.spec()) {
                 ParentsVerdict::Open => return None,
+                ParentsVerdict::Fulfilled if stored.spec().extensions.needs_resolution() => return None,
                 ParentsVerdict::Fulfilled => {}
                 ParentsVerdict::Broken => {
+                    let failed = self.ledger.awaited_steps(stored.spec()).find(|step| step.counts.open == 0);
+                    if let Some(step) = failed {
+                        let error =
+                            alloc::format!("did not start, because the step {} did not succeed", step.name);
+                        return self.fail_blocked(id, FailureReason::Dependency, error);
+                    }
                     self.fail_dependent(id, parents);
                     return Some(());
                 }

@@ -41,13 +41,13 @@ pub(crate) async fn get(context: ApiContext, call: Call) -> Reply {
     let view = &found.view;
     let (mut parents, mut batches) = (Vec::new(), Vec::new());
     for parent in found.job.spec.extensions.after.iter().take(DEPENDENCIES_LISTED) {
-        if let Some(record) = view.ledger.batch(parent.job) {
+        if let Some(record) = context.batch(&view.ledger, parent.job) {
             batches.push(Arc::clone(record));
         } else if let Ok(Some(job)) = context.job(view, parent.job).await {
             parents.push(json::listed_job(&job.into(), view));
         }
     }
-    let mut dependents = blocked(&found).await;
+    let mut dependents = blocked(context.clone(), &found).await;
     let complete = !found.job.state.is_terminal() || search(&context, &found, &mut dependents).await?;
     let body = Dependencies {
         parents,
@@ -60,13 +60,14 @@ pub(crate) async fn get(context: ApiContext, call: Call) -> Reply {
 }
 
 /// The blocked jobs that wait for this one. They may be all open jobs, so this runs on a thread for blocking work.
-async fn blocked(found: &FoundJob) -> Dependents {
+async fn blocked(context: ApiContext, found: &FoundJob) -> Dependents {
     let (ledger, id) = (found.view.ledger.clone(), found.job.id);
     let collect = move || {
-        let first = ledger.children(id, 0).take(DEPENDENCIES_LISTED);
+        let children = || ledger.children(id, 0).filter(|(_, child)| context.sees_id(&ledger, *child));
+        let first = children().take(DEPENDENCIES_LISTED);
         Dependents {
             first: first.filter_map(|(order, child)| Some((order, ledger.job(child)?.into()))).collect(),
-            all: ledger.children(id, 0).map(|(order, _)| order).collect(),
+            all: children().map(|(order, _)| order).collect(),
         }
     };
     tokio::task::spawn_blocking(collect).await.unwrap_or_default()
@@ -88,7 +89,8 @@ async fn search(
         let page = storage::list_jobs(ledger.clone(), history.clone(), JobFilter::default(), below, limit);
         let page = page.await.map_err(|error| problem::history(&error))?;
         let waits = |listed: &ListedJob| listed.job.spec.extensions.after.iter().any(|on| on.job == job.id);
-        page.jobs.into_iter().filter(waits).for_each(|listed| dependents.add(listed));
+        let seen = page.jobs.into_iter().filter(|listed| context.sees(&listed.job.spec));
+        seen.filter(waits).for_each(|listed| dependents.add(listed));
         below = page.next;
     }
     Ok(end > ledger.last_order() && history.as_ref().is_none_or(History::is_complete))

@@ -18,7 +18,8 @@ const SILENT: &str = "silent";
 /// The losses whose facts this node has, in the order of the attempts.
 pub(super) async fn of(context: &ApiContext, found: &FoundJob) -> Vec<AttemptLoss> {
     let job = &found.job;
-    if !job.attempts.iter().any(|attempt| attempt.state == AttemptState::Lost) {
+    if !job.attempts.iter().any(|attempt| attempt.state == AttemptState::Lost || attempt.details.is_requeued)
+    {
         return Vec::new();
     }
     let older = match context.node.handle.history.now() {
@@ -51,6 +52,7 @@ fn words(cause: LossCause, node: &str) -> (&'static str, String) {
         LossCause::WorkerGone => ("worker-gone", format!("the worker attached to {node} is gone")),
         LossCause::NotStarted => ("not-started", format!("{node} gave it back before it started")),
         LossCause::Abandoned => ("abandoned", format!("{node} was shut down")),
+        LossCause::Requested => ("requeued", format!("it was stopped on {node} on request")),
         LossCause::OutOfMemory => ("out-of-memory", format!("{node} had no memory left")),
         LossCause::Unsupervised => ("unsupervised", format!("its supervisor on {node} was killed")),
     }

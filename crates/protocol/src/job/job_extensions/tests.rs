@@ -13,7 +13,7 @@ fn webhook() -> Arc<Webhook> {
     Arc::new(Webhook { url: "http://a".to_string(), on: vec![JobState::Failed], body })
 }
 
-/// A value with all fields set.
+/// A value with all fields set but those of pipelines.
 fn all(retry_of: Option<JobId>) -> JobExtensions {
     JobExtensions {
         retry_of,
@@ -56,6 +56,7 @@ fn all(retry_of: Option<JobId>) -> JobExtensions {
         lost_after: Some(LostAfter::Auto),
         #[cfg(feature = "next-level")]
         note: Some("x".to_string()),
+        ..JobExtensions::default()
     }
 }
 
@@ -212,4 +213,57 @@ fn what_programs_add_keeps_its_bytes() {
 fn a_hold_keeps_its_bytes() {
     let held = JobExtensions { held: true, ..JobExtensions::default() };
     assert_eq!((codec::encode(&held), held.level()), (vec![2, 1, 23], 2));
+}
+
+#[test]
+fn inputs_from_other_jobs_keep_their_bytes() {
+    let source = InputSource { position: 1, pattern: Some("*".into()) };
+    let step = Step {
+        run: JobId(9),
+        position: 2,
+        name: "s".into(),
+        needs: Vec::new(),
+        after: vec![0],
+        each: Some(source.clone()),
+        item: Some("i".into()),
+    };
+    let job = JobExtensions {
+        input_from: vec![source],
+        step: Some(Box::new(step)),
+        sections: vec![Section { offset: 5, entries: 6, files_bytes: 7 }],
+        start_error: Some("e".into()),
+        ..JobExtensions::default()
+    };
+    let bytes = b"\x02\x04\x1c\x01\x01\x01\x01*\x1d\x09\x02\x01s\0\x01\0\x01\x01\x01\x01*\x01\x01i\x1e\x01\x05\x06\x07\x1f\x01e";
+    assert_eq!((&codec::encode(&job)[..], job.level()), (&bytes[..], 3));
+    assert_eq!(codec::decode(bytes), Ok(job));
+}
+
+#[test]
+fn isolation_image_and_secrets_keep_their_bytes() {
+    let (image, secrets) = (Some("i".into()), vec!["S".into()]);
+    let job = JobExtensions { isolated: true, image, secrets, ..JobExtensions::default() };
+    assert_eq!((codec::encode(&job), job.level()), (vec![2, 3, 33, 34, 1, b'i', 35, 1, 1, b'S'], 3));
+}
+
+#[test]
+fn private_variables_and_their_neighbours_keep_their_bytes() {
+    let private_env = PrivateEnv::of(&[("A".into(), "b".into())].into());
+    let job = JobExtensions {
+        private_env,
+        credential: true,
+        shares_payload: true,
+        shares_private_env: true,
+        ..JobExtensions::default()
+    };
+    assert_eq!((codec::encode(&job), job.level()), (vec![2, 4, 37, 4, b'A', b'=', b'b', 0, 38, 39, 40], 3));
+    let after = vec![Parent { job: JobId(1), on: WantedEnd::Unsuccessful, ended: None }];
+    assert_eq!(JobExtensions { after, ..JobExtensions::default() }.level(), 3);
+}
+
+#[test]
+fn what_a_retry_adds_keeps_its_bytes() {
+    let job =
+        JobExtensions { original_number: Some(7), overlays: vec!["f".into()], ..JobExtensions::default() };
+    assert_eq!((codec::encode(&job), job.level()), (vec![2, 2, 41, 7, 42, 1, 1, b'f'], 3));
 }

@@ -30,7 +30,7 @@ fn attempts() -> Vec<Attempt> {
         details: AttemptDetails {
             memory_peak_bytes: Some(77 << 20),
             placement: (state != Lost).then_some(PlacementReason::Prefetched { candidates: 2 }),
-            started_clock_ms: None,
+            ..AttemptDetails::default()
         },
     };
     (1..).zip([Running, Succeeded, Failed, Lost, Superseded, Cancelled]).map(attempt).collect()

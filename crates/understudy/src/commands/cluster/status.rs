@@ -1,6 +1,6 @@
 //! `status`: an overview of the cluster.
 
-use api_types::Status;
+use api_types::{Node, Status};
 
 use crate::client::Client;
 use crate::commands::cluster::nodes;
@@ -22,6 +22,20 @@ pub(crate) async fn run(client: &Client) -> Outcome {
 
 pub(crate) fn has_leader(status: &Status) -> bool {
     status.leader.is_some() && status.quorum
+}
+
+/// Names the nodes that run programs without isolation, if there are any.
+pub(crate) fn unisolated(nodes: &[Node]) -> Option<String> {
+    const NAMED: usize = 5;
+    let is_program = |class: &String| !protocol::BUILT_IN_CLASSES.contains(&class.as_str());
+    let open =
+        nodes.iter().filter(|node| !node.isolates && node.slots > 0 && node.classes.iter().any(is_program));
+    let names: Vec<&str> = open.map(|node| node.name.as_str()).collect();
+    match names.len() {
+        0 => None,
+        1..=NAMED => Some(names.join(", ")),
+        count => Some(format!("{} and {} more", names[..NAMED].join(", "), count - NAMED)),
+    }
 }
 
 /// Who leads, and what keeps jobs from being accepted or run, or may soon.
@@ -47,6 +61,12 @@ pub(crate) fn lines(status: &Status) -> Vec<String> {
     if !status.outdated.is_empty() {
         lines.push(format!("nodes with an older version, or silent: {}", status.outdated.join(", ")));
     }
+    if !status.other_limits.is_empty() {
+        let names = status.other_limits.join(", ");
+        lines.push(format!(
+            "the setting limits differs from the leader's on {names}: a new leader applies its own"
+        ));
+    }
     lines.extend(status.refuses_jobs.iter().map(|why| format!("new jobs are refused: {why}")));
     for node in &status.nodes {
         let name = &node.name;
@@ -66,6 +86,11 @@ pub(crate) fn lines(status: &Status) -> Vec<String> {
                 .filter(|_| node.alive)
                 .map(|lacks| format!("{name} takes no jobs: it lacks {lacks}")),
         );
+    }
+    if status.nodes.iter().any(|node| node.isolates) {
+        lines.extend(unisolated(&status.nodes).map(|names| {
+format!("jobs are not isolated on {names}, and can read the tokens and keys of the whole cluster there; set isolation.enabled")
+}));
     }
     if status.could_have_five_voters() {
         lines.push(format!(

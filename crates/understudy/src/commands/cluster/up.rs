@@ -55,6 +55,9 @@ pub(crate) struct UpFlags {
     /// Jobs that each node runs at once [default: 2 for each core, at least 4]
     #[arg(long, value_name = "N")]
     pub(crate) slots: Option<u32>,
+    /// Isolate jobs from the nodes and from each other; needs bubblewrap
+    #[arg(long)]
+    pub(crate) isolate: bool,
     /// Settings file for all nodes (TOML)
     #[arg(short, long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
@@ -86,6 +89,7 @@ impl UpFlags {
             no_chaos: false,
             port,
             slots: None,
+            isolate: false,
             config: None,
             token_file: None,
             webhook_allow: None,
@@ -166,9 +170,10 @@ pub(crate) async fn with_cluster(
     let prepare = || restore::prepare(flags.restore.as_deref(), cluster_dir.path(), &plan);
     let prepared = std::thread::scope(|scope| scope.spawn(prepare).join());
     prepared.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
-    let key = plan::key_file(cluster_dir.path());
-    ClusterKey::create_file(&key)
-        .map_err(|error| Failure::error(format!("creating the cluster key {}: {error}", key.display())))?;
+    for key in plan::key_files(cluster_dir.path()) {
+        ClusterKey::create_file(&key)
+            .map_err(|error| Failure::error(format!("creating the key {}: {error}", key.display())))?;
+    }
     let mut stop_signals = StopSignals::listen()?;
     let program = std::env::current_exe()
         .map_err(|cause| Failure::error(format!("finding this program's own file: {cause}")))?;

@@ -1,4 +1,4 @@
-//! `hold`, `release` and `priority`: change jobs that wait.
+//! `hold`, `release` and `priority`: change jobs that wait. `requeue` makes running jobs wait again.
 
 use api_types::{Answer, Batch, Job, PriorityFields, to_json};
 use clap::Args;
@@ -16,6 +16,9 @@ use crate::{notes, output};
 
 /// States of jobs that wait.
 const WAITING: &str = "queued,scheduled,blocked";
+
+/// The only change of running jobs. It has no route for filters.
+const REQUEUE: &str = "requeue";
 
 /// The new priority, and the jobs that get it.
 #[derive(Debug, Args)]
@@ -67,9 +70,50 @@ pub(crate) async fn priority(client: &Client, PriorityFlags { priority, jobs }: 
     Change { route: "priority", body, action: "change", done, none }.run(client, jobs).await
 }
 
+/// Runs `requeue`.
+pub(crate) async fn requeue(client: &Client, flags: &ChangeFlags) -> Outcome {
+    let none = "no running job matches";
+    Change { route: REQUEUE, body: None, action: REQUEUE, done: "requeued", none }.run(client, flags).await
+}
+
+/// Requeues the running jobs that match, and prints their ids. One that is refused does not keep the others running.
+async fn requeue_matching(client: &Client, filters: &Filters) -> Result<Vec<String>, Failure> {
+    let (mut running, mut done, mut refused) = (Vec::new(), Vec::new(), 0);
+    let add = |job: Job| {
+        running.extend((job.state == "running").then_some(job.id));
+        false
+    };
+    if !client
+        .scan(&filters.clone().or_states("running").path("/api/v1/jobs"), client::MAX_ITEMS, add)
+        .await?
+    {
+        return Err(Failure::usage(format!("more than {} jobs match: add a filter", client::MAX_ITEMS)));
+    }
+    for id in running.into_iter().rev() {
+        let (path, key) = (format!("/api/v1/jobs/{id}/{REQUEUE}"), client::new_key()?);
+        let answer =
+            client.api.json::<Job>(ApiRequest::post(&path, &key).with_patience(client::PATIENCE)).await;
+        match answer.map_err(client::of_newer_route) {
+            Ok(_) if client.json => done.push(id),
+            Ok(_) => output::line(&id).map(|()| done.push(id))?,
+            Err(failure) if matches!(failure.exit, Exit::Error | Exit::Usage) => {
+                output::print_notice(&format!("{id}: {}", failure.message));
+                refused += 1;
+            }
+            Err(failure) => return Err(failure),
+        }
+    }
+    if refused == 0 {
+        Ok(done)
+    } else {
+        Err(Failure::error(format!("{} could not be requeued", text::counted(refused, "job"))))
+    }
+}
+
 impl Change<'_> {
     async fn run(&self, client: &Client, ChangeFlags { yes, jobs }: &ChangeFlags) -> Outcome {
-        if !yes && !other_users::may_change(client, jobs, self.action, WAITING).await? {
+        let states = if self.route == REQUEUE { "running" } else { WAITING };
+        if !yes && !other_users::may_change(client, jobs, self.action, states).await? {
             return Err(Failure::error("nothing was changed"));
         }
         if !jobs.are_named() {
@@ -115,7 +159,10 @@ impl Change<'_> {
     /// Changes the waiting jobs that match. One request takes as many as a batch can have, so that the oldest go first.
     async fn all(&self, client: &Client, filters: &Filters) -> Result<Value, Failure> {
         let path = filters.path(&format!("/api/v1/jobs/{}", self.route));
-        let ids = jobs::change_matching(client, &path, self.body.as_ref()).await?;
+        let ids = match self.route {
+            REQUEUE => requeue_matching(client, filters).await?,
+            _ => jobs::change_matching(client, &path, self.body.as_ref()).await?,
+        };
         if ids.is_empty() && !client.json {
             notes::print(self.none);
         }

@@ -4,10 +4,10 @@
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
-use api_types::{AcceptedBatch, Answer, Batch, BatchSummary, Job, ProblemKind};
+use api_types::{AcceptedBatch, Answer, Batch, BatchSummary, Job, PipelineStep, ProblemKind};
 use clap::{Args, Subcommand};
 use http_service::{ApiError, ApiRequest};
-use protocol::JobId;
+use protocol::{JobId, JobState};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use text::text_of_bytes;
@@ -15,7 +15,7 @@ use text::text_of_bytes;
 use crate::client::{self, Client, MAX_ITEMS};
 use crate::commands::jobs::job::memory_flag;
 use crate::commands::jobs::retry::{self, JobChangeFlags};
-use crate::commands::jobs::selection::{JobRef, parse_id, short_id};
+use crate::commands::jobs::selection::{JobRef, find_number, parse_id, short_id};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::notes;
 use crate::output::{self, cell, local_time, row, safe};
@@ -24,9 +24,11 @@ use crate::terminal::meter;
 
 /// Path of all batches.
 const BATCHES: &str = "/api/v1/batches";
+/// Most ids in one query.
+const QUERY_IDS: usize = 100;
 /// Longest wait in one request. On a terminal it is shorter, so that the counts there are up to date.
 const SLICE: Duration = Duration::from_secs(20);
-const SHOWN_SLICE: Duration = Duration::from_secs(1);
+pub(super) const SHOWN_SLICE: Duration = Duration::from_secs(1);
 
 /// Subcommands of `batch`.
 #[derive(Debug, Subcommand)]
@@ -85,20 +87,23 @@ pub(crate) async fn run(client: &Client, command: BatchCommand) -> Outcome {
 
 /// A name goes before a part of an id, because a short name may be the end of any id.
 async fn resolve(client: &Client, typed: &str) -> Result<JobId, Failure> {
-    let is_latest = typed.parse() == Ok(JobRef::Latest);
-    let part = &if is_latest { String::new() } else { typed.to_ascii_uppercase() };
+    if typed.is_empty() || typed.parse() == Ok(JobRef::Latest) {
+        return parse_id(
+            &newest(client, None).await?.ok_or_else(|| Failure::error("there is no batch yet"))?,
+        );
+    }
+    let part = &typed.to_ascii_uppercase();
     if let Ok(id) = part.parse() {
         return Ok(id);
     }
-    if !is_latest && let Some(id) = find_name(client, typed).await? {
+    if let Some(id) = named(client, typed).await? {
         return parse_id(&id);
     }
     match find_ids(client, part).await?.as_slice() {
-        [] if part.is_empty() => Err(Failure::error("there is no batch yet")),
         [] => Err(Failure::error(safe(&format!(
             "no batch's id begins or ends with {part}, and none has the name {typed}"
         )))),
-        [first, second, ..] if !part.is_empty() => Err(Failure::usage(format!(
+        [first, second, ..] => Err(Failure::usage(format!(
             "several ids begin or end with {part}, such as {first} and {second}: type more of it"
         ))),
         [id, ..] => id.parse().map_err(|_| Failure::error("reading the answer: it names no batch id")),
@@ -112,24 +117,68 @@ pub(crate) async fn find_ids(client: &Client, part: &str) -> Result<Vec<String>,
         matching.extend(Some(batch.id).filter(|id| id.starts_with(part) || id.ends_with(part)));
         matching.len() > 1
     };
-    client.scan(BATCHES, if part.is_empty() { 1 } else { MAX_ITEMS }, is_enough).await?;
+    client.scan(BATCHES, MAX_ITEMS, is_enough).await?;
     Ok(matching)
 }
 
 /// The id of the newest batch with this name, among the newest [`MAX_ITEMS`].
 pub(crate) async fn newest_of_name(client: &Client, name: &str) -> Result<String, Failure> {
-    find_name(client, name)
-        .await?
-        .ok_or_else(|| Failure::error(format!("no batch has the name {}", safe(name))))
+    named(client, name).await?.ok_or_else(|| Failure::error(format!("no batch has the name {}", safe(name))))
 }
 
-async fn find_name(client: &Client, name: &str) -> Result<Option<String>, Failure> {
-    let mut found = None;
-    let is_it = |batch: Batch| {
-        found = (batch.name == name).then_some(batch.id);
-        found.is_some()
+/// The newest batch with this name. Without one, `%42` is the batch of that job, and `latest` the newest of all.
+async fn named(client: &Client, name: &str) -> Result<Option<String>, Failure> {
+    match (newest(client, Some(name)).await?, protocol::numbering::parse(name)) {
+        (None, Some(number)) => {
+            let batch = find_number(client, number).await?.batch;
+            batch.map(Some).ok_or_else(|| Failure::error(format!("job {name} is not in a batch")))
+        }
+        (None, None) if name.parse() == Ok(JobRef::Latest) => newest(client, None).await,
+        (found, _) => Ok(found),
+    }
+}
+
+/// The newest batch with this name, or with any. Those of the token's name go first.
+pub(crate) async fn newest(client: &Client, name: Option<&str>) -> Result<Option<String>, Failure> {
+    let mut first = newest_ids(client, name, 1).await?;
+    if !first.is_empty()
+        && let Some(me) = client.token_name().await?
+        && newest_of_submitter(client, &first, &me).await?.is_none()
+    {
+        for ids in newest_ids(client, name, MAX_ITEMS).await?.chunks(QUERY_IDS) {
+            if let Some(own) = newest_of_submitter(client, ids, &me).await? {
+                return Ok(Some(own));
+            }
+        }
+    }
+    Ok(first.pop())
+}
+
+async fn newest_ids(client: &Client, name: Option<&str>, most: usize) -> Result<Vec<String>, Failure> {
+    let mut ids = Vec::new();
+    let is_enough = |batch: Batch| {
+        ids.extend(name.is_none_or(|name| batch.name == name).then_some(batch.id));
+        ids.len() >= most
     };
-    client.scan(BATCHES, MAX_ITEMS, is_it).await?;
+    client.scan(BATCHES, if name.is_some() { MAX_ITEMS } else { most }, is_enough).await?;
+    Ok(ids)
+}
+
+/// A batch belongs to the submitter of its first job, whose id follows its own.
+async fn newest_of_submitter(
+    client: &Client,
+    batches: &[String],
+    submitter: &str,
+) -> Result<Option<String>, Failure> {
+    let first_job = |batch: &String| Ok(JobId(parse_id(batch)?.0.wrapping_add(1)).to_string());
+    let ids = batches.iter().map(first_job).collect::<Result<Vec<_>, Failure>>()?.join(",");
+    let path = client::with_query("/api/v1/jobs", [("id", Some(&*ids)), ("submitter", Some(submitter))]);
+    let mut found = None;
+    let take = |job: Job| {
+        found = job.batch;
+        true
+    };
+    client.scan(&path, 1, take).await?;
     Ok(found)
 }
 
@@ -176,9 +225,7 @@ pub(crate) async fn wait_for_end(
     let is_shown = is_shown && !client.json && notes::shows_progress();
     let slice = if is_shown { SHOWN_SLICE } else { SLICE };
     loop {
-        let path = format!("{BATCHES}/{id}?wait={}ms", slice.as_millis());
-        let request = ApiRequest::get(&path).with_wait(slice).with_patience(client::PATIENCE);
-        let batch: Box<Answer<Batch>> = match client.api.json(request).await {
+        let batch = match poll(client, id, slice).await {
             Err(error) if is_unknown(&error) => return Ok(None),
             answered => answered?,
         };
@@ -192,6 +239,56 @@ pub(crate) async fn wait_for_end(
             return Ok(Some(batch));
         }
     }
+}
+
+/// The batch when it has ended, or after this time.
+pub(super) async fn poll(
+    client: &Client,
+    id: JobId,
+    slice: Duration,
+) -> Result<Box<Answer<Batch>>, ApiError> {
+    let path = format!("{BATCHES}/{id}?wait={}ms", slice.as_millis());
+    client.api.json(ApiRequest::get(&path).with_wait(slice).with_patience(client::PATIENCE)).await
+}
+
+/// Waits until a batch, or one step of it, has all its jobs. A step with `each` has a single one until its items are known.
+pub(super) async fn wait_for_items(client: &Client, id: JobId, only: Option<&str>) -> Result<(), Failure> {
+    let may_grow = |step: &PipelineStep| {
+        let has_started = step.counts.get("running").is_some_and(|jobs| *jobs > 0);
+        only.is_none_or(|name| name == step.name)
+            && step.each
+            && step.total == 1
+            && !has_started
+            && !api_types::is_final(&step.state)
+    };
+    let mut run = pipeline_run(client, id).await?;
+    while run.is_some_and(|run| run.steps.iter().any(may_grow)) {
+        run = Some(poll(client, id, SHOWN_SLICE).await?);
+    }
+    Ok(())
+}
+
+/// The batch, if it is known and is the run of a pipeline.
+pub(super) async fn pipeline_run(client: &Client, id: JobId) -> Result<Option<Box<Answer<Batch>>>, Failure> {
+    match client.get::<Box<Answer<Batch>>>(&format!("{BATCHES}/{id}")).await {
+        Err(error) if is_unknown(&error) => Ok(None),
+        answer => Ok(Some(answer?).filter(|batch| !batch.steps.is_empty())),
+    }
+}
+
+/// The counts of a step by state: `1 running, 19 succeeded (18 cached)`.
+pub(super) fn step_counts(run: &Batch, step: &PipelineStep) -> String {
+    let stops_it = |other: &PipelineStep| step.after.contains(&other.name) && other.state != "succeeded";
+    if step.state == "failed" && run.steps.iter().any(stops_it) {
+        return "not started".to_string();
+    }
+    let count = |state: JobState| {
+        let jobs = step.counts.get(state.name()).filter(|jobs| **jobs > 0)?;
+        let cached =
+            (state == JobState::Succeeded && step.cached > 0).then(|| format!(" ({} cached)", step.cached));
+        Some(format!("{jobs} {}{}", state.name(), cached.unwrap_or_default()))
+    };
+    JobState::ALL.into_iter().filter_map(count).collect::<Vec<_>>().join(", ")
 }
 
 /// The state of a batch and its counts.
@@ -230,6 +327,16 @@ pub(crate) async fn show(client: &Client, batch: &Batch) -> Result<(), Failure> 
         ("memory", cell(summary.memory_peak_bytes.map(peak))),
         ("suggested", cell(summary.suggested_memory_bytes.map(memory_flag))),
     ])?;
+    if !batch.steps.is_empty() {
+        let mut rows = vec![row!["STEP", "STATE", "JOBS", "AFTER"]];
+        rows.extend(
+            batch
+                .steps
+                .iter()
+                .map(|step| row![step.name, step.state, step_counts(batch, step), step.after.join(", ")]),
+        );
+        output::table_with_states(&rows, 1)?;
+    }
     if batch.count("failed") > 0 {
         notes::print(&format!("failed jobs: understudy jobs --batch {} --state failed", safe(&batch.id)));
     }

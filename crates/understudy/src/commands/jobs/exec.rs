@@ -45,7 +45,9 @@ pub(crate) async fn run(client: &Client, flags: ExecFlags) -> Outcome {
 
 /// The job that runs a command as typed: by default in the current folder, and once.
 pub(crate) fn job(mut options: JobOptions, command: Vec<String>) -> JobFlags {
-    options.files = options.files.or_here();
+    if !options.after.has_inputs() {
+        options.files = options.files.or_here();
+    }
     options.try_once();
     JobFlags {
         class: "sh".to_string(),

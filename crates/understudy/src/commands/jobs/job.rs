@@ -78,13 +78,14 @@ pub(crate) async fn output(client: &Client, flags: &OutputFlags) -> Outcome {
         return results::run(client, &flags.results, &flags.jobs, flags.follow).await;
     }
     let &OutputFlags { follow: follows, stderr: is_stderr, attempt, .. } = flags;
-    for job in flags.jobs.job_ids(client).await? {
+    let print = async |job| {
         if follows && !is_stderr && attempt.is_none() {
-            follow::both_streams(client, job).await?;
+            follow::both_streams(client, job).await
         } else {
-            follow::Stream { job, is_stderr, attempt, follows }.print(client, output::bytes).await?;
+            follow::Stream { job, is_stderr, attempt, follows }.print(client, output::bytes).await
         }
-    }
+    };
+    flags.jobs.for_each_job(client, follows, print).await?;
     Ok(Exit::Ok)
 }
 
@@ -99,10 +100,12 @@ fn print(job: &Job) -> Result<(), Failure> {
         job.labels.iter().filter(|(name, _)| *name != "name").map(|(name, value)| format!("{name}={value}"));
     output::details([
         ("id", job.id.clone()),
+        ("number", cell(job.number.map(|number| format!("%{number}")))),
         ("name", cell(job.labels.get("name"))),
         ("class", job.class.clone()),
         ("command", cell(job.command.as_ref())),
         ("runs in", cell(job.workdir.as_ref())),
+        ("files from", job.files_from.join(", ")),
         ("state", format!("{}{}", job.state, if job.held { " (held)" } else { "" })),
         ("priority", cell(Some(job.priority).filter(|priority| *priority != DEFAULT_PRIORITY))),
         ("reason", cell(job.reason.as_ref())),

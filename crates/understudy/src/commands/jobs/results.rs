@@ -9,12 +9,14 @@ use std::path::PathBuf;
 
 use api_types::Job;
 use clap::Args;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use protocol::limits::BATCH_JOBS;
 
 use crate::client::Client;
 use crate::commands::jobs::batch;
 use crate::commands::jobs::selection::{Filters, SomeJobs, parse_id};
 use crate::exit::{Failure, Outcome};
+use target::{ResultFiles, Target};
 
 /// Most jobs that one filter or batch may give: a full batch, with room for its retries.
 const MAX_JOBS: usize = 5 * BATCH_JOBS;
@@ -67,24 +69,46 @@ pub(crate) async fn run(client: &Client, flags: &ResultFlags, jobs: &SomeJobs, f
     if flags.csv && client.json {
         return Err(Failure::usage("--csv and --json are two forms of the output: choose one"));
     }
-    let runs = selected(client, jobs).await?;
+    let runs = selected(client, jobs, follow).await?;
     match &flags.files {
         Some(folder) => folder::write(client, runs, folder, flags, follow).await,
         None => table::print(client, runs, flags.separator.unwrap_or(','), follow).await,
     }
 }
 
+/// The jobs that match, without those that were retried.
+pub(super) async fn newest_jobs(client: &Client, filters: &Filters) -> Result<Vec<Job>, Failure> {
+    Ok(newest_runs(client, filters, false).await?.into_iter().map(|run| run.job).collect())
+}
+
+/// Writes the files of the jobs that match.
+pub(super) async fn write_to(client: &Client, filters: &Filters, target: &mut Target) -> Result<(), Failure> {
+    let read = async |run: Run| {
+        let job = whole(client, run.job, true).await?;
+        ResultFiles::of(client, &job, "").await.map(|files| (job, files))
+    };
+    // In groups, so that no request stays open during a long download.
+    let mut groups = stream::iter(matching(client, filters, false).await?).chunks(CONCURRENCY);
+    while let Some(runs) = groups.next().await {
+        for (job, files) in stream::iter(runs).map(read).buffered(CONCURRENCY).try_collect::<Vec<_>>().await?
+        {
+            target.add(client, &job, files).await?;
+        }
+    }
+    Ok(())
+}
+
 /// The selected jobs. A batch stands for all its jobs.
-async fn selected(client: &Client, jobs: &SomeJobs) -> Result<Vec<Run>, Failure> {
+async fn selected(client: &Client, jobs: &SomeJobs, follow: bool) -> Result<Vec<Run>, Failure> {
     if !jobs.are_named() {
-        return matching(client, &jobs.filters.with_batch_id(client).await?).await;
+        return matching(client, &jobs.filters.with_batch_id(client).await?, follow).await;
     }
     let mut runs = Vec::new();
     for id in jobs.ids(client).await? {
         match client.get::<Job>(&format!("/api/v1/jobs/{id}")).await {
             Ok(job) => runs.push(Run { first_id: first_id(client, &job, &BTreeMap::new()).await?, job }),
             Err(error) if batch::is_unknown(&error) => {
-                let of_batch = newest_runs(client, &Filters::of_batch(id)).await?;
+                let of_batch = newest_runs(client, &Filters::of_batch(id), follow).await?;
                 if of_batch.is_empty() {
                     return Err(error.into());
                 }
@@ -96,13 +120,16 @@ async fn selected(client: &Client, jobs: &SomeJobs) -> Result<Vec<Run>, Failure>
     Ok(runs)
 }
 
-async fn matching(client: &Client, filters: &Filters) -> Result<Vec<Run>, Failure> {
-    let runs = newest_runs(client, filters).await?;
+async fn matching(client: &Client, filters: &Filters, follow: bool) -> Result<Vec<Run>, Failure> {
+    let runs = newest_runs(client, filters, follow).await?;
     if runs.is_empty() { Err(Failure::error("no job matches")) } else { Ok(runs) }
 }
 
 /// The jobs that match. A job that was retried counts as its newest run, which takes the place of the first.
-async fn newest_runs(client: &Client, filters: &Filters) -> Result<Vec<Run>, Failure> {
+async fn newest_runs(client: &Client, filters: &Filters, follow: bool) -> Result<Vec<Run>, Failure> {
+    if follow {
+        filters.wait_for_items(client).await?;
+    }
     let mut jobs = Vec::new();
     let add = |job: Job| {
         jobs.push(job);
@@ -123,6 +150,7 @@ async fn newest_runs(client: &Client, filters: &Filters) -> Result<Vec<Run>, Fai
     }
     // Ids grow with time, and within a batch by one.
     runs.sort_by(|a, b| a.first_id.cmp(&b.first_id));
+    filters.sort_by_step(client, &mut runs, |run| run.job.labels.get("step")).await?;
     Ok(runs)
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use api_types::{AcceptedBatch, Answer, Job, JobFields, text_or_base64, to_json};
+use api_types::{AcceptedBatch, Answer, Batch, Job, JobFields, text_or_base64, to_json};
 use clap::{Arg, Args};
 use http_service::{ApiError, ApiRequest};
 use protocol::JobId;
@@ -14,7 +14,7 @@ use crate::client::{self, Client};
 use crate::commands::jobs::batch::{self, JobOrBatch};
 use crate::commands::jobs::selection::SomeJobs;
 use crate::commands::jobs::{self, ChangeFlags};
-use crate::commands::jobs::{exec, other_users};
+use crate::commands::jobs::{exec, other_users, pipeline};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::notes;
 use crate::output::{self, safe};
@@ -84,10 +84,12 @@ fn without_default(flag: Arg) -> Arg {
 }
 
 impl JobChangeFlags {
-    /// The fields that change. Reads the files.
-    pub(crate) async fn fields(self, client: &Client) -> Result<Map<String, Value>, Failure> {
+    /// The fields that change. Reads the files. Those for a pipeline are stored as `pipeline run` stores them, so that its next
+    /// run finds the results in the cache.
+    async fn fields(self, client: &Client, is_pipeline: bool) -> Result<Map<String, Value>, Failure> {
         let Self { command, payload, script, args, env, set_label, options } = self;
-        let options = JobOptions::from(options);
+        let mut options = JobOptions::from(options);
+        options.files.stores_all = is_pipeline;
         let (env, labels) = (env.into_iter().collect(), set_label.into_iter().collect());
         let mut job = JobFields { env, labels, ..options.fields() };
         options.files.add_to(&mut job)?;
@@ -122,12 +124,21 @@ impl JobChangeFlags {
 /// Runs `retry`.
 pub(crate) async fn run(client: &Client, flags: RetryCommand) -> Outcome {
     let RetryCommand { dependents, no_dependents, selected: ChangeFlags { yes, jobs }, changes } = flags;
-    let changes = changes.fields(client).await?;
+    let mut changes = changes.fields(client, false).await?;
     if !yes && !other_users::may_change(client, &jobs, "retry", "failed,cancelled").await? {
         return Err(Failure::error("nothing was retried"));
     }
     if changes.is_empty() && !dependents {
         return jobs::retry(client, &jobs).await;
+    }
+    if pipeline::retry::change_results(&changes) {
+        match selected_jobs(client, &jobs).await {
+            Ok(selected) => pipeline::retry::prepare(client, &selected, &mut changes).await?,
+            // Without the jobs it is unknown how they read a script.
+            Err(failure) if changes.contains_key("payload") => return Err(failure),
+            // The retry itself says what is wrong with the selection.
+            Err(_) => {}
+        }
     }
     let (route, mut body) =
         (if no_dependents { "resubmit?dependents=0" } else { "resubmit" }, Value::Object(changes));
@@ -145,6 +156,27 @@ pub(crate) async fn run(client: &Client, flags: RetryCommand) -> Outcome {
         }
         sent => sent,
     }
+}
+
+/// The jobs that run again. Of batches, only those of pipelines are read.
+async fn selected_jobs(client: &Client, jobs: &SomeJobs) -> Result<Vec<Job>, Failure> {
+    let mut selected = Vec::new();
+    if jobs.are_named() {
+        for id in jobs.ids(client).await? {
+            match batch::of_job_or_batch::<Batch>(client, id, None).await? {
+                JobOrBatch::Job(job) => selected.push(Job::clone(&job)),
+                JobOrBatch::Batch(run) => selected.extend(pipeline::retry::unsuccessful(client, &run).await?),
+            }
+        }
+    } else {
+        let filters = jobs.filters.with_batch_id(client).await?.or_states("failed,cancelled");
+        let add = |job: Job| {
+            selected.push(job);
+            false
+        };
+        client.scan(&filters.path("/api/v1/jobs"), client::MAX_ITEMS, add).await?;
+    }
+    Ok(selected)
 }
 
 /// Prints the new id for each job, and the new round for each batch.
@@ -173,8 +205,10 @@ async fn resubmit_named(client: &Client, jobs: &SomeJobs, route: &str, body: &Va
 
 fn print(job: &Job) -> Result<(), Failure> {
     output::line(&safe(&job.id))?;
+    // Steps of a pipeline get new inputs too.
+    let how = if job.batch.is_some() && job.labels.contains_key("step") { "" } else { " unchanged" };
     for (old, new) in &job.dependents {
-        notes::print(&safe(&format!("{old} had failed because of it, and follows unchanged as {new}")));
+        notes::print(&safe(&format!("{old} had failed because of it, and follows{how} as {new}")));
     }
     job.warning.iter().for_each(|warning| output::print_notice(&format!("warning: {}", safe(warning))));
     Ok(())
@@ -202,10 +236,15 @@ async fn resubmit(
 
 /// Runs `batch retry`. `path` is that of the batch.
 pub(crate) async fn of_batch(client: &Client, path: &str, changes: JobChangeFlags) -> Outcome {
-    let changes = changes.fields(client).await?;
+    let batch: Batch = client.api.json(ApiRequest::get(path).with_patience(client::PATIENCE)).await?;
+    let mut changes = changes.fields(client, !batch.steps.is_empty()).await?;
     let answer: Answer<AcceptedBatch> = if changes.is_empty() {
         client.post(&format!("{path}/retry")).await?
     } else {
+        if pipeline::retry::change_results(&changes) {
+            let selected = pipeline::retry::unsuccessful(client, &batch).await?;
+            pipeline::retry::prepare(client, &selected, &mut changes).await?;
+        }
         let (path, key) = (format!("{path}/resubmit"), client::new_key()?);
         post(client, &path, &key, &Value::Object(changes)).await.map_err(client::of_newer_route)?
     };

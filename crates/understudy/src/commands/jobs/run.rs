@@ -39,7 +39,7 @@ pub(crate) async fn run(client: &Client, flags: &JobFlags) -> Outcome {
     };
     let (followed, ended) = tokio::select! {
         ended = ending => ended,
-        never = print_wait_reason(client, id, flags.options.files.has_files()) => match never {},
+        never = print_wait_reason(client, id, flags.options.files.has_files() || flags.options.after.has_inputs()) => match never {},
     };
     let ended = ended?.unwrap_or(submitted);
     interrupt::has_ended(id);

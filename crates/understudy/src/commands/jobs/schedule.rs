@@ -1,7 +1,9 @@
 //! `schedule`: jobs at the times of a cron expression.
 
 mod add_command;
+mod crontab;
 mod edit;
+mod import;
 
 use std::path::{Path, PathBuf};
 
@@ -23,7 +25,7 @@ use crate::submission::start_times::parse_until;
 use crate::submission::{client_fields, shell_text};
 
 /// Path of all schedules.
-const SCHEDULES: &str = "/api/v1/schedules";
+pub(super) const SCHEDULES: &str = "/api/v1/schedules";
 
 /// Subcommands of `schedule`.
 #[derive(Debug, Subcommand)]
@@ -32,11 +34,17 @@ pub(crate) enum ScheduleCommand {
     Add(Box<AddFlags>),
     /// Change times, command or flags of a schedule; what is not named stays
     Edit(Box<edit::EditFlags>),
-    /// List schedules with their next time and last job
-    List,
+    /// Make a schedule of each line of a crontab
+    Import(import::ImportFlags),
+    /// List schedules with their next time, last job and submitter
+    List {
+        /// Only the schedules of this submitter
+        #[arg(long, value_name = "NAME")]
+        submitter: Option<String>,
+    },
     /// Show the next times of a schedule, its last 20 jobs, and the command that makes it again
     Show(ScheduleName),
-    /// Run the job of a schedule now and print its id
+    /// Run the job or pipeline of a schedule now and print its id
     Run(ScheduleName),
     /// Pause a schedule: it creates no jobs until it is resumed
     Pause(PauseFlags),
@@ -53,11 +61,15 @@ pub(crate) struct ScheduleName {
     name: String,
 }
 
-/// A schedule to pause.
+/// The schedules to pause.
 #[derive(Debug, Args)]
 pub(crate) struct PauseFlags {
     /// Name of the schedule
-    name: String,
+    #[arg(required_unless_present = "submitter")]
+    name: Option<String>,
+    /// Pause all schedules of this submitter
+    #[arg(long, value_name = "NAME", conflicts_with = "name")]
+    submitter: Option<String>,
     /// Resume by itself then, such as 18:00, 'mon 08:00', 2027-03-01, or after a duration such as 2h
     #[arg(long, value_name = "TIME", value_parser = parse_until)]
     until: Option<String>,
@@ -99,17 +111,16 @@ pub(crate) async fn run(client: &Client, command: ScheduleCommand) -> Outcome {
     match command {
         ScheduleCommand::Add(flags) => add(client, *flags).await,
         ScheduleCommand::Edit(flags) => edit::run(client, *flags).await,
-        ScheduleCommand::List => list(client).await,
+        ScheduleCommand::Import(flags) => import::run(client, &flags).await,
+        ScheduleCommand::List { submitter } => list(client, submitter.as_deref()).await,
         ScheduleCommand::Show(ScheduleName { name }) => {
             print_with_warning(client, &client.get(&path(&name, "")).await?, show)
         }
-        ScheduleCommand::Run(ScheduleName { name }) => {
-            client.print(&client.post(&path(&name, "/run")).await?, |job: &Job| output::line(&safe(&job.id)))
-        }
-        ScheduleCommand::Pause(PauseFlags { name, until }) => {
-            let path = with_query(&path(&name, "/pause"), [("until", until.as_deref())]);
-            client.print(&client.post(&path).await?, print_times)
-        }
+        ScheduleCommand::Run(ScheduleName { name }) => client
+            .print(&client.post(&path(&name, "/run")).await?, |job: &Job| {
+                output::line(&safe(job.batch.as_ref().unwrap_or(&job.id)))
+            }),
+        ScheduleCommand::Pause(flags) => pause(client, flags).await,
         ScheduleCommand::Resume(ScheduleName { name }) => {
             print_with_warning(client, &client.post(&path(&name, "/resume")).await?, print_times)
         }
@@ -298,7 +309,7 @@ fn pause_text(schedule: &Schedule) -> Option<String> {
     schedule.paused.then(|| format!("paused{until}"))
 }
 
-fn print_times(schedule: &Schedule) -> Result<(), Failure> {
+pub(super) fn print_times(schedule: &Schedule) -> Result<(), Failure> {
     output::line(&next_times(schedule))
 }
 
@@ -308,10 +319,10 @@ fn show(schedule: &Schedule) -> Result<(), Failure> {
     print_times(schedule)?;
     output::line(&safe(&format!("  cron {cron}, overlap {overlap}, catch up {catch_up}")))?;
     output::line(&format!("  missed {missed}"))?;
-    let mut rows = vec![row!["TIME", "JOB", "NOTE"]];
+    let mut rows = vec![row!["TIME", if schedule.pipeline.is_some() { "BATCH" } else { "JOB" }, "NOTE"]];
     for slot in recent.iter().flatten() {
         let note: Vec<&str> = slot.text.iter().chain(&slot.state).map(String::as_str).collect();
-        rows.push(row![slot.local, cell(slot.job.as_ref()), note.join("; ")]);
+        rows.push(row![slot.local, cell(slot.batch.as_ref().or(slot.job.as_ref())), note.join("; ")]);
     }
     if rows.len() > 1 {
         output::table(&rows)?;
@@ -319,17 +330,56 @@ fn show(schedule: &Schedule) -> Result<(), Failure> {
     add_command::print(schedule)
 }
 
-async fn list(client: &Client) -> Outcome {
+async fn pause(client: &Client, PauseFlags { name, submitter, until }: PauseFlags) -> Outcome {
+    let path = |name: &str| {
+        with_query(&format!("{SCHEDULES}/{}/pause", encoded(name)), [("until", until.as_deref())])
+    };
+    if let Some(name) = name {
+        return client.print(&client.post(&path(&name)).await?, print_times);
+    }
+    let mut all = read_all(client, submitter.as_deref()).await?;
+    if all.is_empty() {
+        return Err(Failure::error(format!(
+            "no schedule has the submitter {:?}",
+            submitter.unwrap_or_default()
+        )));
+    }
+    for schedule in &mut all {
+        // `--until` must not resume a schedule that was paused without an end.
+        if !schedule.paused || schedule.paused_until.is_some() {
+            *schedule = client.post(&path(&schedule.name)).await?;
+        }
+        if !client.json {
+            print_times(schedule)?;
+        }
+    }
+    if client.json {
+        output::json(&json!({ "items": all }))?;
+    }
+    Ok(Exit::Ok)
+}
+
+/// All schedules, or those of one submitter.
+async fn read_all(client: &Client, submitter: Option<&str>) -> Result<Vec<Answer<Schedule>>, Failure> {
+    let is_same = |stored: &str, typed| {
+        stored == typed || http_service::parse_name(typed).is_ok_and(|name| name == stored)
+    };
     let (mut all, mut after) = (Vec::new(), None);
     loop {
         let page: Page<Answer<Schedule>> =
             client.get(&with_query(SCHEDULES, [("after", after.as_deref())])).await?;
-        all.extend(page.items);
+        all.extend(
+            page.items.into_iter().filter(|one| submitter.is_none_or(|name| is_same(&one.submitter, name))),
+        );
         after = page.next;
         if after.is_none() {
-            break;
+            return Ok(all);
         }
     }
+}
+
+async fn list(client: &Client, submitter: Option<&str>) -> Outcome {
+    let all = read_all(client, submitter).await?;
     if client.json {
         output::json(&json!({ "items": all }))?;
         return Ok(Exit::Ok);
@@ -339,11 +389,21 @@ async fn list(client: &Client) -> Outcome {
         let next =
             pause_text(schedule).unwrap_or_else(|| cell(schedule.next.first().map(|slot| &slot.local)));
         let last = schedule.last_job.as_ref();
-        let (job, state) = (cell(last.map(|job| &job.id)), cell(last.and_then(|job| job.state.as_ref())));
+        let (job, state) = (
+            cell(last.map(|job| job.batch.as_ref().unwrap_or(&job.id))),
+            cell(last.and_then(|job| job.state.as_ref())),
+        );
         rows.push(row![schedule.name, next, schedule.timezone, job, state, schedule.missed]);
     }
+    if all.iter().any(|schedule| !schedule.submitter.is_empty()) {
+        rows[0].extend(row!["SUBMITTER"]);
+        for (row, schedule) in rows[1..].iter_mut().zip(&all) {
+            let name = cell(Some(&schedule.submitter).filter(|name| !name.is_empty()));
+            row.extend(row![name + if schedule.submitter_lacks_token { " (no token)" } else { "" }]);
+        }
+    }
     output::table_with_states(&rows, 4)?;
-    if all.is_empty() {
+    if all.is_empty() && submitter.is_none() {
         crate::notes::print("no schedules; try: understudy schedule add '30 2 * * *' -- ./backup");
     }
     Ok(Exit::Ok)

@@ -16,7 +16,7 @@ use crate::output;
 use crate::submission::client_fields;
 
 /// Most jobs that one command waits for.
-pub(crate) const MAX_WAITED_JOBS: usize = 1_000_000;
+const MAX_WAITED_JOBS: usize = 1_000_000;
 /// Length of an id in characters.
 const ID_CHARS: usize = 26;
 
@@ -44,13 +44,13 @@ pub(crate) struct Filters {
     /// Jobs of this submitter
     #[arg(long, value_name = "NAME")]
     submitter: Option<String>,
-    /// Jobs with this text in id, class, labels or submitter
+    /// Jobs with this text in id, class, labels or submitter, or the job with a number such as %42
     #[arg(long, value_name = "TEXT")]
     q: Option<String>,
     /// Jobs with this text in their output, standard error or error, in any case (repeatable)
     #[arg(long, value_name = "TEXT")]
     text: Vec<String>,
-    /// Jobs that failed for one of these reasons: exit, signal, timeout, quiet, memory, lost, expired, dependency, unsatisfiable
+    /// Jobs that failed for one of these reasons: exit, signal, timeout, quiet, memory, lost, expired, dependency, input, unsatisfiable
     #[arg(long, value_name = "REASON,…")]
     reason: Option<String>,
     /// Jobs submitted since then, such as 2h, 06:00, yesterday, mon or 2027-03-01
@@ -65,6 +65,8 @@ pub(crate) enum JobRef {
     Latest,
     /// An id, or the beginning or end of one.
     Part(String),
+    /// The number of a job: `%42`.
+    Number(u64),
 }
 
 impl FromStr for JobRef {
@@ -74,11 +76,14 @@ impl FromStr for JobRef {
         if text.eq_ignore_ascii_case("latest") {
             return Ok(Self::Latest);
         }
+        if let Some(number) = protocol::numbering::parse(text) {
+            return Ok(Self::Number(number));
+        }
         let is_part = text.bytes().all(|byte| byte.is_ascii_alphanumeric());
         match text.len() {
             1..=ID_CHARS if is_part => Ok(Self::Part(text.to_ascii_uppercase())),
             _ => Err(format!(
-                "must be the id of a job, {ID_CHARS} letters and digits, a part of one, or `latest`"
+                "must be the id of a job, {ID_CHARS} letters and digits, a part of one, a number such as %42, or `latest`"
             )),
         }
     }
@@ -87,7 +92,7 @@ impl FromStr for JobRef {
 /// One job.
 #[derive(Debug, Args)]
 pub(crate) struct OneJob {
-    /// Id of the job, its beginning or end, or `latest`, your last one
+    /// Id of the job, its beginning or end, its number (%42), or `latest`, your last one
     #[arg(value_name = "ID")]
     id: JobRef,
 }
@@ -95,7 +100,7 @@ pub(crate) struct OneJob {
 /// Some jobs.
 #[derive(Debug, Args)]
 pub(crate) struct SomeJobs {
-    /// Ids of jobs, their beginnings or ends, or `latest`: what you submitted last
+    /// Ids of jobs, their beginnings or ends, numbers (%42), or `latest`: what you submitted last
     #[arg(value_name = "ID", conflicts_with = "Filters", required_unless_present = "Filters")]
     ids: Vec<JobRef>,
     #[command(flatten, next_help_heading = "Filters, instead of ids")]
@@ -143,13 +148,53 @@ impl SomeJobs {
         Ok(ids)
     }
 
+    /// The same selection, which stays with its batch when a newer one gets the name.
+    async fn pinned(&self, client: &Client) -> Result<Self, Failure> {
+        Ok(Self { ids: self.ids.clone(), filters: self.filters.with_batch_id(client).await? })
+    }
+
+    /// The ids of the jobs that match the filters, once the run of a pipeline has all of them.
+    pub(crate) async fn awaited(&self, client: &Client) -> Result<Vec<JobId>, Failure> {
+        let jobs = self.pinned(client).await?;
+        jobs.filters.wait_for_items(client).await?;
+        jobs.matching(client, MAX_WAITED_JOBS).await
+    }
+
+    /// Calls `visit` for each selected job. With `follows`, also for those that the run of a pipeline gets meanwhile.
+    pub(crate) async fn for_each_job(
+        &self,
+        client: &Client,
+        follows: bool,
+        visit: impl AsyncFn(JobId) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let jobs = self.pinned(client).await?;
+        let size = async || match jobs.filters.batch_id().filter(|_| follows) {
+            Some(id) => batch::pipeline_run(client, id).await.map(|run| run.map(|run| run.total)),
+            None => Ok(None),
+        };
+        let mut seen = BTreeSet::new();
+        'listing: loop {
+            let listed = size().await?;
+            let mut ids = jobs.job_ids(client).await?;
+            ids.retain(|id| !seen.contains(id));
+            for id in ids {
+                visit(id).await?;
+                seen.insert(id);
+                if listed.is_some() && size().await? != listed {
+                    continue 'listing;
+                }
+            }
+            return Ok(());
+        }
+    }
+
     /// The ids of at most `max` jobs that match the filters, the oldest first.
-    pub(crate) async fn matching(&self, client: &Client, max: usize) -> Result<Vec<JobId>, Failure> {
+    async fn matching(&self, client: &Client, max: usize) -> Result<Vec<JobId>, Failure> {
         let filters = self.filters.with_batch_id(client).await?;
         let (mut ids, mut batches) = (Vec::new(), BTreeSet::new());
         let add = |job: Job| {
             batches.extend(job.batch);
-            ids.extend(job.id.parse::<JobId>());
+            ids.extend(job.id.parse::<JobId>().map(|id| (id, job.labels.get("step").cloned())));
             false
         };
         if !client.scan(&filters.path("/api/v1/jobs"), max, add).await? {
@@ -160,7 +205,8 @@ impl SomeJobs {
         }
         filters.warn_of_batches(&batches);
         ids.reverse();
-        Ok(ids)
+        filters.sort_by_step(client, &mut ids, |(_, step)| step.as_ref()).await?;
+        Ok(ids.into_iter().map(|(id, _)| id).collect())
     }
 }
 
@@ -169,7 +215,7 @@ impl JobRef {
     pub(crate) async fn resolve_job(&self, client: &Client) -> Result<JobId, Failure> {
         match self {
             Self::Latest => parse_id(&latest(client).await?.id),
-            Self::Part(_) => self.resolve(client).await,
+            Self::Part(_) | Self::Number(_) => self.resolve(client).await,
         }
     }
 
@@ -180,6 +226,7 @@ impl JobRef {
                 let job = latest(client).await?;
                 return parse_id(job.batch.as_ref().unwrap_or(&job.id));
             }
+            Self::Number(number) => return parse_id(&find_number(client, *number).await?.id),
             Self::Part(text) => match text.parse() {
                 Ok(id) => return Ok(id),
                 Err(_) => text,
@@ -188,6 +235,19 @@ impl JobRef {
         let mut matching = find_ids(client, part).await?;
         if matching.is_empty() {
             matching = batch::find_ids(client, part).await.unwrap_or_default();
+        }
+        // `sbatch` prints a number without `%`, and another job's id may end with its digits.
+        if let Ok(number) = part.parse()
+            && !part.starts_with('0')
+            && find_number(client, number).await.is_ok_and(|job| matching != [job.id])
+        {
+            let advice = format!("the job with that number is %{part}");
+            return Err(match matching.first() {
+                Some(id) => {
+                    Failure::usage(format!("{part} is ambiguous: it is a part of the id {id}, and {advice}"))
+                }
+                None => Failure::error(format!("no id begins or ends with {part}; {advice}")),
+            });
         }
         match matching.as_slice() {
             [id] => parse_id(id),
@@ -199,22 +259,42 @@ impl JobRef {
     }
 }
 
-/// Returns the job that this user submitted last, or somebody without a name. Jobs that a schedule made do not count.
+/// Returns the job that was submitted last under the token's name. If there is none, or no name, that of this user or of somebody
+/// without a name. Jobs that a schedule made do not count.
 async fn latest(client: &Client) -> Result<Job, Failure> {
+    if let Some(name) = client.token_name().await?
+        && let Some(job) = latest_of(client, Some(&name)).await?
+    {
+        return Ok(job);
+    }
+    latest_of(client, None).await?.ok_or_else(|| Failure::error("there is no job of yours yet"))
+}
+
+async fn latest_of(client: &Client, submitter: Option<&str>) -> Result<Option<Job>, Failure> {
+    let path = with_query("/api/v1/jobs", [("submitter", submitter)]);
     let (user, mut found) = (client_fields::user(), None);
     let mut is_it = |job: Job| {
-        let is_mine = job.user.is_empty() || Some(&job.user) == user.as_ref();
+        let is_mine = submitter.is_some() || job.user.is_empty() || Some(&job.user) == user.as_ref();
         let is_typed = !job.labels.contains_key(LABEL) || job.retry_of.is_some();
         found = (is_mine && is_typed).then_some(job);
         found.is_some()
     };
     // Usually the first job is the one.
-    if !client.scan("/api/v1/jobs", 1, &mut is_it).await?
-        && !client.scan("/api/v1/jobs", MAX_ITEMS, &mut is_it).await?
-    {
+    if !client.scan(&path, 1, &mut is_it).await? && !client.scan(&path, MAX_ITEMS, &mut is_it).await? {
         return Err(Failure::error(format!("none of the latest {MAX_ITEMS} jobs is yours: type its id")));
     }
-    found.ok_or_else(|| Failure::error("there is no job of yours yet"))
+    Ok(found)
+}
+
+pub(super) async fn find_number(client: &Client, number: u64) -> Result<Job, Failure> {
+    let mut found = None;
+    client
+        .scan(&format!("/api/v1/jobs?number={number}"), 1, |job: Job| {
+            found = Some(job);
+            true
+        })
+        .await?;
+    found.ok_or_else(|| Failure::error(format!("no job has the number %{number}")))
 }
 
 /// Returns up to two ids that begin or end with `part`.
@@ -276,6 +356,38 @@ impl Filters {
         Self { batch: Some(id.to_string()), ..Self::default() }
     }
 
+    /// The jobs of one step of a pipeline's run.
+    pub(crate) fn of_step(run: JobId, step: &str) -> Self {
+        Self { label: vec![format!("step={step}")], ..Self::of_batch(run) }
+    }
+
+    /// The batch, if it is given by its id.
+    fn batch_id(&self) -> Option<JobId> {
+        self.batch.as_ref()?.parse().ok()
+    }
+
+    /// Waits until the run of a pipeline has all jobs that can match. A filter by state means the jobs of this moment.
+    pub(crate) async fn wait_for_items(&self, client: &Client) -> Result<(), Failure> {
+        let Some(id) = self.batch_id().filter(|_| self.state.is_none()) else { return Ok(()) };
+        batch::wait_for_items(client, id, self.label.iter().find_map(|label| label.strip_prefix("step=")))
+            .await
+    }
+
+    /// Puts the jobs of a pipeline's run in the order of its steps. Those of items are submitted after all others.
+    pub(crate) async fn sort_by_step<T>(
+        &self,
+        client: &Client,
+        jobs: &mut [T],
+        step_of: fn(&T) -> Option<&String>,
+    ) -> Result<(), Failure> {
+        if let Some(id) = self.batch_id().filter(|_| jobs.first().and_then(step_of).is_some())
+            && let Some(run) = batch::pipeline_run(client, id).await?
+        {
+            jobs.sort_by_cached_key(|job| run.steps.iter().position(|step| Some(&step.name) == step_of(job)));
+        }
+        Ok(())
+    }
+
     /// The filters for jobs in these states, unless some are given.
     pub(crate) fn or_states(self, states: &str) -> Self {
         let state = self.state.or_else(|| Some(states.to_string()));
@@ -290,7 +402,12 @@ impl Filters {
             ("batch", self.batch.as_deref()),
             ("user", self.user.as_deref()),
             ("submitter", self.submitter.as_deref()),
-            ("q", self.q.as_deref()),
+            match self.q.as_deref() {
+                Some(text) if protocol::numbering::parse(text).is_some() => {
+                    ("number", text.strip_prefix('%'))
+                }
+                text => ("q", text),
+            },
             ("reason", self.reason.as_deref()),
             ("from", self.since.as_deref()),
         ];
@@ -299,6 +416,11 @@ impl Filters {
         let texts = self.text.iter().map(|text| ("text", Some(text.as_str())));
         with_query(path, filters.into_iter().chain(labels).chain(texts))
     }
+}
+
+/// What a terminal shows of a job, for people to type: its number, or else the end of its id.
+pub(crate) fn short_name(job: &Job) -> String {
+    job.number.map_or_else(|| short_id(&job.id).to_string(), |number| format!("%{number}"))
 }
 
 /// The last eight characters of an id, which differ between jobs submitted at the same time.

@@ -3,7 +3,9 @@
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
 
-use api_types::{AcceptedBatch, Answer, Job, JobFields, StandardInput, text_or_base64, to_json};
+use api_types::{
+    AcceptedBatch, Answer, Job, JobFields, ProblemKind, StandardInput, Status, text_or_base64, to_json,
+};
 use clap::Args;
 use protocol::limits::{BATCH_NAME_BYTES, PAYLOAD_BYTES};
 use serde::de::DeserializeOwned;
@@ -21,6 +23,8 @@ use crate::submission::stdin::{self, Source};
 use crate::submission::{client_fields, each, script_name, shell_text};
 use crate::{client, notes, output};
 
+/// The level from which a backslash in `outputs` escapes the next character.
+const ESCAPES_LEVEL: u16 = 3;
 /// Classes whose programs read the job's standard input.
 const STDIN_CLASSES: [&str; 2] = ["sh", "python"];
 
@@ -69,15 +73,15 @@ pub(crate) struct JobFlags {
 /// Submits the job or jobs and prints their ids.
 pub(crate) async fn run(client: &Client, mut flags: SubmitFlags) -> Outcome {
     flags.job = flags.job.or_command();
-    let flags = &flags;
-    let print_hint = || flags.job.unsent_files().inspect(|hint| notes::print(hint));
+    let print_hint = |job: &JobFlags| job.unsent_files().inspect(|hint| notes::print(hint));
     let Some(file) = &flags.each else {
         let job = submit(client, &flags.job, StdinNotice::Silent).await?;
-        print_hint();
+        print_hint(&flags.job);
         return client.print(&job, |job| output::line(&output::safe(&job.id)).map(|()| print_start(job)));
     };
-    let accepted = submit_each(client, flags, &each::read(file, &flags.format).await?).await?;
-    print_hint();
+    let items = each::read(file, &flags.format).await?;
+    let accepted = submit_each(client, &mut flags, &items).await?;
+    print_hint(&flags.job);
     client.print(&accepted, |AcceptedBatch { batch, ids, .. }| {
         if flags.print_batch {
             return output::line(&output::cell(batch.as_ref()));
@@ -118,14 +122,16 @@ pub(crate) async fn submit(
     flags.options.after.add_to(client, &mut body).await?;
     // Only `run` and `exec` print these notices, and only they pass on the output.
     body.whole_output = notice == StdinNotice::Print;
-    flags.send(client, "/api/v1/jobs", to_json(&body), |job: &Job| &job.warning).await
+    flags.send(client, "/api/v1/jobs", to_json(&body), None, |job: &Job| &job.warning).await
 }
 
 async fn submit_each(
     client: &Client,
-    submission: &SubmitFlags,
+    submission: &mut SubmitFlags,
     items: &each::Items,
 ) -> Result<Answer<AcceptedBatch>, Failure> {
+    let per_item = each::PerItem::new(items, &submission.placeholders);
+    let own_inputs = submission.job.options.files.take_inputs(|path| per_item.is_in(path));
     let flags = &submission.job;
     let mut job = flags.with_files()?;
     let differ = job
@@ -137,7 +143,8 @@ async fn submit_each(
     flags.options.after.add_to(client, &mut job).await?;
     job.payload = flags.payload()?.map(String::from);
     flags.options.files.add_inputs(client, &mut job, items.count()).await?;
-    let job = to_json(&job).as_object().cloned().unwrap_or_default();
+    let mut job = to_json(&job).as_object().cloned().unwrap_or_default();
+    let input_from = job.remove("input_from");
     let mut batch = each::batch(&job, items, &submission.placeholders, flags.script.is_some())?;
     // A script from a file stays as it is, even if it contains `{}`.
     if let Some(script) = &flags.script {
@@ -153,13 +160,29 @@ async fn submit_each(
     if let Some(webhooks) = of_batch {
         batch["webhook"] = webhooks;
     }
-    let response =
-        flags.send(client, "/api/v1/jobs/batch", batch, |batch: &AcceptedBatch| &batch.warning).await?;
+    per_item.set_patterns("input_from", input_from.as_ref(), &mut batch);
+    if !own_inputs.is_empty() {
+        per_item.add_inputs(client, &own_inputs, &flags.options.files.exclude, &mut batch).await?;
+    }
+    let older = batch.clone();
+    per_item.set_patterns("outputs", job.get("outputs"), &mut batch);
+    if batch != older && !reads_escapes(client).await {
+        batch.clone_from(&older);
+    }
+    per_item.add_labels(&mut batch);
+    let response = flags
+        .send(client, "/api/v1/jobs/batch", batch, Some(older), |batch: &AcceptedBatch| &batch.warning)
+        .await?;
     if called_per == Some(CalledPer::Job) && submission.webhook_per.is_none() && !differ && items.count() > 1
     {
         notes::print("the webhook is called for each job; with --webhook-per batch once for all");
     }
     Ok(response)
+}
+
+/// Returns false if a node may be so old that a backslash in `outputs` is a part of the name.
+async fn reads_escapes(client: &Client) -> bool {
+    !client.get::<Status>("/api/v1/status").await.is_ok_and(|status| status.level < ESCAPES_LEVEL)
 }
 
 /// The name of a batch whose jobs have this name, which may be longer.
@@ -183,11 +206,13 @@ impl JobFlags {
     }
 
     /// Sends a submission. The key is generated before the first try, so that repeats to other nodes create no second job.
+    /// `older` is the same submission as 0.3.0 wrote it, which may have used the key.
     async fn send<T: DeserializeOwned>(
         &self,
         client: &Client,
         path: &str,
         body: Value,
+        older: Option<Value>,
         warning: fn(&T) -> &Option<String>,
     ) -> Result<Answer<T>, Failure> {
         self.script_advice().inspect(|advice| output::print_notice(advice));
@@ -195,7 +220,12 @@ impl JobFlags {
             Some(key) => key.clone(),
             None => client::new_key()?,
         };
-        let response: Answer<T> = client_fields::send(client, path, &key, body).await?;
+        let response: Answer<T> = match (client_fields::send(client, path, &key, body).await, older) {
+            (Err(error), Some(older)) if error.kind() == Some(ProblemKind::KeyReused) => {
+                client_fields::send(client, path, &key, older).await?
+            }
+            (answer, _) => answer?,
+        };
         if let Some(warning) = warning(&response) {
             output::print_notice(&format!("warning: {}", output::safe(warning)));
             if is_program(&self.class) {
@@ -293,8 +323,8 @@ impl JobFlags {
 
     /// A hint about local files that the script seems to name but does not get. Returns `None` if there are none.
     pub(crate) fn unsent_files(&self) -> Option<String> {
-        if self.script_advice().is_some() {
-            // Sending the file along would not help.
+        if self.script_advice().is_some() || self.options.after.has_inputs() {
+            // Sending the file along would not help, or another job may make it.
             return None;
         }
         let is_script = matches!(self.class.as_str(), "sh" | "python");

@@ -1,6 +1,7 @@
 //! `wait`: waits until jobs or batches have ended. For a batch or several jobs, a terminal shows the progress.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use api_types::{Answer, Job, WAITED_JOBS};
@@ -14,7 +15,7 @@ use tokio::time::Instant;
 use crate::client::{self, Client};
 use crate::commands::jobs::batch::{self, JobOrBatch};
 use crate::commands::jobs::job;
-use crate::commands::jobs::selection::{MAX_WAITED_JOBS, SomeJobs, parse_id};
+use crate::commands::jobs::selection::{SomeJobs, parse_id};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output::{self, cell, safe};
 use crate::terminal::meter;
@@ -41,15 +42,17 @@ pub(crate) struct WaitFlags {
 
 /// Waits for all selected jobs.
 pub(crate) async fn run(client: &Client, flags: &WaitFlags) -> Outcome {
-    let ids = match flags.jobs.are_named() {
-        true => flags.jobs.ids(client).await?,
-        false => flags.jobs.matching(client, MAX_WAITED_JOBS).await?,
-    };
+    let mut ids = if flags.jobs.are_named() { flags.jobs.ids(client).await? } else { Vec::new() };
     match flags.jobs.are_named() {
         true => interrupt::waits_for(&ids),
         false => interrupt::waits_for_matching(),
     }
-    let waiting = wait_for_all(client, &ids);
+    let waiting = async {
+        if !flags.jobs.are_named() {
+            ids = flags.jobs.awaited(client).await?;
+        }
+        wait_for_all(client, &ids).await
+    };
     let ended = match flags.timeout {
         None => waiting.await?,
         Some(timeout) => match tokio::time::timeout(timeout, waiting).await {
@@ -78,13 +81,15 @@ fn has_succeeded(ended: &JobOrBatch) -> bool {
     }
 }
 
-/// The id and state of what did not succeed, with the error of a job or the counts of a batch.
+/// The id and state of what did not succeed, with the error of a job or the counts of a batch. A terminal gets the title too.
 fn failure(ended: &JobOrBatch) -> String {
     match ended {
         JobOrBatch::Job(job) => {
+            let title = job.title().filter(|_| std::io::stdout().is_terminal());
             format!(
-                "{} {}: {}",
+                "{}{} {}: {}",
                 job.id,
+                title.map(|title| format!(" ({title})")).unwrap_or_default(),
                 job.state,
                 cell(job.result.as_ref().and_then(|result| result.error.as_ref()))
             )
@@ -104,6 +109,7 @@ fn without_repeated(mut all: Vec<JobOrBatch>) -> Vec<JobOrBatch> {
 
 fn not_ended(ids: &[JobId]) -> String {
     match ids {
+        [] => "the jobs have not all ended yet".to_string(),
         [id] => format!("{id} has not ended yet"),
         _ => format!("the {} jobs have not all ended yet", ids.len()),
     }

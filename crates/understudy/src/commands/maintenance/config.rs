@@ -40,6 +40,7 @@ pub(crate) fn run(command: &ConfigCommand, json: bool) -> Outcome {
     match command {
         ConfigCommand::Check(config) => {
             let settings = settings::read(&config.flags, config.role)?;
+            settings::probe_isolation(&settings)?;
             for warning in settings.recodex_warnings() {
                 output::print_notice(&format!("understudy: {warning}"));
             }

@@ -17,10 +17,13 @@ const KILL_DELAY: Duration = Duration::from_secs(5);
 /// Runs the node.
 pub(crate) fn run(flags: &NodeFlags, role: Role) -> Outcome {
     if flags.checks_restart() {
-        let plan = node::lifecycle::restart::StartPlan::new(&settings::read(flags, role)?);
+        let settings = settings::read(flags, role)?;
+        settings::probe_isolation(&settings)?;
+        let plan = node::lifecycle::restart::StartPlan::new(&settings);
         return output::json(&plan.map_err(|error| Failure::usage(error.to_string()))?).map(|()| Exit::Ok);
     }
     let settings = settings::read_to_start(flags, role)?;
+    settings::probe_isolation(&settings)?;
     for missing in settings.missing_beyond_loopback() {
         output::print_notice(&format!("understudy: --insecure: {missing}"));
     }

@@ -114,7 +114,11 @@ pub(super) async fn tell(
             file.display()
         );
     }
-    if !settings.allow.is_empty() {
+    if !settings.allow.is_empty() && settings.isolation.enabled {
+        text.push_str(
+            "Token holders may run scripts on this machine, isolated from the node and from each other.\n",
+        );
+    } else if !settings.allow.is_empty() {
         let own =
             User::from_uid(geteuid()).ok().flatten().map_or_else(|| geteuid().to_string(), |user| user.name);
         let user = service_user.unwrap_or(&own);

@@ -49,11 +49,17 @@ pub(crate) fn run(flags: &InitFlags) -> Outcome {
         node.fill_data(|data| takeover::copy(source, data))?;
     }
     let authority = Authority::generate(system::clock::wall_ms()).map_err(Failure::error)?;
+    // The secrets in the data of `--from` need the key that they had.
+    let secrets_key = match node.settings.text("secrets.key_file") {
+        Some(file) => node::SecretsKey::read(Some(file.as_ref())).map(|key| key.text()),
+        None => secret::new_token().map(|key| key + "\n"),
+    };
     let secrets = Secrets {
         cluster_key: ClusterKey::generate()
             .map_err(|error| Failure::error(format!("the cluster key: {error}")))?
             .text(),
         token: secret::new_token().map_err(Failure::error)?,
+        secrets_key: Some(secrets_key.map_err(Failure::error)?),
         authority: authority.certificate_pem(),
         authority_key: Some(authority.key_pem()),
     };

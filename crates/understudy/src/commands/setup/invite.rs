@@ -1,11 +1,12 @@
 //! `invite`: makes, lists and withdraws invitations.
 
-use api_types::{Answer, Invitation, InvitationFields, Invitations};
+use api_types::{Answer, Invitation, InvitationFields, Invitations, Nodes};
 use clap::Args;
 use http_service::ApiRequest;
 use http_service::invitation::{InvitationCode, invitation_id};
 
 use crate::client::{self, Client, PATIENCE, encoded};
+use crate::commands::cluster::status::unisolated;
 use crate::exit::{Failure, Outcome};
 use crate::output::{self, cell, local_time, quoted, row, safe};
 
@@ -17,7 +18,7 @@ pub(crate) struct InviteFlags {
     /// Invite this person, for one login
     #[arg(long, value_name = "NAME", conflicts_with = "ephemeral")]
     user: Option<String>,
-    /// Role of the person: read, submit or admin [default: the present one, or submit]
+    /// Role of the person: read, own, submit or admin [default: the present one, or submit]
     #[arg(long, value_name = "ROLE", requires = "user")]
     role: Option<String>,
     /// Invite only ephemeral nodes, which run jobs and keep no data
@@ -62,6 +63,7 @@ pub(crate) async fn run(client: &Client, flags: InviteFlags) -> Outcome {
         "node"
     };
     let made = create(client, &InvitationFields { kind: kind.into(), user, role, expires }).await?;
+    warn_without_isolation(client, &made).await;
     client.print(&made, |made| {
         let until = local_time(Some(&made.expires_at));
         output::print_notice(&match (&made.user, &made.role) {
@@ -70,6 +72,22 @@ pub(crate) async fn run(client: &Client, flags: InviteFlags) -> Outcome {
         });
         output::line(&line(made))
     })
+}
+
+/// Says what the jobs of an invited person can read. An admin may read it anyway.
+async fn warn_without_isolation(client: &Client, made: &Invitation) {
+    let (Some(user), Some(role @ ("submit" | "own"))) = (&made.user, made.role.as_deref()) else { return };
+    let Ok(nodes) = client.get::<Nodes>("/api/v1/nodes").await else { return };
+    let consequence = match unisolated(&nodes.items) {
+        Some(names) if role == "submit" => format!(
+            "are not isolated on {names}: they can read the admin token, the keys and the files of all other jobs"
+        ),
+        Some(_) if !nodes.items.iter().any(|node| node.isolates) => "wait until a node isolates them".into(),
+        _ => return,
+    };
+    output::print_notice(&safe(&format!(
+        "warning: jobs of {user} {consequence}; set isolation.enabled on all nodes"
+    )));
 }
 
 pub(super) async fn create(

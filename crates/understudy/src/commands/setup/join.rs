@@ -78,7 +78,10 @@ pub(crate) fn run(flags: &JoinFlags) -> Outcome {
     node.settings.set("cluster.join", replicas.into_iter().map(|replica| replica.http).collect::<Vec<_>>());
     node.settings.add_shared(&admitted.settings);
     let (cluster_key, token, authority_key) = (admitted.cluster_key, admitted.token, admitted.authority_key);
-    node.finish(&Secrets { cluster_key, token, authority, authority_key }, SetUp::Joined)
+    node.finish(
+        &Secrets { cluster_key, secrets_key: admitted.secrets_key, token, authority, authority_key },
+        SetUp::Joined,
+    )
 }
 
 /// The host name, and for networks that do not know it the address from which this machine reaches the cluster.

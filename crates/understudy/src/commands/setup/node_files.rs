@@ -58,6 +58,7 @@ pub(crate) struct SetupFlags {
 /// The secrets of a cluster, as the texts of their files.
 pub(super) struct Secrets {
     pub(super) cluster_key: String,
+    pub(super) secrets_key: Option<String>,
     pub(super) token: String,
     pub(super) authority: String,
     pub(super) authority_key: Option<String>,
@@ -136,7 +137,8 @@ impl NodeFiles {
         if file.exists() && SettingsFile::read(&file)?.is_on("http.tls_auto") {
             return Ok(true);
         }
-        let in_the_way = ["cluster.key", "token", "ca.pem", "ca.key"].map(|name| self.file(name));
+        let in_the_way =
+            ["cluster.key", "secrets.key", "token", "ca.pem", "ca.key"].map(|name| self.file(name));
         let data = Some(self.data()).filter(|data| data.join("identity").exists());
         match in_the_way.into_iter().filter(|file| file.exists()).chain(data).next() {
             None => Ok(false),
@@ -238,6 +240,7 @@ impl NodeFiles {
             ("cluster.key_file", "cluster.key", Some(format!("{}\n", secrets.cluster_key))),
             ("http.token_file", "token", Some(format!("{}\n", secrets.token))),
             ("http.tls_ca", "ca.pem", Some(secrets.authority.clone())),
+            ("secrets.key_file", "secrets.key", secrets.secrets_key.clone()),
             ("http.tls_ca_key", "ca.key", secrets.authority_key.clone()),
         ];
         for (key, name, text) in files.into_iter().filter_map(|(key, name, text)| Some((key, name, text?))) {
@@ -255,6 +258,7 @@ impl NodeFiles {
         }
         self.write_file("node.toml", &format!("{HEADER}{}", self.settings.to_toml()))?;
         let settings = settings::read_file(&file, role_of(&self.settings))?;
+        settings::probe_isolation(&settings)?;
         if self.is_service {
             service::install(role_of(&self.settings), &self.folder, &self.made, &settings)?;
         }

@@ -20,7 +20,7 @@ pub(crate) enum PeopleCommand {
     Add {
         /// Name of the person, who may exist already
         name: String,
-        /// Role of all their tokens: read, submit or admin [default: the present one, or submit]
+        /// Role of all their tokens: read, own, submit or admin [default: the present one, or submit]
         #[arg(long, value_name = "ROLE")]
         role: Option<String>,
     },

@@ -3,12 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use saphyr_parser::{Event, Parser, ScalarStyle};
+use crate::yaml::{self, Content, Entry, Extras, Node};
 
 /// Most values of one file. A file with more is refused.
 const VALUES: usize = 1_000;
-/// Deepest nesting of maps and lists. A file with more is refused.
-const DEPTH: usize = 16;
 
 /// The value of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,76 +41,49 @@ pub(super) struct LineValue {
     pub(super) value: Value,
 }
 
-/// A map or list whose end has not been read.
-enum OpenNode {
-    /// A map: its dotted name, and the key whose value comes next.
-    Map { name: String, key: Option<String> },
-    /// A list, or a map inside a list. Its contents have no names.
-    List,
-}
-
 /// All values, including maps, by the dotted names of their keys. If a key occurs twice, the last value counts.
 pub(super) fn values(text: &str) -> Result<BTreeMap<String, LineValue>, String> {
-    let (mut entries, mut stack) = (BTreeMap::new(), Vec::new());
-    for event in Parser::new_from_str(text.trim_start_matches('\u{feff}')) {
-        let (event, span) =
-            event.map_err(|error| format!("line {}: {}", error.marker().line(), error.info()))?;
-        let line = span.start.line();
-        let error_at = |why: &str| Err(format!("line {line}: {why}"));
-        let value = match event {
-            Event::Scalar(text, style, ..) => match stack.last_mut() {
-                Some(OpenNode::Map { key: key @ None, .. }) => {
-                    *key = Some(text.into_owned());
-                    continue;
-                }
-                _ => scalar(&text, style),
-            },
-            Event::MappingStart(..) => Value::Map,
-            Event::SequenceStart(..) => Value::List,
-            Event::MappingEnd | Event::SequenceEnd => {
-                stack.pop();
-                continue;
-            }
-            Event::Alias(_) => return error_at("a reference to another value: write the value itself"),
-            // Only the first document is read.
-            Event::DocumentEnd => break,
-            _ => continue,
-        };
-        let name = match stack.last_mut() {
-            None if value == Value::Map => Some(String::new()),
-            None if value == Value::Nothing => None,
-            None => return error_at(&format!("must be keys with values, this is {}", value.description())),
-            Some(OpenNode::List) => None,
-            Some(OpenNode::Map { name, key }) => match key.take() {
-                Some(key) if name.is_empty() => Some(key),
-                Some(key) => Some(format!("{name}.{key}")),
-                None => return error_at("a key must be a word"),
-            },
-        };
-        match (&value, &name) {
-            (Value::Map, Some(name)) => stack.push(OpenNode::Map { name: name.clone(), key: None }),
-            // Contents of a list get no names: no setting has a list, and an unknown key is reported with the list's own key.
-            (Value::Map, None) | (Value::List, _) => stack.push(OpenNode::List),
-            _ => {}
+    let mut all = BTreeMap::new();
+    match yaml::read(text, Extras::Ignore)
+        .map_err(|error| format!("line {}: {}", error.line, error.detail))?
+    {
+        Some(Node { content: Content::Map(entries), .. }) => add(&mut all, "", &entries)?,
+        Some(other) => {
+            let found = value_of(&other).description();
+            return Err(format!("line {}: must be keys with values, this is {found}", other.line));
         }
-        if let Some(name) = name.filter(|name| !name.is_empty()) {
-            entries.insert(name, LineValue { line, value });
-        }
-        if entries.len() > VALUES || stack.len() > DEPTH {
-            return error_at(&format!("more than {VALUES} values, or more than {DEPTH} inside each other"));
-        }
+        None => {}
     }
-    Ok(entries)
+    Ok(all)
 }
 
-fn scalar(text: &str, style: ScalarStyle) -> Value {
-    let is_nothing = style == ScalarStyle::Plain && matches!(text, "" | "~" | "null" | "Null" | "NULL");
-    if is_nothing { Value::Nothing } else { Value::Text(text.to_string()) }
+/// Contents of a list get no names: no setting has a list, and an unknown key is reported with the list's own key.
+fn add(all: &mut BTreeMap<String, LineValue>, prefix: &str, entries: &[Entry]) -> Result<(), String> {
+    for Entry { key, value, .. } in entries {
+        all.insert(format!("{prefix}{key}"), LineValue { line: value.line, value: value_of(value) });
+        if all.len() > VALUES {
+            return Err(format!("line {}: more than {VALUES} values", value.line));
+        }
+        if let Content::Map(inner) = &value.content {
+            add(all, &format!("{prefix}{key}."), inner)?;
+        }
+    }
+    Ok(())
+}
+
+fn value_of(node: &Node) -> Value {
+    match &node.content {
+        _ if node.is_null() => Value::Nothing,
+        Content::Scalar { text, .. } => Value::Text(text.clone()),
+        Content::List(_) => Value::List,
+        Content::Map(_) => Value::Map,
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::yaml::DEPTH;
 
     fn texts(text: &str) -> Vec<(String, usize, Value)> {
         let all = values(text).unwrap_or_else(|error| panic!("{text}: {error}"));

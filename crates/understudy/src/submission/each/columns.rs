@@ -1,7 +1,6 @@
 //! Makes a job of each row of a table. Its cells stand in place of `{column}` or are arguments, and they are labels.
 
-use std::collections::BTreeMap;
-
+use api_types::{COLUMN_PREFIX, COLUMNS_LABEL};
 use protocol::limits::{HEADERS_BYTES, LABELS};
 use protocol::submit::distance;
 use serde_json::{Map, Value, json};
@@ -13,10 +12,6 @@ use crate::exit::Failure;
 use crate::output::{self, safe};
 use crate::submission::csv;
 
-/// The label that lists the labels of a job's columns in their order, as a row of CSV.
-const ORDER_LABEL: &str = "columns";
-/// Stands before the label of a column whose name has another meaning as a label.
-const PREFIX: &str = "column.";
 /// Fields that a program gets. Without a placeholder in them, the cells are its arguments.
 const PASSED_FIELDS: [&str; 3] = ["payload", "args", "env"];
 /// Fields in which a word in braces is taken for a column.
@@ -59,7 +54,7 @@ pub(super) fn jobs(
             .map_err(|refused| failure(refused.message.trim_start_matches("--each: ")))?;
         let own = job.entry("labels").or_insert_with(|| json!({}));
         labels.iter().zip(&row.cells).for_each(|(label, cell)| own[label] = json!(cell));
-        own[ORDER_LABEL] = json!(order);
+        own[COLUMNS_LABEL] = json!(order);
         let limited = ["labels", "args", "env"].into_iter().filter_map(|name| job.get(name));
         match limited.flat_map(texts).map(str::len).sum::<usize>() {
             bytes if bytes > HEADERS_BYTES => Err(failure(&format!(
@@ -75,7 +70,7 @@ pub(super) fn jobs(
 /// The label of each column.
 fn labels(job: &Map<String, Value>, names: &[String]) -> Result<Vec<String>, Failure> {
     let own = job.get("labels").and_then(Value::as_object).cloned().unwrap_or_default();
-    if let Some(name) = own.keys().find(|name| *name == ORDER_LABEL || name.starts_with(PREFIX)) {
+    if let Some(name) = own.keys().find(|name| *name == COLUMNS_LABEL || name.starts_with(COLUMN_PREFIX)) {
         return Err(Failure::usage(format!(
             "--label {}: --header needs this name; choose another",
             safe(name)
@@ -90,22 +85,13 @@ fn labels(job: &Map<String, Value>, names: &[String]) -> Result<Vec<String>, Fai
     }
     let is_taken = |name: &str| {
         own.contains_key(name)
-            || name.starts_with(PREFIX)
-            || [ORDER_LABEL, protocol::schedule::LABEL].contains(&name)
+            || name.starts_with(COLUMN_PREFIX)
+            || [COLUMNS_LABEL, protocol::schedule::LABEL].contains(&name)
     };
     Ok(names
         .iter()
-        .map(|name| if is_taken(name) { format!("{PREFIX}{name}") } else { name.clone() })
+        .map(|name| if is_taken(name) { format!("{COLUMN_PREFIX}{name}") } else { name.clone() })
         .collect())
-}
-
-/// The names and cells of the row that a job with these labels was made of. `None` if it was not made of a table.
-pub(crate) fn cells_of(labels: &BTreeMap<String, String>) -> Option<Vec<(String, String)>> {
-    let order = csv::Reader::new(labels.get(ORDER_LABEL)?, ',').row().ok()??;
-    let cell = |label: &String| {
-        Some((label.strip_prefix(PREFIX).unwrap_or(label).to_string(), labels.get(label)?.clone()))
-    };
-    order.cells.iter().map(cell).collect()
 }
 
 /// Refuses braces that seem to mean a column and name none, because every job would get them as text.

@@ -1,6 +1,7 @@
 //! The placeholders for a line or the cells of a row, and for their parts.
 
 use clap::Args;
+use protocol::item::PathPart;
 
 /// What stands for the line.
 #[derive(Debug, Default, Args)]
@@ -16,17 +17,17 @@ pub(crate) struct PlaceholderFlags {
 /// A part of a line: its placeholder, and the variable that holds it in a shell script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Part {
-    Line,
-    WithoutEnding,
-    Name,
-    Folder,
-    Stem,
+    Path(PathPart),
     Number,
 }
 
 /// The parts of a path, by what stands for them in braces: alone for a line, behind the name for a column.
-const PARTS: [(&str, Part); 4] =
-    [(".", Part::WithoutEnding), ("/", Part::Name), ("//", Part::Folder), ("/.", Part::Stem)];
+fn parts() -> impl Iterator<Item = (&'static str, Part)> {
+    PathPart::ALL
+        .into_iter()
+        .map(|part| (part.mark(), Part::Path(part)))
+        .filter(|(_, part)| *part != Part::LINE)
+}
 
 #[derive(Clone, Debug)]
 struct Placeholder {
@@ -57,10 +58,20 @@ impl Default for Placeholders {
 
 impl Placeholders {
     pub(super) fn of(flags: &PlaceholderFlags) -> Self {
-        let line = (flags.replace.clone().unwrap_or_else(|| "{}".to_string()), Part::Line);
-        let parts = PARTS.into_iter().chain([("#", Part::Number)]).filter(|_| flags.replace_parts);
+        let line = (flags.replace.clone().unwrap_or_else(|| "{}".to_string()), Part::LINE);
+        let parts = parts().chain([("#", Part::Number)]).filter(|_| flags.replace_parts);
         let all = [line].into_iter().chain(parts.map(|(mark, part)| (format!("{{{mark}}}"), part)));
         Self(all.map(|(text, part)| Placeholder { text, column: None, part }).collect())
+    }
+
+    /// The placeholders that the cluster replaces in a step of a pipeline.
+    pub(super) fn of_step() -> Self {
+        let one = |part: PathPart| Placeholder {
+            text: format!("{{{}}}", part.mark()),
+            column: None,
+            part: Part::Path(part),
+        };
+        Self(PathPart::ALL.map(one).into())
     }
 
     /// The placeholders for a table whose columns have these names.
@@ -71,9 +82,7 @@ impl Placeholders {
             |column, name: &str, part| Placeholder { text: format!("{open}{name}{close}"), column, part };
         let mut all = Vec::new();
         // Whole cells come first, so that a column named `No.` is not taken for a part of another.
-        for (mark, part) in
-            [("", Part::Line)].into_iter().chain(PARTS.into_iter().filter(|_| flags.replace_parts))
-        {
+        for (mark, part) in [("", Part::LINE)].into_iter().chain(parts().filter(|_| flags.replace_parts)) {
             all.extend(
                 names
                     .iter()
@@ -104,7 +113,7 @@ impl Placeholders {
 
     /// The placeholders for whole cells, in the order of the columns.
     pub(super) fn whole(&self) -> impl Iterator<Item = &str> {
-        self.0.iter().filter(|one| one.part == Part::Line).map(|one| one.text.as_str())
+        self.0.iter().filter(|one| one.part == Part::LINE).map(|one| one.text.as_str())
     }
 
     /// The length and the index of a placeholder that `text` begins with, behind the text `before`.
@@ -129,11 +138,7 @@ impl Placeholders {
     /// The variable that holds a part in a shell script.
     pub(super) fn variable(&self, index: usize) -> String {
         let part = match self.0[index].part {
-            Part::Line => "",
-            Part::WithoutEnding => "_PATH",
-            Part::Name => "_NAME",
-            Part::Folder => "_FOLDER",
-            Part::Stem => "_STEM",
+            Part::Path(part) => part.suffix(),
             Part::Number => "_NUMBER",
         };
         match self.0[index].column {
@@ -168,21 +173,11 @@ impl Placeholders {
 }
 
 impl Part {
+    const LINE: Self = Self::Path(PathPart::Whole);
+
     fn of(self, line: &str, number: usize) -> String {
-        let (folder, name) =
-            line.rsplit_once('/').map_or((None, line), |(folder, name)| (Some(folder), name));
-        // A leading point belongs to the name, as in `.profile`.
-        let ending = name.rfind('.').filter(|at| *at > 0).map_or(0, |at| name.len() - at);
         match self {
-            Self::Line => line.to_string(),
-            Self::WithoutEnding => line[..line.len() - ending].to_string(),
-            Self::Name => name.to_string(),
-            Self::Folder => match folder {
-                None => ".".to_string(),
-                Some("") => "/".to_string(),
-                Some(folder) => folder.to_string(),
-            },
-            Self::Stem => name[..name.len() - ending].to_string(),
+            Self::Path(part) => part.of(line).to_string(),
             Self::Number => number.to_string(),
         }
     }

@@ -1,8 +1,10 @@
 //! Puts a line in the place of placeholders in a script. It never becomes part of the program.
 
+use serde_json::{Map, Value};
+
 use super::placeholders::Placeholders;
 use super::shell::Refusal;
-use super::{python, shell};
+use super::{are_in, python, shell};
 use crate::exit::Failure;
 use crate::output;
 use crate::submission::csv;
@@ -28,6 +30,48 @@ pub(super) fn fill(
         return Ok(placeholders.replaced(script, values));
     }
     as_text(language, script, placeholders, values)
+}
+
+/// The payload for `run` of a step with these other fields. The cluster sets the variables of an item, and never changes the payload.
+/// A shell script of several commands stops at the first that fails.
+pub(crate) fn script_of_step(run: &str, step: &Map<String, Value>) -> Result<String, String> {
+    let (class, placeholders) =
+        (step.get("class").and_then(Value::as_str).unwrap_or("sh"), Placeholders::of_step());
+    let used = placeholders.used_in(run).next().filter(|_| step.contains_key("each"));
+    if !is_shell(class, run) {
+        // If the program gets its item in another way, the braces are its own.
+        let has_item = run.contains("EACH")
+            || ["args", "env"]
+                .iter()
+                .filter_map(|key| step.get(*key))
+                .any(|value| are_in(&placeholders, value));
+        return match used.filter(|_| !has_item) {
+            Some(used) => Err(format!(
+                "{used} is replaced only in shell scripts; put it into args, or read the variable EACH"
+            )),
+            None => Ok(run.to_string()),
+        };
+    }
+    shell_script_of_step(run, step.contains_key("each"))
+}
+
+/// The same for a script for which [`is_shell`] holds.
+pub(crate) fn shell_script_of_step(run: &str, has_each: bool) -> Result<String, String> {
+    let placeholders = Placeholders::of_step();
+    let script = match placeholders.used_in(run).next().filter(|_| has_each) {
+        Some(used) => shell::with_references(run, &placeholders).map_err(|refusal| {
+            let (why, _) = refused(refusal);
+            format!(
+                "{used} {why}, and a file name could run as a command; let that code read the variable EACH"
+            )
+        })?,
+        None => run.to_string(),
+    };
+    Ok(if script.trim().contains(['\n', ';']) { with_prefix(&script, "set -e; ") } else { script })
+}
+
+pub(crate) fn is_shell(class: &str, script: &str) -> bool {
+    class == "sh" && language(class, script) == Language::Shell
 }
 
 /// The script with values that can be nothing but text in it.
@@ -96,9 +140,14 @@ fn with_variables(script: &str, placeholders: &Placeholders, values: &[String]) 
             variables.push_str(&format!("{name}='{}'; ", value.replace('\'', r"'\''")));
         }
     }
+    with_prefix(script, &variables)
+}
+
+/// The script with these commands before its first one, on the same line.
+fn with_prefix(script: &str, commands: &str) -> String {
     let begin =
         if script.starts_with("#!") { script.find('\n').map_or(script.len(), |at| at + 1) } else { 0 };
-    format!("{}{variables}{}", &script[..begin], &script[begin..])
+    format!("{}{commands}{}", &script[..begin], &script[begin..])
 }
 
 /// Why a placeholder cannot stand in a shell script, and what can.

@@ -40,10 +40,11 @@ pub(crate) async fn small_file(client: &Client, id: &str, name: &str) -> Result<
     bytes.map(Vec::from).map_err(|cause| Failure::error(format!("reading the file {name:?}: {cause}")))
 }
 
-/// Fills the file `draft`, which may have the beginning already. `name` is shown meanwhile.
+/// Fills the file `draft`, which may have the beginning already. `name` is shown meanwhile. `job` has the file in its result.
 pub(crate) async fn download(
     client: &Client,
     (sum, bytes): (FileSum, u64),
+    mut job: Option<&str>,
     draft: &Path,
     name: &str,
 ) -> Result<File, DownloadError> {
@@ -54,10 +55,11 @@ pub(crate) async fn download(
     let (mut meter, mut moved_at) = (Meter::new(name, bytes, out.bytes()), Instant::now());
     loop {
         let before = out.bytes();
+        let path = format!("/api/v1/files/{sum}{}", job.map(|job| format!("?job={job}")).unwrap_or_default());
         let read = read_rest(
             client,
             &servers[0],
-            (sum, bytes),
+            (&path, bytes),
             |piece| {
                 hasher.update(piece);
                 out.write_all(piece).map(|()| meter.show(out.bytes()))
@@ -81,6 +83,8 @@ pub(crate) async fn download(
                     detail: "the content has another sum".to_string(),
                 }
             }
+            // Nodes before 0.4.0 do not know the parameter.
+            Err(error) if error.kind() == Some(ProblemKind::Invalid) && job.take().is_some() => continue,
             Err(error) => error,
         };
         if out.bytes() > before {
@@ -124,7 +128,7 @@ async fn open(draft: &Path, bytes: u64) -> io::Result<(PacedWriter, Hasher)> {
 async fn read_rest(
     client: &Client,
     server: &Url,
-    (sum, bytes): (FileSum, u64),
+    (path, bytes): (&str, u64),
     mut write: impl FnMut(&[u8]) -> io::Result<()>,
     mut offset: u64,
 ) -> io::Result<Result<(), ApiError>> {
@@ -132,7 +136,7 @@ async fn read_rest(
     if offset == bytes {
         return Ok(Ok(()));
     }
-    let request = client.api.request_to(server, Method::GET, &format!("/api/v1/files/{sum}"));
+    let request = client.api.request_to(server, Method::GET, path);
     let mut answer = match timeout(
         SILENCE,
         ApiClient::send_once(server, request.header(header::RANGE, format!("bytes={offset}-"))),

@@ -24,27 +24,36 @@ use crate::output::{self, quoted, safe, size};
 const NAME_BYTES: usize = 300;
 /// Most files of a job's folders that travel by themselves. Each is open until it is sent.
 const LARGE_FILES: usize = 200;
+/// Of the inputs of many jobs, so many are sent together. Each is open until then.
+const OPEN_FILES: usize = 200;
 /// Of a folder of this size, the largest parts are named. It takes about 2 s in a local network.
 const LARGE_FOLDER_BYTES: u64 = 100 << 20;
 
 /// One `--input`.
-pub(super) struct Input {
+pub(crate) struct Input {
     path: String,
     /// Its name in the job's folder.
-    name: String,
+    pub(crate) name: String,
     found: fs::Metadata,
 }
 
 impl Input {
-    pub(super) fn of(path: &str) -> Result<Self, Failure> {
-        let found = fs::metadata(path).map_err(|cause| unusable(path, &cause))?;
+    pub(crate) fn of(path: &str) -> Result<Self, Failure> {
+        Self::below(Path::new(""), path)
+    }
+
+    /// An input whose path is relative to this folder.
+    pub(crate) fn below(folder: &Path, path: &str) -> Result<Self, Failure> {
+        let whole =
+            if path.is_empty() { String::new() } else { folder.join(path).to_string_lossy().into_owned() };
+        let found = fs::metadata(&whole).map_err(|cause| unusable(&whole, &cause))?;
         let plain = path.trim_end_matches('/');
         let name = match found.is_dir() {
             true if Path::new(path).components().all(|part| part == Component::CurDir) => TOP_FOLDER,
             true => super::name_in_folder(plain.strip_suffix("/.").unwrap_or(plain))?,
             false => super::name_in_folder(path)?,
         };
-        Ok(Self { path: path.to_string(), name: name.to_string(), found })
+        Ok(Self { path: whole, name: name.to_string(), found })
     }
 
     fn is_executable(&self) -> bool {
@@ -89,22 +98,19 @@ fn unusable(path: &str, cause: &io::Error) -> Failure {
     Failure::usage(format!("--input {}: {cause}", safe(path)))
 }
 
-/// Adds the inputs to a submission that stands for so many jobs, and has its payload and standard input.
-pub(super) async fn add(
-    client: &Client,
-    inputs: Vec<Input>,
-    excluded: &[String],
-    job: &mut JobFields,
-    jobs: usize,
-) -> Result<SentFiles, Failure> {
+pub(crate) fn exclusions(excluded: &[String]) -> Result<Exclusions, Failure> {
     let mut exclusions = Exclusions::default();
     for pattern in excluded {
         exclusions
             .add(pattern)
             .map_err(|cause| Failure::usage(safe(&format!("--exclude {pattern}: {cause}"))))?;
     }
+    Ok(exclusions)
+}
+
+fn check_names(inputs: &[Input]) -> Result<(), Failure> {
     let mut paths = BTreeMap::new();
-    for input in &inputs {
+    for input in inputs {
         let same = |other: &&str| fs::canonicalize(other).ok() == fs::canonicalize(&input.path).ok();
         if let Some(other) =
             paths.insert(input.name.as_str(), input.path.as_str()).filter(|other| !same(other))
@@ -116,36 +122,95 @@ pub(super) async fn add(
             return Err(Failure::usage(safe(&text)));
         }
     }
+    Ok(())
+}
+
+/// Whether the inputs go into a submission itself, which stands for so many jobs and has its payload and standard input.
+pub(super) async fn fit(client: &Client, inputs: &[Input], job: &JobFields, jobs: usize) -> bool {
     let bytes: u64 = inputs.iter().map(|input| input.found.len()).sum();
     let fits = inputs.len() <= JOB_FILES
         && !inputs.iter().any(|input| input.found.is_dir())
         && bytes + inline_bytes(job) <= PAYLOAD_BYTES as u64;
     // Each job of a batch would have its own copy, in the request and in the ledger.
     let is_small = bytes.saturating_mul(jobs as u64) <= (BATCH_BODY_BYTES / 2) as u64;
-    let is_inline = fits && (is_small || !upload::is_supported(client).await);
-    let free_names = (BATCH_BODY_BYTES / 2 / NAME_BYTES / jobs.max(1))
-        .min(STORED_FILES)
-        .saturating_sub(inputs.len())
-        .min(LARGE_FILES);
-    let mut added = Added { job, free_names, sources: Vec::new(), lists: Vec::new(), sent: SentFiles::new() };
-    for input in inputs {
-        match input.found.is_dir() {
-            true => added.folder(&input, &exclusions).await?,
-            false => added.file(&input, is_inline).await?,
+    fits && (is_small || !upload::is_supported(client).await)
+}
+
+/// The stored files that submissions name, until they are sent.
+pub(crate) struct Uploads<'a> {
+    /// `None` in a dry run, which sends nothing.
+    client: Option<&'a Client>,
+    sources: Vec<Source>,
+    /// Modes and times of the entries of each folder.
+    lists: Vec<Source>,
+    sent: SentFiles,
+}
+
+impl<'a> Uploads<'a> {
+    pub(crate) fn new(client: Option<&'a Client>) -> Self {
+        Self { client, sources: Vec::new(), lists: Vec::new(), sent: SentFiles::new() }
+    }
+
+    /// Names the inputs in a job, all as stored files.
+    pub(crate) async fn add(
+        &mut self,
+        inputs: Vec<Input>,
+        excluded: &[String],
+        job: &mut JobFields,
+    ) -> Result<(), Failure> {
+        self.add_for(1, false, inputs, excluded, job).await
+    }
+
+    /// Adds the inputs to a submission that stands for so many jobs.
+    pub(super) async fn add_for(
+        &mut self,
+        jobs: usize,
+        is_inline: bool,
+        inputs: Vec<Input>,
+        excluded: &[String],
+        job: &mut JobFields,
+    ) -> Result<(), Failure> {
+        let exclusions = exclusions(excluded)?;
+        check_names(&inputs)?;
+        let free_names = (BATCH_BODY_BYTES / 2 / NAME_BYTES / jobs.max(1))
+            .min(STORED_FILES)
+            .saturating_sub(inputs.len())
+            .min(LARGE_FILES);
+        let Self { sources, lists, sent, .. } = self;
+        let mut added = Added { job, free_names, sources, lists, sent };
+        for input in inputs {
+            match input.found.is_dir() {
+                true => added.folder(&input, &exclusions).await?,
+                false => added.file(&input, is_inline).await?,
+            }
         }
+        if jobs > 1
+            && !job.file_metadata.is_empty()
+            && api_types::to_json(&*job).to_string().len() * jobs > BATCH_BODY_BYTES / 4 * 3
+        {
+            output::print_notice(
+                "warning: the batch is too large to keep the modes and times of its inputs; put them into one folder",
+            );
+            job.file_metadata.clear();
+        }
+        Ok(())
     }
-    let Added { sources, lists, sent, .. } = added;
-    if jobs > 1
-        && !job.file_metadata.is_empty()
-        && api_types::to_json(&*job).to_string().len() * jobs > BATCH_BODY_BYTES / 4 * 3
-    {
-        output::print_notice(
-            "warning: the batch is too large to keep the modes and times of its inputs; put them into one folder",
-        );
-        job.file_metadata.clear();
+
+    pub(crate) async fn send_if_many(&mut self) -> Result<(), Failure> {
+        if self.sources.len() + self.lists.len() < OPEN_FILES { Ok(()) } else { self.send().await }
     }
-    upload::send_all(client, &sources).await?;
-    upload::send_quietly(client, &lists).await.map(|()| sent)
+
+    /// Returns when the cluster has all files.
+    pub(crate) async fn finish(mut self) -> Result<SentFiles, Failure> {
+        self.send().await.map(|()| self.sent)
+    }
+
+    async fn send(&mut self) -> Result<(), Failure> {
+        let (sources, lists) = (std::mem::take(&mut self.sources), std::mem::take(&mut self.lists));
+        let Some(client) = self.client else { return Ok(()) };
+        upload::send_all(client, &sources).await?;
+        upload::send_quietly(client, &lists).await
+    }
 }
 
 /// Size of payload and standard input in a submission.
@@ -172,10 +237,9 @@ struct Added<'a> {
     job: &'a mut JobFields,
     /// How many more files of folders can travel by themselves.
     free_names: usize,
-    sources: Vec<Source>,
-    /// Modes and times of the entries of each folder.
-    lists: Vec<Source>,
-    sent: SentFiles,
+    sources: &'a mut Vec<Source>,
+    lists: &'a mut Vec<Source>,
+    sent: &'a mut SentFiles,
 }
 
 impl Added<'_> {

@@ -1,5 +1,7 @@
 //! Sends files to the cluster: only those that it lacks, from where an earlier transfer was cut, and to another node if one fails.
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
@@ -7,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use api_types::ProblemKind;
-use futures_util::stream;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use http_service::{ApiClient, ApiError, ApiRequest};
 use protocol::FileSum;
 use protocol::limits::FILE_PIECE_BYTES;
@@ -29,6 +31,8 @@ const SILENCE: Duration = Duration::from_secs(120);
 const RETRY_PAUSE: Duration = Duration::from_millis(300);
 /// Of more files, only their number is told.
 const NAMED_FILES: usize = 3;
+/// Small files that are sent at the same time. Each waits for the disks of several nodes.
+const CONCURRENCY: usize = 8;
 
 /// Content to send.
 pub(super) struct Source {
@@ -94,8 +98,9 @@ pub(super) async fn send_all(client: &Client, sources: &[Source]) -> Result<(), 
         _ => {}
     }
     let (mut servers, mut missing) = (client.api.servers(), Vec::new());
-    for source in sources {
-        match offset_at(client, &servers[0], source).await {
+    let offsets = stream::iter(sources).map(|source| offset_at(client, &servers[0], source));
+    for (source, offset) in sources.iter().zip(offsets.buffered(CONCURRENCY).collect::<Vec<_>>().await) {
+        match offset {
             Ok(None) if sources.len() <= NAMED_FILES => {
                 notes::print(&format!("{} is there already", source.name))
             }
@@ -122,20 +127,36 @@ pub(super) async fn send_all(client: &Client, sources: &[Source]) -> Result<(), 
     if !notes::shows_progress() {
         notes::print(&format!("sending {rest}{what}, {}", size(bytes)));
     }
-    for (source, _) in missing {
-        send(client, &mut servers, source).await?;
-    }
+    send_each(client, servers, missing.into_iter().map(|(source, _)| source)).await?;
     notes::print(&format!("sent {rest}{what}, {} in {}", size(bytes), output::duration(began.elapsed())));
     Ok(())
 }
 
 /// Sends small files that the user has not named, without a message. Call it after [`send_all`], which finds a node.
 pub(super) async fn send_quietly(client: &Client, sources: &[Source]) -> Result<(), Failure> {
-    let mut servers = client.api.servers();
-    for source in sources {
+    send_each(client, client.api.servers(), sources.iter()).await
+}
+
+/// Large files go one after the other, each with its progress line.
+async fn send_each(
+    client: &Client,
+    mut servers: Vec<Url>,
+    sources: impl Iterator<Item = &Source>,
+) -> Result<(), Failure> {
+    let mut sums = BTreeSet::new();
+    let (small, large): (Vec<_>, Vec<_>) = sources
+        .filter(|source| sums.insert(source.sum))
+        .partition(|source| source.bytes <= FILE_PIECE_BYTES as u64);
+    for source in large {
         send(client, &mut servers, source).await?;
     }
-    Ok(())
+    // The next file goes to the node that took the last one.
+    let servers = RefCell::new(servers);
+    let send_small = async |source| {
+        let mut own = servers.borrow().clone();
+        send(client, &mut own, source).await.map(|()| *servers.borrow_mut() = own)
+    };
+    stream::iter(small).map(send_small).buffer_unordered(CONCURRENCY).try_collect().await
 }
 
 /// Puts a server first through which so many bytes have room.

@@ -20,9 +20,10 @@ pub(super) async fn run(client: &Client, flags: &LogsFlags) -> Result<bool, Fail
     let mut page: Logs<Answer<LogLine>> = match client.get(&path(flags, flags.limit, None)).await {
         Ok(page) => page,
         Err(error) if is_away(&error) && flags.from.is_none() && flags.to.is_none() => {
-            output::print_notice(
-                "the log store does not answer: showing the lines of one node that contain this text",
-            );
+            output::print_notice(&format!(
+                "the log store does not answer: showing the lines of one node that contain this text, among its newest {}",
+                flags.limit
+            ));
             return Ok(false);
         }
         Err(error) => return Err(error.into()),

@@ -8,7 +8,7 @@ use text::{plain_text, text_of_bytes};
 
 use super::source::{Snapshot, WAITING_STATES, count};
 use crate::commands::cluster::{nodes, status};
-use crate::commands::jobs::selection::short_id;
+use crate::commands::jobs::selection::short_name;
 use crate::output::{self, cell, row, safe};
 use crate::terminal::table::{self, cut};
 
@@ -188,8 +188,9 @@ impl View<'_> {
     ) -> Table {
         let job_chars = window.map_or(JOB_CHARS, |size| size.columns * 3 / 10);
         let rows = jobs.iter().map(|job| {
-            let id = if window.is_some() { short_id(&job.id) } else { &job.id };
-            let name = job.labels.get("name").or(job.command.as_ref()).unwrap_or(&job.class);
+            let id = if window.is_some() { short_name(job) } else { job.id.clone() };
+            let title = if window.is_some() { job.title() } else { job.labels.get("name").cloned() };
+            let name = title.as_ref().or(job.command.as_ref()).unwrap_or(&job.class);
             (Style::Plain, [row![id, cut(&safe(name), job_chars)], rest(job)].concat())
         });
         Table { header, rows: rows.collect(), total: count(&self.snapshot.status, states) }

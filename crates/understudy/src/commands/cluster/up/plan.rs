@@ -202,12 +202,15 @@ impl NodePlan {
         for (link, port) in self.links.clone() {
             self.add(&format!("--{link}-port"), port);
         }
+        self.args.extend(flags.isolate.then(|| "--isolate".to_string()));
         // All nodes run on one machine, so one of them offers what jobs can reserve there.
         let offers_machine = self.name == if flags.workers == 0 { "master" } else { "worker1" };
         // A machine has the ports of a ReCodEx broker only once, so only the master may use them, if the settings file says so.
         let may_serve_recodex = self.name == "master" && flags.config.is_some();
         let has_many = flags.workers > MANY_WORKERS && flags.config.is_none();
-        self.add("--cluster-key-file", key_file(dir).display())
+        let [cluster_key, secrets_key] = key_files(dir);
+        self.add("--cluster-key-file", cluster_key.display())
+            .add("--secrets-key-file", secrets_key.display())
             .add("--allow", "sh,python")
             .add("--expect", voters)
             .add_some("--header", (!offers_machine).then(|| format!("{}=none", protocol::RESERVES_HEADER)))
@@ -232,9 +235,9 @@ impl NodePlan {
     }
 }
 
-/// The file with the cluster key.
-pub(super) fn key_file(dir: &Path) -> PathBuf {
-    dir.join("cluster.key")
+/// The files with the cluster key and with the key of secrets.
+pub(super) fn key_files(dir: &Path) -> [PathBuf; 2] {
+    ["cluster.key", "secrets.key"].map(|name| dir.join(name))
 }
 
 /// The log store: its HTTP port follows the master's, and its port for log lines lies among the master's link ports. Returns
@@ -319,7 +322,9 @@ mod tests {
     #[test]
     fn every_node_understands_its_words_and_only_a_new_master_asks_nobody() {
         let folder = tempfile::tempdir().unwrap();
-        transport::ClusterKey::create_file(&key_file(folder.path())).unwrap();
+        for file in key_files(folder.path()) {
+            transport::ClusterKey::create_file(&file).unwrap();
+        }
         let new = plan(&["--slots", "5", "--webhook-allow", "a.test,10.0.0.0/8"], folder.path()).unwrap();
         for (k, node) in new.nodes.iter().enumerate() {
             let role = if k == 0 { Role::Master } else { Role::Worker };

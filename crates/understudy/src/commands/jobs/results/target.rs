@@ -249,8 +249,13 @@ impl Target {
         match (is_same, self.owners.get(path)) {
             (Some(true), _) => {}
             (Some(false), Some(other)) => {
+                let command = if self.submitted_at.is_some() {
+                    "give them different names; `understudy output` with "
+                } else {
+                    ""
+                };
                 return Err(Failure::error(format!(
-                    "{shown} differs between the jobs {} and {}: --by-job writes a folder for each job",
+                    "{shown} differs between the jobs {} and {}: {command}--by-job writes a folder for each job",
                     safe(other),
                     safe(job)
                 )));

@@ -1,6 +1,7 @@
 //! Writes the `schedule add` that makes a schedule again, for a POSIX shell and without secrets.
 
 use api_types::Schedule;
+use protocol::submit::HIDDEN_VALUE;
 use protocol::submit::defaults;
 use serde_json::{Map, Value};
 use text::exact_size;
@@ -13,7 +14,7 @@ use crate::output::{self, quoted, safe};
 const INLINE_BYTES: usize = 8 << 10;
 
 /// Fields of a job and their flags. Lists and objects repeat the flag.
-const FLAGS: [(&str, &str); 24] = [
+const FLAGS: [(&str, &str); 26] = [
     ("labels", "label"),
     ("outputs", "output"),
     ("requires", "require"),
@@ -38,6 +39,8 @@ const FLAGS: [(&str, &str); 24] = [
     ("retry.base", "retry-base"),
     ("retry.max", "retry-max"),
     ("workdir", "workdir"),
+    ("image", "image"),
+    ("secrets", "secret"),
 ];
 
 /// Parts of the names of variables that usually hold a secret.
@@ -59,6 +62,13 @@ struct AddCommand {
 
 /// Prints the command after an empty line. Notes are comments, so that all of it can be given to a shell.
 pub(super) fn print(schedule: &Schedule) -> Result<(), Failure> {
+    if let Some(steps) = schedule.pipeline.as_ref().and_then(|pipeline| pipeline.get("steps")?.as_array()) {
+        let names =
+            safe(&steps.iter().filter_map(|step| step["name"].as_str()).collect::<Vec<_>>().join(", "));
+        return output::line(&format!(
+            "\n# A pipeline with the steps {names}. To change it: understudy pipeline apply FILE"
+        ));
+    }
     output::line(&format!("\n# The command that makes this schedule:\n{}", text(schedule)))
 }
 
@@ -185,11 +195,15 @@ impl AddCommand {
         }
         for name in ["VIRTUAL_ENV", "CONDA_PREFIX"] {
             let folder = self.take(&format!("client_env.{name}"));
-            self.before.extend(folder.as_str().map(|folder| format!("{name}={}", word(folder))));
+            let folder = folder.as_str().filter(|folder| *folder != HIDDEN_VALUE);
+            self.before.extend(folder.map(|folder| format!("{name}={}", word(folder))));
         }
     }
 
     fn add_flags(&mut self) {
+        if self.take("isolated") == true {
+            self.words.push("--isolated".to_string());
+        }
         for (path, flag) in FLAGS {
             match self.take(path) {
                 Value::Array(reasons) if flag == "retry-on" && reasons.is_empty() => {
@@ -256,7 +270,7 @@ impl AddCommand {
 /// Whether a variable looks like a secret: by its name, or because it holds an address, which may have a password or a token.
 fn is_secret(name: &str, value: &str) -> bool {
     let name = name.to_ascii_uppercase();
-    SECRET_NAMES.iter().any(|part| name.contains(part)) || value.contains("://")
+    SECRET_NAMES.iter().any(|part| name.contains(part)) || value.contains("://") || value == HIDDEN_VALUE
 }
 
 /// The values of a repeatable flag: the items of a list, the members of an object as `NAME=VALUE`, or a single value.

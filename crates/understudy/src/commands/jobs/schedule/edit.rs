@@ -147,6 +147,15 @@ impl EditFlags {
             ..ScheduleFields::default()
         });
         let mut job = stored.job.unwrap_or_default();
+        if let Some(pipeline) = stored.pipeline {
+            if !is_named || !self.unset.is_empty() || !self.named_fields(client, &mut job).await?.is_empty() {
+                return Err(Failure::usage(
+                    "the schedule runs a pipeline: change its file, then run understudy pipeline apply FILE",
+                ));
+            }
+            definition["pipeline"] = pipeline.into();
+            return Ok(definition);
+        }
         self.unset.iter().try_for_each(|field| unset(&mut job, field))?;
         if self.options.work.no_stdin {
             job.retain(|field, _| !field.starts_with("stdin"));

@@ -44,7 +44,7 @@ pub(super) async fn add(
             continue;
         }
         let draft = path.with_extension("part");
-        match download(client, (*sum, *bytes), &draft, &sum.digits()[..12]).await {
+        match download(client, (*sum, *bytes), None, &draft, &sum.digits()[..12]).await {
             Ok(file) => {
                 file.sync_data().and_then(|()| fs::rename(&draft, &path)).map_err(unwritten(&path))?
             }

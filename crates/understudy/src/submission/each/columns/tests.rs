@@ -82,10 +82,11 @@ fn cells_are_arguments_and_labels_and_replace_no_other_label() {
     let table = "z,name,schedule,\"a,b\"\n1,{z},cosine,\n";
     let job = made_with(&PlaceholderFlags::default(), &job, table).unwrap().remove(0);
     assert_eq!(job["args"], json!(["1", "{z}", "cosine", ""]));
-    let labels: BTreeMap<String, String> = serde_json::from_value(job["labels"].clone()).unwrap();
+    let labels: std::collections::BTreeMap<String, String> =
+        serde_json::from_value(job["labels"].clone()).unwrap();
     assert_eq!((labels["name"].as_str(), labels["z"].as_str(), labels.get("schedule")), ("of 1", "1", None));
     assert_eq!(
-        json!(cells_of(&labels)),
+        json!(api_types::cells_of(&labels)),
         json!([["z", "1"], ["name", "{z}"], ["schedule", "cosine"], ["a,b", ""]])
     );
 }

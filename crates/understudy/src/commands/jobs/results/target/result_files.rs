@@ -91,7 +91,7 @@ impl Fetch<'_> {
         let draft = self.draft_path(sum);
         let create = |()| OpenOptions::new().append(true).create(true).mode(0o600).open(&draft);
         fs::create_dir_all(folder).and_then(create).map_err(unwritten(folder))?;
-        match download(client, (sum, bytes), &draft, &file.name).await {
+        match download(client, (sum, bytes), Some(job), &draft, &file.name).await {
             Ok(_) => Ok(draft),
             Err(DownloadError::Other(failure)) => Err(failure),
             // The job knows whether its retention is over.
@@ -124,7 +124,7 @@ impl Fetch<'_> {
             .tempdir_in(&self.folder)
             .map_err(&failed)?;
         let unpack = move |cancel: &CancelFlag| {
-            archive::unpack(File::open(&archive)?, top.path(), TOP_FOLDER, cancel)?;
+            archive::unpack(File::open(&archive)?, top.path(), TOP_FOLDER, &[], cancel)?;
             let listed = list
                 .as_ref()
                 .map(|list| metadata::read_list(File::open(list)?))

@@ -2,32 +2,37 @@
 //! it refuses a quote that is not closed, which would turn all following rows into one cell.
 
 /// Separators that spreadsheets write. Of two that fit a file the first counts, because cells often have the later ones.
-pub(crate) const SEPARATORS: [char; 3] = ['\t', ';', ','];
+pub const SEPARATORS: [char; 3] = ['\t', ';', ','];
 /// Most cells in a row, as in a spreadsheet.
 const ROW_CELLS: usize = 16_384;
 
 /// A row that is not empty.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Row {
+pub struct Row {
     /// The line on which it begins, from 1.
-    pub(crate) line: usize,
-    pub(crate) cells: Vec<String>,
+    pub line: usize,
+    pub cells: Vec<String>,
 }
 
 /// Reads one row after the other.
-pub(crate) struct Reader<'a> {
+#[derive(Debug)]
+pub struct Reader<'a> {
     rest: &'a str,
     separator: char,
     line: usize,
 }
 
 impl<'a> Reader<'a> {
-    pub(crate) fn new(text: &'a str, separator: char) -> Self {
+    #[must_use]
+    pub fn new(text: &'a str, separator: char) -> Self {
         Self { rest: text, separator, line: 1 }
     }
 
     /// The next row in which a cell has text.
-    pub(crate) fn row(&mut self) -> Result<Option<Row>, String> {
+    ///
+    /// # Errors
+    /// A quote is misplaced, or the row has too many cells.
+    pub fn row(&mut self) -> Result<Option<Row>, String> {
         while !self.rest.is_empty() {
             let mut row = Row { line: self.line, cells: vec![self.cell()?] };
             while let Some(rest) = self.rest.strip_prefix(self.separator) {
@@ -75,7 +80,7 @@ impl<'a> Reader<'a> {
 }
 
 /// A row without its line end. A cell with any usual separator has quotes, because the reader may expect another one.
-pub(crate) fn row<T: AsRef<str>>(cells: impl IntoIterator<Item = T>, separator: char) -> String {
+pub fn row<T: AsRef<str>>(cells: impl IntoIterator<Item = T>, separator: char) -> String {
     let written = |cell: T| {
         let cell = cell.as_ref();
         let is_special = |c: char| c == separator || SEPARATORS.contains(&c) || "\"\n\r".contains(c);
@@ -89,7 +94,8 @@ pub(crate) fn row<T: AsRef<str>>(cells: impl IntoIterator<Item = T>, separator: 
 
 /// The cell with an apostrophe before all that a spreadsheet would run as a formula. One that expects another separator ignores the
 /// quotes, and splits the cell. A formula that has apostrophes already gets one more, so that [`without_apostrophes`] can undo this.
-pub(crate) fn without_formula(cell: &str, separator: char) -> String {
+#[must_use]
+pub fn without_formula(cell: &str, separator: char) -> String {
     let cell = with_inner_formulas(cell, |before, part| {
         // Lists and `ls -l` have lines that begin with a sign and call nothing.
         let is_harmless = before == separator || (before == '\n' && !part.contains(['=', '(', '|']));
@@ -99,7 +105,8 @@ pub(crate) fn without_formula(cell: &str, separator: char) -> String {
 }
 
 /// The cell as it was before [`without_formula`].
-pub(crate) fn without_apostrophes(cell: &str) -> String {
+#[must_use]
+pub fn without_apostrophes(cell: &str) -> String {
     let cell = cell.strip_prefix('\'').filter(|rest| is_formula(rest)).unwrap_or(cell);
     with_inner_formulas(cell, |_, part| part.strip_prefix('\'').unwrap_or(part).to_string())
 }
@@ -132,12 +139,14 @@ fn is_formula(text: &str) -> bool {
 }
 
 /// Returns true for a number as programs write it: `-3`, `0.5`, `1e-3`.
-pub(crate) fn is_number(text: &str) -> bool {
+#[must_use]
+pub fn is_number(text: &str) -> bool {
     text.bytes().all(|byte| b"0123456789+-.eE".contains(&byte)) && text.parse::<f64>().is_ok()
 }
 
 /// Returns true for a number such as `0,5`.
-pub(crate) fn has_decimal_comma(text: &str) -> bool {
+#[must_use]
+pub fn has_decimal_comma(text: &str) -> bool {
     text.split_once(',').is_some_and(|(whole, part)| {
         let is_digit = |c: char| c.is_ascii_digit();
         whole.ends_with(is_digit) && part.starts_with(is_digit) && is_number(&format!("{whole}.{part}"))

@@ -1,0 +1,129 @@
+//! `/secrets`: this node encrypts a value before it goes to the leader. No answer has a value, not even an error.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use master::Ledger;
+use node::SecretsKey;
+use protocol::limits::{JSON_BODY_BYTES, SUBMITTER_BYTES};
+use protocol::secret::{LEAST_VALUE_BYTES, LEVEL, SecretChange, SecretName, VALUE_BYTES, check_name};
+use protocol::{JobSpec, Request};
+
+use crate::context::ApiContext;
+use crate::http::body;
+use crate::http::call::Call;
+use crate::http::problem::{Problem, ProblemKind};
+use crate::http::response::{self, Reply};
+use crate::limits::{APPLY_PATIENCE, CONFIRM_PATIENCE};
+
+/// `GET /secrets`: those of the caller, and for an admin those of all.
+pub(crate) async fn list(context: ApiContext, call: Call) -> Reply {
+    if let Some(asked) = call.get("submitter") {
+        call.caller().check_owner("the submitter is", asked)?;
+    }
+    let owner = call.get("submitter").or(call.caller().only_submitter());
+    let ledger = context.newest_view(CONFIRM_PATIENCE).await?.ledger;
+    let listed = ledger.secrets().filter(|(name, _)| owner.is_none_or(|owner| owner == name.owner));
+    Ok(response::json(&api_types::Secrets {
+        items: listed.map(|(name, secret)| shown(name, secret.set_ms)).collect(),
+    }))
+}
+
+/// `PUT /secrets/{name}`.
+pub(crate) async fn set(context: ApiContext, call: Call, body: Body) -> Reply {
+    let name = named(&call)?;
+    let given = body::json(&body::read(call.headers(), body, "body", JSON_BODY_BYTES).await?)?;
+    let value =
+        given.as_object().filter(|fields| fields.len() == 1).and_then(|fields| fields.get("value")?.as_str());
+    let value = value.ok_or_else(|| Problem::invalid("body", r#"must be {"value": "TEXT"}"#))?;
+    check_value(value).map_err(|detail| Problem::invalid("value", detail))?;
+    let settings = &context.node.settings;
+    let key = SecretsKey::read(settings.secrets_key_file.as_deref()).map_err(|why| {
+        Problem::new(
+            ProblemKind::Invalid,
+            format!("the node {} cannot encrypt secrets: {why}", settings.name),
+        )
+    })?;
+    let ciphertext = key.encrypt(&name, value);
+    let ciphertext = ciphertext
+        .ok_or_else(|| Problem::new(ProblemKind::Internal, "the system gives no random numbers"))?;
+    confirmed_ledger(&context).await?;
+    let answer = shown(&name, system::clock::wall_ms());
+    context.request(Request::Secret(SecretChange { name, ciphertext: Some(ciphertext) })).await?;
+    Ok(response::json(&answer))
+}
+
+/// `DELETE /secrets/{name}`.
+pub(crate) async fn remove(context: ApiContext, call: Call) -> Reply {
+    let (name, ledger) = (named(&call)?, confirmed_ledger(&context).await?);
+    let secret =
+        ledger.secret(&name).ok_or_else(|| Problem::new(ProblemKind::NotFound, unknown(&ledger, &name)))?;
+    let answer = shown(&name, secret.set_ms);
+    context.request(Request::Secret(SecretChange { name, ciphertext: None })).await?;
+    Ok(response::json(&answer))
+}
+
+/// Refuses jobs that name a secret that their submitter does not have.
+pub(crate) async fn check(context: &ApiContext, jobs: &[Arc<JobSpec>]) -> Result<(), Problem> {
+    match missing(&confirmed_ledger(context).await?, jobs) {
+        Some(why) => Err(Problem::invalid("secrets", format!("is invalid: {why}")).not_accepted()),
+        None => Ok(()),
+    }
+}
+
+/// Says which secret of these jobs does not exist.
+pub(crate) fn missing(ledger: &Ledger, jobs: &[Arc<JobSpec>]) -> Option<String> {
+    let mut names = jobs
+        .iter()
+        .flat_map(|job| job.extensions.secrets.iter().map(|name| SecretName::new(&job.submitter, name)));
+    names.find(|name| ledger.secret(name).is_none()).map(|name| unknown(ledger, &name))
+}
+
+fn check_value(value: &str) -> Result<(), String> {
+    match value.len() {
+        ..LEAST_VALUE_BYTES => Err(format!(
+            "must have at least {LEAST_VALUE_BYTES} bytes, because it is masked wherever a job prints it"
+        )),
+        bytes if bytes > VALUE_BYTES => Err(format!("has {bytes} bytes, the limit is {VALUE_BYTES}")),
+        _ if value.contains('\0') => Err("must not contain NUL, which a variable cannot hold".into()),
+        _ => Ok(()),
+    }
+}
+
+fn named(call: &Call) -> Result<SecretName, Problem> {
+    let owner = call.get("submitter").or(call.caller().name()).unwrap_or_default();
+    if owner.len() > SUBMITTER_BYTES {
+        return Err(Problem::invalid("submitter", format!("must have at most {SUBMITTER_BYTES} bytes")));
+    }
+    call.caller().check_owner("the submitter is", owner)?;
+    check_name(call.name()).map_err(|detail| Problem::invalid("name", detail))?;
+    Ok(SecretName::new(owner, call.name()))
+}
+
+async fn confirmed_ledger(context: &ApiContext) -> Result<Ledger, Problem> {
+    let view = context.majority_view(APPLY_PATIENCE, "no majority can be reached; repeating is safe").await;
+    let ledger = view.map_err(Problem::not_accepted)?.ledger;
+    if ledger.level() < LEVEL {
+        return Err(Problem::invalid("secrets", "work only after all nodes are updated").not_accepted());
+    }
+    Ok(ledger)
+}
+
+fn unknown(ledger: &Ledger, SecretName { owner, name }: &SecretName) -> String {
+    let known = ledger.secrets().map(|(known, _)| known).filter(|known| known.owner == *owner);
+    let near = known.map(|known| {
+        (protocol::submit::distance(&name.to_uppercase(), &known.name.to_uppercase()), &known.name)
+    });
+    let meant =
+        near.min().filter(|(edits, _)| *edits <= 2).map(|(_, meant)| format!("; did you mean {meant}?"));
+    let subject = if owner.is_empty() { "there is".to_string() } else { format!("{owner} has") };
+    format!("{subject} no secret {name}{}", meant.unwrap_or_default())
+}
+
+fn shown(name: &SecretName, set_ms: u64) -> api_types::Secret {
+    api_types::Secret {
+        name: name.name.clone(),
+        submitter: name.owner.clone(),
+        set_at: text::text_of_time(set_ms),
+    }
+}

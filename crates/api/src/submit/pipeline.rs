@@ -1,0 +1,62 @@
+//! `POST /pipelines`: starts a run of a pipeline. Schedules check theirs here too.
+
+use axum::body::Body;
+use http_service::Problem;
+use protocol::pipeline::RUN_IDS;
+use protocol::submit::{fingerprint, parse_pipeline, remove_client_fields};
+use protocol::{Answer, JobId, Pipeline, Request, inputs, limits};
+use serde_json::Value;
+use system::clock::wall_ms;
+
+use super::{batch, feasibility, parents, webhooks};
+use crate::context::ApiContext;
+use crate::http::call::Call;
+use crate::http::response::Reply;
+use crate::http::{body, owners, problem, response};
+use crate::limits::APPLY_PATIENCE;
+
+pub(crate) async fn run(context: ApiContext, call: Call, body: Body) -> Reply {
+    let key = call.key().map_err(Problem::not_accepted)?;
+    let (pipeline, fingerprint) = read(&context, &call, body).await.map_err(Problem::not_accepted)?;
+    let mut round = pipeline.run(context.generate_ids(RUN_IDS)?);
+    (round.jobs.key, round.jobs.fingerprint) = (key, fingerprint);
+    context.confine(&mut round.jobs.specs);
+    let (id, warning) = (round.batch, feasibility::of_batch(&context, &round.jobs.specs).await);
+    match parents::submit(&context, Request::SubmitBatch(round), false).await? {
+        (Answer::AllAccepted { first, jobs, replayed }, _) if !context.is_stopped() => {
+            let reply =
+                batch::reply(&context, Some(JobId(first.0.wrapping_sub(1))), (first, jobs as usize), false)
+                    .await;
+            Ok(response::created(response::json(&api_types::AcceptedBatch { warning, ..reply }), replayed))
+        }
+        _ => Err(problem::outcome_unknown(Some(id))),
+    }
+}
+
+/// The pipeline of a request, and its fingerprint.
+async fn read(context: &ApiContext, call: &Call, body: Body) -> Result<(Pipeline, [u8; 32]), Problem> {
+    let mut value = body::json(&body::read(call.headers(), body, "body", limits::JSON_BODY_BYTES).await?)?;
+    steps(&mut value).iter_mut().try_for_each(|step| owners::sign(call.caller(), step))?;
+    let fields = value.as_object().ok_or_else(|| Problem::invalid("body", "must be a JSON object"))?;
+    let pipeline = parse_pipeline(fields, wall_ms()).map_err(problem::submission)?;
+    check(context, &pipeline, "").await?;
+    steps(&mut value).iter_mut().for_each(remove_client_fields);
+    Ok((pipeline, fingerprint("pipeline", &value)))
+}
+
+/// The steps of a pipeline that is not parsed yet.
+pub(crate) fn steps(pipeline: &mut Value) -> &mut [Value] {
+    pipeline.get_mut("steps").and_then(Value::as_array_mut).map(Vec::as_mut_slice).unwrap_or_default()
+}
+
+/// Checks the level of the cluster and all webhooks. The names of fields begin with `prefix`.
+pub(crate) async fn check(context: &ApiContext, pipeline: &Pipeline, prefix: &str) -> Result<(), Problem> {
+    if !context.allows(inputs::LEVEL).await {
+        context.majority_view(APPLY_PATIENCE, "no majority can be reached; repeating is safe").await?;
+        return Err(Problem::invalid("pipeline", "works only after all nodes are updated"));
+    }
+    let steps = pipeline.steps.iter().enumerate();
+    let of_steps =
+        steps.map(|(position, step)| (format!("{prefix}steps[{position}]."), &*step.extensions.webhooks));
+    webhooks::check(context, of_steps.chain([(prefix.to_string(), &*pipeline.webhooks)]))
+}

@@ -1,0 +1,64 @@
+//! What a node offers to jobs that are `isolated` or have an `image`. It travels in headers that no setting can give.
+
+use alloc::collections::BTreeSet;
+use alloc::string::String;
+
+use crate::{JobSpec, Offer};
+
+/// The level from which on nodes report these headers.
+pub const LEVEL: u16 = 3;
+const ISOLATES: &str = "understudy.isolates";
+const IMAGES: &str = "understudy.images";
+/// The names of the headers.
+pub const HEADERS: [&str; 2] = [ISOLATES, IMAGES];
+
+/// Why a node cannot protect a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unprotected<'a> {
+    /// It does not isolate its programs.
+    Isolation,
+    /// It does not have this image.
+    Image(&'a str),
+    /// Only attached workers could run the job there.
+    Attached,
+}
+
+impl JobSpec {
+    /// Whether the job must run in a sandbox of a node, and so never on an attached worker.
+    #[must_use]
+    pub fn needs_protection(&self) -> bool {
+        self.extensions.isolated || self.extensions.image.is_some()
+    }
+}
+
+impl Offer {
+    /// Whether the node isolates all its programs.
+    #[must_use]
+    pub fn isolates(&self) -> bool {
+        self.headers.contains_key(ISOLATES)
+    }
+
+    /// The names of the node's images.
+    pub fn images(&self) -> impl Iterator<Item = &String> {
+        self.headers.get(IMAGES).into_iter().flatten()
+    }
+
+    /// Sets whether the node isolates, and its images.
+    pub fn set_protection(&mut self, isolates: bool, images: BTreeSet<String>) {
+        self.headers.retain(|name, _| !HEADERS.contains(&name.as_str()));
+        self.headers.extend(isolates.then(|| (ISOLATES.into(), ["on".into()].into())));
+        self.headers.extend((!images.is_empty()).then(|| (IMAGES.into(), images)));
+    }
+
+    /// Returns `None` if the job would run here with all protection that it asks for.
+    #[must_use]
+    pub fn unprotected<'a>(&self, spec: &'a JobSpec) -> Option<Unprotected<'a>> {
+        let is_own = || self.slots > 0 && self.runs_itself(&spec.class);
+        match &spec.extensions.image {
+            _ if !spec.needs_protection() => None,
+            _ if spec.extensions.isolated && !self.isolates() => Some(Unprotected::Isolation),
+            Some(image) if !self.images().any(|name| name == image) => Some(Unprotected::Image(image)),
+            _ => (self.workers_for(&spec.class) > 0 && !is_own()).then_some(Unprotected::Attached),
+        }
+    }
+}

@@ -1,0 +1,214 @@
+//! What the runner on the node gets: the payload of a job, and the variables and file names that follow from it.
+
+use serde::{Deserialize, Serialize};
+
+use crate::options::{Options, split};
+use crate::{Result, Variables};
+
+/// The hidden subcommand that runs a payload.
+pub const RUNNER: &str = "slurm-job";
+/// The variable with the index of an array task and its position in the batch.
+pub const TASK_VARIABLE: &str = "UNDERSTUDY_SLURM_TASK";
+/// Slurm looks at time limits this often, so a signal that is due before the start comes then.
+const OVERDUE_SIGNAL_SECONDS: u64 = 30;
+/// What `%a` is outside an array.
+const NO_TASK: u32 = u32::MAX - 1;
+/// Most digits to which a number in a file name is padded.
+const MAX_DIGITS: usize = 10;
+/// Signals in the order of their numbers, from 1.
+const SIGNALS: &str = "HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CONT STOP TSTP TTIN TTOU URG XCPU";
+
+/// How a script is run. Jobs outlast an update, so fields may only be added.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Launch {
+    /// The job's name.
+    pub name: String,
+    /// Who submitted it.
+    pub user: String,
+    /// That of `sbatch`.
+    pub umask: u32,
+    /// All cores of the job.
+    pub cpus: u32,
+    /// How many tasks `srun` starts by default.
+    pub tasks: u32,
+    /// The time limit.
+    pub seconds: Option<u64>,
+    /// `--signal`.
+    pub warning: Option<Warning>,
+    /// The script's standard streams.
+    pub files: Files,
+    /// Instead of the script, `srun` runs with the job's arguments.
+    pub is_step: bool,
+    /// What is known at the submission, without `SLURM_`.
+    pub(crate) variables: Variables,
+}
+
+impl Launch {
+    /// The payload of a job of the class `sh`.
+    pub(crate) fn payload(&self, script: &[u8]) -> Vec<u8> {
+        [format!("#!understudy {RUNNER}\n# {}\n", serde_json::json!(self)).as_bytes(), script].concat()
+    }
+
+    /// Returns the launch and the script in a payload.
+    #[must_use]
+    pub fn of_payload(payload: &[u8]) -> Option<(Self, &[u8])> {
+        let mut parts = payload.splitn(3, |byte| *byte == b'\n').skip(1);
+        Some((serde_json::from_slice(parts.next()?.strip_prefix(b"#")?).ok()?, parts.next()?))
+    }
+}
+
+/// A signal before the time limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Warning {
+    /// Its number.
+    pub signal: i32,
+    /// Its time, from the start of the job.
+    pub seconds: u64,
+    /// Otherwise it goes to the tasks of `srun`.
+    pub is_for_script: bool,
+}
+
+impl Warning {
+    pub(crate) fn read(text: &str, limit_seconds: u64) -> Option<Self> {
+        let text = text.to_uppercase();
+        let (receiver, rest) = text.split_once(':').unwrap_or(("", &text));
+        let (signal, before) = split(rest, '@');
+        let is_meant = |(name, number): &(&str, i32)| {
+            signal.trim_start_matches("SIG") == *name || signal.parse() == Ok(*number)
+        };
+        let (_, signal) = SIGNALS.split(' ').zip(1..).find(is_meant)?;
+        let seconds =
+            limit_seconds.checked_sub(before.unwrap_or("60").parse().ok()?).filter(|seconds| *seconds > 0);
+        let warning = Self {
+            signal,
+            seconds: seconds.unwrap_or(OVERDUE_SIGNAL_SECONDS),
+            is_for_script: receiver.contains('B'),
+        };
+        receiver.trim_matches(['B', 'R']).is_empty().then_some(warning)
+    }
+}
+
+/// Patterns of the files that replace standard streams.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Files {
+    /// `--input`.
+    pub input: Option<String>,
+    /// `--output`.
+    pub output: Option<String>,
+    /// `--error`. By default it follows the output.
+    pub error: Option<String>,
+    /// `--open-mode`.
+    pub appends: Option<bool>,
+}
+
+impl Files {
+    /// The files that options name.
+    pub fn of(options: &Options) -> Result<Self> {
+        let file =
+            |name| options.text(name).map(|file| if file == "none" { "/dev/null" } else { file }.into());
+        let appends = options
+            .read("open-mode", |mode| matches!(mode, "append" | "truncate").then_some(mode == "append"))?;
+        Ok(Self { input: file("input"), output: file("output"), error: file("error"), appends })
+    }
+}
+
+/// The pattern of the output file without `--output`.
+pub(crate) fn default_output(is_array: bool) -> &'static str {
+    if is_array { "slurm-%A_%a.out" } else { "slurm-%j.out" }
+}
+
+/// A task of an array.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Task {
+    /// The number of the array, which is that of its first job.
+    pub array: u64,
+    /// `SLURM_ARRAY_TASK_ID`.
+    pub index: u32,
+}
+
+impl Task {
+    /// The task that the job with this number is. A submission cannot know the array's number, so it names the position.
+    #[must_use]
+    pub fn of(number: u64, index: &str, position: &str) -> Option<Self> {
+        Some(Self { array: number.checked_sub(position.parse().ok()?)?, index: index.parse().ok()? })
+    }
+}
+
+/// A job on its node.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Allocation {
+    /// What was submitted.
+    pub launch: Launch,
+    /// The job's number.
+    pub number: u64,
+    /// Its place in an array.
+    pub task: Option<Task>,
+    /// The short name of the machine.
+    pub host: String,
+    /// The number of earlier attempts.
+    pub restarts: u32,
+}
+
+impl Allocation {
+    /// The variables of the script.
+    #[must_use]
+    pub fn variables(&self) -> Variables {
+        let Self { launch, number, host, .. } = self;
+        let mut all = launch.variables.clone();
+        let mut set = |names: &str, value: &dyn ToString| {
+            all.extend(names.split(' ').map(|name| (name.into(), value.to_string())))
+        };
+        set("JOB_ID JOBID", number);
+        set("JOB_NAME", &launch.name);
+        set("JOB_USER", &launch.user);
+        set("JOB_NODELIST NODELIST", host);
+        set("JOB_NUM_NODES NNODES", &1);
+        set("PROCID LOCALID NODEID", &0);
+        set("CPUS_ON_NODE JOB_CPUS_PER_NODE", &launch.cpus);
+        set("TASKS_PER_NODE", &launch.tasks);
+        if self.restarts > 0 {
+            set("RESTART_COUNT", &self.restarts);
+        }
+        if let Some(task) = self.task {
+            set("ARRAY_JOB_ID", &task.array);
+            set("ARRAY_TASK_ID", &task.index);
+        }
+        let all = all.into_iter().map(|(name, value)| (format!("SLURM_{name}"), value));
+        all.chain([("SLURMD_NODENAME".into(), host.clone())]).collect()
+    }
+
+    /// Fills in a pattern for the script, or for the task of this rank in a step of `srun`.
+    #[must_use]
+    pub fn file_name(&self, pattern: &str, step: Option<u64>, rank: u32) -> String {
+        if pattern.contains('\\') {
+            return pattern.replace('\\', "");
+        }
+        let (mut name, mut rest) = (String::new(), pattern);
+        while let Some((before, after)) = rest.split_once('%') {
+            let (digits, tail) = after.split_at(after.bytes().take_while(u8::is_ascii_digit).count());
+            let width = digits.parse().unwrap_or(0).min(MAX_DIGITS);
+            let padded = |number: u64| format!("{number:0width$}");
+            let mut tail = tail.chars();
+            name += before;
+            name += &match (tail.next(), step) {
+                (Some('%'), _) => "%".into(),
+                (Some('J'), Some(step)) => format!("{}.{step}", padded(self.number)),
+                (Some('j' | 'J'), _) => padded(self.number),
+                (Some('A'), _) => padded(self.task.map_or(self.number, |task| task.array)),
+                (Some('a'), _) => padded(self.task.map_or(NO_TASK, |task| task.index).into()),
+                (Some('s'), _) => step.map_or("batch".into(), padded),
+                (Some('t'), _) => padded(rank.into()),
+                (Some('n'), _) => padded(0),
+                (Some('N'), _) => self.host.clone(),
+                (Some('u'), _) => self.launch.user.clone(),
+                (Some('x'), _) => self.launch.name.clone(),
+                (other, _) => format!("%{digits}{}", String::from_iter(other)),
+            };
+            rest = tail.as_str();
+        }
+        name + rest
+    }
+}

@@ -1,0 +1,117 @@
+use super::*;
+
+fn parse(text: &str) -> Result<PipelineFile, String> {
+    PipelineFile::parse(Path::new("p.yaml"), text).map_err(|failure| failure.message)
+}
+
+/// A file whose second step has these lines, from line 4 on.
+fn with_step(lines: &str) -> String {
+    format!("steps:\n  a: {{run: make, outputs: x}}\n  b:\n    {}\n", lines.replace('\n', "\n    "))
+}
+
+fn step(lines: &str) -> Value {
+    parse(&with_step(lines)).unwrap().submission()["steps"][1].clone()
+}
+
+#[test]
+fn a_value_is_text_unless_its_key_needs_another_type() {
+    let step = step(
+        "run: true\nenv:\n  V: 1.10\n  C: no\n  N: null\n  E:\nargs: [007, ~]\ncache: yes\nnice: 3\nneeds: a\nretry: {not_exit_codes: 2}",
+    );
+    assert_eq!(step["env"], json!({"V": "1.10", "C": "no", "N": "null", "E": ""}));
+    let others = ["payload", "args", "cache", "nice", "needs", "retry", "max_attempts"].map(|key| &step[key]);
+    assert_eq!(json!(others), json!(["true", ["007", "~"], true, 3, ["a"], {"not_exit_codes": [2]}, null]));
+}
+
+#[test]
+fn a_script_stops_at_its_first_failure_and_has_its_item_in_a_variable() {
+    for (lines, payload) in [
+        ("run: |\n  false\n  true", "set -e; false\ntrue\n"),
+        ("run: |\n  #!/bin/bash\n  false; true", "#!/bin/bash\nset -e; false; true\n"),
+        ("run: find -exec wc {} +", "find -exec wc {} +"),
+        ("run: cp {} {/.}.out\neach: a:*", r#"cp "${EACH}" "${EACH_STEM}".out"#),
+        ("run: d = {}; f(argv)\neach: a:*\nclass: python\nargs: '{}'", "d = {}; f(argv)"),
+    ] {
+        assert_eq!(step(lines)["payload"], payload);
+    }
+}
+
+#[test]
+fn braces_that_look_like_a_forgotten_item_get_a_warning() {
+    for (lines, warnings) in [
+        ("run: echo {} > out", 1),
+        ("run: wc \"{/.}.txt\"", 1),
+        ("run: x\nargs: '{}'", 1),
+        ("run: x\neach: a:*\nstdin: load {}", 1),
+        ("run: find . -exec wc {} +\n\n# note", 0),
+        ("run:\n  ls |xargs -I{} wc {}", 0),
+        ("run: >\n  awk '{} END {print NR}'\n  x", 0),
+        ("run: echo '{}' '{\"a\":{}}'\nstdin: '{}'", 0),
+        ("run: 'd = {}' # note\n\nclass: python", 0),
+        ("run: echo ${#} {}\neach: a:*\nstdin: '[{}]'", 0),
+    ] {
+        assert_eq!(parse(&with_step(lines)).unwrap().warnings.len(), warnings, "{lines}");
+    }
+}
+
+#[test]
+fn final_steps_are_those_whose_outputs_no_step_gets() {
+    for (link, expected) in [("needs: a", &["b"][..]), ("each: a:*", &["b"]), ("after: a", &["a", "b"])] {
+        assert_eq!(
+            parse(&with_step(&format!("run: x\noutputs: ./y\n{link}"))).unwrap().final_steps(),
+            expected
+        );
+    }
+}
+
+#[test]
+fn an_error_names_line_and_key() {
+    let in_step = [
+        ("run: x\nmemory: much", ":5: steps.b.memory: must be a size"),
+        ("run: x\ninput: y", ":5: steps.b.input: is not a key of a step; did you mean"),
+        ("run: x\nrun: y", ":5: steps.b.run: is given twice, first in line 4"),
+        ("run: x\nneeds:\n- a\n- c", ":7: steps.b.needs[1]: "),
+        ("run: x\ninputs: [absent]", ":5: steps.b.inputs[0]: absent: No such file"),
+        ("run: x\ninputs: a, b", "write several as [a, b]"),
+        ("run: x\nenv: {RATE: 0,19}", ":5: steps.b.env.19: has no value; between braces"),
+        ("needs: a", ":3: steps.b.run: is required"),
+        ("run: [x, y]", ":4: steps.b.run: must be a command"),
+        ("run: sh -c 'wc {}'\neach: a:*", ":4: steps.b.run: {} would be code for sh"),
+        ("run: open('{}')\neach: a:*\nclass: python", ":4: steps.b.run: {} is replaced only in shell"),
+        ("run: echo a\n  echo b", ":4: steps.b.run: has several lines"),
+        ("run:\n  'echo a\n  echo b'", ":4: steps.b.run: has several lines"),
+        ("run: x\noutputs: '{}.out'", ":5: steps.b.outputs: {} stands for an item only"),
+        ("run: x\nstdin: '{}'\neach: a:*", ":5: steps.b.stdin: {} is not replaced"),
+        ("run: x > {#}.out\neach: a:*", ":4: steps.b.run: {#} is not replaced"),
+        ("run: ! grep x y", ":4: a value that begins with ! needs quotes"),
+        ("run: x\noutputs: [*.txt]", "put a value in quotes"),
+        ("run: x\noutputs: [{}.txt]", "put a value in quotes"),
+    ];
+    let whole = [
+        ("", "p.yaml: steps: must have steps"),
+        ("steps:\n- run: x", ":1: steps: must have steps"),
+        ("cron: 61 * * * *", ":1: cron: "),
+        ("\ncorn: x", ":2: corn: is not a key"),
+        ("steps:\n\ta: {run: x}", "not tabs"),
+        ("steps:\n  a:\n    run: x\n\tnice: 1", "not tabs"),
+        ("steps:\n  a: {run: x}\n  a: {run: y}", ":3: steps.a: is given twice"),
+        ("steps:\n  a: {run: cut -f1,2 x}", "a comma needs quotes"),
+        ("steps:\n  a: {run: x}\n---\nname: b", ":4: a second document"),
+    ];
+    let all = in_step
+        .map(|(lines, part)| (with_step(lines), part))
+        .into_iter()
+        .chain(whole.map(|(text, part)| (text.to_string(), part)));
+    let messages = all.map(|(text, part)| (parse(&text).err().unwrap_or_default(), part));
+    assert_eq!(messages.filter(|(message, part)| !message.contains(part)).collect::<Vec<_>>(), []);
+}
+
+#[test]
+fn a_file_is_read_as_editors_of_windows_save_it() {
+    let (folder, text) = (tempfile::tempdir().unwrap(), with_step("run: |\n  echo ñ\n  make"));
+    let (path, saved) = (folder.path().join("p.yaml"), format!("\u{feff}{}", text.replace('\n', "\r\n")));
+    for bytes in [saved.encode_utf16().flat_map(u16::to_le_bytes).collect(), saved.into_bytes()] {
+        std::fs::write(&path, bytes).unwrap();
+        assert_eq!(PipelineFile::read(&path).unwrap().submission(), parse(&text).unwrap().submission());
+    }
+}

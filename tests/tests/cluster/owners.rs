@@ -1,0 +1,77 @@
+//! What differs for the owner of a job: the values of its variables, `latest`, names of batches, and lists of schedules.
+
+use serde_json::{Value, json};
+use tests::client::id;
+use tests::process::understudy;
+
+use crate::roles::USERS;
+use crate::team::{Team, Visitor, token, token_file};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_owner_and_admins_see_values_of_variables() {
+    let team = Team::start(&token_file(&USERS)).await;
+    let anna = Visitor::with_token(&team.node(1), "anna");
+    let mut job = json!({"class": "sh", "payload": "true", "env": {"DB": "marker-1"}, "client_env": {"VIRTUAL_ENV": "/marker-2"}});
+    let made = anna.may("POST", "/jobs", job.clone()).await;
+    anna.may("PUT", "/schedules/one", json!({"cron": "@yearly", "job": job})).await;
+    job["name"] = json!("first");
+    anna.may("PUT", "/schedules/steps", json!({"cron": "@yearly", "pipeline": {"steps": [job]}})).await;
+    let (page, fields) = (format!("/jobs/{}", id(&made)), format!("/jobs/{}/fields", id(&made)));
+    for url in [team.node(1), team.node(2), team.web.url()] {
+        for (name, _) in USERS {
+            let (visitor, sees) = (Visitor::with_token(&url, name), ["anna", "ops"].contains(&name));
+            for path in [&fields, "/schedules/one", "/schedules/steps"] {
+                let shown = visitor.may("GET", path, Value::Null).await.to_string();
+                assert!(shown.contains("\"DB\"") && shown.contains("marker-") == sees, "{name}: {shown}");
+            }
+            assert_eq!(visitor.page(&page).await.contains("marker-1"), sees, "{name} at {url}");
+        }
+    }
+    let other = Visitor::with_token(&team.node(1), "jiří");
+    for path in [&format!("/jobs/new?from={}", id(&made)), "/schedules/one", "/schedules/steps"] {
+        assert!(!other.page(path).await.contains("marker-"), "{path}");
+    }
+    let mut copy = other.may("GET", &fields, Value::Null).await;
+    copy["submitter"] = Value::Null;
+    let (status, refusal) = other.send("POST", "/api/v1/jobs", copy).await;
+    assert_eq!((status, &refusal["errors"][0]["field"]), (422, &json!("env.DB")), "{refusal}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_prefer_what_the_token_owns_and_find_the_schedules_of_who_has_left() {
+    let team = Team::start(&token_file(&USERS)).await;
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let typed = |name: &str, line: &str| {
+        std::fs::write(&file, token(name)).expect("it is written");
+        let mut command = understudy();
+        command.args(["--server", &team.node(1), "--token-file"]).arg(file.path());
+        let ended = command.args(line.split(' ')).output().expect("it runs");
+        assert!(ended.status.success(), "{line}: {ended:?}");
+        String::from_utf8(ended.stdout).expect("text")
+    };
+    let mut batches = Vec::new();
+    for name in ["anna", "anna", "jiří"] {
+        let visitor = Visitor::with_token(&team.node(1), name);
+        let made = visitor.may("POST", "/jobs/batch?name=sweep", json!([{"class": "echo"}])).await;
+        batches.push(made["batch"].as_str().expect("an id").to_string());
+    }
+    for line in ["--json job latest", "--json batch show latest", "--json batch show sweep"] {
+        for (name, batch) in [("anna", 1), ("jiří", 2), ("grafana", 2)] {
+            assert!(typed(name, line).contains(&batches[batch]), "{name}: {line}");
+        }
+    }
+    for (name, owner) in [("a", "anna"), ("b", "gone"), ("c", "gone")] {
+        typed(
+            "ops",
+            &format!("schedule add @yearly echo hi --timezone UTC --name {name} --submitter {owner}"),
+        );
+    }
+    assert_eq!(typed("ops", "schedule pause --submitter gone"), "b: paused\nc: paused\n");
+    assert_eq!(typed("ops", "schedule list").matches("gone (no token)").count(), 2);
+    let decomposed = "jir\u{30c}i\u{301}";
+    typed("ops", &format!("schedule add @yearly echo hi --timezone UTC --name d --submitter {decomposed}"));
+    assert_eq!(typed("jiří", &format!("schedule pause --submitter {decomposed}")), "d: paused\n");
+    assert!(typed("ops", &format!("--json jobs --submitter {decomposed}")).contains(&batches[2]));
+    let of_anna = typed("ops", "schedule list --submitter anna");
+    assert!(of_anna.trim_end().ends_with("anna") && !of_anna.contains("paused"), "{of_anna}");
+}

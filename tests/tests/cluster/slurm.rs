@@ -1,0 +1,120 @@
+//! Slurm's commands. What the cases in `tests/slurm` must print was recorded from Debian's Slurm by `scripts/slurm-compare`.
+
+use std::fs;
+use std::path::Path;
+
+use tempfile::TempDir;
+use tests::process::{program, without_settings};
+use tests::source::root;
+use tests::{Cluster, Plan, understudy};
+
+/// A cluster, the links in `bin`, and an empty folder `work`.
+struct Site {
+    cluster: Cluster,
+    folder: TempDir,
+}
+
+fn install(folder: &Path) -> bool {
+    understudy().args(["slurm", "install"]).arg(folder).output().expect("the program runs").status.success()
+}
+
+impl Site {
+    async fn start(nodes: usize, isolates: bool) -> Self {
+        let folder = tempfile::tempdir().expect("a folder");
+        let work = folder.path().join("work");
+        fs::create_dir(&work).expect("a folder");
+        assert!(install(&folder.path().join("bin")));
+        let mut plan = Plan::of(nodes);
+        if isolates {
+            plan = plan.flag("--isolate").flag(format!("--isolate-write={}", work.display()));
+        }
+        Self { cluster: Cluster::start(plan).await, folder }
+    }
+
+    /// Our links come before those of a Slurm that may be installed.
+    fn check(&self, script: &str, expected: &str) {
+        let folder = self.folder.path();
+        fs::write(folder.join("case.sh"), script).expect("a file");
+        let mut run = without_settings(root().join("tests/slurm/run-case"));
+        run.current_dir(folder).args(["case.sh", "work"]).env_clear().env("PROGRAM", program());
+        run.env("PATH", format!("{}/bin:/usr/bin:/bin", folder.display()))
+            .env("UNDERSTUDY_SERVER", self.cluster.urls());
+        let ended = run.output().expect("bash runs");
+        let [printed, errors] = [&ended.stdout, &ended.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+        let difference =
+            printed.lines().zip(expected.lines()).find(|(printed, expected)| printed != expected);
+        assert!(printed == expected, "printed and expected: {difference:?}\n{printed}\n{errors}");
+    }
+}
+
+async fn as_under_slurm(case: &str, isolates: bool) {
+    if std::thread::available_parallelism().map_or(1, usize::from) < 2 {
+        return tests::needs::not_run("one core");
+    }
+    let read = |ending| {
+        fs::read_to_string(root().join(format!("tests/slurm/cases/{case}.{ending}"))).expect("a case")
+    };
+    Site::start(1, isolates).await.check(&read("sh"), &read("out"));
+}
+
+macro_rules! cases {
+    ($($case:ident)*) => {
+        $(#[tokio::test]
+        async fn $case() {
+            as_under_slurm(stringify!($case), false).await;
+        })*
+    };
+}
+cases!(arrays directives files refusals requeue signals states steps variables);
+
+#[tokio::test]
+async fn srun_and_requeue_work_in_a_sandbox_that_hides_the_links() {
+    if tests::needs::bubblewrap() {
+        as_under_slurm("steps", true).await;
+        as_under_slurm("requeue", true).await;
+    }
+}
+
+#[test]
+fn install_can_be_repeated_and_overwrites_nothing() {
+    let [ours, theirs] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    assert!(install(ours.path()) && install(ours.path()));
+    fs::write(theirs.path().join("srun"), "theirs").unwrap();
+    assert!(!install(theirs.path()));
+    assert_eq!(fs::read_dir(theirs.path()).unwrap().count(), 1);
+    assert_eq!(fs::read_to_string(theirs.path().join("srun")).unwrap(), "theirs");
+}
+
+#[tokio::test]
+async fn a_job_shows_why_it_failed_but_not_its_environment() {
+    let site = Site::start(1, false).await;
+    let script = r#"
+        PASSWORD=sesame run -o logs/out --wrap 'seq 5000; echo "${#PASSWORD} letters"; exit 1'
+        "$PROGRAM" job "%$job" --json | grep -o '6 letters\|sesame' | uniq
+        id=$("$PROGRAM" job "%$job" --json | grep -oE '[0-9A-Z]{26}' | head -1)
+        curl -s "$UNDERSTUDY_SERVER/api/v1/jobs/$id/"{fields,payload} | grep -o 'seq 5000\|sesame' | uniq
+        run -o logs/out/below --wrap true
+        "$PROGRAM" job "%$job" | grep -om1 'error: logs/out/below'
+        sbatch -d afterok:999 --wrap true 2>&1"#;
+    site.check(script, "6 letters\nseq 5000\nerror: logs/out/below\nsbatch: error: --dependency: Invalid job id specified: 999\n");
+}
+
+#[tokio::test]
+async fn a_retried_task_stays_in_its_array() {
+    let script = r#"
+        sbatch -QW --array=5-7 --wrap 'echo $SLURM_ARRAY_JOB_ID $SLURM_JOB_ID; echo $SLURM_JOB_ID | grep -q [135]'
+        for round in 2 3; do "$PROGRAM" batch retry %1; "$PROGRAM" wait --batch %1; done >/dev/null 2>&1
+        grep . slurm-*
+        "$PROGRAM" job 2 2>&1 | grep -o 'that number is %2'"#;
+    let expected = "slurm-1_5.out:1 1\nslurm-1_6.out:1 5\nslurm-1_7.out:1 3\nthat number is %2\n";
+    Site::start(1, false).await.check(script, expected);
+}
+
+#[tokio::test]
+async fn a_node_without_a_majority_lists_nothing() {
+    let mut site = Site::start(3, false).await;
+    site.check("sbatch -QH --wrap true; squeue -ho %T", "PENDING\n");
+    site.cluster.kill(2);
+    site.cluster.kill(3);
+    site.check("timeout 2 squeue -ho %T || echo no answer", "no answer\n");
+}
