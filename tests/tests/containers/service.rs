@@ -102,6 +102,30 @@ sed -i '' /etc/understudy/token
 systemctl reload understudy
 touch /srv/lab/end
 /root/understudy wait "$job"
+
+# The command of a cancelled job uses its grace period.
+job=$(/root/understudy submit sh 'trap "sleep 0.5; touch saved; exit" TERM; touch traps; while :; do sleep 0.1; done' \
+  --workdir /srv/lab --kill-grace 10m --at-most-once)
+timeout 60 sh -c 'until [ -e /srv/lab/traps ]; do sleep 0.1; done'
+/root/understudy cancel "$job"
+timeout 60 sh -c 'until [ -e /srv/lab/saved ]; do sleep 0.1; done'
+
+cd "$(mktemp -d)"
+/root/understudy pipeline run /given/pipeline/report.yaml
+/given/pipeline/split /given/pipeline/data.csv
+for part in parts/*; do /given/pipeline/fit "$part"; done | cmp - report.txt
+
+cat >call.py <<END
+from understudy import Cluster
+
+def sees(path):
+    import os
+    return os.path.exists(path)
+
+with Cluster() as cluster:
+    assert list(cluster.map(sees, ["/srv/lab", "/etc/understudy/token"])) == [True, False]
+END
+PYTHONPATH=/given/src python3 call.py
 "#;
 
 /// `init --service` with the package, and after a purge with the program alone, which root has in its home folder.
@@ -171,6 +195,8 @@ fn the_service_sends_mail_as_the_manual_says_keeps_jobs_through_a_reload_and_is_
     }
     let given = tempfile::tempdir().expect("a folder");
     output(Command::new(root().join("scripts/package-deb")).arg("--node").arg(program()).arg(given.path()));
+    let sources = ["examples/pipeline", "clients/python/src"].map(|folder| root().join(folder));
+    output(Command::new("cp").arg("-r").args(sources).arg(given.path()));
     let manual = std::fs::read_to_string(root().join("docs/webhooks.md")).expect("the manual");
     let give = |file: &str, word: &str| {
         let blocks = manual.split("\n```").skip(1).step_by(2).filter_map(|block| block.split_once('\n'));
