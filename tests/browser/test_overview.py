@@ -105,6 +105,8 @@ class Failures(OverviewTest):
         row = self.new_row(page, before)
         self.succeeded(row, "1 23")
         row.get_by_role("link").click()
+        # Only the style sheet keeps tabs, and it arrives after the text.
+        page.wait_for_url(re.compile("/jobs/"))
         self.assertIn("1\t23", page.locator(".output li").first.inner_text())
 
     def test_the_row_of_a_job_that_timed_out_says_how_far_it_came(self):
