@@ -267,10 +267,17 @@ impl ClusterConfig {
 }
 
 /// The newest level that the program of this run knows. In every fourth simulation, the nodes that form the cluster begin with
-/// a program of one or two levels less, and are updated when they restart.
+/// the program of an earlier release, and are updated when they restart.
 pub(crate) fn level(config: ClusterConfig, node: &Node) -> u16 {
     let is_old = config.has_old_programs() && host_of(node.id) < FIRST_NODES && node.boot == Boot(1);
-    if is_old { protocol::LEVEL - 1 - u16::from(config.seed % 8 == 6) } else { protocol::LEVEL }
+    if !is_old {
+        return protocol::LEVEL;
+    }
+    match config.seed % 16 {
+        2 => protocol::LEVEL - 1,
+        10 => 2,
+        _ => 1,
+    }
 }
 
 /// Creates the settings of a run.

@@ -35,6 +35,7 @@
 //! | 3 | [`crate::absence`]: [`crate::Command::Silent`], [`crate::Command::KeepTime`], [`crate::AttemptDetails::started_clock_ms`] |
 //! | 3 | [`RESTART_LEVEL`]: [`crate::Command::Restart`], [`crate::Command::Adopt`], their requests, [`crate::FactKind::Continued`] |
 //! | 3 | [`EPHEMERAL_LEVEL`]: [`crate::ClusterChange::Ephemeral`], [`crate::Request::JoinEphemeral`] |
+//! | 4 | all that 0.5.0 adds |
 //!
 //! The ledger holds the level of its cluster. The leader raises it when all members know the next one. **Whatever is new is
 //! used only after that:** a command, a field of a job, a kind of fact, a piece of a snapshot, a message or a request. So
@@ -46,7 +47,7 @@
 //! [`crate::job_extensions`], and no change of anything that earlier levels write.
 
 /// The newest level that this program knows.
-pub const LEVEL: u16 = if cfg!(feature = "next-level") { 4 } else { 3 };
+pub const LEVEL: u16 = if cfg!(feature = "next-level") { 5 } else { 4 };
 
 /// From this level on, batches have a record.
 pub const BATCH_LEVEL: u16 = 1;
