@@ -4,10 +4,16 @@ use std::fmt::Debug;
 
 use bytes::Bytes;
 use file_policy::{CopyState, FileNode, FileNodes, FileOwner, Purpose, Question, Reply, Room};
-use fixtures::{V0_1_0, V0_2_0, V0_3_0};
+use fixtures::{V0_1_0, V0_2_0, V0_3_0, V0_4_0};
+use http_service::invitation::{
+    Admission, Applicant, Application, InvitationCode, InvitationKind, NewNode, NodeAdmission, Replica,
+    invitation_id,
+};
+use http_service::{CertificateRequest, PeopleList};
 use protocol::{FileSum, NodeId};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 use storage::SyncRequest;
 
 use crate::bulk::BulkRequest;
@@ -107,4 +113,87 @@ fn a_request_to_join_and_its_answer_are_read() {
     assert!(member.member().is_some() && answer.ids().is_some());
     check_json("join: request", &JoinRequest { member, level: 1 });
     check_json("join: answer", &answer);
+}
+
+/// Checks that JSON of 0.4.0 and later releases is read as `value`, for types that have no `Debug`.
+fn check_json_of_setup<T: Serialize + DeserializeOwned>(name: &str, value: &T) {
+    let shown = serde_json::to_value(value).unwrap();
+    let text = shown.to_string();
+    for release in V0_4_0.and_later() {
+        let read: T = serde_json::from_slice(&release.message(name, &text, text.as_bytes())).unwrap();
+        assert_eq!(serde_json::to_value(read).unwrap(), shown, "{name} of {release:?}");
+    }
+}
+
+#[test]
+fn applications_with_an_invitation_and_their_answers_are_read() {
+    let node = NewNode {
+        name: "worker1".to_owned(),
+        is_ephemeral: true,
+        hosts: vec!["node.example".to_owned(), "10.0.0.7".to_owned()],
+        ports: vec![3002, 9990],
+        greeting: "a5".repeat(16),
+    };
+    let applicants = [Applicant::Person("01".repeat(32)), Applicant::Node(node)];
+    let applications = applicants.map(|applicant| Application { secret: "02".repeat(16), applicant });
+    check_json_of_setup("admission: applications", &applications);
+    let links = vec!["node.example:9990".to_owned(), "node.example:9991".to_owned()];
+    let admission = Admission {
+        authority: "certificate".to_owned(),
+        replicas: vec![Replica { name: "master".to_owned(), http: "node.example:3002".to_owned(), links }],
+        person: Some(("zoë".to_owned(), "own".to_owned())),
+        node: Some(NodeAdmission {
+            host: "10.0.0.7".to_owned(),
+            cluster_key: "key of the cluster".to_owned(),
+            secrets_key: Some("key of the secrets".to_owned()),
+            token: "token".to_owned(),
+            authority_key: Some("key of the authority".to_owned()),
+            settings: "[cluster]\nvoters = 5\n".to_owned(),
+        }),
+    };
+    check_json_of_setup("admission: answer", &admission);
+    let request = json!({"public_key": "a5".repeat(32), "hosts": ["node.example", "10.0.0.7"]});
+    let request: CertificateRequest = serde_json::from_value(request).unwrap();
+    check_json_of_setup("request for a certificate", &request);
+}
+
+#[test]
+fn printed_invitations_are_read_with_their_secret_and_their_authority() {
+    for release in V0_4_0.and_later() {
+        let (home, expected) = (release.unpack("setup"), release.expected("setup"));
+        let authority = http_service::Authority::fingerprint_in(&home.path().join("node/ca.pem")).unwrap();
+        let open = expected["invitations"].as_array().unwrap();
+        for kind in [InvitationKind::Node, InvitationKind::Ephemeral, InvitationKind::User] {
+            let code: InvitationCode = expected["codes"][kind.word()].as_str().unwrap().parse().unwrap();
+            assert_eq!((code.kind, code.authority), (kind, authority));
+            let id = invitation_id(&code.hash());
+            assert!(
+                open.iter().any(|open| open["id"] == id && open["kind"] == kind.word()),
+                "{id}: {open:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn the_copy_of_the_people_is_read_with_the_token_of_a_saved_login() {
+    for release in V0_4_0.and_later() {
+        let (home, expected) = (release.unpack("setup"), release.expected("setup"));
+        let read = |name: &str| std::fs::read_to_string(home.path().join(name)).unwrap();
+        let list: PeopleList = serde_json::from_str(&read("n1/people.json")).unwrap();
+        assert!(list.of.cluster == expected["cluster"] && list.of.version > 0, "{list:?}");
+        let people = expected["people"].as_array().unwrap();
+        for person in people {
+            let is_theirs =
+                |(name, role): &&(String, String)| person["name"] == *name && person["role"] == *role;
+            assert_eq!(
+                Value::from(list.tokens.values().filter(is_theirs).count()),
+                person["tokens"],
+                "{person}"
+            );
+        }
+        let token = read(&format!("config/understudy/logins/{}/token", expected["login"].as_str().unwrap()));
+        let hash = http_service::secret::hash_text(token.trim().as_bytes());
+        assert_eq!(list.tokens[&hash], ("anna".to_owned(), "submit".to_owned()));
+    }
 }

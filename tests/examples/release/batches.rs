@@ -53,11 +53,12 @@ impl Writer {
         self.batch_ended(&short, 1).await;
     }
 
-    /// Returns the id of the batch.
+    /// Submits a batch, or a pipeline if the request has steps. Returns the id of the batch.
     pub async fn submit_batch(&mut self, request: Value) -> String {
         // Where tests repeat the request, no webhook is allowed.
         let key = request["webhook"].is_null().then(|| format!("batch {}", self.batches.len()));
-        let post = self.cluster().request(Method::POST, 1, "/api/v1/jobs/batch").json(&request);
+        let path = if request["steps"].is_array() { "/api/v1/pipelines" } else { "/api/v1/jobs/batch" };
+        let post = self.cluster().request(Method::POST, 1, path).json(&request);
         let post = key.iter().fold(post, |post, key| post.header("Idempotency-Key", key));
         let (status, accepted) = answer(post).await.expect("an answer");
         assert_eq!(status, 201, "{accepted}");

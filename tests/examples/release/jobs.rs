@@ -10,7 +10,7 @@ pub type Case = (&'static str, Value);
 /// A class without workers.
 pub const NOBODY: &str = "nobody-serves-this";
 /// Succeeds at its second attempt, after the first was lost with its node.
-const LOST_ONCE: &str = "[ \"$UNDERSTUDY_ATTEMPT\" = 1 ] && exec sleep 600; echo again";
+pub const LOST_ONCE: &str = "[ \"$UNDERSTUDY_ATTEMPT\" = 1 ] && exec sleep 600; echo again";
 
 /// A job that adds 5 MiB to the log: outputs of failed attempts, which are stored in no other file.
 pub fn filler() -> Value {
@@ -101,6 +101,32 @@ pub fn ending_of_level_2() -> Vec<Case> {
             "final failure",
             json!({"class": "sh", "payload": "exit 127", "requires": {"at": "master"}, "max_attempts": 5}),
         ),
+    ]
+}
+
+/// Jobs that end without further requests, with what level 3 added.
+pub fn ending_of_level_3() -> Vec<Case> {
+    let metadata = json!({"in.txt": {"mode": "440", "mtime": "1000000000.5"}});
+    vec![
+        (
+            "gets the limits of its submitter",
+            json!({"class": "sleep", "payload": "100ms", "submitter": "anna", "cpu": 0.5, "resources": {"gpu": 0.5}}),
+        ),
+        (
+            "modes and times",
+            json!({
+                "class": "sh", "payload": "cp -p in.txt out.txt", "files": {"in.txt": "YgphCg=="}, "file_metadata": metadata,
+                "outputs": ["out.txt"], "lost_after": "auto",
+            }),
+        ),
+    ]
+}
+
+/// Jobs that wait for a protection that no node offers.
+pub fn waiting_of_level_3() -> Vec<Case> {
+    vec![
+        ("waits for isolation", json!({"class": "sh", "payload": "true", "isolated": true})),
+        ("waits for an image", json!({"class": "sh", "payload": "true", "image": "debian-13"})),
     ]
 }
 

@@ -16,15 +16,26 @@ use tests::{Clocks, Cluster, Plan, eventually};
 use crate::batches::SubmittedBatch;
 use crate::jobs::{self, Case};
 use crate::node_log::PackedLines;
+use crate::secrets;
 use crate::webhooks::Receivers;
 
 const WITHIN: Duration = Duration::from_secs(20);
 /// The level that a cluster of the release has.
-const LEVEL: u64 = 2;
+const LEVEL: u64 = 3;
+/// The settings after the recovery, without the short retention of the plan.
+const SETTINGS: &str = r#"
+[limits.default]
+open = 5000
+[limits.submitter.anna]
+running = 8
+timeout = "2h"
+memory = "256MiB"
+priority = 6
+"#;
 
 /// A submitted job.
 pub struct Submitted {
-    name: String,
+    pub name: String,
     key: Option<String>,
     submission: Value,
     pub id: String,
@@ -41,7 +52,7 @@ pub struct Writer {
     pub schedules: Vec<(Option<String>, Value)>,
 }
 
-/// A voter and a learner. Node 3 joins later, as a worker outside consensus.
+/// A voter and a learner. Node 3 joins later, as a worker outside consensus, and then ephemeral ones.
 fn plan() -> Plan {
     let headers = |name: &str| format!("env=c,threads=8,at={name}");
     Plan::of(2)
@@ -88,6 +99,7 @@ pub async fn write(release: &Path) {
     writer.lose_node().await;
     writer.add_worker().await;
     writer.use_level_2("brzy").await;
+    writer.use_level_3("brzy").await;
     let lab = writer.lab().await;
     let _evaluations = writer.evaluate().await;
     writer.submit_all(jobs::waiting()).await;
@@ -106,6 +118,8 @@ pub async fn write(release: &Path) {
     writer.end_behind_snapshot().await;
     writer.begin(jobs::running("master")).await;
     let expected = writer.expected(&forgotten, &packed).await;
+    writer.keep_backup(release).await;
+    writer.keep_handover(release);
     let cluster = &mut writer.backend.cluster;
     println!("The block of ports begins at {}", cluster.node(1).url());
     cluster.kill(1);
@@ -118,6 +132,17 @@ pub async fn write(release: &Path) {
 impl Writer {
     pub fn cluster(&self) -> &Cluster {
         &self.backend.cluster
+    }
+
+    pub fn cluster_mut(&mut self) -> &mut Cluster {
+        &mut self.backend.cluster
+    }
+
+    /// Reads a path below `/api/v1`, which must exist.
+    pub async fn get(&self, path: &str) -> Value {
+        let (status, answer) = self.cluster().get(1, &format!("/api/v1{path}")).await.expect("an answer");
+        assert!(status.is_success(), "{path}: {answer}");
+        answer
     }
 
     /// Sends a request below `/api/v1` that must succeed.
@@ -155,9 +180,9 @@ impl Writer {
 
     /// Recovers node 1 from its disk as a new cluster. Node 2 joins again.
     async fn recover(&mut self) {
+        self.write_settings();
         let cluster = &mut self.backend.cluster;
         cluster.all().for_each(|k| cluster.kill(k));
-        fs::write(cluster.folder().join("understudy.toml"), "").expect("the settings can be changed");
         let data = cluster.node(1).data.clone();
         let mut recover = tests::understudy();
         recover.args(["recover", "--yes", "--from"]).arg(&data).stdout(Stdio::null());
@@ -224,7 +249,7 @@ impl Writer {
     }
 
     /// Submits jobs and waits until all of them run.
-    async fn begin(&mut self, cases: Vec<Case>) -> Vec<String> {
+    pub async fn begin(&mut self, cases: Vec<Case>) -> Vec<String> {
         let ids = self.submit_all(cases).await;
         for id in &ids {
             self.cluster().runner(&self.cluster().client(1), id, 1).await;
@@ -272,6 +297,7 @@ impl Writer {
         self.submit_batches().await;
         self.make_due_schedules("pozdě").await;
         self.use_level_2("pozdě").await;
+        self.use_level_3("pozdě").await;
         self.correct_time().await;
     }
 
@@ -285,13 +311,40 @@ impl Writer {
         self.retry_schedule(name).await;
     }
 
-    async fn add_worker(&mut self) {
-        let cluster = &mut self.backend.cluster;
-        let k = cluster.add();
-        // That has written the short retention of the plan again.
-        fs::write(cluster.folder().join("understudy.toml"), "").expect("the settings can be changed");
-        cluster.restart(k);
-        cluster.whole().await;
+    /// The name of the schedule begins with `name`.
+    async fn use_level_3(&mut self, name: &str) {
+        self.end_all(jobs::ending_of_level_3()).await;
+        self.submit_all(jobs::waiting_of_level_3()).await;
+        let reader = self.reader_of_secrets_and_results().await;
+        self.restart_worker(&reader).await;
+        self.run_pipelines(name).await;
+        self.share_fields().await;
+        self.change_files().await;
+        self.use_ephemeral_nodes().await;
+    }
+
+    /// Adds a node without starting it.
+    pub fn add_node(&mut self) -> usize {
+        let k = self.backend.cluster.add();
+        // That has written the settings of the plan again.
+        self.write_settings();
+        k
+    }
+
+    fn write_settings(&self) {
+        let folder = self.cluster().folder();
+        let key_file = folder.join("secrets.key");
+        fs::write(&key_file, secrets::KEY).expect("the key can be written");
+        let settings = format!("[secrets]\nkey_file = {key_file:?}{SETTINGS}");
+        fs::write(folder.join("understudy.toml"), settings).expect("the settings can be changed");
+    }
+
+    async fn keep_backup(&self, release: &Path) {
+        let asked = self.cluster().request(Method::GET, 1, "/api/v1/backup").send().await;
+        let backup = asked.expect("an answer").error_for_status().expect("a backup").bytes().await;
+        let folder = self.cluster().folder();
+        fs::write(folder.join("backup"), backup.expect("a body")).expect("the backup can be written");
+        crate::pack(release, "backup", folder, &["backup"]);
     }
 
     async fn lose_node(&mut self) {
@@ -304,16 +357,20 @@ impl Writer {
         }
     }
 
-    /// A job with a late second result, and a worker that waits when the node is killed.
+    /// A job with a late second result, and workers that wait when the node is killed. One has a tag in its envelope.
     async fn lab(&mut self) -> Vec<zmq::Socket> {
-        let worker = |identity: &str| {
+        let worker = |identity: &str, registration: &[&str]| {
             let socket = zmq::Context::new().socket(zmq::DEALER).expect("a socket");
             socket.set_identity(identity.as_bytes()).expect("an identity");
             socket.connect(&self.cluster().workers_url(1)).expect("an address");
-            socket.send_multipart(["", "", "překlad"], 0).expect("a registration can be sent");
+            socket.send_multipart(registration, 0).expect("a registration can be sent");
             socket
         };
-        let workers = ["W_dílna-1", "W_dílna-2"].map(worker).into_iter().collect::<Vec<_>>();
+        let workers = vec![
+            worker("W_dílna-1", &["", "", "překlad"]),
+            worker("W_dílna-2", &["", "", "překlad"]),
+            worker("W_dílna-3", &["1234", "", "", "sazba"]),
+        ];
         let id = self.submit("answered twice", job("překlad", "Grüße")).await;
         let client = self.cluster().client(1);
         let mut tasks = Vec::new();
@@ -407,6 +464,9 @@ impl Writer {
             "recorded_s": now.as_secs(), "cluster": status["cluster"], "level": status["level"],
             "forgotten": gone, "jobs": jobs, "batches": self.expected_batches().await,
             "schedules": self.expected_schedules().await, "owed_calls": self.expected_calls(),
+            "secrets": self.get("/secrets").await["items"], "secrets_key": secrets::KEY,
+            "usage": self.get("/usage").await["items"],
+            "tagged_lab_worker": {"identity": "W_dílna-3", "class": "sazba", "tag": "1234"},
             "log": self.expected_log(packed).await,
             "lab_worker": {"identity": "W_dílna-1", "class": "překlad"}, "digest": self.digest().await,
         })

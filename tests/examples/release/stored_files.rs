@@ -9,7 +9,7 @@ use tests::client::{answer, id, job};
 use crate::node::Writer;
 
 /// A job whose result has the folder `out` as a stored file.
-fn leaves_folder(text: &str) -> Value {
+pub fn leaves_folder(text: &str) -> Value {
     json!({"class": "sh", "payload": format!("mkdir out; echo {text} > out/text"), "outputs": ["out/"]})
 }
 

@@ -1,5 +1,7 @@
 //! Data folders of released versions: this version opens them, finds all data in them, and continues.
 
+mod level_3;
+
 use fixtures::{Release, V0_1_0, V0_2_0, V0_3_0};
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -78,6 +80,10 @@ async fn check_kept(cluster: &Cluster, jobs: &[Value]) {
 async fn check_continued(cluster: &Cluster, jobs: &[Value]) {
     for expected in jobs.iter().filter(|expected| expected["job"]["state"] == "running") {
         let asked = &expected["submission"];
+        // The attempt of a silent node is waited for.
+        if asked["lost_after"].is_string() {
+            continue;
+        }
         let state = match (asked["at_most_once"] == true, asked["requires"]["at"] == "master") {
             (true, _) => "failed",
             (false, true) => "succeeded",
@@ -114,8 +120,11 @@ async fn check_lab_worker(cluster: &Cluster, known: &Value) {
     worker.connect(&cluster.workers_url(1)).expect("an address");
     let client = cluster.client(1);
     let asked = client.submit(&job(class, "Grüße")).await;
-    let task =
+    let mut task =
         eventually("the worker has the task", async || worker.recv_multipart(zmq::DONTWAIT).ok()).await;
+    if let Some(tag) = known["tag"].as_str() {
+        assert_eq!(task.remove(0), tag.as_bytes());
+    }
     assert_eq!(task[3], "Grüße".as_bytes());
     worker.send_multipart([b"", &task[1][..], b"", b"pozdravy", class.as_bytes()], 0).expect("a result");
     assert_eq!(client.ended(id(&asked)).await["result"]["output"], "pozdravy");
@@ -128,7 +137,9 @@ async fn check_batches(cluster: &Cluster, batches: &Value) {
         let (_, found) = cluster.get(1, &format!("/api/v1/batches/{}", id(shown))).await.expect("an answer");
         assert!(holds(&found, shown), "{found}\n is not as it was: {shown}");
         let Some(key) = expected["key"].as_str() else { continue };
-        let request = cluster.request(Method::POST, 1, "/api/v1/jobs/batch").header("Idempotency-Key", key);
+        let is_pipeline = expected["request"]["steps"].is_array();
+        let path = if is_pipeline { "/api/v1/pipelines" } else { "/api/v1/jobs/batch" };
+        let request = cluster.request(Method::POST, 1, path).header("Idempotency-Key", key);
         let (status, again) = answer(request.json(&expected["request"])).await.expect("an answer");
         assert_eq!(
             (status.as_u16(), &again["batch"], &again["ids"]),
@@ -161,7 +172,8 @@ async fn schedule(cluster: &Cluster, name: &str) -> Value {
 
 /// Checks that an earlier result still answers the same job.
 async fn check_answers(cluster: &Cluster, jobs: &[Value]) {
-    for expected in jobs.iter().filter(|expected| expected["job"]["answered_by"].is_string()) {
+    let alone = jobs.iter().filter(|expected| expected["submission"].is_object());
+    for expected in alone.filter(|expected| expected["job"]["answered_by"].is_string()) {
         let again = cluster.client(1).submit(&expected["submission"]).await;
         assert_eq!(again["answered_by"], expected["job"]["answered_by"], "{again}");
         assert_eq!(again["result"]["output"], expected["job"]["result"]["output"]);
@@ -248,6 +260,13 @@ async fn check_pauses_and_holds(cluster: &Cluster, jobs: &[Value]) {
     }
 }
 
+/// The silent members of the cluster keep its level from rising.
+async fn check_restart_is_refused(cluster: &Cluster) {
+    let (refused, problem) =
+        cluster.post(1, "/api/v1/nodes/self/restart", &json!({})).await.expect("an answer");
+    assert!(refused == 422 && problem.to_string().contains("after all nodes are updated"), "{problem}");
+}
+
 #[tokio::test]
 async fn a_node_on_the_folder_of_a_released_version_has_every_job_and_takes_new_ones() {
     for release in V0_1_0.and_later() {
@@ -274,16 +293,19 @@ async fn check_node(release: Release) {
     let data = cluster.node(1).data.clone();
     std::fs::create_dir(&data).expect("a data folder");
     release.unpack_to("node", &data);
+    let has_level_3 = expected["level"].as_u64() >= Some(3);
+    if has_level_3 {
+        level_3::give_secrets_key(&mut cluster, &expected);
+    }
     cluster.restart(1);
     cluster.whole().await;
     let status = cluster.status(1).await.expect("it serves");
     assert_eq!(status["cluster"], expected["cluster"]);
     let worker = status["nodes"].as_array().expect("nodes").iter().find(|node| node["name"] == "worker1");
     assert_eq!(worker.map(|node| &node["draining"]), Some(&json!(true)), "{status}");
-    // Its silent members keep the level from rising.
-    let (refused, problem) =
-        cluster.post(1, "/api/v1/nodes/self/restart", &json!({})).await.expect("an answer");
-    assert!(refused == 422 && problem.to_string().contains("after all nodes are updated"), "{problem}");
+    if !has_level_3 {
+        check_restart_is_refused(&cluster).await;
+    }
     check_kept(&cluster, jobs).await;
     check_batches(&cluster, &expected["batches"]).await;
     check_schedules(&cluster, &expected["schedules"]).await;
@@ -298,6 +320,9 @@ async fn check_node(release: Release) {
     for (id, status) in expected["forgotten"].as_object().expect("statuses by id") {
         let (found, job) = cluster.get(1, &format!("/api/v1/jobs/{id}")).await.expect("an answer");
         assert_eq!(&json!(found.as_u16()), status, "{job}");
+    }
+    if has_level_3 {
+        level_3::check(&cluster, &expected).await;
     }
     if let Some(recorded_s) = recorded_s {
         check_times(&mut cluster, &clocks, recorded_s, jobs).await;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use fixtures::{Release, V0_1_0, V0_2_0, V0_3_0};
+use fixtures::{Release, V0_1_0, V0_2_0, V0_3_0, V0_4_0};
 use protocol::{
-    AttemptRef, CallLoss, Fact, FactKind, FailureReason, JobState, LeaderTerm, LossCause, Revision,
-    ScheduleChange,
+    Adjustment, AttemptRef, CallLoss, Fact, FactKind, FailureReason, JobState, LeaderTerm, LossCause,
+    Revision, ScheduleChange,
 };
 
 use crate::level_1::{COUNTS, call_subjects, recent_slots};
@@ -91,6 +91,21 @@ fn of_level_2() -> Vec<FactKind> {
     kinds
 }
 
+fn of_level_3() -> Vec<FactKind> {
+    vec![
+        FactKind::Upgraded { level: 3 },
+        FactKind::Continued { attempt: ATTEMPT, node: NODE },
+        FactKind::Adjusted { job: JOB, adjustment: Adjustment::Requeue(1), priority_before: 4 },
+        FactKind::Requeued {
+            attempt: ATTEMPT,
+            node: NODE,
+            cause: LossCause::Requested,
+            state: JobState::Queued,
+        },
+        FactKind::Expired { job: JOB, reason: FailureReason::Input },
+    ]
+}
+
 /// Checks a block of facts of these kinds, which `first` was the first release to write.
 fn check(first: Release, name: &str, kinds: Vec<FactKind>) {
     let fact = |(kind, n): (FactKind, u32)| {
@@ -110,4 +125,5 @@ fn blocks_of_facts_are_read() {
     check(V0_2_0, "newer losses", causes.map(lost).to_vec());
     check(V0_2_0, "level 1", of_level_1());
     check(V0_3_0, "level 2", of_level_2());
+    check(V0_4_0, "level 3", of_level_3());
 }

@@ -37,7 +37,7 @@ fn stored_files() -> Vec<StoredFile> {
 }
 
 /// A job with every field set.
-fn full_spec_of_level_2() -> JobSpec {
+pub(crate) fn full_spec_of_level_2() -> JobSpec {
     let extensions = JobExtensions {
         user: "zoë".to_string(),
         client_env: BTreeMap::from([("VIRTUAL_ENV".to_string(), "/srv/prostředí".to_string())]),
@@ -53,7 +53,7 @@ fn full_spec_of_level_2() -> JobSpec {
 }
 
 /// An outcome with every field set.
-fn full_outcome_of_level_2() -> Outcome {
+pub(crate) fn full_outcome_of_level_2() -> Outcome {
     let stderr_runs = vec![
         StderrRun { after_output_bytes: 0, bytes: 9 },
         StderrRun { after_output_bytes: 70_000, bytes: 6 },

@@ -4,6 +4,7 @@ mod commands;
 mod facts;
 mod level_1;
 mod level_2;
+mod level_3;
 mod links;
 
 use protocol::{Boot, JobId, NodeId};

@@ -117,3 +117,21 @@ fn addresses(settings: &Settings, with_recodex: bool) -> Vec<(String, u16)> {
     let all = own.into_iter().map(|port| (settings.listen_host.clone(), *port)).chain(recodex);
     all.filter(|(_, port)| *port != 0).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// That version asks this one for its plan, and refuses the restart if a field is missing.
+    #[test]
+    fn a_plan_has_the_fields_that_a_released_version_reads() {
+        for release in fixtures::V0_4_0.and_later() {
+            let recorded = &release.expected("restart")["plan"];
+            let plan = StartPlan::deserialize(recorded).unwrap();
+            let written = serde_json::to_value(plan).unwrap();
+            for (field, value) in recorded.as_object().unwrap() {
+                assert_eq!(written.get(field), Some(value), "{field} of {release:?}");
+            }
+        }
+    }
+}

@@ -109,4 +109,26 @@ mod tests {
         let error = HandoverRecord::decode(&[&[2], &RECORD_1[1..]].concat()).unwrap_err();
         assert!(error.to_string().contains("version 2"), "{error}");
     }
+
+    #[test]
+    fn the_record_of_a_released_version_is_read_with_its_running_program() {
+        for release in fixtures::V0_4_0.and_later() {
+            let expected = release.expected("restart");
+            let bytes = fixtures::from_hex(expected["record"].as_str().unwrap());
+            let record = HandoverRecord::decode(&bytes).unwrap();
+            let job = expected["job"].as_str().unwrap().parse().unwrap();
+            let attempts = [protocol::AttemptRef { job, attempt: 1 }];
+            assert_eq!(record.work.executor.attempts().collect::<Vec<_>>(), attempts);
+            assert_eq!(record.work.core.running().collect::<Vec<_>>(), attempts);
+            assert_eq!(record.program, Path::new(expected["program"].as_str().unwrap()));
+            // The executor shows the rest to nobody.
+            let shown = format!("{:?}", record.work.executor);
+            for part in
+                ["program: Some(", "kill_grace_ms: Some(1000)", "ciphertexts: {\"HESLO\"", "kind: Manifest"]
+            {
+                assert!(shown.contains(part), "{part} is not in {shown}");
+            }
+            assert_eq!(postcard::to_allocvec(&(VERSION, record)).unwrap(), bytes);
+        }
+    }
 }

@@ -1,10 +1,12 @@
 //! Checks that rows and messages of released versions can still be read: job rows, and answers to other nodes.
 
-use fixtures::{Release, V0_1_0, V0_2_0, V0_3_0};
+use fixtures::{Release, V0_1_0, V0_2_0, V0_3_0, V0_4_0};
+use protocol::inputs::{InputSource, Section};
+use protocol::step::Step;
 use protocol::{
-    Attempt, AttemptDetails, AttemptState, CacheRule, EarlierResult, EndRecord, FileKind, FileSum,
-    JobExtensions, Parent, PlacementReason, Revision, StartTime, StderrRun, StoredFile, WantedEnd, Webhook,
-    codec,
+    Attempt, AttemptDetails, AttemptState, CacheRule, EarlierResult, EndRecord, FileKind, FileMetadata,
+    FileSum, JobExtensions, LostAfter, Parent, PlacementReason, Revision, StartTime, StderrRun, StoredFile,
+    WantedEnd, Webhook, codec,
 };
 
 use super::*;
@@ -175,6 +177,68 @@ fn rows_of_jobs_with_fields_of_level_2_are_read() {
     check_row(V0_3_0, "a job of level 2", &job);
     add_files(&mut job);
     check_row(V0_3_0, "a job of level 2 with files", &job);
+}
+
+/// A job that failed for an input, with every field of level 3 that an ended job can have.
+fn full_job_of_level_3() -> Job {
+    let stored = |name: &str, kind| StoredFile {
+        name: name.to_owned(),
+        kind,
+        sum: FileSum([0xb0; 32]),
+        bytes: 70_000,
+    };
+    let metadata = BTreeMap::from([("snímky".to_owned(), FileMetadata { mode: 0o750, mtime_ns: -1 })]);
+    let source = InputSource { position: 0, pattern: Some("části/*".to_owned()) };
+    let step = Step {
+        run: JobId(6),
+        position: 2,
+        name: "převod".to_owned(),
+        needs: vec![source.clone()],
+        after: vec![1],
+        each: Some(source.clone()),
+        item: Some("části/a".to_owned()),
+    };
+    let mut job = full_job(JobState::Failed);
+    job.reason = Some(FailureReason::Input);
+    job.attempts[0].details.started_clock_ms = Some(86_400_000);
+    job.attempts[5].details.is_requeued = true;
+    let result = Arc::make_mut(job.result.as_mut().unwrap());
+    result.stored_files = vec![stored("snímky", FileKind::Archive), stored("snímky", FileKind::Metadata)];
+    result.file_metadata = metadata.clone();
+    Arc::make_mut(&mut job.spec).extensions = JobExtensions {
+        after: vec![Parent { job: JobId(7), on: WantedEnd::Unsuccessful, ended: Some(JobState::Failed) }],
+        stored_files: vec![stored("", FileKind::Manifest)],
+        file_metadata: metadata,
+        kill_grace_ms: Some(30_000),
+        lost_after: Some(LostAfter::Auto),
+        input_from: vec![source],
+        step: Some(Box::new(step)),
+        sections: vec![Section { offset: 70_000, entries: 300, files_bytes: 5 << 30 }],
+        start_error: Some("části/* matches nothing".to_owned()),
+        isolated: true,
+        image: Some("debian-13".to_owned()),
+        secrets: vec!["HESLO".to_owned()],
+        credential: true,
+        shares_payload: true,
+        shares_private_env: true,
+        original_number: Some(1_000_042),
+        overlays: vec!["snímky/a".to_owned()],
+        ..JobExtensions::default()
+    };
+    job
+}
+
+#[test]
+fn rows_of_jobs_with_fields_of_level_3_are_read() {
+    let mut job = full_job_of_level_3();
+    check_row(V0_4_0, "a job of level 3", &job);
+    // These variables are the last part of the body, with or without files before them.
+    let fields = serde_json::json!({"class": "sh", "private_env": {"SKRYTA": "žlutá"}});
+    let private_env = submit::parse(fields.as_object().unwrap(), 0).unwrap().extensions.private_env;
+    Arc::make_mut(&mut job.spec).extensions.private_env = private_env;
+    check_row(V0_4_0, "a job with private variables", &job);
+    add_files(&mut job);
+    check_row(V0_4_0, "a job with private variables and files", &job);
 }
 
 #[test]

@@ -1,0 +1,57 @@
+//! The home folder of somebody who has run `init`, has added and invited people, and has logged in as one of them.
+
+use std::path::Path;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use serde_json::{Value, json};
+use tests::account::Account;
+use tests::client::{answer, http};
+use tests::eventually;
+use tests::ports::Ports;
+
+/// The last word of the line that `invite` prints.
+fn code_of(line: &str) -> String {
+    line.split_whitespace().nth(3).expect("an invitation").to_string()
+}
+
+pub async fn write(release: &Path) {
+    let (ports, account) = (Ports::take(), Account::default());
+    let mut node = account.start("init", &ports, 1).await;
+    let (address, token) = (node.address.clone(), account.read("node/token"));
+    let admin = |line: &str| account.must(&format!("{line} --login=admin@{address}"));
+    admin("people add ops --role=admin");
+    account.must(&admin("invite --user=anna"));
+    let codes = json!({
+        "node": code_of(&admin("invite --expires=365d")),
+        "ephemeral": code_of(&admin("invite --ephemeral --expires=364d")),
+        "user": code_of(&admin("invite --user=bert --role=own --expires=363d")),
+    });
+
+    // A recovery writes a snapshot. What follows is only in the log.
+    node.kill();
+    account.must("recover --yes --from n1");
+    std::fs::remove_dir_all(account.path("n1/set-aside-1")).expect("the old state can be removed");
+    node.start();
+    let get = async |path: &str| -> Option<Value> {
+        let request = http().get(format!("http://{address}{path}")).bearer_auth(&token);
+        let (status, body) = answer(request).await.ok()?;
+        status.is_success().then_some(body)
+    };
+    eventually("the node is ready", async || get("/readyz").await).await;
+    admin("people add grafana --role=read");
+    admin("people remove ops");
+    admin(&format!("invite --withdraw={}", code_of(&admin("invite"))));
+    account.must(&admin("invite --user=anna"));
+
+    let api = async |path: &str| get(&format!("/api/v1{path}")).await.expect("an answer");
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a time after 1970");
+    let expected = json!({
+        "recorded_s": now.as_secs(), "home": account.path(""), "address": address, "login": format!("anna@{address}"),
+        "cluster": api("/status").await["cluster"], "people": api("/people").await["items"], "codes": codes,
+        "invitations": api("/invitations").await["items"], "digest": api("/nodes/self/digest").await,
+    });
+    node.kill();
+    let files =
+        ["config", "n1/boot", "n1/identity", "n1/archive", "n1/log", "n1/people.json", "n1/snap", "node"];
+    crate::keep(release, "setup", &account.path(""), &files, &expected);
+}
