@@ -161,7 +161,12 @@ async fn check_schedules(cluster: &Cluster, schedules: &Value) {
             let (status, again) = answer(request.json(&expected["request"])).await.expect("an answer");
             assert!(status.is_success(), "{again}");
         }
-        let found = schedule(cluster, shown["name"].as_str().expect("a name")).await;
+        // A warning is not stored. The node can give it only after it has heard which classes the members serve.
+        let found = eventually("a schedule has its warning", async || {
+            let found = schedule(cluster, shown["name"].as_str().expect("a name")).await;
+            (shown["warning"].is_null() || found["warning"].is_string()).then_some(found)
+        })
+        .await;
         assert!(holds(&found, shown), "{found}\n is not as it was: {shown}");
     }
 }

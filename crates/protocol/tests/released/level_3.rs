@@ -48,6 +48,7 @@ fn step() -> Box<Step> {
     })
 }
 
+#[expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 fn private_env() -> Option<PrivateEnv> {
     let fields = json!({"class": "sh", "private_env": {"A": "x=1", "SKRYTA": "žlutá"}});
     submit::parse(fields.as_object().unwrap(), 0).unwrap().extensions.private_env
