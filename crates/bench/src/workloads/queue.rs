@@ -109,7 +109,7 @@ pub(super) async fn programs(
         let (ours, xargs): (Vec<u64>, Vec<u64>) = runs.into_iter().unzip();
         let note = format!("{count} {what}, one worker with {slots} slots");
         report.add(Row { note, lost_permille, ..Row::of(work, "jobs/s", ours) });
-        let note = format!("the same with `xargs -P{slots} -n1 {}`", command.join(" "));
+        let note = format!("the same with `xargs -P{slots} -I{{}} {}`", command.join(" "));
         report.add(Row { note, lost_permille, ..Row::of(xargs_work, "programs/s", xargs) });
         report.add(Row { lost_permille, ..Row::of(ratio_work, "% of xargs", ratios) });
     }
@@ -121,7 +121,8 @@ async fn xargs_rate(command: &[&str], count: u64, at_once: usize) -> Result<u64>
     let failed = |error: std::io::Error| StepError::new("running xargs", error);
     let began = Instant::now();
     let mut xargs = Command::new("xargs")
-        .args([format!("-P{at_once}").as_str(), "-n1"])
+        // With `-n1`, each program would get its line as an argument, and `true` takes nearly twice as long with one.
+        .args([format!("-P{at_once}").as_str(), "-I{}"])
         .args(command)
         .stdin(Stdio::piped())
         .spawn()
@@ -203,4 +204,13 @@ async fn wait_for_stable_memory(processes: &[u32]) -> (u64, u64) {
         }
     }
     (max_kib, before_kib)
+}
+
+#[cfg(test)]
+mod tests {
+    #[tokio::test]
+    async fn xargs_gives_a_program_no_more_arguments_than_a_job_does() {
+        super::xargs_rate(&["sh", "-c", "test $# = 0", "sh"], 3, 2).await.unwrap();
+        super::xargs_rate(&["false"], 3, 2).await.unwrap_err();
+    }
 }
