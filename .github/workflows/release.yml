@@ -23,6 +23,8 @@ jobs:
           persist-credentials: false
       - name: The tag names the version of the program
         run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+      - name: Let ordinary users make the user namespaces that bubblewrap needs
+        run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/in-debian bash -c 'scripts/release && scripts/try-release'
       - name: Publish the files with the version's part of the changelog
         env:
