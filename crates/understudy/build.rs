@@ -1,4 +1,4 @@
-//! Tells the program which commit it is built from, for `--version`.
+//! Tells the program which commit it is built from, or that it is a development build, for `--version`.
 
 use std::path::Path;
 use std::process::Command;
@@ -7,8 +7,12 @@ fn main() {
     // A build for tests changes with the code alone, so that a commit compiles nothing anew.
     let is_release = std::env::var("PROFILE").is_ok_and(|profile| profile == "release");
     let version = std::env::var("CARGO_PKG_VERSION").unwrap_or_default();
-    let commit = is_release.then(commit).flatten();
-    let shown = commit.map_or_else(|| version.clone(), |commit| format!("{version} ({commit})"));
+    // The scripts that make packages and images look for these words.
+    let origin = if is_release { commit() } else { Some("development build".to_string()) };
+    let shown = match origin {
+        Some(origin) => format!("{version} ({origin})"),
+        None => version,
+    };
     println!("cargo::rustc-env=VERSION_WITH_COMMIT={shown}");
     println!("cargo::rerun-if-changed=build.rs");
 }

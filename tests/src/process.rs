@@ -40,6 +40,14 @@ pub fn understudy() -> Command {
     without_settings(program())
 }
 
+/// `scripts/package-deb`, allowed to package the development build that tests use.
+#[must_use]
+pub fn package_deb() -> Command {
+    let mut command = Command::new(root().join("scripts/package-deb"));
+    command.env("ALLOW_DEVELOPMENT_BUILD", "1");
+    command
+}
+
 /// Any program without `UNDERSTUDY_*` variables in its environment. Understudy refuses unknown ones.
 ///
 /// The variables by which cargo describes this package are left out too. The build script of `ring` watches them, so a cargo that

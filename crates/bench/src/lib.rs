@@ -44,6 +44,12 @@ type Result<T, E = StepError> = std::result::Result<T, E>;
 /// # Errors
 /// The step that failed, and why.
 pub fn run(command: &BenchCommand, program: &Path) -> Result<()> {
+    if cfg!(debug_assertions) {
+        eprintln!(
+            "warning: this is a development build, so its figures are far too low; \
+             measure with the program from `cargo build --release`"
+        );
+    }
     match command {
         BenchCommand::Lab(flags) => lab::run(flags),
         BenchCommand::Recodex(flags) => recodex::run(flags),

@@ -56,6 +56,15 @@ fn usage_is_2_and_an_error_is_1_with_words_on_standard_error_only() {
 }
 
 #[test]
+fn a_development_build_says_so_in_its_version_and_before_a_benchmark() {
+    let version = String::from_utf8(understudy(&["--version"], &[]).stdout).unwrap();
+    assert_eq!(version.contains("(development build)"), cfg!(debug_assertions), "{version}");
+    let bench = understudy(&["bench", "http", "--scratch", "/dev/null/x"], &[]);
+    let said = String::from_utf8(bench.stderr).unwrap();
+    assert_eq!(said.starts_with("warning: this is a development build"), cfg!(debug_assertions), "{said}");
+}
+
+#[test]
 fn completions_and_manual_are_made_from_the_words() {
     for args in [&["completions", "bash"][..], &["man"]] {
         let output = understudy(args, &[]);

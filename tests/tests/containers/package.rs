@@ -43,7 +43,7 @@ fn a_bare_debian_installs_it_runs_a_first_job_and_purges_it() {
         out.into_owned()
     };
     let folder = tempfile::tempdir().expect("a folder");
-    output(Command::new(root().join("scripts/package-deb")).arg("--node").arg(program()).arg(folder.path()));
+    output(tests::process::package_deb().arg("--node").arg(program()).arg(folder.path()));
     let base = output(&mut Command::new(root().join("scripts/base-image")));
     let volume = format!("{}:/package:ro", folder.path().display());
     let mut container = Command::new("docker");

@@ -140,6 +140,11 @@ set_up() {
   "$1" init --service 2>&1 | grep 'set up already'
 }
 systemctl stop understudy
+if understudy --version | grep 'development build'; then
+  if understudy init --service 2>/tmp/said; then exit 1; fi
+  grep 'would install this development build' /tmp/said
+fi
+export ALLOW_DEVELOPMENT_BUILD=1
 if understudy init --service 2>/tmp/said; then exit 1; fi
 grep '/var/lib/understudy exists and belongs to another node' /tmp/said
 rm -r /var/lib/understudy /etc/systemd/system/understudy.service.d
@@ -194,7 +199,7 @@ fn the_service_sends_mail_as_the_manual_says_keeps_jobs_through_a_reload_and_is_
         return;
     }
     let given = tempfile::tempdir().expect("a folder");
-    output(Command::new(root().join("scripts/package-deb")).arg("--node").arg(program()).arg(given.path()));
+    output(tests::process::package_deb().arg("--node").arg(program()).arg(given.path()));
     let sources = ["examples/pipeline", "clients/python/src"].map(|folder| root().join(folder));
     output(Command::new("cp").arg("-r").args(sources).arg(given.path()));
     let manual = std::fs::read_to_string(root().join("docs/webhooks.md")).expect("the manual");

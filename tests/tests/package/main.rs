@@ -1,5 +1,6 @@
 //! The Debian packages: their contents, and the effects of their installation.
 
+mod development_build;
 mod licences;
 mod node;
 mod recodex;
@@ -9,7 +10,6 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use tests::process::program;
-use tests::source::root;
 
 /// Runs a command that must succeed. Returns its standard output.
 fn output(command: &mut Command) -> String {
@@ -21,7 +21,7 @@ fn output(command: &mut Command) -> String {
 
 /// Builds a package of the tested program with `scripts/package-deb` and these arguments.
 fn package(words: &[&str], folder: &Path) -> PathBuf {
-    let mut command = Command::new(root().join("scripts/package-deb"));
+    let mut command = tests::process::package_deb();
     PathBuf::from(output(command.args(words).arg(program()).arg(folder)).trim())
 }
 

@@ -23,6 +23,8 @@ const LOCAL: &str = "/usr/local/bin/understudy";
 const LOCAL_UNIT: &str = "/etc/systemd/system/understudy.service";
 /// The unit reads the role here.
 const DEFAULTS: &str = "/etc/default/understudy";
+/// The variable that tests set to install the program that they have built.
+const ALLOW_DEVELOPMENT_BUILD: &str = "ALLOW_DEVELOPMENT_BUILD";
 
 /// Checks that a service can be installed.
 pub(super) fn check() -> Result<(), Failure> {
@@ -31,6 +33,12 @@ pub(super) fn check() -> Result<(), Failure> {
     }
     if !nix::unistd::geteuid().is_root() {
         return Err(Failure::error("--service needs root: run the command with sudo"));
+    }
+    if cfg!(debug_assertions) && std::env::var_os(ALLOW_DEVELOPMENT_BUILD).is_none() {
+        return Err(Failure::error(
+            "--service would install this development build, which is slow; \
+             use the program from a release or from `cargo install`",
+        ));
     }
     Ok(())
 }
