@@ -85,7 +85,7 @@ async fn a_job_avoids_a_node_without_the_key_and_fails_without_its_secret() {
         assert_eq!(first.send("PUT", "/api/v1/secrets/DB", json!({"value": wrong})).await.0, 422);
     }
     first.may("PUT", "/secrets/DB", json!({"value": VALUE})).await;
-    let job = |field: &str, value: Value| json!({"class": "sh", "payload": "echo ${#DB}", "secrets": ["DB"], field: value});
+    let job = |field: &str, value: Value| json!({"class": "sh", "payload": "echo ${#DB} $DB", "secrets": ["DB"], field: value});
     for wrong in [job("cache", json!(true)), job("env", json!({"DB": "x"})), job("secrets", json!(["db"]))] {
         assert_eq!(first.send("POST", "/api/v1/jobs", wrong).await.0, 422);
     }
@@ -93,7 +93,7 @@ async fn a_job_avoids_a_node_without_the_key_and_fails_without_its_secret() {
     let moved = cluster.client(2).run(&job("max_attempts", json!(1))).await;
     assert_eq!(
         (&moved["result"]["output"], &moved["attempts"][1]["node"]),
-        (&json!("21\n"), &json!("master")),
+        (&json!("21 ***\n"), &json!("master")),
         "{moved}"
     );
 

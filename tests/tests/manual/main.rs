@@ -11,15 +11,15 @@ use tests::manual::{Terminal, blocks};
 use tests::process::program;
 use tests::source::{self, root};
 
-/// The first command of README.md compiles the program from nothing.
+/// The first command of README.md may compile the program from nothing.
 const README_PATIENCE: Duration = Duration::from_secs(40 * 60);
 const PAGE_PATIENCE: Duration = Duration::from_secs(5 * 60);
 
-/// Returns the clone in which `scripts/test` has begun the README's build, or else a new one in this folder.
+const QUICK_START: &str = "\nscripts/up --quick";
+const QUICK_PATH: &str = "\nexport PATH=\"$PWD/target/debug:$PATH\"";
+const INSTALL: &str = "cargo install --path crates/understudy --locked";
+
 fn clean_clone(folder: &Path) -> PathBuf {
-    if let Some(begun) = std::env::var_os("README_CLONE") {
-        return begun.into();
-    }
     let clone = folder.join("understudy");
     let copied = Command::new(root().join("scripts/clean-clone")).arg(&clone).output().expect("bash runs");
     assert!(copied.status.success(), "{}", String::from_utf8_lossy(&copied.stderr));
@@ -36,10 +36,12 @@ fn variable(name: &str, value: &Path) -> (String, String) {
     (name.to_string(), value.to_string_lossy().into_owned())
 }
 
-#[test]
-fn the_commands_of_the_readme_work_on_a_clean_clone() {
+fn readme() -> String {
+    std::fs::read_to_string(root().join("README.md")).expect("a README")
+}
+
+fn type_readme(readme: &str, clone: &Path, target: &Path) {
     let folder = tempfile::tempdir().expect("a folder");
-    let clone = clean_clone(folder.path());
     let installed = folder.path().join("installed");
     let terminal = Terminal {
         environment: vec![
@@ -47,15 +49,62 @@ fn the_commands_of_the_readme_work_on_a_clean_clone() {
             variable("CARGO_INSTALL_ROOT", &installed),
             // With a saved login, the commands would go to a real cluster.
             variable("XDG_CONFIG_HOME", &folder.path().join("config")),
-            variable("CARGO_TARGET_DIR", &clone.join("target")),
+            variable("CARGO_TARGET_DIR", target),
         ],
-        folder: clone,
+        folder: clone.to_path_buf(),
         patience: README_PATIENCE,
     };
-    let readme = std::fs::read_to_string(root().join("README.md")).expect("a README");
-    let typed = terminal.type_page(&readme).unwrap_or_else(|fault| panic!("README.md, {fault}"));
+    let typed = terminal.type_page(readme).unwrap_or_else(|fault| panic!("README.md, {fault}"));
     println!("README.md: {typed} commands");
     assert!(typed >= 10, "README.md has only {typed} commands that are run");
+}
+
+/// The clone shares the build of the tests. Its files keep their times, so cargo finds nothing to compile unless one is missing.
+#[test]
+fn the_commands_of_the_readme_work_on_a_clean_clone() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let clone = clean_clone(folder.path());
+    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("TARGET/tmp");
+    std::os::unix::fs::symlink(target, clone.join("target")).expect("a link");
+    type_readme(&readme(), &clone, target);
+}
+
+#[test]
+fn the_commands_of_the_readme_work_with_the_optimised_build() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let clone = clean_clone(folder.path());
+    let readme = readme();
+    for command in [QUICK_START, QUICK_PATH, INSTALL] {
+        assert!(readme.contains(command), "README.md lacks {command}");
+    }
+    let readme = readme.replace(QUICK_START, "\nscripts/up");
+    let readme = readme.replace(QUICK_PATH, &format!("\n{INSTALL}"));
+    type_readme(&readme, &clone, &clone.join("target"));
+}
+
+#[test]
+fn up_takes_the_development_build_only_when_asked_and_says_so() {
+    let folder = tempfile::tempdir().expect("a folder");
+    for (name, script) in [
+        ("cargo", "echo cargo \"$@\" >&2"),
+        ("debug/understudy", "echo debug \"$@\""),
+        ("release/understudy", "echo release \"$@\""),
+    ] {
+        let file = folder.path().join(name);
+        std::fs::create_dir_all(file.parent().expect("a folder")).expect("a folder");
+        std::fs::write(&file, format!("#!/bin/sh\n{script}\n")).expect("a program");
+        std::fs::set_permissions(&file, PermissionsExt::from_mode(0o755)).expect("its mode");
+    }
+    for (flags, profile) in [(&[][..], "release"), (&["--quick"], "debug")] {
+        let mut up = Command::new(root().join("scripts/up"));
+        up.envs([path_with(folder.path()), variable("CARGO_TARGET_DIR", folder.path())]);
+        let ended = up.args(["--workers", "5"]).args(flags).output().expect("bash runs");
+        let said = String::from_utf8_lossy(&ended.stderr);
+        assert_eq!(String::from_utf8_lossy(&ended.stdout), format!("{profile} up --workers 5\n"), "{said}");
+        assert_eq!(said.contains("cargo build --release"), profile == "release", "{said}");
+        assert_eq!(said.contains("development build"), profile == "debug", "{said}");
+        assert!(said.contains(&format!("/{profile}:\"$PATH\"")), "{said}");
+    }
 }
 
 #[test]

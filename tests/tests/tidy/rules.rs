@@ -212,6 +212,24 @@ fn pure_packages_use_no_clock_file_socket_thread_or_random_number() {
     none_of(faults);
 }
 
+/// The development build contains the mutants. Settings come from the packages that do I/O, so none of those may choose one.
+#[test]
+fn no_mutant_can_be_switched_on_in_a_running_node() {
+    let mut faults = Vec::new();
+    for (package, _) in ARROWS {
+        if NO_STD_PACKAGES.contains(package) || PURE_PACKAGES.contains(package) {
+            continue;
+        }
+        for file in package_files(package) {
+            let code = source::code_without_tests(&read(&file));
+            if code.replace("mutant: None", "").to_lowercase().contains("mutant") {
+                faults.push(format!("{}: names a mutant", shown(&file)));
+            }
+        }
+    }
+    none_of(faults);
+}
+
 #[test]
 fn outside_tests_nothing_unwraps_and_nothing_is_left_open() {
     let mut faults = Vec::new();
@@ -276,6 +294,21 @@ fn tests_there_are() -> BTreeSet<String> {
         names.extend(tests.map(|name| format!("test_{name}")));
     }
     names
+}
+
+#[test]
+fn the_lists_of_the_short_run_name_tests_that_exist() {
+    let there = tests_there_are();
+    let mut faults = Vec::new();
+    for list in ["tests/smoke-tests.txt", "tests/long-unit-tests.txt"] {
+        for line in read(&root().join(list)).lines() {
+            let name = line.split('#').next().unwrap_or_default().trim();
+            if !name.is_empty() && !there.contains(name) {
+                faults.push(format!("{list} names {name}, which is no test"));
+            }
+        }
+    }
+    none_of(faults);
 }
 
 /// Words between backquotes.

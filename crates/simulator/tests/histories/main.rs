@@ -4,3 +4,4 @@ mod determinism;
 mod mutants;
 mod regressions;
 mod seeds;
+mod short;

@@ -100,11 +100,18 @@ fn line(mutant: Mutant, found: Option<&Violation>) -> String {
 
 #[test]
 fn each_broken_rule_is_found_by_the_promise_meant_for_it() {
+    assert_found(Mutant::ALL);
+}
+
+/// Asserts that each of these broken rules violates an invariant that is meant for it.
+#[expect(clippy::print_stdout, clippy::expect_used, reason = "a helper of tests, which prints their report")]
+pub(crate) fn assert_found(mutants: &[Mutant]) {
+    let expected: Vec<_> = EXPECTED.iter().filter(|(mutant, _)| mutants.contains(mutant)).collect();
     let next = AtomicUsize::new(0);
     let search = || {
         let mut found = Vec::new();
         while let Some((index, (mutant, _))) =
-            Some(next.fetch_add(1, Ordering::Relaxed)).and_then(|index| Some((index, EXPECTED.get(index)?)))
+            Some(next.fetch_add(1, Ordering::Relaxed)).and_then(|index| Some((index, *expected.get(index)?)))
         {
             let violation = find(*mutant);
             println!("{}", line(*mutant, violation.as_ref()));
@@ -121,7 +128,7 @@ fn each_broken_rule_is_found_by_the_promise_meant_for_it() {
     println!("\n{:<22} {:<26} {:>5} {:>8}", "broken rule", "found by", "seed", "step");
     let mut wrong = Vec::new();
     for (index, violation) in found {
-        let (mutant, promises) = EXPECTED[index];
+        let (mutant, promises) = *expected[index];
         println!("{}", line(mutant, violation.as_ref()));
         let Some(violation) = violation else {
             wrong.push(format!("{mutant:?} lived through {SEEDS} histories"));
