@@ -16,8 +16,6 @@ use crate::{form, hidden_characters, text};
 
 /// Longest payload that the form shows.
 pub(super) const PAYLOAD_CHARS: usize = 6_000;
-/// The script of a command that was typed on the command line. Its words are the job's arguments.
-const EXEC: &str = "exec \"$@\"\n";
 /// The fields of the job that the form shows beside the payload.
 const JOB_FIELDS: [&str; 4] = ["class", "workdir", "timeout", "max_attempts"];
 /// The other names of inputs that have a place for an error.
@@ -210,8 +208,10 @@ fn plain(value: &Value) -> String {
 
 /// The command line of a job that was made with `-- COMMAND`, quoted for the shell.
 fn typed_command(job: &Map<String, Value>) -> Option<String> {
-    let words =
-        job.get("args").filter(|_| job.get("payload").is_some_and(|payload| payload == EXEC))?.as_array()?;
+    let words = job
+        .get("args")
+        .filter(|_| job.get("payload").is_some_and(|payload| payload == protocol::EXEC_SCRIPT))?
+        .as_array()?;
     let quoted = |(at, word): (usize, String)| {
         let is_plain = |c: char| c.is_alphanumeric() || "-_./:,+@%".contains(c) || (c == '=' && at > 0);
         if !word.is_empty() && word.chars().all(is_plain) {
@@ -317,7 +317,7 @@ mod tests {
 
     #[test]
     fn an_edit_changes_only_what_the_user_has_changed() {
-        let job = json!({"class": "sh", "payload": EXEC, "args": ["./backup", "--to=it's here"], "env": {"PASS": "secret"},
+        let job = json!({"class": "sh", "payload": protocol::EXEC_SCRIPT, "args": ["./backup", "--to=it's here"], "env": {"PASS": "secret"},
             "timeout": "2h", "max_attempts": 1, "workdir": "/srv"});
         let schedule = stored(&job);
         assert_eq!(ScheduleForm::of(&schedule).payload.unwrap(), r"./backup '--to=it'\''s here'");

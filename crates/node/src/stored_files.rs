@@ -41,6 +41,11 @@ impl CurrentFiles {
     pub fn now(&self) -> Option<FileStore> {
         self.0.lock().clone()
     }
+
+    /// Replaces it.
+    pub fn set(&self, store: Option<FileStore>) {
+        *self.0.lock() = store;
+    }
 }
 
 /// The store of one run. Dropping it ends all transfers.
@@ -67,14 +72,14 @@ impl StoredFiles {
     /// Lets the store ask other nodes, and HTTP handlers use it.
     pub(crate) fn connect(&self, client: FilesClient) {
         *self.access.client.lock() = Some(client);
-        *self.access.context.handle.files.0.lock() = Some(self.store.clone());
+        self.access.context.handle.files.set(Some(self.store.clone()));
     }
 }
 
 impl Drop for StoredFiles {
     fn drop(&mut self) {
         self.store.close();
-        *self.access.context.handle.files.0.lock() = None;
+        self.access.context.handle.files.set(None);
         // The link holds the store, so this would keep both alive.
         *self.access.client.lock() = None;
     }

@@ -52,6 +52,8 @@ use crate::job_extensions::JobExtensions;
 
 /// The classes that every node runs in its own process, without a program.
 pub const BUILT_IN_CLASSES: [&str; 4] = ["echo", "sleep", "burn", "hash"];
+/// The payload of a command that runs as typed, in the class `sh`. The command is in `args`.
+pub const EXEC_SCRIPT: &str = "exec \"$@\"\n";
 
 /// The specification of a job, checked against the limits and with all defaults filled in. After the job is accepted, only the
 /// ends of its parents and [its inputs from them](crate::inputs) are added, and it can be [adjusted](crate::adjustment) while it waits.

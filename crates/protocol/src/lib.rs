@@ -43,7 +43,7 @@ pub use inputs::Resolution;
 pub use job::cache_rule::{CacheKey, CacheRule, EarlierResult};
 pub use job::outcome::{Outcome, StderrRun};
 pub use job::states::{AttemptEnd, AttemptState, BatchCounts, FailureReason, JobState};
-pub use job::{Attempt, BUILT_IN_CLASSES, EndRecord, IfUnsatisfiable, Job, JobSpec};
+pub use job::{Attempt, BUILT_IN_CLASSES, EXEC_SCRIPT, EndRecord, IfUnsatisfiable, Job, JobSpec};
 pub use job::{
     adjustment, attempt_details, batch, cache, file_metadata, job_extensions, lasting_failure, parents,
     pipeline, recodex, requires, schedule, sharing, start_time, stored_file, webhook,

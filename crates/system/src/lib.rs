@@ -1,5 +1,5 @@
 //! Small helpers around the operating system that several packages need: threads whose end is noticed, clocks, folders, free
-//! space, ids, the limit of open files, name look-up, pauses between retries, and measurements for metrics.
+//! space, processes, ids, the limit of open files, name look-up, pauses between retries, and measurements for metrics.
 
 mod backoff;
 pub mod clock;
@@ -12,6 +12,7 @@ pub mod name_lookup;
 pub mod network;
 pub mod open_files;
 mod process_usage;
+pub mod processes;
 mod random;
 mod step_error;
 pub mod threads;

@@ -32,3 +32,13 @@ pub fn main_address() -> Option<IpAddr> {
     let elsewhere = (Ipv4Addr::new(203, 0, 113, 1), 9).into();
     source_towards(elsewhere).into_iter().chain(own_addresses()).find(|address| !address.is_loopback())
 }
+
+/// Splits `HOST:PORT`. An IPv6 address must have brackets.
+pub fn host_and_port(text: &str) -> Result<(String, u16), String> {
+    let parts = text.rsplit_once(':').filter(|(host, _)| {
+        let bracketed = host.starts_with('[') && host.ends_with(']');
+        !host.is_empty() && (bracketed || !host.contains(':')) && !host.contains(['/', ' ', '@'])
+    });
+    let parts = parts.and_then(|(host, port)| Some((host.to_string(), port.parse().ok()?)));
+    parts.filter(|(_, port)| *port != 0).ok_or_else(|| format!("must be HOST:PORT, this is {text:?}"))
+}

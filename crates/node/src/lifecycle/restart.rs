@@ -36,7 +36,7 @@ const VIEW_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Debug, thiserror::Error)]
 pub enum RestartError {
     /// The cluster cannot adopt attempts yet.
-    #[error("restart works only after all nodes are updated; until then, stop the node and start it again")]
+    #[error("{}", protocol::level::RESTART_TOO_EARLY)]
     Level,
     /// No run is active, or it is ending.
     #[error("the node is starting, stopped or shutting down")]

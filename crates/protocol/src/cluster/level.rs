@@ -77,6 +77,10 @@ pub const OWNERS_LEVEL: u16 = 3;
 /// From this level on, a node can restart while its attempts go on.
 pub const RESTART_LEVEL: u16 = 3;
 
+/// Why a cluster below [`RESTART_LEVEL`] refuses a restart.
+pub const RESTART_TOO_EARLY: &str =
+    "restart works only after all nodes are updated; until then, stop the node and start it again";
+
 /// From this level on, a member can be ephemeral: it is never a replica, and is removed when it leaves or is lost.
 pub const EPHEMERAL_LEVEL: u16 = 3;
 

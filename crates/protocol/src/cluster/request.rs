@@ -120,6 +120,27 @@ impl Request {
     pub fn join(member: Member, level: u16, is_ephemeral: bool) -> Self {
         if is_ephemeral { Self::JoinEphemeral { member, level } } else { Self::Join { member, level } }
     }
+
+    /// The jobs that the request submits, or that its schedule is to make.
+    #[must_use]
+    pub fn jobs(&self) -> &[Arc<JobSpec>] {
+        match self {
+            Self::Submit { spec, .. } => core::slice::from_ref(spec),
+            Self::SubmitAll(jobs) | Self::SubmitBatch(BatchRound { jobs, .. }) => &jobs.specs,
+            Self::Schedule(ScheduleOrder::Put { schedule, .. }) => schedule.jobs(),
+            _ => &[],
+        }
+    }
+
+    /// The same jobs, to change them.
+    pub fn jobs_mut(&mut self) -> &mut [Arc<JobSpec>] {
+        match self {
+            Self::Submit { spec, .. } => core::slice::from_mut(spec),
+            Self::SubmitAll(jobs) | Self::SubmitBatch(BatchRound { jobs, .. }) => &mut jobs.specs,
+            Self::Schedule(ScheduleOrder::Put { schedule, .. }) => Arc::make_mut(schedule).jobs_mut(),
+            _ => &mut [],
+        }
+    }
 }
 
 /// The answer to a request.
