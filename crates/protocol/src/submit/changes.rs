@@ -6,27 +6,15 @@ use alloc::vec::Vec;
 
 use serde_json::{Map, Value};
 
-use super::{FieldError, defaults, fields_of, parse};
+use super::{FieldChange, FieldError, defaults, fields_of, fields_with, parse, replaced_by};
 use crate::JobExtensions;
 use crate::job::JobSpec;
 use crate::stored_file::{FileKind, is_within, overlap};
 
-/// Fields that stay as they are.
-const FIXED: [&str; 4] = ["after", "input_from", "ref", "webhook"];
 /// Fields that the worker of an evaluation gets as they came.
 const FIXED_OF_EVALUATION: [&str; 3] = ["class", "payload", "payload_base64"];
 /// Fields with a member for each input.
 const FILE_FIELDS: [&str; 2] = ["files", crate::file_metadata::FIELD];
-
-/// Fields whose old value gives way to a change of another one: the changed field, and the old one.
-pub(super) const REPLACED: [(&str, &str); 6] = [
-    ("payload", "payload_base64"),
-    ("payload_base64", "payload"),
-    ("stdin", "stdin_base64"),
-    ("stdin_base64", "stdin"),
-    ("delay", "run_at"),
-    ("run_at", "delay"),
-];
 
 /// Changes of the fields of jobs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,7 +27,7 @@ impl JobChanges {
     /// All errors found, each with its field.
     pub fn parse(fields: Map<String, Value>, now_ms: u64) -> Result<Self, Vec<FieldError>> {
         let changes = Self(fields);
-        changes.refuse(&FIXED, "cannot be changed; submit a new job")?;
+        changes.refuse(fields_with(FieldChange::Fixed), "cannot be changed; submit a new job")?;
         // Members of `limits` may rely on the key that the job has.
         let mut alone = changes.clone();
         alone.0.remove("limits");
@@ -84,15 +72,14 @@ impl JobChanges {
     /// All errors found, each with its field: the changes do not fit this job.
     pub fn apply(&self, old: &JobSpec, now_ms: u64) -> Result<JobSpec, Vec<FieldError>> {
         if old.extensions.recodex.is_some() {
-            self.refuse(&FIXED_OF_EVALUATION, "cannot be changed in an evaluation of ReCodEx")?;
+            self.refuse(FIXED_OF_EVALUATION.into_iter(), "cannot be changed in an evaluation of ReCodEx")?;
         }
         let mut fields = fields_of(old);
         fields.extend(
             old.extensions.private_env.iter().map(|env| ("private_env".into(), env.variables().collect())),
         );
-        fields.retain(|name, _| !FIXED.contains(&name.as_str()));
-        for (_, replaced) in REPLACED.iter().filter(|(changed, _)| self.0.contains_key(*changed)) {
-            fields.remove(*replaced);
+        for name in fields_with(FieldChange::Fixed).chain(replaced_by(&self.0)) {
+            fields.remove(name);
         }
         if self.0.get("at_most_once") == Some(&Value::Bool(true)) {
             fields.retain(|name, _| !["max_attempts", "max_lost", "cache"].contains(&name.as_str()));
@@ -131,9 +118,9 @@ impl JobChanges {
         Ok(new)
     }
 
-    fn refuse(&self, names: &[&str], detail: &str) -> Result<(), Vec<FieldError>> {
-        let named = names.iter().filter(|name| self.0.contains_key(**name));
-        let errors: Vec<FieldError> = named.map(|name| FieldError::new(*name, detail)).collect();
+    fn refuse(&self, names: impl Iterator<Item = &'static str>, detail: &str) -> Result<(), Vec<FieldError>> {
+        let named = names.filter(|name| self.0.contains_key(*name));
+        let errors: Vec<FieldError> = named.map(|name| FieldError::new(name, detail)).collect();
         if errors.is_empty() { Ok(()) } else { Err(errors) }
     }
 }

@@ -2,11 +2,14 @@
 
 use alloc::format;
 use alloc::string::{String, ToString};
+use alloc::vec::Vec;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 
+use self::FieldChange::{Changes, Fixed, Removable, Replaces};
+use self::FieldKind::{Boolean, List, Number, Object, Pairs, Text, Words};
 use super::client_fields::NODE_HOME;
 use super::reader::FieldReader;
 use super::{defaults, shown_webhooks};
@@ -21,68 +24,102 @@ use crate::stored_file::{FileKind, StoredFile};
 use text::text_of_milli;
 use text::text_of_time;
 
-/// A name, what reads it into a job, and what gives its value for a job.
-struct Field(&'static str, fn(&mut FieldReader<'_>, &mut JobSpec), fn(&JobSpec) -> Value);
+/// A name, its kind, how it is changed, what reads it into a job, and what gives its value for a job.
+struct Field(&'static str, FieldKind, FieldChange, Read, fn(&JobSpec) -> Value);
+
+type Read = fn(&mut FieldReader<'_>, &mut JobSpec);
+
+/// The type of a field, for files that do not write types down.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FieldKind {
+    /// Also sizes, amounts and durations.
+    Text,
+    /// A whole number.
+    Number,
+    /// True or false. `cache` also takes a text.
+    Boolean,
+    /// A list of names or ids.
+    List,
+    /// A list of any texts, in which `null` is a word like any other.
+    Words,
+    /// Any texts by name, in which `null` is a word like any other.
+    Pairs,
+    /// An object, or a list of objects.
+    Object,
+}
+
+/// How a field behaves when a job is changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FieldChange {
+    /// It takes any new value.
+    Changes,
+    /// A retry cannot change it.
+    Fixed,
+    /// The value `none` of its flag removes it.
+    Removable,
+    /// When it gets a value, this other field goes.
+    Replaces(&'static str),
+}
 
 /// For a field that is read together with an earlier one.
-const WITH_EARLIER: fn(&mut FieldReader<'_>, &mut JobSpec) = |_, _| {};
+const WITH_EARLIER: Read = |_, _| {};
 
 /// All fields, in the order in which they are read and their errors are reported.
 #[rustfmt::skip]
 const FIELDS: &[Field] = &[
-    Field("class", WITH_EARLIER, |job| json!(job.class)),
-    Field("payload", |r, job| r.payload(job), |job| text(&job.payload)),
-    Field("payload_base64", WITH_EARLIER, |job| base64(&job.payload)),
-    Field("stdin", |r, job| r.stdin(job), stdin),
-    Field("stdin_base64", WITH_EARLIER, |job| json!(job.stdin.as_deref().map(base64))),
-    Field("files", |r, job| r.files(&mut job.extensions), files),
-    Field("file_metadata", |r, job| r.file_metadata(&mut job.extensions), file_metadata),
-    Field("workdir", |r, job| job.extensions.workdir = r.workdir(), |job| json!(job.extensions.workdir)),
-    Field("isolated", |r, job| job.extensions.isolated = r.flag("isolated"), |job| json!(job.extensions.isolated)),
-    Field("image", |r, job| job.extensions.image = r.text("image"), |job| json!(job.extensions.image)),
-    Field("outputs", |r, job| { job.extensions.outputs = r.outputs(); r.check_payload(job) }, |job| json!(job.extensions.outputs)),
-    Field("args", |r, job| job.args = r.list("args"), |job| json!(job.args)),
-    Field("env", |r, job| job.env = r.variables("env"), |job| json!(job.env)),
-    Field("requires", |r, job| job.requires = r.requires(), |job| json!(job.requires)),
-    Field("labels", |r, job| { job.labels = r.map("labels", LABELS); r.check_headers(job) }, |job| json!(job.labels)),
-    Field("cpu", |r, job| job.cpu_milli = r.cores(), |job| json!(text_of_milli(job.cpu_milli.into()))),
-    Field("memory", |r, job| job.memory_bytes = r.memory(), |job| json!(job.memory_bytes)),
-    Field("resources", |r, job| job.extensions.resources = r.resources(), resources),
-    Field("priority", |r, job| job.priority = r.number("priority", 0, 9).map_or(job.priority, |n| n as u8), |job| json!(job.priority)),
-    Field("submitter", |r, job| job.submitter = r.name("submitter"), |job| json!(job.submitter)),
-    Field("user", |r, job| job.extensions.user = r.name("user"), |job| json!(job.extensions.user)),
-    Field("client_env", |r, job| job.extensions.client_env = r.client_env(), |job| json!(job.extensions.client_env)),
-    Field("home", |r, job| job.extensions.node_home = r.node_home(), |job| json!(job.extensions.node_home.then_some(NODE_HOME))),
-    Field("whole_output", |r, job| job.extensions.whole_output = r.flag("whole_output"), |job| json!(job.extensions.whole_output)),
-    Field("timeout", |r, job| job.timeout_ms = r.duration("timeout", r.get("timeout")), |job| duration(job.timeout_ms)),
-    Field("quiet_limit", |r, job| job.extensions.quiet_limit_ms = r.duration("quiet_limit", r.get("quiet_limit")),
+    Field("class", Text, Changes, WITH_EARLIER, |job| json!(job.class)),
+    Field("payload", Text, Replaces("payload_base64"), |r, job| r.payload(job), |job| text(&job.payload)),
+    Field("payload_base64", Text, Replaces("payload"), WITH_EARLIER, |job| base64(&job.payload)),
+    Field("stdin", Text, Replaces("stdin_base64"), |r, job| r.stdin(job), stdin),
+    Field("stdin_base64", Text, Replaces("stdin"), WITH_EARLIER, |job| json!(job.stdin.as_deref().map(base64))),
+    Field("files", Object, Changes, |r, job| r.files(&mut job.extensions), files),
+    Field("file_metadata", Object, Changes, |r, job| r.file_metadata(&mut job.extensions), file_metadata),
+    Field("workdir", Text, Changes, |r, job| job.extensions.workdir = r.workdir(), |job| json!(job.extensions.workdir)),
+    Field("isolated", Boolean, Changes, |r, job| job.extensions.isolated = r.flag("isolated"), |job| json!(job.extensions.isolated)),
+    Field("image", Text, Changes, |r, job| job.extensions.image = r.text("image"), |job| json!(job.extensions.image)),
+    Field("outputs", List, Changes, |r, job| { job.extensions.outputs = r.outputs(); r.check_payload(job) }, |job| json!(job.extensions.outputs)),
+    Field("args", Words, Changes, |r, job| job.args = r.list("args"), |job| json!(job.args)),
+    Field("env", Pairs, Changes, |r, job| job.env = r.variables("env"), |job| json!(job.env)),
+    Field("requires", Pairs, Changes, |r, job| job.requires = r.requires(), |job| json!(job.requires)),
+    Field("labels", Pairs, Changes, |r, job| { job.labels = r.map("labels", LABELS); r.check_headers(job) }, |job| json!(job.labels)),
+    Field("cpu", Text, Removable, |r, job| job.cpu_milli = r.cores(), |job| json!(text_of_milli(job.cpu_milli.into()))),
+    Field("memory", Text, Removable, |r, job| job.memory_bytes = r.memory(), |job| json!(job.memory_bytes)),
+    Field("resources", Object, Changes, |r, job| job.extensions.resources = r.resources(), resources),
+    Field("priority", Number, Changes, |r, job| job.priority = r.number("priority", 0, 9).map_or(job.priority, |n| n as u8), |job| json!(job.priority)),
+    Field("submitter", Text, Changes, |r, job| job.submitter = r.name("submitter"), |job| json!(job.submitter)),
+    Field("user", Text, Changes, |r, job| job.extensions.user = r.name("user"), |job| json!(job.extensions.user)),
+    Field("client_env", Object, Changes, |r, job| job.extensions.client_env = r.client_env(), |job| json!(job.extensions.client_env)),
+    Field("home", Text, Changes, |r, job| job.extensions.node_home = r.node_home(), |job| json!(job.extensions.node_home.then_some(NODE_HOME))),
+    Field("whole_output", Boolean, Changes, |r, job| job.extensions.whole_output = r.flag("whole_output"), |job| json!(job.extensions.whole_output)),
+    Field("timeout", Text, Removable, |r, job| job.timeout_ms = r.duration("timeout", r.get("timeout")), |job| duration(job.timeout_ms)),
+    Field("quiet_limit", Text, Removable, |r, job| job.extensions.quiet_limit_ms = r.duration("quiet_limit", r.get("quiet_limit")),
         |job| duration(job.extensions.quiet_limit_ms)),
-    Field("delay", |r, job| r.start_times(&mut job.extensions), |job| time(job.extensions.start.filter(|start| !is_at(start)))),
-    Field("run_at", WITH_EARLIER, |job| time(job.extensions.start.filter(is_at))),
-    Field("expires", WITH_EARLIER, |job| time(job.extensions.expires)),
-    Field("after", |r, job| job.extensions.after = r.parents(), |job| job.extensions.after.iter().map(parent).collect()),
-    Field("input_from", |r, job| r.input_from(&mut job.extensions), super::input_from::written),
-    Field("ref", WITH_EARLIER, |_| Value::Null),
-    Field("webhook", |r, job| job.extensions.webhooks = r.webhooks(), |job| shown_webhooks(&job.extensions.webhooks)),
-    Field("max_attempts", |r, job| r.retries(job), |job| json!((!job.extensions.at_most_once).then_some(job.max_attempts))),
-    Field("max_lost", WITH_EARLIER, |job| json!((!job.extensions.at_most_once).then_some(job.max_lost))),
-    Field("retry", WITH_EARLIER, retry),
-    Field("at_most_once", WITH_EARLIER, |job| json!(job.extensions.at_most_once)),
-    Field("if_unsatisfiable", |r, job| job.if_unsatisfiable = r.if_unsatisfiable(),
+    Field("delay", Text, Replaces("run_at"), |r, job| r.start_times(&mut job.extensions), |job| time(job.extensions.start.filter(|start| !is_at(start)))),
+    Field("run_at", Text, Replaces("delay"), WITH_EARLIER, |job| time(job.extensions.start.filter(is_at))),
+    Field("expires", Text, Removable, WITH_EARLIER, |job| time(job.extensions.expires)),
+    Field("after", List, Fixed, |r, job| job.extensions.after = r.parents(), |job| job.extensions.after.iter().map(parent).collect()),
+    Field("input_from", Object, Fixed, |r, job| r.input_from(&mut job.extensions), super::input_from::written),
+    Field("ref", Text, Fixed, WITH_EARLIER, |_| Value::Null),
+    Field("webhook", Object, Fixed, |r, job| job.extensions.webhooks = r.webhooks(), |job| shown_webhooks(&job.extensions.webhooks)),
+    Field("max_attempts", Number, Changes, |r, job| r.retries(job), |job| json!((!job.extensions.at_most_once).then_some(job.max_attempts))),
+    Field("max_lost", Number, Changes, WITH_EARLIER, |job| json!((!job.extensions.at_most_once).then_some(job.max_lost))),
+    Field("retry", Object, Changes, WITH_EARLIER, retry),
+    Field("at_most_once", Boolean, Changes, WITH_EARLIER, |job| json!(job.extensions.at_most_once)),
+    Field("if_unsatisfiable", Text, Changes, |r, job| job.if_unsatisfiable = r.if_unsatisfiable(),
         |job| json!((job.if_unsatisfiable == IfUnsatisfiable::Fail).then_some("fail"))),
-    Field("limits", |r, job| job.extensions.limits = r.key_limits(), |job| json!(job.extensions.limits.as_ref().map(key_limits))),
-    Field("nice", |r, job| job.extensions.nice = r.number("nice", 0, 19).unwrap_or(0) as u8, |job| json!(job.extensions.nice)),
-    Field("kill_grace", |r, job| job.extensions.kill_grace_ms = r.kill_grace(), |job| duration(job.extensions.kill_grace_ms)),
-    Field("lost_after", |r, job| job.extensions.lost_after = r.lost_after(), lost_after),
-    Field("secrets", |r, job| job.extensions.secrets = r.secrets(job), |job| json!(job.extensions.secrets)),
-    Field("private_env", |r, job| r.private_env(job), |_| Value::Null),
-    Field("credential", |r, job| job.extensions.credential = r.flag("credential"), |job| json!(job.extensions.credential)),
+    Field("limits", Object, Changes, |r, job| job.extensions.limits = r.key_limits(), |job| json!(job.extensions.limits.as_ref().map(key_limits))),
+    Field("nice", Number, Changes, |r, job| job.extensions.nice = r.number("nice", 0, 19).unwrap_or(0) as u8, |job| json!(job.extensions.nice)),
+    Field("kill_grace", Text, Removable, |r, job| job.extensions.kill_grace_ms = r.kill_grace(), |job| duration(job.extensions.kill_grace_ms)),
+    Field("lost_after", Text, Removable, |r, job| job.extensions.lost_after = r.lost_after(), lost_after),
+    Field("secrets", List, Changes, |r, job| job.extensions.secrets = r.secrets(job), |job| json!(job.extensions.secrets)),
+    Field("private_env", Object, Changes, |r, job| r.private_env(job), |_| Value::Null),
+    Field("credential", Boolean, Changes, |r, job| job.extensions.credential = r.flag("credential"), |job| json!(job.extensions.credential)),
     // A copy of a held job is not held.
-    Field("held", |r, job| job.extensions.held = r.flag("held"), |_| Value::Null),
+    Field("held", Boolean, Changes, |r, job| job.extensions.held = r.flag("held"), |_| Value::Null),
     #[cfg(feature = "next-level")]
-    Field("note", |r, job| job.extensions.note = r.text("note"), |job| json!(job.extensions.note)),
+    Field("note", Text, Changes, |r, job| job.extensions.note = r.text("note"), |job| json!(job.extensions.note)),
     // Last, because its key is made of the others.
-    Field("cache", |r, job| job.extensions.cache = r.cache(job), |job| duration(job.extensions.cache.as_ref().map(|rule| rule.max_age_ms))),
+    Field("cache", Boolean, Changes, |r, job| job.extensions.cache = r.cache(job), |job| duration(job.extensions.cache.as_ref().map(|rule| rule.max_age_ms))),
 ];
 
 /// The names of all fields of a submission.
@@ -90,10 +127,35 @@ pub fn field_names() -> impl Iterator<Item = &'static str> + Clone {
     FIELDS.iter().map(|field| field.0)
 }
 
+/// The kind of a field. `None` if there is no such field.
+#[must_use]
+pub fn field_kind(name: &str) -> Option<FieldKind> {
+    FIELDS.iter().find(|field| field.0 == name).map(|field| field.1)
+}
+
+/// The names of the fields that are changed in this way.
+pub fn fields_with(change: FieldChange) -> impl Iterator<Item = &'static str> {
+    FIELDS.iter().filter(move |field| field.2 == change).map(|field| field.0)
+}
+
+/// The fields that give way to one of these.
+#[must_use]
+pub fn replaced_by(given: &Map<String, Value>) -> Vec<&'static str> {
+    let mut replaced = Vec::new();
+    for Field(name, _, change, ..) in FIELDS {
+        if let Replaces(old) = change
+            && given.contains_key(*name)
+        {
+            replaced.push(*old);
+        }
+    }
+    replaced
+}
+
 impl FieldReader<'_> {
     /// Reads all fields but the class.
     pub(super) fn read_fields(&mut self, job: &mut JobSpec) {
-        FIELDS.iter().for_each(|Field(_, read, _)| read(self, job));
+        FIELDS.iter().for_each(|Field(.., read, _)| read(self, job));
     }
 }
 
@@ -102,7 +164,7 @@ impl FieldReader<'_> {
 #[must_use]
 pub fn fields_of(job: &JobSpec) -> Map<String, Value> {
     let usual = defaults("");
-    let given = |Field(name, _, write): &Field| {
+    let given = |Field(name, .., write): &Field| {
         Some(write(job))
             .filter(|value| !value.is_null() && *value != write(&usual))
             .map(|value| (name.to_string(), value))

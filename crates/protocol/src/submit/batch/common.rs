@@ -12,9 +12,8 @@ use crate::job::JobSpec;
 use crate::job_extensions::private_env::PrivateEnv;
 use crate::limits::{BATCH_BODY_BYTES, BATCH_SHARED_BYTES, PRIVATE_ENV_BYTES, VARIABLE_BYTES};
 use crate::sharing::SharedValues;
-use crate::submit::changes::REPLACED;
 use crate::submit::reader::FieldReader;
-use crate::submit::{FieldError, field_names, unknown};
+use crate::submit::{FieldError, field_names, replaced_by, unknown};
 
 const SHARED: [&str; 3] = ["payload", "payload_base64", "private_env"];
 /// Fields whose members are added to those of a job.
@@ -59,9 +58,9 @@ pub fn spread_common(
     }
     for job in jobs.iter_mut().filter_map(Value::as_object_mut) {
         // Decided first, so that a copied field does not count as the job's own.
-        let replaced = REPLACED.map(|(own, other)| job.contains_key(own).then_some(other));
+        let replaced = replaced_by(job);
         copied()
-            .filter(|(name, _)| !replaced.contains(&Some(name)))
+            .filter(|(name, _)| !replaced.contains(&name.as_str()))
             .for_each(|(name, value)| add(job, name, value));
     }
     Ok(shared)
