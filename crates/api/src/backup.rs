@@ -8,6 +8,7 @@ use axum::http::header;
 use axum::response::IntoResponse as _;
 use futures_util::{StreamExt as _, stream};
 use http_service::{Problem, ProblemKind};
+use node_services::problem;
 use storage::{BackupError, BackupSource, write_backup};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
@@ -15,14 +16,13 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use crate::context::ApiContext;
 use crate::http::call::Call;
-use crate::http::problem;
 use crate::http::response::Reply;
 use crate::limits::{APPLY_PATIENCE, BACKUP_BACKLOG, BACKUP_NICE, BACKUPS};
 
 pub(super) async fn get(context: ApiContext, call: Call) -> Reply {
     let may_be_partial = call.flag("partial")?;
     let has_files = call.get("files").is_none() || call.flag("files")?;
-    let Ok(permit) = Arc::clone(&context.backups).try_acquire_owned() else {
+    let Ok(permit) = Arc::clone(&context.state.backups).try_acquire_owned() else {
         return Err(Problem::new(
             ProblemKind::Full,
             format!("this node is making {BACKUPS} backups already"),

@@ -1,7 +1,6 @@
 //! `/batches`: jobs that were submitted together, read, cancelled and retried as one.
 
 pub(super) mod batch_json;
-pub(super) mod items;
 pub(super) mod results;
 pub(super) mod retry;
 pub(super) mod summary;
@@ -13,6 +12,7 @@ use std::time::Duration;
 use api_types::BatchPage;
 use http_service::{Problem, ProblemKind};
 use node::{NodeEvent, NodeView};
+use node_services::problem;
 use protocol::{BatchRecord, JobId, JobState, Refusal, Request, limits};
 use tokio::sync::broadcast::{self, error::RecvError};
 use tokio::time::{Instant, timeout_at};
@@ -21,8 +21,8 @@ use super::jobs::{cursor, read_cursor};
 use super::limits::{APPLY_PATIENCE, CONFIRM_PATIENCE, PAGE_JOBS_DEFAULT};
 use crate::context::ApiContext;
 use crate::http::call::Call;
+use crate::http::response;
 use crate::http::response::{Reply, with_age};
-use crate::http::{problem, response};
 
 /// The states of batches.
 const STATES: [JobState; 4] = [JobState::Running, JobState::Succeeded, JobState::Failed, JobState::Cancelled];

@@ -1,46 +1,31 @@
-//! Context of the request handlers: sends requests to the event loop, each with a time limit.
+//! State that the request handlers share.
 
-pub(crate) mod cached_view;
-pub(crate) mod level;
-pub(crate) mod scope;
 pub(crate) mod state;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU16;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use axum::http::{HeaderName, HeaderValue};
 use http_service::proxy::{CONNECT_PATIENCE, Forwarder};
-use http_service::{AccessRules, ClusterClient, Problem, ProblemKind};
+use http_service::{AccessRules, Caller, ClusterClient};
+use node::RefusalLog;
 use node::webhooks::WebhookClient;
-use node::{
-    JobSnapshot, LedgerDigest, NodeContext, NodeEvent, NodeRequest, NodeView, RefusalLog, RequestOutcome,
-    RequestReply, json,
-};
+use node_services::NodeClient;
 use parking_lot::Mutex;
-use protocol::{Answer, Job, JobId, NodeId, Refusal, Request, limits};
-use tokio::sync::{OnceCell, Semaphore, broadcast, oneshot};
-use tokio::time::{sleep, timeout};
+use protocol::NodeId;
+use tokio::sync::{OnceCell, Semaphore};
 
-use self::cached_view::{CachedView, KnownNodes, member_hosts};
-use self::state::{CacheCounters, Contact, FailureAnswers, Recent, SeriesSums, ShrinkState, UsageAnswers};
-use super::limits::{
-    APPLY_PATIENCE, BACKUPS, CONFIRM_PAUSE, EVENT_STREAMS, PEER_PATIENCE, VIEW_MAX_AGE, VIEW_PATIENCE,
-    WEBHOOK_TESTS, WRITE_GRACE,
-};
-use crate::http::problem;
+use self::state::{Contact, FailureAnswers, Recent, SeriesSums, ShrinkState, UsageAnswers};
+use super::limits::{BACKUPS, EVENT_STREAMS, PEER_PATIENCE, WEBHOOK_TESTS};
 
-/// State that all handlers share.
+/// What a handler works with: the client of its node, and the state of the HTTP side.
 #[derive(Clone)]
 pub(super) struct ApiContext {
-    state: Arc<ApiState>,
-    /// In a request of the role `own`: the only submitter whose work is found ([`scope`]).
-    scope: Option<Arc<str>>,
+    node_client: NodeClient,
+    pub(super) state: Arc<ApiState>,
 }
 
 pub(super) struct ApiState {
-    pub(super) node: NodeContext,
     /// Access rules for every request; they also stop and resume the node.
     pub(super) access_rules: AccessRules,
     /// HTTP client for other nodes.
@@ -54,12 +39,6 @@ pub(super) struct ApiState {
     pub(super) contacts: Mutex<BTreeMap<NodeId, Contact>>,
     /// Recently refused requests to join, so that repetitions are not logged.
     pub(super) refusals: Mutex<RefusalLog>,
-    cached_view: Mutex<Option<(Instant, Arc<CachedView>)>>,
-    known_nodes: Mutex<Option<(Instant, Arc<KnownNodes>)>>,
-    /// The highest level of the cluster that this node has seen.
-    pub(super) level: AtomicU16,
-    id_generator: Mutex<system::IdGenerator>,
-    pub(super) cache: CacheCounters,
     pub(super) failures: tokio::sync::Mutex<FailureAnswers>,
     pub(super) series: tokio::sync::Mutex<SeriesSums>,
     pub(super) webhook_client: OnceCell<WebhookClient>,
@@ -77,15 +56,16 @@ pub(super) struct ApiState {
 }
 
 impl std::ops::Deref for ApiContext {
-    type Target = ApiState;
+    type Target = NodeClient;
 
-    fn deref(&self) -> &ApiState {
-        &self.state
+    fn deref(&self) -> &NodeClient {
+        &self.node_client
     }
 }
 
 impl ApiContext {
-    pub(super) fn new(node: NodeContext, access_rules: AccessRules) -> Self {
+    pub(super) fn new(node_client: NodeClient, access_rules: AccessRules) -> Self {
+        let node = &node_client.node;
         let security = &node.settings.security;
         let client = ClusterClient::new(security, |limits| {
             limits.connect_timeout(Duration::from_secs(2)).timeout(PEER_PATIENCE)
@@ -98,17 +78,11 @@ impl ApiContext {
         let state = Arc::new(ApiState {
             forwarder: Forwarder::new(to_replicas, Arc::clone(&node.handle.stop_switch)),
             access_rules,
-            node,
             log_store,
             client,
             streams: Arc::new(Semaphore::new(EVENT_STREAMS)),
             contacts: Mutex::default(),
             refusals: Mutex::default(),
-            cached_view: Mutex::new(None),
-            known_nodes: Mutex::new(None),
-            level: AtomicU16::new(0),
-            id_generator: Mutex::default(),
-            cache: CacheCounters::default(),
             failures: tokio::sync::Mutex::default(),
             series: tokio::sync::Mutex::default(),
             webhook_client: OnceCell::new(),
@@ -119,315 +93,11 @@ impl ApiContext {
             recent: Mutex::default(),
             usage: Mutex::default(),
         });
-        Self { state, scope: None }
+        Self { node_client, state }
     }
 
-    pub(super) fn is_stopped(&self) -> bool {
-        self.node.handle.stop_switch.is_stopped()
-    }
-
-    /// Returns when the node is stopped; at once if it already is.
-    pub(super) async fn until_stopped(&self) {
-        let mut requested = self.node.handle.stop_switch.watch();
-        // Fails only if the switch is dropped, and `self` holds it.
-        let _ = requested.wait_for(|stopped| *stopped).await;
-    }
-
-    /// Returns this node's state, which other nodes may be ahead of.
-    pub(super) async fn view(&self) -> Result<NodeView, Problem> {
-        self.request_view(false, VIEW_PATIENCE).await.ok_or_else(|| self.no_view())
-    }
-
-    /// Returns this node's state after a majority confirmed it as the newest. `None` after `patience`, or if the node is stopped.
-    pub(super) async fn confirmed_view(&self, patience: Duration) -> Option<NodeView> {
-        let request = async {
-            loop {
-                if let Some(view) = self.request_view(true, patience).await {
-                    return view;
-                }
-                // Without a leader nothing can be confirmed. A new leader may be elected soon.
-                sleep(CONFIRM_PAUSE).await;
-            }
-        };
-        tokio::select! {
-            () = self.until_stopped() => None,
-            view = timeout(patience, request) => view.ok(),
-        }
-    }
-
-    /// Like [`Self::confirmed_view`], but fails with `detail` if no majority confirms a state.
-    pub(super) async fn majority_view(&self, patience: Duration, detail: &str) -> Result<NodeView, Problem> {
-        let unconfirmed = || {
-            if self.is_stopped() { problem::stopped() } else { Problem::new(ProblemKind::NoQuorum, detail) }
-        };
-        self.confirmed_view(patience).await.ok_or_else(unconfirmed)
-    }
-
-    /// Like [`Self::confirmed_view`], but returns this node's own state if no majority confirms one.
-    pub(super) async fn newest_view(&self, patience: Duration) -> Result<NodeView, Problem> {
-        match self.confirmed_view(patience).await {
-            Some(view) => Ok(view),
-            None => self.view().await,
-        }
-    }
-
-    /// Returns the error that explains why this node's state cannot be read.
-    pub(super) fn no_view(&self) -> Problem {
-        if self.is_stopped() {
-            problem::stopped()
-        } else if let Some(why) = self.node.handle.disk.failure() {
-            problem::unavailable(why)
-        } else if self.node.handle.requests.is_closed() {
-            problem::unavailable("this node is shutting down; ask another one")
-        } else {
-            Problem::new(ProblemKind::Starting, "this node has not found its cluster yet")
-        }
-    }
-
-    async fn request_view(&self, linearizable: bool, patience: Duration) -> Option<NodeView> {
-        if self.node.handle.disk.failure().is_some() {
-            return None;
-        }
-        let view = self.ask(patience, |reply| NodeRequest::View { linearizable, reply }).await?;
-        self.cache_view(&view);
-        Some(view)
-    }
-
-    /// Returns the digest of this node's ledger at a log index. `None`: at the last applied one.
-    pub(super) async fn digest(&self, index: Option<u64>) -> Result<LedgerDigest, Problem> {
-        self.ask(VIEW_PATIENCE, |reply| NodeRequest::Digest { index, reply })
-            .await
-            .ok_or_else(|| self.no_view())
-    }
-
-    /// Sends a request to the event loop. `None` if it is not answered within `patience`.
-    async fn ask<T>(
-        &self,
-        patience: Duration,
-        request: impl FnOnce(oneshot::Sender<T>) -> NodeRequest,
-    ) -> Option<T> {
-        let (reply, receiver) = oneshot::channel();
-        let answer = async {
-            self.node.handle.requests.send(request(reply)).await.ok()?;
-            receiver.await.ok()
-        };
-        timeout(patience, answer).await.ok()?
-    }
-
-    fn cache_view(&self, view: &NodeView) {
-        let name = |id| {
-            view.member(id).map_or_else(|| json::node_name(&view.ledger, id), |member| member.name.clone())
-        };
-        let leader = view.leader.map(name).unwrap_or_default();
-        let headers = [
-            ("x-understudy-node", self.node.settings.name.clone()),
-            ("x-understudy-leader", leader),
-            ("x-understudy-term", view.term.to_string()),
-            ("x-understudy-index", view.applied.to_string()),
-        ];
-        let header = |(name, text)| Some((HeaderName::from_static(name), HeaderValue::try_from(text).ok()?));
-        let cached = CachedView {
-            headers: headers.into_iter().filter_map(header).collect(),
-            hosts: member_hosts(view),
-            nodes: self.known_nodes(view),
-        };
-        *self.cached_view.lock() = Some((Instant::now(), Arc::new(cached)));
-    }
-
-    /// Returns what the nodes can run. Reuses the last result while it is recent and complete.
-    fn known_nodes(&self, view: &NodeView) -> Arc<KnownNodes> {
-        let mut cached = self.known_nodes.lock();
-        match &*cached {
-            Some((at, nodes)) if at.elapsed() < VIEW_MAX_AGE && nodes.is_complete() => Arc::clone(nodes),
-            _ => {
-                let nodes = Arc::new(KnownNodes::of(view));
-                *cached = Some((Instant::now(), Arc::clone(&nodes)));
-                nodes
-            }
-        }
-    }
-
-    /// Returns the cached view, however old. `None` if there was none yet.
-    pub(super) fn cached_view(&self) -> Option<Arc<CachedView>> {
-        self.cached_view.lock().as_ref().map(|(_, view)| Arc::clone(view))
-    }
-
-    /// Returns the cached view. Refreshes it first if it is older than [`VIEW_MAX_AGE`].
-    pub(super) async fn recent_view(&self) -> Option<Arc<CachedView>> {
-        let recent = {
-            let mut cached = self.cached_view.lock();
-            cached.as_mut().and_then(|(at, view)| {
-                let is_fresh = at.elapsed() < VIEW_MAX_AGE;
-                // Only one request refreshes the view; the others continue with the old one.
-                *at = if is_fresh { *at } else { Instant::now() };
-                is_fresh.then(|| Arc::clone(view))
-            })
-        };
-        if recent.is_none() && !self.is_stopped() {
-            // Boxed to keep the future of every request small; this branch is rare.
-            Box::pin(self.request_view(false, VIEW_MAX_AGE)).await;
-            return self.cached_view();
-        }
-        recent
-    }
-
-    /// Sends a request to the leader and returns the answer.
-    pub(super) async fn request(&self, request: Request) -> Result<Answer, Problem> {
-        self.send_request(request, false).await.map(|(answer, _)| answer)
-    }
-
-    /// Sends a request to the leader and returns the answer. With `with_job`, also returns the job that was created or found, if
-    /// this node's ledger holds it. A request with new jobs goes through [`crate::files::inputs::send`].
-    pub(super) async fn send_request(
-        &self,
-        request: Request,
-        with_job: bool,
-    ) -> Result<(Answer, Option<JobSnapshot>), Problem> {
-        if let Some(why) = self.node.handle.disk.failure() {
-            return Err(problem::unavailable(why).not_accepted());
-        }
-        let newer = level::newer_fields(&request);
-        if !newer.is_empty() {
-            // Boxed to keep this future small.
-            Box::pin(self.check_level(newer)).await?;
-        }
-        let id = job_of(&request);
-        let patience = Duration::from_millis(limits::WRITE_TIMEOUT_MS);
-        let (reply, receiver) = oneshot::channel();
-        let requests = &self.node.handle.requests;
-        if let Err(unsent) = requests.try_send(NodeRequest::Request { request, with_job, reply }) {
-            // Boxed to keep this future small; the queue is rarely full.
-            match Box::pin(timeout(patience, requests.send(unsent.into_inner()))).await {
-                Err(_) => {
-                    let detail = "too many requests wait at this node";
-                    return Err(Problem::new(ProblemKind::Full, detail).not_accepted());
-                }
-                Ok(Err(_)) => return Err(self.no_view().not_accepted()),
-                Ok(Ok(())) => {}
-            }
-        }
-        let Ok(Ok(RequestReply { outcome, snapshot })) = timeout(patience + WRITE_GRACE, receiver).await
-        else {
-            return Err(problem::outcome_unknown(id));
-        };
-        match outcome {
-            RequestOutcome::NoQuorum { handed_over: true } => Err(problem::outcome_unknown(id)),
-            RequestOutcome::NoQuorum { handed_over: false } if requests.is_closed() => {
-                Err(self.no_view().not_accepted())
-            }
-            RequestOutcome::NoQuorum { handed_over: false } => {
-                Err(Problem::new(ProblemKind::NoQuorum, "no leader could be reached; repeating is safe")
-                    .not_accepted())
-            }
-            RequestOutcome::Busy => {
-                Err(Problem::new(ProblemKind::Full, "too many requests wait at this node").not_accepted())
-            }
-            RequestOutcome::Answer(Answer::Refused(Refusal::Starting)) => Err(self.too_few_voters().await),
-            // Only the sender can look up the job that the leader does not know.
-            RequestOutcome::Answer(answer @ Answer::Refused(Refusal::Unsettled { .. })) => Ok((answer, None)),
-            RequestOutcome::Answer(Answer::Refused(refusal)) => Err(problem::refused(refusal, id)),
-            RequestOutcome::Answer(answer) => Ok((answer, snapshot)),
-        }
-    }
-
-    /// The error while fewer voters than `--expect` demands have ever been in sync.
-    async fn too_few_voters(&self) -> Problem {
-        let voters = self.view().await.map_or(0, |view| view.voters.len());
-        problem::starting(voters, self.node.settings.expect)
-    }
-
-    /// Subscribes to the events from now on.
-    pub(super) fn events(&self) -> broadcast::Receiver<NodeEvent> {
-        self.node.handle.events.subscribe()
-    }
-
-    /// Returns the job `id`, and this node's state, when the job satisfies `fits`. The leader's answer may be ahead of this
-    /// node's ledger, so a second look uses a confirmed state. Returns `None` if the job does not satisfy `fits` in that state
-    /// either, or no majority confirms one within [`APPLY_PATIENCE`].
-    pub(super) async fn applied(
-        &self,
-        id: JobId,
-        fits: impl Fn(&Job) -> bool,
-    ) -> Option<(NodeView, Arc<Job>)> {
-        let fitting = async |view: NodeView| {
-            self.job(&view, id).await.ok()?.filter(|job| fits(job)).map(|job| (view, job))
-        };
-        if let Ok(view) = self.view().await
-            && let Some(found) = fitting(view).await
-        {
-            return Some(found);
-        }
-        // A confirmed state is at least as new as the leader's answer.
-        fitting(self.confirmed_view(APPLY_PATIENCE).await?).await
-    }
-
-    /// Finds a job in the ledger of `view`, or else in history. `None` if neither has it. Fails if the job may be in a part of
-    /// history that this node still lacks.
-    pub(super) async fn job(&self, view: &NodeView, id: JobId) -> Result<Option<Arc<Job>>, Problem> {
-        let is_shown = |job: &Arc<Job>| !view.ledger.has_forgotten(job) && self.sees(&job.spec);
-        if let Some(job) = view.ledger.job(id) {
-            return Ok(Some(job).filter(is_shown));
-        }
-        match self.node.handle.history.now() {
-            Some(history) => match history.job(id).await.map_err(|error| problem::history(&error))? {
-                None if !history.is_complete() => Err(problem::incomplete()),
-                found => Ok(found.filter(is_shown)),
-            },
-            None => Ok(None),
-        }
-    }
-
-    /// Finds a job as this node knows it now, in the ledger or in history.
-    pub(super) async fn snapshot(&self, id: JobId) -> Option<JobSnapshot> {
-        let view = self.view().await.ok()?;
-        let job = self.job(&view, id).await.ok()??;
-        Some(JobSnapshot { job, members: Arc::new(view.ledger.members().cloned().collect()) })
-    }
-
-    /// Finds an acknowledged job in the ledger or in history. `None` if this node has not applied it within [`APPLY_PATIENCE`].
-    pub(super) async fn applied_snapshot(&self, id: JobId) -> Option<JobSnapshot> {
-        let (view, job) = self.applied(id, |_| true).await?;
-        Some(JobSnapshot { job, members: Arc::new(view.ledger.members().cloned().collect()) })
-    }
-
-    /// Waits until the job has ended, for at most `wait`. `None` if the time is over, the node is stopped, or the job had ended and left
-    /// the ledger.
-    pub(super) async fn wait_for_end(&self, job: JobId, wait: Duration) -> Option<JobSnapshot> {
-        self.ask(wait, |reply| NodeRequest::Ended { job, reply }).await
-    }
-
-    /// Generates a job id.
-    pub(super) fn generate_id(&self) -> Result<JobId, Problem> {
-        self.generate_ids(1)
-    }
-
-    /// Generates `jobs` consecutive job ids and returns the first.
-    pub(super) fn generate_ids(&self, jobs: usize) -> Result<JobId, Problem> {
-        let id = self.id_generator.lock().jobs(jobs);
-        id.map(JobId).map_err(|error| Problem::new(ProblemKind::Internal, error.to_string()).not_accepted())
-    }
-}
-
-/// The job that a request creates or changes, for error answers. For a batch, its first job.
-fn job_of(request: &Request) -> Option<JobId> {
-    match request {
-        Request::Submit { job, .. } | Request::Cancel { job } | Request::Adjust { job, .. } => Some(*job),
-        Request::SubmitAll(batch) => Some(batch.first),
-        Request::SubmitBatch(round) => Some(round.jobs.first),
-        Request::CancelBatch { batch } => Some(*batch),
-        Request::Schedule(order) => order.job(),
-        Request::Join { .. }
-        | Request::JoinEphemeral { .. }
-        | Request::Transfer { .. }
-        | Request::Drain { .. }
-        | Request::Forget { .. }
-        | Request::ForgetJobs { .. }
-        | Request::ForgetFiles { .. }
-        | Request::People(_)
-        | Request::Secret(_)
-        | Request::Resolve(_)
-        | Request::Restart
-        | Request::Adopt { .. }
-        | Request::Recodex(_) => None,
+    /// The context for a request of this caller.
+    pub(super) fn for_caller(self, caller: &Caller) -> Self {
+        Self { node_client: self.node_client.for_caller(caller), ..self }
     }
 }

@@ -69,7 +69,7 @@ async fn own(context: &ApiContext, request: DiskRequest) -> Result<NodeDisk, Pro
         shrink::begin(context).await?;
     }
     // Read first: once it says that the work is done, the sizes are those after it.
-    let ShrinkState { is_running, error, .. } = context.shrink.lock().clone();
+    let ShrinkState { is_running, error, .. } = context.state.shrink.lock().clone();
     let data = context.node.settings.data.clone();
     let measured = tokio::task::spawn_blocking(move || (usage::measure(&data), system::free_space(&data)));
     let (mut usage, space) =
@@ -142,6 +142,7 @@ async fn ask_peer(
     let url = format!("{}/api/v1/nodes/self/disk{action}", member.http);
     let silent = |_| "is silent".to_string();
     let answer = context
+        .state
         .client
         .request(method, url)
         .with_token_of(headers)

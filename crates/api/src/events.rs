@@ -84,7 +84,7 @@ impl EventFilter {
 
 pub(super) async fn events(context: ApiContext, call: Call) -> Reply {
     let filter = EventFilter::read(&call)?;
-    let Ok(permit) = context.streams.clone().try_acquire_owned() else {
+    let Ok(permit) = context.state.streams.clone().try_acquire_owned() else {
         return Err(Problem::new(
             ProblemKind::Full,
             format!("{EVENT_STREAMS} event streams are open already"),

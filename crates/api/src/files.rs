@@ -1,6 +1,5 @@
 //! Stored files: uploads and downloads of any size, as streams, through any node.
 
-pub(super) mod inputs;
 pub(super) mod pictures;
 pub(super) mod results;
 pub(super) mod single;
@@ -12,15 +11,17 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
-use file_store::{FileStore, PlaceError, Upload, UploadError};
+use file_store::{Upload, UploadError};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use http_service::{Problem, ProblemKind};
+use node_services::problem;
+use node_services::stored_files::{place_problem, store};
 use protocol::FileSum;
 
 use crate::context::ApiContext;
 use crate::http::call::Call;
 use crate::http::response::Reply;
-use crate::http::{body, problem, response};
+use crate::http::{body, response};
 
 /// Says how much of a file has arrived.
 const UPLOAD_OFFSET: HeaderName = HeaderName::from_static("upload-offset");
@@ -29,56 +30,11 @@ const UPLOAD_OFFSET: HeaderName = HeaderName::from_static("upload-offset");
 /// still sending would lose the answer.
 const LINGER: Duration = Duration::from_secs(5);
 
-/// The store, once all nodes know stored files.
-pub(super) async fn store(context: &ApiContext) -> Result<FileStore, Problem> {
-    let store = context.node.handle.files.now().ok_or_else(|| context.no_view())?;
-    if store.is_enabled() {
-        return Ok(store);
-    }
-    let view = context.view().await?;
-    // A request that reads the ledger of a worker would make it a replica.
-    if !context.node.handle.routing.forwards() && context.allows(protocol::stored_file::LEVEL).await {
-        return Ok(store);
-    }
-    let outdated = protocol::outdated_nodes(view.roster.iter(), view.ledger.level());
-    if !view.has_quorum() || outdated.is_empty() {
-        return Err(place_problem("files", &PlaceError::NoCluster));
-    }
-    let names: Vec<String> = outdated.into_iter().map(|node| view.ledger.name_of(node)).collect();
-    let detail = format!(
-        "over 1 MiB work only after all nodes are updated; not updated, or silent: {}",
-        names.join(", ")
-    );
-    Err(Problem::invalid("files", detail).not_accepted())
-}
-
 fn sum(call: &Call) -> Result<FileSum, Problem> {
     // `curl -T FILE` adds the name of the file to an address that ends with a slash.
     let hint =
         |error| format!("{error}. Without a checksum, the path is /api/v1/files, with no / at its end");
     call.name().parse().map_err(|error| Problem::field(ProblemKind::Malformed, "sum", hint(error), None))
-}
-
-/// The refusal for a file that has too few copies. `name` says which one.
-pub(super) fn place_problem(name: &str, error: &PlaceError) -> Problem {
-    match error {
-        PlaceError::NoCluster => Problem::new(ProblemKind::NoQuorum, error.to_string()),
-        PlaceError::Missing { may_exist: true, silent, .. } => Problem::new(
-            ProblemKind::Copying,
-            format!("waiting for {name}: no node that answers has it; silent: {}", silent.join(", ")),
-        ),
-        PlaceError::Missing { .. } => Problem::new(ProblemKind::NotFound, format!("no node has {name}")),
-        PlaceError::TooFew { lacks_room: true, states } => {
-            Problem::new(ProblemKind::NoRoom, format!("no room for a further copy of {name}: {states}"))
-        }
-        PlaceError::TooFew { states, .. } => waiting(name, states),
-    }
-    .not_accepted()
-}
-
-fn waiting(name: &str, states: &str) -> Problem {
-    Problem::new(ProblemKind::Copying, format!("waiting for a further copy of {name}: {states}"))
-        .not_accepted()
 }
 
 fn upload_refusal(error: UploadError) -> Response {

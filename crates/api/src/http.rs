@@ -1,4 +1,4 @@
-//! What all handlers share: requests, bodies, answers and errors, who may ask, and requests to other nodes.
+//! What all handlers share: requests, bodies and answers, who may ask, and requests to other nodes.
 
 pub(crate) mod access;
 pub(crate) mod body;
@@ -6,5 +6,4 @@ pub(crate) mod call;
 pub(crate) mod forwarding;
 pub(crate) mod owners;
 pub(crate) mod peers;
-pub(crate) mod problem;
 pub(crate) mod response;

@@ -19,14 +19,15 @@ use axum::http::HeaderValue;
 use http_service::{Problem, ProblemKind};
 use master::Ledger;
 use node::json;
+use node_services::problem;
 use protocol::{FailureReason, JobId, JobState, NodeId, limits, submit};
 use storage::{DetailFilter, EndFilter, History, JobFilter};
 
 use super::limits::{PAGE_JOBS_DEFAULT, SEARCH_TEXT_BYTES, SEARCH_TEXTS};
 use crate::context::ApiContext;
 use crate::http::call::Call;
+use crate::http::response;
 use crate::http::response::{Reply, with_age};
-use crate::http::{problem, response};
 
 pub(super) async fn list(context: ApiContext, call: Call) -> Reply {
     let mut filter = read_filter(&call)?;

@@ -24,7 +24,6 @@ mod limits;
 mod logs;
 mod messages;
 mod people;
-mod resolve;
 mod router;
 mod schedules;
 mod series;
@@ -33,7 +32,7 @@ mod submit;
 use axum::Router;
 use axum::middleware::from_fn_with_state;
 use http_service::GuardedService;
-use node::NodeContext;
+use node_services::NodeClient;
 
 use cluster::{contacts, recent};
 use context::ApiContext;
@@ -41,21 +40,21 @@ use http::{access, forwarding};
 
 /// The complete HTTP interface. Must be called within a tokio runtime. `pages` receives the API as a router for calls within the process, and returns the
 /// routes of the pages (`/`, …). The access rules apply to the pages too.
-pub fn service(node: NodeContext, pages: impl FnOnce(Router) -> Router) -> GuardedService {
-    let rules = access::rules(&node.settings, &node.handle);
-    let context = ApiContext::new(node, rules);
+pub fn service(client: NodeClient, pages: impl FnOnce(Router) -> Router) -> GuardedService {
+    let rules = access::rules(&client.node.settings, &client.node.handle);
+    let context = ApiContext::new(client, rules);
     tokio::spawn(recent::watch(context.clone()));
     tokio::spawn(contacts::watch(context.clone()));
     tokio::spawn(people::watch(context.clone()));
-    tokio::spawn(resolve::watch(context.clone()));
     let api = router::router(context.clone());
     let cluster_log = logs::ClusterLog::new(context.clone());
     let logging = logdb::logging_router(context.node.log.clone(), Some(cluster_log.source()));
     let logging = logging.route_layer(from_fn_with_state(context.clone(), forwarding::cluster_log));
     let internal_api = api.clone().layer(from_fn_with_state(context.clone(), access::stamp_response));
-    let routes = pages(context.access_rules.guard_calls(internal_api)).merge(api).merge(logging);
+    let routes = pages(context.state.access_rules.guard_calls(internal_api)).merge(api).merge(logging);
     let (for_headers, for_hosts) = (context.clone(), context.clone());
     let rules = context
+        .state
         .access_rules
         .clone()
         .with_header_stamp(move |headers| access::stamp(for_headers.clone(), headers));

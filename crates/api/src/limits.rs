@@ -1,6 +1,8 @@
-//! Limits that only the HTTP side uses. Those that other packages need are in `protocol::limits`.
+//! Limits of the HTTP side. Those that other packages need are in `protocol::limits`.
 
 use std::time::Duration;
+
+pub(super) use node_services::limits::{APPLY_PATIENCE, CONFIRM_PATIENCE, CONFIRM_PAUSE, SCAN_PAGE_JOBS};
 
 /// How long a body may take to arrive.
 pub(super) const BODY_PATIENCE: Duration = Duration::from_secs(30);
@@ -8,27 +10,11 @@ pub(super) const BODY_PATIENCE: Duration = Duration::from_secs(30);
 pub(super) const SMALL_BODY_BYTES: usize = 64 << 10;
 /// Deepest nesting of a JSON body.
 pub(super) const JSON_DEPTH: usize = 64;
-/// How long the event loop may take to return this node's state.
-pub(super) const VIEW_PATIENCE: Duration = Duration::from_secs(2);
 /// How long a request waits for a node that has just started to learn where it is answered.
 pub(super) const ROUTE_PATIENCE: Duration = Duration::from_secs(3);
 
-/// How long a read waits for a majority to confirm the state. After that it is answered with the age of the state.
-pub(super) const CONFIRM_PATIENCE: Duration = Duration::from_secs(2);
-/// How often the jobs that a new one starts after are looked up, if they keep ending meanwhile.
-pub(super) const PARENT_LOOKS: usize = 5;
-/// Most bytes of finished jobs that are read from disk to find earlier results for one request.
-pub(super) const ANSWERS_READ_BYTES: u64 = 32 << 20;
-/// Pause before another try to confirm the state when there is no leader.
-pub(super) const CONFIRM_PAUSE: Duration = Duration::from_millis(100);
-/// How long a write waits for its outcome beyond the gateway's own time limit.
-pub(super) const WRITE_GRACE: Duration = Duration::from_secs(5);
 /// Jobs of a batch that are read at the same time for its retry.
 pub(super) const BATCH_READS: usize = 64;
-/// How long an acknowledged job may take to reach this node's ledger.
-pub(super) const APPLY_PATIENCE: Duration = Duration::from_secs(5);
-/// Age at which the cached leader, term and nodes are refreshed.
-pub(super) const VIEW_MAX_AGE: Duration = Duration::from_millis(250);
 /// How long a leadership transfer waits for the new leader before it fails.
 pub(super) const TRANSFER_PATIENCE: Duration = Duration::from_secs(5);
 /// How long a node may take to apply a log index whose digest is requested.
@@ -135,18 +121,12 @@ pub(super) const STREAMS_ANSWER_BYTES: usize = 7 * protocol::limits::OUTPUT_BYTE
 pub(super) const DEPENDENCIES_LISTED: usize = 50;
 /// How many of the jobs after an ended one are searched for its dependents.
 pub(super) const DEPENDENTS_SCANNED: u64 = 10_000;
-/// Jobs that are in memory at once while a batch is summarised, or dependents are searched.
-pub(super) const SCAN_PAGE_JOBS: usize = 1_000;
 /// Steps, and running jobs, in the summary of a batch.
 pub(super) const SUMMARY_STEPS: usize = 50;
 pub(super) const SUMMARY_RUNNING: usize = 5;
 /// The time over which the rate of a batch is measured, and the fewest ends that give a rate.
 pub(super) const RATE_WINDOW_MS: u64 = 15 * 60 * 1_000;
 pub(super) const RATE_ENDS: u64 = 10;
-/// How long a submission waits for the copies of its files. With the wait for a leader, it stays below the patience of clients.
-pub(super) const COPIES_PATIENCE: Duration = Duration::from_secs(4);
-/// Files of one request whose copies are looked for at once.
-pub(super) const PLACED_FILES: usize = 16;
 /// Archives of result files that a node makes at once. Each has a thread.
 pub(super) const RESULT_ARCHIVES: usize = 8;
 /// How long the reader of such an archive may take nothing.
@@ -154,16 +134,3 @@ pub(super) const ARCHIVE_READER_PATIENCE: Duration = Duration::from_secs(300);
 /// After so many bytes no further job is added to the answer about ended ones. A job counts with its output and so many more.
 pub(super) const ENDED_BYTES: usize = 8 << 20;
 pub(super) const ENDED_JOB_BYTES: usize = 1 << 10;
-
-/// Batches or single jobs whose inputs from other jobs are collected at once.
-pub(super) const RESOLVED_GROUPS: usize = 8;
-/// A manifest takes no further job when so many files are listed in memory for it.
-pub(super) const RESOLVED_ENTRIES: usize = 1_000_000;
-/// Jobs whose cached results are read at once. Each may have megabytes.
-pub(super) const RESOLVED_ANSWERS: usize = 16;
-/// Most jobs that one command resolves or makes, unless one step has more items.
-pub(super) const RESOLVED_JOBS: usize = 1_000;
-/// Pause after inputs could not be collected.
-pub(super) const RESOLVE_PAUSE: Duration = Duration::from_secs(1);
-/// The same if that was not for lack of a leader. Each time it is logged, and archives are read again.
-pub(super) const RESOLVE_ERROR_PAUSE: Duration = Duration::from_secs(10);

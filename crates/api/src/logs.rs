@@ -13,14 +13,15 @@ use http_service::{Problem, ProblemKind};
 use logdb::{CLUSTER, ClusterFactPage, ClusterFacts, FactWording, Record};
 use node::NodeView;
 use node::log_lines::FactLines;
+use node_services::problem;
 use parking_lot::Mutex;
 use protocol::limits::FACTS_KEPT;
 use protocol::{Fact, JobId, LeaderTerm};
 
 use crate::context::ApiContext;
 use crate::http::call::Call;
+use crate::http::response;
 use crate::http::response::Reply;
-use crate::http::{problem, response};
 
 /// `GET /logs`: the answer of the log store.
 pub(super) async fn of_all(context: ApiContext, call: Call) -> Reply {
@@ -30,7 +31,7 @@ pub(super) async fn of_all(context: ApiContext, call: Call) -> Reply {
             "this node knows no log store: start it with --logdb, or ask /logging",
         )
     };
-    Ok(context.log_store.as_ref().ok_or_else(none)?.logs(call.head.uri.query()).await)
+    Ok(context.state.log_store.as_ref().ok_or_else(none)?.logs(call.head.uri.query()).await)
 }
 
 pub(super) async fn of_job(context: ApiContext, call: Call) -> Reply {
@@ -39,7 +40,7 @@ pub(super) async fn of_job(context: ApiContext, call: Call) -> Reply {
     let limit = limit.unwrap_or(JOB_LOG_LINES) as usize;
     let view = context.view().await?;
     // Some records may not have reached the log store yet, so this node's own records are always included.
-    let stored = match &context.log_store {
+    let stored = match &context.state.log_store {
         Some(store) => store.of_job(id, limit).await.unwrap_or_default(),
         None => Vec::new(),
     };

@@ -17,6 +17,7 @@ use axum::response::Response;
 use calendar::{TimeError, Zone, parse_typed_time};
 use http_service::{Caller, Problem, ProblemKind};
 use node::NodeView;
+use node_services::{admission, problem};
 use protocol::schedule::PAUSE_END_LEVEL;
 use protocol::submit::fingerprint;
 use protocol::{JobId, Refusal, Request, Schedule, ScheduleOrder, ScheduleSpec, limits};
@@ -26,10 +27,9 @@ use system::clock::wall_ms;
 use super::limits::APPLY_PATIENCE;
 use super::submit::{self, ReplyMode};
 use crate::context::ApiContext;
-use crate::files::inputs;
 use crate::http::call::Call;
 use crate::http::response::Reply;
-use crate::http::{body, owners, problem, response};
+use crate::http::{body, owners, response};
 use crate::submit::webhooks;
 
 /// The level of the cluster from which on it knows schedules ([`protocol::level`]).
@@ -213,8 +213,7 @@ async fn parse(
     if let Some(Value::String(given)) = fields.get_mut("name").filter(|given| given.as_str() != name) {
         *given = context.prefixed(given);
     }
-    let mut schedule = definition::parse(&fields, name, wall_ms()).map_err(problem::submission)?;
-    context.confine(schedule.jobs_mut());
+    let schedule = definition::parse(&fields, name, wall_ms()).map_err(problem::submission)?;
     match schedule.pipeline() {
         Some(pipeline) => submit::pipeline::check(context, &pipeline, "pipeline.").await?,
         None => webhooks::check(
@@ -230,7 +229,7 @@ async fn send(context: &ApiContext, order: ScheduleOrder) -> Result<(), Problem>
     let view = context.view().await?;
     check_level(&view)?;
     let name = order.name().to_string();
-    let sent = inputs::send(context, Request::Schedule(order), false).await.map(|(answer, _)| answer);
+    let sent = admission::submit(context, Request::Schedule(order), false).await;
     sent.map(|_| ()).map_err(|problem| about_schedule(context, problem, &view, &name))
 }
 

@@ -11,6 +11,7 @@ use std::time::Instant;
 use api_types::Series;
 use http_service::{Problem, ProblemKind};
 use master::Ledger;
+use node_services::problem;
 use protocol::Job;
 use storage::{History, HistoryError};
 use system::clock::wall_ms;
@@ -20,8 +21,8 @@ use crate::cluster::nodes;
 use crate::context::ApiContext;
 use crate::context::state::SeriesSums;
 use crate::http::call::Call;
+use crate::http::response;
 use crate::http::response::{Reply, with_age};
-use crate::http::{problem, response};
 use crate::limits::{
     SERIES_CATCH_UP_JOBS, SERIES_QUICK, SERIES_RANGE_MS, SERIES_READ_JOBS, SERIES_READ_TIME,
     SERIES_REUSE_FACTOR, SERIES_STEPS,
@@ -37,7 +38,7 @@ pub(super) async fn get(context: ApiContext, call: Call) -> Reply {
     let minutes = STEP_MINUTES.into_iter().find(|minutes| minutes * MINUTE_MS * SERIES_STEPS >= range_ms);
     let step_ms = minutes.unwrap_or(1) * MINUTE_MS;
     // Locked first, so that no ledger is older than the sums.
-    let mut sums = context.series.lock().await;
+    let mut sums = context.state.series.lock().await;
     let view = context.view().await?;
     let history = context.node.handle.history.now().ok_or_else(|| context.no_view())?;
     let now_ms = wall_ms().max(view.ledger.wall_ms());

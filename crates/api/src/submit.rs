@@ -1,9 +1,6 @@
 //! `POST /jobs`: this node checks the job, and the leader decides. The answer is sent only after a majority has the job on disk.
 
 pub(crate) mod batch;
-pub(crate) mod cache;
-pub(crate) mod feasibility;
-pub(crate) mod parents;
 pub(crate) mod pipeline;
 pub(crate) mod run;
 pub(crate) mod webhooks;
@@ -16,6 +13,8 @@ use axum::response::Response;
 use http_service::{Problem, ProblemKind};
 use node::json::{self, JobDetail};
 use node::{JobSnapshot, NodeView};
+use node_services::admission::{self, feasibility};
+use node_services::problem;
 use protocol::submit::{self};
 use protocol::{Answer, Job, JobId, JobSpec, JobState, Refusal, Request, Revision, limits};
 use serde_json::{Value, json};
@@ -26,7 +25,7 @@ use super::logs;
 use crate::context::ApiContext;
 use crate::http::call::{Call, prefer_minimal};
 use crate::http::response::Reply;
-use crate::http::{body, owners, problem, response};
+use crate::http::{body, owners, response};
 
 /// A submission that was parsed and checked.
 struct Submission {
@@ -108,7 +107,7 @@ pub(super) async fn accept(
     mode: ReplyMode,
 ) -> Result<AcceptedJob, Problem> {
     let (Answer::Accepted { job: id, replayed }, snapshot) =
-        parents::submit(context, request, mode != ReplyMode::Location).await?
+        admission::submit(context, request, mode != ReplyMode::Location).await?
     else {
         return Err(problem::outcome_unknown(Some(job)));
     };

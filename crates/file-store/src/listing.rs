@@ -1,12 +1,10 @@
 //! The result files of jobs as one tree, whether they are part of a result, stored, or in an archive.
-//!
-//! An error of the kind `InvalidInput` lasts, and its text is for the job that wants the files.
 
 mod links;
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, Read};
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 
@@ -38,10 +36,15 @@ pub enum Wanted {
     Item(String),
 }
 
-/// An error that lasts.
-#[must_use]
-pub fn invalid(text: String) -> io::Error {
-    io::Error::new(ErrorKind::InvalidInput, text)
+/// Why the results of other jobs cannot become the inputs of a job.
+#[derive(Debug, thiserror::Error)]
+pub enum ResolveError {
+    /// Another try would end in the same way. The job fails with this text.
+    #[error("{0}")]
+    Permanent(String),
+    /// A fault of the machine or the cluster. The job waits for another try.
+    #[error(transparent)]
+    Transient(#[from] io::Error),
 }
 
 /// A file, folder or link.
@@ -98,8 +101,8 @@ impl Listing {
         &mut self,
         job: JobId,
         result: &Outcome,
-        open: impl Fn(&StoredFile) -> io::Result<R>,
-    ) -> io::Result<()> {
+        open: impl Fn(&StoredFile) -> Result<R, ResolveError>,
+    ) -> Result<(), ResolveError> {
         let named =
             |name: &str| Listed { metadata: result.file_metadata.get(name).copied(), ..Listed::folder(job) };
         for (name, bytes) in result.result_files() {
@@ -118,9 +121,11 @@ impl Listing {
             if name != TOP_FOLDER {
                 self.add(name.into(), Listed { is_whole: true, ..named(name) })?;
             }
-            let metadata =
-                entries_of(&result.stored_files, name).map(|list| read_list(open(list)?)).transpose()?;
-            self.add_archive(job, file, open(file)?, &metadata.unwrap_or_default())?;
+            let metadata = match entries_of(&result.stored_files, name) {
+                Some(list) => read_list(open(list)?)?,
+                None => EntryMetadata::default(),
+            };
+            self.add_archive(job, file, open(file)?, &metadata)?;
         }
         Ok(())
     }
@@ -131,7 +136,7 @@ impl Listing {
         file: &StoredFile,
         archive: impl Read,
         metadata: &EntryMetadata,
-    ) -> io::Result<()> {
+    ) -> Result<(), ResolveError> {
         let folder = Path::new(if file.name == TOP_FOLDER { "" } else { &file.name });
         for entry in tar::Archive::new(archive).entries()? {
             let mut entry = entry?;
@@ -151,9 +156,11 @@ impl Listing {
         Ok(())
     }
 
-    fn add(&mut self, path: PathBuf, new: Listed) -> io::Result<()> {
+    fn add(&mut self, path: PathBuf, new: Listed) -> Result<(), ResolveError> {
         if self.0.len() >= FOLDER_ENTRIES {
-            return Err(invalid(format!("there are more than {FOLDER_ENTRIES} result files")));
+            return Err(ResolveError::Permanent(format!(
+                "there are more than {FOLDER_ENTRIES} result files"
+            )));
         }
         let above: Vec<_> =
             folders_above(&path).map(|above| (above.to_path_buf(), Listed::folder(new.job))).collect();
@@ -195,7 +202,7 @@ impl Listing {
     ///
     /// # Errors
     /// Nothing matches.
-    pub fn find(&self, pattern: &str) -> io::Result<Vec<PathBuf>> {
+    pub fn find(&self, pattern: &str) -> Result<Vec<PathBuf>, ResolveError> {
         let name = pattern.trim_end_matches('/');
         let fits = |path: &Path| name == pattern || self.leads_to_folder(path);
         // A stray file named `*` must not hide the others.
@@ -203,7 +210,7 @@ impl Listing {
             return Ok(vec![name.into()]);
         }
         let mut found = search::matching(name, &|folder| Ok(self.children(folder)))
-            .map_err(|error| invalid(error.to_string()))?;
+            .map_err(|error| ResolveError::Permanent(error.to_string()))?;
         found.retain(|path| fits(path));
         found.sort();
         found.dedup_by(|below, above| below.starts_with(above));
@@ -216,7 +223,7 @@ impl Listing {
                 format!("the results include {}", names.join(", "))
             };
             let kind = if name == pattern { "file" } else { "folder" };
-            return Err(invalid(format!("no result {kind} matches {pattern:?}; {instead}")));
+            return Err(ResolveError::Permanent(format!("no result {kind} matches {pattern:?}; {instead}")));
         }
         Ok(found)
     }
@@ -225,7 +232,7 @@ impl Listing {
     ///
     /// # Errors
     /// There is none, or jobs have different files under one of their names.
-    pub fn select(&self, wanted: &Wanted) -> io::Result<(Self, Vec<BrokenLink>)> {
+    pub fn select(&self, wanted: &Wanted) -> Result<(Self, Vec<BrokenLink>), ResolveError> {
         let (mut selected, mut on_the_way, mut broken) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
         let mut tops = match wanted {
             Wanted::All => vec![PathBuf::new()],
@@ -262,7 +269,7 @@ impl Listing {
             );
         }
         if selected.is_empty() {
-            return Err(invalid(
+            return Err(ResolveError::Permanent(
                 "there is no result file; a job keeps only the files that its outputs name".into(),
             ));
         }
@@ -274,7 +281,7 @@ impl Listing {
     ///
     /// # Errors
     /// They have different files under one name.
-    pub fn check_beside(&self, other: &Self) -> io::Result<()> {
+    pub fn check_beside(&self, other: &Self) -> Result<(), ResolveError> {
         let (small, large) = if self.0.len() <= other.0.len() { (self, other) } else { (other, self) };
         small.0.iter().try_for_each(|(path, one)| match large.0.get(path) {
             Some(other) if one.identity() != other.identity() => Err(conflict(path, one.job, other.job)),
@@ -297,8 +304,8 @@ fn folders_above(path: &Path) -> impl Iterator<Item = &Path> {
     path.ancestors().skip(1).filter(|above| !above.as_os_str().is_empty())
 }
 
-fn conflict(path: &Path, one: JobId, other: JobId) -> io::Error {
-    invalid(format!(
+fn conflict(path: &Path, one: JobId, other: JobId) -> ResolveError {
+    ResolveError::Permanent(format!(
         "jobs {one} and {other} have different results named {path:?}; give them different names, or leave them out with a pattern"
     ))
 }
@@ -317,5 +324,20 @@ mod tests {
         let counts = [Wanted::Pattern("*".into()), Wanted::Item("*".into()), Wanted::All]
             .map(|wanted| listing.select(&wanted).unwrap().0.entries());
         assert_eq!(counts, [2, 1, 2]);
+    }
+
+    #[test]
+    fn an_error_of_the_system_is_transient_whatever_its_kind() {
+        struct Failing;
+        impl Read for Failing {
+            fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+                Err(nix::errno::Errno::EINVAL.into())
+            }
+        }
+        let archive =
+            StoredFile { name: "d".into(), kind: FileKind::Archive, sum: FileSum([1; 32]), bytes: 512 };
+        let result = Outcome { stored_files: vec![archive], ..Outcome::success(Bytes::new()) };
+        let listed = Listing::default().add_result(JobId(1), &result, |_| Ok(Failing));
+        assert!(matches!(listed, Err(ResolveError::Transient(_))), "{listed:?}");
     }
 }

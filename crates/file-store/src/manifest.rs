@@ -15,7 +15,7 @@ use protocol::{FileMetadata, FileSum, JobId, codec};
 
 use crate::archive::Entry;
 use crate::content::CancelFlag;
-use crate::listing::Listing;
+use crate::listing::{Listing, ResolveError};
 use crate::metadata;
 use crate::pacing::{self, FolderWriteback, PacedWriter};
 use crate::store::FileStore;
@@ -50,8 +50,8 @@ impl ManifestWriter {
     pub fn add(
         &mut self,
         files: &Listing,
-        mut inline: impl FnMut(JobId, &str) -> io::Result<Bytes>,
-    ) -> io::Result<Section> {
+        mut inline: impl FnMut(JobId, &str) -> Result<Bytes, ResolveError>,
+    ) -> Result<Section, ResolveError> {
         let mut section = Section { offset: self.bytes, entries: files.entries() as u64, files_bytes: 0 };
         let mut entries: Vec<_> = files.0.iter().collect();
         // Folders first. Then job by job, so that each result is read once.

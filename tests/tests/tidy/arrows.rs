@@ -13,6 +13,7 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
             "logdb",
             "master",
             "node",
+            "node-services",
             "protocol",
             "storage",
             "system",
@@ -61,6 +62,10 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("node-core", &["consensus", "master", "protocol", "worker"]),
+    (
+        "node-services",
+        &["file-store", "http-service", "logdb", "master", "node", "protocol", "storage", "system", "text"],
+    ),
     ("protocol", &["text"]),
     ("pubsub", &["broker", "http-service", "node-core", "protocol", "system"]),
     (
@@ -87,6 +92,7 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
             "http-service",
             "logdb",
             "node",
+            "node-services",
             "protocol",
             "simulator",
             "slurm",

@@ -12,12 +12,12 @@ use futures_util::{StreamExt as _, stream};
 use http_service::{Problem, ProblemKind};
 use node::NodeView;
 use node::json::{self, JobDetail};
+use node_services::batch_items::Items;
+use node_services::problem;
 use protocol::JobId;
 
-use super::items::Items;
 use crate::context::ApiContext;
 use crate::http::call::Call;
-use crate::http::problem;
 use crate::http::response::Reply;
 
 /// Most different labels in a table. Each is a column.

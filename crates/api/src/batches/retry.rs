@@ -9,6 +9,7 @@ use axum::body::Body;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use http_service::{Problem, ProblemKind};
 use node::NodeView;
+use node_services::{admission, problem};
 use protocol::pipeline::RUN_IDS;
 use protocol::submit::fingerprint;
 use protocol::{
@@ -20,12 +21,11 @@ use serde_json::json;
 use super::{check_level, known};
 use crate::context::ApiContext;
 use crate::http::call::Call;
+use crate::http::response;
 use crate::http::response::Reply;
-use crate::http::{problem, response};
 use crate::jobs::retry::RetryOptions;
 use crate::limits::{BATCH_READS, CONFIRM_PATIENCE};
 use crate::submit::batch::reply;
-use crate::submit::parents;
 
 pub(crate) async fn retry(context: ApiContext, call: Call, body: Body) -> Reply {
     let id = call.id()?;
@@ -59,7 +59,7 @@ pub(crate) async fn retry(context: ApiContext, call: Call, body: Body) -> Reply 
     let has_final = last.is_some();
     let request = Request::SubmitBatch(BatchRound { batch: id, start, has_final, jobs });
     let (Answer::AllAccepted { first, jobs, replayed }, _) =
-        parents::submit(&context, request, false).await?
+        admission::submit(&context, request, false).await?
     else {
         return Err(problem::outcome_unknown(Some(id)));
     };

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use api_types::{BATCH_PARTS, BatchNode, BatchPart, BatchStep, BatchSummary};
 use http_service::Problem;
 use node::{NodeView, json};
+use node_services::batch_items::{Item, Items};
 use protocol::{BatchRecord, JobState, NodeId};
 use system::clock::wall_ms;
 use tokio::time::Instant;
 
-use super::items::{Item, Items};
 use super::{batch_json, find};
 use crate::context::ApiContext;
 use crate::files::pictures;

@@ -46,7 +46,7 @@ pub(crate) fn has_answered(view: &NodeView, id: NodeId) -> bool {
 
 /// Returns the state of a member from what is known now. Asks nobody.
 pub(crate) fn state(context: &ApiContext, view: &NodeView, id: NodeId) -> MemberState {
-    let mut contacts = context.contacts.lock();
+    let mut contacts = context.state.contacts.lock();
     let contact = contacts.entry(id).or_default();
     if is_known_alive(view, id) {
         *contact = Contact { alive_ms: Some(wall_ms()), ..Contact::default() };
@@ -77,13 +77,13 @@ pub(crate) fn alive(context: &ApiContext, view: &NodeView) -> usize {
 /// Asks the members that are not known to be alive, unless that was just done. Returns within [`PROBE_PATIENCE`].
 pub(crate) async fn refresh(context: &ApiContext, view: &NodeView) {
     let is_due = |member: &&Member| {
-        let asked_at = context.contacts.lock().get(&member.id).and_then(|contact| contact.asked_at);
+        let asked_at = context.state.contacts.lock().get(&member.id).and_then(|contact| contact.asked_at);
         !is_known_alive(view, member.id) && asked_at.is_none_or(|at| at.elapsed() >= PROBE_MAX_AGE)
     };
     let due: Vec<&Member> = view.members().filter(is_due).collect();
     let replies = join_all(due.iter().map(|member| ask(context, member, PROBE_PATIENCE))).await;
     for (member, reply) in due.into_iter().zip(replies) {
-        context.contacts.lock().entry(member.id).or_default().asked_at = Some(Instant::now());
+        context.state.contacts.lock().entry(member.id).or_default().asked_at = Some(Instant::now());
         // So short a time without an answer proves nothing, so the last one stays.
         if let Some(reply) = reply {
             record(context, view, member.id, reply);
@@ -100,7 +100,7 @@ pub(crate) async fn watch(context: ApiContext) {
             continue;
         }
         let Ok(view) = context.view().await else { continue };
-        context.contacts.lock().retain(|id, _| view.member(*id).is_some());
+        context.state.contacts.lock().retain(|id, _| view.member(*id).is_some());
         // Notes the time for those that are alive.
         alive(&context, &view);
         if view.leaderless_ms > 0 {
@@ -117,7 +117,7 @@ async fn follow(context: &ApiContext, view: &NodeView, member: &Member) {
 }
 
 fn record(context: &ApiContext, view: &NodeView, id: NodeId, reply: Reply) {
-    let mut contacts = context.contacts.lock();
+    let mut contacts = context.state.contacts.lock();
     let contact = contacts.entry(id).or_default();
     if reply == Reply::Alive && view.leaderless_ms > 0 {
         contact.alive_ms = Some(wall_ms());
@@ -128,7 +128,8 @@ fn record(context: &ApiContext, view: &NodeView, id: NodeId, reply: Reply) {
 /// Asks a member whether it is ready. Returns `None` if the time is over first.
 async fn ask(context: &ApiContext, member: &Member, patience: Duration) -> Option<Reply> {
     let url = format!("{}/readyz", member.http);
-    let mut answer = match context.client.get(url).timeout(patience).header(FORWARDED, "1").send().await {
+    let mut answer = match context.state.client.get(url).timeout(patience).header(FORWARDED, "1").send().await
+    {
         Ok(answer) => answer,
         Err(error) => return (!error.is_timeout()).then_some(Reply::Silent),
     };

@@ -186,6 +186,7 @@ fn with_work(context: &ApiContext, view: &NodeView, metrics: MetricsText) -> Met
     let attempts = work.attempts().map(|(state, count)| (format!("{{state=\"{}\"}}", state.name()), count));
     let own = view.roster.iter().find(|entry| entry.id == view.node);
     context
+        .state
         .access_rules
         .requests()
         .add_to(context.node.settings.security.add_metrics(metrics))

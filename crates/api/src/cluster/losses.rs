@@ -6,13 +6,13 @@ use api_types::{Losses, NodeLoss};
 use http_service::{Problem, ProblemKind};
 use master::{ClusterView, Policy, RunsJobs};
 use node::{NodeView, json};
+use node_services::admission::feasibility;
 use protocol::{JobSpec, NodeId, NodeLoad};
 
 use crate::cluster::contacts;
 use crate::context::ApiContext;
 use crate::http::response;
 use crate::http::response::Reply;
-use crate::submit::feasibility;
 
 /// Most waiting jobs that are looked at.
 const WAITING_JOBS: usize = 10_000;

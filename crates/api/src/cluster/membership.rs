@@ -107,7 +107,7 @@ fn check_key(context: &ApiContext, headers: &HeaderMap, bytes: &[u8]) -> Result<
     let name = serde_json::from_slice::<MemberInfo>(bytes).map(|member| member.name).unwrap_or_default();
     let name: String = name.chars().take(NAME_BYTES).collect();
     let message = format!("refused to let node {name:?} join: {why}");
-    let mut refusals = context.refusals.lock();
+    let mut refusals = context.state.refusals.lock();
     if refusals.should_log(&message, Instant::now()) {
         tracing::warn!(name: "join-refused", "{message}");
     }

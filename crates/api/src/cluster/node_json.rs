@@ -23,7 +23,7 @@ pub(crate) fn node(context: &ApiContext, member: &Member, view: &NodeView) -> No
         name: member.name.clone(),
         number: Some(member.number),
         starts: Some(member.boot.0),
-        url: context.client.url_of(&member.http),
+        url: context.state.client.url_of(&member.http),
         role: role(alive && view.leader == Some(member.id)),
         voter: view.voters.contains(&member.id),
         replica: Some(view.replicas.as_ref().is_none_or(|replicas| replicas.contains(&member.id))),

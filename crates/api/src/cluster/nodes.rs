@@ -89,7 +89,7 @@ pub(crate) async fn all(context: &ApiContext, view: &NodeView) -> Vec<Node> {
 pub(crate) async fn list(context: ApiContext) -> Reply {
     let view = context.view().await?;
     let mut nodes = all(&context, &view).await;
-    let recent = context.recent.lock();
+    let recent = context.state.recent.lock();
     for node in &mut nodes {
         let (cpu, memory) = recent.loads_of(&node.id);
         (node.recent_cpu_percent, node.recent_memory_percent) = (Some(cpu), Some(memory));
@@ -162,7 +162,7 @@ pub(crate) async fn set_draining(context: ApiContext, call: Call) -> Reply {
 pub(crate) async fn set_stopped(context: ApiContext, call: Call) -> Reply {
     let stopped = call.operation() == api_types::Operation::StopNode;
     if is_self(&context, call.name()) {
-        context.access_rules.set_stopped(stopped).await?;
+        context.state.access_rules.set_stopped(stopped).await?;
         let node = context.node.settings.name.clone();
         return Ok(response::json(&NodeChange { node, stopped: Some(stopped), ..NodeChange::default() }));
     }

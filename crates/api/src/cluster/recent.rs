@@ -27,7 +27,7 @@ pub(crate) async fn watch(context: ApiContext) {
             continue;
         }
         if let Ok(view) = context.view().await {
-            context.recent.lock().look(&view);
+            context.state.recent.lock().look(&view);
         }
     }
 }

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::time::Instant;
 
 use api_types::{Failures, Usage};
@@ -87,13 +86,4 @@ pub(crate) struct SeriesSums {
     pub(crate) rev: Option<Revision>,
     /// Until then changes are ignored, because counting took long.
     pub(crate) reused_until: Option<Instant>,
-}
-
-/// Jobs with `cache` that this node has received since its start.
-#[derive(Debug, Default)]
-pub(crate) struct CacheCounters {
-    /// Jobs that were sent with an earlier result.
-    pub(crate) hits: AtomicU64,
-    /// Jobs for which there was none.
-    pub(crate) misses: AtomicU64,
 }

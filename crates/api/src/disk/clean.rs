@@ -7,6 +7,7 @@ use api_types::DiskCleaning;
 use http_service::{Problem, ProblemKind};
 use master::Ledger;
 use node::NodeView;
+use node_services::problem;
 use protocol::level::CLEANING_LEVEL;
 use protocol::limits::FORGET_JOBS;
 use protocol::{CallSubject, JobId, Request};
@@ -16,8 +17,8 @@ use tokio::time::{Instant, sleep};
 use super::{DiskRequest, ask_all};
 use crate::context::ApiContext;
 use crate::http::call::Call;
+use crate::http::response;
 use crate::http::response::Reply;
-use crate::http::{problem, response};
 use crate::jobs;
 use crate::limits::{APPLY_PATIENCE, CLEAN_TIME, CONFIRM_PAUSE, DIGEST_PAUSE, NEEDED_JOBS};
 

@@ -20,7 +20,7 @@ pub(super) async fn begin(context: &ApiContext) -> Result<(), Problem> {
     if !context.node.handle.routing.forwards() {
         check_level(context).await?;
     }
-    let mut state = context.shrink.lock();
+    let mut state = context.state.shrink.lock();
     state.is_wanted = true;
     if !std::mem::replace(&mut state.is_running, true) {
         state.error = None;
@@ -32,7 +32,7 @@ pub(super) async fn begin(context: &ApiContext) -> Result<(), Problem> {
 async fn serve(context: ApiContext) {
     loop {
         {
-            let mut state = context.shrink.lock();
+            let mut state = context.state.shrink.lock();
             state.is_running = std::mem::take(&mut state.is_wanted);
             if !state.is_running {
                 return;
@@ -42,7 +42,7 @@ async fn serve(context: ApiContext) {
         if let Some(error) = &error {
             tracing::warn!(name: "archive", "not all room of deleted jobs was given back: {error}");
         }
-        context.shrink.lock().error = error;
+        context.state.shrink.lock().error = error;
     }
 }
 

@@ -11,13 +11,14 @@ use api_types::Pictures;
 use file_store::{CancelFlag, FileStore, FoundFile};
 use futures_util::StreamExt as _;
 use node::NodeView;
+use node_services::stored_files::{StoredReader, store};
 use parking_lot::Mutex;
 use protocol::stored_file::TOP_FOLDER;
 use protocol::{FileKind, FileSum, Job, StoredFile};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout_at};
 
-use super::results::{StoredReader, archive_permit};
+use super::results::archive_permit;
 use crate::context::ApiContext;
 use crate::http::call::Call;
 use crate::http::response::{self, Reply};
@@ -109,7 +110,7 @@ fn is_candidate(file: &StoredFile) -> bool {
 
 /// The paths of the pictures in a folder, or the empty path for a file that is one. `None` if it cannot be read now.
 async fn examine(context: &ApiContext, file: &StoredFile) -> Option<Vec<String>> {
-    let store = super::store(context).await.ok()?;
+    let store = store(context).await.ok()?;
     if file.kind != FileKind::Archive {
         let head = head(&store, store.find(file.sum).await.ok()?, 0..file.bytes).await?;
         return Some(media_type(&head, file.bytes).map(|_| String::new()).into_iter().collect());

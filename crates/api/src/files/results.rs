@@ -3,19 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
-use std::pin::Pin;
 use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::header;
 use axum::response::IntoResponse as _;
 use bytes::Bytes;
+use file_store::Hasher;
 use file_store::archive::{EntryKind, append_link, header as entry_header};
 use file_store::metadata::{EntryMetadata, read_list};
-use file_store::{FileStore, Hasher};
-use futures_util::{Stream, StreamExt as _};
 use http_service::{Problem, ProblemKind};
-use node::NodeView;
+use node_services::batch_items::Items;
+use node_services::problem;
+use node_services::stored_files::{StoredReader, check_result};
 use protocol::file_metadata::{FileMetadata, SECOND_NS, entries_of};
 use protocol::limits::{BATCH_JOBS, FILE_PIECE_BYTES};
 use protocol::stored_file::TOP_FOLDER;
@@ -24,31 +24,11 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::batches::items::Items;
 use crate::context::ApiContext;
 use crate::http::call::Call;
-use crate::http::problem;
 use crate::http::response::Reply;
 use crate::jobs::job;
 use crate::limits::{ARCHIVE_READER_PATIENCE, RESULT_ARCHIVES};
-
-/// The refusal for the stored files of a job whose retention is over.
-pub(crate) fn check_kept(view: &NodeView, job: &Job, name: &str) -> Result<(), Problem> {
-    if view.ledger.keeps_files(job) {
-        return Ok(());
-    }
-    let ended = text::text_of_time(job.finished_wall_ms.unwrap_or_default());
-    let detail = format!(
-        "{name} is no longer kept: its job ended at {ended} (retention.files_days, or understudy disk clean)"
-    );
-    Err(Problem::new(ProblemKind::Forgotten, detail))
-}
-
-/// The same for all stored files of its result.
-pub(crate) fn check_result(view: &NodeView, job: &Job) -> Result<(), Problem> {
-    let first = job.result.as_ref().and_then(|result| result.stored_files.first());
-    first.map_or(Ok(()), |file| check_kept(view, job, &file.name))
-}
 
 /// `GET /jobs/{id}/files.tar`.
 pub(crate) async fn of_job(context: ApiContext, call: Call) -> Reply {
@@ -105,7 +85,7 @@ pub(super) fn archive_permit(context: &ApiContext) -> Result<OwnedSemaphorePermi
     let full = |_| {
         Problem::new(ProblemKind::Full, format!("this node is sending {RESULT_ARCHIVES} archives already"))
     };
-    Arc::clone(&context.result_archives).try_acquire_owned().map_err(full)
+    Arc::clone(&context.state.result_archives).try_acquire_owned().map_err(full)
 }
 
 /// Streams the files of these jobs, each in its folder.
@@ -246,34 +226,5 @@ impl Write for BodyWriter {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
-    }
-}
-
-/// Blocks.
-pub(crate) struct StoredReader {
-    runtime: Handle,
-    pieces: Pin<Box<dyn Stream<Item = io::Result<Bytes>> + Send>>,
-    piece: Bytes,
-}
-
-impl StoredReader {
-    pub(crate) fn open(runtime: &Handle, store: &FileStore, file: &StoredFile) -> io::Result<Self> {
-        let found = runtime.block_on(store.find(file.sum)).map_err(io::Error::other)?;
-        Ok(Self {
-            runtime: runtime.clone(),
-            pieces: store.read(found, 0..file.bytes).fuse().boxed(),
-            piece: Bytes::new(),
-        })
-    }
-}
-
-impl Read for StoredReader {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.piece.is_empty() {
-            self.piece = self.runtime.block_on(self.pieces.next()).transpose()?.unwrap_or_default();
-        }
-        let count = buffer.len().min(self.piece.len());
-        buffer[..count].copy_from_slice(&self.piece.split_to(count));
-        Ok(count)
     }
 }

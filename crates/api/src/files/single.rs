@@ -11,14 +11,15 @@ use bytes::Bytes;
 use file_store::{CancelFlag, FileStore};
 use http_service::{Problem, ProblemKind};
 use node::NodeView;
+use node_services::stored_files::{StoredReader, check_kept, place_problem, store};
 use protocol::stored_file::TOP_FOLDER;
 use protocol::submit::is_file_name;
 use protocol::{FileKind, Job, StoredFile};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
-use super::results::{StoredReader, archive_permit, check_kept};
-use super::{content, pictures, place_problem, store};
+use super::results::archive_permit;
+use super::{content, pictures};
 use crate::context::ApiContext;
 use crate::http::call::Call;
 use crate::http::response::Reply;
@@ -82,7 +83,7 @@ async fn find_entry(
     path: PathBuf,
 ) -> Result<Option<Range<u64>>, Problem> {
     // A page asks for many pictures at once, and a browser does not ask again.
-    let turn = timeout(TURN_PATIENCE, Arc::clone(&context.result_archives).acquire_owned()).await;
+    let turn = timeout(TURN_PATIENCE, Arc::clone(&context.state.result_archives).acquire_owned()).await;
     let permit = if let Ok(Ok(permit)) = turn { permit } else { archive_permit(context)? };
     let runtime = Handle::current();
     let search = move |cancel: &CancelFlag| {
@@ -101,6 +102,6 @@ async fn find_entry(
         Ok(None)
     };
     CancelFlag::run(search).await.map_err(|error| {
-        crate::http::problem::unavailable(format!("reading the archive of its folder: {error}"))
+        node_services::problem::unavailable(format!("reading the archive of its folder: {error}"))
     })
 }

@@ -9,9 +9,9 @@ use axum::response::Response;
 use http_service::AccessRules;
 use node::NodeHandle;
 use node::settings::Settings;
+use node_services::CachedView;
 
 use crate::context::ApiContext;
-use crate::context::cached_view::CachedView;
 
 /// The access rules of this node, from its settings.
 pub(crate) fn rules(settings: &Settings, handle: &NodeHandle) -> AccessRules {

@@ -44,7 +44,7 @@ pub(crate) fn need_of(context: &ApiContext, operation: Operation, headers: &Head
             Need::Nothing
         }
         PostFile | PutFile | UploadFile | GetStoredFile | GetFileRoom => Need::Nothing,
-        SearchLogs if context.log_store.is_some() => Need::Nothing,
+        SearchLogs if context.state.log_store.is_some() => Need::Nothing,
         StopNode | ResumeNode | RestartNode | GetDigest | GetDisk | ShrinkDisk | GetView
             if nodes::is_self(context, name) =>
         {
@@ -85,7 +85,7 @@ pub(crate) async fn forward(context: &ApiContext, request: Request, mut replicas
         let detail = "this node is a worker too, and the request was forwarded already";
         return Problem::new(ProblemKind::Starting, detail).not_accepted().into_response();
     }
-    let mut call = match context.forwarder.read(request).await {
+    let mut call = match context.state.forwarder.read(request).await {
         Ok(call) => call,
         Err(problem) => return problem.into_response(),
     };
@@ -96,7 +96,7 @@ pub(crate) async fn forward(context: &ApiContext, request: Request, mut replicas
     );
     let mut tried = Vec::new();
     while let Some(replica) = replicas.iter().find(|replica| !tried.contains(*replica)).cloned()
-        && context.forwarder.may_send(&call)
+        && context.state.forwarder.may_send(&call)
     {
         if let Some(response) = send(context, &replica, &mut call).await {
             return response;
@@ -117,7 +117,7 @@ async fn send(context: &ApiContext, replica: &str, call: &mut ProxiedCall) -> Op
         if is_repeatable { context.node.handle.routing.until(is_lost).await } else { pending().await }
     };
     let answered = tokio::select! {
-        result = context.forwarder.send(replica, call) => Some(result),
+        result = context.state.forwarder.send(replica, call) => Some(result),
         () = lost => None,
     };
     let result = answered.unwrap_or_else(|| call.unanswered());

@@ -38,7 +38,7 @@ pub(crate) async fn forward_as(context: &ApiContext, http: &str, call: &Call, pa
             format!("asking the node at {http}: {}", error.without_url()),
         )
     };
-    let request = context.client.request(call.head.method.clone(), format!("{http}{path}"));
+    let request = context.state.client.request(call.head.method.clone(), format!("{http}{path}"));
     // The other node may not know whose job it is, so it refuses the role `own`. This node has checked that.
     let request =
         if call.caller().scope().is_some() { request } else { request.with_token_of(call.headers()) };
@@ -63,7 +63,7 @@ pub(crate) async fn follow(
     path: &str,
 ) -> Result<reqwest::Response, Problem> {
     let request =
-        context.client.get(format!("{http}{path}")).header(FORWARDED, "1").timeout(FOLLOW_LIMIT).send();
+        context.state.client.get(format!("{http}{path}")).header(FORWARDED, "1").timeout(FOLLOW_LIMIT).send();
     let failed = || {
         Problem::new(
             ProblemKind::OutcomeUnknown,

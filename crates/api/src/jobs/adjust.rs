@@ -7,6 +7,7 @@ use axum::body::Body;
 use futures_util::future::join_all;
 use http_service::{Problem, ProblemKind};
 use node::json::{self, JobDetail};
+use node_services::problem;
 use protocol::{Adjustment, JobId, JobState, Refusal, Request, adjustment, limits};
 use storage::ListedJob;
 
@@ -14,7 +15,7 @@ use super::bulk::{self, JobSelection};
 use crate::context::ApiContext;
 use crate::http::call::Call;
 use crate::http::response::Reply;
-use crate::http::{body, problem, response};
+use crate::http::{body, response};
 use crate::limits::{APPLY_PATIENCE, BULK_AT_ONCE, BULK_TIME, CONFIRM_PATIENCE};
 
 /// States of jobs that wait.

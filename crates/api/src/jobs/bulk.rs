@@ -15,6 +15,7 @@ use futures_util::future::join_all;
 use http_service::{Problem, ProblemKind};
 use master::Ledger;
 use node::NodeView;
+use node_services::{admission, problem};
 use protocol::submit::fingerprint;
 use protocol::{Answer, FailureReason, Job, JobId, JobSpec, JobState, Request};
 use serde_json::json;
@@ -25,10 +26,9 @@ use super::retry::{self, RetryOptions};
 use super::{complete_filter, cursor, read_cursor, read_filter};
 use crate::context::ApiContext;
 use crate::http::call::Call;
+use crate::http::response;
 use crate::http::response::Reply;
-use crate::http::{problem, response};
 use crate::limits::{APPLY_PATIENCE, BULK_AT_ONCE, BULK_AT_ONCE_BYTES, BULK_TIME, CONFIRM_PATIENCE};
-use crate::submit::parents;
 
 const FILTERS: [&str; 18] = [
     "state",
@@ -294,7 +294,7 @@ pub(crate) async fn retry_once(
     let job = context.generate_id()?;
     let request =
         Request::Submit { job, spec: Arc::new(spec(&old_job)?), key: Some(key), fingerprint: call.0 };
-    match parents::submit(context, request, false).await {
+    match admission::submit(context, request, false).await {
         Ok((Answer::Accepted { job, replayed }, _)) => Ok(Some((job, !replayed))),
         Ok(_) => Err(problem::outcome_unknown(Some(job))),
         // Another call retried the job first.

@@ -9,15 +9,15 @@ use std::time::Instant;
 use futures_util::future::join_all;
 use http_service::{Caller, Problem};
 use node::NodeView;
+use node_services::batch_items::Items;
+use node_services::problem;
 use protocol::limits::PAGE_JOBS;
 use protocol::{FailureReason, Job, JobId, JobState, Parent, ParentsVerdict};
 use storage::JobFilter;
 
 use super::bulk::{self, CallMark};
 use super::retry::RetryOptions;
-use crate::batches::items::Items;
 use crate::context::ApiContext;
-use crate::http::problem;
 use crate::limits::{
     APPLY_PATIENCE, BATCH_READS, CONFIRM_PATIENCE, CONFIRM_PAUSE, EARLIER_RUNS, SCANNED_JOBS,
 };

@@ -8,6 +8,7 @@ use std::time::Instant;
 use api_types::{FailureGroup, Failures};
 use http_service::Problem;
 use node::{NodeView, json};
+use node_services::problem;
 use protocol::{FailureReason, Job, JobId, JobState, NodeId};
 use storage::{Cause, CauseKey, History, ListedJob};
 use system::clock::wall_ms;
@@ -15,8 +16,8 @@ use system::clock::wall_ms;
 use crate::context::ApiContext;
 use crate::context::state::Question;
 use crate::http::call::Call;
+use crate::http::response;
 use crate::http::response::{Reply, with_age};
-use crate::http::{problem, response};
 use crate::jobs::{complete_filter, read_filter};
 use crate::limits::{
     FAILURE_ANSWERS, FAILURE_CAUSES, FAILURE_JOBS, FAILURE_PAGE_JOBS, FAILURE_TIME, PAGE_JOBS_DEFAULT,
@@ -37,7 +38,7 @@ pub(crate) async fn list(context: ApiContext, call: Call) -> Reply {
     filter.end.retried.get_or_insert(false);
     let limit = call.number("limit")?.map_or(PAGE_JOBS_DEFAULT, |limit| limit as usize);
     // Held until the answer is made: those who ask the same meanwhile get that one.
-    let mut answers = context.failures.lock().await;
+    let mut answers = context.state.failures.lock().await;
     let view = context.view().await?;
     complete_filter(&mut filter, call.get("node"), &view.ledger)?;
     let history = context.node.handle.history.now();

@@ -49,6 +49,7 @@ pub(crate) struct OutputQuery {
 /// Takes one of the streams that may be open.
 pub(crate) fn permit(context: &ApiContext) -> Result<OwnedSemaphorePermit, Problem> {
     context
+        .state
         .streams
         .clone()
         .try_acquire_owned()

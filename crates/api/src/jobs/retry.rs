@@ -8,6 +8,7 @@ use std::sync::Arc;
 use api_types::Operation;
 use axum::body::Body;
 use http_service::{Caller, Problem, ProblemKind};
+use node_services::problem;
 use protocol::submit::{CLIENT_FIELDS, ClientFields, JobChanges, fingerprint};
 use protocol::{CacheRule, Job, JobExtensions, JobSpec, JobState, Parent, Request, StartTime, limits};
 use serde_json::{Map, Value, json};
@@ -16,9 +17,9 @@ use system::clock::wall_ms;
 use super::bulk::CallMark;
 use super::{dependents, job};
 use crate::context::ApiContext;
+use crate::http::body;
 use crate::http::call::Call;
 use crate::http::response::Reply;
-use crate::http::{body, problem};
 use crate::submit::{self, ReplyMode};
 
 /// States of jobs that can be retried: all that ended without success.

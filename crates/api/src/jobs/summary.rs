@@ -3,6 +3,7 @@
 use api_types::{JobGroup, JobSummary};
 use http_service::Problem;
 use node::json;
+use node_services::problem;
 use protocol::JobState;
 use storage::{Group, GroupPage, History, ListedJob, Place};
 
@@ -10,8 +11,8 @@ use super::usage;
 use super::{complete_filter, cursor, read_filter};
 use crate::context::ApiContext;
 use crate::http::call::Call;
+use crate::http::response;
 use crate::http::response::{Reply, with_age};
-use crate::http::{problem, response};
 use crate::limits::PAGE_JOBS_DEFAULT;
 
 pub(crate) async fn get(context: ApiContext, call: Call) -> Reply {

@@ -73,7 +73,7 @@ async fn of_node(context: &ApiContext, view: &NodeView, node: NodeId) -> Option<
         return None;
     }
     let http = &view.member(node)?.http;
-    let answer = context.usage.lock().of(node)?;
+    let answer = context.state.usage.lock().of(node)?;
     let asked = async || {
         Arc::new(timeout(ANSWER_TIMEOUT, ask(context, http)).await.ok().flatten().unwrap_or_default())
     };
@@ -82,7 +82,8 @@ async fn of_node(context: &ApiContext, view: &NodeView, node: NodeId) -> Option<
 
 /// `None` also for a node before 0.4.0, which lacks the path.
 async fn ask(context: &ApiContext, http: &str) -> Option<NodeUsage> {
-    let answer = context.client.get(format!("{http}{PATH}")).send().await.ok()?.error_for_status().ok()?;
+    let answer =
+        context.state.client.get(format!("{http}{PATH}")).send().await.ok()?.error_for_status().ok()?;
     serde_json::from_slice(&http_service::read_body(answer, ANSWER_BYTES).await.ok()??).ok()
 }
 

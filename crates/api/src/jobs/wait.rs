@@ -10,14 +10,15 @@ use futures_util::{StreamExt as _, stream};
 use http_service::{Problem, ProblemKind};
 use node::json::{self, JobDetail};
 use node::{NodeEvent, NodeView};
+use node_services::problem;
 use protocol::{JobId, limits};
 use tokio::sync::broadcast::{Receiver, error::RecvError};
 use tokio::time::{Instant, timeout_at};
 
 use crate::context::ApiContext;
+use crate::http::body;
 use crate::http::call::Call;
 use crate::http::response::{self, Reply};
-use crate::http::{body, problem};
 use crate::limits::{APPLY_PATIENCE, BATCH_READS, ENDED_BYTES, ENDED_JOB_BYTES};
 
 pub(crate) async fn wait(context: ApiContext, call: Call, body: Body) -> Reply {

@@ -1,20 +1,18 @@
 //! `/secrets`: this node encrypts a value before it goes to the leader. No answer has a value, not even an error.
 
-use std::sync::Arc;
-
 use axum::body::Body;
-use master::Ledger;
+use http_service::{Problem, ProblemKind};
 use node::SecretsKey;
+use node_services::admission::secrets::{confirmed_ledger, unknown};
+use protocol::Request;
 use protocol::limits::{JSON_BODY_BYTES, SUBMITTER_BYTES};
-use protocol::secret::{LEAST_VALUE_BYTES, LEVEL, SecretChange, SecretName, VALUE_BYTES, check_name};
-use protocol::{JobSpec, Request};
+use protocol::secret::{LEAST_VALUE_BYTES, SecretChange, SecretName, VALUE_BYTES, check_name};
 
 use crate::context::ApiContext;
 use crate::http::body;
 use crate::http::call::Call;
-use crate::http::problem::{Problem, ProblemKind};
 use crate::http::response::{self, Reply};
-use crate::limits::{APPLY_PATIENCE, CONFIRM_PATIENCE};
+use crate::limits::CONFIRM_PATIENCE;
 
 /// `GET /secrets`: those of the caller, and for an admin those of all.
 pub(crate) async fn list(context: ApiContext, call: Call) -> Reply {
@@ -63,22 +61,6 @@ pub(crate) async fn remove(context: ApiContext, call: Call) -> Reply {
     Ok(response::json(&answer))
 }
 
-/// Refuses jobs that name a secret that their submitter does not have.
-pub(crate) async fn check(context: &ApiContext, jobs: &[Arc<JobSpec>]) -> Result<(), Problem> {
-    match missing(&confirmed_ledger(context).await?, jobs) {
-        Some(why) => Err(Problem::invalid("secrets", format!("is invalid: {why}")).not_accepted()),
-        None => Ok(()),
-    }
-}
-
-/// Says which secret of these jobs does not exist.
-pub(crate) fn missing(ledger: &Ledger, jobs: &[Arc<JobSpec>]) -> Option<String> {
-    let mut names = jobs
-        .iter()
-        .flat_map(|job| job.extensions.secrets.iter().map(|name| SecretName::new(&job.submitter, name)));
-    names.find(|name| ledger.secret(name).is_none()).map(|name| unknown(ledger, &name))
-}
-
 fn check_value(value: &str) -> Result<(), String> {
     match value.len() {
         ..LEAST_VALUE_BYTES => Err(format!(
@@ -98,26 +80,6 @@ fn named(call: &Call) -> Result<SecretName, Problem> {
     call.caller().check_owner("the submitter is", owner)?;
     check_name(call.name()).map_err(|detail| Problem::invalid("name", detail))?;
     Ok(SecretName::new(owner, call.name()))
-}
-
-async fn confirmed_ledger(context: &ApiContext) -> Result<Ledger, Problem> {
-    let view = context.majority_view(APPLY_PATIENCE, "no majority can be reached; repeating is safe").await;
-    let ledger = view.map_err(Problem::not_accepted)?.ledger;
-    if ledger.level() < LEVEL {
-        return Err(Problem::invalid("secrets", "work only after all nodes are updated").not_accepted());
-    }
-    Ok(ledger)
-}
-
-fn unknown(ledger: &Ledger, SecretName { owner, name }: &SecretName) -> String {
-    let known = ledger.secrets().map(|(known, _)| known).filter(|known| known.owner == *owner);
-    let near = known.map(|known| {
-        (protocol::submit::distance(&name.to_uppercase(), &known.name.to_uppercase()), &known.name)
-    });
-    let meant =
-        near.min().filter(|(edits, _)| *edits <= 2).map(|(_, meant)| format!("; did you mean {meant}?"));
-    let subject = if owner.is_empty() { "there is".to_string() } else { format!("{owner} has") };
-    format!("{subject} no secret {name}{}", meant.unwrap_or_default())
 }
 
 fn shown(name: &SecretName, set_ms: u64) -> api_types::Secret {

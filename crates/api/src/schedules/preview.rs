@@ -1,13 +1,14 @@
 //! `GET /schedule-preview`: what a cron text and a time zone mean, before a schedule is made of them.
 
 use api_types::SchedulePreview;
+use node_services::problem;
 use serde_json::{Map, json};
 use system::clock::wall_ms;
 
 use super::{definition, schedule_json};
 use crate::http::call::Call;
+use crate::http::response;
 use crate::http::response::Reply;
-use crate::http::{problem, response};
 
 /// Number of times that are listed unless `limit` says otherwise.
 const TIMES: u64 = 5;

@@ -8,6 +8,7 @@ use axum::response::Response;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use node::NodeView;
+use node_services::admission::feasibility;
 use protocol::{JobSpec, NodeId};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
@@ -16,7 +17,6 @@ use tokio::time::timeout;
 use crate::context::ApiContext;
 use crate::http::response;
 use crate::limits::SMALL_BODY_BYTES;
-use crate::submit::feasibility;
 
 /// Path at which a node says whether it has the `folder` and the `program` of the query.
 pub(crate) const PATH: &str = "/internal/v1/runnable";
@@ -84,7 +84,7 @@ pub(super) async fn warning(context: &ApiContext, view: &NodeView, spec: &JobSpe
 
 /// The program of a typed command. `None` for a script, and if the job brings the program or has an image or a `PATH` of its own.
 fn program_of(spec: &JobSpec) -> Option<String> {
-    let is_typed = spec.class == "sh" && spec.payload == node::json::EXEC;
+    let is_typed = spec.class == "sh" && spec.payload == protocol::EXEC_SCRIPT;
     let program = spec.args.first().filter(|_| is_typed && spec.extensions.image.is_none())?;
     match program.find('/') {
         Some(0) => Some(program.clone()),
@@ -123,7 +123,7 @@ async fn ask(context: &ApiContext, http: &str, needs: &Needs) -> Option<Found> {
     ];
     let query =
         form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs.into_iter().flatten()).finish();
-    let answer = context.client.get(format!("{http}{PATH}?{query}")).send().await.ok()?;
+    let answer = context.state.client.get(format!("{http}{PATH}?{query}")).send().await.ok()?;
     serde_json::from_slice(&http_service::read_body(answer, SMALL_BODY_BYTES).await.ok()??).ok()
 }
 

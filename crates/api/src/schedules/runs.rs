@@ -7,6 +7,7 @@ use api_types::{PAGE_SCHEDULES, ScheduleCounts, ScheduleRuns, ScheduleRunsPage};
 use calendar::Cron;
 use http_service::{Problem, ProblemKind};
 use node::NodeView;
+use node_services::problem;
 use protocol::{Job, JobId, JobState, Schedule};
 use system::clock::wall_ms;
 use text::text_of_time;
@@ -14,8 +15,8 @@ use text::text_of_time;
 use super::schedule_json::{self, SlotRun, zone_of};
 use crate::context::ApiContext;
 use crate::http::call::Call;
+use crate::http::response;
 use crate::http::response::Reply;
-use crate::http::{problem, response};
 
 /// Jobs that are looked up at once.
 const LOOKUP_JOBS: usize = 200;

@@ -27,10 +27,10 @@ pub(super) async fn whole(
     schedule: &Schedule,
 ) -> api::Schedule {
     let pipeline = schedule.spec.pipeline();
-    let lacking = crate::people::secrets::missing(&view.ledger, schedule.spec.jobs());
+    let lacking = node_services::admission::secrets::missing(&view.ledger, schedule.spec.jobs());
     let warning = match &pipeline {
         _ if lacking.is_some() => lacking,
-        Some(pipeline) => crate::submit::feasibility::of_batch(context, &pipeline.steps).await,
+        Some(pipeline) => node_services::admission::feasibility::of_batch(context, &pipeline.steps).await,
         None => runnable::warning(context, view, &schedule.spec.job).await,
     };
     let lack_of_room = || view.ledger.lack_of_room(schedule.spec.jobs());

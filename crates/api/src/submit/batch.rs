@@ -6,6 +6,8 @@ use api_types::AcceptedBatch;
 use axum::body::Body;
 use axum::http::HeaderMap;
 use http_service::{Problem, ProblemKind};
+use node_services::admission::{self, feasibility};
+use node_services::problem;
 use protocol::level::BATCH_LEVEL;
 use protocol::sharing::{self, SharedValues};
 use protocol::submit::{self, FieldError};
@@ -13,12 +15,11 @@ use protocol::{Answer, Batch, BatchRound, JobId, JobSpec, Request, RoundStart, l
 use serde_json::{Value, json};
 use system::clock::wall_ms;
 
-use super::{parents, webhooks};
+use super::webhooks;
 use crate::context::ApiContext;
 use crate::http::call::Call;
 use crate::http::response::Reply;
-use crate::http::{body, owners, problem, response};
-use crate::submit::feasibility;
+use crate::http::{body, owners, response};
 
 /// A request that was read, but not checked.
 #[derive(Default)]
@@ -66,7 +67,7 @@ pub(crate) async fn submit(context: ApiContext, call: Call, body: Body) -> Reply
         Request::SubmitAll(jobs)
     };
     let (Answer::AllAccepted { first: accepted, jobs, replayed }, _) =
-        parents::submit(&context, request, false).await?
+        admission::submit(&context, request, false).await?
     else {
         return Err(problem::outcome_unknown(Some(first)));
     };

@@ -2,17 +2,19 @@
 
 use axum::body::Body;
 use http_service::Problem;
+use node_services::admission::{self, feasibility};
+use node_services::problem;
 use protocol::pipeline::RUN_IDS;
 use protocol::submit::{fingerprint, parse_pipeline, remove_client_fields};
 use protocol::{Answer, JobId, Pipeline, Request, inputs, limits};
 use serde_json::Value;
 use system::clock::wall_ms;
 
-use super::{batch, feasibility, parents, webhooks};
+use super::{batch, webhooks};
 use crate::context::ApiContext;
 use crate::http::call::Call;
 use crate::http::response::Reply;
-use crate::http::{body, owners, problem, response};
+use crate::http::{body, owners, response};
 use crate::limits::APPLY_PATIENCE;
 
 pub(crate) async fn run(context: ApiContext, call: Call, body: Body) -> Reply {
@@ -22,7 +24,7 @@ pub(crate) async fn run(context: ApiContext, call: Call, body: Body) -> Reply {
     (round.jobs.key, round.jobs.fingerprint) = (key, fingerprint);
     context.confine(&mut round.jobs.specs);
     let (id, warning) = (round.batch, feasibility::of_batch(&context, &round.jobs.specs).await);
-    match parents::submit(&context, Request::SubmitBatch(round), false).await? {
+    match admission::submit(&context, Request::SubmitBatch(round), false).await? {
         (Answer::AllAccepted { first, jobs, replayed }, _) if !context.is_stopped() => {
             let reply =
                 batch::reply(&context, Some(JobId(first.0.wrapping_sub(1))), (first, jobs as usize), false)

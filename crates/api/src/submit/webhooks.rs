@@ -68,7 +68,7 @@ pub(crate) async fn test(context: ApiContext, call: Call, body: Body) -> Reply {
         };
         invalid(errors.into_iter().map(own_field).collect())
     })?;
-    let Ok(_permit) = context.webhook_tests.try_acquire() else {
+    let Ok(_permit) = context.state.webhook_tests.try_acquire() else {
         return Err(Problem::new(ProblemKind::Full, "other webhooks are being tested; try again later"));
     };
     let client = context.webhook_client().await?;
@@ -98,7 +98,7 @@ impl ApiContext {
             let made = tokio::task::spawn_blocking(move || WebhookClient::new(&settings)).await;
             made.map_err(|error| error.to_string()).flatten()
         };
-        let client = self.webhook_client.get_or_try_init(make).await;
+        let client = self.state.webhook_client.get_or_try_init(make).await;
         client.map_err(|why| Problem::new(ProblemKind::Internal, format!("no webhook can be called: {why}")))
     }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use api_types::Dependencies;
 use http_service::Problem;
 use node::json;
+use node_services::problem;
 use protocol::JobId;
 use protocol::limits::BATCH_JOBS;
 use storage::{History, JobFilter, ListedJob};
@@ -15,8 +16,8 @@ use super::{FoundJob, named};
 use crate::batches::batch_json;
 use crate::context::ApiContext;
 use crate::http::call::Call;
+use crate::http::response;
 use crate::http::response::Reply;
-use crate::http::{problem, response};
 use crate::limits::{DEPENDENCIES_LISTED, DEPENDENTS_SCANNED, SCAN_PAGE_JOBS};
 
 /// The jobs that wait for one, by their order of acceptance.

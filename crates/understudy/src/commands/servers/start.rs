@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::getpid;
+use node_services::{NodeClient, resolver};
 
 use crate::commands::setup::first_start;
 use crate::exit::{Exit, Failure, Outcome};
@@ -32,8 +33,12 @@ pub(crate) fn run(flags: &NodeFlags, role: Role) -> Outcome {
         end_with_parent("the node")?;
     }
     let _folder = first_start::begin(flags, &settings);
-    node::run(settings, |context| api::service(context, client_web::router))
-        .map_err(|error| Failure::error(error.to_string()))?;
+    let serve = |context| {
+        let client = NodeClient::new(context);
+        resolver::start(client.clone());
+        api::service(client, client_web::router)
+    };
+    node::run(settings, serve).map_err(|error| Failure::error(error.to_string()))?;
     Ok(Exit::Ok)
 }
 

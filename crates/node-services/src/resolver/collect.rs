@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io;
 use std::sync::Arc;
 
-use file_store::listing::{BrokenLink, Listing, Wanted, invalid};
+use file_store::listing::{BrokenLink, Listing, ResolveError, Wanted};
 use file_store::manifest::ManifestWriter;
 use file_store::{CancelFlag, Hasher};
 use protocol::inputs::Section;
@@ -14,7 +14,7 @@ use protocol::stored_file::overlap;
 use protocol::submit::is_file_name;
 use protocol::{CacheKey, CacheRule, FileSum, Job, JobId, JobSpec, Resolution, codec};
 
-use super::sources::{Source, Sources, lasting};
+use super::sources::{Source, Sources};
 use crate::limits::RESOLVED_ENTRIES;
 
 /// The resolution of a job, still without manifest and cached result.
@@ -64,8 +64,12 @@ pub(super) fn all(
     let mut resolved = Vec::new();
     for &id in jobs {
         cancel.check()?;
-        let job = collector.sources.job(id)?;
-        let resolution = lasting(collector.resolve(&job.spec))?.unwrap_or_else(Resolution::Failed);
+        let job = collector.sources.job(id).map_err(io::Error::other)?;
+        let resolution = match collector.resolve(&job.spec) {
+            Ok(resolution) => resolution,
+            Err(ResolveError::Permanent(why)) => Resolution::Failed(why),
+            Err(ResolveError::Transient(error)) => return Err(error),
+        };
         let lookup = match &resolution {
             Resolution::Inputs { cache: Some(rule), .. } => {
                 job.spec.extensions.answer_rule().map(|_| rule.key)
@@ -81,7 +85,7 @@ pub(super) fn all(
 }
 
 impl Collector<'_> {
-    fn resolve(&mut self, job: &JobSpec) -> io::Result<Resolution> {
+    fn resolve(&mut self, job: &JobSpec) -> Result<Resolution, ResolveError> {
         let files = |pattern: Option<&str>| pattern.map_or(Wanted::All, |text| Wanted::Pattern(text.into()));
         let mut wanted: Vec<(Source, Wanted)> =
             job.extensions.sources().map(|(id, pattern)| ((id, None), files(pattern))).collect();
@@ -106,7 +110,7 @@ impl Collector<'_> {
                 if !self.checked.contains(&(other.sum, new.sum)) {
                     other.files.check_beside(&new.files).map_err(|error| {
                         let [one, other] = [other, &new].map(|selection| self.sources.name(selection.source));
-                        invalid(format!("inputs from {one} and {other}: {error}"))
+                        ResolveError::Permanent(format!("inputs from {one} and {other}: {error}"))
                     })?;
                     self.checked.insert((other.sum, new.sum));
                 }
@@ -126,7 +130,11 @@ impl Collector<'_> {
     }
 
     /// The target of a link may also come from another source, or with the job.
-    fn check_links(&self, job: &JobSpec, selected: &BTreeMap<FileSum, Arc<Selection>>) -> io::Result<()> {
+    fn check_links(
+        &self,
+        job: &JobSpec,
+        selected: &BTreeMap<FileSum, Arc<Selection>>,
+    ) -> Result<(), ResolveError> {
         let is_missing = |link: &&BrokenLink| {
             !job.extensions.input_names().any(|name| overlap(name, &link.target.to_string_lossy()))
                 && !selected.values().any(|other| other.files.has(&link.target))
@@ -134,7 +142,7 @@ impl Collector<'_> {
         for selection in selected.values() {
             if let Some(BrokenLink { path, target }) = selection.broken.iter().find(is_missing) {
                 let source = self.sources.name(selection.source);
-                return Err(invalid(format!(
+                return Err(ResolveError::Permanent(format!(
                     "inputs from {source}: {path:?} is a link to {target:?}, which is not among the results; add that to the outputs, or make a copy instead of the link"
                 )));
             }
@@ -142,13 +150,13 @@ impl Collector<'_> {
         Ok(())
     }
 
-    fn items(&mut self, job: &JobSpec, source: Source, pattern: &str) -> io::Result<Resolution> {
+    fn items(&mut self, job: &JobSpec, source: Source, pattern: &str) -> Result<Resolution, ResolveError> {
         let paths = self.sources.with(source, &mut self.entries, |files| files.find(pattern))?;
         let items = paths.iter().map(|path| {
-            let unfit = || invalid(format!("the item {path:?} must be UTF-8 of at most {FILE_NAME_BYTES} bytes, without control characters"));
+            let unfit = || ResolveError::Permanent(format!("the item {path:?} must be UTF-8 of at most {FILE_NAME_BYTES} bytes, without control characters"));
             path.to_str().filter(|name| is_file_name(name)).map(String::from).ok_or_else(unfit)
         });
-        let items = items.collect::<io::Result<Vec<String>>>()?;
+        let items = items.collect::<Result<Vec<String>, _>>()?;
         Ok(self
             .sources
             .view
@@ -157,7 +165,7 @@ impl Collector<'_> {
             .map_or(Resolution::Items(items), Resolution::Failed))
     }
 
-    fn select(&mut self, key: (Source, Wanted)) -> io::Result<Arc<Selection>> {
+    fn select(&mut self, key: (Source, Wanted)) -> Result<Arc<Selection>, ResolveError> {
         if let Some(known) = self.selections.get(&key) {
             return Ok(Arc::clone(known));
         }
@@ -172,7 +180,7 @@ impl Collector<'_> {
             let result = self.last.insert(job).result.as_ref();
             result
                 .and_then(|result| result.files.get(name).cloned())
-                .ok_or_else(|| io::ErrorKind::NotFound.into())
+                .ok_or_else(|| io::Error::from(io::ErrorKind::NotFound).into())
         })?;
         let selection = Arc::new(Selection { source: key.0, sum: files.sum(), files, broken, section });
         self.selections.insert(key, Arc::clone(&selection));

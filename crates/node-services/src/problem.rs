@@ -1,20 +1,19 @@
 //! Errors that only nodes return. `http-service` has those of every container.
 
+use http_service::{Problem, ProblemKind};
 use master::Ledger;
 use protocol::submit::FieldError;
 use protocol::{JobId, Refusal};
 use storage::HistoryError;
 
-pub(crate) use http_service::{Problem, ProblemKind};
-
 /// Error for an invalid submission. It is `TooLarge` if only the size of the payload is wrong.
-pub(crate) fn submission(errors: Vec<FieldError>) -> Problem {
+pub fn submission(errors: Vec<FieldError>) -> Problem {
     let only_size = errors.iter().all(|e| e.field == "payload" && e.limit.is_some());
     Problem::fields(if only_size { ProblemKind::TooLarge } else { ProblemKind::Invalid }, errors)
 }
 
 /// The request may have been carried out, or may still be.
-pub(crate) fn outcome_unknown(id: Option<JobId>) -> Problem {
+pub fn outcome_unknown(id: Option<JobId>) -> Problem {
     let detail = match id {
         Some(_) => {
             "the request may have been accepted: ask for this id, or repeat it with the same Idempotency-Key"
@@ -25,24 +24,24 @@ pub(crate) fn outcome_unknown(id: Option<JobId>) -> Problem {
 }
 
 /// The node was stopped by `/stop`.
-pub(crate) fn stopped() -> Problem {
+pub fn stopped() -> Problem {
     Problem::stopped("node")
 }
 
 /// History cannot be read.
-pub(crate) fn history(error: &HistoryError) -> Problem {
+pub fn history(error: &HistoryError) -> Problem {
     Problem::new(ProblemKind::Internal, error.to_string())
 }
 
 /// The job may be in a part of history that this node still lacks. The kind is as for a stopped node, so clients ask another one.
-pub(crate) fn incomplete() -> Problem {
+pub fn incomplete() -> Problem {
     unavailable(
         "this node does not know the job, and is still fetching history from the others; ask one of them",
     )
 }
 
 /// The job is unknown. If jobs of its age are past their retention it may have been one of them, so the error is `Forgotten`.
-pub(crate) fn unknown_job(ledger: &Ledger, id: JobId) -> Problem {
+pub fn unknown_job(ledger: &Ledger, id: JobId) -> Problem {
     if may_be_forgotten(ledger, id) {
         let detail = "jobs of that time were deleted after their retention time";
         return Problem::new(ProblemKind::Forgotten, detail);
@@ -51,19 +50,19 @@ pub(crate) fn unknown_job(ledger: &Ledger, id: JobId) -> Problem {
 }
 
 /// Returns true if jobs of this one's age are past their retention.
-pub(crate) fn may_be_forgotten(ledger: &Ledger, id: JobId) -> bool {
+pub fn may_be_forgotten(ledger: &Ledger, id: JobId) -> bool {
     let created_ms = (id.0 >> 80) as u64;
     let forgotten = ledger.retention_floor();
     forgotten.upto > 0 && created_ms <= forgotten.wall_ms
 }
 
 /// This node takes no part because its disk failed. The kind is as for a stopped node, so clients ask another one.
-pub(crate) fn unavailable(why: impl Into<String>) -> Problem {
+pub fn unavailable(why: impl Into<String>) -> Problem {
     Problem::new(ProblemKind::Stopped, why)
 }
 
 /// Fewer voters than `--expect` demands have ever been in sync.
-pub(crate) fn starting(voters: usize, expected: usize) -> Problem {
+pub fn starting(voters: usize, expected: usize) -> Problem {
     let detail = "no jobs are accepted until enough voters have been in sync";
     let detail = match expected.saturating_sub(voters) {
         0 => detail.to_string(),
@@ -73,7 +72,7 @@ pub(crate) fn starting(voters: usize, expected: usize) -> Problem {
 }
 
 /// Converts a refusal by the leader. `id` is the job that the request was about.
-pub(crate) fn refused(refusal: Refusal, id: Option<JobId>) -> Problem {
+pub fn refused(refusal: Refusal, id: Option<JobId>) -> Problem {
     let problem = Problem::new;
     match refusal {
         Refusal::NotLeader | Refusal::Stale => {

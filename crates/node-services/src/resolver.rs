@@ -3,6 +3,8 @@
 
 mod collect;
 mod sources;
+#[cfg(test)]
+mod tests;
 
 use std::collections::HashMap;
 use std::io;
@@ -16,23 +18,27 @@ use protocol::{FileKind, JobId, Request, Resolution, StoredFile};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
-use crate::context::ApiContext;
+use crate::NodeClient;
+use crate::admission::cache;
 use crate::limits::{
     CONFIRM_PATIENCE, RESOLVE_ERROR_PAUSE, RESOLVE_PAUSE, RESOLVED_ANSWERS, RESOLVED_GROUPS, RESOLVED_JOBS,
 };
-use crate::submit::cache;
 use collect::Resolved;
 use sources::{Listings, Sources};
 
-/// Runs as long as the process.
-pub(crate) async fn watch(context: ApiContext) {
+/// Starts the resolver, which runs as long as the process. Must be called within a tokio runtime.
+pub fn start(client: NodeClient) {
+    tokio::spawn(watch(client));
+}
+
+async fn watch(client: NodeClient) {
     let (mut tasks, mut running) = (JoinSet::new(), HashMap::new());
-    let unresolved = &context.node.handle.unresolved;
+    let unresolved = &client.node.handle.unresolved;
     loop {
         let is_free = |group| running.values().all(|(other, _)| *other != group);
         tokio::select! {
             (group, wall_ms) = unresolved.take(is_free), if running.len() < RESOLVED_GROUPS => {
-                running.insert(tasks.spawn(run(context.clone(), group, wall_ms)).id(), (group, wall_ms));
+                running.insert(tasks.spawn(run(client.clone(), group, wall_ms)).id(), (group, wall_ms));
             }
             Some(ended) = tasks.join_next_with_id() => {
                 let (task, pause) = ended.unwrap_or_else(|error| (error.id(), Some(RESOLVE_ERROR_PAUSE)));
@@ -49,10 +55,10 @@ pub(crate) async fn watch(context: ApiContext) {
 }
 
 /// Returns the pause after which the group needs another try.
-async fn run(context: ApiContext, group: JobId, wall_ms: u64) -> Option<Duration> {
+async fn run(client: NodeClient, group: JobId, wall_ms: u64) -> Option<Duration> {
     let result = tokio::select! {
-        () = context.until_stopped() => return None,
-        result = resolve_group(&context, group, wall_ms) => result,
+        () = client.until_stopped() => return None,
+        result = resolve_group(&client, group, wall_ms) => result,
     };
     result.map(|is_done| (!is_done).then_some(RESOLVE_PAUSE)).unwrap_or_else(|error| {
         tracing::warn!(name: "inputs", "Cannot collect the inputs of {group} yet: {error}");
@@ -61,22 +67,23 @@ async fn run(context: ApiContext, group: JobId, wall_ms: u64) -> Option<Duration
 }
 
 /// Returns false if the cluster does not take the results at the moment.
-async fn resolve_group(context: &ApiContext, group: JobId, wall_ms: u64) -> io::Result<bool> {
+async fn resolve_group(client: &NodeClient, group: JobId, wall_ms: u64) -> io::Result<bool> {
     let (mut listings, mut last) = (Listings::default(), None);
     loop {
-        if context.view().await.is_ok_and(|view| view.leader != Some(view.node)) {
+        if client.view().await.is_ok_and(|view| view.leader != Some(view.node)) {
             return Ok(true);
         }
-        let (view, store) = (context.confirmed_view(CONFIRM_PATIENCE).await, context.node.handle.files.now());
+        let (view, store) = (client.confirmed_view(CONFIRM_PATIENCE).await, client.node.handle.files.now());
         let Some((view, store)) = view.zip(store) else { return Ok(false) };
         let jobs: Vec<JobId> = view.ledger.resolvable(group, wall_ms).collect();
         // Without a change the commands had no effect: the queue is full, or a clock was set back.
         let state = Some((jobs.clone(), jobs.first().and_then(|id| view.ledger.spec(*id).cloned())));
-        if jobs.is_empty() || std::mem::replace(&mut last, state) == last {
+        if jobs.is_empty() || state == last {
             return Ok(jobs.is_empty());
         }
+        last = state;
         let mut sources = Sources {
-            context: context.clone(),
+            client: client.clone(),
             view: view.clone(),
             store: store.clone(),
             runtime: Handle::current(),
@@ -98,7 +105,7 @@ async fn resolve_group(context: &ApiContext, group: JobId, wall_ms: u64) -> io::
                 }
             }
         }
-        if send(context, &view, &resolved).await.is_err() {
+        if send(client, &view, &resolved).await.is_err() {
             return Ok(false);
         }
     }
@@ -116,25 +123,25 @@ async fn keep(store: &FileStore, file: std::fs::File) -> io::Result<StoredFile> 
 }
 
 /// Adds cached results, and sends all in commands of limited size.
-async fn send(context: &ApiContext, view: &NodeView, all: &[Resolved]) -> Result<(), http_service::Problem> {
+async fn send(client: &NodeClient, view: &NodeView, all: &[Resolved]) -> Result<(), http_service::Problem> {
     let (mut command, mut bytes, mut jobs) = (Vec::new(), 0, 0);
     for chunk in all.chunks(RESOLVED_ANSWERS) {
         let keys: Vec<_> = chunk.iter().filter_map(|job| job.lookup).collect();
-        let found = cache::find(context, view, &keys, u64::MAX).await.unwrap_or_default();
+        let found = cache::find(client, view, &keys, u64::MAX).await.unwrap_or_default();
         for Resolved { id, mut resolution, lookup } in chunk.iter().cloned() {
             if let Resolution::Inputs { cache: Some(rule), .. } = &mut resolution
                 && lookup.is_some()
             {
                 rule.answer =
-                    cache::answer(context, rule, &found, (view.ledger.wall_ms(), &mut { ANSWER_BYTES }));
+                    cache::answer(client, rule, &found, (view.ledger.wall_ms(), &mut { ANSWER_BYTES }));
             }
             if bytes >= ANSWER_BYTES || jobs >= RESOLVED_JOBS {
-                context.request(Request::Resolve(Arc::new(std::mem::take(&mut command)))).await?;
+                client.request(Request::Resolve(Arc::new(std::mem::take(&mut command)))).await?;
                 (bytes, jobs) = (0, 0);
             }
             (bytes, jobs) = (bytes + resolution.weight_bytes(), jobs + resolution.jobs());
             command.push((id, resolution));
         }
     }
-    context.request(Request::Resolve(Arc::new(command))).await.map(drop)
+    client.request(Request::Resolve(Arc::new(command))).await.map(drop)
 }

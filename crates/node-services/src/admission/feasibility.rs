@@ -7,14 +7,14 @@ use master::ClusterView;
 use node::NodeView;
 use protocol::{JobExtensions, JobSpec, NodeId, NodeLoad, submit};
 
-use crate::context::ApiContext;
-use crate::context::cached_view::KnownNodes;
+use crate::NodeClient;
+use crate::node_client::cached_view::KnownNodes;
 
 /// Most kinds of jobs that are checked in one batch.
 const KINDS: usize = 100;
 
 /// The parts of a job that decide which nodes could run it.
-pub(crate) fn kind(spec: &JobSpec) -> impl Ord {
+pub fn kind(spec: &JobSpec) -> impl Ord {
     let evaluation = spec.extensions.recodex.as_ref().map(|recodex| &recodex.headers);
     let protection = (spec.extensions.isolated, &spec.extensions.image);
     let more = (&spec.extensions.resources, &spec.extensions.workdir, evaluation);
@@ -22,15 +22,15 @@ pub(crate) fn kind(spec: &JobSpec) -> impl Ord {
 }
 
 /// Returns why no present node could ever run this job. `None` if one could, or if the nodes are unknown.
-pub(crate) async fn of_one(context: &ApiContext, spec: &JobSpec) -> Option<String> {
-    let view = context.recent_view().await?;
+pub async fn of_one(client: &NodeClient, spec: &JobSpec) -> Option<String> {
+    let view = client.recent_view().await?;
     let last = || view.nodes.last.lock();
     if let Some((known, warning)) = &*last()
         && kind(known) == kind(spec)
     {
         return warning.clone();
     }
-    let warning = warn(context, &view.nodes, spec);
+    let warning = warn(client, &view.nodes, spec);
     let checked = JobSpec {
         requires: spec.requires.clone(),
         cpu_milli: spec.cpu_milli,
@@ -52,8 +52,8 @@ pub(crate) async fn of_one(context: &ApiContext, spec: &JobSpec) -> Option<Strin
 }
 
 /// Returns the first job of a batch that no present node could ever run, the reason, and how many more there are.
-pub(crate) async fn of_batch(context: &ApiContext, specs: &[Arc<JobSpec>]) -> Option<String> {
-    let view = context.recent_view().await?;
+pub async fn of_batch(client: &NodeClient, specs: &[Arc<JobSpec>]) -> Option<String> {
+    let view = client.recent_view().await?;
     let mut known = BTreeMap::new();
     let mut warned = Vec::new();
     for (position, spec) in specs.iter().enumerate() {
@@ -61,7 +61,7 @@ pub(crate) async fn of_batch(context: &ApiContext, specs: &[Arc<JobSpec>]) -> Op
         if known.len() >= KINDS && !known.contains_key(&kind) {
             continue;
         }
-        let warning = known.entry(kind).or_insert_with(|| warn(context, &view.nodes, spec));
+        let warning = known.entry(kind).or_insert_with(|| warn(client, &view.nodes, spec));
         warned.extend(warning.as_ref().map(|warning| (position, warning.clone())));
     }
     let (position, first) = warned.first()?;
@@ -74,33 +74,29 @@ pub(crate) async fn of_batch(context: &ApiContext, specs: &[Arc<JobSpec>]) -> Op
 }
 
 /// The present nodes that could run this job by what they have reported, or why there is none. Empty if the nodes are unknown.
-pub(crate) fn able_nodes(
-    context: &ApiContext,
-    view: &NodeView,
-    spec: &JobSpec,
-) -> Result<Vec<NodeId>, String> {
+pub fn able_nodes(client: &NodeClient, view: &NodeView, spec: &JobSpec) -> Result<Vec<NodeId>, String> {
     let nodes = KnownNodes::of(view);
     if !nodes.is_complete() {
         return Ok(Vec::new());
     }
-    warn(context, &nodes, spec).map_or(Ok(()), Err)?;
+    warn(client, &nodes, spec).map_or(Ok(()), Err)?;
     let is_able = |node: &&NodeLoad| {
-        node.alive && warn_among(context, &nodes, std::slice::from_ref(node), spec).is_none()
+        node.alive && warn_among(client, &nodes, std::slice::from_ref(node), spec).is_none()
     };
     Ok(nodes.roster.iter().filter(is_able).map(|node| node.id).collect())
 }
 
-fn warn(context: &ApiContext, nodes: &KnownNodes, spec: &JobSpec) -> Option<String> {
-    warn_among(context, nodes, &nodes.roster, spec)
+fn warn(client: &NodeClient, nodes: &KnownNodes, spec: &JobSpec) -> Option<String> {
+    warn_among(client, nodes, &nodes.roster, spec)
 }
 
 fn warn_among(
-    context: &ApiContext,
+    client: &NodeClient,
     nodes: &KnownNodes,
     roster: &[NodeLoad],
     spec: &JobSpec,
 ) -> Option<String> {
-    let settings = &context.node.settings;
+    let settings = &client.node.settings;
     let name = |id: NodeId| nodes.names.get(&id).cloned().unwrap_or_else(|| id.to_string());
     let cluster = ClusterView {
         roster,

@@ -1,4 +1,4 @@
-//! What the role `own` sees. Its requests get a context that finds only its own jobs, batches and schedules, so handlers answer for
+//! What the role `own` sees. Its requests get a client that finds only its own jobs, batches and schedules, so handlers answer for
 //! those of others as if they did not exist.
 
 use std::sync::Arc;
@@ -7,40 +7,44 @@ use http_service::Caller;
 use master::Ledger;
 use protocol::{BUILT_IN_CLASSES, BatchRecord, JobId, JobSpec, Schedule};
 
-use super::ApiContext;
+use crate::NodeClient;
 
 /// Stands between the owner and the name of a schedule or a limit key. No name of a token has it.
-pub(crate) const SEPARATOR: char = ':';
+const SEPARATOR: char = ':';
 
-impl ApiContext {
-    /// The context for a request of this caller.
-    pub(crate) fn for_caller(self, caller: &Caller) -> Self {
+impl NodeClient {
+    /// The client for a request of this caller.
+    pub fn for_caller(self, caller: &Caller) -> Self {
         Self { scope: caller.scope().map(Arc::from), ..self }
     }
 
-    pub(crate) fn sees(&self, job: &JobSpec) -> bool {
+    /// Whether the caller may know of this job.
+    pub fn sees(&self, job: &JobSpec) -> bool {
         self.scope.as_deref().is_none_or(|name| name == job.submitter)
     }
 
     /// The same for an open job.
-    pub(crate) fn sees_id(&self, ledger: &Ledger, id: JobId) -> bool {
+    pub fn sees_id(&self, ledger: &Ledger, id: JobId) -> bool {
         self.scope.is_none() || ledger.spec(id).is_some_and(|job| self.sees(job))
     }
 
-    pub(crate) fn sees_batch(&self, batch: &BatchRecord) -> bool {
+    /// The same for a batch.
+    pub fn sees_batch(&self, batch: &BatchRecord) -> bool {
         self.scope.is_none() || self.scope.as_deref() == batch.submitter.as_deref()
     }
 
-    pub(crate) fn batch<'a>(&self, ledger: &'a Ledger, id: JobId) -> Option<&'a Arc<BatchRecord>> {
+    /// The batch, if the caller may know of it.
+    pub fn batch<'a>(&self, ledger: &'a Ledger, id: JobId) -> Option<&'a Arc<BatchRecord>> {
         ledger.batch(id).filter(|batch| self.sees_batch(batch))
     }
 
-    pub(crate) fn sees_schedule(&self, schedule: &Schedule) -> bool {
+    /// Whether the caller may know of this schedule.
+    pub fn sees_schedule(&self, schedule: &Schedule) -> bool {
         schedule.spec.jobs().iter().all(|job| self.sees(job))
     }
 
     /// Puts the owner before a name that all submitters would share otherwise, unless it stands there already.
-    pub(crate) fn prefixed(&self, name: &str) -> String {
+    pub fn prefixed(&self, name: &str) -> String {
         match self.scope.as_deref() {
             Some(owner)
                 if !name.is_empty() && name.split_once(SEPARATOR).is_none_or(|(first, _)| first != owner) =>
@@ -53,7 +57,7 @@ impl ApiContext {
 
     /// Gives new jobs what their submitter cannot choose: the role `own` has isolated programs and its own limit keys, and the
     /// secrets of a name go only to isolated programs.
-    pub(crate) fn confine(&self, jobs: &mut [Arc<JobSpec>]) {
+    pub fn confine(&self, jobs: &mut [Arc<JobSpec>]) {
         let has_tokens = self.node.settings.security.tokens.is_some();
         let has_secrets =
             |job: &JobSpec| has_tokens && !job.extensions.secrets.is_empty() && !job.submitter.is_empty();

@@ -8,33 +8,35 @@ use node::NodeView;
 use protocol::{BatchRecord, FailureReason, Job, JobId, JobState, NodeId};
 use storage::JobFilter;
 
-use crate::context::ApiContext;
-use crate::http::problem;
+use crate::NodeClient;
 use crate::limits::SCAN_PAGE_JOBS;
+use crate::problem;
 
 /// What a summary needs of a job.
 #[derive(Clone, Debug)]
-pub(crate) struct Item {
-    pub(crate) id: JobId,
+#[expect(missing_docs, reason = "most fields are those of a job")]
+pub struct Item {
+    pub id: JobId,
     /// The oldest known job of the same item.
-    pub(crate) first: JobId,
+    pub first: JobId,
     /// The position of its step in a pipeline.
-    pub(crate) step: Option<usize>,
-    pub(crate) state: JobState,
-    pub(crate) has_not_started: bool,
-    pub(crate) finished_ms: Option<u64>,
+    pub step: Option<usize>,
+    pub state: JobState,
+    pub has_not_started: bool,
+    pub finished_ms: Option<u64>,
     /// The node of the last attempt, and when that began.
-    pub(crate) attempt: Option<(NodeId, u64)>,
-    pub(crate) memory_peak_bytes: Option<u64>,
-    pub(crate) suggested_memory_bytes: Option<u64>,
+    pub attempt: Option<(NodeId, u64)>,
+    pub memory_peak_bytes: Option<u64>,
+    pub suggested_memory_bytes: Option<u64>,
 }
 
 /// The items of a batch with its final job.
 #[derive(Debug, Default)]
-pub(crate) struct Items {
-    pub(crate) all: Vec<Item>,
+pub struct Items {
+    /// In the order of steps and of submission.
+    pub all: Vec<Item>,
     /// Whether a job waits for another one, beside the final job.
-    pub(crate) has_parents: bool,
+    pub has_parents: bool,
     /// Jobs that were retried, each with its retry.
     retries: BTreeMap<JobId, JobId>,
     /// Places of the newest jobs in `all`.
@@ -42,12 +44,9 @@ pub(crate) struct Items {
 }
 
 impl Items {
-    pub(crate) async fn read(
-        context: &ApiContext,
-        view: &NodeView,
-        record: &BatchRecord,
-    ) -> Result<Self, Problem> {
-        let history = context.node.handle.history.now();
+    /// Reads all jobs of the batch.
+    pub async fn read(client: &NodeClient, view: &NodeView, record: &BatchRecord) -> Result<Self, Problem> {
+        let history = client.node.handle.history.now();
         let filter = JobFilter { batch: Some(record.id), ..JobFilter::default() };
         let (mut scan, mut below) = (Scan::default(), None);
         loop {
@@ -65,7 +64,7 @@ impl Items {
     }
 
     /// The place of the item that a job is or was the job of.
-    pub(crate) fn position(&self, id: JobId) -> Option<u32> {
+    pub fn position(&self, id: JobId) -> Option<u32> {
         // A retry is younger than the job that it repeats, so this ends.
         let newest = std::iter::successors(Some(id), |id| self.retries.get(id).copied()).last()?;
         self.positions.get(&newest).copied()

@@ -7,54 +7,21 @@ use std::time::Duration;
 use file_store::{FileStore, PlaceError};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use http_service::Problem;
-use node::JobSnapshot;
 use parking_lot::Mutex;
-use protocol::{Answer, FileKind, FileSum, JobSpec, Request, ScheduleOrder, StoredFile};
+use protocol::{FileKind, FileSum, Request, StoredFile};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{place_problem, store, waiting};
-use crate::context::{ApiContext, level};
+use crate::NodeClient;
 use crate::limits::{CONFIRM_PAUSE, COPIES_PATIENCE, PLACED_FILES};
-
-fn specs(request: &Request) -> &[Arc<JobSpec>] {
-    match request {
-        Request::Submit { spec, .. } => std::slice::from_ref(spec),
-        Request::SubmitAll(batch) => &batch.specs,
-        Request::SubmitBatch(round) => &round.jobs.specs,
-        Request::Schedule(ScheduleOrder::Put { schedule, .. }) => schedule.jobs(),
-        _ => &[],
-    }
-}
-
-/// Sends a request that may have new jobs, as [`ApiContext::send_request`] does, once their files are placed.
-pub(crate) async fn send(
-    context: &ApiContext,
-    mut request: Request,
-    with_job: bool,
-) -> Result<(Answer, Option<JobSnapshot>), Problem> {
-    // A node whose disk has failed refuses at once.
-    if context.node.handle.disk.failure().is_none() {
-        if specs(&request).iter().any(|spec| !spec.extensions.secrets.is_empty()) {
-            Box::pin(crate::people::secrets::check(context, specs(&request))).await?;
-        }
-        if level::has_client_fields(&request) {
-            // Boxed to keep this future small.
-            Box::pin(context.fit_client_fields(&mut request)).await;
-        }
-        if specs(&request).iter().any(|spec| !spec.extensions.stored_files.is_empty()) {
-            Box::pin(place(context, &mut request)).await?;
-        }
-    }
-    context.send_request(request, with_job).await
-}
+use crate::stored_files::{place_problem, store, waiting};
 
 /// Places all files of a request, and fills in their sizes.
-async fn place(context: &ApiContext, request: &mut Request) -> Result<(), Problem> {
-    let files = specs(request).iter().flat_map(|spec| spec.extensions.stored_files.iter().cloned());
+pub(super) async fn place(client: &NodeClient, request: &mut Request) -> Result<(), Problem> {
+    let files = request.jobs().iter().flat_map(|spec| spec.extensions.stored_files.iter().cloned());
     let sizes =
-        place_all(&store(context).await.map_err(Problem::not_accepted)?, files.collect(), COPIES_PATIENCE)
+        place_all(&store(client).await.map_err(Problem::not_accepted)?, files.collect(), COPIES_PATIENCE)
             .await?;
-    for spec in level::specs_mut(request).iter_mut().filter(|spec| !spec.extensions.stored_files.is_empty()) {
+    for spec in request.jobs_mut().iter_mut().filter(|spec| !spec.extensions.stored_files.is_empty()) {
         for file in &mut Arc::make_mut(spec).extensions.stored_files {
             file.bytes = sizes.get(&file.sum).copied().unwrap_or(0);
         }

@@ -8,29 +8,31 @@ use node::NodeView;
 use protocol::limits::ANSWER_BYTES;
 use protocol::{CacheKey, CacheRule, EarlierResult, Job, JobSpec};
 
-use crate::context::ApiContext;
+use crate::NodeClient;
 use crate::limits::{ANSWERS_READ_BYTES, CONFIRM_PATIENCE};
 
+/// Whether a job accepts an earlier result.
+pub(super) fn is_wanted(specs: &[Arc<JobSpec>]) -> bool {
+    specs.iter().any(|spec| spec.extensions.lookup_rule().is_some())
+}
+
 /// Adds earlier results to those of these jobs that accept one. Without a majority or history nothing is added, and the jobs run.
-pub(crate) async fn add_answers(context: &ApiContext, specs: &mut [Arc<JobSpec>]) {
+pub(crate) async fn add_answers(client: &NodeClient, specs: &mut [Arc<JobSpec>]) {
     let rules = specs.iter().filter_map(|spec| spec.extensions.lookup_rule());
     let mut keys: Vec<CacheKey> = rules.map(|rule| rule.key).collect();
-    if keys.is_empty() {
-        return;
-    }
     let mut seen = BTreeSet::new();
     keys.retain(|key| seen.insert(*key));
     // Confirmed, so that a result is found as soon as any client has seen it.
-    let (found, now_ms) = match context.confirmed_view(CONFIRM_PATIENCE).await {
+    let (found, now_ms) = match client.confirmed_view(CONFIRM_PATIENCE).await {
         Some(view) => {
-            (find(context, &view, &keys, ANSWERS_READ_BYTES).await.unwrap_or_default(), view.ledger.wall_ms())
+            (find(client, &view, &keys, ANSWERS_READ_BYTES).await.unwrap_or_default(), view.ledger.wall_ms())
         }
         None => Default::default(),
     };
     let mut left_bytes = ANSWER_BYTES;
     for spec in specs.iter_mut().filter(|spec| spec.extensions.lookup_rule().is_some()) {
         if let Some(rule) = &mut Arc::make_mut(spec).extensions.cache {
-            rule.answer = answer(context, rule, &found, (now_ms, &mut left_bytes));
+            rule.answer = answer(client, rule, &found, (now_ms, &mut left_bytes));
         }
     }
 }
@@ -38,7 +40,7 @@ pub(crate) async fn add_answers(context: &ApiContext, specs: &mut [Arc<JobSpec>]
 /// The result that answers a job, if it fits into `left_bytes`. Counts the hit or miss. The ledger's time `now_ms` stands still while
 /// nothing happens, so the age is checked again when the command is applied.
 pub(crate) fn answer(
-    context: &ApiContext,
+    client: &NodeClient,
     rule: &CacheRule,
     found: &BTreeMap<CacheKey, Arc<Job>>,
     (now_ms, left_bytes): (u64, &mut usize),
@@ -48,7 +50,7 @@ pub(crate) fn answer(
     let answer = answer
         .filter(|answer| rule.accepts_age(answer.finished_wall_ms, now_ms) && bytes(answer) <= *left_bytes);
     *left_bytes -= answer.as_ref().map_or(0, bytes);
-    let counter = if answer.is_some() { &context.cache.hits } else { &context.cache.misses };
+    let counter = if answer.is_some() { &client.cache.hits } else { &client.cache.misses };
     counter.fetch_add(1, Ordering::Relaxed);
     answer
 }
@@ -60,20 +62,22 @@ fn earlier_result(job: &Job) -> Option<EarlierResult> {
 
 /// The newest results for these keys, as many as have about `limit_bytes`.
 pub(crate) async fn find(
-    context: &ApiContext,
+    client: &NodeClient,
     view: &NodeView,
     keys: &[CacheKey],
     limit_bytes: u64,
 ) -> Option<BTreeMap<CacheKey, Arc<Job>>> {
-    let history = context.node.handle.history.now()?;
+    let history = client.node.handle.history.now()?;
     let mut found = history.answers(keys, limit_bytes).await.ok()?;
     found.retain(|_, job| !view.ledger.has_forgotten(job));
     for (key, job) in found.clone() {
         let files = job.result.as_ref().map(|result| result.stored_files.clone()).unwrap_or_default();
         // The new job names these files too. A result without them answers nobody.
         let is_whole = files.is_empty()
-            || match context.node.handle.files.now().filter(|_| view.ledger.keeps_files(&job)) {
-                Some(store) => crate::files::inputs::place_all(&store, files, CONFIRM_PATIENCE).await.is_ok(),
+            || match client.node.handle.files.now().filter(|_| view.ledger.keeps_files(&job)) {
+                Some(store) => {
+                    crate::admission::files::place_all(&store, files, CONFIRM_PATIENCE).await.is_ok()
+                }
                 None => false,
             };
         if !is_whole {

@@ -1,52 +1,16 @@
-//! Submits jobs that start after others (`after`). This node looks up how those ended, because the leader knows only open jobs
-//! and the latest ended ones.
+//! Looks up how the jobs in `after` ended, because the leader knows only open jobs and the latest ended ones.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use http_service::{Problem, ProblemKind};
-use node::{JobSnapshot, NodeView};
+use node::NodeView;
 use protocol::submit::FieldError;
-use protocol::{Answer, JobId, JobSpec, JobState, Refusal, Request, limits};
+use protocol::{JobId, JobSpec, JobState, Request, limits};
 
-use super::cache;
-use crate::context::ApiContext;
-use crate::files::inputs;
-use crate::http::problem;
-use crate::limits::PARENT_LOOKS;
-
-/// Sends a submission to the leader, as [`ApiContext::send_request`] does, with earlier results for jobs that accept one. Fails if a
-/// job in `after` is unknown.
-pub(crate) async fn submit(
-    context: &ApiContext,
-    mut request: Request,
-    with_job: bool,
-) -> Result<(Answer, Option<JobSnapshot>), Problem> {
-    context.confine(specs(&mut request));
-    if specs(&mut request).iter().any(|spec| spec.extensions.lookup_rule().is_some()) {
-        // Boxed to keep the future of other submissions small.
-        Box::pin(cache::add_answers(context, specs(&mut request))).await;
-    }
-    let own = OwnJobs::of(&request);
-    if !specs(&mut request).iter().any(|spec| own.has_other_parents(spec)) {
-        return inputs::send(context, request, with_job).await;
-    }
-    // Boxed to keep the future of other submissions small.
-    Box::pin(async {
-        for _ in 0..PARENT_LOOKS {
-            look_up(context, own, &mut request).await.map_err(Problem::not_accepted)?;
-            match inputs::send(context, request.clone(), with_job).await? {
-                // A parent has ended and left the ledger since this node looked.
-                (Answer::Refused(Refusal::Unsettled { .. }), _) => {}
-                answered => return Ok(answered),
-            }
-        }
-        let detail = "the jobs in after ended faster than they could be looked up; repeating is safe";
-        Err(Problem::new(ProblemKind::NoQuorum, detail).not_accepted())
-    })
-    .await
-}
+use crate::NodeClient;
+use crate::problem;
 
 /// The jobs of a request, which may wait for each other, and their batch, which the final one waits for.
 #[derive(Clone, Copy)]
@@ -76,21 +40,19 @@ impl OwnJobs {
     }
 }
 
-fn specs(request: &mut Request) -> &mut [Arc<JobSpec>] {
-    match request {
-        Request::Submit { spec, .. } => std::slice::from_mut(spec),
-        Request::SubmitAll(batch) => &mut batch.specs,
-        Request::SubmitBatch(round) => &mut round.jobs.specs,
-        _ => &mut [],
-    }
+/// Whether a job waits for one outside its request, whose end is not known yet.
+pub(super) fn are_unknown(request: &Request) -> bool {
+    let own = OwnJobs::of(request);
+    request.jobs().iter().any(|spec| own.has_other_parents(spec))
 }
 
-/// Writes into each job how the jobs in its `after` ended.
-async fn look_up(context: &ApiContext, own: OwnJobs, request: &mut Request) -> Result<(), Problem> {
+/// Writes into each job how the jobs in its `after` ended. Fails if one of those is unknown.
+pub(super) async fn look_up(client: &NodeClient, request: &mut Request) -> Result<(), Problem> {
+    let own = OwnJobs::of(request);
     // As long as a submission waits for a leader.
     let patience = Duration::from_millis(limits::WRITE_TIMEOUT_MS);
     let detail = "the jobs in after are unknown, because no majority can be reached; repeating is safe";
-    let view = context.majority_view(patience, detail).await?;
+    let view = client.majority_view(patience, detail).await?;
     let key = match request {
         Request::Submit { key, .. } => key.as_deref(),
         Request::SubmitAll(batch) => batch.key.as_deref(),
@@ -102,7 +64,7 @@ async fn look_up(context: &ApiContext, own: OwnJobs, request: &mut Request) -> R
         return Ok(());
     }
     let (mut known, mut errors) = (BTreeMap::new(), Vec::new());
-    let waiting = specs(request).iter_mut().enumerate().filter(|(_, spec)| own.has_other_parents(spec));
+    let waiting = request.jobs_mut().iter_mut().enumerate().filter(|(_, spec)| own.has_other_parents(spec));
     for (position, spec) in waiting {
         let (sources, source_parents) =
             (spec.extensions.input_from.clone(), spec.extensions.source_parents().len());
@@ -113,7 +75,7 @@ async fn look_up(context: &ApiContext, own: OwnJobs, request: &mut Request) -> R
             let state = match known.get(&parent.job) {
                 Some(state) => *state,
                 None => {
-                    let state = state(context, &view, parent.job).await?;
+                    let state = state(client, &view, parent.job).await?;
                     known.insert(parent.job, state);
                     state
                 }
@@ -140,12 +102,12 @@ async fn look_up(context: &ApiContext, own: OwnJobs, request: &mut Request) -> R
 }
 
 /// The state of a job in the ledger or in history, or that of a batch. `None`: it is unknown or forgotten.
-async fn state(context: &ApiContext, view: &NodeView, id: JobId) -> Result<Option<JobState>, Problem> {
-    if let Some(batch) = context.batch(&view.ledger, id) {
+async fn state(client: &NodeClient, view: &NodeView, id: JobId) -> Result<Option<JobState>, Problem> {
+    if let Some(batch) = client.batch(&view.ledger, id) {
         return Ok(Some(batch.end().unwrap_or(JobState::Running)));
     }
     match view.ledger.state(id) {
-        Some(state) if !state.is_terminal() && context.sees_id(&view.ledger, id) => Ok(Some(state)),
-        _ => Ok(context.job(view, id).await?.map(|job| job.state)),
+        Some(state) if !state.is_terminal() && client.sees_id(&view.ledger, id) => Ok(Some(state)),
+        _ => Ok(client.job(view, id).await?.map(|job| job.state)),
     }
 }

@@ -10,11 +10,11 @@ use protocol::{JobSpec, NodeId, NodeLoad};
 
 /// Parts of a [`NodeView`] that many requests need.
 #[derive(Clone, Debug)]
-pub(crate) struct CachedView {
+pub struct CachedView {
     /// Response headers: this node, the leader, the term, and the applied index.
-    pub(crate) headers: Vec<(HeaderName, HeaderValue)>,
+    pub headers: Vec<(HeaderName, HeaderValue)>,
     /// Hosts of the members, for checking the `Host` header.
-    pub(crate) hosts: Vec<String>,
+    pub hosts: Vec<String>,
     /// What the nodes can run. May be slightly older than the rest.
     pub(crate) nodes: Arc<KnownNodes>,
 }

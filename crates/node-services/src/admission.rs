@@ -1,0 +1,63 @@
+//! The way of new jobs into the cluster. Handlers read a request and check its form; all that needs the cluster is checked here.
+
+pub(crate) mod cache;
+pub mod feasibility;
+mod files;
+mod level;
+mod parents;
+pub mod secrets;
+
+use http_service::{Problem, ProblemKind};
+use node::JobSnapshot;
+use protocol::{Answer, Refusal, Request};
+
+use crate::NodeClient;
+use crate::limits::PARENT_LOOKS;
+
+/// Admits the jobs of a request, and returns the leader's answer. With `with_job`, it also returns the job that was created or found,
+/// if this node's ledger holds it.
+///
+/// Submissions, batches, pipelines, retries and schedules all pass here. The job of a schedule is admitted when it is defined: a request
+/// to run it has no job, and the leader makes those that are due.
+///
+/// The steps are boxed to keep this future small, because thousands of requests may run at once.
+pub async fn submit(
+    client: &NodeClient,
+    mut request: Request,
+    with_job: bool,
+) -> Result<(Answer, Option<JobSnapshot>), Problem> {
+    client.confine(request.jobs_mut());
+    // Today's results and parents say nothing about the jobs that a schedule makes later.
+    let starts_now = !matches!(request, Request::Schedule(_));
+    if starts_now && cache::is_wanted(request.jobs()) {
+        Box::pin(cache::add_answers(client, request.jobs_mut())).await;
+    }
+    let has_parents = starts_now && parents::are_unknown(&request);
+    for _ in 0..PARENT_LOOKS {
+        if has_parents {
+            Box::pin(parents::look_up(client, &mut request)).await.map_err(Problem::not_accepted)?;
+        }
+        let copy = has_parents.then(|| Box::new(request.clone()));
+        client.check_disk()?;
+        if request.jobs().iter().any(|job| !job.extensions.secrets.is_empty()) {
+            Box::pin(secrets::check(client, request.jobs())).await?;
+        }
+        if level::has_client_fields(&request) {
+            Box::pin(level::fit_client_fields(client, &mut request)).await;
+        }
+        if request.jobs().iter().any(|job| !job.extensions.stored_files.is_empty()) {
+            Box::pin(files::place(client, &mut request)).await?;
+        }
+        let newer = level::newer_fields(&request);
+        if !newer.is_empty() {
+            Box::pin(level::check(client, newer)).await?;
+        }
+        match (client.send_request(request, with_job).await?, copy) {
+            // A parent has ended and left the ledger since this node looked.
+            ((Answer::Refused(Refusal::Unsettled { .. }), _), Some(copy)) => request = *copy,
+            (answered, _) => return Ok(answered),
+        }
+    }
+    let detail = "the jobs in after ended faster than they could be looked up; repeating is safe";
+    Err(Problem::new(ProblemKind::NoQuorum, detail).not_accepted())
+}

@@ -1,0 +1,38 @@
+//! Limits of requests to the event loop, of admission and of the resolver.
+
+use std::time::Duration;
+
+/// How long the event loop may take to return this node's state.
+pub(crate) const VIEW_PATIENCE: Duration = Duration::from_secs(2);
+/// How long a read waits for a majority to confirm the state. After that it is answered with the age of the state.
+pub const CONFIRM_PATIENCE: Duration = Duration::from_secs(2);
+/// How often the jobs that a new one starts after are looked up, if they keep ending meanwhile.
+pub(crate) const PARENT_LOOKS: usize = 5;
+/// Most bytes of finished jobs that are read from disk to find earlier results for one request.
+pub(crate) const ANSWERS_READ_BYTES: u64 = 32 << 20;
+/// Pause before another try to confirm the state when there is no leader.
+pub const CONFIRM_PAUSE: Duration = Duration::from_millis(100);
+/// How long a write waits for its outcome beyond the gateway's own time limit.
+pub(crate) const WRITE_GRACE: Duration = Duration::from_secs(5);
+/// How long an acknowledged job may take to reach this node's ledger.
+pub const APPLY_PATIENCE: Duration = Duration::from_secs(5);
+/// Age at which the cached leader, term and nodes are refreshed.
+pub(crate) const VIEW_MAX_AGE: Duration = Duration::from_millis(250);
+/// Jobs that are in memory at once while a batch is summarised, or dependents are searched.
+pub const SCAN_PAGE_JOBS: usize = 1_000;
+/// How long a submission waits for the copies of its files. With the wait for a leader, it stays below the patience of clients.
+pub(crate) const COPIES_PATIENCE: Duration = Duration::from_secs(4);
+/// Files of one request whose copies are looked for at once.
+pub(crate) const PLACED_FILES: usize = 16;
+/// Batches or single jobs whose inputs from other jobs are collected at once.
+pub(crate) const RESOLVED_GROUPS: usize = 8;
+/// A manifest takes no further job when so many files are listed in memory for it.
+pub(crate) const RESOLVED_ENTRIES: usize = 1_000_000;
+/// Jobs whose cached results are read at once. Each may have megabytes.
+pub(crate) const RESOLVED_ANSWERS: usize = 16;
+/// Most jobs that one command resolves or makes, unless one step has more items.
+pub(crate) const RESOLVED_JOBS: usize = 1_000;
+/// Pause after inputs could not be collected.
+pub(crate) const RESOLVE_PAUSE: Duration = Duration::from_secs(1);
+/// The same if that was not for lack of a leader. Each time it is logged, and archives are read again.
+pub(crate) const RESOLVE_ERROR_PAUSE: Duration = Duration::from_secs(10);
