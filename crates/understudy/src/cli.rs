@@ -7,17 +7,18 @@ mod variables;
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use client_cli::ClientCommand;
+use client_cli::client::ClientFlags;
+use client_cli::exit::Failure;
+use client_cli::people::login;
+use client_cli::submission::{cache, script_name};
 
-use crate::client::ClientFlags;
-use crate::commands::ClientCommand;
-use crate::commands::cluster::up::UpFlags;
 use crate::commands::maintenance::demo::DemoFlags;
-use crate::commands::maintenance::{completions, config, keygen, recover, repair, restore, simulate};
+use crate::commands::maintenance::{backup, completions, config, keygen, recover, repair, restore, simulate};
 use crate::commands::servers::{bridge, listen};
-use crate::commands::setup::{init, join, login};
-use crate::exit::Failure;
+use crate::commands::setup::{init, join};
+use crate::commands::up::UpFlags;
 use crate::settings::{ClientWebFlags, LogdbFlags, NodeFlags};
-use crate::submission::{cache, script_name};
 
 /// Replicated job queue and scheduler: submit a job to any node, and the cluster runs it.
 #[derive(Debug, Parser)]
@@ -40,7 +41,7 @@ impl Cli {
             if let Some(hint) = command_hint(&error, &typed) {
                 // clap selects the right stream: standard output for help and versions, standard error for errors.
                 let _ = error.print();
-                crate::output::print_notice(&hint);
+                client_cli::output::print_notice(&hint);
                 std::process::exit(error.exit_code());
             }
             error.exit()
@@ -48,7 +49,7 @@ impl Cli {
         let source = matches.value_source("server");
         let is_typed = source == Some(ValueSource::CommandLine);
         if let Some(name) = matches.subcommand_name().filter(|name| is_typed && !help::uses_server(name)) {
-            crate::output::print_notice(&format!("--server has no effect on `{name}`"));
+            client_cli::output::print_notice(&format!("--server has no effect on `{name}`"));
         }
         let mut cli = Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
         cli.common.server_is_given = source.is_some_and(|source| source != ValueSource::DefaultValue);
@@ -67,7 +68,7 @@ impl Cli {
             let values = matches.get_raw(id).into_iter().flatten().map(|value| value.to_string_lossy());
             [flag.to_string(), values.collect::<Vec<_>>().join(",")]
         });
-        crate::interrupt::set_connection_flags(&typed.collect::<Vec<_>>());
+        client_cli::interrupt::set_connection_flags(&typed.collect::<Vec<_>>());
         cli
     }
 
@@ -86,7 +87,7 @@ impl Cli {
 
     /// Returns true for the commands that ask a running cluster.
     pub(crate) fn uses_login(&self) -> bool {
-        matches!(self.command, Command::Client(_) | Command::Bridge(_))
+        matches!(self.command, Command::Client(_) | Command::Backup(_) | Command::Bridge(_))
     }
 
     /// The command line as shown in its help.
@@ -103,7 +104,7 @@ fn command_hint(error: &clap::Error, typed: &[String]) -> Option<String> {
         matches!(verb.as_str(), "run" | "submit") && (class == "sh" || is_python) && !rest.is_empty();
     let interpreter = is_python.then(|| script_name::interpreter(class));
     let words = interpreter.into_iter().chain(rest.iter().map(String::as_str));
-    let words = http_service::safe(&words.map(crate::output::quoted).collect::<Vec<_>>().join(" "));
+    let words = http_service::safe(&words.map(client_cli::output::quoted).collect::<Vec<_>>().join(" "));
     (is_command && error.kind() == ErrorKind::UnknownArgument)
         .then(|| format!("\nto run the command as typed: understudy exec {words}"))
 }
@@ -139,6 +140,8 @@ pub(crate) enum Command {
     Bridge(bridge::BridgeCommand),
     #[command(flatten)]
     Client(ClientCommand),
+    /// Write a backup of the running cluster: jobs, results, schedules
+    Backup(backup::BackupFlags),
     /// Measure the speed of a cluster
     #[command(subcommand)]
     Bench(bench::flags::BenchCommand),
@@ -155,7 +158,7 @@ pub(crate) enum Command {
     Recover(recover::RecoverFlags),
     /// Provide sbatch, squeue and other commands of Slurm
     #[command(subcommand)]
-    Slurm(crate::commands::slurm::install::SlurmCommand),
+    Slurm(crate::commands::slurm::SlurmCommand),
     /// Print a completion script for a shell
     Completions(completions::CompletionFlags),
     /// Print the manual page, or write one for each command
@@ -276,5 +279,31 @@ mod tests {
         assert!(is_valid(&[id]) && is_valid(&["--state", "failed", "--label", "a=b", "--label", "c=d"]));
         assert!(!is_valid(&[]) && !is_valid(&[id, "--state", "failed"]), "one job or a filter");
         assert_eq!(Cli::try_parse_from(["understudy", "job", "not-an-id"]).unwrap_err().exit_code(), 2);
+    }
+
+    /// The words after joining, as one text.
+    fn joined(words: &str) -> String {
+        let typed = ["understudy"].into_iter().chain(words.split(' ')).map(std::ffi::OsString::from);
+        let joined = cache::join_age(&Cli::for_help(), typed);
+        let texts: Vec<&str> = joined.iter().skip(1).filter_map(|word| word.to_str()).collect();
+        texts.join(" ")
+    }
+
+    #[test]
+    fn an_age_belongs_to_the_flag_before_it_and_nothing_else_does() {
+        for (typed, expected) in [
+            ("run sh make --cache 1h", "run sh make --cache=1h"),
+            ("--server http://a run --cache 1h30m sh make", "--server http://a run --cache=1h30m sh make"),
+            ("exec --cache make -j4", "exec --cache make -j4"),
+            ("exec --name x --cache 0s make", "exec --name x --cache=0s make"),
+            // These are words of the program.
+            ("exec make --cache 1h", "exec make --cache 1h"),
+            ("exec --name x make --cache 1h", "exec --name x make --cache 1h"),
+            ("run sh make -- --cache 1h", "run sh make -- --cache 1h"),
+            ("run sh make --arg --cache 1h", "run sh make --arg --cache 1h"),
+            ("run sleep 1h --cache", "run sleep 1h --cache"),
+        ] {
+            assert_eq!(joined(typed), expected);
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::output;
+use client_cli::output;
 
 /// Types of file systems that other machines serve or share. Those in user space have `fuse.` before their name.
 const REMOTE_TYPES: [&str; 21] = [

@@ -9,37 +9,31 @@
 //!                ├─▶ init, join ──▶ settings and keys ──▶ master, worker
 //!                ├─▶ up ──▶ child processes of this program         serves until Ctrl-C
 //!                ├─▶ demo ──▶ the same, and the HTTP API of its nodes      stops the leader, then ends
-//!                ├─▶ run, submit, status … ──▶ http_service::client (HTTP) ──▶ any node
+//!                ├─▶ run, submit, status … ──▶ client_cli (HTTP) ──▶ any node
 //!                ├─▶ bench ──▶ bench::run                           measures, then ends
 //!                └─▶ simulate ──▶ simulator;  keeper ──▶ executor::supervisor
-//!   links named sbatch, squeue … ──▶ slurm ──▶ http_service::client
+//!   links named sbatch, squeue … ──▶ client_cli::slurm
 //! ```
 //!
-//! **Decides:** arguments, settings, which server to ask, exit codes ([`exit`]).
+//! **Decides:** arguments, settings, which server to ask.
 //! **May not touch:** state machines, links, ledgers. This package starts nodes and uses their HTTP API.
 //! **Driven by:** its command line. Data goes to standard output, messages to standard error.
 
 mod cli;
-mod client;
 mod commands;
-mod exit;
-mod interrupt;
 mod local_disk;
-mod logins;
-mod notes;
-mod output;
 mod settings;
-mod similar_names;
-mod submission;
-mod terminal;
-mod yaml;
 
 use std::process::ExitCode;
 
-use crate::exit::{Exit, Failure, Outcome};
+use client_cli::client::{self, ClientFlags};
+use client_cli::cluster::restart::RestartFlags;
+use client_cli::exit::{Exit, Failure, Outcome};
+use client_cli::people::login;
+use client_cli::{ClientCommand, block_on, interrupt, logins, notes, output, with_client};
+
 use cli::{Cli, Command};
-use client::ClientFlags;
-use commands::{ClientCommand, cluster, maintenance, servers, setup};
+use commands::{maintenance, servers, setup, slurm, up};
 
 // mimalloc replaces `malloc` in the whole program, including SQLite and libzmq. Many threads allocate and free batches of many
 // sizes, for which the system's allocator uses much processor time: it asks the kernel again for each large one. As a
@@ -52,7 +46,7 @@ fn main() -> ExitCode {
         return executor::supervisor::main(std::env::args_os().skip(2));
     }
     system::name_lookup::use_built_in_sources();
-    if let Some(exit) = commands::slurm::run_if_called() {
+    if let Some(exit) = client_cli::slurm::run_if_called() {
         return exit.into();
     }
     let cli = Cli::read();
@@ -89,11 +83,11 @@ fn run_command(mut cli: Cli) -> Outcome {
         Command::Logdb(flags) => servers::logdb::run(&flags),
         Command::Init(flags) => setup::init::run(&flags),
         Command::Join(flags) => setup::join::run(&flags),
-        Command::Login(flags) => setup::login::login(&flags, &cli.common),
-        Command::Logout(flags) => setup::login::logout(&flags, &cli.common),
+        Command::Login(flags) => login::login(&flags, &cli.common),
+        Command::Logout(flags) => login::logout(&flags, &cli.common),
         Command::Up(mut flags) => {
             flags.token_file = cli.common.token_file;
-            block_on(cluster::up::run(&flags, cli.common.json))
+            block_on(up::run(&flags, cli.common.json))
         }
         Command::Demo(flags) => {
             let ClientFlags { server, token_file, json, server_is_given, .. } = cli.common;
@@ -112,28 +106,19 @@ fn run_command(mut cli: Cli) -> Outcome {
         Command::Recover(flags) => maintenance::recover::run(&flags),
         Command::Completions(flags) => maintenance::completions::completions(&flags),
         Command::Man(flags) => maintenance::completions::man(&flags),
-        Command::Slurm(command) => commands::slurm::install::run(&command),
+        Command::Slurm(command) => slurm::run(&command),
         Command::Keygen(flags) => maintenance::keygen::run(&flags),
         Command::Keeper => Err(Failure::usage("keeper is started by a node, not by people")),
-        Command::Client(command) => {
-            notes::configure(&cli.common);
-            if matches!(command, ClientCommand::Run(_) | ClientCommand::Exec(_) | ClientCommand::Pipeline(_))
-            {
-                interrupt::report_termination();
-            }
-            block_on(interrupt::until_ctrl_c(commands::client(command, cli.common)))
+        Command::Backup(flags) => {
+            with_client(cli.common, false, async |client| maintenance::backup::run(client, &flags).await)
         }
+        Command::Client(ClientCommand::Restart(RestartFlags { pid: Some(pid), timeout, .. })) => {
+            with_client(cli.common, false, async |client| {
+                maintenance::restart::run(client, pid, timeout).await
+            })
+        }
+        Command::Client(command) => client_cli::run(command, cli.common),
     }
-}
-
-/// Runs async work on this thread.
-fn block_on<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|cause| Failure::error(format!("starting: {cause}")))?;
-    let outcome = runtime.block_on(work);
-    // A thread that reads standard input may still be blocked in the kernel. The program does not wait for it.
-    runtime.shutdown_background();
-    outcome
 }
 
 #[cfg(test)]

@@ -26,6 +26,11 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
     ("broker", &["protocol", "system"]),
     ("calendar", &["protocol", "text"]),
     ("http-callbacks", &["protocol"]),
+    // No package of the server: a change there would compile the whole client again.
+    (
+        "client-cli",
+        &["api-types", "calendar", "file-store", "http-service", "protocol", "slurm", "system", "text"],
+    ),
     ("client-web", &["api-types", "http-service", "logdb", "protocol", "text"]),
     ("consensus", &[]),
     ("executor", &["file-store", "protocol", "system", "text", "worker"]),
@@ -86,6 +91,7 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
             "bench",
             "bridge",
             "calendar",
+            "client-cli",
             "client-web",
             "executor",
             "file-store",
@@ -95,7 +101,6 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
             "node-services",
             "protocol",
             "simulator",
-            "slurm",
             "storage",
             "system",
             "text",

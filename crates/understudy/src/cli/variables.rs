@@ -3,10 +3,10 @@
 use std::ffi::OsString;
 
 use clap::Command;
+use client_cli::exit::Failure;
+use client_cli::similar_names::nearest;
 
-use crate::exit::Failure;
 use crate::settings::is_service_link;
-use crate::similar_names::nearest;
 
 /// Variables that a node sets for its jobs. A job may start a node.
 const OF_JOBS: [&str; 8] = [

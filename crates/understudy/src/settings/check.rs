@@ -6,6 +6,8 @@ use std::net::Ipv6Addr;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
+use client_cli::exit::Failure;
+use client_cli::similar_names::hint;
 use executor::ProgramClass;
 use node::pubsub::{InfoKind, SharedKinds};
 use node::settings::{AnswerTimeouts, Policy, RunsJobs};
@@ -13,8 +15,7 @@ use protocol::{limits, submit};
 
 use super::row::invalid;
 use super::types::{Amount, ClassTable, OneOrMany, TimeoutSetting};
-use crate::exit::Failure;
-use crate::similar_names::hint;
+pub(crate) use system::network::host_and_port;
 
 /// Script classes.
 const SCRIPTS: [&str; 2] = ["sh", "python"];
@@ -64,16 +65,6 @@ pub(super) fn file(path: PathBuf) -> Result<PathBuf, String> {
     } else {
         Err(format!("must name a file, this is {:?}", path.display()))
     }
-}
-
-/// Splits `HOST:PORT`. An IPv6 address must have brackets.
-pub(crate) fn host_and_port(text: &str) -> Result<(String, u16), String> {
-    let parts = text.rsplit_once(':').filter(|(host, _)| {
-        let bracketed = host.starts_with('[') && host.ends_with(']');
-        !host.is_empty() && (bracketed || !host.contains(':')) && !host.contains(['/', ' ', '@'])
-    });
-    let parts = parts.and_then(|(host, port)| Some((host.to_string(), port.parse().ok()?)));
-    parts.filter(|(_, port)| *port != 0).ok_or_else(|| format!("must be HOST:PORT, this is {text:?}"))
 }
 
 pub(super) fn addresses(addresses: Vec<String>) -> Result<Vec<String>, String> {

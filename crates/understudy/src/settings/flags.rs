@@ -4,11 +4,11 @@ use std::marker::PhantomData;
 use std::path::PathBuf;
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use client_cli::exit::Failure;
 use node::lifecycle::restart::CHECK_FLAG;
 
 use super::row::{FlagValue as _, Given, HIDDEN, Heading, OPTIONS, Table, flag};
 use super::values::{Layer, Values};
-use crate::exit::Failure;
 
 /// With this flag, `init` and `join` tell the node that they execute how it was set up.
 pub(crate) const SET_UP_FLAG: &str = "set-up";

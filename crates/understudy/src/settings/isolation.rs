@@ -2,14 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
+use client_cli::exit::Failure;
+use client_cli::logins;
 use executor::IsolationSettings;
 use node::settings::Settings;
 
 use super::row::invalid;
 use super::values::Values;
 use super::{node_rows as row, recodex};
-use crate::exit::Failure;
-use crate::logins;
 
 /// Settings that name data or secrets of a node.
 const HIDDEN: [&str; 8] = [

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::path::Path;
 
+use client_cli::exit::Failure;
 use node::settings::{
     DiskSettings, LabSettings, RecodexSettings, Retention, Settings, StoreSettings, Times, WebhookSettings,
 };
@@ -16,7 +17,6 @@ use super::row::invalid;
 use super::types::Shown;
 use super::values::{Layer, Values};
 use super::{quotas, recodex};
-use crate::exit::Failure;
 
 /// Default time without contact after which a voter is replaced.
 const REPLACE_AFTER_MS: u64 = 10_000;

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use client_cli::exit::Failure;
 use protocol::limits::SUBMITTER_BYTES;
 use protocol::{Quota, Quotas};
 use serde::Deserialize;
 
 use super::check::{bytes, duration};
 use super::row::invalid;
-use crate::exit::Failure;
 
 /// Lifts a limit of `limits.default` for one submitter.
 const NO_LIMIT: &str = "none";

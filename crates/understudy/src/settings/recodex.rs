@@ -10,6 +10,8 @@ mod yaml;
 use std::net::{Ipv6Addr, TcpListener};
 use std::path::Path;
 
+use client_cli::exit::Failure;
+use client_cli::similar_names::hint;
 use logdb::Level;
 use node::settings::{BrokerLogFile, FrontEndApi, RecodexSettings, Secret, is_loopback};
 
@@ -17,8 +19,6 @@ pub(super) use self::broker_file::read;
 use super::node_rows as row;
 use super::row::Setting;
 use super::values::Values;
-use crate::exit::Failure;
-use crate::similar_names::hint;
 
 /// Where the original broker's package puts its settings file.
 pub(super) const DEFAULT_FILE: &str = "/etc/recodex/broker/config.yml";

@@ -6,12 +6,12 @@ use std::path::PathBuf;
 
 use clap::builder::BoolishValueParser;
 use clap::{Arg, ArgAction, ArgMatches, value_parser};
+use client_cli::exit::Failure;
 use figment::value::Value;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::types::Shown;
-use crate::exit::Failure;
 
 /// The settings of a program. [`rows!`] defines them.
 pub(crate) trait Table {

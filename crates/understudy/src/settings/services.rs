@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use client_cli::exit::Failure;
 use http_service::{Authority, Certificate, HttpSecurity, People, Renewal};
 use logdb::LogStoreSettings;
 use node::settings::is_loopback;
@@ -16,7 +17,6 @@ use super::node_rows::{
 use super::row::{ACCESS, OPTIONS};
 use super::row::{FlagValue as _, Given, flag, rows, setting};
 use super::values::Values;
-use crate::exit::Failure;
 
 rows! {
     table ClientWebRows;

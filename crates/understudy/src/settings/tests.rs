@@ -32,7 +32,7 @@ fn file(text: &str) -> tempfile::NamedTempFile {
 fn refusal(text: &str) -> String {
     let file = file(text);
     let failure = read(&flags(&["-c", file.path().to_str().unwrap()]), Role::Master).unwrap_err();
-    assert_eq!(failure.exit, crate::exit::Exit::Usage);
+    assert_eq!(failure.exit, client_cli::exit::Exit::Usage);
     failure.message
 }
 

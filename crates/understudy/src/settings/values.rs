@@ -2,6 +2,9 @@
 
 use std::path::Path;
 
+use client_cli::exit::Failure;
+use client_cli::output;
+use client_cli::similar_names::hint;
 use figment::Figment;
 use figment::error::{Actual, Kind};
 use figment::providers::{Format as _, Serialized, Toml};
@@ -10,9 +13,6 @@ use figment::value::{Dict, Value};
 use super::origin::{self, Origin, Source, ValueWithOrigin};
 use super::row::{Given, Row, Setting};
 use super::types::Shown;
-use crate::exit::Failure;
-use crate::output;
-use crate::similar_names::hint;
 
 /// Longest settings file in bytes.
 pub(super) const FILE_BYTES: u64 = 256 << 10;

@@ -42,9 +42,9 @@ pub(super) fn secrets(file: PathBuf) -> Result<Vec<Secret>, String> {
 mod tests {
     use node::settings::WebhookSettings;
 
-    use crate::exit::Failure;
     use crate::settings::tests::flags;
     use crate::settings::{Role, read};
+    use client_cli::exit::Failure;
 
     fn settings(args: &[&str]) -> Result<WebhookSettings, Failure> {
         read(&flags(args), Role::Master).map(|settings| settings.webhooks)

@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use clap::{Args as _, Command, FromArgMatches as _};
+use client_cli::exit::Failure;
 use node::settings::Settings;
 use toml::{Table, Value};
 
 use super::node_settings::{NodeFlags, Role, read};
 use super::values::{Values, text_of};
-use crate::exit::Failure;
 
 /// Beginnings of the keys whose value should be the same on all nodes.
 const SHARED: [&str; 13] = [

@@ -11,6 +11,9 @@ use std::time::Duration;
 
 use api_types::ProblemKind;
 use clap::Args;
+use client_cli::client::{Client, PATIENCE, with_query};
+use client_cli::exit::{Exit, Failure, Outcome};
+use client_cli::{notes, output};
 use http_service::{ApiError, ApiRequest};
 use protocol::FileSum;
 use storage::{BackupReader, BackupSummary};
@@ -19,9 +22,6 @@ use text::counted;
 use tokio::time::timeout;
 
 use super::restore::{describe, print_json};
-use crate::client::{Client, PATIENCE, with_query};
-use crate::exit::{Exit, Failure, Outcome};
-use crate::{notes, output};
 
 /// How often a backup to a file is begun, if its transfer breaks off.
 const TRIES: u32 = 3;

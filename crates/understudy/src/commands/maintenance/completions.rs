@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use clap_complete::Shell;
+use client_cli::exit::{Exit, Failure, Outcome};
+use client_cli::output;
 
 use crate::cli::Cli;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output;
 
 /// The shell.
 #[derive(Debug, Args)]

@@ -1,9 +1,9 @@
 //! `config show|check`: prints or checks the settings that a node would use.
 
 use clap::{Args, Subcommand};
+use client_cli::exit::{Exit, Failure, Outcome};
+use client_cli::output;
 
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output;
 use crate::settings::{self, NodeFlags, Role, ValueWithOrigin};
 
 /// Subcommands of `config`.
@@ -72,7 +72,7 @@ fn print_with_origins(values: &[ValueWithOrigin]) -> Result<(), Failure> {
     for ValueWithOrigin { key, value, origin } in values {
         // Texts, numbers and lists of JSON are TOML too, and stay on one line.
         let value = serde_json::to_string(value).map_err(write_error)?;
-        rows.push(output::row![format!("{key} = {value}"), format!("# {origin}")]);
+        rows.push(vec![output::safe(&format!("{key} = {value}")), output::safe(&format!("# {origin}"))]);
     }
     output::table(&rows)?;
     output::line("# All other settings have their defaults.")

@@ -10,17 +10,17 @@ use std::time::{Duration, Instant};
 
 use api_types::{DEMO_DONE_BEFORE_STOP, DEMO_JOBS as JOBS, Job, LogLine, NodeChange, Page, Receipt, Status};
 use clap::Args;
+use client_cli::client::{self, Client, new_key};
+use client_cli::exit::{Exit, Failure, Outcome};
+use client_cli::output;
+use client_cli::terminal::meter;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use http_service::{ApiClient, ApiRequest, PATIENCE};
 use serde_json::json;
 use tokio::time::MissedTickBehavior;
 
-use crate::client::{self, Client, new_key};
-use crate::commands::cluster::up::{self, UpFlags};
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output;
-use crate::terminal::meter;
+use crate::commands::up::{self, UpFlags};
 
 /// Interval between two jobs.
 const JOB_INTERVAL: Duration = Duration::from_millis(100);

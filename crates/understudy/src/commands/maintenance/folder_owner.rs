@@ -9,9 +9,8 @@ use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
+use client_cli::exit::Failure;
 use nix::fcntl::OFlag;
-
-use crate::exit::Failure;
 
 /// Beginnings of the names that the commands write in a data folder.
 const WRITTEN: [&str; 9] =

@@ -4,10 +4,9 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use client_cli::exit::{Exit, Failure, Outcome};
+use client_cli::output;
 use transport::ClusterKey;
-
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output;
 
 /// The file of the key.
 #[derive(Debug, Args)]

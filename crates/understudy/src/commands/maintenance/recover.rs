@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use client_cli::exit::{Exit, Failure, Outcome};
+use client_cli::output;
 use storage::{RecoveryError, RecoveryPlan, RecoveryResult, RecoverySource, recover, would_recover};
 
 use super::folder_owner::FolderOwner;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output;
 
 /// Time limit for writing the line about the recovery to the node's own log.
 const LOG_TIMEOUT: Duration = Duration::from_secs(1);

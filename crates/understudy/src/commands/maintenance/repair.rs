@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use client_cli::exit::{Exit, Failure, Outcome};
+use client_cli::output;
 use storage::{set_aside, would_set_aside};
 
 use super::folder_owner::FolderOwner;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output;
 
 /// The data folder.
 #[derive(Clone, Debug, Args)]

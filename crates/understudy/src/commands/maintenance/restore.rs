@@ -5,12 +5,12 @@ use std::io::{self, IsTerminal as _, Read};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use client_cli::exit::{Exit, Failure, Outcome};
+use client_cli::output::{self, quoted};
 use storage::{BackupError, BackupSummary, DiskError, PreventedRepeats, RecoveryError, RecoveryPlan};
 use text::counted;
 
 use super::folder_owner::FolderOwner;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output::{self, quoted};
 
 /// Most jobs or schedules that a message lists.
 const LISTED: usize = 20;

@@ -6,11 +6,10 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use client_cli::exit::{Exit, Failure, Outcome};
+use client_cli::output;
 use serde_json::json;
 use simulator::{Plan, Summary, Violation};
-
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output;
 
 /// Up to this number of seeds, each prints a line. Beyond it, only a failure is printed, unless the output is JSON.
 const LINES: u64 = 100;

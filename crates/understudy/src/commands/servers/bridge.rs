@@ -8,14 +8,14 @@ use bridge::lab::{self, LabBridgeSettings};
 use bridge::pattern::{self, PatternSettings, SocketPattern, Template};
 use bridge::{LogFn, StopSignal, ZmqAddress, limits};
 use clap::{ArgGroup, Args, Subcommand};
+use client_cli::client::{self, ClientFlags};
+use client_cli::exit::{Exit, Failure, Outcome};
+use client_cli::jobs::job::parse_duration;
+use client_cli::output;
 use system::StepError;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::client::ClientFlags;
-use crate::commands::jobs::job::parse_duration;
-use crate::exit::{Exit, Failure, Outcome};
 use crate::settings::host_name;
-use crate::{client, output};
 
 /// Subcommands of `bridge`.
 #[derive(Debug, Subcommand)]

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use client_cli::exit::{Exit, Failure, Outcome};
+use client_cli::output;
 use client_web::ClientWeb;
 use http_service::{StopSwitch, shutdown_signal};
 use logdb::Log;
 
 use crate::commands::servers::start;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output;
 use crate::settings::{ClientWebFlags, ClientWebSettings};
 
 /// Node number shown on consoles. The numbers of nodes begin with 1.

@@ -2,12 +2,12 @@
 
 use clap::Args;
 use clap::builder::BoolishValueParser;
+use client_cli::exit::{Exit, Failure, Outcome};
+use client_cli::output;
 use node::pubsub::{RelaySettings, URLS, run_station};
 use node::settings::is_loopback;
 
 use crate::commands::servers::start;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output;
 use crate::settings::{host_and_port, host_name, invalid, tcp_host};
 
 /// Flags of `listen`, each also a variable of the environment.

@@ -1,9 +1,11 @@
 //! `logdb`: the log store, which collects the log lines of all processes.
 
+use client_cli::exit::{Exit, Failure, Outcome};
+use client_cli::output;
+
 use crate::commands::servers::start;
-use crate::exit::{Exit, Failure, Outcome};
+use crate::local_disk;
 use crate::settings::LogdbFlags;
-use crate::{local_disk, output};
 
 /// Serves until a signal.
 pub(crate) fn run(flags: &LogdbFlags) -> Outcome {

@@ -3,14 +3,15 @@
 use std::io::Read as _;
 use std::time::Duration;
 
+use client_cli::exit::{Exit, Failure, Outcome};
+use client_cli::output;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::getpid;
 use node_services::{NodeClient, resolver};
 
 use crate::commands::setup::first_start;
-use crate::exit::{Exit, Failure, Outcome};
+use crate::local_disk;
 use crate::settings::{self, NodeFlags, Role};
-use crate::{local_disk, output};
 
 /// Time between the SIGTERM and the SIGKILL after the parent has ended.
 const KILL_DELAY: Duration = Duration::from_secs(5);

@@ -5,15 +5,15 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use api_types::{InvitationFields, NodeChange, Nodes};
+use client_cli::client::{Client, PATIENCE};
+use client_cli::cluster::nodes::node_path;
+use client_cli::exit::{Exit, Failure, Outcome};
+use client_cli::output;
+use client_cli::people::invite;
 use http_service::{ApiClient, ApiRequest};
 use nix::unistd::{User, geteuid};
 use node::settings::Settings;
 
-use super::invite;
-use crate::client::{Client, PATIENCE};
-use crate::commands::cluster::nodes::node_path;
-use crate::exit::{Exit, Failure, Outcome};
-use crate::output;
 use crate::settings::NodeFlags;
 
 /// Time limit for a service to be ready.
@@ -71,7 +71,7 @@ pub(crate) fn begin(flags: &NodeFlags, settings: &Settings) -> Option<TemporaryF
     if !node::lifecycle::restart::is_restarted() {
         let settings = settings.clone();
         let tell = move || {
-            if let Err(failure) = crate::block_on(tell(&settings, &file, set_up, None)) {
+            if let Err(failure) = client_cli::block_on(tell(&settings, &file, set_up, None)) {
                 output::print_notice(&format!("understudy: {}", failure.message));
             }
         };

@@ -4,6 +4,7 @@ use std::net::ToSocketAddrs as _;
 use std::path::PathBuf;
 
 use clap::Args;
+use client_cli::exit::{Failure, Outcome};
 use http_service::{Authority, secret};
 use system::network::{main_address, own_addresses};
 use transport::ClusterKey;
@@ -11,7 +12,6 @@ use transport::ClusterKey;
 use super::first_start::SetUp;
 use super::node_files::{NodeFiles, Secrets, SetupFlags};
 use super::{host_of, takeover};
-use crate::exit::{Failure, Outcome};
 use crate::settings::host_name;
 
 /// The first node.

@@ -4,6 +4,8 @@ use std::net::{TcpListener, ToSocketAddrs as _};
 use std::time::Duration;
 
 use clap::Args;
+use client_cli::exit::{Failure, Outcome};
+use client_cli::people::typed::{parse_address, parse_invitation};
 use futures_util::future::join_all;
 use http_service::invitation::{
     Admission, Applicant, Application, InvitationCode, InvitationKind, NewNode, Replica,
@@ -16,9 +18,8 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::first_start::SetUp;
+use super::host_of;
 use super::node_files::{NodeFiles, PEER_PORTS, Secrets, SetupFlags};
-use super::{host_of, parse_address, parse_invitation};
-use crate::exit::{Failure, Outcome};
 use crate::settings::host_name;
 
 /// Time limit for reaching a port of a replica.
@@ -71,7 +72,7 @@ pub(crate) fn run(flags: &JoinFlags) -> Outcome {
         greeting: http_service::new_key()?,
     };
     let Admission { authority, replicas, node: admitted, .. } =
-        crate::block_on(apply(&address, &code, applicant, listeners))?;
+        client_cli::block_on(apply(&address, &code, applicant, listeners))?;
     let admitted = admitted
         .ok_or_else(|| Failure::error(format!("{address} has not admitted this machine as a node")))?;
     node.settings.set("node.advertise", admitted.host);

@@ -8,15 +8,16 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use clap::Args;
+use client_cli::exit::{Failure, Outcome};
+use client_cli::logins::{self, Login};
+use client_cli::people::typed::PORT;
+use client_cli::{client, output};
 use node::settings::Settings;
 use system::folders::{keep_private, write_private};
 
 use super::first_start::SetUp;
-use super::{PORT, service};
-use crate::exit::{Failure, Outcome};
-use crate::logins::{self, Login};
+use super::service;
 use crate::settings::{self, NodeFlags, Role, SET_UP_FLAG, SettingsFile, host_and_port, host_name};
-use crate::{client, output};
 
 /// The ports beside HTTP, with their defaults. Other nodes need the first three.
 const PORTS: [(&str, u16); 5] = [

@@ -5,10 +5,10 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use client_cli::exit::{Exit, Failure, Outcome};
 use node::settings::Settings;
 
 use super::first_start::{self, SetUp};
-use crate::exit::{Exit, Failure, Outcome};
 use crate::settings::Role;
 
 pub(super) const SETTINGS: &str = "/etc/understudy";
@@ -98,7 +98,7 @@ pub(super) fn start() -> Outcome {
 /// Waits until the node of the service is ready, and says how to go on.
 pub(super) fn wait_for_start(settings: &Settings, set_up: SetUp) -> Outcome {
     let file = Path::new(SETTINGS).join("node.toml");
-    let told = crate::block_on(first_start::tell(settings, &file, set_up, Some(USER)));
+    let told = client_cli::block_on(first_start::tell(settings, &file, set_up, Some(USER)));
     told.map_err(|failure| {
         Failure::error(format!("{}; `journalctl -u understudy` says why", failure.message))
     })

@@ -4,11 +4,11 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use client_cli::exit::Failure;
+use client_cli::output;
 use storage::{RecoveryError, RecoveryPlan, recover, would_recover};
 
 use crate::commands::maintenance::restore::{describe, into_folder};
-use crate::exit::Failure;
-use crate::output;
 
 /// What a node has in its data folder only while it runs.
 const TRANSIENT: [&str; 3] = ["gate", "parts", "scratch"];

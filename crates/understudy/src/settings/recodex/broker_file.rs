@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::str::FromStr;
 
+use client_cli::exit::Failure;
+use client_cli::similar_names::nearest;
 use figment::value::{Dict, Value as Setting};
 
 use super::yaml::{self, LineValue, Value};
-use crate::exit::Failure;
 use crate::settings::check;
 use crate::settings::values::{Layer, text_of};
-use crate::similar_names::nearest;
 
 /// Most unknown keys that are listed. Beyond this, only their number is given.
 const MAX_LISTED_KEYS: usize = 20;

@@ -1,10 +1,10 @@
 //! Tests of the ReCodEx settings: layers, defaults and refusals.
 
+use client_cli::exit::Failure;
 use logdb::Level;
 use node::settings::{Policy, RecodexSettings, Settings};
 
 use super::{LEVELS, ports_are_free};
-use crate::exit::Failure;
 use crate::settings::node_settings::{Role, checked};
 use crate::settings::tests::flags;
 use crate::settings::values::Values;

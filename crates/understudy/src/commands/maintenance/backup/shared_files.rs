@@ -10,13 +10,13 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
+use client_cli::client::Client;
+use client_cli::exit::Failure;
+use client_cli::submission::files::download::{DownloadError, download};
 use protocol::FileSum;
 use storage::BackupError;
 
 use super::{FILES_FOLDER, generated_suffix, unwritten};
-use crate::client::Client;
-use crate::exit::Failure;
-use crate::submission::files::download::{DownloadError, download};
 
 const LIST_SUFFIX: &str = ".list";
 

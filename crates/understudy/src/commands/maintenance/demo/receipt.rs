@@ -1,10 +1,9 @@
 //! Reads the replicated record, and puts the receipt into words.
 
 use api_types::{LogLine, Receipt};
+use client_cli::exit::Failure;
 use http_service::{ApiClient, ApiRequest};
 use serde::Deserialize;
-
-use crate::exit::Failure;
 
 /// Most ids that an error names.
 const NAMED_JOBS: usize = 3;

@@ -1,0 +1,11 @@
+//! Commands that show and change a running cluster.
+
+pub(crate) mod disk;
+pub(crate) mod logs;
+pub mod nodes;
+pub mod restart;
+pub(crate) mod say;
+pub(crate) mod status;
+pub(crate) mod top;
+pub(crate) mod usage;
+pub(crate) mod verify;

@@ -1,0 +1,119 @@
+//! `logs`: searches the lines of all processes in the log store, or shows a node's own `/logging`, which answers even while the
+//! node is stopped and the store is away.
+
+mod search;
+mod short_ids;
+
+use api_types::Status;
+use clap::Args;
+use futures_util::StreamExt as _;
+use http_service::ApiRequest;
+
+use crate::client::Client;
+use crate::exit::{Exit, Failure, Outcome};
+use crate::jobs::since::parse_since;
+use crate::{client, output};
+
+/// Which lines are printed.
+#[derive(Clone, Debug, Args)]
+pub struct LogsFlags {
+    /// Search in the lines of all processes, such as '"connection refused" level:warn -retry'
+    #[arg(value_name = "TEXT")]
+    query: Option<String>,
+    /// Print new lines as they are written
+    #[arg(short, long)]
+    follow: bool,
+    /// Lines of this node [default: all in a search, otherwise the node that is asked]
+    #[arg(long, value_name = "NAME", conflicts_with = "cluster")]
+    node: Option<String>,
+    /// Events of the cluster, which are the same on every node
+    #[arg(long)]
+    cluster: bool,
+    /// Number of lines, the newest ones
+    #[arg(long, value_name = "N", default_value_t = 200)]
+    limit: u32,
+    /// Lines since then, such as 15m, 06:00, yesterday, mon or 2027-03-01
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = parse_since, conflicts_with_all = ["cluster", "from"])]
+    since: Option<String>,
+    /// Lines from this time on, such as -15m or 2026-01-31T12:00:00Z
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, conflicts_with = "cluster")]
+    from: Option<String>,
+    /// Lines before this time, written as for --since
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, conflicts_with = "cluster")]
+    to: Option<String>,
+}
+
+/// Prints log lines.
+pub(crate) async fn run(client: &Client, flags: &LogsFlags) -> Outcome {
+    let query = match &flags.query {
+        Some(query) => Some(short_ids::expand(client, query).await?),
+        None => None,
+    };
+    // The log store knows further forms, and says what is wrong with others.
+    let time = |text: &String| parse_since(text).unwrap_or_else(|_| text.clone());
+    let (from, to) = (flags.since.clone().or(flags.from.as_ref().map(time)), flags.to.as_ref().map(time));
+    let flags = &LogsFlags { query, from, to, ..flags.clone() };
+    let is_search = !flags.cluster && (flags.query.is_some() || flags.from.is_some() || flags.to.is_some());
+    if is_search && search::run(client, flags).await? {
+        return Ok(Exit::Ok);
+    }
+    let format = if client.json { "jsonl" } else { "text" };
+    let mut path = format!("/logging?format={format}&limit={}", flags.limit);
+    if flags.follow {
+        path.push_str("&follow=1");
+    }
+    if flags.cluster {
+        path.push_str("&source=cluster");
+    }
+    let node_api = match &flags.node {
+        Some(name) => Some(client::create(vec![url_of(client, name).await?], client.token_file.as_deref())?),
+        None => None,
+    };
+    let api = node_api.as_ref().unwrap_or(&client.api);
+    let response = api.send(ApiRequest::get(&path).without_timeout()).await?;
+    let mut chunks = response.bytes_stream();
+    let mut lines = Lines { rest: Vec::new(), query: flags.query.as_deref() };
+    while let Some(chunk) = chunks.next().await {
+        let chunk = chunk.map_err(|cause| Failure::error(format!("reading the log: {cause}")))?;
+        output::bytes(&lines.add(&chunk))?;
+    }
+    Ok(Exit::Ok)
+}
+
+async fn url_of(client: &Client, name: &str) -> Result<String, Failure> {
+    let status: Status = client.get("/api/v1/status").await?;
+    status.node_named(name).map(|node| node.url.clone()).ok_or_else(|| {
+        let names = status.nodes.iter().map(|node| node.name.as_str());
+        Failure::error(format!("no node is named {name:?}: {}", crate::similar_names::hint(name, names)))
+    })
+}
+
+/// Splits a stream into lines and keeps those that match.
+struct Lines<'a> {
+    rest: Vec<u8>,
+    query: Option<&'a str>,
+}
+
+impl Lines<'_> {
+    fn add(&mut self, chunk: &[u8]) -> Vec<u8> {
+        self.rest.extend_from_slice(chunk);
+        let complete_bytes = self.rest.iter().rposition(|byte| *byte == b'\n').map_or(0, |index| index + 1);
+        let lines: Vec<u8> = self.rest.drain(..complete_bytes).collect();
+        let Some(query) = self.query else { return lines };
+        let matches = |line: &&[u8]| String::from_utf8_lossy(line).contains(query);
+        lines.split_inclusive(|byte| *byte == b'\n').filter(matches).flatten().copied().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_are_filtered_whole_however_they_arrive() {
+        let mut lines = Lines { rest: Vec::new(), query: Some("job") };
+        assert!(lines.add(b"1 a jo").is_empty());
+        assert_eq!(lines.add(b"b\n2 other\n3 job"), b"1 a job\n");
+        assert_eq!(lines.add(b"\n"), b"3 job\n");
+    }
+}

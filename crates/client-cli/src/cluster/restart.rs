@@ -1,0 +1,104 @@
+//! `restart`: nodes start the installed program with their current settings, one at a time, and running programs go on.
+
+use std::time::Duration;
+
+use api_types::{Node, NodeChange, Nodes};
+use clap::Args;
+use http_service::ApiRequest;
+use serde_json::json;
+use tokio::time::{sleep, timeout};
+
+use super::nodes::{node_path, state};
+use crate::client::{self, Client};
+use crate::exit::{Exit, Failure, Outcome};
+use crate::output::{self, safe};
+
+/// Pause between two looks at a node that restarts.
+const POLL_PAUSE: Duration = Duration::from_millis(100);
+
+/// The nodes to restart.
+#[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("nodes").required(true).args(["node", "all", "pid"]))]
+pub struct RestartFlags {
+    /// Name of the node, or `self` for the node that is asked
+    node: Option<String>,
+    /// Restart all nodes, one at a time and the leader last
+    #[arg(long)]
+    all: bool,
+    /// Restart the node with this process id on this machine; needs no token
+    #[arg(long, value_name = "PID")]
+    pub pid: Option<u32>,
+    /// How long to wait for each node
+    #[arg(long, value_name = "DURATION", default_value = "80s", value_parser = crate::jobs::job::parse_duration)]
+    pub timeout: Duration,
+}
+
+/// Runs `restart` without `--pid`.
+pub(crate) async fn run(client: &Client, flags: &RestartFlags) -> Outcome {
+    let limit = flags.timeout;
+    let mut nodes = match &flags.node {
+        Some(name) => vec![get_node(client, name).await?],
+        None => client.get::<Nodes>("/api/v1/nodes").await?.items,
+    };
+    // So the leader changes once.
+    nodes.sort_by_key(|node| node.role == "leader");
+    let mut exit = Exit::Ok;
+    for Node { name, .. } in nodes {
+        let before = get_node(client, &name).await?;
+        if !before.alive || before.stopped {
+            let text =
+                format!("understudy: {} is not restarted: it is {}", safe(&name), safe(&state(&before)));
+            output::print_notice(&text);
+            exit = Exit::Error;
+            continue;
+        }
+        begin(client, &before).await.map_err(|failure| Failure {
+            message: format!("{} is not restarted: {}", safe(&name), failure.message),
+            ..failure
+        })?;
+        timeout(limit, wait_until_back(client, &before)).await.map_err(|_| not_back(&name))?;
+        print_restarted(client, &name)?;
+    }
+    Ok(exit)
+}
+
+async fn get_node(client: &Client, name: &str) -> Result<Node, Failure> {
+    Ok(client.api.json(ApiRequest::get(&node_path(name)).with_patience(client::PATIENCE)).await?)
+}
+
+async fn begin(client: &Client, node: &Node) -> Result<(), Failure> {
+    if node.starts.is_none() {
+        return Err(Failure::usage(protocol::level::RESTART_TOO_EARLY));
+    }
+    client.post::<NodeChange>(&format!("{}/restart", node_path(&node.name))).await.map(drop)
+}
+
+/// Waits until the node has started again, and takes jobs if it did so before.
+async fn wait_until_back(client: &Client, before: &Node) {
+    let is_back = |node: Node| {
+        let takes_jobs = !node.draining || before.draining || node.lacks.is_some();
+        node.starts > before.starts && node.alive && !node.unconfirmed && takes_jobs
+    };
+    // The node that is asked may be the one that restarts, so errors are expected.
+    while !client.get(&node_path(&before.name)).await.is_ok_and(is_back) {
+        sleep(POLL_PAUSE).await;
+    }
+}
+
+/// The error for a node whose time is over.
+pub fn not_back(name: &str) -> Failure {
+    let message = format!(
+        "{} has not finished its restart in time. It waits for jobs that are storing their results, and for a majority of the \
+         voters; its log says whether it has started",
+        safe(name)
+    );
+    Failure { exit: Exit::TimeOver, message }
+}
+
+/// Says that a node is back.
+pub fn print_restarted(client: &Client, name: &str) -> Result<(), Failure> {
+    if client.json {
+        return output::json(&json!({"node": name, "restarted": true}));
+    }
+    output::line(&format!("{} restarted", safe(name)))
+}

@@ -1,0 +1,192 @@
+//! The subcommands that ask a cluster, and how each of them begins and ends.
+
+use clap::{Args, Subcommand};
+
+use crate::client::{Client, ClientFlags};
+use crate::cluster::{disk, logs, nodes, restart, say, status, top, usage, verify};
+use crate::exit::{Failure, Outcome};
+use crate::jobs::{
+    self, adjust, batch, exec, job, pipeline, retry, run, schedule, selection, submit, wait, webhook,
+};
+use crate::people::{accounts, invite, secret};
+use crate::{interrupt, notes};
+
+/// Commands that send requests to a running cluster.
+#[derive(Debug, Subcommand)]
+pub enum ClientCommand {
+    /// Run a job, print its output and exit with its exit code
+    Run(submit::JobFlags),
+    /// Run a command as typed, in the current folder
+    Exec(exec::ExecFlags),
+    /// Submit a job and print its id
+    Submit(submit::SubmitFlags),
+    /// List jobs, newest first
+    Jobs(jobs::JobsFlags),
+    /// Show jobs with their attempts and the end of their output
+    Job(selection::SomeJobs),
+    /// Wait until jobs or batches have ended
+    Wait(wait::WaitFlags),
+    /// Cancel jobs
+    Cancel(jobs::ChangeFlags),
+    /// Run failed or cancelled jobs again, also with changes
+    Retry(Box<retry::RetryCommand>),
+    /// Keep waiting jobs from starting
+    Hold(jobs::ChangeFlags),
+    /// Let held jobs start
+    Release(jobs::ChangeFlags),
+    /// Stop running jobs and queue them again
+    Requeue(jobs::ChangeFlags),
+    /// Change the priority of waiting jobs
+    Priority(adjust::PriorityFlags),
+    /// Explain why a job waits, or why it runs on its node
+    Why(selection::OneJob),
+    /// Print the output of jobs, also as a table, or write their files
+    Output(job::OutputFlags),
+    /// List, show, retry or cancel batches: jobs submitted together
+    #[command(subcommand)]
+    Batch(batch::BatchCommand),
+    /// Run steps that pass files on, now or at fixed times
+    #[command(subcommand)]
+    Pipeline(pipeline::PipelineCommand),
+    /// Run jobs at fixed times
+    #[command(subcommand)]
+    Schedule(schedule::ScheduleCommand),
+    /// Test a webhook: an address that is called when jobs end
+    #[command(subcommand)]
+    Webhook(webhook::WebhookCommand),
+    /// Print the line with which a machine joins, or a person logs in
+    Invite(invite::InviteFlags),
+    /// List, add or remove the people who may use the cluster
+    #[command(subcommand)]
+    People(accounts::PeopleCommand),
+    /// Store passwords and keys that jobs get as variables
+    #[command(subcommand)]
+    Secret(secret::SecretCommand),
+    /// Show the leader, the nodes and the number of jobs by state
+    Status(StatusFlags),
+    /// Show the cluster and its jobs live; q ends it
+    Top(top::TopFlags),
+    /// List the nodes
+    Nodes,
+    /// Show what each submitter has used in a month
+    Usage(usage::UsageFlags),
+    /// Search the log lines of all nodes, or print the log of one
+    Logs(logs::LogsFlags),
+    /// Simulate a crash of a node that runs with --chaos
+    Stop(NodeName),
+    /// End a simulated crash
+    Resume(NodeName),
+    /// Give a node no new jobs; those that run there continue
+    Drain(NodeName),
+    /// Give a drained node jobs again
+    Undrain(NodeName),
+    /// Restart a node while its jobs continue
+    Restart(restart::RestartFlags),
+    /// Remove a node that left from the cluster
+    Forget(NodeName),
+    /// Transfer leadership to another node
+    Transfer(nodes::TransferFlags),
+    /// Show the disk usage of each node, or delete old jobs
+    Disk(disk::DiskFlags),
+    /// Publish a message to the subscribers of a node
+    Say(say::SayFlags),
+    /// Exit with 0 if the first node of --server is ready
+    Health,
+}
+
+/// What `status` shows.
+#[derive(Debug, Args)]
+pub struct StatusFlags {
+    /// Compare the data of all nodes; exit code 1 if it differs or a node does not answer
+    #[arg(long)]
+    pub(crate) verify: bool,
+}
+
+/// Names a node.
+#[derive(Debug, Args)]
+pub struct NodeName {
+    /// Name of the node, or `self` for the node that is asked
+    pub(crate) node: String,
+}
+
+/// Runs a subcommand. It blocks, so that the program does not compile its future once more.
+pub fn run(command: ClientCommand, common: ClientFlags) -> Outcome {
+    if matches!(command, ClientCommand::Run(_) | ClientCommand::Exec(_) | ClientCommand::Pipeline(_)) {
+        interrupt::report_termination();
+    }
+    let shows_nodes = matches!(command, ClientCommand::Status(_) | ClientCommand::Nodes);
+    let servers = common.server.clone();
+    with_client(common, shows_nodes, async |client| run_with(client, command, servers).await)
+}
+
+/// Does work with the cluster that the flags name, until it ends or Ctrl-C is pressed. Then brings the login's list of nodes up to
+/// date: always with `shows_nodes`, else if that is due.
+pub fn with_client(
+    common: ClientFlags,
+    shows_nodes: bool,
+    work: impl AsyncFnOnce(&Client) -> Outcome,
+) -> Outcome {
+    notes::configure(&common);
+    block_on(interrupt::until_ctrl_c(async {
+        let client = Client::new(common.server, common.token_file, common.json)?;
+        let exit = work(&client).await?;
+        if let Some(login) = common.servers_of {
+            login.refresh(&client, shows_nodes).await;
+        }
+        Ok(exit)
+    }))
+}
+
+/// Runs async work on this thread.
+pub fn block_on<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|cause| Failure::error(format!("starting: {cause}")))?;
+    let outcome = runtime.block_on(work);
+    // A thread that reads standard input may still be blocked in the kernel. The program does not wait for it.
+    runtime.shutdown_background();
+    outcome
+}
+
+async fn run_with(client: &Client, command: ClientCommand, servers: Vec<String>) -> Outcome {
+    match command {
+        ClientCommand::Run(flags) => run::run(client, &flags.or_command()).await,
+        ClientCommand::Exec(flags) => exec::run(client, flags).await,
+        ClientCommand::Submit(flags) => submit::run(client, flags).await,
+        ClientCommand::Jobs(flags) => jobs::list(client, &flags).await,
+        ClientCommand::Job(jobs) => job::show(client, &jobs).await,
+        ClientCommand::Wait(flags) => wait::run(client, &flags).await,
+        ClientCommand::Cancel(jobs) => jobs::cancel(client, &jobs).await,
+        ClientCommand::Retry(flags) => retry::run(client, *flags).await,
+        ClientCommand::Requeue(jobs) => adjust::requeue(client, &jobs).await,
+        ClientCommand::Hold(jobs) => adjust::hold(client, &jobs).await,
+        ClientCommand::Release(jobs) => adjust::release(client, &jobs).await,
+        ClientCommand::Priority(flags) => adjust::priority(client, &flags).await,
+        ClientCommand::Why(job) => job::why(client, &job).await,
+        ClientCommand::Output(flags) => job::output(client, &flags).await,
+        ClientCommand::Batch(command) => batch::run(client, command).await,
+        ClientCommand::Pipeline(command) => pipeline::run(client, command).await,
+        ClientCommand::Schedule(command) => schedule::run(client, command).await,
+        ClientCommand::Webhook(command) => webhook::run(client, command).await,
+        ClientCommand::Invite(flags) => invite::run(client, flags).await,
+        ClientCommand::People(command) => accounts::run(client, command).await,
+        ClientCommand::Secret(command) => secret::run(client, command).await,
+        ClientCommand::Status(flags) if flags.verify => verify::run(client).await,
+        ClientCommand::Status(_) => status::run(client).await,
+        ClientCommand::Top(flags) => top::run(client, servers, &flags).await,
+        ClientCommand::Nodes => nodes::list(client).await,
+        ClientCommand::Usage(flags) => usage::run(client, &flags).await,
+        ClientCommand::Logs(flags) => logs::run(client, &flags).await,
+        ClientCommand::Stop(name) => nodes::change(client, &name.node, "stop", "stopped").await,
+        ClientCommand::Resume(name) => nodes::change(client, &name.node, "resume", "resumed").await,
+        ClientCommand::Drain(name) => {
+            nodes::change(client, &name.node, "drain", "is drained: it gets no new jobs").await
+        }
+        ClientCommand::Undrain(name) => nodes::change(client, &name.node, "undrain", "gets jobs again").await,
+        ClientCommand::Restart(flags) => restart::run(client, &flags).await,
+        ClientCommand::Forget(name) => nodes::forget(client, &name.node).await,
+        ClientCommand::Transfer(flags) => nodes::transfer(client, &flags).await,
+        ClientCommand::Disk(flags) => disk::run(client, &flags).await,
+        ClientCommand::Say(flags) => say::run(client, &flags).await,
+        ClientCommand::Health => nodes::health(client).await,
+    }
+}

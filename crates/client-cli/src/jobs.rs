@@ -1,0 +1,223 @@
+//! `jobs`: lists jobs, newest first. `retry` and `cancel`: change single jobs, or all that match filters.
+
+pub(crate) mod adjust;
+pub(crate) mod batch;
+pub(crate) mod exec;
+pub(crate) mod follow;
+pub mod job;
+pub(crate) mod other_users;
+pub(crate) mod pipeline;
+pub(crate) mod results;
+pub(crate) mod retry;
+pub(crate) mod run;
+pub(crate) mod schedule;
+pub(crate) mod selection;
+pub(crate) mod since;
+pub(crate) mod submit;
+pub(crate) mod wait;
+pub(crate) mod webhook;
+pub(crate) mod whole_output;
+
+use std::collections::BTreeSet;
+use std::io::IsTerminal as _;
+
+use api_types::{ChangedJobs, Job};
+use clap::Args;
+use http_service::ApiRequest;
+use jiff::Timestamp;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use self::batch::JobOrBatch;
+use self::selection::{Filters, SomeJobs};
+use crate::client::{self, Client, with_query};
+use crate::exit::{Exit, Failure, Outcome};
+use crate::lookup::short_name;
+use crate::output::{self, cell, row, safe};
+use crate::terminal::list::{self, PageFlags};
+
+/// Most jobs in one request that changes all matching jobs, so that each answer arrives in time.
+const BATCH_JOBS: &str = "1000";
+/// Longest command or item in the list, in characters.
+const COMMAND_CHARS: usize = 40;
+
+/// Which jobs are listed.
+#[derive(Debug, Args)]
+pub struct JobsFlags {
+    #[command(flatten, next_help_heading = "Filters")]
+    filters: Filters,
+    #[command(flatten, next_help_heading = "List")]
+    page: PageFlags,
+}
+
+/// Jobs to change.
+#[derive(Debug, Args)]
+pub struct ChangeFlags {
+    /// Do not ask before changing jobs of other users
+    #[arg(short, long)]
+    pub(crate) yes: bool,
+    #[command(flatten)]
+    pub(crate) jobs: SomeJobs,
+}
+
+/// Lists jobs.
+pub(crate) async fn list(client: &Client, flags: &JobsFlags) -> Outcome {
+    let path = flags.filters.with_batch_id(client).await?.path("/api/v1/jobs");
+    let is_terminal = std::io::stdout().is_terminal();
+    let table = |jobs: &[Job], is_whole| rows(jobs, Timestamp::now(), is_terminal, is_whole);
+    list::print(client, &path, &flags.page, STATE_COLUMN, table).await
+}
+
+/// Index of the state column.
+const STATE_COLUMN: usize = 4;
+
+/// The rows of the table. Only a terminal gets numbers or short ids, and items behind the names. The user is left out if these are all
+/// jobs of the table, and it is the same for all.
+fn rows(jobs: &[Job], now: Timestamp, is_terminal: bool, is_whole: bool) -> Vec<Vec<String>> {
+    let mut rows = vec![row!["ID", "NAME", "CLASS", "COMMAND", "STATE", "NODE", "DURATION", "AGE", "USER"]];
+    let time = |text: Option<&String>| text?.parse::<Timestamp>().ok();
+    let since = |begin, end: Timestamp| {
+        cell(time(begin).map(|begin| output::duration(end.duration_since(begin).unsigned_abs())))
+    };
+    for job in jobs {
+        rows.push(row![
+            if is_terminal { short_name(job) } else { job.id.clone() },
+            if is_terminal { title(job) } else { cell(job.labels.get("name")) },
+            job.class,
+            cell(job.command.as_ref()).chars().take(COMMAND_CHARS).collect::<String>(),
+            state(job),
+            cell(job.attempts.last().map(|attempt| &attempt.node)),
+            since(job.started_at.as_ref(), time(job.finished_at.as_ref()).unwrap_or(now)),
+            since(Some(&job.submitted_at), now),
+            cell(Some(&job.user).filter(|user| !user.is_empty())),
+        ]);
+    }
+    let users: BTreeSet<&String> = jobs.iter().map(|job| &job.user).filter(|user| !user.is_empty()).collect();
+    if is_whole && users.len() < 2 {
+        rows.iter_mut().for_each(|row| drop(row.pop()));
+    }
+    rows
+}
+
+/// The whole name, and the beginning of the item.
+fn title(job: &Job) -> String {
+    let most = COMMAND_CHARS + job.labels.get("name").map_or(0, |name| name.chars().count() + 1);
+    cell(job.title().map(|title| title.chars().take(most).collect::<String>()))
+}
+
+/// The state, with a hold, or the exit code or the reason of a failure.
+fn state(job: &Job) -> String {
+    let code = job
+        .result
+        .as_ref()
+        .and_then(|result| result.exit_code)
+        .filter(|code| *code != 0 && job.state == "failed");
+    match code.map(|code| code.to_string()).or(job.reason.clone()).or(job.held.then(|| "held".to_string())) {
+        Some(cause) => format!("{} ({cause})", job.state),
+        None => job.state.clone(),
+    }
+}
+
+/// Runs `cancel`.
+pub(crate) async fn cancel(client: &Client, flags: &ChangeFlags) -> Outcome {
+    let states = "queued,scheduled,blocked,running";
+    if !flags.yes && !other_users::may_change(client, &flags.jobs, "cancel", states).await? {
+        return Err(Failure::error("nothing was cancelled"));
+    }
+    change_jobs(client, &flags.jobs, "cancel", |job| &job.state, batch::summary).await
+}
+
+/// Runs `retry` without changes.
+pub(crate) async fn retry(client: &Client, jobs: &SomeJobs) -> Outcome {
+    change_jobs(client, jobs, "retry", |job| &job.id, batch::retried).await
+}
+
+/// Changes the named jobs and batches, and prints a line for each. Without names, changes all jobs that match the filters.
+async fn change_jobs<B: DeserializeOwned>(
+    client: &Client,
+    jobs: &SomeJobs,
+    verb: &str,
+    of_job: fn(&Job) -> &String,
+    of_batch: fn(&B) -> String,
+) -> Outcome {
+    if !jobs.are_named() {
+        return change_all(client, &jobs.filters, verb, None).await;
+    }
+    let mut answers = Vec::new();
+    for id in jobs.ids(client).await? {
+        match batch::of_job_or_batch(client, id, Some((verb, &client::new_key()?))).await? {
+            answer if client.json => answers.push(answer),
+            JobOrBatch::Job(job) => output::line(&safe(of_job(&job)))?,
+            JobOrBatch::Batch(batch) => output::line(&of_batch(&batch))?,
+        }
+    }
+    if client.json {
+        output::json_of(&answers, jobs.is_one())?;
+    }
+    Ok(Exit::Ok)
+}
+
+/// Changes all matching jobs and prints the ids in the answers. `route` is the last part of the path.
+pub(crate) async fn change_all(
+    client: &Client,
+    filters: &Filters,
+    route: &str,
+    body: Option<&Value>,
+) -> Outcome {
+    let states = if route == "cancel" { "scheduled,blocked,queued,running" } else { "failed,cancelled" };
+    filters.clone().or_states(states).check_batches(client).await;
+    let path = filters.with_batch_id(client).await?.path(&format!("/api/v1/jobs/{route}"));
+    let ids = change_matching(client, &with_query(&path, [("limit", Some(BATCH_JOBS))]), body).await?;
+    if client.json {
+        output::json(&json!({ "ids": ids }))?;
+    } else if ids.is_empty() {
+        crate::notes::print("no job matches");
+    }
+    Ok(Exit::Ok)
+}
+
+/// Repeats the request until all matching jobs are changed. All requests have the same idempotency key.
+pub(crate) async fn change_matching(
+    client: &Client,
+    path: &str,
+    body: Option<&Value>,
+) -> Result<Vec<String>, Failure> {
+    let (key, mut ids, mut after) = (client::new_key()?, Vec::new(), None);
+    loop {
+        let path = with_query(path, [("after", after.as_deref())]);
+        let request = body.into_iter().fold(ApiRequest::post(&path, &key), ApiRequest::body);
+        let changed: ChangedJobs =
+            client.api.json(request.with_patience(client::PATIENCE)).await.map_err(client::of_newer_route)?;
+        if !client.json {
+            changed.ids.iter().try_for_each(|id| output::line(id))?;
+        }
+        ids.extend(changed.ids);
+        after = changed.next;
+        if after.is_none() {
+            return Ok(ids);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_list_shows_what_people_look_for() {
+        let job = json!({"id": "01MAF0VFY5VSTZSYG6Q3GE9ZV5", "class": "sh", "command": "./render 17\u{1b}[2J", "state": "failed",
+            "reason": "exit", "labels": {"name": "frame", "item": "17"}, "submitted_at": "2026-12-22T14:00:00Z",
+            "started_at": "2026-12-22T14:00:10Z", "finished_at": "2026-12-22T14:01:15Z",
+            "attempts": [{"node": "a"}, {"node": "b"}], "result": {"exit_code": 3}});
+        let waits = json!({"id": "01MAF0VFY5VSTZSYG6Q3GE9ZV6", "class": "echo", "state": "queued", "labels": {},
+            "submitted_at": "2026-12-22T14:59:59Z", "attempts": [], "result": null});
+        let response: Vec<Job> = serde_json::from_value(json!([job, waits])).unwrap();
+        let now = "2026-12-22T15:00:00Z".parse().unwrap();
+        insta::assert_snapshot!(crate::terminal::table::aligned(&rows(&response, now, true, true)), @r"
+        ID        NAME      CLASS  COMMAND               STATE       NODE  DURATION  AGE
+        Q3GE9ZV5  frame 17  sh     ./render 17\u{1b}[2J  failed (3)  b     1m 5s     1h
+        Q3GE9ZV6  -         echo   -                     queued      -     -         1s
+        ");
+        assert_eq!(rows(&response, now, false, true)[1][..2], ["01MAF0VFY5VSTZSYG6Q3GE9ZV5", "frame"]);
+    }
+}

@@ -1,0 +1,111 @@
+//! Asks on a terminal before jobs of other people are changed.
+
+use std::collections::BTreeMap;
+use std::io::{IsTerminal as _, Write as _};
+
+use api_types::{Batch, Job};
+use protocol::JobId;
+
+use crate::client::{Client, MAX_ITEMS};
+use crate::exit::Failure;
+use crate::jobs::batch::{self, JobOrBatch};
+use crate::jobs::selection::{Filters, SomeJobs};
+use crate::output;
+use crate::submission::client_fields;
+
+/// Returns true if the jobs in these states may be changed: all are of this user, or the user agrees. Elsewhere than on a terminal
+/// nobody is asked.
+pub(crate) async fn may_change(
+    client: &Client,
+    jobs: &SomeJobs,
+    action: &str,
+    states: &str,
+) -> Result<bool, Failure> {
+    let is_asked = !client.json && std::io::stdin().is_terminal() && std::io::stderr().is_terminal();
+    let Some(me) = client_fields::user().filter(|_| is_asked) else { return Ok(true) };
+    let mut owners = Owners { me, jobs: 0, others: BTreeMap::new() };
+    if jobs.are_named() {
+        for id in jobs.ids(client).await? {
+            owners.add_named(client, id, states).await?;
+        }
+    } else {
+        let filters = jobs.filters.with_batch_id(client).await?;
+        owners.add_matching(client, filters.or_states(states)).await?;
+    }
+    let Some(question) = owners.question(action) else { return Ok(true) };
+    let _ = write!(std::io::stderr(), "{question} [y/N] ");
+    Ok(answers_yes().await)
+}
+
+/// Reads the answer to a question.
+pub(crate) async fn answers_yes() -> bool {
+    let answer = tokio::task::spawn_blocking(|| {
+        let mut answer = String::new();
+        std::io::stdin().read_line(&mut answer).map(|_| answer)
+    });
+    let answer = answer.await.ok().and_then(Result::ok).unwrap_or_default();
+    matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
+}
+
+/// Whose jobs they are.
+struct Owners {
+    me: String,
+    jobs: usize,
+    others: BTreeMap<String, usize>,
+}
+
+impl Owners {
+    async fn add_named(&mut self, client: &Client, id: JobId, states: &str) -> Result<(), Failure> {
+        match batch::of_job_or_batch::<Batch>(client, id, None).await? {
+            JobOrBatch::Job(job) => self.add(&job),
+            JobOrBatch::Batch(_) => {
+                self.add_matching(client, Filters::of_batch(id).or_states(states)).await?
+            }
+        }
+        Ok(())
+    }
+
+    async fn add_matching(&mut self, client: &Client, filters: Filters) -> Result<(), Failure> {
+        let add = |job| {
+            self.add(&job);
+            false
+        };
+        client.scan(&filters.path("/api/v1/jobs"), MAX_ITEMS, add).await?;
+        Ok(())
+    }
+
+    fn add(&mut self, job: &Job) {
+        self.jobs += 1;
+        if !job.user.is_empty() && job.user != self.me {
+            *self.others.entry(job.user.clone()).or_default() += 1;
+        }
+    }
+
+    /// The question, if some jobs are of others.
+    fn question(&self, action: &str) -> Option<String> {
+        let others: usize = self.others.values().sum();
+        let names: Vec<String> = self.others.keys().map(|name| output::safe(name)).collect();
+        (others > 0).then(|| {
+            let whose = names.join(", ");
+            format!("{others} of {} jobs were submitted by others ({whose}): {action} them all?", self.jobs)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_jobs_of_others_raise_a_question() {
+        let mut owners = Owners { me: "anna".to_string(), jobs: 0, others: BTreeMap::new() };
+        let of = |user: &str| Job { user: user.into(), ..Job::default() };
+        for job in [of("anna"), of(""), of("anna")] {
+            owners.add(&job);
+        }
+        assert_eq!(owners.question("cancel"), None);
+        owners.add(&of("bert"));
+        let question = "1 of 4 jobs were submitted by others (bert): cancel them all?";
+        assert_eq!(owners.question("cancel").as_deref(), Some(question));
+    }
+}

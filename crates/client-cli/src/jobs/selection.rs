@@ -1,0 +1,291 @@
+//! Selects the jobs for a command: by id, or by filters.
+
+use std::collections::BTreeSet;
+
+use api_types::Job;
+use clap::Args;
+use protocol::JobId;
+
+use crate::client::{Client, MAX_ITEMS, with_query};
+use crate::exit::Failure;
+use crate::jobs::batch;
+use crate::jobs::since::parse_since;
+use crate::lookup::{self, JobRef};
+use crate::output;
+
+/// Most jobs that one command waits for.
+const MAX_WAITED_JOBS: usize = 1_000_000;
+
+/// Filters for jobs. A job must match all of them.
+#[derive(Clone, Debug, Default, Args)]
+pub(crate) struct Filters {
+    /// Jobs in one of these states, such as queued,running
+    #[arg(long, value_name = "STATE,…")]
+    state: Option<String>,
+    /// Jobs of this class
+    #[arg(long)]
+    class: Option<String>,
+    /// Jobs of this batch: its id, or the name of the newest such batch
+    #[arg(long, value_name = "BATCH")]
+    batch: Option<String>,
+    /// Jobs with this name
+    #[arg(long, value_name = "TEXT")]
+    name: Option<String>,
+    /// Jobs with this label (repeatable)
+    #[arg(long, value_name = "NAME=VALUE")]
+    label: Vec<String>,
+    /// Jobs that this user submitted
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
+    /// Jobs of this submitter
+    #[arg(long, value_name = "NAME")]
+    submitter: Option<String>,
+    /// Jobs with this text in id, class, labels or submitter, or the job with a number such as %42
+    #[arg(long, value_name = "TEXT")]
+    q: Option<String>,
+    /// Jobs with this text in their output, standard error or error, in any case (repeatable)
+    #[arg(long, value_name = "TEXT")]
+    text: Vec<String>,
+    /// Jobs that failed for one of these reasons: exit, signal, timeout, quiet, memory, lost, expired, dependency, input, unsatisfiable
+    #[arg(long, value_name = "REASON,…")]
+    reason: Option<String>,
+    /// Jobs submitted since then, such as 2h, 06:00, yesterday, mon or 2027-03-01
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = parse_since)]
+    since: Option<String>,
+}
+
+/// One job.
+#[derive(Debug, Args)]
+pub struct OneJob {
+    /// Id of the job, its beginning or end, its number (%42), or `latest`, your last one
+    #[arg(value_name = "ID")]
+    id: JobRef,
+}
+
+/// Some jobs.
+#[derive(Debug, Args)]
+pub struct SomeJobs {
+    /// Ids of jobs, their beginnings or ends, numbers (%42), or `latest`: what you submitted last
+    #[arg(value_name = "ID", conflicts_with = "Filters", required_unless_present = "Filters")]
+    ids: Vec<JobRef>,
+    #[command(flatten, next_help_heading = "Filters, instead of ids")]
+    pub(crate) filters: Filters,
+}
+
+impl OneJob {
+    pub(crate) async fn id(&self, client: &Client) -> Result<JobId, Failure> {
+        self.id.resolve_job(client).await
+    }
+}
+
+impl SomeJobs {
+    /// Returns true if the jobs are named by id.
+    pub(crate) fn are_named(&self) -> bool {
+        !self.ids.is_empty()
+    }
+
+    /// Returns true if a single job is named, so that the output is not a list.
+    pub(crate) fn is_one(&self) -> bool {
+        self.ids.len() == 1
+    }
+
+    /// The ids of the selected jobs and batches: in the given order, or for filters the oldest first.
+    pub(crate) async fn ids(&self, client: &Client) -> Result<Vec<JobId>, Failure> {
+        if !self.are_named() {
+            return self.matching(client, MAX_ITEMS).await;
+        }
+        let mut ids = Vec::new();
+        for id in &self.ids {
+            ids.push(id.resolve(client).await?);
+        }
+        Ok(ids)
+    }
+
+    /// The ids of the selected jobs. `latest` is a job here, not its batch.
+    pub(crate) async fn job_ids(&self, client: &Client) -> Result<Vec<JobId>, Failure> {
+        if !self.are_named() {
+            return self.matching(client, MAX_ITEMS).await;
+        }
+        let mut ids = Vec::new();
+        for id in &self.ids {
+            ids.push(id.resolve_job(client).await?);
+        }
+        Ok(ids)
+    }
+
+    /// The same selection, which stays with its batch when a newer one gets the name.
+    async fn pinned(&self, client: &Client) -> Result<Self, Failure> {
+        Ok(Self { ids: self.ids.clone(), filters: self.filters.with_batch_id(client).await? })
+    }
+
+    /// The ids of the jobs that match the filters, once the run of a pipeline has all of them.
+    pub(crate) async fn awaited(&self, client: &Client) -> Result<Vec<JobId>, Failure> {
+        let jobs = self.pinned(client).await?;
+        jobs.filters.wait_for_items(client).await?;
+        jobs.matching(client, MAX_WAITED_JOBS).await
+    }
+
+    /// Calls `visit` for each selected job. With `follows`, also for those that the run of a pipeline gets meanwhile.
+    pub(crate) async fn for_each_job(
+        &self,
+        client: &Client,
+        follows: bool,
+        visit: impl AsyncFn(JobId) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let jobs = self.pinned(client).await?;
+        let size = async || match jobs.filters.batch_id().filter(|_| follows) {
+            Some(id) => batch::pipeline_run(client, id).await.map(|run| run.map(|run| run.total)),
+            None => Ok(None),
+        };
+        let mut seen = BTreeSet::new();
+        'listing: loop {
+            let listed = size().await?;
+            let mut ids = jobs.job_ids(client).await?;
+            ids.retain(|id| !seen.contains(id));
+            for id in ids {
+                visit(id).await?;
+                seen.insert(id);
+                if listed.is_some() && size().await? != listed {
+                    continue 'listing;
+                }
+            }
+            return Ok(());
+        }
+    }
+
+    /// The ids of at most `max` jobs that match the filters, the oldest first.
+    async fn matching(&self, client: &Client, max: usize) -> Result<Vec<JobId>, Failure> {
+        let filters = self.filters.with_batch_id(client).await?;
+        let (mut ids, mut batches) = (Vec::new(), BTreeSet::new());
+        let add = |job: Job| {
+            batches.extend(job.batch);
+            ids.extend(job.id.parse::<JobId>().map(|id| (id, job.labels.get("step").cloned())));
+            false
+        };
+        if !client.scan(&filters.path("/api/v1/jobs"), max, add).await? {
+            return Err(Failure::usage(format!("more than {max} jobs match: add a filter")));
+        }
+        if ids.is_empty() {
+            return Err(Failure::error("no job matches"));
+        }
+        filters.warn_of_batches(&batches);
+        ids.reverse();
+        filters.sort_by_step(client, &mut ids, |(_, step)| step.as_ref()).await?;
+        Ok(ids.into_iter().map(|(id, _)| id).collect())
+    }
+}
+
+impl Filters {
+    /// The filters with the id of a batch that was named: the newest one of that name.
+    pub(crate) async fn with_batch_id(&self, client: &Client) -> Result<Self, Failure> {
+        let batch = match &self.batch {
+            Some(name) if name.parse::<JobId>().is_err() => {
+                Some(lookup::batch::newest_of_name(client, name).await?)
+            }
+            id => id.clone(),
+        };
+        Ok(Self { batch, ..self.clone() })
+    }
+
+    /// Warns if `--name` has selected jobs of several batches, as it does when a script runs a second time.
+    pub(crate) fn warn_of_batches(&self, batches: &BTreeSet<String>) {
+        if let Some(name) = self.name.as_ref().filter(|_| batches.len() > 1) {
+            let (name, count) = (output::safe(&output::quoted(name)), batches.len());
+            output::print_notice(&format!(
+                "warning: --name {name} selects jobs of {count} batches; --batch {name} selects only the newest batch"
+            ));
+        }
+    }
+
+    /// The same for a command that does not read the jobs. Looks at the newest [`MAX_ITEMS`].
+    pub(crate) async fn check_batches(&self, client: &Client) {
+        if self.name.is_none() || self.batch.is_some() {
+            return;
+        }
+        let mut batches = BTreeSet::new();
+        let add = |job: Job| {
+            batches.extend(job.batch);
+            false
+        };
+        // The command's own request reports what is wrong with the filters or the cluster.
+        let _ = client.scan(&self.path("/api/v1/jobs"), MAX_ITEMS, add).await;
+        self.warn_of_batches(&batches);
+    }
+
+    /// All jobs of a batch.
+    pub(crate) fn of_batch(id: JobId) -> Self {
+        Self { batch: Some(id.to_string()), ..Self::default() }
+    }
+
+    /// The jobs of one step of a pipeline's run.
+    pub(crate) fn of_step(run: JobId, step: &str) -> Self {
+        Self { label: vec![format!("step={step}")], ..Self::of_batch(run) }
+    }
+
+    /// The batch, if it is given by its id.
+    fn batch_id(&self) -> Option<JobId> {
+        self.batch.as_ref()?.parse().ok()
+    }
+
+    /// Waits until the run of a pipeline has all jobs that can match. A filter by state means the jobs of this moment.
+    pub(crate) async fn wait_for_items(&self, client: &Client) -> Result<(), Failure> {
+        let Some(id) = self.batch_id().filter(|_| self.state.is_none()) else { return Ok(()) };
+        batch::wait_for_items(client, id, self.label.iter().find_map(|label| label.strip_prefix("step=")))
+            .await
+    }
+
+    /// Puts the jobs of a pipeline's run in the order of its steps. Those of items are submitted after all others.
+    pub(crate) async fn sort_by_step<T>(
+        &self,
+        client: &Client,
+        jobs: &mut [T],
+        step_of: fn(&T) -> Option<&String>,
+    ) -> Result<(), Failure> {
+        if let Some(id) = self.batch_id().filter(|_| jobs.first().and_then(step_of).is_some())
+            && let Some(run) = batch::pipeline_run(client, id).await?
+        {
+            jobs.sort_by_cached_key(|job| run.steps.iter().position(|step| Some(&step.name) == step_of(job)));
+        }
+        Ok(())
+    }
+
+    /// The filters for jobs in these states, unless some are given.
+    pub(crate) fn or_states(self, states: &str) -> Self {
+        let state = self.state.or_else(|| Some(states.to_string()));
+        Self { state, ..self }
+    }
+
+    /// The path with these filters as its query.
+    pub(crate) fn path(&self, path: &str) -> String {
+        let filters = [
+            ("state", self.state.as_deref()),
+            ("class", self.class.as_deref()),
+            ("batch", self.batch.as_deref()),
+            ("user", self.user.as_deref()),
+            ("submitter", self.submitter.as_deref()),
+            match self.q.as_deref() {
+                Some(text) if protocol::numbering::parse(text).is_some() => {
+                    ("number", text.strip_prefix('%'))
+                }
+                text => ("q", text),
+            },
+            ("reason", self.reason.as_deref()),
+            ("from", self.since.as_deref()),
+        ];
+        let name = self.name.as_ref().map(|name| format!("name={name}"));
+        let labels = self.label.iter().chain(&name).map(|label| ("label", Some(label.as_str())));
+        let texts = self.text.iter().map(|text| ("text", Some(text.as_str())));
+        with_query(path, filters.into_iter().chain(labels).chain(texts))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn filters_are_encoded() {
+        let filters = Filters { name: Some("a b&c".to_string()), ..Filters::default() };
+        assert_eq!(filters.path("/jobs?limit=5"), "/jobs?limit=5&label=name%3Da+b%26c");
+    }
+}

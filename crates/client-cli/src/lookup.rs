@@ -1,0 +1,177 @@
+//! Finds the job or batch that a user names by a part of its id, its number, its name, or as `latest`.
+
+pub(crate) mod batch;
+
+use std::str::FromStr;
+
+use api_types::Job;
+use protocol::JobId;
+use protocol::schedule::LABEL;
+
+use crate::client::{Client, MAX_ITEMS, with_query};
+use crate::exit::Failure;
+use crate::submission::client_fields;
+
+/// Length of an id in characters.
+const ID_CHARS: usize = 26;
+
+/// A reference to a job, as users type it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum JobRef {
+    /// What this user submitted last: a job or a batch.
+    Latest,
+    /// An id, or the beginning or end of one.
+    Part(String),
+    /// The number of a job: `%42`.
+    Number(u64),
+}
+
+impl FromStr for JobRef {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        if text.eq_ignore_ascii_case("latest") {
+            return Ok(Self::Latest);
+        }
+        if let Some(number) = protocol::numbering::parse(text) {
+            return Ok(Self::Number(number));
+        }
+        let is_part = text.bytes().all(|byte| byte.is_ascii_alphanumeric());
+        match text.len() {
+            1..=ID_CHARS if is_part => Ok(Self::Part(text.to_ascii_uppercase())),
+            _ => Err(format!(
+                "must be the id of a job, {ID_CHARS} letters and digits, a part of one, a number such as %42, or `latest`"
+            )),
+        }
+    }
+}
+
+impl JobRef {
+    /// Finds the job. `latest` is the newest one of a batch.
+    pub(crate) async fn resolve_job(&self, client: &Client) -> Result<JobId, Failure> {
+        match self {
+            Self::Latest => parse_id(&latest(client).await?.id),
+            Self::Part(_) | Self::Number(_) => self.resolve(client).await,
+        }
+    }
+
+    /// Finds the job or batch. Asks the cluster unless the id is typed in full.
+    pub(crate) async fn resolve(&self, client: &Client) -> Result<JobId, Failure> {
+        let part = match self {
+            Self::Latest => {
+                let job = latest(client).await?;
+                return parse_id(job.batch.as_ref().unwrap_or(&job.id));
+            }
+            Self::Number(number) => return parse_id(&find_number(client, *number).await?.id),
+            Self::Part(text) => match text.parse() {
+                Ok(id) => return Ok(id),
+                Err(_) => text,
+            },
+        };
+        let mut matching = find_ids(client, part).await?;
+        if matching.is_empty() {
+            matching = batch::find_ids(client, part).await.unwrap_or_default();
+        }
+        // `sbatch` prints a number without `%`, and another job's id may end with its digits.
+        if let Ok(number) = part.parse()
+            && !part.starts_with('0')
+            && find_number(client, number).await.is_ok_and(|job| matching != [job.id])
+        {
+            let advice = format!("the job with that number is %{part}");
+            return Err(match matching.first() {
+                Some(id) => {
+                    Failure::usage(format!("{part} is ambiguous: it is a part of the id {id}, and {advice}"))
+                }
+                None => Failure::error(format!("no id begins or ends with {part}; {advice}")),
+            });
+        }
+        match matching.as_slice() {
+            [id] => parse_id(id),
+            [] => Err(Failure::error(format!("no job or batch has an id that begins or ends with {part}"))),
+            [first, second, ..] => Err(Failure::usage(format!(
+                "several ids begin or end with {part}, such as {first} and {second}: type more of it"
+            ))),
+        }
+    }
+}
+
+/// Returns the job that was submitted last under the token's name. If there is none, or no name, that of this user or of somebody
+/// without a name. Jobs that a schedule made do not count.
+async fn latest(client: &Client) -> Result<Job, Failure> {
+    if let Some(name) = client.token_name().await?
+        && let Some(job) = latest_of(client, Some(&name)).await?
+    {
+        return Ok(job);
+    }
+    latest_of(client, None).await?.ok_or_else(|| Failure::error("there is no job of yours yet"))
+}
+
+async fn latest_of(client: &Client, submitter: Option<&str>) -> Result<Option<Job>, Failure> {
+    let path = with_query("/api/v1/jobs", [("submitter", submitter)]);
+    let (user, mut found) = (client_fields::user(), None);
+    let mut is_it = |job: Job| {
+        let is_mine = submitter.is_some() || job.user.is_empty() || Some(&job.user) == user.as_ref();
+        let is_typed = !job.labels.contains_key(LABEL) || job.retry_of.is_some();
+        found = (is_mine && is_typed).then_some(job);
+        found.is_some()
+    };
+    // Usually the first job is the one.
+    if !client.scan(&path, 1, &mut is_it).await? && !client.scan(&path, MAX_ITEMS, &mut is_it).await? {
+        return Err(Failure::error(format!("none of the latest {MAX_ITEMS} jobs is yours: type its id")));
+    }
+    Ok(found)
+}
+
+async fn find_number(client: &Client, number: u64) -> Result<Job, Failure> {
+    let mut found = None;
+    client
+        .scan(&format!("/api/v1/jobs?number={number}"), 1, |job: Job| {
+            found = Some(job);
+            true
+        })
+        .await?;
+    found.ok_or_else(|| Failure::error(format!("no job has the number %{number}")))
+}
+
+/// Returns up to two ids that begin or end with `part`.
+async fn find_ids(client: &Client, part: &str) -> Result<Vec<String>, Failure> {
+    let mut matching = Vec::new();
+    // The text may also stand in labels, so a page can hold many jobs and none that is meant.
+    let is_enough = |job: Job| {
+        matching.extend(Some(job.id).filter(|id| id.starts_with(part) || id.ends_with(part)));
+        matching.len() > 1
+    };
+    if !client.scan(&with_query("/api/v1/jobs", [("q", Some(part))]), MAX_ITEMS, is_enough).await? {
+        return Err(Failure::usage(format!("{part} is in more than {MAX_ITEMS} jobs: type the whole id")));
+    }
+    Ok(matching)
+}
+
+/// Reads the id in an answer.
+pub fn parse_id(id: &str) -> Result<JobId, Failure> {
+    id.parse().map_err(|_| Failure::error("reading the answer: it names no job id"))
+}
+
+/// What a terminal shows of a job, for people to type: its number, or else the end of its id.
+pub(crate) fn short_name(job: &Job) -> String {
+    job.number.map_or_else(|| short_id(&job.id).to_string(), |number| format!("%{number}"))
+}
+
+/// The last eight characters of an id, which differ between jobs submitted at the same time.
+pub(crate) fn short_id(id: &str) -> &str {
+    id.get(id.len().saturating_sub(8)..).unwrap_or(id)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_job_is_named_by_a_part_of_its_id_or_as_the_latest() {
+        assert_eq!("latest".parse(), Ok(JobRef::Latest));
+        assert_eq!("01ma".parse(), Ok(JobRef::Part("01MA".to_string())));
+        for bad in ["", "not-an-id", "01ARZ3NDEKTSV4RRFFQ69G5FAVX", "ä"] {
+            assert!(bad.parse::<JobRef>().is_err(), "{bad}");
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! `invite`: makes, lists and withdraws invitations.
+
+use api_types::{Answer, Invitation, InvitationFields, Invitations, Nodes};
+use clap::Args;
+use http_service::ApiRequest;
+use http_service::invitation::{InvitationCode, invitation_id};
+
+use crate::client::{self, Client, PATIENCE, encoded};
+use crate::cluster::status::unisolated;
+use crate::exit::{Failure, Outcome};
+use crate::output::{self, cell, local_time, quoted, row, safe};
+
+const PATH: &str = "/api/v1/invitations";
+
+/// Whom to invite. Without a flag: any number of machines.
+#[derive(Debug, Args)]
+pub struct InviteFlags {
+    /// Invite this person, for one login
+    #[arg(long, value_name = "NAME", conflicts_with = "ephemeral")]
+    user: Option<String>,
+    /// Role of the person: read, own, submit or admin [default: the present one, or submit]
+    #[arg(long, value_name = "ROLE", requires = "user")]
+    role: Option<String>,
+    /// Invite only ephemeral nodes, which run jobs and keep no data
+    #[arg(long)]
+    ephemeral: bool,
+    /// How long the invitation is valid [default: 1d]
+    #[arg(long, value_name = "DURATION")]
+    expires: Option<String>,
+    /// List the open invitations
+    #[arg(long, conflicts_with_all = ["user", "ephemeral", "expires", "withdraw"])]
+    list: bool,
+    /// Withdraw an invitation, given as printed or by its id
+    #[arg(long, value_name = "INVITATION", conflicts_with_all = ["user", "ephemeral", "expires"])]
+    withdraw: Option<String>,
+}
+
+/// Runs `invite`.
+pub(crate) async fn run(client: &Client, flags: InviteFlags) -> Outcome {
+    let InviteFlags { user, role, ephemeral, expires, list: is_list, withdraw } = flags;
+    if is_list {
+        return client.print(&client.get(PATH).await?, list);
+    }
+    if let Some(typed) = withdraw {
+        // The secret must not get into a path, which logs record.
+        let id = match typed.contains('-') {
+            true => invitation_id(&typed.parse::<InvitationCode>().map_err(Failure::usage)?.hash()),
+            false => typed,
+        };
+        let answer = client
+            .api
+            .json(ApiRequest::delete(&format!("{PATH}/{}", encoded(&id))).with_patience(PATIENCE))
+            .await?;
+        return client.print(&answer, |gone: &Invitation| {
+            output::line(&format!("invitation {} is withdrawn", safe(&gone.id)))
+        });
+    }
+    let kind = if user.is_some() {
+        "user"
+    } else if ephemeral {
+        "ephemeral"
+    } else {
+        "node"
+    };
+    let made = create(client, &InvitationFields { kind: kind.into(), user, role, expires }).await?;
+    warn_without_isolation(client, &made).await;
+    client.print(&made, |made| {
+        let until = local_time(Some(&made.expires_at));
+        output::print_notice(&match (&made.user, &made.role) {
+            (Some(user), role) => format!("With this line, {} logs in once, before {until}, with the role {}:", safe(user), cell(role.as_ref())),
+            (None, _) => format!("With this line, any number of machines join before {until}. Keep it secret: a node has all rights."),
+        });
+        output::line(&line(made))
+    })
+}
+
+/// Says what the jobs of an invited person can read. An admin may read it anyway.
+async fn warn_without_isolation(client: &Client, made: &Invitation) {
+    let (Some(user), Some(role @ ("submit" | "own"))) = (&made.user, made.role.as_deref()) else { return };
+    let Ok(nodes) = client.get::<Nodes>("/api/v1/nodes").await else { return };
+    let consequence = match unisolated(&nodes.items) {
+        Some(names) if role == "submit" => format!(
+            "are not isolated on {names}: they can read the admin token, the keys and the files of all other jobs"
+        ),
+        Some(_) if !nodes.items.iter().any(|node| node.isolates) => "wait until a node isolates them".into(),
+        _ => return,
+    };
+    output::print_notice(&safe(&format!(
+        "warning: jobs of {user} {consequence}; set isolation.enabled on all nodes"
+    )));
+}
+
+pub async fn create(client: &Client, fields: &InvitationFields) -> Result<Answer<Invitation>, Failure> {
+    let (key, body) = (client::new_key()?, api_types::to_json(fields));
+    client
+        .api
+        .json(ApiRequest::post(PATH, &key).body(&body).with_patience(PATIENCE))
+        .await
+        .map_err(client::of_newer_route)
+}
+
+/// The command that uses a new invitation.
+pub fn line(invitation: &Invitation) -> String {
+    let (verb, flag) = match &*invitation.kind {
+        "user" => ("login", ""),
+        "ephemeral" => ("join", " --ephemeral"),
+        _ => ("join", ""),
+    };
+    let [address, code] =
+        [&invitation.address, &invitation.invitation].map(|word| quoted(&cell(word.as_ref())));
+    format!("understudy {verb} {address} {code}{flag}")
+}
+
+fn list(Invitations { items }: &Invitations) -> Result<(), Failure> {
+    let mut rows = vec![row!["ID", "KIND", "USER", "ROLE", "EXPIRES"]];
+    for one in items {
+        rows.push(row![
+            one.id,
+            one.kind,
+            cell(one.user.as_ref()),
+            cell(one.role.as_ref()),
+            local_time(Some(&one.expires_at))
+        ]);
+    }
+    output::table(&rows)
+}

@@ -1,0 +1,109 @@
+//! `secret`: stores, lists and removes values that jobs get as variables.
+
+use std::io::{self, BufRead as _, Read as _};
+
+use api_types::{Secret, SecretFields, Secrets};
+use clap::{Args, Subcommand};
+use http_service::ApiRequest;
+use protocol::secret::{VALUE_BYTES, check_name};
+use rustix::termios::{self, LocalModes, OptionalActions};
+
+use crate::client::{self, Client, PATIENCE, encoded};
+use crate::exit::{Failure, Outcome};
+use crate::output::{self, row};
+
+/// Most bytes that are read: the longest value in UTF-16, with a byte-order mark and a line end.
+const INPUT_BYTES: usize = 2 * VALUE_BYTES + 6;
+/// Linux cuts a typed line at this length.
+const TERMINAL_LINE_BYTES: usize = 4096;
+
+/// Subcommands of `secret`.
+#[derive(Debug, Subcommand)]
+pub enum SecretCommand {
+    /// Store standard input as a secret, or ask for the value
+    Set(OneSecret),
+    /// List the names of secrets
+    List(Owner),
+    /// Remove a secret
+    Remove(OneSecret),
+}
+
+#[derive(Debug, Args)]
+pub struct OneSecret {
+    /// Name of the secret and of its variable, such as DB_PASSWORD
+    name: String,
+    #[command(flatten)]
+    owner: Owner,
+}
+
+#[derive(Debug, Args)]
+pub struct Owner {
+    /// Act for this submitter; needs the role admin
+    #[arg(long, value_name = "NAME")]
+    submitter: Option<String>,
+}
+
+impl Owner {
+    fn path(&self, rest: &str) -> String {
+        let query = self.submitter.as_ref().map(|name| format!("?submitter={}", encoded(name)));
+        format!("/api/v1/secrets{rest}{}", query.unwrap_or_default())
+    }
+}
+
+impl OneSecret {
+    /// The name is checked here, because `NAME=VALUE` in a path would reach the logs.
+    fn path(&self) -> Result<String, Failure> {
+        check_name(&self.name)
+            .map_err(|why| Failure::usage(format!("NAME {why}; the value is read from standard input")))?;
+        Ok(self.owner.path(&format!("/{}", self.name)))
+    }
+}
+
+/// Runs `secret`.
+pub(crate) async fn run(client: &Client, command: SecretCommand) -> Outcome {
+    match command {
+        SecretCommand::List(owner) => {
+            let answer = client.get(&owner.path("")).await.map_err(client::of_newer_route)?;
+            client.print(&answer, |Secrets { items }| {
+                let rows = items.iter().map(|secret| row![secret.name, secret.set_at, secret.submitter]);
+                output::table(&[row!["NAME", "SET", "SUBMITTER"]].into_iter().chain(rows).collect::<Vec<_>>())
+            })
+        }
+        SecretCommand::Set(secret) => {
+            let path = secret.path()?;
+            let value = read_value(&secret.name)
+                .map_err(|error| Failure::usage(format!("reading the value: {error}")))?;
+            change(client, ApiRequest::put(&path).body(&api_types::to_json(&SecretFields { value })), "set")
+                .await
+        }
+        SecretCommand::Remove(secret) => change(client, ApiRequest::delete(&secret.path()?), "removed").await,
+    }
+}
+
+async fn change(client: &Client, request: ApiRequest<'_>, done: &str) -> Outcome {
+    let answer = client.api.json(request.with_patience(PATIENCE)).await.map_err(client::of_newer_route)?;
+    client
+        .print(&answer, |secret: &Secret| output::line(&format!("{} is {done}", output::safe(&secret.name))))
+}
+
+/// Reads standard input, or one line of a terminal without showing it. Line ends at the end are no part of the value, as in `$(cat)`.
+fn read_value(name: &str) -> io::Result<String> {
+    let (mut input, mut bytes) = (io::stdin().lock().take(INPUT_BYTES as u64 + 1), Vec::new());
+    if let Ok(modes) = termios::tcgetattr(io::stdin()) {
+        let mut hidden = modes.clone();
+        hidden.local_modes.remove(LocalModes::ECHO);
+        termios::tcsetattr(io::stdin(), OptionalActions::Now, &hidden)?;
+        output::print_notice(&format!("type the value of {name} as one line; it is not shown"));
+        let read = input.read_until(b'\n', &mut bytes);
+        let has_more = rustix::io::ioctl_fionread(io::stdin()).is_ok_and(|left| left > 0);
+        // Further pasted lines must not reach the shell.
+        termios::tcsetattr(io::stdin(), OptionalActions::Flush, &modes)?;
+        if read? >= TERMINAL_LINE_BYTES || has_more {
+            return Err(io::Error::other("it is too long for one line; give it as a file, with < FILE"));
+        }
+    } else if input.read_to_end(&mut bytes)? > INPUT_BYTES {
+        return Err(io::Error::other(format!("it has more than {VALUE_BYTES} bytes")));
+    }
+    let text = text::file::text(&bytes).map_err(|error| io::Error::other(error.to_string()))?;
+    Ok(text.replace("\r\n", "\n").trim_end_matches('\n').to_string())
+}

@@ -1,0 +1,187 @@
+//! `sbatch`, and `srun` outside a job.
+
+use std::fs::File;
+use std::io::{self, IsTerminal as _, Read};
+
+use api_types::{AcceptedBatch, Batch, Job};
+use http_service::ApiRequest;
+use nix::sys::stat::{Mode, umask};
+use protocol::limits::PAYLOAD_BYTES;
+use serde_json::{Value, json};
+use slurm::options::Options;
+use slurm::record::Record;
+use slurm::request::{self, Origin, Request, Work};
+use slurm::selection::Id;
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::runner::Running;
+use super::{about, ask, control, environment, host, print, queue, user};
+use crate::client::{Client, PATIENCE, new_key};
+use crate::exit::{Exit, Failure, Outcome};
+use crate::jobs::{follow, run, whole_output};
+use crate::lookup::parse_id;
+use crate::output;
+use crate::submission::stdin;
+
+/// A job, or the batch of an array.
+struct Submitted {
+    id: String,
+    number: u64,
+    is_array: bool,
+}
+
+pub(super) fn sbatch(typed: &Options) -> Outcome {
+    slurm::sbatch::check_one_node(typed)?;
+    let (name, script) = match (typed.text("wrap"), typed.operands.first()) {
+        (Some(_), Some(_)) => return Err(Failure::error("--wrap and a script exclude each other.")),
+        (Some(command), None) => ("wrap".into(), format!("#!/bin/sh\n{command}\n").into_bytes()),
+        (None, Some(path)) => (base_name(path), File::open(path).and_then(read).map_err(about(path))?),
+        (None, None) => ("sbatch".into(), read(io::stdin()).map_err(about("standard input"))?),
+    };
+    let options = slurm::sbatch::with_directives(typed.clone(), &script, &environment())?;
+    let work =
+        Work { name, script, arguments: typed.operands.iter().skip(1).cloned().collect(), step_input: None };
+    ask(async |client| {
+        let submitted = submit(client, "sbatch", &options, &work).await?;
+        if options.has("parsable") {
+            print(&format!("{}\n", submitted.number))?;
+        } else if !options.has("quiet") {
+            print(&format!("Submitted batch job {}\n", submitted.number))?;
+        }
+        if options.has("wait") { wait(client, &submitted).await } else { Ok(Exit::Ok) }
+    })
+}
+
+fn base_name(path: &str) -> String {
+    path.rsplit('/').next().unwrap_or(path).into()
+}
+
+fn read(source: impl Read) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    if source.take(PAYLOAD_BYTES as u64 + 1).read_to_end(&mut bytes)? > PAYLOAD_BYTES {
+        return Err(io::Error::other(format!("it is larger than {}", output::size(PAYLOAD_BYTES as u64))));
+    }
+    Ok(bytes)
+}
+
+fn origin() -> Result<Origin, Failure> {
+    let folder = std::env::current_dir().map_err(about("the current folder"))?;
+    let folder = folder.to_str().ok_or("its name is not UTF-8").map_err(about(&folder))?.into();
+    let mask = umask(Mode::S_IRWXO);
+    umask(mask);
+    let mut environment = environment();
+    // In a chain of jobs, `PATH` would grow with each one.
+    if let (Some(job), Some(path)) = (Running::around_this_process(), environment.get_mut("PATH")) {
+        *path = path.replace(&format!("{}:", job.folder.display()), "");
+    }
+    Ok(Origin {
+        user: user(),
+        host: host(),
+        folder,
+        umask: mask.bits(),
+        environment,
+        now: jiff::ZonedDateTime::now(),
+    })
+}
+
+/// The items of `after`. A whole array is its batch.
+async fn parents(client: &Client, options: &Options) -> Result<Vec<Value>, Failure> {
+    let (ids, ends): (Vec<Id>, Vec<&str>) = request::dependencies(options)?.into_iter().unzip();
+    let records =
+        control::named(client, &ids).await.map_err(|failure| about("--dependency")(failure.message))?;
+    let mut parents = std::collections::BTreeSet::new();
+    for (id, on) in ids.iter().zip(ends) {
+        for Record { job, task, .. } in records.iter().filter(|record| id.means(record)) {
+            let is_array = id.tasks.is_none() && task.is_some_and(|task| task.array == id.number);
+            parents.insert((job.batch.as_ref().filter(|_| is_array).unwrap_or(&job.id), on));
+        }
+    }
+    Ok(parents.into_iter().map(|(job, on)| json!({"job": job, "on": on})).collect())
+}
+
+async fn submit(
+    client: &Client,
+    command: &str,
+    options: &Options,
+    work: &Work,
+) -> Result<Submitted, Failure> {
+    // Some tools take anything on standard error for a failure.
+    let warn = |text: &str| {
+        if io::stderr().is_terminal() && !options.has("quiet") {
+            output::print_notice(&format!("{command}: warning: {}", output::safe(text)));
+        }
+    };
+    let nodes = if request::depends_on_nodes(options)? { queue::nodes(client).await? } else { Vec::new() };
+    let request = Request::new(options, work, &origin()?, &nodes)?;
+    if !request.ignored.is_empty() {
+        warn(&format!("ignored: --{}", request.ignored.join(", --")));
+    }
+    let (is_array, key) = (request.is_array(), new_key()?);
+    let body = request.body(parents(client, options).await?, &key);
+    let post = |path| ApiRequest::post(path, &key).body(&body).with_patience(PATIENCE);
+    let (id, number, warning) = if is_array {
+        let batch: AcceptedBatch = client.api.json(post("/api/v1/jobs/batch")).await?;
+        (batch.batch.unwrap_or_default(), batch.first_number, batch.warning)
+    } else {
+        let job: Job = client.api.json(post("/api/v1/jobs")).await?;
+        (job.id, job.number, job.warning)
+    };
+    warning.inspect(|text| warn(text));
+    let number = number
+        .ok_or_else(|| Failure::error(format!("{id} is submitted, but the answer lacks its number.")))?;
+    Ok(Submitted { id, number, is_array })
+}
+
+/// Returns the highest exit code.
+async fn wait(client: &Client, submitted: &Submitted) -> Outcome {
+    if submitted.is_array {
+        let path = format!("/api/v1/batches/{}?wait={}s", submitted.id, PATIENCE.as_secs());
+        let request = || ApiRequest::get(&path).with_wait(PATIENCE).with_patience(2 * PATIENCE);
+        while client.api.json::<Batch>(request()).await?.state == "running" {}
+    } else {
+        client.api.wait_for_end(parse_id(&submitted.id)?, None).await?;
+    }
+    let records = control::named(client, &[Id { number: submitted.number, tasks: None }]).await?;
+    Ok(records.iter().map(Record::exit_code).max().map_or(Exit::Error, Exit::Job))
+}
+
+/// Submits a job that runs `srun` with the same words, and passes its output on as `exec` does.
+pub(super) async fn srun(client: &Client, options: &Options, words: &[String]) -> Outcome {
+    let has_input = stdin::source() == stdin::Source::Own && !options.has("input");
+    let work = Work {
+        name: base_name(&options.operands[0]),
+        script: b"srun \"$@\"\n".to_vec(),
+        arguments: words.to_vec(),
+        step_input: Some(if has_input {
+            read(io::stdin()).map_err(about("standard input"))?
+        } else {
+            Vec::new()
+        }),
+    };
+    let listen = |kind| signal(kind).map_err(about("signals"));
+    let submitted = submit(client, "srun", options, &work).await?;
+    let (mut interrupt, mut term) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
+    let id = parse_id(&submitted.id)?;
+    let attend = async {
+        let is_printed = io::stdout().is_terminal() && follow::both_streams(client, id).await.is_ok();
+        let job = client
+            .api
+            .wait_for_end(id, None)
+            .await?
+            .ok_or_else(|| Failure::error("The job has not ended."))?;
+        if !is_printed {
+            whole_output::print(client, id, &job).await?;
+        }
+        if !job.has_succeeded() {
+            let why = job.result.as_ref().and_then(|result| result.error.as_ref()).unwrap_or(&job.state);
+            output::print_notice(&format!("srun: error: job {}: {}", submitted.number, output::safe(why)));
+        }
+        Ok(run::exit_of(&job))
+    };
+    tokio::select! {
+        outcome = attend => return outcome,
+        _ = interrupt.recv() => {}
+        _ = term.recv() => {}
+    }
+    client.post::<Job>(&format!("/api/v1/jobs/{id}/cancel")).await.map(|_| Exit::Interrupted)
+}

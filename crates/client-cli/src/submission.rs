@@ -1,0 +1,15 @@
+//! Builds a job from flags, files and standard input.
+
+pub(crate) mod after;
+pub mod cache;
+pub(crate) mod client_fields;
+pub(crate) mod each;
+pub mod files;
+pub(crate) mod job_options;
+pub mod script_name;
+pub(crate) mod shell_text;
+pub(crate) mod start_times;
+pub(crate) mod stdin;
+pub(crate) mod webhook;
+
+pub(crate) use api_types::csv;
