@@ -9,79 +9,43 @@
 //! Reports the end of each attempt once, when its processes and its files are gone. Its slot is taken until then.
 
 mod handover;
+pub(crate) mod lacks;
+mod launchers;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::os::unix::fs::PermissionsExt;
-use std::path::PathBuf;
-use std::sync::Arc;
+use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
-use std::{fs, io};
 
 use parking_lot::{Condvar, Mutex};
 use protocol::{AttemptEnd, AttemptRef, Dispatch, FailureReason, JobSpec, LossCause, Outcome};
 use tokio::runtime::Handle;
 use worker::MissingResources;
 
-use crate::attempt::{RunningAttempt, StopLevel};
-use crate::command::search_path;
-use crate::input_files::{self, InputError, PreparedFolder};
-use crate::lacks::{DISK_SPACE, LackState, NoOutcome, NotStarted};
-use crate::launcher::{self, ImageState, IsolationSettings, Launchers, NOT_LAUNCHED, Refusal};
+use crate::attempt::no_outcome::{DISK_SPACE, InputError, NoOutcome, NotStarted};
+use crate::attempt::program::{Held, StartedProgram};
+use crate::attempt::running::{RunningAttempt, StopLevel};
+use crate::inputs::input_files::{self, PreparedFolder};
+use crate::launcher::{Launchers, NOT_LAUNCHED, Refusal};
+use crate::limits::resource_units::ResourceUnits;
+use crate::limits::usage;
 use crate::output::AttemptOutputs;
-use crate::pool::SupervisorPool;
-use crate::program::{Held, StartedProgram};
-use crate::resource_units::ResourceUnits;
-use crate::scratch::ScratchFolders;
+use crate::process::pool::SupervisorPool;
+use crate::process::scratch::ScratchFolders;
+use crate::process::search::{find_program, is_folder};
+use crate::settings::{ExecutorSettings, SCRIPTS};
 pub use handover::ExecutorHandover;
 use handover::HandedAttempt;
+use lacks::LackState;
+use launchers::ImageState;
 
-/// Class of shell scripts.
-pub(crate) const SHELL: &str = "sh";
-/// Script classes and their interpreters.
-pub(crate) const SCRIPTS: [(&str, &str); 2] = [(SHELL, "sh"), ("python", "python3")];
 /// Pause before this node tries again to start an at-most-once attempt, which must not move to another node.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Longest wait for running attempts when the executor stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// A job class that is served by running a program.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ProgramClass {
-    /// Program and arguments. Empty for `sh` and `python`, where the job's payload is the program.
-    pub command: Vec<String>,
-    /// Additional environment variables.
-    pub env: BTreeMap<String, String>,
-    /// Time limit of a run, if the job has none.
-    pub timeout_ms: Option<u64>,
-    /// Memory limit.
-    pub memory_bytes: Option<u64>,
-}
-
-/// Settings of an executor.
-#[derive(Clone, Debug)]
-pub struct ExecutorSettings {
-    /// Script classes that the node may serve: `sh`, `python`.
-    pub allow: BTreeSet<String>,
-    /// Program classes from the configuration.
-    pub classes: BTreeMap<String, ProgramClass>,
-    /// Environment variables of the node that programs inherit: names, or prefixes followed by `*`.
-    pub inherit_env: Vec<String>,
-    /// File with the keys of secrets.
-    pub secrets_key_file: Option<PathBuf>,
-    /// Whether and how programs are isolated.
-    pub isolation: IsolationSettings,
-    /// Countable resources of this node, in thousandths of a unit.
-    pub resources: BTreeMap<String, u64>,
-    /// Folder for the attempts' folders and the records of running supervisors. No other process may use it.
-    pub scratch: PathBuf,
-    /// This program's executable, which is started as `EXE keeper`.
-    pub supervisor: PathBuf,
-    /// Has large input files, and takes large output files. Without it, jobs with such files fail.
-    pub files: Option<file_store::FileStore>,
-}
 
 /// Runs each attempt until it has ended and all its processes are gone. Dropping the executor kills all attempts without waiting.
 pub struct Executor {
@@ -104,17 +68,17 @@ pub enum ExecutorEvent {
     Images(BTreeSet<String>),
 }
 
-pub(crate) struct ExecutorShared {
-    pub(crate) handle: Handle,
-    pub(crate) settings: ExecutorSettings,
-    pub(crate) scratch: ScratchFolders,
-    pub(crate) supervisors: Arc<SupervisorPool>,
-    pub(crate) outputs: AttemptOutputs,
+struct ExecutorShared {
+    handle: Handle,
+    settings: ExecutorSettings,
+    scratch: ScratchFolders,
+    supervisors: Arc<SupervisorPool>,
+    outputs: AttemptOutputs,
     units: Arc<ResourceUnits>,
-    pub(crate) on_event: Box<dyn Fn(ExecutorEvent) + Send + Sync>,
-    pub(crate) lacks: Mutex<LackState>,
-    pub(crate) launchers: Launchers,
-    pub(crate) images: Mutex<ImageState>,
+    on_event: Box<dyn Fn(ExecutorEvent) + Send + Sync>,
+    lacks: Mutex<LackState>,
+    launchers: Launchers,
+    images: Mutex<ImageState>,
     state: Mutex<ExecutorState>,
     attempt_ended: Condvar,
     next_serial: AtomicU64,
@@ -175,9 +139,9 @@ impl Executor {
             next_serial: AtomicU64::new(0),
         });
         handover.into_iter().for_each(|handover| shared.adopt(handover));
-        shared.handle.spawn(crate::usage::measure_programs(Arc::downgrade(&shared)));
+        shared.handle.spawn(measure_programs(Arc::downgrade(&shared)));
         if shared.settings.isolation.images.is_some() {
-            shared.handle.spawn(launcher::watch_images(Arc::downgrade(&shared)));
+            shared.handle.spawn(launchers::watch_images(Arc::downgrade(&shared)));
         }
         Ok(Self { shared })
     }
@@ -209,7 +173,8 @@ impl Executor {
     #[must_use]
     pub fn immediate_outcome(dispatch: &Dispatch) -> Option<Outcome> {
         let spec = &dispatch.spec;
-        crate::builtin::at_once(&spec.class, &spec.payload).map(|outcome| without_files(spec, outcome))
+        crate::attempt::builtin::at_once(&spec.class, &spec.payload)
+            .map(|outcome| without_files(spec, outcome))
     }
 
     /// Reports that the disk is too full to start programs.
@@ -305,7 +270,7 @@ impl ExecutorShared {
         self.supervisors.close();
     }
 
-    pub(crate) fn has_stopped(&self) -> bool {
+    fn has_stopped(&self) -> bool {
         self.state.lock().stopped
     }
 
@@ -335,7 +300,7 @@ impl ExecutorShared {
         let spec = &dispatch.spec;
         tokio::select! {
             biased;
-            built_in = crate::builtin::run(&spec.class, &spec.payload, spec.timeout_ms, running) => {
+            built_in = crate::attempt::builtin::run(&spec.class, &spec.payload, spec.timeout_ms, running) => {
                 if let Some(outcome) = built_in {
                     return Ok(without_files(spec, outcome));
                 }
@@ -344,7 +309,9 @@ impl ExecutorShared {
         }
         loop {
             let ended = match adopted.take() {
-                Some(program) => Box::pin(program.run(self, running)).await,
+                Some(program) => {
+                    Box::pin(program.run(&self.supervisors, running, || self.begin_storing(running))).await
+                }
                 None => self.program(dispatch, running).await,
             };
             let missing = match ended {
@@ -379,8 +346,10 @@ impl ExecutorShared {
     }
 
     async fn program(&self, dispatch: &Dispatch, running: &RunningAttempt) -> Result<Outcome, NoOutcome> {
-        let spec = match crate::secrets::decrypted(&dispatch.spec, self.settings.secrets_key_file.as_deref())
-        {
+        let spec = match crate::inputs::secrets::decrypted(
+            &dispatch.spec,
+            self.settings.secrets_key_file.as_deref(),
+        ) {
             Ok(spec) => spec,
             Err(InputError::Lacks(what)) => return Err(NoOutcome::NotStarted(what)),
             Err(InputError::Invalid(error)) => return Ok(Outcome::failure(FailureReason::Input, error)),
@@ -402,9 +371,7 @@ impl ExecutorShared {
             let text = format!("this node does not serve the class {:?}", spec.class);
             return Ok(Outcome::failure(FailureReason::Exit, text));
         };
-        if let Some(folder) =
-            spec.extensions.workdir.clone().filter(|folder| !crate::lacks::is_folder(folder))
-        {
+        if let Some(folder) = spec.extensions.workdir.clone().filter(|folder| !is_folder(folder)) {
             return Err(NoOutcome::NotStarted(NotStarted::Folder(folder)));
         }
         if let Some(jobs) = &self.scratch.cgroups {
@@ -431,7 +398,11 @@ impl ExecutorShared {
                 },
             }
         }
-        crate::program::run(self, program, running, Held { units, prepared, capture }).await
+        let held = Held { units, prepared, capture };
+        crate::attempt::program::run(&self.supervisors, program, running, held, || {
+            self.begin_storing(running)
+        })
+        .await
     }
 }
 
@@ -447,21 +418,17 @@ fn without_files(spec: &JobSpec, outcome: Outcome) -> Outcome {
     }
 }
 
-/// Returns the path of the executable file with this name in `PATH`. Returns `None` if there is none.
-pub(crate) fn find_program(name: &str) -> Option<String> {
-    find_program_in(&search_path(), name)
-}
-
-/// Returns the path of the executable file with this name in the folders of `search_path`. Returns `None` if there is none.
-pub(crate) fn find_program_in(search_path: &str, name: &str) -> Option<String> {
-    search_path
-        .split(':')
-        .filter(|folder| !folder.is_empty())
-        .map(|folder| format!("{folder}/{name}"))
-        .find(|path| is_program(path))
-}
-
-/// Returns true if the path is an executable file.
-pub(crate) fn is_program(path: &str) -> bool {
-    fs::metadata(path).is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
+/// Measures the programs of an executor until it stops.
+async fn measure_programs(executor: Weak<ExecutorShared>) {
+    let mut cost = Duration::ZERO;
+    loop {
+        tokio::time::sleep(usage::PAUSE.max(cost * usage::PAUSE_FACTOR)).await;
+        let Some(executor) = executor.upgrade().filter(|executor| !executor.has_stopped()) else { return };
+        let captures = executor.outputs.running();
+        drop(executor);
+        cost = match captures.is_empty() {
+            true => Duration::ZERO,
+            false => tokio::task::spawn_blocking(move || usage::measure(&captures)).await.unwrap_or_default(),
+        };
+    }
 }

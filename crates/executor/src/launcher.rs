@@ -20,11 +20,10 @@ use std::path::{Path, PathBuf};
 use protocol::JobSpec;
 
 use self::bubblewrap::Bubblewrap;
-pub(crate) use self::images::{ImageState, watch_images};
 pub(crate) use self::paths::resolved;
 use self::sandbox::Tool;
 pub(crate) use self::sandbox::{Launch, NOT_LAUNCHED, Sandbox};
-use crate::executor::find_program;
+use crate::process::search::find_program;
 
 /// What isolated programs may use.
 #[derive(Clone, Debug, Default)]

@@ -1,8 +1,15 @@
 //! Keeps a limited part of what running attempts print in memory, and lets other threads read it while they run. Of a job that wants
 //! its whole output, the rest goes to a file and stays readable for a while after the end.
 
+pub(crate) mod captured;
 mod handover;
+pub(crate) mod head_and_tail;
 mod mask;
+pub(crate) mod output_files;
+pub(crate) mod output_names;
+pub(crate) mod progress;
+pub(crate) mod stream_order;
+pub(crate) mod whole_stream;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,13 +24,13 @@ use protocol::{AttemptRef, Progress};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
-use super::captured::{CapturedOutput, UnsuccessfulOutputs};
-use super::head_and_tail::{HeadAndTail, Output, Overflow};
 use super::moment::Moment;
-use super::progress::ReportedProgress;
-use super::stream_order::StreamOrder;
-use super::usage::{ProgramUsage, UsageMeter};
-use super::whole_stream::StreamFile;
+use crate::limits::usage::{ProgramUsage, UsageMeter};
+use crate::output::captured::{CapturedOutput, UnsuccessfulOutputs};
+use crate::output::head_and_tail::{HeadAndTail, Output, Overflow};
+use crate::output::progress::ReportedProgress;
+use crate::output::stream_order::StreamOrder;
+use crate::output::whole_stream::StreamFile;
 pub(super) use handover::HandedOutputs;
 use mask::SecretMask;
 

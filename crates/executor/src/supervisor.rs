@@ -10,7 +10,7 @@
 //! grace period and the memory measurement.
 
 mod connection;
-pub(crate) mod direct;
+mod direct;
 mod folder;
 mod fork_server;
 mod inherited;
@@ -40,10 +40,10 @@ use self::fork_server::ForkServer;
 use self::inherited::{InheritedLimits, TASKS};
 use self::memory::{MemoryMeter, OomKillCounter};
 use self::watch::{WatchEnd, WatchedProgram};
-use crate::attempt_cgroup::AttemptCgroup;
-use crate::control::{AttemptReport, ExitReport, MemoryKill, POOLED};
-use crate::lacks::lacking;
+use crate::attempt::no_outcome::lacking;
 use crate::launcher::NOT_LAUNCHED;
+use crate::limits::attempt_cgroup::AttemptCgroup;
+use crate::process::control::{AttemptReport, ExitReport, MemoryKill, POOLED};
 
 /// Grace period between TERM and KILL, unless the job names one.
 pub(crate) const GRACE_PERIOD: Duration = Duration::from_millis(protocol::limits::DEFAULT_KILL_GRACE_MS);

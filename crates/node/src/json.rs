@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 
 use api_types::{self as api, Reason, ResultFile};
 use base64::Engine as _;
-pub use executor::EXEC;
 use master::Ledger;
 use protocol::item::{PathPart, VARIABLE};
 use protocol::{Attempt, AttemptEnd, AttemptRef, Job, JobSpec, JobState, NodeId, NodeLoad, Outcome, Parent};
@@ -327,7 +326,10 @@ fn command(spec: &JobSpec) -> Option<String> {
         head = String::from_utf8_lossy(&spec.payload[..spec.payload.len().min(EXCERPT_CHARS * 4)]).into();
     }
     let line = head.lines().map(str::trim).find(|line| !line.is_empty() && !line.starts_with('#'));
-    let line = line.filter(|_| *spec.payload != *EXEC).map(with_values).map(|line| with_item(line, spec));
+    let line = line
+        .filter(|_| spec.payload != protocol::EXEC_SCRIPT)
+        .map(with_values)
+        .map(|line| with_item(line, spec));
     let words: Vec<String> = line.into_iter().chain(args).collect();
     let text: String = words.join(" ").chars().take(EXCERPT_CHARS).collect();
     Some(text).filter(|text| !text.is_empty())
@@ -414,7 +416,7 @@ mod tests {
             of(b"#!/bin/sh\n\n# build\nmake -j4\nmake install\n", &["a b"]).unwrap(),
             "make -j4 \"a b\""
         );
-        assert_eq!(of(EXEC, &["sort", "-r"]).unwrap(), "sort -r");
+        assert_eq!(of(protocol::EXEC_SCRIPT.as_bytes(), &["sort", "-r"]).unwrap(), "sort -r");
         assert_eq!(of(b"", &[]), None);
     }
 

@@ -155,7 +155,10 @@ fn no_file_is_over_500_lines_without_its_tests() {
 #[test]
 fn the_largest_packages_have_their_files_in_folders_by_subject() {
     let mut counts = BTreeMap::<String, usize>::new();
-    for file in ["api", "protocol", "understudy"].into_iter().flat_map(package_files) {
+    for file in ["api", "client-cli", "executor", "node-services", "protocol", "understudy"]
+        .into_iter()
+        .flat_map(package_files)
+    {
         *counts.entry(shown(file.parent().expect("a folder"))).or_default() +=
             usize::from(!is_test_file(&file));
     }

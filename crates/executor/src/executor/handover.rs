@@ -20,10 +20,10 @@ use protocol::{AttemptRef, Dispatch, LossCause};
 use serde::{Deserialize, Serialize};
 
 use super::{Executor, ExecutorEvent, ExecutorShared, ExecutorState};
-use crate::attempt::{RunningAttempt, StopLevel};
+use crate::attempt::program::HandedProgram;
+use crate::attempt::running::{RunningAttempt, StopLevel};
 use crate::moment::Moment;
 use crate::output::HandedOutputs;
-use crate::program::HandedProgram;
 
 /// Longest wait for the attempts to reach a point at which they can be handed over. A start of a program takes the longest.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(15);
@@ -99,7 +99,7 @@ impl Executor {
 
 impl ExecutorShared {
     /// Lets an attempt whose program has ended store its results. Returns false if a handover has begun.
-    pub(crate) fn begin_storing(&self, running: &RunningAttempt) -> bool {
+    pub(super) fn begin_storing(&self, running: &RunningAttempt) -> bool {
         // A handover decides for all attempts at once, behind this lock.
         let _state = self.state.lock();
         running.set_storing(!running.is_handed_over());

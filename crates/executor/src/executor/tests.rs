@@ -27,12 +27,13 @@ use protocol::limits::{OUTPUT_BYTES, OUTPUT_HEAD_BYTES, STDERR_TAIL_BYTES};
 use protocol::{
     AttemptEnd, AttemptRef, Dispatch, FailureReason, IfUnsatisfiable, JobExtensions, JobId, JobSpec, Outcome,
 };
+use system::processes::{PROC, stat, tree};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-use super::{Executor, ExecutorEvent, ExecutorSettings, ProgramClass};
+use super::{Executor, ExecutorEvent};
 use crate::output::AttemptOutputs;
-use crate::processes::{PROC, stat, tree};
+use crate::settings::{ExecutorSettings, ProgramClass};
 
 /// Long enough for a busy machine. An event that has not arrived by then is missing.
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::paths::Mount;
 use super::sandbox::{Inside, OWN_FOLDER, Sandbox, inherited_file, launcher};
-use crate::control::StartOptions;
+use crate::process::control::StartOptions;
 
 /// Without what `apptainer.conf` would add. Its `/sys` is writable, and with it the node's cgroups.
 const ALWAYS: &str =
@@ -88,7 +88,7 @@ impl Apptainer {
         }
         lines.push(format!("cd {} || exit", quoted(&inside.folder.to_string_lossy())));
         for (name, value) in &inside.env {
-            if !crate::supervisor::direct::is_shell_name(name) {
+            if !crate::process::login_env::is_shell_name(name) {
                 let why = format!(
                     "in an image, names of variables have only letters, digits and _, unlike {name:?}"
                 );

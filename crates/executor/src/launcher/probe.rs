@@ -5,13 +5,10 @@ use std::io::{self, Read as _, Seek as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 use std::process::Stdio;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::{IsolationSettings, Launchers, Sandbox, SettingError};
-use crate::control::{StartOptions, StartRequest};
-use crate::executor::ExecutorShared;
-use crate::lacks::NotStarted;
+use crate::process::control::{StartOptions, StartRequest};
 
 /// A hidden folder may be there, but empty.
 const SCRIPT: &str = r#"for path; do
@@ -64,7 +61,7 @@ impl IsolationSettings {
 }
 
 impl Launchers {
-    fn probe(&self, image: Option<&str>, spare_folder: &Path) -> Result<(), String> {
+    pub(crate) fn probe(&self, image: Option<&str>, spare_folder: &Path) -> Result<(), String> {
         let Some(sandbox) = self.plain(image, "").map_err(|what| format!("{what} is gone"))? else {
             return Ok(());
         };
@@ -116,23 +113,5 @@ impl Launchers {
         } else {
             message
         }))
-    }
-}
-
-impl ExecutorShared {
-    /// Tries the launcher for programs with this image, or without one. A job can make its own launch fail, so only this tells
-    /// whether the node lacks something.
-    pub(crate) async fn launcher_lack(self: &Arc<Self>, image: Option<String>) -> Option<NotStarted> {
-        let executor = Arc::clone(self);
-        let probe = move || {
-            let why = executor.launchers.probe(image.as_deref(), &executor.scratch.attempts).err()?;
-            let Some(name) = image else {
-                return Some(NotStarted::Lacks(format!("a working bubblewrap ({why})")));
-            };
-            tracing::warn!(name: "lacks", "Takes no jobs that need the image {name}: {why}");
-            executor.update_images(Some(&name));
-            Some(NotStarted::Protection(format!("a working image {name}")))
-        };
-        tokio::task::spawn_blocking(probe).await.ok().flatten()
     }
 }

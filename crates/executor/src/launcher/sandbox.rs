@@ -13,10 +13,8 @@ use serde::{Deserialize, Serialize};
 use super::apptainer::{self, Apptainer};
 use super::bubblewrap::{self, Bubblewrap};
 use super::paths::{Mount, SYSTEM};
-use crate::EXEC;
-use crate::command::OWN_PROGRAM;
-use crate::control::{StartOptions, StartRequest, WORK};
-use crate::executor::is_program;
+use crate::process::control::{StartOptions, StartRequest, WORK};
+use crate::process::search::{OWN_PROGRAM, is_program};
 
 /// Beginning of the error of an attempt whose launcher did not get as far as the program.
 pub(crate) const NOT_LAUNCHED: &str = "its program could not be started in isolation";
@@ -117,7 +115,9 @@ impl Sandbox {
         }
         match &request.script {
             // That saves a file and a mount.
-            Some(script) if script == EXEC && Path::new(&request.program).ends_with("sh") => {
+            Some(script)
+                if script == protocol::EXEC_SCRIPT && Path::new(&request.program).ends_with("sh") =>
+            {
                 words.extend(["-c", "exec \"$@\"", "sh"]);
             }
             Some(script) => {

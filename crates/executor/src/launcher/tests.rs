@@ -64,9 +64,11 @@ fn a_variable_cannot_add_options_to_the_launcher() {
     let folder = tempfile::tempdir().unwrap();
     let sandbox = Launchers::new(&settings(&[], &[], "/srv/data")).plain(None, "").unwrap().unwrap();
     let is_accepted = |value: &str| {
-        let request =
-            crate::control::StartRequest { env: [("A".into(), value.into())].into(), ..Default::default() };
-        sandbox.command(&request, &crate::control::StartOptions::default(), folder.path()).is_ok()
+        let request = crate::process::control::StartRequest {
+            env: [("A".into(), value.into())].into(),
+            ..Default::default()
+        };
+        sandbox.command(&request, &crate::process::control::StartOptions::default(), folder.path()).is_ok()
     };
     assert!(is_accepted("--share-net") && !is_accepted("\0--share-net"));
 }

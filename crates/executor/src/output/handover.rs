@@ -9,13 +9,13 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use super::{AttemptOutputs, OutputCapture, Stream, remove_when_unused};
-use crate::captured::UnsuccessfulOutputs;
-use crate::head_and_tail::HeadAndTail;
+use crate::limits::usage::UsageMeter;
 use crate::moment::Moment;
-use crate::progress::ReportedProgress;
-use crate::stream_order::StreamOrder;
-use crate::usage::UsageMeter;
-use crate::whole_stream::{HandedFile, StreamFile};
+use crate::output::captured::UnsuccessfulOutputs;
+use crate::output::head_and_tail::HeadAndTail;
+use crate::output::progress::ReportedProgress;
+use crate::output::stream_order::StreamOrder;
+use crate::output::whole_stream::{HandedFile, StreamFile};
 
 /// All of [`AttemptOutputs`].
 #[derive(Debug, Serialize, Deserialize)]

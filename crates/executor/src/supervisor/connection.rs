@@ -10,8 +10,8 @@ use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use serde::Serialize;
 
-use crate::control::{self, StartOptions, StartRequest};
-use crate::descriptors;
+use crate::process::control::{self, StartOptions, StartRequest};
+use crate::process::descriptors;
 
 /// Message from the node.
 pub(super) enum NodeMessage {

@@ -25,17 +25,17 @@ use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::waitpid;
 use nix::unistd::{Pid, getpid};
 use rustix::net::{AddressFamily, RecvFlags, SocketFlags, SocketType, recv, socketpair};
+use system::processes::PROC;
 
 use super::connection::ProgramStart;
 use super::folder::AttemptFolder;
 use super::memory::MemoryMeter;
 use super::reaping::ProcessUsage;
 use super::start::{Streams, configure, spawn};
-use crate::attempt_cgroup::AttemptCgroup;
-use crate::control::StartRequest;
-use crate::descriptors;
-use crate::preload::{ATTEMPT_VARIABLES, PreloadKey};
-use crate::processes::PROC;
+use crate::limits::attempt_cgroup::AttemptCgroup;
+use crate::process::control::StartRequest;
+use crate::process::descriptors;
+use crate::process::preload::{ATTEMPT_VARIABLES, PreloadKey};
 
 const SERVER: &str = include_str!("fork_server.py");
 /// Longest request. `fork_server.py` has the same number.

@@ -13,8 +13,7 @@ use std::process::ExitStatus;
 
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
-
-use crate::processes::{MEASURED_PROCESSES, PROC, stat, tree};
+use system::processes::{MEASURED_PROCESSES, PROC, stat, tree};
 
 /// The living processes in the sandbox among `all`, without its process 1. Each comes with its group.
 pub(super) fn members(all: &[Pid]) -> Vec<(Pid, Pid)> {

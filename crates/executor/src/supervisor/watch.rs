@@ -9,15 +9,15 @@ use nix::poll::PollTimeout;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use nix::unistd::{Pid, getpid};
+use system::processes::{PROC, stat, tree};
 
 use super::connection::{NodeConnection, NodeMessage};
 use super::fork_server::ForkServer;
 use super::memory::MemoryMeter;
 use super::reaping::{ProcessUsage, Reaped, reap};
 use super::{GRACE_PERIOD, SWEEP_TIMEOUT, isolated};
-use crate::control::MemoryKill;
 use crate::launcher::Launch;
-use crate::processes::{PROC, stat, tree};
+use crate::process::control::MemoryKill;
 
 /// Pause between two passes that kill remaining processes.
 const SWEEP_PAUSE_MS: u16 = 10;

@@ -67,7 +67,7 @@ fn a_typed_command_starts_without_a_shell_and_behaves_as_with_one() {
             |line: &&str| !["UNDERSTUDY_JOB=", "SHLVL=", "_="].iter().any(|name| line.starts_with(name));
         (ended.exit_code, text.lines().filter(is_kept).map(String::from).collect::<BTreeSet<_>>())
     };
-    let (direct, by_shell) = (str::from_utf8(crate::EXEC).unwrap(), "exec \"$@\" \n");
+    let (direct, by_shell) = (protocol::EXEC_SCRIPT, "exec \"$@\" \n");
     for (args, exit_code) in [
         (&["env"][..], 0),
         (&["cat", "-", "/proc/self/cmdline"], 0),

@@ -50,5 +50,5 @@ fn a_program_finds_the_home_of_the_nodes_user_unless_the_nodes_data_is_there() {
     assert!(has_data || printed == [home.to_str().unwrap(), "own folder"], "{printed:?}");
     spec.env = pairs(&[("HOME", "/srv")]);
     assert_eq!(lines(&fixture.run_to_end(2, spec))[0], "/srv");
-    assert_eq!(crate::command::node_home(&home), None, "the data folder is the home folder");
+    assert_eq!(crate::attempt::command::node_home(&home), None, "the data folder is the home folder");
 }

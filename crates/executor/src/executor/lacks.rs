@@ -1,0 +1,165 @@
+//! Tracks what this node lacks to start programs. An attempt that cannot start reveals the lack, and the node checks until it is
+//! gone. The attempt goes to another node and does not count as a failure. Only an attempt that must run at most once stays here:
+//! it waits, or fails if its folder is missing.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use protocol::{FileLack, FileSum};
+use system::{Backoff, free_space};
+use worker::MissingResources;
+
+use crate::attempt::no_outcome::{DISK_SPACE, NeededFile, NotStarted, without_supervisor};
+use crate::executor::{ExecutorEvent, ExecutorShared};
+use crate::process::search::is_folder;
+
+/// Free disk space below which a node starts no programs. It starts programs again when twice as much is free.
+pub const MIN_FREE_BYTES: u64 = 4 << 20;
+/// Most missing folders that a node remembers. If it forgets one, the next attempt that needs the folder reveals it again.
+const MAX_FOLDERS: usize = 256;
+/// The same for stored files, and how long it remembers one: no job may need it any more.
+const MAX_FILES: usize = 256;
+const FILE_REMEMBERED: Duration = Duration::from_secs(3_600);
+/// The same for secrets. Only the next attempt shows whether one has been set again, or the key has arrived.
+const MAX_SECRETS: usize = 256;
+const SECRET_REMEMBERED: Duration = Duration::from_secs(30);
+
+/// What the node lacks now, and the state of the repeated checks.
+#[derive(Debug, Default)]
+pub(super) struct LackState {
+    lacks: MissingResources,
+    /// For each of its files, what cannot be fetched, the size of the folder that needs it, and when it was found lacking.
+    files: BTreeMap<FileSum, (FileSum, u64, Instant)>,
+    /// When each of its secrets was found lacking.
+    secrets: BTreeMap<String, Instant>,
+    is_checking: bool,
+    backoff: Backoff,
+}
+
+impl ExecutorShared {
+    /// Records that a program could not be started and reports the lack to the node. Starts
+    /// the repeated checks if none are running.
+    pub(super) fn report_lack(self: &Arc<Self>, missing: NotStarted) {
+        let mut state = self.lacks.lock();
+        let before = state.lacks.clone();
+        match missing {
+            NotStarted::Lacks(what) => state.lacks.for_all = Some(what),
+            NotStarted::Protection(_) => return,
+            NotStarted::Folder(folder) => {
+                if state.lacks.folders.len() >= MAX_FOLDERS {
+                    state.lacks.folders.pop_first();
+                }
+                state.lacks.folders.insert(folder);
+            }
+            NotStarted::Secret(secret, why) => {
+                if state.secrets.len() >= MAX_SECRETS {
+                    state.secrets.pop_first();
+                }
+                if state.secrets.insert(secret.digest(), Instant::now()).is_none() {
+                    tracing::warn!(name: "lacks", "Takes no jobs of {:?} that need the secret {}: {why}", secret.owner, secret.name);
+                }
+                state.lacks.secrets = state.secrets.keys().cloned().collect();
+            }
+            NotStarted::File(NeededFile { sum, content, name, lack, folder_bytes }) => {
+                if state.files.len() >= MAX_FILES
+                    && let Some((first, _)) = state.files.pop_first()
+                {
+                    state.lacks.files.remove(&first);
+                }
+                state.files.insert(sum, (content, folder_bytes, Instant::now()));
+                if state.lacks.files.insert(sum, lack) != Some(lack) {
+                    let why = if lack == FileLack::Missing {
+                        "no node that answers has it"
+                    } else {
+                        "there is no room for it here"
+                    };
+                    tracing::warn!(name: "lacks", "Takes no jobs that need the file {name:?} ({content}): {why}");
+                }
+            }
+        }
+        if state.lacks != before {
+            (self.on_event)(ExecutorEvent::Lacks(state.lacks.clone()));
+        }
+        if !std::mem::replace(&mut state.is_checking, true) {
+            state.backoff.failed();
+            self.handle.spawn(check_repeatedly(Arc::downgrade(self)));
+        }
+    }
+
+    /// Checks once what is still missing. Returns true if something is.
+    async fn check_lacks(self: &Arc<Self>) -> bool {
+        let known = self.lacks.lock().lacks.clone();
+        let for_all = match &known.for_all {
+            Some(_) => self.try_to_start().await.err(),
+            None => None,
+        };
+        let folders = known.folders.iter().filter(|folder| !is_folder(folder)).cloned().collect();
+        self.check_files().await;
+        let mut state = self.lacks.lock();
+        // Anything reported during this check stays until the next one.
+        let folders =
+            state.lacks.folders.difference(&known.folders).cloned().chain::<Vec<String>>(folders).collect();
+        let for_all =
+            if state.lacks.for_all == known.for_all { for_all } else { state.lacks.for_all.clone() };
+        state.secrets.retain(|_, since| since.elapsed() < SECRET_REMEMBERED);
+        let secrets = state.secrets.keys().cloned().collect();
+        let files = state.lacks.files.iter().filter(|(sum, _)| state.files.contains_key(sum));
+        let now = MissingResources {
+            for_all,
+            folders,
+            secrets,
+            files: files.map(|(sum, lack)| (*sum, *lack)).collect(),
+        };
+        let is_complete = now == MissingResources::default();
+        if state.lacks != now {
+            state.lacks = now.clone();
+            (self.on_event)(ExecutorEvent::Lacks(now));
+        }
+        if is_complete {
+            state.is_checking = false;
+            state.backoff.recovered();
+        }
+        !is_complete
+    }
+
+    /// Forgets the stored files that this node could get now.
+    async fn check_files(&self) {
+        let (Some(store), files) = (&self.settings.files, self.lacks.lock().files.clone()) else { return };
+        for (sum, (content, folder_bytes, since)) in files {
+            let has_room = crate::inputs::input_files::has_room(&self.scratch.attempts, folder_bytes);
+            if since.elapsed() >= FILE_REMEMBERED || (has_room && store.lack(content).await.is_none()) {
+                self.lacks.lock().files.remove(&sum);
+            }
+        }
+    }
+
+    /// Checks the free disk space and the isolation, and starts a further supervisor. The error is what the node lacks.
+    async fn try_to_start(self: &Arc<Self>) -> Result<(), String> {
+        if free_space(&self.scratch.attempts).is_some_and(|space| space.free_bytes < 2 * MIN_FREE_BYTES) {
+            return Err(DISK_SPACE.to_owned());
+        }
+        if let Some(NotStarted::Lacks(what)) = self.launcher_lack(None).await {
+            return Err(what);
+        }
+        let supervisor = self.supervisors.start_supervisor().await;
+        self.supervisors.give_back(supervisor.map_err(|error| without_supervisor(&error))?).await;
+        Ok(())
+    }
+}
+
+/// Repeats the check with growing pauses, until nothing is missing or the node has stopped.
+async fn check_repeatedly(shared: Weak<ExecutorShared>) {
+    loop {
+        let Some(pause) = shared.upgrade().map(|shared| shared.lacks.lock().backoff.next_pause()) else {
+            return;
+        };
+        tokio::time::sleep(pause.max(Duration::from_secs(1))).await;
+        let Some(shared) = shared.upgrade().filter(|shared| !shared.has_stopped()) else { return };
+        // A separate task, because the runtime panics if the system cannot create a thread.
+        let check = tokio::spawn(async move { shared.check_lacks().await });
+        if matches!(check.await, Ok(false)) {
+            return;
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! Tells the node which launchers and images work.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use super::{ExecutorEvent, ExecutorShared};
+use crate::attempt::no_outcome::NotStarted;
+
+/// Time between two looks at the folder.
+const LIST_INTERVAL: Duration = Duration::from_secs(2);
+/// How long an image that does not start is not offered.
+const WITHDRAWN: Duration = Duration::from_secs(60);
+
+/// What the executor knows of its images.
+#[derive(Debug, Default)]
+pub(super) struct ImageState {
+    offered: Option<BTreeSet<String>>,
+    failed: BTreeMap<String, Instant>,
+}
+
+impl ExecutorShared {
+    /// Tells the node if its images have changed. `failed` names one that does not start.
+    pub(super) fn update_images(&self, failed: Option<&str>) {
+        let found = self.settings.isolation.find_images();
+        let mut state = self.images.lock();
+        state.failed.extend(failed.map(|name| (name.to_owned(), Instant::now())));
+        state.failed.retain(|name, since| found.contains_key(name) && since.elapsed() < WITHDRAWN);
+        let names: BTreeSet<String> =
+            found.into_keys().filter(|name| !state.failed.contains_key(name)).collect();
+        if state.offered.as_ref() != Some(&names) {
+            state.offered = Some(names.clone());
+            (self.on_event)(ExecutorEvent::Images(names));
+        }
+    }
+
+    /// Tries the launcher for programs with this image, or without one. A job can make its own launch fail, so only this tells
+    /// whether the node lacks something.
+    pub(super) async fn launcher_lack(self: &Arc<Self>, image: Option<String>) -> Option<NotStarted> {
+        let executor = Arc::clone(self);
+        let probe = move || {
+            let why = executor.launchers.probe(image.as_deref(), &executor.scratch.attempts).err()?;
+            let Some(name) = image else {
+                return Some(NotStarted::Lacks(format!("a working bubblewrap ({why})")));
+            };
+            tracing::warn!(name: "lacks", "Takes no jobs that need the image {name}: {why}");
+            executor.update_images(Some(&name));
+            Some(NotStarted::Protection(format!("a working image {name}")))
+        };
+        tokio::task::spawn_blocking(probe).await.ok().flatten()
+    }
+}
+
+/// Notices added and removed images until the executor stops.
+pub(super) async fn watch_images(executor: Weak<ExecutorShared>) {
+    while let Some(executor) = executor.upgrade().filter(|executor| !executor.has_stopped()) {
+        let _ = tokio::task::spawn_blocking(move || executor.update_images(None)).await;
+        tokio::time::sleep(LIST_INTERVAL).await;
+    }
+}

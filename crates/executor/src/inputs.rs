@@ -1,0 +1,4 @@
+//! What a program gets before it starts: files and secrets.
+
+pub(crate) mod input_files;
+pub(crate) mod secrets;

@@ -1,0 +1,7 @@
+//! Limits of programs and of the node, and what they use.
+
+pub(crate) mod attempt_cgroup;
+pub(crate) mod load;
+pub(crate) mod node_cgroup;
+pub(crate) mod resource_units;
+pub(crate) mod usage;

@@ -1,0 +1,47 @@
+//! What an executor may run.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use crate::launcher::IsolationSettings;
+
+/// Class of shell scripts.
+pub(crate) const SHELL: &str = "sh";
+/// Script classes and their interpreters.
+pub(crate) const SCRIPTS: [(&str, &str); 2] = [(SHELL, "sh"), ("python", "python3")];
+
+/// A job class that is served by running a program.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ProgramClass {
+    /// Program and arguments. Empty for `sh` and `python`, where the job's payload is the program.
+    pub command: Vec<String>,
+    /// Additional environment variables.
+    pub env: BTreeMap<String, String>,
+    /// Time limit of a run, if the job has none.
+    pub timeout_ms: Option<u64>,
+    /// Memory limit.
+    pub memory_bytes: Option<u64>,
+}
+
+/// Settings of an executor.
+#[derive(Clone, Debug)]
+pub struct ExecutorSettings {
+    /// Script classes that the node may serve: `sh`, `python`.
+    pub allow: BTreeSet<String>,
+    /// Program classes from the configuration.
+    pub classes: BTreeMap<String, ProgramClass>,
+    /// Environment variables of the node that programs inherit: names, or prefixes followed by `*`.
+    pub inherit_env: Vec<String>,
+    /// File with the keys of secrets.
+    pub secrets_key_file: Option<PathBuf>,
+    /// Whether and how programs are isolated.
+    pub isolation: IsolationSettings,
+    /// Countable resources of this node, in thousandths of a unit.
+    pub resources: BTreeMap<String, u64>,
+    /// Folder for the attempts' folders and the records of running supervisors. No other process may use it.
+    pub scratch: PathBuf,
+    /// This program's executable, which is started as `EXE keeper`.
+    pub supervisor: PathBuf,
+    /// Has large input files, and takes large output files. Without it, jobs with such files fail.
+    pub files: Option<file_store::FileStore>,
+}
