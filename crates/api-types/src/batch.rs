@@ -92,6 +92,9 @@ objects! {
         /// A value for `memory` of such jobs.
         #[serde(skip_serializing_if = "is_default")]
         pub suggested_memory_bytes: Option<u64>,
+        /// Those of its jobs: one for each code, with their number in the text.
+        #[serde(skip_serializing_if = "is_default")]
+        pub warnings: Vec<crate::Warning>,
     }
 
     /// Jobs of a batch that follow each other.
@@ -152,6 +155,9 @@ objects! {
         /// Why no present node could ever run one of the jobs.
         #[serde(skip_serializing_if = "is_default")]
         pub warning: Option<String>,
+        /// One for each code, with the number of its jobs in the text.
+        #[serde(skip_serializing_if = "is_default")]
+        pub warnings: Vec<crate::Warning>,
     }
 }
 

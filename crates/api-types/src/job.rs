@@ -71,6 +71,9 @@ objects! {
         /// In the answer to a submission: why no present node could ever run the job.
         #[serde(skip_serializing_if = "is_default")]
         pub warning: Option<String>,
+        /// What is probably not as the user meant it, of the request or of the job and its result.
+        #[serde(skip_serializing_if = "is_default")]
+        pub warnings: Vec<crate::Warning>,
         /// Whether the job is held: whatever its state, it does not start until it is released.
         #[serde(skip_serializing_if = "is_default")]
         pub held: bool,
@@ -89,6 +92,17 @@ objects! {
         /// After a kill for memory: a value for `memory` to try.
         #[serde(skip_serializing_if = "is_default")]
         pub suggested_memory_bytes: Option<u64>,
+        /// When the stored files of its result are deleted, if it has any. Only in the answer about one job.
+        #[serde(skip_serializing_if = "is_default")]
+        pub files_kept_until: Option<String>,
+    }
+
+    /// Something was done that is probably not what the user meant.
+    pub struct Warning {
+        /// Stays the same in later versions, such as `cache-workdir`.
+        pub code: String,
+        /// Names the thing and the remedy.
+        pub text: String,
     }
 
     /// What all processes of a running job use together.
@@ -273,6 +287,9 @@ objects! {
         /// How many of the last `ids` run again only because they had failed with one of the others.
         #[serde(skip_serializing_if = "is_default")]
         pub dependents: usize,
+        /// One for each code, with the number of its jobs in the text.
+        #[serde(skip_serializing_if = "is_default")]
+        pub warnings: Vec<crate::Warning>,
     }
 
     /// The jobs that repeat one, newest first.

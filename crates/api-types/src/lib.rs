@@ -38,6 +38,7 @@ mod schedule;
 mod series;
 mod summary;
 mod usage;
+mod warnings;
 
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -61,6 +62,7 @@ pub use schedule::*;
 pub use series::*;
 pub use summary::*;
 pub use usage::*;
+pub use warnings::WarningCounts;
 
 /// The description of the API in OpenAPI 3.1.
 pub const OPENAPI: &str = include_str!("../openapi.json");

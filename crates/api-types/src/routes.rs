@@ -44,6 +44,7 @@ parameters! {
     STALE "stale" Flag, "Answer without asking a majority whether the node is up to date"
     NAME "name" Text, "Name of the batch"
     DEPENDENTS "dependents" Flag, "Also run the jobs again that failed because of these; on if it is not given"
+    FINAL "final" Flag, "Also run the final job again if it has succeeded"
     COPY "copy" Flag, "Copy a job that has not failed or been cancelled, instead of refusing it"
     STATE "state" Text, "Jobs in one of these states, separated by commas"
     CLASS "class" Text, "Jobs of this class"
@@ -255,9 +256,9 @@ operations! {
     CancelBatch: POST "/api/v1/batches/{id}/cancel" "Cancel the jobs of a batch that have not ended"
         [] => 200: Batch, or [Ended, Forgotten];
     RetryBatch: POST "/api/v1/batches/{id}/retry" "Run the failed and cancelled jobs of a batch again"
-        [] RetryChanges => 201 200: AcceptedBatch, or [Ended, BatchOpen, Forgotten];
+        [FINAL] RetryChanges => 201 200: AcceptedBatch, or [Ended, BatchOpen, Forgotten];
     ResubmitBatch: POST "/api/v1/batches/{id}/resubmit" "Run the failed and cancelled jobs of a batch again, with changes"
-        [] ChangedFields => 201 200: AcceptedBatch, or [Ended, BatchOpen, Forgotten];
+        [FINAL] ChangedFields => 201 200: AcceptedBatch, or [Ended, BatchOpen, Forgotten];
     CreateSchedule: POST "/api/v1/schedules" "Make a schedule"
         [] ScheduleFields => 201: Schedule, or [NameTaken];
     ListSchedules: GET "/api/v1/schedules" "List schedules by name"

@@ -44,6 +44,9 @@ objects! {
         /// Why no present node could run its job. Not in lists.
         #[serde(skip_serializing_if = "is_default")]
         pub warning: Option<String>,
+        /// Those of the schedule, and of each job that it makes.
+        #[serde(skip_serializing_if = "is_default")]
+        pub warnings: Vec<crate::Warning>,
     }
 
     /// Schedules with their last runs, sorted by name.

@@ -25,6 +25,7 @@ pub mod limits;
 mod mutant;
 pub mod prefer;
 pub mod submit;
+pub mod warning;
 
 pub use absence::{LostAfter, Silence};
 pub use adjustment::Adjustment;
@@ -72,4 +73,5 @@ pub use schedule::{
 };
 pub use start_time::StartTime;
 pub use stored_file::{FileKind, FileSum, StoredFile};
+pub use warning::{Warning, WarningCode};
 pub use webhook::{BatchEnd, CallLoss, CallSubject, OwedCall, Webhook};

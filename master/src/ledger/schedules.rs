@@ -108,7 +108,7 @@ impl Ledger {
     }
 
     /// The newest job of a schedule that later slots must not overlap, unless it has ended.
-    pub(crate) fn open_job_of(&self, schedule: &Schedule) -> Option<JobId> {
+    pub fn open_job_of(&self, schedule: &Schedule) -> Option<JobId> {
         let is_open = |job: &JobId| match self.run_of(*job) {
             Some(run) => run.end().is_none(),
             None => self.state(*job).is_some_and(|state| !JobState::is_terminal(state)),

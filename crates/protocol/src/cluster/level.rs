@@ -35,7 +35,7 @@
 //! | 3 | [`crate::absence`]: [`crate::Command::Silent`], [`crate::Command::KeepTime`], [`crate::AttemptDetails::started_clock_ms`] |
 //! | 3 | [`RESTART_LEVEL`]: [`crate::Command::Restart`], [`crate::Command::Adopt`], their requests, [`crate::FactKind::Continued`] |
 //! | 3 | [`EPHEMERAL_LEVEL`]: [`crate::ClusterChange::Ephemeral`], [`crate::Request::JoinEphemeral`] |
-//! | 4 | all that 0.5.0 adds |
+//! | 4 | [`crate::warning`]: the warnings of jobs and results; [`FINAL_AGAIN_LEVEL`] |
 //!
 //! The ledger holds the level of its cluster. The leader raises it when all members know the next one. **Whatever is new is
 //! used only after that:** a command, a field of a job, a kind of fact, a piece of a snapshot, a message or a request. So
@@ -87,6 +87,9 @@ pub const EPHEMERAL_LEVEL: u16 = 3;
 /// Why a cluster below [`EPHEMERAL_LEVEL`] refuses an ephemeral node.
 pub const EPHEMERAL_TOO_EARLY: &str =
     "the cluster takes ephemeral nodes only after all its nodes are updated to version 0.4 or newer";
+
+/// From this level on, a retry of a batch can run its final job again after that has succeeded.
+pub const FINAL_AGAIN_LEVEL: u16 = 4;
 
 /// The data or the cluster has a higher level than a program knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -40,6 +40,7 @@ use crate::parents::{Parent, ParentsVerdict, WantedEnd};
 use crate::start_time::StartTime;
 use crate::step::Step;
 use crate::stored_file::{FileKind, StoredFile};
+use crate::warning::{self, Warning};
 use crate::webhook::Webhook;
 use encoding::{Stored, Wire};
 use private_env::PrivateEnv;
@@ -135,6 +136,8 @@ extensions! {
     OriginalNumber original_number: Option<u64>, level crate::numbering::LEVEL, cached false;
     /// Inputs that retries have laid over a folder of the job, the newest last.
     Overlays overlays: Vec<String>, level 3, cached false, as "files";
+    /// What admission has noticed about the result that the job will have.
+    Warnings warnings: Vec<Warning>, level warning::LEVEL, cached false;
     /// Any text.
     [feature "next-level"]
     Note note: Option<String>, level crate::LEVEL, cached false;
@@ -236,6 +239,7 @@ impl JobExtensions {
             + client_env
             + self.private_env.as_ref().map_or(0, PrivateEnv::bytes)
             + stored
+            + warning::weight_bytes(&self.warnings)
             + file_metadata::weight_bytes(&self.file_metadata)
             + self.pipeline_bytes()
             + self.image.iter().chain(&self.secrets).map(|name| name.len() + 24).sum::<usize>()

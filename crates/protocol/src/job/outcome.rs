@@ -13,6 +13,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::file_metadata::{self, FileMetadata};
 use crate::job::states::{AttemptEnd, FailureReason};
 use crate::stored_file::{self, StoredFile};
+use crate::warning::{self, Warning};
 
 /// Key in `files` for the names of files that the program left in its folder and that the job had not named as
 /// outputs. The slash makes it an invalid file name, so it cannot collide. Earlier versions treat it as a file.
@@ -62,6 +63,8 @@ pub struct Outcome {
     pub stored_files: Vec<StoredFile>,
     /// Modes and times of the output files and folders, by name.
     pub file_metadata: BTreeMap<String, FileMetadata>,
+    /// What the executor has noticed.
+    pub warnings: Vec<Warning>,
 }
 
 impl Outcome {
@@ -72,12 +75,16 @@ impl Outcome {
         let files = files + self.stored_files.iter().map(StoredFile::weight_bytes).sum::<usize>();
         let files = files + file_metadata::weight_bytes(&self.file_metadata);
         let runs = size_of_val(self.stderr_runs.as_slice());
+        let files = files + warning::weight_bytes(&self.warnings);
         self.output.len() + self.stderr.len() + self.error.as_ref().map_or(0, String::len) + files + runs
     }
 
     /// The lowest level of a cluster at which this outcome may be written or sent ([`crate::level`]).
     #[must_use]
     pub fn level(&self) -> u16 {
+        if !self.warnings.is_empty() {
+            return warning::LEVEL;
+        }
         if !self.file_metadata.is_empty() {
             return file_metadata::LEVEL;
         }
@@ -88,6 +95,9 @@ impl Outcome {
     /// Leaves out what a cluster of this level does not know. No node stores files before the level allows it.
     #[must_use]
     pub fn for_level(mut self, level: u16) -> Self {
+        if level < warning::LEVEL {
+            self.warnings.clear();
+        }
         if level < file_metadata::LEVEL {
             file_metadata::clear(&mut self.file_metadata, &mut self.stored_files);
         }
@@ -123,6 +133,7 @@ impl Outcome {
             stderr_runs: Vec::new(),
             stored_files: Vec::new(),
             file_metadata: BTreeMap::new(),
+            warnings: Vec::new(),
         }
     }
 
@@ -165,6 +176,7 @@ enum OutcomeExtension {
     StderrRuns(Vec<StderrRun>),
     StoredFiles(Vec<StoredFile>),
     FileMetadata(BTreeMap<String, FileMetadata>),
+    Warnings(Vec<Warning>),
 }
 
 impl Serialize for Outcome {
@@ -185,10 +197,16 @@ impl Serialize for Outcome {
             stderr_runs,
             stored_files,
             file_metadata,
+            warnings,
         } = self;
         // Postcard encodes a tuple like a structure.
         let first = (end, output, output_bytes, truncated, stderr, exit_code, signal, error, cpu_ms);
-        if files.is_empty() && stderr_runs.is_empty() && stored_files.is_empty() && file_metadata.is_empty() {
+        if files.is_empty()
+            && stderr_runs.is_empty()
+            && stored_files.is_empty()
+            && file_metadata.is_empty()
+            && warnings.is_empty()
+        {
             // Encoded as an option, not as the variant with the same bytes: the ledger's digest distinguishes them.
             return (first, memory_peak_bytes).serialize(serializer);
         }
@@ -198,7 +216,8 @@ impl Serialize for Outcome {
         let stored = (!stored_files.is_empty()).then(|| OutcomeExtension::StoredFiles(stored_files.clone()));
         let metadata =
             (!file_metadata.is_empty()).then(|| OutcomeExtension::FileMetadata(file_metadata.clone()));
-        let extensions = [peak, files, runs, stored, metadata].into_iter().flatten().collect();
+        let warnings = (!warnings.is_empty()).then(|| OutcomeExtension::Warnings(warnings.clone()));
+        let extensions = [peak, files, runs, stored, metadata, warnings].into_iter().flatten().collect();
         (first, OutcomeTail::Extensions(extensions)).serialize(serializer)
     }
 }
@@ -209,6 +228,7 @@ impl<'de> Deserialize<'de> for Outcome {
             Deserialize::deserialize(deserializer)?;
         let (mut memory_peak_bytes, mut files, mut stderr_runs) = (None, BTreeMap::new(), Vec::new());
         let (mut stored_files, mut file_metadata) = (Vec::new(), BTreeMap::new());
+        let mut warnings = Vec::new();
         match last {
             OutcomeTail::Nothing => {}
             OutcomeTail::MemoryPeak(peak) => memory_peak_bytes = Some(peak),
@@ -220,6 +240,7 @@ impl<'de> Deserialize<'de> for Outcome {
                         OutcomeExtension::StderrRuns(runs) => stderr_runs = runs,
                         OutcomeExtension::StoredFiles(stored) => stored_files = stored,
                         OutcomeExtension::FileMetadata(read) => file_metadata = read,
+                        OutcomeExtension::Warnings(read) => warnings = read,
                     }
                 }
             }
@@ -239,6 +260,7 @@ impl<'de> Deserialize<'de> for Outcome {
             stderr_runs,
             stored_files,
             file_metadata,
+            warnings,
         })
     }
 }
@@ -328,5 +350,16 @@ mod tests {
         assert_eq!(codec::decode(&bytes), Ok(given.clone()));
         assert_eq!((plain.level(), given.level()), (0, 2));
         assert_eq!((given.clone().for_level(1), given.clone().for_level(2)), (plain, given));
+    }
+
+    #[test]
+    fn warnings_keep_their_bytes_and_are_left_out_below_their_level() {
+        let warnings = vec![Warning { code: "c".into(), text: "t".into() }];
+        let given = Outcome { warnings, ..outcome(None) };
+        let bytes = crate::codec::encode(&given);
+        assert!(bytes.ends_with(&[2, 1, 5, 1, 1, b'c', 1, b't']), "{bytes:?}");
+        assert_eq!(crate::codec::decode::<Outcome>(&bytes).unwrap(), given);
+        assert_eq!(given.clone().for_level(4), given);
+        assert_eq!(given.for_level(3), outcome(None));
     }
 }

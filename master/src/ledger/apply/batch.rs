@@ -107,10 +107,11 @@ impl EntryApplier<'_> {
         let mut replaced: Vec<Option<JobId>> =
             round.jobs.specs.iter().map(|spec| spec.extensions.retry_of).collect();
         let last = if round.has_final { replaced.pop() } else { None };
+        let may_repeat = self.ledger.level() >= protocol::level::FINAL_AGAIN_LEVEL;
         let is_last = |old: Option<JobId>| {
-            record
-                .final_job
-                .is_some_and(|last| Some(last.job) == old && last.end != Some(JobState::Succeeded))
+            record.final_job.is_some_and(|last| {
+                Some(last.job) == old && (may_repeat || last.end != Some(JobState::Succeeded))
+            })
         };
         let items: BTreeSet<JobId> = replaced.iter().flatten().copied().collect();
         let fits = record.round == ended

@@ -1,0 +1,129 @@
+//! Warnings: something was done that is probably not what the user meant. The manual lists them in `docs/warnings.md`.
+
+use alloc::string::{String, ToString};
+
+use serde::{Deserialize, Serialize};
+
+/// From this level of the cluster on, jobs and results are stored with their warnings ([`crate::level`]).
+pub const LEVEL: u16 = 4;
+
+/// A warning as it is stored. Its code is text, so that a node can pass on one that only a newer node knows.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Warning {
+    /// The name of a [`WarningCode`].
+    pub code: String,
+    /// Names the thing and the remedy.
+    pub text: String,
+}
+
+/// Approximate size of these warnings in memory and in the log.
+#[must_use]
+pub fn weight_bytes(warnings: &[Warning]) -> usize {
+    warnings.iter().map(|warning| warning.code.len() + warning.text.len() + size_of::<Warning>()).sum()
+}
+
+macro_rules! codes {
+    ($($(#[$doc:meta])* $variant:ident $name:literal,)*) => {
+        /// What a warning is about. Users silence warnings by these names, so a released one must not change.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum WarningCode {
+            $($(#[$doc])* $variant,)*
+        }
+
+        impl WarningCode {
+            /// The names of all codes.
+            pub const NAMES: &[&str] = &[$($name),*];
+        }
+    };
+}
+
+codes! {
+    /// No present node could run the job, or a schedule could make none.
+    Unsatisfiable "unsatisfiable",
+    /// A built-in class gets files, which it does not read.
+    FilesIgnored "files-ignored",
+    /// An earlier result answers a job whose `workdir` was not compared.
+    CacheWorkdir "cache-workdir",
+    /// An earlier result was made in another environment of Python.
+    CacheEnvironment "cache-environment",
+    /// A retry starts although the job that it was to wait for has not succeeded.
+    RetryWithoutParent "retry-without-parent",
+    /// After a retry with changes, the results of a batch come from two versions.
+    MixedResults "mixed-results",
+    /// The final job of a batch has succeeded without the results that are retried.
+    StaleFinal "stale-final",
+    /// A requeued job has no folder in which a checkpoint would stay.
+    RequeueLosesFiles "requeue-loses-files",
+    /// A job of a schedule is made by hand while the previous one is open.
+    ScheduleOverlap "schedule-overlap",
+    /// A schedule skips its times, because its previous job does not end.
+    ScheduleSkipped "schedule-skipped",
+    /// A job printed nothing and kept no file, and the files that it wrote are deleted.
+    FilesDiscarded "files-discarded",
+    /// Processes were killed that the program had left running.
+    ProcessesKilled "processes-killed",
+    /// The node lacks the interpreter that a script names.
+    InterpreterMissing "interpreter-missing",
+    /// The node lacks the user's environment of Python.
+    EnvironmentMissing "environment-missing",
+    /// A job succeeded in a `workdir` in which a failed attempt had run before.
+    RepeatedInWorkdir "repeated-in-workdir",
+    /// A folder among the inputs has a file that usually holds passwords or keys.
+    SecretFile "secret-file",
+    /// A link leads out of its folder.
+    LinkOutside "link-outside",
+    /// Sockets, pipes and devices are not sent.
+    SpecialFile "special-file",
+    /// An earlier result answers a job with a link whose target was not compared.
+    CacheLink "cache-link",
+    /// A retry gets an input as it was before an edit.
+    OldInput "old-input",
+    /// An input has another name in the job's folder.
+    InputRenamed "input-renamed",
+    /// An input was edited while its job ran.
+    InputChanged "input-changed",
+    /// A local file was renamed, because a result takes its place.
+    LocalFileKept "local-file-kept",
+    /// Modes and times of files are not kept.
+    FileMetadata "file-metadata",
+    /// A program that would read standard input does not get it.
+    StdinNotPassed "stdin-not-passed",
+    /// The name of a file is taken for a script, or a script for the name of a program.
+    ScriptText "script-text",
+    /// Something looks like a placeholder, and is not replaced.
+    Placeholder "placeholder",
+    /// A row or cell of a table of parameters looks wrong.
+    TableCell "table-cell",
+    /// A name selects jobs of several batches.
+    SeveralBatches "several-batches",
+    /// A list has more items than are printed.
+    ListCut "list-cut",
+    /// A result, or a part of it, is not there.
+    ResultMissing "result-missing",
+    /// A table has rows of jobs that did not succeed.
+    FailedResults "failed-results",
+    /// A chat would lose the messages of a webhook.
+    WebhookForm "webhook-form",
+    /// A crontab and its schedules differ.
+    Crontab "crontab",
+    /// An option of Slurm has no effect.
+    IgnoredOption "ignored-option",
+    /// Jobs of an invited person are not isolated.
+    NoIsolation "no-isolation",
+    /// The message of a failed job may be deleted.
+    NoDeadLetters "no-dead-letters",
+}
+
+impl WarningCode {
+    /// The name that users see.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        Self::NAMES[self as usize]
+    }
+
+    /// A warning with this code.
+    #[must_use]
+    pub fn with(self, text: impl Into<String>) -> Warning {
+        Warning { code: self.name().to_string(), text: text.into() }
+    }
+}
