@@ -36,6 +36,7 @@ pub(crate) mod retention;
 mod roster;
 pub(crate) mod settings;
 mod slot_usage;
+mod stopping;
 mod summary;
 pub(crate) mod voters;
 
@@ -66,6 +67,7 @@ use requests::attempt_of;
 use reservation::Reservations;
 use roster::{BusySlot, RosterNode};
 use settings::MasterSettings;
+use stopping::StoppingParents;
 use voters::VoterPlanner;
 
 /// An output of the leader, for its driver.
@@ -142,6 +144,7 @@ pub struct Master {
     pub(crate) calendar: CalendarClock,
     pub(crate) delayed_jobs: DelayedJobs,
     pub(crate) due_slots: DueSlots,
+    pub(crate) stopping: StoppingParents,
     pub(crate) calls: CallState,
     pub(crate) key_limiter: KeyLimiter,
     /// Commands for the next entries, in order. `waiting_bytes` is their approximate size.
@@ -224,6 +227,7 @@ impl Master {
             calendar: CalendarClock::default(),
             delayed_jobs: DelayedJobs::default(),
             due_slots: DueSlots::default(),
+            stopping: StoppingParents::default(),
             calls: CallState::default(),
             key_limiter: KeyLimiter::default(),
             waiting: VecDeque::new(),
@@ -322,6 +326,7 @@ impl Master {
         self.follow_voters_clocks();
         self.propose_announcement(ledger);
         self.propose_due(ledger);
+        self.check_stopping(ledger);
         self.release_held_back();
         self.requeue_too_early(ledger);
         self.propose_forget(ledger);

@@ -20,6 +20,10 @@ impl Master {
             // A submitter may have reached its limit of running jobs, or be below it again.
             self.queue.wake();
         }
+        let is_cancel = |effect: &Effect| matches!(effect, Effect::Fact(fact) if matches!(fact.kind, FactKind::Cancelled { .. }));
+        if effects.iter().any(is_cancel) {
+            self.stopping.invalidate();
+        }
         for effect in effects {
             match effect {
                 Effect::Fact(fact) => self.on_fact(ledger, fact),
@@ -206,7 +210,8 @@ impl Master {
         }
         match state {
             Some(JobState::Queued) if !stored.is_some_and(|stored| stored.spec().extensions.held) => {
-                if !self.planned.contains_key(&id) {
+                let waits = stored.is_some_and(|stored| self.waits_for_stop(ledger, id, stored.spec()));
+                if !waits && !self.planned.contains_key(&id) {
                     self.queue.insert(ledger, id);
                 }
             }

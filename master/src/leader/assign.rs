@@ -11,6 +11,7 @@ use protocol::{
 use crate::leader::feasibility::excluded_nodes;
 use crate::leader::placement::{Policy, RunsJobs, choose, could_ever, may_overflow, others_could};
 use crate::leader::roster::{BusySlot, PrefetchLimit, RosterNode};
+use crate::leader::stopping::unsuccessful_parents;
 use crate::leader::{Action, Master, PendingAssign};
 use crate::ledger::Ledger;
 use crate::limits::{
@@ -96,7 +97,10 @@ impl Master {
                 None => drop(self.undecided.insert(job)),
             }
         }
-        self.queue.add_arriving(job, spec, self.now_ms);
+        // Whether a parent is still being stopped is decided when the job is in the ledger.
+        if unsuccessful_parents(ledger, spec).next().is_none() {
+            self.queue.add_arriving(job, spec, self.now_ms);
+        }
         None
     }
 

@@ -46,5 +46,6 @@ mod shortage;
 mod snapshots;
 mod spares;
 mod start_times;
+mod stopping;
 mod usage;
 mod webhooks;

@@ -15,6 +15,7 @@ use super::{
 use crate::leader::feasibility::excluded_nodes;
 use crate::leader::reserved::ReservedResources;
 use crate::leader::roster::{attached_free, pools_free};
+use crate::leader::stopping::unsuccessful_parents;
 use crate::ledger::Ledger;
 use crate::ledger::key_usage::held_back_text;
 use crate::limits::OVERFLOW_AFTER_MS;
@@ -155,9 +156,16 @@ fn state_text(
         (JobState::Running, Some(node)) => explain_text::running_text(job, node, assessments, cluster),
         (JobState::Queued, Some(node)) => {
             // The ledger no longer counts a cancelled attempt, but it keeps its resources until it has stopped.
-            let held = cluster.roster.iter().find(|one| one.id == node).map_or(0, |one| one.running as usize);
-            let is_stopping = held > ledger.attempts_on(node).count();
-            let or = if is_stopping { ", or for a job that is being stopped there" } else { "" };
+            let is_stopping =
+                |one: &&NodeLoad| one.alive && one.running as usize > ledger.attempts_on(one.id).count();
+            let stopping: Vec<NodeId> = cluster.roster.iter().filter(is_stopping).map(|one| one.id).collect();
+            let or = match unsuccessful_parents(ledger, &job.spec).next() {
+                Some(_) if !stopping.is_empty() => {
+                    ", or for the processes of a cancelled job before it to end"
+                }
+                _ if stopping.contains(&node) => ", or for a job that is being stopped there",
+                _ => "",
+            };
             format!("could start on {} now, and waits for its turn{or}", (cluster.name)(node))
         }
         (JobState::Queued, None) if cluster.leader.is_none() => {
