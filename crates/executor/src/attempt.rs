@@ -5,3 +5,4 @@ pub(crate) mod command;
 pub(crate) mod no_outcome;
 pub(crate) mod program;
 pub(crate) mod running;
+pub(crate) mod warnings;

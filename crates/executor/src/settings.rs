@@ -38,10 +38,13 @@ pub struct ExecutorSettings {
     pub isolation: IsolationSettings,
     /// Countable resources of this node, in thousandths of a unit.
     pub resources: BTreeMap<String, u64>,
-    /// Folder for the attempts' folders and the records of running supervisors. No other process may use it.
+    /// Folder for the attempts' folders and the records of running supervisors. No other process may use it. It lies
+    /// directly in the node's data folder.
     pub scratch: PathBuf,
     /// This program's executable, which is started as `EXE keeper`.
     pub supervisor: PathBuf,
     /// Has large input files, and takes large output files. Without it, jobs with such files fail.
     pub files: Option<file_store::FileStore>,
+    /// The node is ephemeral: its programs may get the signal that ends it.
+    pub is_ephemeral: bool,
 }

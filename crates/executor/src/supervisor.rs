@@ -7,7 +7,7 @@
 //! ```
 //! It is a separate process so that it survives a `kill -9` of the node. A parent-death signal would not be enough, because
 //! grandchildren do not inherit it. It has one thread. The node decides about time limits, so the only timers here are the
-//! grace period and the memory measurement.
+//! grace period, the memory measurement and short waits at a program's end.
 
 mod connection;
 mod direct;
@@ -180,37 +180,48 @@ impl Supervisor {
                     exit,
                     is_folder_clean: self.folder.is_reusable(has_script),
                     is_reusable: is_small,
+                    killed: None,
                 });
             }
         };
         let kill_grace = start.options.kill_grace_ms.map(Duration::from_millis);
+        let is_ephemeral = start.options.is_ephemeral;
         drop(start);
         let measured_bytes = if cgroup.is_some() { 0 } else { limit_bytes };
         let meter = MemoryMeter::new(measured_bytes, Instant::now());
         let mut program = WatchedProgram::new(pid, self.starts, meter, kill_grace, &mut self.server);
         program.launch = launch;
-        let ended = program.watch(&mut self.node);
+        let has_ended = program.watch(&mut self.node).is_ok_and(|end| end == WatchEnd::Ended);
         program.note_cpu_time();
+        let signal_wait = is_ephemeral.then(|| program.signal_wait());
+        let killed = if has_ended { program.left_running(&self.node) } else { None };
         cgroup.iter().for_each(AttemptCgroup::kill);
         // Runs even after an error of `watch`, so that no process remains.
         let left = program.kill_remaining(&self.node);
-        let mut killed_in_cgroup = false;
-        if let Some(cgroup) = cgroup {
-            if cgroup.has_reached_limit() {
-                program.memory = Some(MemoryKill::Limit { bytes: limit_bytes });
-            }
-            killed_in_cgroup = cgroup.has_killed();
-            cgroup.remove();
+        let killed_in_cgroup = cgroup.is_some_and(|cgroup| end_cgroup(&cgroup, &mut program, limit_bytes));
+        if let Some(wait) = signal_wait {
+            program.doubt_success(&self.node, wait);
         }
         let kernel_killed = || killed_in_cgroup || self.oom_kills.has_killed();
-        let is_reusable = is_small && !left && ended.is_ok_and(|end| end == WatchEnd::Ended);
+        let is_reusable = is_small && !left && has_ended && !self.node.was_signalled();
         Ok(AttemptReport {
             exit: exit_report(&mut program, left, limit_bytes, kernel_killed),
             // Without its node, the supervisor changes nothing on disk.
             is_folder_clean: is_reusable && self.folder.is_reusable(has_script),
             is_reusable,
+            killed,
         })
     }
+}
+
+/// Removes the cgroup of an ended program, and notes if that has reached its limit. Returns true if the kernel has killed a process in it.
+fn end_cgroup(cgroup: &AttemptCgroup, program: &mut WatchedProgram<'_>, limit_bytes: u64) -> bool {
+    if cgroup.has_reached_limit() {
+        program.memory = Some(MemoryKill::Limit { bytes: limit_bytes });
+    }
+    let has_killed = cgroup.has_killed();
+    cgroup.remove();
+    has_killed
 }
 
 fn not_started(start: &ProgramStart, error: &std::io::Error) -> ExitReport {

@@ -14,6 +14,8 @@ pub const MEASURED_PROCESSES: usize = 10_000;
 pub struct ProcStat {
     /// True if the process has exited but is not reaped yet.
     pub zombie: bool,
+    /// True if it runs, or waits for a processor or a disk. False if it sleeps until some event.
+    pub is_busy: bool,
     /// Pid of the parent.
     pub parent: i32,
     /// Process group.
@@ -41,6 +43,7 @@ fn parse(line: &str) -> Option<ProcStat> {
     let id = |at: usize| fields.get(at)?.parse::<i32>().ok();
     Some(ProcStat {
         zombie: *fields.first()? == "Z",
+        is_busy: matches!(*fields.first()?, "R" | "D"),
         parent: id(1)?,
         group: id(2)?,
         session: id(3)?,
@@ -48,6 +51,19 @@ fn parse(line: &str) -> Option<ProcStat> {
         ended_children_ticks: number(13)?.saturating_add(number(14)?),
         start_ticks: number(19)?,
     })
+}
+
+/// Reads the name of a process: the first 15 bytes of its program's name.
+pub fn name(proc: &Path, pid: i32) -> Option<String> {
+    let name = fs::read(proc.join(pid.to_string()).join("comm")).ok()?;
+    Some(String::from_utf8_lossy(&name).trim_end().to_owned())
+}
+
+/// Whether a process has a handler for this signal. The kernel knows that until the process is reaped.
+pub fn catches_signal(proc: &Path, pid: i32, signal: i32) -> bool {
+    let Ok(status) = fs::read_to_string(proc.join(pid.to_string()).join("status")) else { return false };
+    let Some(mask) = status.lines().find_map(|line| line.strip_prefix("SigCgt:")) else { return false };
+    u64::from_str_radix(mask.trim(), 16).is_ok_and(|mask| mask & (1 << (signal - 1)) != 0)
 }
 
 /// Reads the proportional size from `smaps_rollup`, where each process has its part of shared pages.

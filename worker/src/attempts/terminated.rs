@@ -3,6 +3,7 @@
 //!
 //! A failure by exit code or signal is therefore held back for [`RESEND_MS`]. If the shutdown begins in that time, or began less than
 //! that before, the attempt goes back to the leader and does not count. Later in the shutdown that holds only for ends by a signal.
+//! An exit with 0 arrives here as an end by a signal if the program's supervisor has got the signal too.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;

@@ -5,18 +5,21 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use bytes::Bytes;
-use protocol::{AttemptRef, JobSpec};
+use protocol::{AttemptRef, JobSpec, Warning};
 use serde::{Deserialize, Serialize};
 use system::open_files;
 
+use super::warnings::{environment_missing, interpreter_missing, runs_python};
 use crate::launcher::{Sandbox, resolved};
 use crate::process::control::{StartOptions, StartRequest};
 use crate::process::login_env;
-use crate::process::search::{OWN_PROGRAM, find_program, is_program, search_path};
+use crate::process::search::{OWN_PROGRAM, find_program, is_folder, is_program, search_path};
 use crate::settings::{ExecutorSettings, SCRIPTS, SHELL};
 
 /// After `#!`, this names the node's own program, whose path a client cannot know.
 const OWN_NAME: &str = "understudy";
+/// The home folder of the user that the package creates. It is meant for the data of nodes alone.
+const SERVICE_HOME: &str = "/var/lib/understudy";
 
 /// Program to run, with the settings of its class.
 #[derive(Debug)]
@@ -30,6 +33,8 @@ pub(crate) struct ProgramSpec {
     pub(crate) given: Vec<String>,
     /// Takes large output files.
     pub(crate) store: Option<file_store::FileStore>,
+    /// For the result. A handover does not keep them.
+    pub(crate) warnings: Vec<Warning>,
 }
 
 /// Time limits of a program.
@@ -77,6 +82,7 @@ impl ExecutorSettings {
             }
             None => self.script(spec, &folders, sandbox.as_mut())?,
         };
+        let warnings = substitutions(spec, &base, &folders, sandbox.as_ref());
         let class_memory_bytes = class.and_then(|class| class.memory_bytes).unwrap_or(0);
         let request = StartRequest {
             env,
@@ -96,14 +102,14 @@ impl ExecutorSettings {
             // The warm interpreter is outside the sandbox.
             preload: crate::process::preload::key(spec, &request).filter(|_| sandbox.is_none()),
             sandbox,
+            is_ephemeral: self.is_ephemeral,
         };
         let timeout_ms = spec.timeout_ms.or(class.and_then(|class| class.timeout_ms));
         let limits = ProgramLimits { timeout_ms, quiet_ms: spec.extensions.quiet_limit_ms };
-        let (given, store) = (
-            spec.extensions.files.keys().cloned().collect(),
-            self.files.clone().filter(|store| store.is_enabled()),
-        );
-        Some(ProgramSpec { request, options, limits, outputs: spec.extensions.outputs.clone(), given, store })
+        let given = spec.extensions.files.keys().cloned().collect();
+        let store = self.files.clone().filter(|store| store.is_enabled());
+        let outputs = spec.extensions.outputs.clone();
+        Some(ProgramSpec { request, options, limits, outputs, given, store, warnings })
     }
 
     /// Returns the variables that the job's own ones override: those of the node, and of the user's environment. `folders` come first
@@ -163,6 +169,35 @@ impl ExecutorSettings {
             StartRequest { program, args, stdin, script: Some(script.text), ..StartRequest::default() };
         Some((request, script.first_arg))
     }
+}
+
+/// Warns of what the job asks for and this node replaces by its own. `folders` are those of [`client_programs`].
+fn substitutions(
+    spec: &JobSpec,
+    request: &StartRequest,
+    folders: &[String],
+    sandbox: Option<&Sandbox>,
+) -> Vec<Warning> {
+    let mut warnings = Vec::new();
+    // An image brings its own programs.
+    if sandbox.is_some_and(Sandbox::has_image) {
+        return warnings;
+    }
+    if let Some((named, _)) = request.script.as_ref().and_then(first_line)
+        && let Some((_, usual)) = SCRIPTS.iter().find(|(class, _)| *class == spec.class)
+    {
+        warnings.extend(interpreter_missing(&named, &request.program, usual));
+    }
+    if let Some(programs) = folders.first().filter(|_| runs_python(spec)) {
+        let is_there = match sandbox {
+            Some(sandbox) => sandbox.has_program(&format!("{programs}/python3")),
+            None => is_folder(programs),
+        };
+        if !is_there {
+            warnings.push(environment_missing(programs));
+        }
+    }
+    warnings
 }
 
 /// The job's `workdir` without links, since none is followed when its outputs are read.
@@ -230,12 +265,22 @@ fn client_programs(spec: &JobSpec) -> Vec<String> {
     folders.map(|folder| format!("{}/bin", folder.trim_end_matches('/'))).collect()
 }
 
-/// Returns the home folder of the user that the node runs as. `None` if it contains the node's data, which programs should not
-/// find by chance. `scratch` is a part of that.
-pub(crate) fn node_home(scratch: &Path) -> Option<String> {
+/// Returns the home folder of the user that the node runs as. `None` if that user has no real one.
+fn node_home(scratch: &Path) -> Option<String> {
     let home = std::env::home_dir()?;
-    let (real_home, scratch) = (home.canonicalize().ok()?, scratch.canonicalize().ok()?);
-    home.into_os_string().into_string().ok().filter(|_| !scratch.starts_with(real_home))
+    let real_home = home.canonicalize().ok()?;
+    let data = scratch.parent()?.canonicalize().ok()?;
+    if !is_real_home(&real_home, &data) {
+        return None;
+    }
+    home.into_os_string().into_string().ok()
+}
+
+/// Whether programs may have this folder as `HOME`. The data folder may lie below it, as after `init`, but programs should not
+/// write among the node's own files.
+pub(crate) fn is_real_home(home: &Path, data: &Path) -> bool {
+    let is_for_data = home == Path::new("/") || home == Path::new(SERVICE_HOME);
+    !(home.starts_with(data) || (is_for_data && data.starts_with(home)))
 }
 
 /// Returns true for variables of language, time zone and proxies. Without them, programs print wrong times or reach no network.

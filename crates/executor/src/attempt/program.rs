@@ -12,6 +12,7 @@ use tokio::net::unix::pipe;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::builtin::{silence_error, timeout_text};
+use super::warnings::processes_killed;
 use crate::attempt::command::{ProgramLimits, ProgramSpec};
 use crate::attempt::no_outcome::{NoOutcome, NotStarted, without_supervisor};
 use crate::attempt::running::{CANCELLED, RunningAttempt, StopLevel};
@@ -77,7 +78,7 @@ pub(crate) async fn run(
     held: Held,
     begin_storing: impl FnOnce() -> bool,
 ) -> Result<Outcome, NoOutcome> {
-    let ProgramSpec { request, options, limits, outputs, given, store } = program;
+    let ProgramSpec { request, options, limits, outputs, given, store, warnings } = program;
     let message = match control::start_message(&request, &options) {
         Ok(message) => message,
         Err(error) => return Ok(Outcome::failure(FailureReason::Exit, error.to_string())),
@@ -90,7 +91,10 @@ pub(crate) async fn run(
     let (supervisor, pipes) = started.map_err(|error| lacks(without_supervisor(&error)))?;
     let times = ProgramTimes { began: Moment::now(), limits, grace, terminated: None };
     *held.capture.meter.lock() = Some(UsageMeter::new(supervisor.pid(), times.began));
-    StartedProgram { supervisor, pipes, times, files, held }.run(supervisors, running, begin_storing).await
+    let started = StartedProgram { supervisor, pipes, times, files, held };
+    let mut outcome = started.run(supervisors, running, begin_storing).await?;
+    outcome.warnings.extend(warnings);
+    Ok(outcome)
 }
 
 fn lacks(what: String) -> NoOutcome {
@@ -133,6 +137,7 @@ impl StartedProgram {
             (!files.names.is_empty(), times.terminated.map(|(reason, _)| reason));
         let is_folder_clean = report.as_ref().is_some_and(|report| report.is_folder_clean);
         let is_reusable = report.as_ref().is_some_and(|report| report.is_reusable);
+        let killed = report.as_ref().and_then(|report| report.killed.as_ref()).map(processes_killed);
         let result = match report.map(|report| report.exit) {
             Some(ExitReport::Lacks { what }) => Err(lacks(what)),
             Some(ExitReport::Ended { memory: Some(MemoryKill::Kernel), .. }) if kill_reason.is_none() => {
@@ -146,8 +151,9 @@ impl StartedProgram {
                 {
                     *memory_peak_bytes = 0;
                 }
-                let outcome =
+                let mut outcome =
                     outcome(exit, kill_reason, times.limits, &held.capture, usage.memory_peak_bytes);
+                outcome.warnings.extend(killed);
                 Ok(files.add_to(outcome, (supervisor.work(), is_folder_clean), running, &held.capture).await)
             }
         };

@@ -10,6 +10,8 @@ mod limits;
 mod reuse;
 mod scripts;
 mod surroundings;
+mod terminated;
+mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -99,6 +101,11 @@ impl Fixture {
         classes: BTreeMap<String, ProgramClass>,
         handover: Option<super::ExecutorHandover>,
     ) -> Self {
+        Self::with_settings(settings(scratch, classes), handover)
+    }
+
+    fn with_settings(settings: ExecutorSettings, handover: Option<super::ExecutorHandover>) -> Self {
+        let scratch = settings.scratch.clone();
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
         let (outputs, (sender, outcomes)) = (AttemptOutputs::default(), channel());
@@ -109,15 +116,9 @@ impl Fixture {
             }
             other => panic!("{other:?}"),
         };
-        let executor = Executor::start(
-            runtime.handle().clone(),
-            settings(scratch, classes),
-            outputs.clone(),
-            handover,
-            on_event,
-        )
-        .unwrap();
-        Self { executor, outputs, outcomes, runtime, scratch: scratch.to_path_buf() }
+        let executor =
+            Executor::start(runtime.handle().clone(), settings, outputs.clone(), handover, on_event).unwrap();
+        Self { executor, outputs, outcomes, runtime, scratch }
     }
 
     /// Runs a job to its end and checks that it left nothing on disk.
@@ -171,6 +172,7 @@ fn settings(scratch: &Path, classes: BTreeMap<String, ProgramClass>) -> Executor
         secrets_key_file: None,
         isolation: crate::IsolationSettings::default(),
         files: None,
+        is_ephemeral: false,
         allow,
         classes,
         inherit_env: vec!["CARGO_MANIFEST_D*".to_owned()],

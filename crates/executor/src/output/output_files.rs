@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use crate::attempt::running::{CANCELLED, RunningAttempt, StopLevel};
+use crate::attempt::warnings::files_discarded;
 use crate::inputs::input_files::has_room;
 use crate::output::OutputCapture;
 use crate::output::output_names::{self, unreadable};
@@ -93,6 +94,7 @@ impl ExpectedFiles {
         // Other jobs may still run in a `workdir`, and the node can read more than an isolated one.
         let (folder, can_store) = (workdir.map_or_else(|| Tree::from(&work), Tree::guarded), store.is_some());
         let own = folder.clone();
+        let has_no_result = names.is_empty() && outcome.output.is_empty();
         let collected =
             CancelFlag::run(move |_| Ok(collect(&own, &names, is_own.then_some(&given), can_store))).await;
         let Collected { inline, to_store, metadata, left_behind, mut error } =
@@ -116,7 +118,12 @@ impl ExpectedFiles {
             Some(error) => {
                 Outcome { end: AttemptEnd::Failure(FailureReason::Exit), error: Some(error), ..outcome }
             }
-            None => outcome.with_left_behind(&left_behind),
+            None => {
+                if has_no_result {
+                    outcome.warnings.extend(files_discarded(&left_behind));
+                }
+                outcome.with_left_behind(&left_behind)
+            }
         }
     }
 }

@@ -70,6 +70,8 @@ pub(crate) struct StartOptions {
     pub(crate) preload: Option<PreloadKey>,
     /// Set if the program must be isolated.
     pub(crate) sandbox: Option<Sandbox>,
+    /// True if an exit with 0 does not count when the supervisor gets a signal to stop at about the same time.
+    pub(crate) is_ephemeral: bool,
 }
 
 /// Name of the program's folder within the attempt's folder.
@@ -113,6 +115,16 @@ pub(crate) struct AttemptReport {
     pub(crate) is_folder_clean: bool,
     /// True if the supervisor is ready for the next attempt. Otherwise it exits.
     pub(crate) is_reusable: bool,
+    /// What the program had left running. A supervisor of version 0.4.0 does not send this field.
+    pub(crate) killed: Option<KilledProcesses>,
+}
+
+/// The processes that still ran when their program had exited.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct KilledProcesses {
+    pub(crate) count: u64,
+    /// The name of the first one.
+    pub(crate) name: String,
 }
 
 /// Result of an attempt. The supervisor sends it after it has killed all remaining processes.
@@ -212,6 +224,12 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
     postcard::from_bytes(body).map_err(Error::other)
 }
 
+/// Decodes a report, also that of an older supervisor that the node has taken over in a restart.
+pub(crate) fn parse_report(body: &[u8]) -> Result<AttemptReport> {
+    // A zero is `None` for the field that such a report lacks. After a whole report, it is not read.
+    parse(&[body, &[0]].concat())
+}
+
 /// Waits for the start request of a node that starts one supervisor for each attempt.
 pub(crate) fn receive_start(from: &mut impl Read) -> Result<(StartRequest, StartOptions)> {
     parse_start(&receive_body(from)?)
@@ -244,6 +262,16 @@ mod tests {
         assert_eq!(receive(&bytes).unwrap(), report);
         assert!(receive(&bytes[..bytes.len() - 1]).is_err());
         assert!(receive(&[255_u8; 64]).is_err());
+    }
+
+    #[test]
+    fn the_report_of_an_earlier_version_names_no_killed_processes() {
+        let exit = || ExitReport::NotStarted { error: "no such file".into() };
+        let mut report =
+            AttemptReport { exit: exit(), is_folder_clean: true, is_reusable: true, killed: None };
+        assert_eq!(parse_report(&postcard::to_allocvec(&(exit(), true, true)).unwrap()).unwrap(), report);
+        report.killed = Some(KilledProcesses { count: 2, name: "work".into() });
+        assert_eq!(parse_report(&postcard::to_allocvec(&report).unwrap()).unwrap(), report);
     }
 
     #[test]

@@ -334,7 +334,7 @@ impl Supervisor {
     /// Returns the report, if it has arrived.
     pub(crate) fn take_report(&mut self) -> Option<AttemptReport> {
         let received = std::mem::take(&mut self.received);
-        control::parse(control::framed(&received).ok()??).ok()
+        control::parse_report(control::framed(&received).ok()??).ok()
     }
 
     /// Asks the supervisor to send TERM, and KILL after the grace period.

@@ -1,8 +1,10 @@
 //! Messages from the node to its supervisor, and signals to the supervisor process.
 
+use std::cell::Cell;
 use std::io::{Error, ErrorKind, Read, Result, Write};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixStream;
+use std::time::{Duration, Instant};
 
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -46,6 +48,8 @@ pub(super) struct NodeConnection {
     signals: SignalFd,
     is_pooled: bool,
     has_started: bool,
+    /// A signal has asked the supervisor to stop.
+    was_signalled: Cell<bool>,
 }
 
 impl NodeConnection {
@@ -58,7 +62,7 @@ impl NodeConnection {
         }
         mask.thread_block()?;
         let signals = SignalFd::with_flags(&mask, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?;
-        Ok(Self { socket, signals, is_pooled, has_started: false })
+        Ok(Self { socket, signals, is_pooled, has_started: false, was_signalled: Cell::new(false) })
     }
 
     /// Waits for a message, a signal, something to read on `other`, or the end of `timeout`.
@@ -89,11 +93,32 @@ impl NodeConnection {
         let _ = self.read_signals();
     }
 
+    /// Returns true if a signal has asked the supervisor to stop, or does so within this time.
+    pub(super) fn is_signalled_within(&self, time: Duration) -> bool {
+        let end = Instant::now() + time;
+        while !self.was_signalled.get() {
+            let left_ms = end.saturating_duration_since(Instant::now()).as_millis();
+            self.wait_for_signal(u16::try_from(left_ms).unwrap_or(u16::MAX));
+            if left_ms == 0 {
+                break;
+            }
+        }
+        self.was_signalled.get()
+    }
+
+    /// Whether a signal that asks the supervisor to stop has been read.
+    pub(super) fn was_signalled(&self) -> bool {
+        self.was_signalled.get()
+    }
+
     /// Returns true if one of the signals asks the supervisor to stop.
     fn read_signals(&self) -> Result<bool> {
         let mut must_stop = false;
         while let Some(signal) = self.signals.read_signal()? {
             must_stop |= i32::try_from(signal.ssi_signo) != Ok(Signal::SIGCHLD as i32);
+        }
+        if must_stop {
+            self.was_signalled.set(true);
         }
         Ok(must_stop)
     }

@@ -1,6 +1,7 @@
 //! Watches a running program, and kills all processes that remain at its end.
 
 use std::io::{Error, Result};
+use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
@@ -9,7 +10,7 @@ use nix::poll::PollTimeout;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use nix::unistd::{Pid, getpid};
-use system::processes::{PROC, stat, tree};
+use system::processes::{PROC, catches_signal, name, stat, tree};
 
 use super::connection::{NodeConnection, NodeMessage};
 use super::fork_server::ForkServer;
@@ -17,12 +18,21 @@ use super::memory::MemoryMeter;
 use super::reaping::{ProcessUsage, Reaped, reap};
 use super::{GRACE_PERIOD, SWEEP_TIMEOUT, isolated};
 use crate::launcher::Launch;
-use crate::process::control::MemoryKill;
+use crate::process::control::{KilledProcesses, MemoryKill};
 
 /// Pause between two passes that kill remaining processes.
 const SWEEP_PAUSE_MS: u16 = 10;
 /// Most processes that one such pass handles.
 const SWEEP_PROCESSES: usize = 100_000;
+
+/// Time for the processes that a program has left to end by themselves, as helpers do when their pipe is closed.
+const HELPER_WAIT: Duration = Duration::from_millis(50);
+/// The same while one of them is busy: it may be on its way out, on a slow machine.
+const BUSY_HELPER_WAIT: Duration = Duration::from_millis(500);
+/// How long the success of a program that catches TERM waits for that signal to reach the supervisor too.
+const SIGNAL_WAIT: Duration = Duration::from_millis(500);
+/// The longest such wait, for a program that has run long.
+const LONGEST_SIGNAL_WAIT: Duration = Duration::from_secs(1);
 
 /// Why the supervisor stopped watching the program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +53,9 @@ pub(super) struct WatchedProgram<'a> {
     /// The grace period, if the job has named one.
     kill_grace: Option<Duration>,
     kill_at: Option<Instant>,
+    began: Instant,
+    /// The program and all its processes are reaped.
+    is_gone: bool,
     meter: Option<MemoryMeter>,
     pub(super) term_sent: bool,
     /// Set if the program exceeded its memory limit.
@@ -69,6 +82,8 @@ impl<'a> WatchedProgram<'a> {
             start_number,
             kill_grace,
             kill_at: None,
+            began: Instant::now(),
+            is_gone: false,
             meter,
             term_sent: false,
             memory: None,
@@ -120,6 +135,68 @@ impl<'a> WatchedProgram<'a> {
         if self.launch.is_some() {
             self.seen_cpu_us = self.usage.cpu_us + isolated::cpu_us(&self.processes());
         }
+    }
+
+    /// How long a success waits for the signal that ends an ephemeral node. To be called before the program is reaped.
+    pub(super) fn signal_wait(&self) -> Duration {
+        // A handler does not always show: Python removes its own before it exits. So long programs wait in any case.
+        let ran = self.began.elapsed();
+        let wait = if ran < LONGEST_SIGNAL_WAIT { Duration::ZERO } else { LONGEST_SIGNAL_WAIT.min(ran / 10) };
+        // A fork server has reaped its program already.
+        if self.status.is_none() && catches_signal(Path::new(PROC), self.pid.as_raw(), Signal::SIGTERM as i32)
+        {
+            return wait.max(SIGNAL_WAIT);
+        }
+        wait
+    }
+
+    /// Lets a success count as an end by TERM if the supervisor gets a signal to stop within `wait`. All processes get it when an
+    /// allocation ends, in no fixed order, so the program has probably saved half of its work.
+    pub(super) fn doubt_success(&mut self, node: &NodeConnection, wait: Duration) {
+        let has_succeeded = !self.term_sent && self.status.is_some_and(|status| status.success());
+        if has_succeeded && node.is_signalled_within(wait) {
+            self.status = Some(ExitStatus::from_raw(Signal::SIGTERM as i32));
+        }
+    }
+
+    /// Returns what a program that has exited by itself leaves running. Waits briefly for processes that are ending anyway.
+    pub(super) fn left_running(&mut self, node: &NodeConnection) -> Option<KilledProcesses> {
+        if self.term_sent || self.memory.is_some() {
+            return None;
+        }
+        let began = Instant::now();
+        loop {
+            self.is_gone = self.reap_all();
+            if self.is_gone || self.status.is_none_or(|status| status.code().is_none()) {
+                return None;
+            }
+            let mut living = Vec::new();
+            let mut patience = HELPER_WAIT;
+            for pid in self.own_processes() {
+                let Some(stat) = stat(Path::new(PROC), pid.as_raw()).filter(|stat| !stat.zombie) else {
+                    continue;
+                };
+                if stat.is_busy {
+                    patience = BUSY_HELPER_WAIT;
+                }
+                living.push(pid);
+            }
+            let first = living.first()?;
+            if began.elapsed() >= patience {
+                let name = name(Path::new(PROC), first.as_raw())?;
+                return Some(KilledProcesses { count: living.len() as u64, name });
+            }
+            node.wait_for_signal(SWEEP_PAUSE_MS);
+        }
+    }
+
+    /// The processes of the program, without those of its launcher.
+    fn own_processes(&self) -> Vec<Pid> {
+        let all = self.processes();
+        if self.launch.is_none() {
+            return all;
+        }
+        isolated::members(&all).into_iter().map(|(pid, _)| pid).collect()
     }
 
     /// Whether processes that got TERM still use the job's own grace period. A script's shell ends at once, while its command
@@ -205,8 +282,11 @@ impl<'a> WatchedProgram<'a> {
 
     /// Kills the process group and all descendants. Returns true if some processes could not be killed.
     pub(super) fn kill_remaining(&mut self, node: &NodeConnection) -> bool {
+        if self.is_gone {
+            return false;
+        }
         let end = Instant::now() + SWEEP_TIMEOUT;
-        // After a fork server has reaped the program, only the members of its group keep the number from being used again.
+        // After the program is reaped, only the members of its group keep the number from being used again.
         if self.status.is_none() || self.has_group() {
             let _ = killpg(self.pid, Signal::SIGKILL);
         }

@@ -163,6 +163,7 @@ pub(crate) fn executor_settings(settings: &Settings) -> ExecutorSettings {
         // The running program itself, not a newer file at its path: both sides of the supervisor's protocol must match.
         supervisor: Path::new("/proc/self/exe").to_path_buf(),
         files: None,
+        is_ephemeral: settings.ephemeral,
     }
 }
 

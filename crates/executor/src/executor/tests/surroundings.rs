@@ -39,16 +39,32 @@ fn the_environment_of_the_user_comes_before_that_of_the_node_and_after_that_of_t
 }
 
 #[test]
-fn a_program_finds_the_home_of_the_nodes_user_unless_the_nodes_data_is_there() {
+fn a_program_finds_the_home_of_the_nodes_user() {
     let folder = TempDir::new().unwrap();
     let home = std::env::home_dir().unwrap();
-    let has_data = folder.path().starts_with(&home);
-    let fixture = Fixture::new(folder.path());
+    let fixture = Fixture::new(&folder.path().join("scratch"));
     let mut spec = sh("echo $HOME; [ \"$(pwd)\" = \"$UNDERSTUDY_DIR\" ] && echo own folder");
     spec.extensions.node_home = true;
     let printed = lines(&fixture.run_to_end(1, spec.clone()));
-    assert!(has_data || printed == [home.to_str().unwrap(), "own folder"], "{printed:?}");
+    assert_eq!(printed, [home.to_str().unwrap(), "own folder"]);
     spec.env = pairs(&[("HOME", "/srv")]);
     assert_eq!(lines(&fixture.run_to_end(2, spec))[0], "/srv");
-    assert_eq!(crate::attempt::command::node_home(&home), None, "the data folder is the home folder");
+}
+
+#[test]
+fn a_home_folder_may_contain_the_data_folder_unless_it_is_there_for_nothing_else() {
+    for (home, data, is_given) in [
+        ("/home/anna", "/home/anna/.local/state/understudy/a/data", true),
+        ("/home/anna", "/var/lib/understudy", true),
+        ("/srv/node", "/srv/node", false),
+        ("/srv/node/home", "/srv/node", false),
+        ("/var/lib/understudy", "/var/lib/understudy/data", false),
+        ("/", "/var/lib/understudy", false),
+    ] {
+        assert_eq!(
+            crate::attempt::command::is_real_home(Path::new(home), Path::new(data)),
+            is_given,
+            "{home} {data}"
+        );
+    }
 }

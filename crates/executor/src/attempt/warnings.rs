@@ -1,0 +1,77 @@
+//! The warnings that a result gets from its node.
+
+use std::path::Path;
+
+use protocol::{EXEC_SCRIPT, JobSpec, Warning, WarningCode};
+
+use crate::process::control::KilledProcesses;
+
+/// Longest name or path in a warning.
+const NAME_BYTES: usize = 200;
+/// Folders that tools fill in `HOME` and that are not hidden.
+const CACHES: [&str; 5] = ["go", "nltk_data", "node_modules", "scikit_learn_data", "snap"];
+/// Where a system has the interpreters that no user has chosen.
+const SYSTEM_FOLDERS: [&str; 3] = ["/bin", "/usr/bin", "/usr/local/bin"];
+
+/// A text of the user, short enough and without control characters.
+fn shown(name: &str) -> String {
+    text::truncated(name, NAME_BYTES).replace(char::is_control, "?")
+}
+
+pub(crate) fn processes_killed(killed: &KilledProcesses) -> Warning {
+    let name = shown(&killed.name);
+    let which = match killed.count {
+        1 => format!("1 process ({name}) was still running, and it was"),
+        count => format!("{count} processes ({name} and others) were still running, and they were"),
+    };
+    WarningCode::ProcessesKilled.with(format!(
+        "the program ended while {which} killed; put `wait` at the end of the script to let background commands finish"
+    ))
+}
+
+/// For a job that has no other result than these files, which are deleted.
+pub(crate) fn files_discarded(left_behind: &[String]) -> Option<Warning> {
+    let mut names = left_behind.iter().filter(|name| !CACHES.contains(&name.as_str()));
+    let name = shown(names.next()?);
+    let more = if names.next().is_some() { " and other files" } else { "" };
+    Some(WarningCode::FilesDiscarded.with(format!(
+        "the job printed nothing, and its folder was deleted with {name}{more}; \
+         --output {name} keeps that file, and --here runs the job in the current folder"
+    )))
+}
+
+/// For a script whose first line names one program while another runs it. `usual` is the name of the class's interpreter.
+pub(crate) fn interpreter_missing(named: &str, used: &str, usual: &str) -> Option<Warning> {
+    // Systems differ in where they have `sh` or `python3`, and in whether that is also called `python`.
+    let is_usual = |folder: &&str| {
+        [usual, usual.trim_end_matches('3')]
+            .iter()
+            .any(|name| Path::new(folder).join(name) == Path::new(named))
+    };
+    if named == used || SYSTEM_FOLDERS.iter().any(is_usual) {
+        return None;
+    }
+    let (named, used) = (shown(named), shown(used));
+    Some(WarningCode::InterpreterMissing.with(format!(
+        "the script names {named} in its first line, which its node does not have, so {used} ran it; \
+         install that program there, or change the line"
+    )))
+}
+
+/// For a job whose node lacks `programs`, the folder `bin` of the user's environment.
+pub(crate) fn environment_missing(programs: &str) -> Warning {
+    let folder = shown(programs.strip_suffix("/bin").unwrap_or(programs));
+    WarningCode::EnvironmentMissing.with(format!(
+        "the job's node does not have your environment {folder}, so it used its own Python and packages; \
+         create the environment there under the same path, or submit from outside it"
+    ))
+}
+
+/// Whether the job is a script of Python, or a typed command that is looked up as Python or pip.
+pub(crate) fn runs_python(spec: &JobSpec) -> bool {
+    if spec.class == "python" {
+        return true;
+    }
+    let Some(command) = spec.args.first().filter(|_| spec.payload == EXEC_SCRIPT) else { return false };
+    matches!(command.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.'), "python" | "pip")
+}

@@ -1,0 +1,78 @@
+//! The warnings of results.
+
+use protocol::WarningCode;
+
+use super::*;
+
+/// Asserts that the job succeeds with just this warning, whose text contains `part`.
+fn assert_warns(fixture: &Fixture, spec: JobSpec, code: WarningCode, part: &str) {
+    let outcome = fixture.run_to_end(1, spec);
+    assert_eq!(outcome.end, AttemptEnd::Success, "{outcome:?}");
+    let [warning] = &outcome.warnings[..] else { panic!("{outcome:?}") };
+    assert!(warning.code == code.name() && warning.text.contains(part), "{warning:?}");
+}
+
+fn assert_silent(fixture: &Fixture, spec: JobSpec) {
+    let outcome = fixture.run_to_end(1, spec);
+    assert!(outcome.end == AttemptEnd::Success && outcome.warnings.is_empty(), "{outcome:?}");
+}
+
+#[test]
+fn killed_processes_are_named_but_not_helpers_that_end_by_themselves() {
+    let folder = TempDir::new().unwrap();
+    let fixture = Fixture::new(folder.path());
+    let code = WarningCode::ProcessesKilled;
+    assert_warns(&fixture, sh("sleep 600 &"), code, "1 process (sleep)");
+    assert_warns(&fixture, sh("setsid sleep 600 & sleep 600 &"), code, "2 processes");
+    assert_silent(&fixture, sh("true & wait"));
+    assert_silent(&fixture, sh("sleep 600 & kill -9 $!"));
+    assert_silent(&fixture, sh("#!/bin/bash\nexec > >(tee /dev/null)\necho line"));
+    assert_silent(
+        &fixture,
+        job("python", "import multiprocessing\nmultiprocessing.get_context('spawn').Lock()"),
+    );
+    let timed_out = fixture.run_to_end(1, JobSpec { timeout_ms: Some(200), ..sh("setsid sleep 600 & wait") });
+    assert!(timed_out.warnings.is_empty(), "{timed_out:?}");
+}
+
+#[test]
+fn deleted_files_are_named_if_the_job_has_no_other_result() {
+    let folder = TempDir::new().unwrap();
+    let fixture = Fixture::new(folder.path());
+    assert_warns(&fixture, sh("echo 1 >model.bin"), WarningCode::FilesDiscarded, "--output model.bin");
+    assert_silent(&fixture, sh("echo 1 >model.bin; echo done"));
+    assert_silent(&fixture, sh("mkdir .cache __pycache__ go"));
+    let mut with_input = sh("true");
+    with_input.extensions.files.insert("data".into(), "1".into());
+    assert_silent(&fixture, with_input);
+    let mut with_output = sh("touch model.bin log");
+    with_output.extensions.outputs.push("model.bin".into());
+    assert_silent(&fixture, with_output);
+}
+
+#[test]
+fn a_replaced_interpreter_is_named_unless_it_is_the_usual_one_of_the_class() {
+    let folder = TempDir::new().unwrap();
+    let fixture = Fixture::new(folder.path());
+    assert_warns(&fixture, sh("#!/no/such/zsh\ntrue"), WarningCode::InterpreterMissing, "/no/such/zsh");
+    assert_silent(&fixture, sh("#!/bin/bash\ntrue"));
+    assert_silent(&fixture, job("python", "#!/usr/bin/python\npass"));
+}
+
+#[test]
+fn a_missing_environment_is_named_if_the_job_runs_python() {
+    let (folder, venv) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let fixture = Fixture::new(folder.path());
+    let path = venv.path().to_str().unwrap();
+    let in_venv = |mut spec: JobSpec| {
+        spec.extensions.client_env.insert("VIRTUAL_ENV".into(), path.into());
+        spec
+    };
+    let typed =
+        |words: [&str; 2]| JobSpec { args: words.map(String::from).into(), ..sh(protocol::EXEC_SCRIPT) };
+    assert_warns(&fixture, in_venv(job("python", "pass")), WarningCode::EnvironmentMissing, path);
+    assert_warns(&fixture, in_venv(typed(["python3", "-V"])), WarningCode::EnvironmentMissing, path);
+    assert_silent(&fixture, in_venv(typed(["echo", "python"])));
+    fs::create_dir(venv.path().join("bin")).unwrap();
+    assert_silent(&fixture, in_venv(job("python", "pass")));
+}
