@@ -8,6 +8,7 @@ pub(crate) mod job;
 pub(crate) mod output;
 pub(crate) mod retry;
 pub(crate) mod summary;
+mod unmet_parents;
 pub(crate) mod usage;
 pub(crate) mod wait;
 pub(crate) mod whole_output;

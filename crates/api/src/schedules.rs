@@ -190,8 +190,15 @@ pub(super) async fn run(context: ApiContext, call: Call) -> Reply {
     let (job, spec) = (JobId(batch.0.wrapping_add(1)), Arc::new(schedule.spec.for_slot(first, wall_ms())));
     let fingerprint = fingerprint("schedule", &json!(name));
     let order = ScheduleOrder::Run { name: name.clone(), job, key, fingerprint };
-    let reply = submit::request_job(&context, Request::Schedule(order), (job, spec), mode).await;
-    reply.map_err(|problem| about_schedule(&context, problem, &view, &name))
+    let accepted = submit::accept(&context, Request::Schedule(order), job, mode).await;
+    let mut accepted = accepted.map_err(|problem| about_schedule(&context, problem, &view, &name))?;
+    if let Some(open) = view.ledger.open_job_of(schedule).filter(|open| *open != accepted.id) {
+        let text = format!(
+            "job {open} of this schedule has not ended, and runs beside the new one; cancel one of them"
+        );
+        accepted.warnings.push(protocol::WarningCode::ScheduleOverlap.with(text).into());
+    }
+    submit::reply(&context, accepted, spec, mode).await
 }
 
 /// Reads the fields of a body.

@@ -13,10 +13,10 @@ use axum::response::Response;
 use http_service::{Problem, ProblemKind};
 use node::json::{self, JobDetail};
 use node::{JobSnapshot, NodeView};
-use node_services::admission::{self, feasibility};
+use node_services::admission::{self, Admitted, feasibility};
 use node_services::problem;
 use protocol::submit::{self};
-use protocol::{Answer, Job, JobId, JobSpec, JobState, Refusal, Request, Revision, limits};
+use protocol::{Answer, Job, JobId, JobSpec, JobState, Refusal, Request, Revision, WarningCode, limits};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use system::clock::wall_ms;
@@ -77,16 +77,6 @@ async fn submit_job(
 ) -> Reply {
     let (key, fingerprint) = key.map_or((None, [0; 32]), |(key, fingerprint)| (Some(key), fingerprint));
     let request = Request::Submit { job, spec: Arc::clone(&spec), key, fingerprint };
-    request_job(context, request, (job, spec), mode).await
-}
-
-/// Sends a request that makes this job, and answers in this `mode`.
-pub(super) async fn request_job(
-    context: &ApiContext,
-    request: Request,
-    (job, spec): (JobId, Arc<JobSpec>),
-    mode: ReplyMode,
-) -> Reply {
     reply(context, accept(context, request, job, mode).await?, spec, mode).await
 }
 
@@ -97,6 +87,8 @@ pub(super) struct AcceptedJob {
     snapshot: Option<JobSnapshot>,
     /// Jobs that run again after this one: the old id and the new one.
     pub(super) dependents: Vec<(JobId, JobId)>,
+    /// Those of the request, which need not be stored with the job.
+    pub(super) warnings: Vec<api_types::Warning>,
 }
 
 /// Sends a request that makes this job.
@@ -106,12 +98,18 @@ pub(super) async fn accept(
     job: JobId,
     mode: ReplyMode,
 ) -> Result<AcceptedJob, Problem> {
-    let (Answer::Accepted { job: id, replayed }, snapshot) =
-        admission::submit(context, request, mode != ReplyMode::Location).await?
-    else {
+    let Admitted { answer, snapshot, warnings } =
+        admission::submit(context, request, mode != ReplyMode::Location).await?;
+    let Answer::Accepted { job: id, replayed } = answer else {
         return Err(problem::outcome_unknown(Some(job)));
     };
-    Ok(AcceptedJob { id, replayed, snapshot, dependents: Vec::new() })
+    Ok(AcceptedJob {
+        id,
+        replayed,
+        snapshot,
+        dependents: Vec::new(),
+        warnings: if replayed { Vec::new() } else { warnings.all },
+    })
 }
 
 /// Answers with an accepted job in this `mode`.
@@ -121,7 +119,7 @@ pub(super) async fn reply(
     spec: Arc<JobSpec>,
     mode: ReplyMode,
 ) -> Reply {
-    let AcceptedJob { id, replayed, snapshot, dependents } = accepted;
+    let AcceptedJob { id, replayed, snapshot, dependents, warnings } = accepted;
     let unknown = || problem::outcome_unknown(Some(id));
     if mode == ReplyMode::Location {
         let reply = || with_location(Response::new(Body::empty()), id, replayed);
@@ -153,11 +151,15 @@ pub(super) async fn reply(
     };
     let number = context.node.handle.numbering.of(&snapshot.job);
     let dependents = dependents.iter().map(|(old, new)| (old.to_string(), new.to_string())).collect();
-    Ok(with_location(
-        response::json(&api_types::Job { warning, dependents, ..json::job_snapshot(&snapshot, number) }),
-        snapshot.job.id,
-        replayed,
-    ))
+    let mut shown = api_types::Job { dependents, ..json::job_snapshot(&snapshot, number) };
+    for of_request in warnings {
+        if shown.warnings.iter().all(|stored| stored.code != of_request.code) {
+            shown.warnings.push(of_request);
+        }
+    }
+    shown.warnings.extend(warning.iter().map(|text| WarningCode::Unsatisfiable.with(text).into()));
+    shown.warning = warning;
+    Ok(with_location(response::json(&shown), snapshot.job.id, replayed))
 }
 
 /// Sets the status 201, or 200 for a repeated request, and the job's location.

@@ -14,8 +14,10 @@ mod losses;
 mod parents;
 mod retries;
 mod schedules;
+mod skipped;
 mod summary;
 mod views;
+mod warnings;
 mod webhooks;
 mod writes;
 

@@ -6,13 +6,25 @@ mod files;
 mod level;
 mod parents;
 pub mod secrets;
+pub mod warnings;
 
 use http_service::{Problem, ProblemKind};
 use node::JobSnapshot;
 use protocol::{Answer, Refusal, Request};
 
+use self::warnings::RequestWarnings;
 use crate::NodeClient;
 use crate::limits::PARENT_LOOKS;
+
+/// A request that the leader has answered.
+pub struct Admitted {
+    /// The leader's answer.
+    pub answer: Answer,
+    /// The job that was created or found, if it was asked for.
+    pub snapshot: Option<JobSnapshot>,
+    /// What the user should know.
+    pub warnings: RequestWarnings,
+}
 
 /// Admits the jobs of a request, and returns the leader's answer. With `with_job`, it also returns the job that was created or found,
 /// if this node's ledger holds it.
@@ -21,16 +33,16 @@ use crate::limits::PARENT_LOOKS;
 /// to run it has no job, and the leader makes those that are due.
 ///
 /// The steps are boxed to keep this future small, because thousands of requests may run at once.
-pub async fn submit(
-    client: &NodeClient,
-    mut request: Request,
-    with_job: bool,
-) -> Result<(Answer, Option<JobSnapshot>), Problem> {
+pub async fn submit(client: &NodeClient, mut request: Request, with_job: bool) -> Result<Admitted, Problem> {
     client.confine(request.jobs_mut());
     // Today's results and parents say nothing about the jobs that a schedule makes later.
     let starts_now = !matches!(request, Request::Schedule(_));
     if starts_now && cache::is_wanted(request.jobs()) {
         Box::pin(cache::add_answers(client, request.jobs_mut())).await;
+    }
+    let mut warnings = RequestWarnings::default();
+    if warnings::are_possible(&request) {
+        warnings = Box::pin(warnings::collect(client, &mut request)).await;
     }
     let has_parents = starts_now && parents::are_unknown(&request);
     for _ in 0..PARENT_LOOKS {
@@ -55,7 +67,7 @@ pub async fn submit(
         match (client.send_request(request, with_job).await?, copy) {
             // A parent has ended and left the ledger since this node looked.
             ((Answer::Refused(Refusal::Unsettled { .. }), _), Some(copy)) => request = *copy,
-            (answered, _) => return Ok(answered),
+            ((answer, snapshot), _) => return Ok(Admitted { answer, snapshot, warnings }),
         }
     }
     let detail = "the jobs in after ended faster than they could be looked up; repeating is safe";

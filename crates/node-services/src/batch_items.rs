@@ -28,6 +28,7 @@ pub struct Item {
     pub attempt: Option<(NodeId, u64)>,
     pub memory_peak_bytes: Option<u64>,
     pub suggested_memory_bytes: Option<u64>,
+    pub warnings: Vec<api_types::Warning>,
 }
 
 /// The items of a batch with its final job.
@@ -92,6 +93,7 @@ impl Scan {
             attempt: job.attempts.last().map(|attempt| (attempt.node, attempt.started_wall_ms)),
             memory_peak_bytes: job.attempts.last().and_then(|attempt| attempt.details.memory_peak_bytes),
             suggested_memory_bytes: node::memory_advice::suggested_bytes(job),
+            warnings: node::json::warnings(job),
         });
         self.by_first.insert(extensions.retry_of.unwrap_or(job.id), newest);
         self.items.retries.extend(extensions.retry_of.map(|old| (old, job.id)));

@@ -1,6 +1,8 @@
 //! JSON of jobs in the public API and in pub/sub messages. Times are RFC 3339 in UTC, nodes are named, and bytes that are not
 //! text are base64.
 
+mod warnings;
+
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
@@ -15,6 +17,8 @@ pub use system::clock::time_text as time;
 use text::text_of_time;
 
 use crate::requests::{JobSnapshot, NodeView};
+
+pub use self::warnings::warnings;
 
 /// Longest output that a list of jobs contains. Longer ones must be read from the job itself.
 const LIST_OUTPUT_BYTES: usize = 4 << 10;
@@ -168,6 +172,8 @@ pub(crate) fn job_named(
         result: job.state.is_terminal().then(|| result(job, detail)),
         rev: job.rev.to_string(),
         warning: None,
+        warnings: warnings(job),
+        files_kept_until: None,
         held: spec.extensions.held,
         dependents: BTreeMap::new(),
         retried_as: None,

@@ -69,7 +69,7 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
     ("node-core", &["consensus", "master", "protocol", "worker"]),
     (
         "node-services",
-        &["file-store", "http-service", "logdb", "master", "node", "protocol", "storage", "system", "text"],
+        &["api-types", "file-store", "http-service", "logdb", "master", "node", "protocol", "storage", "system", "text"],
     ),
     ("protocol", &["text"]),
     ("pubsub", &["broker", "http-service", "node-core", "protocol", "system"]),

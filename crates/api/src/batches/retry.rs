@@ -10,6 +10,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use http_service::{Problem, ProblemKind};
 use node::NodeView;
 use node_services::{admission, problem};
+use protocol::level::FINAL_AGAIN_LEVEL;
 use protocol::pipeline::RUN_IDS;
 use protocol::submit::fingerprint;
 use protocol::{
@@ -32,20 +33,30 @@ pub(crate) async fn retry(context: ApiContext, call: Call, body: Body) -> Reply 
     let key = call.key()?;
     let options = RetryOptions::read(&context, &call, body).await?;
     check_level(&context).await?;
+    let repeats_final = call.flag("final")?;
+    if repeats_final && !context.allows(FINAL_AGAIN_LEVEL).await {
+        return Err(Problem::invalid("final", "works only after all nodes are updated").not_accepted());
+    }
     let Some(view) = context.confirmed_view(CONFIRM_PATIENCE).await else {
         let detail =
             "the state of the batch is unknown, because no majority can be reached; repeating is safe";
         return Err(Problem::new(ProblemKind::NoQuorum, detail).not_accepted());
     };
     let (view, record) = known(&context, view, id).await?;
-    let hash = fingerprint("retry batch", &json!(format!("{id}{}", options.text)));
+    let hash = fingerprint(
+        "retry batch",
+        &json!(format!("{id}{}{}", options.text, if repeats_final { " final" } else { "" })),
+    );
     if let Some((first, known_hash)) = key.as_ref().and_then(|key| view.ledger.job_of_key(key)) {
         return repeated(&context, &record, first, known_hash == hash).await;
     }
     if record.end().is_none() {
         return Err(problem::refused(Refusal::BatchOpen { batch: id }, Some(id)));
     }
-    let last = record.final_job.filter(|last| last.end != Some(JobState::Succeeded));
+    let last = record.final_job.filter(|last| repeats_final || last.end != Some(JobState::Succeeded));
+    if repeats_final && last.is_none() {
+        return Err(Problem::invalid("final", "is given, but the batch has no final job").not_accepted());
+    }
     let old: Vec<JobId> = record.unsuccessful.keys().copied().chain(last.map(|last| last.job)).collect();
     if old.is_empty() {
         let detail = "every job of the batch has succeeded, so there is none to retry";
@@ -58,16 +69,16 @@ pub(crate) async fn retry(context: ApiContext, call: Call, body: Body) -> Reply 
     let start = RoundStart::Retry { ended: record.round };
     let has_final = last.is_some();
     let request = Request::SubmitBatch(BatchRound { batch: id, start, has_final, jobs });
-    let (Answer::AllAccepted { first, jobs, replayed }, _) =
-        admission::submit(&context, request, false).await?
-    else {
+    let admitted = admission::submit(&context, request, false).await?;
+    let Answer::AllAccepted { first, jobs, replayed } = admitted.answer else {
         return Err(problem::outcome_unknown(Some(id)));
     };
     if context.is_stopped() {
         return Err(problem::outcome_unknown(Some(id)));
     }
     let reply = reply(&context, Some(id), (first, jobs as usize), has_final).await;
-    Ok(response::created(response::json(&AcceptedBatch { round: Some(record.round + 1), ..reply }), replayed))
+    let reply = AcceptedBatch { round: Some(record.round + 1), warnings: admitted.warnings.all, ..reply };
+    Ok(response::created(response::json(&reply), replayed))
 }
 
 /// Answers a request whose idempotency key is known: `first` is the first job that it made.

@@ -68,6 +68,7 @@ pub(crate) async fn summary(context: ApiContext, call: Call) -> Reply {
         next_steps: (steps_end < listed.len()).then_some(steps_end as u32),
         memory_peak_bytes: alike().filter_map(|item| item.memory_peak_bytes).max(),
         suggested_memory_bytes: alike().filter_map(|item| item.suggested_memory_bytes).max(),
+        warnings: warnings(all, &record),
     };
     let shown = body.running.iter_mut().chain(body.steps.iter_mut().map(|step| &mut step.job));
     crate::jobs::usage::add(&context, &view, shown.collect()).await;
@@ -86,6 +87,23 @@ fn listed<'a>(
     };
     let wanted = step.map(position).transpose()?;
     Ok(items.all.iter().zip(0..).filter(|(item, _)| wanted.is_none() || item.step == wanted).collect())
+}
+
+/// Those of the newest jobs, and one if a job was retried after the success of the final job.
+fn warnings(items: &[Item], record: &BatchRecord) -> Vec<api_types::Warning> {
+    let mut counts = api_types::WarningCounts::default();
+    for item in items {
+        counts.add(item.warnings.iter().cloned());
+    }
+    let last = record.final_job.filter(|last| last.end == Some(JobState::Succeeded));
+    if let Some(last) = last
+        && items
+            .iter()
+            .any(|item| item.id > last.job && item.state == JobState::Succeeded && item.step.is_none())
+    {
+        counts.add([node_services::admission::warnings::stale_final(record)]);
+    }
+    counts.finish()
 }
 
 fn part(items: &[Item]) -> Option<BatchPart> {
@@ -183,6 +201,7 @@ mod tests {
 
     fn item(state: JobState, times_ms: Option<(u64, u64)>) -> Item {
         Item {
+            warnings: Vec::new(),
             step: None,
             id: JobId(1),
             first: JobId(1),

@@ -37,13 +37,30 @@ pub(crate) async fn one(context: ApiContext, call: Call, body: Body) -> Reply {
     let view = view.ok_or_else(|| problem::outcome_unknown(Some(id)))?;
     match (context.job(&view, id).await?, refusal) {
         (None, _) => Err(problem::unknown_job(&view.ledger, id)),
-        (Some(job), None) => Ok(response::json(&json::job(&job, &view.ledger, JobDetail::Whole))),
+        (Some(job), None) => {
+            let mut shown = json::job(&job, &view.ledger, JobDetail::Whole);
+            if call.operation() == api_types::Operation::RequeueJob {
+                shown.warnings.extend(lost_checkpoint(&job).map(Into::into));
+            }
+            Ok(response::json(&shown))
+        }
         // The leader does not know jobs that are only in history.
         (Some(job), Some(_)) if job.state.is_terminal() => {
             Err(problem::refused(Refusal::Ended { job: id }, None))
         }
         (Some(_), Some(problem)) => Err(problem),
     }
+}
+
+/// Warns if a requeued job seems to write a checkpoint, into a folder that is deleted.
+fn lost_checkpoint(job: &protocol::Job) -> Option<protocol::Warning> {
+    let fields = &job.spec.extensions;
+    let may_save = fields.kill_grace_ms.is_some() || fields.credential || !fields.outputs.is_empty();
+    if fields.workdir.is_some() || !may_save || job.attempts.is_empty() {
+        return None;
+    }
+    let text = "the job begins again in a new folder, without the files that it has written; a checkpoint stays only with --workdir or --here";
+    Some(protocol::WarningCode::RequeueLosesFiles.with(text))
 }
 
 /// Changes the jobs that match a filter, and answers with those that were not so before.

@@ -6,6 +6,8 @@
 //! Such calls retry each job only once, however many calls select it: the idempotency key of the new job is made from the old
 //! job's id. A call that is repeated under its `Idempotency-Key` finds the jobs that it created before, and does not retry those.
 
+mod selected;
+
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -15,14 +17,16 @@ use futures_util::future::join_all;
 use http_service::{Problem, ProblemKind};
 use master::Ledger;
 use node::NodeView;
+use node_services::admission::{Admitted, feasibility};
 use node_services::{admission, problem};
 use protocol::submit::fingerprint;
-use protocol::{Answer, FailureReason, Job, JobId, JobSpec, JobState, Request};
+use protocol::{Answer, FailureReason, Job, JobId, JobSpec, JobState, Request, WarningCode};
 use serde_json::json;
 use storage::{History, JobFilter, ListedJob, retry_key};
 
+use self::selected::Selected;
 use super::dependents;
-use super::retry::{self, RetryOptions};
+use super::retry::{self, Dependents, RetryOptions};
 use super::{complete_filter, cursor, read_cursor, read_filter};
 use crate::context::ApiContext;
 use crate::http::call::Call;
@@ -65,10 +69,12 @@ pub(crate) struct JobSelection {
 }
 
 /// Result of retrying one job.
-struct RetryResult {
+pub(crate) struct RetryResult {
     old: JobId,
-    id: JobId,
+    pub(crate) id: JobId,
+    /// Whether this call made it now.
     is_new: bool,
+    warnings: Vec<api_types::Warning>,
 }
 
 pub(crate) async fn retry(context: ApiContext, call: Call, body: Body) -> Reply {
@@ -86,16 +92,19 @@ pub(crate) async fn retry(context: ApiContext, call: Call, body: Body) -> Reply 
     let call = CallMark::new(&key.unwrap_or(context.generate_id()?.to_string()), &text);
     selection.filter.end.own_retries = call.0.first_chunk().copied();
     let (jobs, mut next) = selection.jobs(&view, history, deadline).await?;
+    let jobs: Vec<ListedJob> =
+        jobs.into_iter().filter(|listed| !call.is_of(&view.ledger, &listed.job)).collect();
+    let selected = Selected::new(&selection, &view, &jobs, next.is_some())?;
     // Such a job must not start before its parents, so it runs again only after them.
-    let only_follows = |job: &Job| options.with_dependents && job.reason == Some(FailureReason::Dependency);
-    let jobs = jobs
-        .into_iter()
-        .filter(|listed| !call.is_of(&view.ledger, &listed.job) && !only_follows(&listed.job));
-    let jobs: Vec<ListedJob> = jobs.collect();
+    let is_dependent = |listed: &ListedJob| {
+        options.dependents != Dependents::StartAtOnce && listed.job.reason == Some(FailureReason::Dependency)
+    };
+    let (mut waiting, jobs): (Vec<ListedJob>, Vec<ListedJob>) = jobs.into_iter().partition(is_dependent);
     let mut done: Vec<RetryResult> = Vec::new();
     let mut remaining = jobs.as_slice();
     while let Some(chunk) = next_chunk(&mut remaining) {
-        let one = |listed: &ListedJob| retry_one(&context, &view, listed.job.id, (call, &options));
+        let one =
+            |listed: &ListedJob| retry_once(&context, &view, listed.job.id, call, |old| options.changed(old));
         for retried in join_all(chunk.iter().map(one)).await {
             done.extend(retried.map_err(|problem| in_part(problem, done.len()))?);
         }
@@ -104,15 +113,26 @@ pub(crate) async fn retry(context: ApiContext, call: Call, body: Body) -> Reply 
             break;
         }
     }
+    waiting.retain(|listed| next.is_none_or(|next| listed.job.order >= next));
+    if options.dependents == Dependents::Wait && !waiting.is_empty() {
+        let retried = selected.retry_dependents(&context, &waiting, call, &options).await;
+        done.extend(retried.map_err(|problem| in_part(problem, done.len()))?);
+    }
     let is_new = done.iter().any(|retried| retried.is_new);
     let mut pairs: Vec<(JobId, JobId)> = done.iter().map(|retried| (retried.old, retried.id)).collect();
-    if options.with_dependents {
-        let followed = dependents::follow(&context, &pairs, (call, &options)).await;
+    let wanted = |job: &Job| options.dependents == Dependents::Follow || selected.contains(job);
+    let may_wait =
+        options.dependents == Dependents::Wait && (!waiting.is_empty() || selection.below.is_some());
+    if options.dependents == Dependents::Follow || may_wait {
+        let followed = dependents::follow(&context, &pairs, (call, &options), &wanted).await;
         pairs.extend(followed.map_err(|problem| in_part(problem, done.len()))?);
     }
-    let dependents = pairs.len() - done.len();
+    // Without changes, only jobs follow that are selected themselves.
+    let dependents = if may_wait { 0 } else { pairs.len() - done.len() };
+    let mut counts = api_types::WarningCounts::default();
+    done.iter().for_each(|retried| counts.add(retried.warnings.iter().cloned()));
     let changed = applied(&context, pairs.into_iter().map(|(_, new)| new), next).await?;
-    let response = response::json(&ChangedJobs { dependents, ..changed });
+    let response = response::json(&ChangedJobs { dependents, warnings: counts.finish(), ..changed });
     Ok(if done.is_empty() || is_new { response } else { response::created(response, true) })
 }
 
@@ -240,7 +260,7 @@ async fn applied(
     if context.is_stopped() {
         return Err(problem::outcome_unknown(None));
     }
-    Ok(ChangedJobs { ids, next: next.map(cursor), dependents: 0 })
+    Ok(ChangedJobs { ids, next: next.map(cursor), dependents: 0, warnings: Vec::new() })
 }
 
 /// Identifies a call: the first half stands for its idempotency key, the second for its filter.
@@ -266,25 +286,14 @@ impl CallMark {
     }
 }
 
-/// Retries one job. Returns `None` if another call has retried it, or if it is past its retention.
-async fn retry_one(
-    context: &ApiContext,
-    view: &NodeView,
-    id: JobId,
-    (call, options): (CallMark, &RetryOptions),
-) -> Result<Option<RetryResult>, Problem> {
-    let retried = retry_once(context, view, id, call, |old| options.changed(old)).await?;
-    Ok(retried.map(|(new, is_new)| RetryResult { old: id, id: new, is_new }))
-}
-
-/// Submits the job that `spec` makes of the old one. Returns its id, and whether this call made it now.
+/// Submits the job that `spec` makes of the old one. Returns `None` if another call has retried it, or if it is past its retention.
 pub(crate) async fn retry_once(
     context: &ApiContext,
     view: &NodeView,
     id: JobId,
     call: CallMark,
     spec: impl FnOnce(&Job) -> Result<JobSpec, Problem>,
-) -> Result<Option<(JobId, bool)>, Problem> {
+) -> Result<Option<RetryResult>, Problem> {
     let key = retry_key(id);
     let known = view.ledger.job_of_key(&key);
     if known.is_some_and(|(_, mark)| !call.has_key_of(mark)) {
@@ -292,10 +301,15 @@ pub(crate) async fn retry_once(
     }
     let Some(old_job) = context.job(view, id).await? else { return Ok(None) };
     let job = context.generate_id()?;
-    let request =
-        Request::Submit { job, spec: Arc::new(spec(&old_job)?), key: Some(key), fingerprint: call.0 };
+    let spec = Arc::new(spec(&old_job)?);
+    let request = Request::Submit { job, spec: Arc::clone(&spec), key: Some(key), fingerprint: call.0 };
     match admission::submit(context, request, false).await {
-        Ok((Answer::Accepted { job, replayed }, _)) => Ok(Some((job, !replayed))),
+        Ok(Admitted { answer: Answer::Accepted { job, replayed }, warnings, .. }) => {
+            let mut warnings = warnings.all;
+            let unsatisfiable = feasibility::of_one(context, &spec).await;
+            warnings.extend(unsatisfiable.map(|text| WarningCode::Unsatisfiable.with(text).into()));
+            Ok(Some(RetryResult { old: id, id: job, is_new: !replayed, warnings }))
+        }
         Ok(_) => Err(problem::outcome_unknown(Some(job))),
         // Another call retried the job first.
         Err(problem) if problem.kind == ProblemKind::KeyReused && known.is_none() => Ok(None),

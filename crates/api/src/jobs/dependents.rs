@@ -15,26 +15,31 @@ use protocol::limits::PAGE_JOBS;
 use protocol::{FailureReason, Job, JobId, JobState, Parent, ParentsVerdict};
 use storage::JobFilter;
 
-use super::bulk::{self, CallMark};
-use super::retry::RetryOptions;
+use super::bulk::{self, CallMark, RetryResult};
+use super::retry::{Dependents, RetryOptions};
 use crate::context::ApiContext;
 use crate::limits::{
     APPLY_PATIENCE, BATCH_READS, CONFIRM_PATIENCE, CONFIRM_PAUSE, EARLIER_RUNS, SCANNED_JOBS,
 };
 
-/// Runs the dependents of retried jobs again, and theirs. Both lists have the id of the old job and that of the new one.
+/// Runs the dependents of retried jobs again, and theirs. Both lists have the id of the old job and that of the new one. Only
+/// those follow that are `wanted`.
 pub(crate) async fn follow(
     context: &ApiContext,
     retried: &[(JobId, JobId)],
     (call, options): (CallMark, &RetryOptions),
+    wanted: &(dyn Fn(&Job) -> bool + Sync),
 ) -> Result<Vec<(JobId, JobId)>, Problem> {
     if retried.is_empty() {
         return Ok(Vec::new());
     }
     let view = settled_view(context).await?;
-    let mut steps = Steps::read(context, &view, retried, (call, &options.caller)).await?;
+    let mut steps = Steps::read(context, &view, retried, (call, &options.caller), wanted).await?;
     let mut waiting = steps.dependents();
-    let mut followed = follow_steps(context, &view, retried, (call, options)).await?;
+    let mut followed = Vec::new();
+    if options.dependents == Dependents::Follow {
+        followed = follow_steps(context, &view, retried, (call, options)).await?;
+    }
     loop {
         let ready = steps.take_ready(&mut waiting);
         if ready.is_empty() {
@@ -50,7 +55,7 @@ pub(crate) async fn follow(
             let made =
                 join_all(chunk.iter().map(|old| bulk::retry_once(context, &view, *old, call, spec))).await;
             for (old, made) in chunk.iter().zip(made) {
-                if let Some((new, _)) = made? {
+                if let Some(RetryResult { id: new, .. }) = made? {
                     steps.add_new(*old, new);
                     followed.push((*old, new));
                 }
@@ -81,7 +86,7 @@ async fn follow_steps(
         {
             let (step, old) = waiting.remove(index);
             let made = bulk::retry_once(context, view, old, call, |old| options.following(old)).await?;
-            followed.extend(made.map(|(new, _)| (old, new)));
+            followed.extend(made.map(|new| (old, new.id)));
             has_failed[step] = false;
         }
     }
@@ -126,6 +131,7 @@ impl Steps {
         view: &NodeView,
         retried: &[(JobId, JobId)],
         (call, caller): (CallMark, &Caller),
+        wanted: &(dyn Fn(&Job) -> bool + Sync),
     ) -> Result<Self, Problem> {
         let (mut steps, mut orders, mut from_ms) = (Self::default(), BTreeMap::new(), u64::MAX);
         for (old, _) in retried {
@@ -166,7 +172,12 @@ impl Steps {
                 .iter()
                 .map(|listed| &*listed.job)
                 .filter(|job| caller.may_change(&job.spec.submitter));
-            failed.filter(|job| is_other(job)).for_each(|job| steps.add(job, &mut orders));
+            for job in failed.filter(|job| is_other(job)) {
+                steps.add(job, &mut orders);
+                if !wanted(job) {
+                    steps.failed.remove(&job.id);
+                }
+            }
             below = page.next;
             if below.is_none() {
                 break;
@@ -251,7 +262,7 @@ impl Steps {
     }
 }
 
-fn is_unmet(parent: &Parent) -> bool {
+pub(super) fn is_unmet(parent: &Parent) -> bool {
     parent.ended.is_none_or(|end| !parent.on.accepts(end))
 }
 

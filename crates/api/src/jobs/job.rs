@@ -109,9 +109,19 @@ pub(crate) async fn get(context: ApiContext, call: Call) -> Reply {
     }
     let body = json::job(&found.job, &found.view.ledger, JobDetail::Whole);
     let progress = json::progress(&found.job, &found.view.roster);
-    let mut body = api_types::Job { progress, ..body };
+    let mut body = api_types::Job { progress, files_kept_until: files_kept_until(&context, &found), ..body };
     usage::add(&context, &found.view, vec![&mut body]).await;
     Ok(found.answer(response::json(&body)))
+}
+
+/// By this node's settings, which all nodes should share.
+fn files_kept_until(context: &ApiContext, FoundJob { job, view, .. }: &FoundJob) -> Option<String> {
+    if job.result.as_ref()?.stored_files.is_empty() || !view.ledger.keeps_files(job) {
+        return None;
+    }
+    let retention = &context.node.settings.retention;
+    let until_ms = job.finished_wall_ms?.checked_add(retention.keep_files_ms.min(retention.keep_ms))?;
+    Some(text::text_of_time(until_ms))
 }
 
 pub(crate) async fn payload(context: ApiContext, call: Call) -> Reply {

@@ -10,11 +10,15 @@ use axum::body::Body;
 use http_service::{Caller, Problem, ProblemKind};
 use node_services::problem;
 use protocol::submit::{CLIENT_FIELDS, ClientFields, JobChanges, fingerprint};
-use protocol::{CacheRule, Job, JobExtensions, JobSpec, JobState, Parent, Request, StartTime, limits};
+use protocol::{
+    CacheRule, FailureReason, Job, JobExtensions, JobSpec, JobState, Parent, Request, StartTime, Warning,
+    WarningCode, limits,
+};
 use serde_json::{Map, Value, json};
 use system::clock::wall_ms;
 
 use super::bulk::CallMark;
+use super::unmet_parents::NewestRuns;
 use super::{dependents, job};
 use crate::context::ApiContext;
 use crate::http::body;
@@ -25,6 +29,17 @@ use crate::submit::{self, ReplyMode};
 /// States of jobs that can be retried: all that ended without success.
 pub(crate) const STATES: [JobState; 2] = [JobState::Failed, JobState::Cancelled];
 
+/// What becomes of jobs that have failed because of others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Dependents {
+    /// They follow the jobs that run again, whether they are selected or not.
+    Follow,
+    /// Those that are selected wait for the new runs of their parents.
+    Wait,
+    /// Those that are selected start at once.
+    StartAtOnce,
+}
+
 /// How a call runs jobs again.
 pub(crate) struct RetryOptions {
     /// Who asks for it, and from which environment.
@@ -32,8 +47,7 @@ pub(crate) struct RetryOptions {
     changes: JobChanges,
     /// The changes as text, which tells requests with the same idempotency key apart. Empty without changes.
     pub(crate) text: String,
-    /// Whether jobs that failed because of the old ones run again too.
-    pub(crate) with_dependents: bool,
+    pub(crate) dependents: Dependents,
     pub(crate) caller: Caller,
     numbering: node::handle::CurrentNumbering,
 }
@@ -53,6 +67,10 @@ pub(crate) async fn one(context: ApiContext, call: Call, body: Body) -> Reply {
         return Err(Problem::new(ProblemKind::Ended, detail).about(Some(id)).not_accepted());
     }
     let mut spec = options.changed(&job)?;
+    if options.dependents != Dependents::StartAtOnce && job.reason == Some(FailureReason::Dependency) {
+        let runs = NewestRuns::read(context.view().await?).await;
+        Box::pin(runs.parents_of(&context, &job, |_| false)).await?.add_to(&mut spec);
+    }
     if !is_retry {
         // A copy takes the place of no job.
         (spec.extensions.retry_of, spec.extensions.batch) = (None, None);
@@ -62,8 +80,9 @@ pub(crate) async fn one(context: ApiContext, call: Call, body: Body) -> Reply {
     let fingerprint = if key.is_some() { fingerprint("retry", &json!(text)) } else { [0; 32] };
     let request = Request::Submit { job: new, spec: Arc::clone(&spec), key, fingerprint };
     let mut accepted = submit::accept(&context, request, new, mode).await?;
-    if is_retry && options.with_dependents {
-        let followed = Box::pin(dependents::follow(&context, &[(id, accepted.id)], (mark, &options))).await;
+    if is_retry && options.dependents == Dependents::Follow {
+        let followed =
+            Box::pin(dependents::follow(&context, &[(id, accepted.id)], (mark, &options), &|_| true)).await;
         let done = format!("job {} is accepted; repeat the call with the same Idempotency-Key", accepted.id);
         accepted.dependents = followed.map_err(|problem| problem.in_part(&done))?;
     }
@@ -75,8 +94,11 @@ impl RetryOptions {
     pub(crate) async fn read(context: &ApiContext, call: &Call, body: Body) -> Result<Self, Problem> {
         use Operation::{ResubmitBatch, ResubmitJob, ResubmitJobs};
         let has_changes = matches!(call.operation(), ResubmitJob | ResubmitJobs | ResubmitBatch);
-        let with_dependents =
-            if call.get("dependents").is_some() { call.flag("dependents")? } else { has_changes };
+        let dependents = match call.get("dependents") {
+            Some(_) if !call.flag("dependents")? => Dependents::StartAtOnce,
+            _ if has_changes => Dependents::Follow,
+            _ => Dependents::Wait,
+        };
         let fields = fields(call, body, has_changes).await.map_err(Problem::not_accepted)?;
         let is_change = |(name, _): &(String, Value)| has_changes && !CLIENT_FIELDS.contains(&name.as_str());
         let (changes, client): (Map<_, _>, Map<_, _>) = fields.into_iter().partition(is_change);
@@ -87,7 +109,7 @@ impl RetryOptions {
         let client = ClientFields::parse(&client).map_err(invalid)?;
         let changes = JobChanges::parse(changes, wall_ms()).map_err(invalid)?;
         let numbering = context.node.handle.numbering.clone();
-        Ok(Self { client, changes, text, with_dependents, caller: call.caller().clone(), numbering })
+        Ok(Self { client, changes, text, dependents, caller: call.caller().clone(), numbering })
     }
 
     /// The new job for one that the call names.
@@ -109,10 +131,25 @@ impl RetryOptions {
             return Ok(spec);
         }
         let changed = changes.apply(&spec, wall_ms());
-        let changed =
+        let mut changed =
             changed.map_err(|errors| problem::submission(errors).about(Some(job.id)).not_accepted())?;
+        changed.extensions.warnings.extend(mixed_results(&spec, &changed));
         self.caller.check_owner("the new job would belong to", &changed.submitter).map(|()| changed)
     }
+}
+
+/// Warns if a job of a batch gets other code or inputs than the others had. For a pipeline, the command line names the steps.
+fn mixed_results(old: &JobSpec, new: &JobSpec) -> Option<Warning> {
+    let (before, now) = (&old.extensions, &new.extensions);
+    let is_same = old.payload == new.payload && before.files == now.files && before.image == now.image;
+    let sums = |job: &JobExtensions| {
+        job.stored_files.iter().filter(|file| file.is_in_folder()).map(|file| file.sum).collect::<Vec<_>>()
+    };
+    if before.batch.is_none() || before.step.is_some() || (is_same && sums(before) == sums(now)) {
+        return None;
+    }
+    let text = "the jobs of the batch that have succeeded keep their results from before this change; submitting the batch again makes all anew";
+    Some(WarningCode::MixedResults.with(text))
 }
 
 /// Reads the body. Without `has_changes`, other types than JSON are ignored, because clients may send a body although none is needed.
@@ -131,9 +168,8 @@ async fn fields(call: &Call, body: Body, has_changes: bool) -> Result<Map<String
     }
 }
 
-/// Copies a job's specification for its retry, with a reference to the old job. The retry starts at once and waits only for
-/// the jobs whose files it gets: the user has seen how the others ended. It expires after the
-/// same duration, but not at a time that may have passed.
+/// Copies a job's specification for its retry, with a reference to the old job. The retry waits only for the jobs whose files it gets,
+/// and for a time of day that is still to come. It expires after the same duration, but not at a time that may have passed.
 fn retry_spec(job: &Job, fields: &ClientFields) -> JobSpec {
     let spec = &*job.spec;
     let expires = spec.extensions.expires.filter(|expires| matches!(expires, StartTime::After(_)));
@@ -155,7 +191,11 @@ fn retry_spec(job: &Job, fields: &ClientFields) -> JobSpec {
         |parent: &Parent| Parent { ended: parent.ended.filter(|end| parent.on.accepts(*end)), ..*parent };
     let mut extensions = JobExtensions {
         retry_of: Some(job.id),
-        start: None,
+        start: spec
+            .extensions
+            .start
+            .filter(|start| matches!(start, StartTime::At(at_ms) if *at_ms > wall_ms())),
+        warnings: Vec::new(),
         expires,
         after: spec.extensions.source_parents().iter().map(source).collect(),
         cache,

@@ -41,7 +41,21 @@ pub(super) async fn whole(
     for fields in steps.into_iter().flatten().filter_map(Value::as_object_mut).chain(&mut job) {
         owners::hide_from(caller, fields);
     }
-    api::Schedule { job, pipeline, warning, ..with_runs(context, view, schedule).await }
+    let warnings = warnings(view, schedule, warning.as_deref());
+    api::Schedule { job, pipeline, warning, warnings, ..with_runs(context, view, schedule).await }
+}
+
+/// Empty until all nodes know the field, because an older one refuses a schedule that is sent back with it.
+fn warnings(view: &NodeView, schedule: &Schedule, cannot_run: Option<&str>) -> Vec<api::Warning> {
+    let mut counts = api::WarningCounts::default();
+    if view.ledger.level() >= protocol::warning::LEVEL {
+        for job in schedule.spec.jobs() {
+            counts.add(job.extensions.warnings.iter().cloned());
+        }
+        counts.add(cannot_run.map(|text| protocol::WarningCode::Unsatisfiable.with(text)));
+        counts.add(crate::cluster::skipped::warning(&view.ledger, schedule));
+    }
+    counts.finish()
 }
 
 /// A schedule with its last times, and what became of their jobs.
@@ -88,6 +102,7 @@ pub(super) async fn listed(context: &ApiContext, view: &NodeView, schedule: &Sch
         submitter: spec.job.submitter.clone(),
         submitter_lacks_token: lacks_token(context, view, &spec.job.submitter),
         warning: None,
+        warnings: Vec::new(),
     }
 }
 

@@ -9,8 +9,17 @@ use protocol::{ScheduleOrder, ScheduleSpec, Webhook};
 use serde_json::{Map, Value};
 
 /// Fields that only the cluster sets.
-const IGNORED: [&str; 8] =
-    ["next", "last_job", "missed", "recent", "description", "submitter", "submitter_lacks_token", "warning"];
+const IGNORED: [&str; 9] = [
+    "next",
+    "last_job",
+    "missed",
+    "recent",
+    "description",
+    "submitter",
+    "submitter_lacks_token",
+    "warning",
+    "warnings",
+];
 
 /// Removes what is no part of the definition. Returns the order that `paused` asks for, if it is given.
 pub(super) fn take_state(

@@ -6,7 +6,7 @@ use api_types::AcceptedBatch;
 use axum::body::Body;
 use axum::http::HeaderMap;
 use http_service::{Problem, ProblemKind};
-use node_services::admission::{self, feasibility};
+use node_services::admission;
 use node_services::problem;
 use protocol::level::BATCH_LEVEL;
 use protocol::sharing::{self, SharedValues};
@@ -50,15 +50,13 @@ pub(crate) async fn submit(context: ApiContext, call: Call, body: Body) -> Reply
     let batch = context.generate_ids(request.items.len() + 2)?;
     let first = JobId(batch.0.wrapping_add(1));
     let specs = request.specs((batch, first), has_record);
-    let mut specs = specs.map_err(|errors| Problem::fields(ProblemKind::Invalid, errors).not_accepted())?;
-    context.confine(&mut specs);
+    let specs = specs.map_err(|errors| Problem::fields(ProblemKind::Invalid, errors).not_accepted())?;
     let of_jobs = specs.iter().map(|spec| &*spec.extensions.webhooks).enumerate();
     webhooks::check(&context, of_jobs.map(|(position, of_job)| (format!("[{position}]."), of_job)))?;
     let webhooks = webhooks::of_batch(&context, request.webhook.as_ref())?;
     let (name, has_final) = (request.name.clone(), request.last.is_some());
     // The fingerprint tells different requests with the same idempotency key apart.
     let fingerprint = if key.is_some() { request.fingerprint() } else { [0; 32] };
-    let warning = feasibility::of_batch(&context, &specs).await;
     let jobs = Batch { first, specs, key, fingerprint };
     let request = if has_record {
         let start = RoundStart::First { name: name.unwrap_or_default(), webhooks };
@@ -66,9 +64,8 @@ pub(crate) async fn submit(context: ApiContext, call: Call, body: Body) -> Reply
     } else {
         Request::SubmitAll(jobs)
     };
-    let (Answer::AllAccepted { first: accepted, jobs, replayed }, _) =
-        admission::submit(&context, request, false).await?
-    else {
+    let admitted = admission::submit(&context, request, false).await?;
+    let Answer::AllAccepted { first: accepted, jobs, replayed } = admitted.answer else {
         return Err(problem::outcome_unknown(Some(first)));
     };
     let batch = match replayed {
@@ -80,7 +77,8 @@ pub(crate) async fn submit(context: ApiContext, call: Call, body: Body) -> Reply
         return Err(problem::outcome_unknown(Some(accepted)));
     }
     let mut reply = reply(&context, batch, (accepted, jobs as usize), has_final).await;
-    reply.warning = warning;
+    reply.warning = admitted.warnings.unsatisfiable;
+    reply.warnings = admitted.warnings.all;
     Ok(response::created(response::json(&reply), replayed))
 }
 
@@ -102,6 +100,7 @@ pub(crate) async fn reply(
         final_job,
         round: None,
         warning: None,
+        warnings: Vec::new(),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use axum::body::Body;
 use http_service::Problem;
-use node_services::admission::{self, feasibility};
+use node_services::admission;
 use node_services::problem;
 use protocol::pipeline::RUN_IDS;
 use protocol::submit::{fingerprint, parse_pipeline, remove_client_fields};
@@ -22,14 +22,15 @@ pub(crate) async fn run(context: ApiContext, call: Call, body: Body) -> Reply {
     let (pipeline, fingerprint) = read(&context, &call, body).await.map_err(Problem::not_accepted)?;
     let mut round = pipeline.run(context.generate_ids(RUN_IDS)?);
     (round.jobs.key, round.jobs.fingerprint) = (key, fingerprint);
-    context.confine(&mut round.jobs.specs);
-    let (id, warning) = (round.batch, feasibility::of_batch(&context, &round.jobs.specs).await);
-    match admission::submit(&context, Request::SubmitBatch(round), false).await? {
-        (Answer::AllAccepted { first, jobs, replayed }, _) if !context.is_stopped() => {
-            let reply =
-                batch::reply(&context, Some(JobId(first.0.wrapping_sub(1))), (first, jobs as usize), false)
-                    .await;
-            Ok(response::created(response::json(&api_types::AcceptedBatch { warning, ..reply }), replayed))
+    let id = round.batch;
+    let admitted = admission::submit(&context, Request::SubmitBatch(round), false).await?;
+    match admitted.answer {
+        Answer::AllAccepted { first, jobs, replayed } if !context.is_stopped() => {
+            let batch = JobId(first.0.wrapping_sub(1));
+            let mut reply = batch::reply(&context, Some(batch), (first, jobs as usize), false).await;
+            reply.warning = admitted.warnings.unsatisfiable;
+            reply.warnings = admitted.warnings.all;
+            Ok(response::created(response::json(&reply), replayed))
         }
         _ => Err(problem::outcome_unknown(Some(id))),
     }

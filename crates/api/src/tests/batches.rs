@@ -157,7 +157,9 @@ async fn a_retry_repeats_the_graph_and_the_final_job_once() {
     let retry = format!("POST /api/v1/batches/{name}/retry");
     let (first, again) = (call(&app, &retry, &[key], "").await, call(&app, &retry, &[key], "").await);
     assert_eq!((first.status, again.status), (StatusCode::CREATED, StatusCode::OK), "{}", first.text());
-    let next = first.json();
+    let mut next = first.json();
+    // No node has the class. Only the first answer says so.
+    assert_eq!(next.as_object_mut().unwrap().remove("warnings").unwrap()[0]["code"], "unsatisfiable");
     assert_eq!((&next, &next["round"], next["ids"].as_array().unwrap().len()), (&again.json(), &json!(2), 2));
     let child = get(&app, &format!("/api/v1/jobs/{}", next["ids"][1].as_str().unwrap())).await.json();
     assert_eq!((&child["retry_of"], &child["after"][0]["job"]), (&made["ids"][1], &next["ids"][0]));

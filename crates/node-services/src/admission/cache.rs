@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use node::NodeView;
 use protocol::limits::ANSWER_BYTES;
-use protocol::{CacheKey, CacheRule, EarlierResult, Job, JobSpec};
+use protocol::{CacheKey, CacheRule, EarlierResult, Job, JobExtensions, JobSpec, Warning, WarningCode};
 
 use crate::NodeClient;
 use crate::limits::{ANSWERS_READ_BYTES, CONFIRM_PATIENCE};
@@ -31,8 +31,12 @@ pub(crate) async fn add_answers(client: &NodeClient, specs: &mut [Arc<JobSpec>])
     };
     let mut left_bytes = ANSWER_BYTES;
     for spec in specs.iter_mut().filter(|spec| spec.extensions.lookup_rule().is_some()) {
-        if let Some(rule) = &mut Arc::make_mut(spec).extensions.cache {
-            rule.answer = answer(client, rule, &found, (now_ms, &mut left_bytes));
+        let job = &mut Arc::make_mut(spec).extensions;
+        let Some(rule) = &mut job.cache else { continue };
+        rule.answer = answer(client, rule, &found, (now_ms, &mut left_bytes));
+        if let Some(earlier) = rule.answer.as_ref().and(found.get(&rule.key)) {
+            let warnings = not_compared(job, earlier);
+            job.warnings.extend(warnings);
         }
     }
 }
@@ -53,6 +57,28 @@ pub(crate) fn answer(
     let counter = if answer.is_some() { &client.cache.hits } else { &client.cache.misses };
     counter.fetch_add(1, Ordering::Relaxed);
     answer
+}
+
+/// Says what may differ between a job and the earlier one that answers it, although their keys are equal.
+fn not_compared(job: &JobExtensions, earlier: &Job) -> Vec<Warning> {
+    let ended = text::text_of_time(earlier.finished_wall_ms.unwrap_or_default());
+    let used = format!("the job did not run, and has the result of job {} from {ended}", earlier.id);
+    let mut warnings = Vec::new();
+    if let Some(folder) = &job.workdir {
+        let text = format!(
+            "{used}; the files in {folder} were not compared. Send them with --input, or leave out --cache"
+        );
+        warnings.push(WarningCode::CacheWorkdir.with(text));
+    }
+    for name in ["VIRTUAL_ENV", "CONDA_PREFIX"] {
+        let before = earlier.spec.extensions.client_env.get(name);
+        if before != job.client_env.get(name) {
+            let text = format!("{used}, which ran with another {name}; --cache=0s runs it again");
+            warnings.push(WarningCode::CacheEnvironment.with(text));
+            break;
+        }
+    }
+    warnings
 }
 
 fn earlier_result(job: &Job) -> Option<EarlierResult> {

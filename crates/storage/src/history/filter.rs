@@ -108,6 +108,12 @@ impl JobFilter {
             })
     }
 
+    /// Whether the job matches. False if that depends on more than the job shows in a list.
+    #[must_use]
+    pub fn surely_matches(&self, job: &Job) -> bool {
+        self.printed.is_empty() && !self.end.is_set() && !self.details.reads_jobs() && self.matches(job)
+    }
+
     /// Whether the filter asks for something that is no column of the tables.
     pub(super) fn reads_results(&self) -> bool {
         !self.printed.is_empty() || !self.reasons.is_empty() || self.end.is_set() || self.details.reads_jobs()

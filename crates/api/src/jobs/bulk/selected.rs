@@ -1,0 +1,102 @@
+//! In a retry by filter without changes: the selected jobs that had failed because of others. One whose parent is selected too
+//! follows the new run of that parent, in whichever call of a series that is made. The others are retried here.
+
+use std::collections::BTreeSet;
+
+use futures_util::future::join_all;
+use http_service::Problem;
+use node::NodeView;
+use protocol::{Job, JobId};
+use storage::{JobFilter, ListedJob, retry_key};
+
+use super::{CallMark, JobSelection, RetryResult, confirmed_view, retry_once};
+use crate::context::ApiContext;
+use crate::jobs::complete_filter;
+use crate::jobs::retry::RetryOptions;
+use crate::jobs::unmet_parents::NewestRuns;
+use crate::limits::{BATCH_READS, CONFIRM_PATIENCE};
+
+/// The jobs that a series of calls selects.
+pub(super) struct Selected {
+    of_this_call: BTreeSet<JobId>,
+    filter: JobFilter,
+    has_other_calls: bool,
+}
+
+impl Selected {
+    pub(super) fn new(
+        selection: &JobSelection,
+        view: &NodeView,
+        jobs: &[ListedJob],
+        has_next: bool,
+    ) -> Result<Self, Problem> {
+        let mut filter = selection.filter.clone();
+        complete_filter(&mut filter, selection.node.as_deref(), &view.ledger)?;
+        filter.end.own_retries = None;
+        let of_this_call = jobs.iter().map(|listed| listed.job.id).collect();
+        Ok(Self { of_this_call, filter, has_other_calls: has_next || selection.below.is_some() })
+    }
+
+    pub(super) fn contains(&self, job: &Job) -> bool {
+        self.of_this_call.contains(&job.id) || (self.has_other_calls && self.filter.surely_matches(job))
+    }
+
+    /// Retries those of the jobs that follow no selected parent.
+    pub(super) async fn retry_dependents(
+        &self,
+        context: &ApiContext,
+        jobs: &[ListedJob],
+        call: CallMark,
+        options: &RetryOptions,
+    ) -> Result<Vec<RetryResult>, Problem> {
+        let view = confirmed_view(context, CONFIRM_PATIENCE).await?;
+        let runs = NewestRuns::read(view.clone()).await;
+        // `--state failed` does not ask for a job to go without its cancelled parent.
+        let in_any_state = JobFilter { states: Vec::new(), ..self.filter.clone() };
+        let one = async |job: &Job| {
+            if self.has_retried_parent(context, &view, job, call).await? {
+                return Ok(None);
+            }
+            let parents = runs.parents_of(context, job, |parent| in_any_state.surely_matches(parent)).await?;
+            let spec = |old: &Job| {
+                let mut spec = options.changed(old)?;
+                parents.add_to(&mut spec);
+                Ok(spec)
+            };
+            retry_once(context, &view, job.id, call, spec).await
+        };
+        let mut done = Vec::new();
+        for chunk in jobs.chunks(BATCH_READS) {
+            let mut retries = Vec::new();
+            for listed in chunk {
+                retries.push(one(&listed.job));
+            }
+            for retried in join_all(retries).await {
+                done.extend(retried?);
+            }
+        }
+        Ok(done)
+    }
+
+    /// Whether this series of calls retries a parent that had not ended as the job wanted.
+    async fn has_retried_parent(
+        &self,
+        context: &ApiContext,
+        view: &NodeView,
+        job: &Job,
+        call: CallMark,
+    ) -> Result<bool, Problem> {
+        for parent in &job.spec.extensions.after {
+            if parent.ended.is_none_or(|end| parent.on.accepts(end)) {
+                continue;
+            }
+            let retried_before = view.ledger.job_of_key(&retry_key(parent.job));
+            if retried_before.is_none_or(|(_, mark)| call.has_key_of(mark))
+                && context.job(view, parent.job).await?.is_some_and(|parent| self.contains(&parent))
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
