@@ -10,5 +10,6 @@ pub(crate) mod node_json;
 pub(crate) mod nodes;
 pub(crate) mod recent;
 pub(crate) mod restart;
+pub(crate) mod skipped;
 pub(crate) mod transfer;
 pub(crate) mod usage;

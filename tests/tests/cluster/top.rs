@@ -55,7 +55,7 @@ async fn top_follows_jobs_and_the_window_and_restores_the_terminal() {
         &["jobs: 1 running, 1 queued, 1 failed"] as &[&str],
         &["master", "[##########] 1/1"],
         &["%2", r"Übung \u{1b}]0;", "master"],
-        &["%3", "next one", "queued"],
+        &["%3", "next one", "queued", "waits: "],
         &["%1", "exit code 3: no such table"],
     ];
     assert_eq!(shows_rows(&terminal, &rows).await.len(), 30);

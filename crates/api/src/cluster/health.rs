@@ -8,7 +8,7 @@ use axum::response::IntoResponse;
 use http_service::MetricsText;
 use node::{DropReason, NodeView};
 
-use super::{contacts, intake, nodes};
+use super::{contacts, intake, nodes, skipped};
 use crate::context::ApiContext;
 use crate::http::call::Call;
 use crate::http::response::Reply;
@@ -157,6 +157,11 @@ fn intake_metrics(context: &ApiContext, view: &NodeView) -> MetricsText {
             "1 if this node gets no jobs, by `reason`: `disk` (full or hanging), `programs` (lacks \
              something else), `drained`, `leaving`.",
             &intake::of_node(context, view).map(labelled),
+        )
+        .gauge(
+            "schedules_stuck",
+            "Schedules that skip their times because of a job that has been open for 6 hours; 0 on a worker.",
+            skipped::all(&view.ledger, |_| true).len() as u64,
         )
         .gauge("nodes", "Members, silent ones included.", members)
 }

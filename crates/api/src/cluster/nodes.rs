@@ -9,7 +9,7 @@ use node::{NodeView, json};
 use protocol::{Job, LeaderTerm, Member, NodeId};
 use text::text_of_time;
 
-use super::{contacts, intake, node_json};
+use super::{contacts, intake, node_json, skipped};
 use crate::context::ApiContext;
 use crate::http::call::Call;
 use crate::http::response::{Reply, with_age};
@@ -28,6 +28,7 @@ pub(crate) fn leaders(view: &NodeView) -> Vec<Leader> {
 pub(crate) async fn status(context: ApiContext, call: Call) -> Reply {
     let view = context.view().await?;
     let outdated = protocol::outdated_nodes(view.roster.iter(), view.ledger.level());
+    let stuck = skipped::all(&view.ledger, |schedule| context.sees_schedule(schedule));
     let response = response::json(&Status {
         cluster: view.cluster.to_string(),
         node: call.asked_node().unwrap_or(&context.node.settings.name).to_owned(),
@@ -54,6 +55,7 @@ pub(crate) async fn status(context: ApiContext, call: Call) -> Reply {
         jobs: counts(&view),
         leaderless_ms: leaderless_ms(&view),
         other_limits: with_other_limits(&view),
+        warnings: skipped::for_status(stuck),
     });
     Ok(with_age(response, Some(view.leaderless_ms).filter(|age_ms| *age_ms > 0)))
 }

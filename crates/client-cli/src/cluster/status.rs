@@ -6,6 +6,7 @@ use crate::client::Client;
 use crate::cluster::nodes;
 use crate::exit::{Exit, Outcome};
 use crate::output::{self, cell, safe};
+use crate::warnings;
 
 /// Prints the overview. Exits with code 5 if there is no leader or no quorum.
 pub(crate) async fn run(client: &Client) -> Outcome {
@@ -17,6 +18,7 @@ pub(crate) async fn run(client: &Client) -> Outcome {
             status.jobs.iter().map(|(state, count)| format!("{count} {state}")).collect();
         output::line(&safe(&format!("jobs: {}", counts.join(", "))))
     })?;
+    warnings::print(&status.warnings);
     Ok(if has_leader(&status) { Exit::Ok } else { Exit::NoQuorum })
 }
 

@@ -112,6 +112,9 @@ impl View<'_> {
             let is_good = at == 0 && status::has_leader(status);
             Line::new(if is_good { Style::Heading } else { Style::Problem }, text)
         }));
+        for warning in status.warnings.iter().filter(|warning| !crate::warnings::is_silenced(&warning.code)) {
+            lines.push(Line::new(Style::Problem, &format!("warning: {} [{}]", warning.text, warning.code)));
+        }
         let counts = STATES.iter().map(|state| (state, count(status, &[state])));
         let counts = counts.filter(|(state, jobs)| *jobs > 0 || matches!(**state, "running" | "queued"));
         let counts: Vec<String> = counts.map(|(state, jobs)| format!("{jobs} {state}")).collect();
@@ -302,6 +305,13 @@ mod tests {
         Q3GE9ZV5  sh   b     0s   exit code 3: no such table
         q: quit   answered by a, cluster c1
         ");
+    }
+
+    #[test]
+    fn warnings_of_the_status_follow_the_leader() {
+        let mut snapshot = snapshot();
+        snapshot.status.value.warnings.push(protocol::WarningCode::ScheduleSkipped.with("stuck").into());
+        assert_eq!(lines(&snapshot, None)[1], "warning: stuck [schedule-skipped]");
     }
 
     #[test]

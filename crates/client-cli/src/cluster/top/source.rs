@@ -4,7 +4,8 @@ use std::cmp::Reverse;
 use std::path::Path;
 use std::time::Duration;
 
-use api_types::{Answer, Job, Page, Status};
+use api_types::{Answer, Job, Page, Status, Why};
+use futures_util::future::join_all;
 use http_service::{ApiError, ApiRequest, Token};
 use serde::Serialize;
 
@@ -14,6 +15,8 @@ use crate::exit::Failure;
 
 /// Most jobs that are read of each list.
 const LISTED_JOBS: usize = 100;
+/// Most queued jobs whose reason is asked for, with one request each.
+const EXPLAINED_JOBS: usize = 10;
 /// Time limit for the status of one node, after which the next is asked.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 /// The states of jobs that have neither started nor ended.
@@ -40,8 +43,10 @@ impl Snapshot {
             let path = format!("/api/v1/jobs?state={}&limit={LISTED_JOBS}", states.join(","));
             api.json::<Page<Answer<Job>>>(ApiRequest::get(&path)).await.map(|page| page.items)
         };
-        let (running, waiting, mut failed) =
+        let (running, mut waiting, mut failed) =
             tokio::try_join!(list(&["running"]), list(&WAITING_STATES), list(&["failed"]))?;
+        let queued = waiting.iter_mut().filter(|job| job.state == "queued" && !job.held);
+        join_all(queued.take(EXPLAINED_JOBS).map(|job| explain(api, &mut job.value))).await;
         failed.sort_by_key(|job| Reverse(job.finished_at.clone()));
         Ok(Self { status, running, waiting, failed })
     }
@@ -52,6 +57,16 @@ impl Snapshot {
             list.truncate(jobs);
         }
         self
+    }
+}
+
+/// A list says of every queued job that it waits for a worker. That text stays if no better one comes.
+async fn explain(api: &ApiClient, job: &mut Job) {
+    let path = format!("/api/v1/jobs/{}/why?stale=1", job.id);
+    if let Ok(why) = api.json::<Why>(ApiRequest::get(&path)).await
+        && why.state == job.state
+    {
+        job.text = Some(why.text);
     }
 }
 
