@@ -78,6 +78,9 @@ pub struct ClientFlags {
     /// Print ids and hints at once [default on a terminal]
     #[arg(long, global = true)]
     pub verbose: bool,
+    /// Do not print warnings with these codes; so does UNDERSTUDY_NO_WARN
+    #[arg(long, global = true, value_name = "CODE,…", value_delimiter = ',')]
+    pub no_warn: Vec<String>,
     /// The servers were named, not taken by default.
     #[arg(skip)]
     pub server_is_given: bool,

@@ -2,6 +2,7 @@
 
 pub(crate) mod adjust;
 pub(crate) mod batch;
+mod edited_inputs;
 pub(crate) mod exec;
 pub(crate) mod follow;
 pub mod job;
@@ -35,6 +36,7 @@ use crate::exit::{Exit, Failure, Outcome};
 use crate::lookup::short_name;
 use crate::output::{self, cell, row, safe};
 use crate::terminal::list::{self, PageFlags};
+use crate::warnings;
 
 /// Most jobs in one request that changes all matching jobs, so that each answer arrives in time.
 const BATCH_JOBS: &str = "1000";
@@ -120,11 +122,14 @@ fn state(job: &Job) -> String {
 
 /// Runs `cancel`.
 pub(crate) async fn cancel(client: &Client, flags: &ChangeFlags) -> Outcome {
-    let states = "queued,scheduled,blocked,running";
-    if !flags.yes && !other_users::may_change(client, &flags.jobs, "cancel", states).await? {
+    if !flags.yes && !may_cancel(client, &flags.jobs).await? {
         return Err(Failure::error("nothing was cancelled"));
     }
     change_jobs(client, &flags.jobs, "cancel", |job| &job.state, batch::summary).await
+}
+
+async fn may_cancel(client: &Client, jobs: &SomeJobs) -> Result<bool, Failure> {
+    other_users::may_change(client, jobs, "cancel", "queued,scheduled,blocked,running").await
 }
 
 /// Runs `retry` without changes.
@@ -145,7 +150,11 @@ async fn change_jobs<B: DeserializeOwned>(
     }
     let mut answers = Vec::new();
     for id in jobs.ids(client).await? {
-        match batch::of_job_or_batch(client, id, Some((verb, &client::new_key()?))).await? {
+        let answer = batch::of_job_or_batch(client, id, Some((verb, &client::new_key()?))).await?;
+        if verb == "retry" {
+            answer.print_warnings();
+        }
+        match answer {
             answer if client.json => answers.push(answer),
             JobOrBatch::Job(job) => output::line(&safe(of_job(&job)))?,
             JobOrBatch::Batch(batch) => output::line(&of_batch(&batch))?,
@@ -191,6 +200,7 @@ pub(crate) async fn change_matching(
         if !client.json {
             changed.ids.iter().try_for_each(|id| output::line(id))?;
         }
+        warnings::print(&changed.warnings);
         ids.extend(changed.ids);
         after = changed.next;
         if after.is_none() {

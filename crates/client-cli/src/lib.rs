@@ -19,6 +19,7 @@ pub mod similar_names;
 pub mod slurm;
 pub mod submission;
 pub mod terminal;
+pub mod warnings;
 pub mod yaml;
 
 pub use commands::{ClientCommand, block_on, run, with_client};

@@ -96,6 +96,8 @@ codes! {
     TableCell "table-cell",
     /// A name selects jobs of several batches.
     SeveralBatches "several-batches",
+    /// A script cancels jobs of other users by a filter.
+    OtherUsers "other-users",
     /// A list has more items than are printed.
     ListCut "list-cut",
     /// A result, or a part of it, is not there.

@@ -67,6 +67,7 @@ fn main() -> ExitCode {
 
 fn run_command(mut cli: Cli) -> Outcome {
     cli.check_variables()?;
+    client_cli::warnings::silence(&cli.common.no_warn);
     if cli.uses_login() {
         logins::apply(&mut cli.common)?;
     }

@@ -132,3 +132,11 @@ fn the_manual_names_all_variables_and_nothing_that_the_command_line_lacks() {
     faults.extend(unknown.map(|name| format!("the manual names {name}, which no flag has")));
     none_of(&faults);
 }
+
+#[test]
+fn the_manual_lists_the_code_of_each_warning() {
+    let text = page("warnings.md");
+    let listed: BTreeSet<&str> =
+        text.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next()).collect();
+    assert_eq!(listed, protocol::WarningCode::NAMES.iter().copied().collect());
+}

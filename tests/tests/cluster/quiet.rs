@@ -140,3 +140,80 @@ async fn a_command_that_is_terminated_names_its_job_and_still_ends_by_the_signal
         said()
     );
 }
+
+/// The codes of the warnings on standard error.
+fn codes(err: &str) -> Vec<&str> {
+    let warnings = err.lines().filter(|line| line.starts_with("warning: "));
+    warnings.filter_map(|line| line.rsplit_once(" [")?.1.strip_suffix(']')).collect()
+}
+
+#[tokio::test]
+async fn a_warning_is_printed_once_without_a_terminal_unless_its_code_is_silenced() {
+    let cluster = Cluster::start(Plan::of(1)).await;
+    let sweep = "seq 3 | understudy submit sh '[ {} != 2 ]' --each - --max-attempts 1 >ids";
+    for (line, expected) in [
+        ("understudy run sh 'touch model'", &["files-discarded"][..]),
+        ("understudy run sh 'touch model' --no-warn list-cut,files-discarded", &[]),
+        ("UNDERSTUDY_NO_WARN=files-discarded understudy run sh 'touch model'", &[]),
+        ("understudy wait $(understudy submit sh 'touch model')", &["files-discarded"]),
+        (
+            "seq 3 | understudy submit sh 'touch model{}' --each - >ids; understudy wait latest",
+            &["files-discarded"],
+        ),
+        ("understudy exec --cache true; understudy exec --cache true", &["cache-workdir"]),
+        ("seq 3 | { understudy exec sort; true; }", &["stdin-not-passed"]),
+        ("seq 3 | while read n; do understudy exec echo $n; done", &[]),
+        (&format!("{sweep}; understudy output latest --csv --follow"), &["failed-results"]),
+        ("seq 51 | understudy submit echo --each - >ids; understudy jobs --json >list", &["list-cut"]),
+        ("understudy jobs --json --limit 50 >list", &[]),
+        ("touch a; understudy run --input $PWD/a -- cat a", &[]),
+        ("understudy run --input $PWD/a -- cat $PWD/a", &["input-renamed"]),
+        (
+            "USER=other LOGNAME=other understudy submit echo x --in 1h; understudy cancel --class echo",
+            &["other-users"],
+        ),
+        (
+            "mkdir l; ln -s /dev/null l/out; for _ in 1 2; do understudy run --no-warn link-outside --cache --input l -- true; done",
+            &["cache-link"],
+        ),
+        (
+            "echo 1 >in; understudy run --input in -- false; echo 2 >in; understudy retry latest",
+            &["old-input"],
+        ),
+    ] {
+        let ended = from_cron(&cluster, line);
+        assert!(ended.status.success(), "{line}: {}", ended.err);
+        assert_eq!(codes(&ended.err), expected, "{line}: {}", ended.err);
+    }
+}
+
+#[tokio::test]
+async fn a_result_replaces_an_excluded_file_only_if_an_output_names_it() {
+    let cluster = Cluster::start(Plan::of(1)).await;
+    let line = "mkdir -p c/out; echo mine | tee c/a.db c/out/plot c/in >/dev/null
+        understudy run --input c --exclude '*.db' --output c/ -- sh -c 'echo new >c/a.db'
+        understudy run --input c --exclude out --output c/out -- sh -c 'mkdir c/out; echo new >c/out/plot'
+        cat c/a.db.local c/a.db c/out/*";
+    let ended = from_cron(&cluster, line);
+    assert_eq!((ended.out.as_str(), codes(&ended.err)), ("mine\nnew\nnew\n", vec!["local-file-kept"]));
+}
+
+#[tokio::test]
+async fn a_followed_job_that_fails_says_so() {
+    let cluster = Cluster::start(Plan::of(1)).await;
+    let ended =
+        from_cron(&cluster, "understudy output --follow $(understudy submit --max-attempts 1 sh 'exit 7')");
+    assert!(ended.status.success() && ended.err.ends_with("failed (exit): exit code 7\n"), "{}", ended.err);
+}
+
+#[tokio::test]
+async fn on_a_terminal_a_command_in_place_of_a_class_is_refused_and_a_batch_of_others_is_asked_for() {
+    let cluster = Cluster::start(Plan::of(1)).await;
+    let commands = "understudy run 'echo hello'; echo code $?; understudy jobs | grep -c queued
+        echo 1 | USER=other LOGNAME=other understudy submit echo --each - --in 1h; understudy batch cancel latest";
+    let mut terminal = Terminal::open(&cluster.urls(), commands);
+    let shown = terminal.shows("cancel them all? [y/N]").await;
+    assert!(shown.contains("understudy exec echo hello\n") && shown.contains("code 2\n0\n"), "{shown}");
+    terminal.press("n\n");
+    terminal.shows("nothing was cancelled").await;
+}

@@ -143,7 +143,11 @@ impl Change<'_> {
         let (path, key) = (format!("/api/v1/jobs/{id}/{}", self.route), client::new_key()?);
         let request = ApiRequest::post(&path, &key).with_patience(client::PATIENCE);
         let request = self.body.iter().fold(request, ApiRequest::body);
-        match client.api.json::<Answer<Job>>(request).await {
+        let answer = client.api.json::<Answer<Job>>(request).await;
+        if let Some(job) = answer.as_ref().ok().filter(|_| self.route == REQUEUE) {
+            crate::warnings::print(&job.warnings);
+        }
+        match answer {
             Ok(job) if client.json => Ok(job.json),
             Ok(job) => output::line(self.done).map(|()| job.json),
             Err(error) if batch::is_unknown(&error) && !client::lacks_route(&error) => {

@@ -22,6 +22,7 @@ use crate::notes;
 use crate::output::{self, cell, local_time, row, safe};
 use crate::terminal::list::{self, PageFlags};
 use crate::terminal::meter;
+use crate::warnings;
 
 /// Longest wait in one request. On a terminal it is shorter, so that the counts there are up to date.
 const SLICE: Duration = Duration::from_secs(20);
@@ -40,9 +41,18 @@ pub enum BatchCommand {
         batch: BatchName,
         #[command(flatten)]
         changes: Box<JobChangeFlags>,
+        /// Also run the final job again if it has succeeded
+        #[arg(long = "final", help_heading = None::<&str>)]
+        repeats_final: bool,
     },
     /// Cancel all jobs of a batch that have not ended
-    Cancel(BatchName),
+    Cancel {
+        #[command(flatten)]
+        batch: BatchName,
+        /// Do not ask before cancelling jobs of other users
+        #[arg(short, long)]
+        yes: bool,
+    },
 }
 
 /// Names a batch.
@@ -72,13 +82,18 @@ pub(crate) async fn run(client: &Client, command: BatchCommand) -> Outcome {
             }
             Ok(Exit::Ok)
         }
-        BatchCommand::Retry { batch, changes } => {
-            retry::of_batch(client, &path(batch, "").await?, *changes).await
+        BatchCommand::Retry { batch, changes, repeats_final } => {
+            retry::of_batch(client, &path(batch, "").await?, *changes, repeats_final).await
         }
-        BatchCommand::Cancel(batch) => client
-            .print(&client.post(&path(batch, "/cancel").await?).await?, |batch| {
+        BatchCommand::Cancel { batch, yes } => {
+            let id = resolve(client, &batch.id).await?;
+            if !yes && !super::may_cancel(client, &super::selection::SomeJobs::of_id(id)).await? {
+                return Err(Failure::error("nothing was cancelled"));
+            }
+            client.print(&client.post(&format!("{BATCHES}/{id}/cancel")).await?, |batch| {
                 output::line(&summary(batch))
-            }),
+            })
+        }
     }
 }
 
@@ -88,6 +103,20 @@ pub(crate) async fn run(client: &Client, command: BatchCommand) -> Outcome {
 pub(crate) enum JobOrBatch<B = Batch> {
     Job(Box<Answer<Job>>),
     Batch(Box<Answer<B>>),
+}
+
+impl<B> JobOrBatch<B> {
+    /// Prints the warnings in the answer to a request that has made jobs.
+    pub(crate) fn print_warnings(&self) {
+        match self {
+            Self::Job(job) => warnings::print_with_older(&job.warnings, job.warning.as_ref()),
+            Self::Batch(batch) => {
+                let all: Vec<api_types::Warning> =
+                    serde_json::from_value(batch.json["warnings"].clone()).unwrap_or_default();
+                warnings::print(&all);
+            }
+        }
+    }
 }
 
 /// Sends a request about a job, or if there is none with this id, about the batch. With a verb and a key, it is a change.
@@ -208,11 +237,20 @@ pub(crate) fn retried(answer: &AcceptedBatch) -> String {
     format!("retried {}{last}, round {}", answer.ids.len(), cell(answer.round))
 }
 
+/// Older nodes have no summary, and commands can do without it.
+async fn read_summary(client: &Client, batch: &Batch) -> BatchSummary {
+    let path = format!("{BATCHES}/{}/summary?parts=1&stale=1", batch.id);
+    client.api.json(ApiRequest::get(&path)).await.unwrap_or_default()
+}
+
+/// Prints the warnings of a batch's jobs, one for each code.
+pub(crate) async fn print_warnings(client: &Client, batch: &Batch) {
+    warnings::print(&read_summary(client, batch).await.warnings);
+}
+
 /// Prints everything about a batch.
 pub(crate) async fn show(client: &Client, batch: &Batch) -> Result<(), Failure> {
-    // Older nodes have no summary, and the rest is worth showing without it.
-    let path = format!("{BATCHES}/{}/summary?parts=1&stale=1", batch.id);
-    let summary: BatchSummary = client.api.json(ApiRequest::get(&path)).await.unwrap_or_default();
+    let summary = read_summary(client, batch).await;
     let peak = |bytes| format!("peak {} in the largest job", text_of_bytes(bytes));
     output::details([
         ("batch", batch.id.clone()),
@@ -237,6 +275,7 @@ pub(crate) async fn show(client: &Client, batch: &Batch) -> Result<(), Failure> 
         );
         output::table_with_states(&rows, 1)?;
     }
+    warnings::print(&summary.warnings);
     if batch.count("failed") > 0 {
         notes::print(&format!("failed jobs: understudy jobs --batch {} --state failed", safe(&batch.id)));
     }

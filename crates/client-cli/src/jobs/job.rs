@@ -13,6 +13,7 @@ use crate::jobs::follow;
 use crate::jobs::results::{self, ResultFlags};
 use crate::jobs::selection::{OneJob, SomeJobs};
 use crate::output::{self, cell, local_time, row, safe};
+use crate::warnings;
 
 /// Jobs whose output is wanted.
 #[derive(Debug, Args)]
@@ -78,17 +79,31 @@ pub(crate) async fn output(client: &Client, flags: &OutputFlags) -> Outcome {
         return results::run(client, &flags.results, &flags.jobs, flags.follow).await;
     }
     let &OutputFlags { follow: follows, stderr: is_stderr, attempt, .. } = flags;
+    let counts = std::cell::RefCell::new(api_types::WarningCounts::default());
     let print = async |job| {
         if follows && !is_stderr && attempt.is_none() {
-            follow::both_streams(client, job).await
+            follow::both_streams(client, job).await?;
         } else {
-            follow::Stream { job, is_stderr, attempt, follows }.print(client, output::bytes).await
+            follow::Stream { job, is_stderr, attempt, follows }.print(client, output::bytes).await?;
         }
+        // The output is printed, so a node that fails now is no error.
+        if follows
+            && attempt.is_none()
+            && let Ok(Some(ended)) = client.api.wait_for_end(job, Some(END_TIMEOUT)).await
+            && ended.has_ended()
+        {
+            super::run::print_failure(&ended, &format!("job {job}"));
+            counts.borrow_mut().add(ended.warnings.iter().cloned());
+        }
+        Ok(())
     };
     flags.jobs.for_each_job(client, follows, print).await?;
+    warnings::print(&counts.into_inner().finish());
     Ok(Exit::Ok)
 }
 
+/// How long the result of a job may take after the end of its output.
+const END_TIMEOUT: Duration = Duration::from_secs(5);
 /// A job with this priority does not show it.
 const DEFAULT_PRIORITY: u8 = 4;
 /// Number of output lines shown with a job.
@@ -123,6 +138,7 @@ fn print(job: &Job) -> Result<(), Failure> {
         ("exit code", cell(result.and_then(|result| result.exit_code))),
         ("error", cell(result.and_then(|result| result.error.as_ref()))),
         ("suggested", cell(job.suggested_memory_bytes.map(memory_flag))),
+        ("files kept until", local_time(job.files_kept_until.as_ref())),
         ("output bytes", cell(result.map(|result| result.output_bytes))),
     ])?;
     let mut rows =
@@ -146,7 +162,9 @@ fn print(job: &Job) -> Result<(), Failure> {
         output::table(&rows)?;
     }
     print_tail("standard error ends with:", result.and_then(|result| result.stderr_tail.as_deref()))?;
-    print_tail("output ends with:", result.and_then(JobOutcome::text))
+    print_tail("output ends with:", result.and_then(JobOutcome::text))?;
+    warnings::print(&job.warnings);
+    Ok(())
 }
 
 /// The flag that sets this memory limit.

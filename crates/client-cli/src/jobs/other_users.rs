@@ -14,7 +14,7 @@ use crate::output;
 use crate::submission::client_fields;
 
 /// Returns true if the jobs in these states may be changed: all are of this user, or the user agrees. Elsewhere than on a terminal
-/// nobody is asked.
+/// nobody is asked, and only a cancel by filter warns.
 pub(crate) async fn may_change(
     client: &Client,
     jobs: &SomeJobs,
@@ -22,7 +22,8 @@ pub(crate) async fn may_change(
     states: &str,
 ) -> Result<bool, Failure> {
     let is_asked = !client.json && std::io::stdin().is_terminal() && std::io::stderr().is_terminal();
-    let Some(me) = client_fields::user().filter(|_| is_asked) else { return Ok(true) };
+    let is_warned = action == "cancel" && !jobs.are_named() && !jobs.filters.names_owner();
+    let Some(me) = client_fields::user().filter(|_| is_asked || is_warned) else { return Ok(true) };
     let mut owners = Owners { me, jobs: 0, others: BTreeMap::new() };
     if jobs.are_named() {
         for id in jobs.ids(client).await? {
@@ -33,6 +34,14 @@ pub(crate) async fn may_change(
         owners.add_matching(client, filters.or_states(states)).await?;
     }
     let Some(question) = owners.question(action) else { return Ok(true) };
+    if !is_asked {
+        let text = format!(
+            "the filter cancels {}; --user selects yours, and --yes says that all are meant",
+            owners.of_others()
+        );
+        crate::warnings::warn(protocol::WarningCode::OtherUsers, text);
+        return Ok(true);
+    }
     let _ = write!(std::io::stderr(), "{question} [y/N] ");
     Ok(answers_yes().await)
 }
@@ -79,6 +88,11 @@ impl Owners {
         if !job.user.is_empty() && job.user != self.me {
             *self.others.entry(job.user.clone()).or_default() += 1;
         }
+    }
+
+    fn of_others(&self) -> String {
+        let jobs = text::counted(self.others.values().sum::<usize>() as u64, "job");
+        format!("{jobs} of {}", self.others.keys().cloned().collect::<Vec<_>>().join(", "))
     }
 
     /// The question, if some jobs are of others.

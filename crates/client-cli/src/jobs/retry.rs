@@ -7,6 +7,7 @@ use api_types::{AcceptedBatch, Answer, Batch, Job, JobFields, text_or_base64, to
 use clap::{Arg, Args};
 use http_service::{ApiError, ApiRequest};
 use protocol::JobId;
+use protocol::WarningCode;
 use protocol::submit::{FieldChange, fields_with};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -21,6 +22,7 @@ use crate::notes;
 use crate::output::{self, safe};
 use crate::submission::files::read_script;
 use crate::submission::job_options::{ChangeableOptions, JobOptions, pair};
+use crate::warnings;
 
 /// Jobs to run again, and how.
 #[derive(Debug, Args)]
@@ -28,7 +30,7 @@ pub struct RetryCommand {
     /// Also run the jobs again that failed because they were to start after these [default: with a change]
     #[arg(long, overrides_with = "no_dependents")]
     dependents: bool,
-    /// Run only the selected jobs again
+    /// Run only the selected jobs again, and at once, even if they were to start after others
     #[arg(long)]
     no_dependents: bool,
     #[command(flatten)]
@@ -92,8 +94,8 @@ impl JobChangeFlags {
         options.files.add_to(&mut job)?;
         let mut payload = script.as_deref().map(read_script).transpose()?.or(payload.map(String::into_bytes));
         if payload.is_none() && !command.is_empty() {
-            crate::submission::shell_text::warning(&command)
-                .inspect(|warning| crate::output::print_notice(warning));
+            crate::submission::shell_text::advice(&command)
+                .inspect(|advice| warnings::warn(WarningCode::ScriptText, advice));
             (job.class, payload) = ("sh".to_string(), Some(protocol::EXEC_SCRIPT.into()));
         }
         (job.payload, job.payload_base64) = payload.map(text_or_base64).unwrap_or_default();
@@ -125,7 +127,8 @@ pub(crate) async fn run(client: &Client, flags: RetryCommand) -> Outcome {
     if !yes && !other_users::may_change(client, &jobs, "retry", "failed,cancelled").await? {
         return Err(Failure::error("nothing was retried"));
     }
-    if changes.is_empty() && !dependents {
+    super::edited_inputs::warn(client, &jobs, &changes).await;
+    if changes.is_empty() && !dependents && !no_dependents {
         return jobs::retry(client, &jobs).await;
     }
     if pipeline::retry::change_results(&changes) {
@@ -185,6 +188,7 @@ async fn resubmit_named(client: &Client, jobs: &SomeJobs, route: &str, body: &Va
             Some(new) => JobOrBatch::Job(client.get(&format!("/api/v1/jobs/{new}")).await?),
             None => resubmit(client, id, route, body).await?,
         };
+        answer.print_warnings();
         if let JobOrBatch::Job(job) = &answer {
             followed.extend(job.dependents.clone());
         }
@@ -207,7 +211,6 @@ fn print(job: &Job) -> Result<(), Failure> {
     for (old, new) in &job.dependents {
         notes::print(&safe(&format!("{old} had failed because of it, and follows{how} as {new}")));
     }
-    job.warning.iter().for_each(|warning| output::print_notice(&format!("warning: {}", safe(warning))));
     Ok(())
 }
 
@@ -232,19 +235,27 @@ async fn resubmit(
 }
 
 /// Runs `batch retry`. `path` is that of the batch.
-pub(crate) async fn of_batch(client: &Client, path: &str, changes: JobChangeFlags) -> Outcome {
+pub(crate) async fn of_batch(
+    client: &Client,
+    path: &str,
+    changes: JobChangeFlags,
+    repeats_final: bool,
+) -> Outcome {
     let batch: Batch = client.api.json(ApiRequest::get(path).with_patience(client::PATIENCE)).await?;
     let mut changes = changes.fields(client, !batch.steps.is_empty()).await?;
+    super::edited_inputs::warn(client, &SomeJobs::of_id(crate::lookup::parse_id(&batch.id)?), &changes).await;
+    let query = if repeats_final { "?final=1" } else { "" };
     let answer: Answer<AcceptedBatch> = if changes.is_empty() {
-        client.post(&format!("{path}/retry")).await?
+        client.post(&format!("{path}/retry{query}")).await?
     } else {
         if pipeline::retry::change_results(&changes) {
             let selected = pipeline::retry::unsuccessful(client, &batch).await?;
             pipeline::retry::prepare(client, &selected, &mut changes).await?;
         }
-        let (path, key) = (format!("{path}/resubmit"), client::new_key()?);
+        let (path, key) = (format!("{path}/resubmit{query}"), client::new_key()?);
         post(client, &path, &key, &Value::Object(changes)).await.map_err(client::of_newer_route)?
     };
+    warnings::print(&answer.warnings);
     client.print(&answer, |answer| output::line(&batch::retried(answer)))
 }
 

@@ -7,12 +7,14 @@ use std::time::Duration;
 
 use api_types::{Job, Why};
 use protocol::JobId;
+use protocol::WarningCode;
 
 use crate::client::Client;
 use crate::exit::{Exit, Outcome};
 use crate::jobs::results::target::{ResultFiles, Target};
 use crate::jobs::submit::{JobFlags, StdinNotice, print_start, submit};
 use crate::jobs::{follow, job, whole_output};
+use crate::warnings;
 use crate::{interrupt, notes, output};
 
 /// Time after which the user is told why a job has not started.
@@ -23,6 +25,7 @@ const FILE_REASONS: [&str; 2] = ["room for", "no present node has"];
 
 /// Runs a job like a local program.
 pub(crate) async fn run(client: &Client, flags: &JobFlags) -> Outcome {
+    flags.check_class(client).await?;
     let submitted = submit(client, flags, StdinNotice::Print).await?;
     let id = crate::lookup::parse_id(&submitted.id)?;
     let mut target = Target::current_folder(flags.options.files.sent());
@@ -61,6 +64,7 @@ pub(crate) async fn run(client: &Client, flags: &JobFlags) -> Outcome {
         output::end_line()?;
         print_problems(&ended);
     }
+    warnings::print(&ended.warnings);
     if ended.has_succeeded() {
         target.add(client, &ended, ResultFiles::of(client, &ended, "").await?).await?;
         target.print_written();
@@ -107,7 +111,8 @@ async fn print_wait_reason(client: &Client, id: JobId, has_files: bool) -> Infal
 fn print_removed_files(job: &Job) {
     let names: Vec<String> =
         job.result.iter().flat_map(|result| &result.left_behind).map(|name| output::safe(name)).collect();
-    if let Some(first) = names.first() {
+    let has_warning = job.warnings.iter().any(|warning| warning.code == WarningCode::FilesDiscarded.name());
+    if let Some(first) = names.first().filter(|_| !has_warning) {
         notes::print(&format!(
             "removed with the job's folder: {}; --output {first} keeps it, --here runs the job in the current folder",
             names.join(", ")
@@ -126,11 +131,20 @@ fn print_problems(job: &Job) {
     if times > 1 {
         notes::print(&format!("the job had {times} attempts; see: understudy job {}", output::safe(&job.id)));
     }
+    print_failure(job, "job");
+}
+
+/// Says how a job has ended, unless it has succeeded. `name` stands for the job.
+pub(super) fn print_failure(job: &Job, name: &str) {
     if !job.has_succeeded() {
         let error =
             job.result.as_ref().and_then(|result| result.error.as_ref()).map(|text| format!(": {text}"));
-        let text =
-            format!("job {} ({}){}", job.state, output::cell(job.reason.as_ref()), error.unwrap_or_default());
+        let text = format!(
+            "{name} {} ({}){}",
+            job.state,
+            output::cell(job.reason.as_ref()),
+            error.unwrap_or_default()
+        );
         output::print_notice(&output::safe(&text));
     }
     if let Some(bytes) = job.suggested_memory_bytes {

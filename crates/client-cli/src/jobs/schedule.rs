@@ -11,6 +11,7 @@ use api_types::{Answer, Job, Page, ProblemKind, RemovedSchedule, Schedule, Sched
 use calendar::{Zone, split_zone};
 use clap::{Args, Subcommand};
 use http_service::ApiRequest;
+use protocol::WarningCode;
 use protocol::limits::SCHEDULE_NAME_BYTES;
 use serde_json::json;
 use system::clock::wall_ms;
@@ -23,6 +24,7 @@ use crate::output::{self, cell, row, safe};
 use crate::submission::job_options::JobOptions;
 use crate::submission::start_times::parse_until;
 use crate::submission::{client_fields, shell_text};
+use crate::warnings;
 
 /// Path of all schedules.
 pub(super) const SCHEDULES: &str = "/api/v1/schedules";
@@ -116,10 +118,11 @@ pub(crate) async fn run(client: &Client, command: ScheduleCommand) -> Outcome {
         ScheduleCommand::Show(ScheduleName { name }) => {
             print_with_warning(client, &client.get(&path(&name, "")).await?, show)
         }
-        ScheduleCommand::Run(ScheduleName { name }) => client
-            .print(&client.post(&path(&name, "/run")).await?, |job: &Job| {
-                output::line(&safe(job.batch.as_ref().unwrap_or(&job.id)))
-            }),
+        ScheduleCommand::Run(ScheduleName { name }) => {
+            let job: Answer<Job> = client.post(&path(&name, "/run")).await?;
+            warnings::print_with_older(&job.warnings, job.warning.as_ref());
+            client.print(&job, |job| output::line(&safe(job.batch.as_ref().unwrap_or(&job.id))))
+        }
         ScheduleCommand::Pause(flags) => pause(client, flags).await,
         ScheduleCommand::Resume(ScheduleName { name }) => {
             print_with_warning(client, &client.post(&path(&name, "/resume")).await?, print_times)
@@ -176,13 +179,12 @@ fn print_with_warning(
     print: fn(&Schedule) -> Result<(), Failure>,
 ) -> Outcome {
     let exit = client.print(schedule, print)?;
-    if let Some(warning) = &schedule.warning {
-        output::print_notice(&format!("warning: {}", safe(warning)));
-        if warning.contains("has the folder") {
-            let edit = format!("understudy schedule edit {}", safe(&output::quoted(&schedule.name)));
-            output::print_notice(&format!("  to run it in a folder of the nodes: {edit} --workdir DIR"));
-            output::print_notice(&format!("  to send its files along: {edit} --unset workdir --input PATH"));
-        }
+    warnings::print_with_older(&schedule.warnings, schedule.warning.as_ref());
+    let lacks_folder = schedule.warning.as_ref().is_some_and(|warning| warning.contains("has the folder"));
+    if lacks_folder && !warnings::is_silenced(WarningCode::Unsatisfiable.name()) {
+        let edit = format!("understudy schedule edit {}", safe(&output::quoted(&schedule.name)));
+        output::print_notice(&format!("  to run it in a folder of the nodes: {edit} --workdir DIR"));
+        output::print_notice(&format!("  to send its files along: {edit} --unset workdir --input PATH"));
     }
     Ok(exit)
 }

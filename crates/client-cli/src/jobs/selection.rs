@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use api_types::Job;
 use clap::Args;
 use protocol::JobId;
+use protocol::WarningCode;
 
 use crate::client::{Client, MAX_ITEMS, with_query};
 use crate::exit::Failure;
@@ -12,6 +13,7 @@ use crate::jobs::batch;
 use crate::jobs::since::parse_since;
 use crate::lookup::{self, JobRef};
 use crate::output;
+use crate::warnings;
 
 /// Most jobs that one command waits for.
 const MAX_WAITED_JOBS: usize = 1_000_000;
@@ -79,6 +81,10 @@ impl OneJob {
 }
 
 impl SomeJobs {
+    pub(crate) fn of_id(id: JobId) -> Self {
+        Self { ids: vec![JobRef::Part(id.to_string())], filters: Filters::default() }
+    }
+
     /// Returns true if the jobs are named by id.
     pub(crate) fn are_named(&self) -> bool {
         !self.ids.is_empty()
@@ -191,9 +197,12 @@ impl Filters {
     pub(crate) fn warn_of_batches(&self, batches: &BTreeSet<String>) {
         if let Some(name) = self.name.as_ref().filter(|_| batches.len() > 1) {
             let (name, count) = (output::safe(&output::quoted(name)), batches.len());
-            output::print_notice(&format!(
-                "warning: --name {name} selects jobs of {count} batches; --batch {name} selects only the newest batch"
-            ));
+            warnings::warn(
+                WarningCode::SeveralBatches,
+                format!(
+                    "--name {name} selects jobs of {count} batches; --batch {name} selects only the newest batch"
+                ),
+            );
         }
     }
 
@@ -210,6 +219,11 @@ impl Filters {
         // The command's own request reports what is wrong with the filters or the cluster.
         let _ = client.scan(&self.path("/api/v1/jobs"), MAX_ITEMS, add).await;
         self.warn_of_batches(&batches);
+    }
+
+    /// Whether the filters say whose jobs are meant, or which batch.
+    pub(crate) fn names_owner(&self) -> bool {
+        self.user.is_some() || self.submitter.is_some() || self.batch.is_some()
     }
 
     /// All jobs of a batch.

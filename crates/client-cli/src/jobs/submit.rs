@@ -7,6 +7,7 @@ use api_types::{
     AcceptedBatch, Answer, Job, JobFields, ProblemKind, StandardInput, Status, text_or_base64, to_json,
 };
 use clap::Args;
+use protocol::WarningCode;
 use protocol::limits::{BATCH_NAME_BYTES, PAYLOAD_BYTES};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -21,6 +22,7 @@ use crate::submission::start_times::start_notice;
 use crate::submission::stdin::{self, Source};
 use crate::submission::webhook::CalledPer;
 use crate::submission::{client_fields, each, script_name, shell_text};
+use crate::warnings;
 use crate::{client, notes, output};
 
 /// The level from which a backslash in `outputs` escapes the next character.
@@ -122,7 +124,12 @@ pub(crate) async fn submit(
     flags.options.after.add_to(client, &mut body).await?;
     // Only `run` and `exec` print these notices, and only they pass on the output.
     body.whole_output = notice == StdinNotice::Print;
-    flags.send(client, "/api/v1/jobs", to_json(&body), None, |job: &Job| &job.warning).await
+    let job: Answer<Job> = flags.send(client, "/api/v1/jobs", to_json(&body), None).await?;
+    flags.print_warnings(&job.warnings, job.warning.as_ref());
+    if job.answered_by.is_some() {
+        crate::submission::files::guards::warn_of_cached_link();
+    }
+    Ok(job)
 }
 
 async fn submit_each(
@@ -170,9 +177,9 @@ async fn submit_each(
         batch.clone_from(&older);
     }
     per_item.add_labels(&mut batch);
-    let response = flags
-        .send(client, "/api/v1/jobs/batch", batch, Some(older), |batch: &AcceptedBatch| &batch.warning)
-        .await?;
+    let response: Answer<AcceptedBatch> =
+        flags.send(client, "/api/v1/jobs/batch", batch, Some(older)).await?;
+    flags.print_warnings(&response.warnings, response.warning.as_ref());
     if called_per == Some(CalledPer::Job) && submission.webhook_per.is_none() && !differ && items.count() > 1
     {
         notes::print("the webhook is called for each job; with --webhook-per batch once for all");
@@ -218,26 +225,46 @@ impl JobFlags {
         path: &str,
         body: Value,
         older: Option<Value>,
-        warning: fn(&T) -> &Option<String>,
     ) -> Result<Answer<T>, Failure> {
-        self.script_advice().inspect(|advice| output::print_notice(advice));
+        self.script_advice().inspect(|advice| warnings::warn(WarningCode::ScriptText, advice));
         let key = match &self.options.work.key {
             Some(key) => key.clone(),
             None => client::new_key()?,
         };
-        let response: Answer<T> = match (client_fields::send(client, path, &key, body).await, older) {
+        Ok(match (client_fields::send(client, path, &key, body).await, older) {
             (Err(error), Some(older)) if error.kind() == Some(ProblemKind::KeyReused) => {
                 client_fields::send(client, path, &key, older).await?
             }
             (answer, _) => answer?,
-        };
-        if let Some(warning) = warning(&response) {
-            output::print_notice(&format!("warning: {}", output::safe(warning)));
-            if is_program(&self.class) {
-                output::print_notice(&self.exec_hint());
-            }
+        })
+    }
+
+    fn print_warnings(&self, all: &[api_types::Warning], unsatisfiable: Option<&String>) {
+        warnings::print_with_older(all, unsatisfiable);
+        if unsatisfiable.is_some()
+            && is_program(&self.class)
+            && !warnings::is_silenced(WarningCode::Unsatisfiable.name())
+        {
+            output::print_notice(&self.exec_hint());
         }
-        Ok(response)
+    }
+
+    /// Refuses a class that no node has, for somebody who would wait at a terminal. A script may wait for a later worker.
+    pub(crate) async fn check_class(&self, client: &Client) -> Result<(), Failure> {
+        let is_typed = std::io::stdin().is_terminal() && std::io::stderr().is_terminal();
+        let class = self.class.as_str();
+        if !is_typed || STDIN_CLASSES.contains(&class) || protocol::BUILT_IN_CLASSES.contains(&class) {
+            return Ok(());
+        }
+        let nodes: api_types::Nodes = client.get("/api/v1/nodes").await?;
+        if nodes.items.iter().any(|node| node.classes.contains(class)) {
+            return Ok(());
+        }
+        Err(Failure::usage(format!(
+            "no node has the class {}, so no job was submitted\n{}\nto wait for a worker that comes later: understudy submit",
+            output::safe(&output::quoted(class)),
+            self.exec_hint()
+        )))
     }
 
     /// The submission as JSON. Reads standard input if it is the payload or the job's input.
@@ -284,12 +311,31 @@ impl JobFlags {
                 format!("jobs of class {} do not read it", self.class)
             }
             Source::Own => return true,
+            Source::Shared if self.is_filter() && stdin::has_unread() => {
+                let text = "standard input was not passed to the job, because the calling program may read it too; give --stdin or --no-stdin";
+                warnings::warn(WarningCode::StdinNotPassed, text);
+                return false;
+            }
             Source::Shared => "the calling program reads it too; --stdin passes it anyway".to_string(),
         };
         if notice == StdinNotice::Print {
             notes::print(&format!("standard input was not passed to the job: {}", output::safe(&why)));
         }
         false
+    }
+
+    /// Whether the job looks like `sort -n`: one program with nothing but options. A loop over the lines of standard input gives each
+    /// job an argument.
+    fn is_filter(&self) -> bool {
+        let mut words: Vec<&str> =
+            self.options.work.args.iter().chain(&self.arguments).map(String::as_str).collect();
+        if !self.is_typed {
+            words.splice(..0, self.words.iter().flat_map(|payload| payload.split_whitespace()));
+        }
+        let has_variables = !self.options.fields().env.is_empty() || self.options.files.has_files();
+        self.script.is_none()
+            && !has_variables
+            && words.iter().skip(1).all(|word| word.starts_with('-') && !word.contains('='))
     }
 
     /// The payload given as an argument. Returns `None` if there is none.
@@ -321,7 +367,7 @@ impl JobFlags {
     /// The advice for users who typed the name of a script as its text, or the text of one as a program.
     fn script_advice(&self) -> Option<String> {
         if self.is_typed {
-            return shell_text::warning(&self.arguments);
+            return shell_text::advice(&self.arguments);
         }
         script_name::advice(&self.class, self.payload().ok()??, &self.arguments)
     }
@@ -444,5 +490,19 @@ mod tests {
         assert_eq!(put(b"6 7\n"), json!(["6 7\n", null]));
         assert_eq!(put(b"\x1f\x8b"), json!([null, "H4s="]));
         assert_eq!(put(b""), json!([null, null]));
+    }
+
+    #[test]
+    fn only_a_program_without_operands_is_taken_for_a_filter() {
+        let is_filter =
+            |words: &[&str]| Line::parse_from([&["x"], words].concat()).words.or_command().is_filter();
+        assert!(
+            is_filter(&["--", "sort"]) && is_filter(&["--", "wc", "-l"]) && is_filter(&["sh", "sort -n"])
+        );
+        assert!(
+            !is_filter(&["--", "gzip", "a"])
+                && !is_filter(&["sh", "./work 7"])
+                && !is_filter(&["--env", "N=7", "--", "./work"])
+        );
     }
 }

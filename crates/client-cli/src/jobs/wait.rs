@@ -20,6 +20,7 @@ use crate::jobs::selection::SomeJobs;
 use crate::lookup::parse_id;
 use crate::output::{self, cell, safe};
 use crate::terminal::meter;
+use crate::warnings;
 use crate::{interrupt, notes};
 
 /// Longest wait of one request for many jobs.
@@ -72,7 +73,29 @@ pub(crate) async fn run(client: &Client, flags: &WaitFlags) -> Outcome {
             output::line(&format!("{} succeeded, {} did not", ended.len() - failed.len(), failed.len()))?;
         }
     }
+    print_warnings(client, &ended).await;
     Ok(if failed.is_empty() { Exit::Ok } else { Exit::JobFailed })
+}
+
+/// Prints the warnings of all results, and when stored files are deleted.
+async fn print_warnings(client: &Client, ended: &[JobOrBatch]) {
+    let mut counts = api_types::WarningCounts::default();
+    for one in ended {
+        match one {
+            JobOrBatch::Job(job) => counts.add(job.warnings.iter().cloned()),
+            JobOrBatch::Batch(batch) => batch::print_warnings(client, batch).await,
+        }
+    }
+    warnings::print(&counts.finish());
+    if let [JobOrBatch::Job(job)] = ended
+        && job.files_kept_until.is_some()
+    {
+        let until = output::local_time(job.files_kept_until.as_ref());
+        notes::print(&format!(
+            "its files are kept until {until}: understudy output {} --files DIR",
+            safe(&job.id)
+        ));
+    }
 }
 
 fn has_succeeded(ended: &JobOrBatch) -> bool {

@@ -4,11 +4,13 @@ use api_types::{Answer, Invitation, InvitationFields, Invitations, Nodes};
 use clap::Args;
 use http_service::ApiRequest;
 use http_service::invitation::{InvitationCode, invitation_id};
+use protocol::WarningCode;
 
 use crate::client::{self, Client, PATIENCE, encoded};
 use crate::cluster::status::unisolated;
 use crate::exit::{Failure, Outcome};
 use crate::output::{self, cell, local_time, quoted, row, safe};
+use crate::warnings;
 
 const PATH: &str = "/api/v1/invitations";
 
@@ -85,9 +87,10 @@ async fn warn_without_isolation(client: &Client, made: &Invitation) {
         Some(_) if !nodes.items.iter().any(|node| node.isolates) => "wait until a node isolates them".into(),
         _ => return,
     };
-    output::print_notice(&safe(&format!(
-        "warning: jobs of {user} {consequence}; set isolation.enabled on all nodes"
-    )));
+    warnings::warn(
+        WarningCode::NoIsolation,
+        format!("jobs of {user} {consequence}; set isolation.enabled on all nodes"),
+    );
 }
 
 pub async fn create(client: &Client, fields: &InvitationFields) -> Result<Answer<Invitation>, Failure> {

@@ -16,13 +16,15 @@ use std::io::Read as _;
 use std::path::Path;
 
 use clap::Args;
+use protocol::WarningCode;
 use protocol::limits::{BATCH_BODY_BYTES, BATCH_JOBS};
 use serde_json::{Map, Value, json};
 use text::file as text_file;
 
 use super::{csv, stdin};
 use crate::exit::Failure;
-use crate::output::{self, safe};
+use crate::output::safe;
+use crate::warnings;
 use placeholders::Placeholders;
 use table::Table;
 
@@ -84,16 +86,17 @@ pub(crate) async fn read(path: &Path, flags: &FormatFlags) -> Result<Items, Fail
     let mut items = items.map_err(|cause| Failure::usage(format!("--each {}: {cause}", path.display())))?;
     if let Items::Table(table) = &mut items {
         for warning in table.restore_formulas().into_iter().chain(odd_rows::warnings(table)) {
-            output::print_notice(&safe(&format!("warning: --each {}: {warning}", path.display())));
+            warnings::warn(WarningCode::TableCell, format!("--each {}: {warning}", path.display()));
         }
     }
     if let Items::Table(table) = &items
         && let Some((name, cell)) = table.first_decimal_comma()
     {
         let (name, with_point) = (safe(name), cell.replace(',', "."));
-        output::print_notice(&format!(
-            "warning: {cell} in column {name} is passed with its comma; --decimal-point passes {with_point}"
-        ));
+        warnings::warn(
+            WarningCode::TableCell,
+            format!("{cell} in column {name} is passed with its comma; --decimal-point passes {with_point}"),
+        );
     }
     Ok(items)
 }
@@ -147,7 +150,10 @@ pub(crate) fn batch(
     has_script: bool,
 ) -> Result<Value, Failure> {
     if let Some(part) = unreplaced_part(job, items, placeholders) {
-        output::print_notice(&format!("warning: {} is replaced only with --replace-parts", safe(&part)));
+        warnings::warn(
+            WarningCode::Placeholder,
+            format!("{} is replaced only with --replace-parts", safe(&part)),
+        );
     }
     let placeholders = &items.placeholders(placeholders);
     let jobs = match items {
@@ -195,7 +201,10 @@ fn jobs_of_lines(
     let is_payload = !has_script && !job.contains_key("payload");
     if !is_payload && !are_in(placeholders, &json!(job)) {
         if let Some(name) = lines.first().and_then(|first| named_column(&job, first)) {
-            output::print_notice(&format!("warning: {} stands for a column only with --header", safe(&name)));
+            warnings::warn(
+                WarningCode::Placeholder,
+                format!("{} stands for a column only with --header", safe(&name)),
+            );
         }
         if !has_script && !is_script(&job) {
             let placeholder = placeholders.line();

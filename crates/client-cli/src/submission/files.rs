@@ -2,6 +2,7 @@
 //! (`--workdir`, `--here`).
 
 pub mod download;
+pub(crate) mod guards;
 pub(crate) mod inputs;
 pub(crate) mod sums;
 mod upload;

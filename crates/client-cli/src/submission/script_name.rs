@@ -11,7 +11,7 @@ pub(crate) fn advice(class: &str, payload: &str, arguments: &[String]) -> Option
     let rest: String = rest.map(|word| format!(" {}", quoted(word))).collect();
     let file = quoted(file);
     let lines = [
-        format!("warning: {file} is taken as the text of a script, not as the name of a file"),
+        format!("{file} is taken as the text of a script, not as the name of a file"),
         format!("  to run the file in this folder: understudy exec {} {file}{rest}", interpreter(class)),
         "  to send it to any node: put --script before its name".to_string(),
     ];

@@ -33,11 +33,6 @@ pub(crate) fn advice(command: &[String]) -> Option<String> {
     )))
 }
 
-/// The advice for a job that is submitted all the same.
-pub(crate) fn warning(command: &[String]) -> Option<String> {
-    advice(command).map(|advice| format!("warning: {advice}"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

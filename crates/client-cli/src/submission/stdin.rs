@@ -54,6 +54,11 @@ pub(crate) fn source() -> Source {
     }
 }
 
+/// Whether standard input has bytes that nobody has read yet.
+pub(crate) fn has_unread() -> bool {
+    rustix::io::ioctl_fionread(std::io::stdin()).is_ok_and(|bytes| bytes > 0)
+}
+
 /// Returns true if the calling program has this pipe as its standard input. Only descriptor 0 is checked, because a shell that
 /// has just created a pipe may hold it for a moment under another number.
 fn is_read_by_caller(proc: &Path, pipe: (u64, u64)) -> bool {

@@ -4,11 +4,13 @@ use std::path::PathBuf;
 
 use api_types::{JobFields, WebhookFields};
 use clap::{Args, ValueEnum};
+use protocol::WarningCode;
 use protocol::limits::JSON_BODY_BYTES;
 use serde_json::Value;
 
 use crate::exit::Failure;
 use crate::output;
+use crate::warnings;
 
 /// What a call contains.
 #[derive(Debug, Default, Args)]
@@ -69,7 +71,7 @@ impl BodyFlags {
     /// Warns of what would lose messages to this address.
     pub(crate) fn warn(&self, url: &str) {
         if let Some(warning) = self.warning(url) {
-            output::print_notice(&format!("warning: {warning}"));
+            warnings::warn(WarningCode::WebhookForm, warning);
         }
     }
 

@@ -4,12 +4,14 @@ use std::io::IsTerminal as _;
 
 use api_types::{Answer, Page, to_json};
 use clap::Args;
+use protocol::WarningCode;
 use serde::de::DeserializeOwned;
 
 use crate::client::{Client, PAGE_ITEMS, with_query};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output;
 use crate::terminal::table;
+use crate::warnings;
 
 /// Items of a page if `--limit` is not given.
 const DEFAULT_ITEMS: usize = 50;
@@ -35,6 +37,12 @@ pub(crate) async fn print<T: DeserializeOwned + Default>(
 ) -> Outcome {
     if flags.limit.is_some() || client.json || std::io::stdout().is_terminal() {
         let page = full_page(client, path, flags.limit.unwrap_or(DEFAULT_ITEMS), flags.after.clone()).await?;
+        if client.json && flags.limit.is_none() && flags.after.is_none() && page.next.is_some() {
+            let text = format!(
+                "only the first {DEFAULT_ITEMS} are listed; give --limit, and `next` of the answer as --after for more"
+            );
+            warnings::warn(WarningCode::ListCut, text);
+        }
         return client.print(&page, |page| {
             output::table_with_states(&rows(&page.items, true), state_column)?;
             output::next_page(page.next.as_ref())

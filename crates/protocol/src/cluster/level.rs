@@ -36,6 +36,7 @@
 //! | 3 | [`RESTART_LEVEL`]: [`crate::Command::Restart`], [`crate::Command::Adopt`], their requests, [`crate::FactKind::Continued`] |
 //! | 3 | [`EPHEMERAL_LEVEL`]: [`crate::ClusterChange::Ephemeral`], [`crate::Request::JoinEphemeral`] |
 //! | 4 | [`crate::warning`]: the warnings of jobs and results; [`FINAL_AGAIN_LEVEL`] |
+//! | 4 | the leader lets a job wait for the processes of a cancelled parent |
 //!
 //! The ledger holds the level of its cluster. The leader raises it when all members know the next one. **Whatever is new is
 //! used only after that:** a command, a field of a job, a kind of fact, a piece of a snapshot, a message or a request. So

@@ -18,6 +18,7 @@ use crate::jobs::{batch, schedule};
 use crate::output::{self, quoted, safe};
 use crate::submission::client_fields;
 use crate::submission::files::inputs::Uploads;
+use crate::warnings;
 
 /// A pipeline to run at fixed times.
 #[derive(Debug, Args)]
@@ -79,10 +80,9 @@ pub(super) async fn run(client: &Client, flags: &ApplyFlags) -> Outcome {
         changes.iter().try_for_each(|change| output::line(&format!("  {}", safe(change))))?;
         stored.as_deref().map(schedule::print_times).transpose()?;
     }
-    stored
-        .iter()
-        .flat_map(|stored| &stored.warning)
-        .for_each(|warning| output::print_notice(&format!("warning: {}", safe(warning))));
+    if let Some(stored) = &stored {
+        warnings::print_with_older(&stored.warnings, stored.warning.as_ref());
+    }
     Ok(Exit::Ok)
 }
 

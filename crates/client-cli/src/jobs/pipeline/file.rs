@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use api_types::{JobFields, to_json};
 use calendar::{Cron, Zone, split_zone};
 use http_service::ApiError;
+use protocol::WarningCode;
 use protocol::limits::JSON_BODY_BYTES;
 use protocol::submit::{self, FieldKind, field_kind, suggestion};
 use protocol::{CatchUp, Overlap};
@@ -14,9 +15,10 @@ use system::clock::wall_ms;
 
 use crate::client;
 use crate::exit::Failure;
-use crate::output::{self, safe};
+use crate::output::safe;
 use crate::submission::files::inputs::{self, Input, Uploads};
 use crate::submission::{client_fields, each};
+use crate::warnings;
 use crate::yaml::{self, Content, Entry, Extras, Node, SyntaxError};
 
 /// Keys of the file that only its schedule has.
@@ -63,7 +65,7 @@ impl PipelineFile {
             &text.map_err(|cause| Failure::usage(safe(&format!("{}: {cause}", path.display()))))?,
         )?;
         for (field, detail) in &file.warnings {
-            output::print_notice(&format!("warning: {}", file.error(field, detail).message));
+            warnings::warn(WarningCode::Placeholder, file.error(field, detail).message);
         }
         Ok(file)
     }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::{Batch, Job};
+use protocol::WarningCode;
 use protocol::item;
 use protocol::stored_file::overlap;
 use serde_json::Value;
@@ -14,8 +15,9 @@ use crate::exit::Failure;
 use crate::jobs::selection::Filters;
 use crate::jobs::{batch, results};
 use crate::lookup::parse_id;
-use crate::output::{self, safe};
+use crate::output::safe;
 use crate::submission::each;
+use crate::warnings;
 
 /// Fields beside `files` whose change gives other results.
 const WORK: [&str; 5] = ["payload", "payload_base64", "args", "env", "outputs"];
@@ -68,9 +70,10 @@ pub(crate) async fn prepare(client: &Client, jobs: &[Job], changes: &mut Fields)
     let braces =
         ["args", "env", "outputs"].iter().find_map(|field| each::first_in_field(changes.get(*field)?));
     if let Some(braces) = braces.filter(|_| has_items) {
-        output::print_notice(&format!(
-            "warning: {braces} stays as it is written; a retry replaces it only in --payload and --script"
-        ));
+        warnings::warn(
+            WarningCode::Placeholder,
+            format!("{braces} stays as it is written; a retry replaces it only in --payload and --script"),
+        );
     }
     for run in runs.values().filter(|run| run.state != "succeeded") {
         warn(client, run, changes).await?;
@@ -108,15 +111,21 @@ async fn warn(client: &Client, run: &Batch, changes: &Fields) -> Result<(), Fail
         }
     }
     if let Some(name) = added.first() {
-        output::print_notice(&safe(&format!(
-            "warning: no step has the input {name}, so it replaces nothing; to replace one, retry in the folder of the pipeline's file"
-        )));
+        warnings::warn(
+            WarningCode::OldInput,
+            format!(
+                "no step has the input {name}, so it replaces nothing; to replace one, retry in the folder of the pipeline's file"
+            ),
+        );
     }
     if !kept.is_empty() {
-        output::print_notice(&safe(&format!(
-            "warning: the results of {} stay as they were before this change; `pipeline run` makes all anew",
-            kept.join(", ")
-        )));
+        warnings::warn(
+            WarningCode::MixedResults,
+            format!(
+                "the results of {} stay as they were before this change; `pipeline run` makes all anew",
+                kept.join(", ")
+            ),
+        );
     }
     Ok(())
 }

@@ -18,6 +18,7 @@ use crate::output::{self, quoted, safe};
 use crate::submission::client_fields;
 use crate::submission::files::inputs::Uploads;
 use crate::terminal::{meter, table};
+use crate::warnings;
 use crate::{interrupt, notes};
 
 /// Failed jobs of a step that are shown, and lines of the standard error of each.
@@ -46,7 +47,7 @@ pub(super) async fn run(client: &Client, flags: RunFlags) -> Outcome {
     let key = flags.key.map_or_else(client::new_key, Ok)?;
     let sent = client_fields::send(client, "/api/v1/pipelines", &key, file.submission().into()).await;
     let accepted: Answer<AcceptedBatch> = sent.map_err(|error| file.refusal(error))?;
-    accepted.warning.iter().for_each(|warning| output::print_notice(&format!("warning: {}", safe(warning))));
+    warnings::print_with_older(&accepted.warnings, accepted.warning.as_ref());
     let id = parse_id(accepted.batch.as_deref().unwrap_or_default())?;
     let (final_steps, connection) = (file.final_steps(), interrupt::connection_flags());
     let fetch = final_steps.iter().map(|step| {
@@ -65,6 +66,7 @@ pub(super) async fn run(client: &Client, flags: RunFlags) -> Outcome {
     let ended = follow(client, id).await.map_err(with_advice)?;
     interrupt::has_ended(id);
     interrupt::add_advice(&fetch);
+    crate::jobs::batch::print_warnings(client, &ended).await;
     if ended.state == "succeeded" {
         for step in final_steps {
             results::write_to(client, &Filters::of_step(id, step), &mut target).await.map_err(with_advice)?;

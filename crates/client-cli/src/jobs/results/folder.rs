@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use api_types::Job;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use protocol::JobId;
+use protocol::WarningCode;
 use protocol::limits::BATCH_JOBS;
 use text::counted;
 use tokio::sync::{Mutex, watch};
@@ -15,6 +16,7 @@ use super::{CONCURRENCY, ResultFlags, Run, whole};
 use crate::client::Client;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output::{self, safe};
+use crate::warnings;
 
 /// How long the files of a cancelled job are awaited, and the pause between questions.
 const STOP_PATIENCE: Duration = Duration::from_secs(10);
@@ -57,10 +59,10 @@ pub(super) async fn write(
     let jobs = || jobs.iter().map(|(_, job)| job);
     if let Some(name) = jobs().find_map(|job| job.result.as_ref()?.left_behind.first()).map(|name| safe(name))
     {
-        output::print_notice(&format!(
-            "warning: {name} was not kept: submit the job with --output {}",
-            output::quoted(&name)
-        ));
+        warnings::warn(
+            WarningCode::FilesDiscarded,
+            format!("{name} was not kept: submit the job with --output {}", output::quoted(&name)),
+        );
     }
     let (open, failed) =
         (jobs().filter(|job| !job.has_ended()).count(), jobs().filter(|job| !job.has_succeeded()));
@@ -97,10 +99,10 @@ async fn stopped(client: &Client, mut job: Job) -> Result<Job, Failure> {
     let began = Instant::now();
     while is_stopping(&job) {
         if began.elapsed() > STOP_PATIENCE {
-            output::print_notice(&format!(
-                "warning: the node of job {} has not reported its end; files may follow",
-                safe(&job.id)
-            ));
+            warnings::warn(
+                WarningCode::ResultMissing,
+                format!("the node of job {} has not reported its end; files may follow", safe(&job.id)),
+            );
             break;
         }
         tokio::time::sleep(STOP_POLL).await;
@@ -131,10 +133,10 @@ async fn files_of(client: &Client, job: &Job, job_name: &str, by_job: bool) -> R
         let name = if by_job { format!("{job_name}/stdout") } else { format!("{job_name}.out") };
         if result.truncated {
             let bytes = result.output_bytes;
-            output::print_notice(&format!(
-                "warning: {}: the middle of {bytes} bytes of output is missing",
-                safe(&name)
-            ));
+            warnings::warn(
+                WarningCode::ResultMissing,
+                format!("{}: the middle of {bytes} bytes of output is missing", safe(&name)),
+            );
         }
         files.add_small(
             name.into(),

@@ -2,12 +2,14 @@
 
 use api_types::{CELL_CHARS, ResultTable};
 use futures_util::{StreamExt as _, stream};
+use protocol::WarningCode;
 use text::counted;
 
 use super::{CONCURRENCY, Run, whole};
 use crate::client::Client;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output;
+use crate::warnings;
 
 /// Prints the table.
 pub(super) async fn print(client: &Client, runs: Vec<Run>, separator: char, follow: bool) -> Outcome {
@@ -23,24 +25,39 @@ pub(super) async fn print(client: &Client, runs: Vec<Run>, separator: char, foll
         };
     let mut jobs = stream::iter(runs).map(with_output).buffered(CONCURRENCY);
     let (mut open, mut cut) = (0, 0);
+    let mut failed = 0;
+    let mut counts = api_types::WarningCounts::default();
     while let Some(job) = jobs.next().await.transpose()? {
         let bytes = job.output().map_err(|cause| Failure::error(format!("reading the output: {cause}")))?;
         let (row, is_cut) = table.row(&job, &bytes);
         output::line(&row)?;
         open += usize::from(!job.has_ended());
+        failed += u64::from(job.has_ended() && !job.has_succeeded());
+        counts.add(job.warnings);
         cut += usize::from(is_cut);
     }
     if cut > 0 {
-        output::print_notice(&format!(
-            "warning: of {} the table has only the last {CELL_CHARS} characters; understudy output ID prints more",
-            counted(cut as u64, "output")
-        ));
+        warnings::warn(
+            WarningCode::ResultMissing,
+            format!(
+                "of {} the table has only the last {CELL_CHARS} characters; understudy output ID prints more",
+                counted(cut as u64, "output")
+            ),
+        );
     }
     if open > 0 {
-        output::print_notice(&format!(
-            "warning: no result yet of {}; --follow waits",
-            counted(open as u64, "job")
-        ));
+        warnings::warn(
+            WarningCode::ResultMissing,
+            format!("no result yet of {}; --follow waits", counted(open as u64, "job")),
+        );
     }
+    if failed > 0 {
+        let text = format!(
+            "the table has rows of {} that did not succeed; --state succeeded leaves them out",
+            counted(failed, "job")
+        );
+        warnings::warn(WarningCode::FailedResults, text);
+    }
+    warnings::print(&counts.finish());
     Ok(Exit::Ok)
 }

@@ -14,14 +14,16 @@ use std::time::SystemTime;
 use api_types::Job;
 use file_store::archive::EntryKind;
 use file_store::metadata;
+use protocol::WarningCode;
 use protocol::stored_file::TOP_FOLDER;
 
 use crate::client::Client;
 use crate::exit::Failure;
 use crate::notes;
 use crate::output::{self, safe, size};
-use crate::submission::files::inputs::stays_inside;
+use crate::submission::files::guards::stays_inside;
 use crate::submission::files::version::{SentFiles, Version};
+use crate::warnings;
 use attributes::{Attributes, Change};
 use result_files::Fetch;
 pub(crate) use result_files::ResultFiles;
@@ -77,7 +79,10 @@ impl Target {
         let now = nix::time::ClockId::CLOCK_REALTIME_COARSE.now().ok().filter(|_| job.answered_by.is_some());
         self.attributes.apply(now.map(|now| nix::sys::time::TimeValLike::num_nanoseconds(&now)));
         if let Some(link) = self.single_links.drain(..).find(|link| !link.exists()) {
-            warn(&format!("{} is a link to a file that no --output has kept", link.display()));
+            warnings::warn(
+                WarningCode::ResultMissing,
+                format!("{} is a link to a file that no --output has kept", link.display()),
+            );
         }
         added
     }
@@ -147,11 +152,14 @@ impl Target {
                 let target = fs::read_link(&from).map_err(unwritten(&path))?;
                 // Later files would be written through it.
                 if !stays_inside(&below_top.join(&name), &target) {
-                    warn(&format!(
-                        "the link {} to {} is left out: it leads out of its folder",
-                        path.display(),
-                        target.display()
-                    ));
+                    warnings::warn(
+                        WarningCode::LinkOutside,
+                        format!(
+                            "the link {} to {} is left out: it leads out of its folder",
+                            path.display(),
+                            target.display()
+                        ),
+                    );
                     continue;
                 }
                 self.single_links.extend((is_top || !stays_inside(&name, &target)).then(|| path.clone()));
@@ -164,7 +172,7 @@ impl Target {
     }
 
     async fn add_folder(&mut self, path: &Path, result: Version) -> io::Result<()> {
-        let sent = self.sent.get(path).copied();
+        let sent = self.as_sent(path);
         match sent {
             Some(sent) if sent.kind == EntryKind::Folder && !path.is_dir() => return Ok(()),
             Some(sent) if sent.kind != EntryKind::Folder && sent.is_at(path).await? == Some(true) => {
@@ -188,8 +196,12 @@ impl Target {
         Ok(())
     }
 
+    fn as_sent(&self, path: &Path) -> Option<Version> {
+        self.sent.get(path).copied().filter(|sent| !sent.is_excluded())
+    }
+
     fn is_as_sent(&self, path: &Path, result: &Version) -> bool {
-        self.sent.get(path).is_some_and(|sent| sent.has_content_of(result))
+        self.as_sent(path).is_some_and(|sent| sent.has_content_of(result))
     }
 
     /// Decides about a file or link of a result. Returns where to write it and with which mode, unless it is not to be written.
@@ -200,7 +212,7 @@ impl Target {
         result: Version,
         follows_links: bool,
     ) -> Result<Option<(PathBuf, u32)>, Failure> {
-        let (sent, failed) = (self.sent.get(name).copied(), unwritten(name));
+        let (sent, failed) = (self.as_sent(name), unwritten(name));
         let is_link = result.kind == EntryKind::Link || sent.is_some_and(|sent| sent.kind == EntryKind::Link);
         let seen = if is_link { name.to_path_buf() } else { disk::behind_links(name) };
         let is_same = result.is_at(&seen).await.map_err(&failed)?;
@@ -208,17 +220,22 @@ impl Target {
             return Ok(None);
         }
         let is_written = self.claim(name, job, is_same, result.bytes)?;
-        let has_conflict = is_same == Some(false) && self.has_changed(&seen, sent).await.map_err(&failed)?;
+        let is_excluded =
+            name.ancestors().any(|above| self.sent.get(above).is_some_and(Version::is_excluded));
+        let has_conflict = is_same == Some(false)
+            && (is_excluded || self.has_changed(&seen, sent).await.map_err(&failed)?);
         let path = if follows_links { seen } else { name.to_path_buf() };
         let local_mode =
             path.symlink_metadata().ok().filter(fs::Metadata::is_file).map(|found| metadata::of(&found).mode);
         if has_conflict {
             let aside = disk::set_aside(&path).map_err(&failed)?;
-            warn(&format!(
-                "{} was changed both here and by the job; your version is now {}",
-                name.display(),
-                aside.display()
-            ));
+            let why = if is_excluded {
+                "was excluded, and the job made its own"
+            } else {
+                "was changed both here and by the job"
+            };
+            let text = format!("{} {why}; your version is now {}", name.display(), aside.display());
+            warnings::warn(WarningCode::LocalFileKept, text);
         }
         let change = Change {
             path: path.clone(),
@@ -306,9 +323,12 @@ impl Target {
         if let Some(first) = edited.iter().min().map(|path| path.display()) {
             let more =
                 if edited.len() > 1 { format!(" and {} more", edited.len() - 1) } else { String::new() };
-            warn(&format!(
-                "{first}{more} changed here while the job ran; your changes are kept, but the results were made without them"
-            ));
+            warnings::warn(
+                WarningCode::InputChanged,
+                format!(
+                    "{first}{more} changed here while the job ran; your changes are kept, but the results were made without them"
+                ),
+            );
         }
     }
 
@@ -343,8 +363,4 @@ impl Target {
 
 fn unwritten(path: &Path) -> impl Fn(io::Error) -> Failure {
     move |cause| Failure::error(format!("writing {}: {cause}", safe(&path.display().to_string())))
-}
-
-fn warn(text: &str) {
-    output::print_notice(&safe(&format!("warning: {text}")));
 }

@@ -7,6 +7,7 @@ use api_types::{Identity, RemovedSchedule, Schedule};
 use calendar::Zone;
 use clap::Args;
 use http_service::{ApiRequest, ProblemKind};
+use protocol::WarningCode;
 use serde_json::{Value, json};
 use system::clock::wall_ms;
 
@@ -18,6 +19,7 @@ use crate::jobs::batch;
 use crate::output::{self, safe};
 use crate::submission::client_fields;
 use crate::submission::job_options::pair;
+use crate::warnings;
 
 const FILE_BYTES: u64 = 1 << 20;
 /// Most characters of the program in a name.
@@ -91,9 +93,10 @@ pub(super) async fn run(client: &Client, flags: &ImportFlags) -> Outcome {
     for name in earlier.into_keys() {
         if !may_prune {
             let advice = "--prune removes it if all lines can be imported";
-            output::print_notice(&safe(&format!(
-                "warning: {name} has no line any more, and still runs; {advice}"
-            )));
+            warnings::warn(
+                WarningCode::Crontab,
+                format!("{name} has no line any more, and still runs; {advice}"),
+            );
             continue;
         }
         if !flags.dry_run {
@@ -102,8 +105,9 @@ pub(super) async fn run(client: &Client, flags: &ImportFlags) -> Outcome {
         report(None, &name, "removed")?;
     }
     if has_mail {
-        output::print_notice(
-            "warning: MAILTO has no effect; jobs keep their output, and a webhook can report failures",
+        warnings::warn(
+            WarningCode::Crontab,
+            "MAILTO has no effect; jobs keep their output, and a webhook can report failures",
         );
     }
     if client.json {
@@ -186,7 +190,7 @@ async fn store(
         (wanted["paused"], wanted["paused_until"]) = (Value::Null, Value::Null);
         match client_fields::send_as(client, || ApiRequest::put(&path), wanted).await {
             Ok(Schedule { warning: Some(warning), .. }) => {
-                output::print_notice(&safe(&format!("warning: {name}: {warning}")))
+                warnings::warn(WarningCode::Unsatisfiable, format!("{name}: {warning}"))
             }
             Ok(_) => {}
             Err(error) if matches!(error.kind(), Some(ProblemKind::Invalid | ProblemKind::Forbidden)) => {

@@ -1,6 +1,7 @@
 //! Makes a job of each row of a table. Its cells stand in place of `{column}` or are arguments, and they are labels.
 
 use api_types::{COLUMN_PREFIX, COLUMNS_LABEL};
+use protocol::WarningCode;
 use protocol::limits::{HEADERS_BYTES, LABELS};
 use protocol::submit::distance;
 use serde_json::{Map, Value, json};
@@ -9,8 +10,9 @@ use super::placeholders::Placeholders;
 use super::table::Table;
 use super::{are_in, is_script, replaced, texts};
 use crate::exit::Failure;
-use crate::output::{self, safe};
+use crate::output::safe;
 use crate::submission::csv;
+use crate::warnings;
 
 /// Fields that a program gets. Without a placeholder in them, the cells are its arguments.
 const PASSED_FIELDS: [&str; 3] = ["payload", "args", "env"];
@@ -104,9 +106,10 @@ fn check_braces(job: &Map<String, Value>, names: &[String], is_passed: bool) -> 
             if names.iter().any(|name| name == word) {
                 if before.ends_with('$') && !is_assigned(job, word) {
                     let word = safe(word);
-                    output::print_notice(&format!(
-                        "warning: ${{{word}}} is a variable of the shell; the column is {{{word}}}"
-                    ));
+                    warnings::warn(
+                        WarningCode::Placeholder,
+                        format!("${{{word}}} is a variable of the shell; the column is {{{word}}}"),
+                    );
                 }
                 continue;
             }

@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 
 use api_types::{JobFields, to_json};
+use protocol::WarningCode;
 use protocol::item;
 use protocol::limits::{BATCH_BODY_BYTES, HEADERS_BYTES, LABELS};
 use serde_json::{Value, json};
@@ -12,8 +13,9 @@ use super::placeholders::Placeholders;
 use super::{Items, PlaceholderFlags, check_size};
 use crate::client::Client;
 use crate::exit::Failure;
-use crate::output::{self, safe};
+use crate::output::safe;
 use crate::submission::files::inputs::{Input, Uploads};
+use crate::warnings;
 
 /// Longest label of a line.
 const LABEL_BYTES: usize = 200;
@@ -65,13 +67,13 @@ impl PerItem {
                 let input = Input::of(&path)?;
                 if path.starts_with('/') || path.starts_with("../") {
                     renamed.get_or_insert_with(|| {
-                        format!("warning: --input {path} is {} in the job's folder", input.name)
+                        format!("--input {path} is {} in the job's folder", input.name)
                     });
                 }
                 inputs.push((index, path, input));
             }
         }
-        renamed.inspect(|warning| output::print_notice(&safe(warning)));
+        renamed.inspect(|warning| warnings::warn(WarningCode::InputRenamed, warning));
         // Many rows of a table may name one file.
         let (mut uploads, mut known) = (Uploads::new(Some(client)), HashMap::new());
         for (index, path, input) in inputs {

@@ -1,5 +1,6 @@
 //! `--input`: small files go into the submission itself. Larger ones and folders are sent to the cluster first, and named by their sums.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Seek as _};
@@ -10,15 +11,18 @@ use base64::Engine as _;
 use file_store::archive::{self, Entry, EntryKind};
 use file_store::exclude::Exclusions;
 use file_store::{CancelFlag, Hasher, metadata};
+use protocol::WarningCode;
 use protocol::limits::{BATCH_BODY_BYTES, JOB_FILES, PAYLOAD_BYTES, STORED_FILES};
 use protocol::stored_file::TOP_FOLDER;
 
+use super::guards;
 use super::upload::{self, Source};
 use super::version::{SentFiles, Version};
 use crate::client::Client;
 use crate::exit::Failure;
 use crate::notes;
-use crate::output::{self, quoted, safe, size};
+use crate::output::{quoted, safe, size};
+use crate::warnings;
 
 /// About what the name, sum and metadata of a stored file take in a submission.
 const NAME_BYTES: usize = 300;
@@ -125,6 +129,18 @@ fn check_names(inputs: &[Input]) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Warns if the job names an input by the path that it has here, while the job's folder has it under its last part.
+fn warn_of_renamed(inputs: &[Input], job: &JobFields) {
+    for Input { path, name, .. } in inputs {
+        let is_renamed = (path.starts_with('/') || path.starts_with("../")) && name != TOP_FOLDER;
+        if is_renamed && job.args.iter().chain(&job.payload).any(|text| text.contains(path.as_str())) {
+            let text =
+                format!("--input {path} is {name} in the job's folder, but the job names it as {path}");
+            return warnings::warn(WarningCode::InputRenamed, text);
+        }
+    }
+}
+
 /// Whether the inputs go into a submission itself, which stands for so many jobs and has its payload and standard input.
 pub(super) async fn fit(client: &Client, inputs: &[Input], job: &JobFields, jobs: usize) -> bool {
     let bytes: u64 = inputs.iter().map(|input| input.found.len()).sum();
@@ -172,6 +188,7 @@ impl<'a> Uploads<'a> {
     ) -> Result<(), Failure> {
         let exclusions = exclusions(excluded)?;
         check_names(&inputs)?;
+        warn_of_renamed(&inputs, job);
         let free_names = (BATCH_BODY_BYTES / 2 / NAME_BYTES / jobs.max(1))
             .min(STORED_FILES)
             .saturating_sub(inputs.len())
@@ -188,8 +205,9 @@ impl<'a> Uploads<'a> {
             && !job.file_metadata.is_empty()
             && api_types::to_json(&*job).to_string().len() * jobs > BATCH_BODY_BYTES / 4 * 3
         {
-            output::print_notice(
-                "warning: the batch is too large to keep the modes and times of its inputs; put them into one folder",
+            warnings::warn(
+                WarningCode::FileMetadata,
+                "the batch is too large to keep the modes and times of its inputs; put them into one folder",
             );
             job.file_metadata.clear();
         }
@@ -273,14 +291,26 @@ impl Added<'_> {
         let absolute: PathBuf =
             super::current_folder().unwrap_or_default().join(folder).components().collect();
         let names = [&*input.name, &*input.path, &*absolute.to_string_lossy()];
-        let is_excluded = |path: &Path, is_folder| exclusions.excludes(&names, path, is_folder);
+        let excluded = RefCell::new(Vec::new());
+        let is_excluded = |path: &Path, is_folder| {
+            let is_excluded = exclusions.excludes(&names, path, is_folder);
+            excluded.borrow_mut().extend(is_excluded.then(|| path.to_path_buf()));
+            is_excluded
+        };
         let mut entries = archive::list(folder, is_excluded).map_err(failed)?;
+        let excluded = excluded.into_inner();
+        guards::warn(&guards::of_folder(folder, &entries));
         describe(&input.path, &entries);
         entries.retain(|entry| entry.kind != EntryKind::Special);
         let large = archive::take_large(&mut entries, &input.name, self.free_names);
         self.free_names -= large.len();
         let (own, may_return) = (folder.to_path_buf(), !self.job.outputs.is_empty() && input.is_in_place());
         let top = Path::new(if input.name == TOP_FOLDER { "" } else { &input.name }).to_path_buf();
+        for path in excluded.into_iter().filter(|_| may_return).map(|path| top.join(path)) {
+            if is_within_output(&path, &self.job.outputs) {
+                self.sent.insert(path, Version::EXCLUDED);
+            }
+        }
         let pack = move |cancel: &CancelFlag| {
             let (mut file, list) = (tempfile::tempfile()?, tempfile::tempfile()?);
             archive::pack(&own, &entries, &file, cancel).map_err(explain_full)?;
@@ -316,6 +346,12 @@ impl Added<'_> {
     }
 }
 
+/// Whether a path lies in a folder that is an output. What an output names itself is meant to be replaced.
+fn is_within_output(path: &Path, outputs: &[String]) -> bool {
+    let is_named = outputs.iter().any(|output| Path::new(output).starts_with(path));
+    !is_named && outputs.iter().any(|output| output == TOP_FOLDER || path.starts_with(output))
+}
+
 fn explain_full(cause: io::Error) -> io::Error {
     match cause.kind() {
         io::ErrorKind::StorageFull => io::Error::other(format!(
@@ -326,26 +362,8 @@ fn explain_full(cause: io::Error) -> io::Error {
     }
 }
 
-/// Names the largest parts of a large folder, and warns of what the job will not find as it is here.
+/// Names the largest parts of a large folder.
 fn describe(folder: &str, entries: &[Entry]) {
-    let path_of = |entry: &Entry| Path::new(folder).join(&entry.path);
-    let is_special = |entry: &&Entry| entry.kind == EntryKind::Special;
-    if let Some(first) = entries.iter().find(is_special) {
-        let text =
-            format!("warning: sockets, pipes and devices are not sent, such as {}", path_of(first).display());
-        output::print_notice(&safe(&text));
-    }
-    let leads_out = |entry: &&Entry| {
-        entry.kind == EntryKind::Link
-            && fs::read_link(path_of(entry)).is_ok_and(|target| !stays_inside(&entry.path, &target))
-    };
-    if let Some(first) = entries.iter().find(leads_out) {
-        let text = format!(
-            "warning: links are sent as links, and {} leads out of its folder",
-            path_of(first).display()
-        );
-        output::print_notice(&safe(&text));
-    }
     let mut parts = BTreeMap::new();
     entries.iter().for_each(|entry| {
         *parts.entry(entry.path.iter().next().unwrap_or_default()).or_insert(0) += entry.bytes
@@ -366,15 +384,9 @@ fn describe(folder: &str, entries: &[Entry]) {
     }
 }
 
-/// Whether a link at `path` below a folder leads to a place in that folder, whatever other links it passes.
-pub(crate) fn stays_inside(path: &Path, target: &Path) -> bool {
-    let parts: Vec<Component<'_>> = target.components().filter(|part| *part != Component::CurDir).collect();
-    let up = parts.iter().take_while(|part| **part == Component::ParentDir).count();
-    up < path.components().count() && parts[up..].iter().all(|part| matches!(part, Component::Normal(_)))
-}
-
 #[cfg(test)]
 mod tests {
+    use super::guards::stays_inside;
     use super::*;
 
     #[test]

@@ -26,6 +26,14 @@ pub(crate) struct Version {
 }
 
 impl Version {
+    /// Stands for a file or folder that `--exclude` has kept back from a folder that returns as a result.
+    pub(crate) const EXCLUDED: Self =
+        Self { kind: EntryKind::Special, sum: FileSum([0; 32]), bytes: 0, metadata: None };
+
+    pub(crate) fn is_excluded(&self) -> bool {
+        self.kind == EntryKind::Special
+    }
+
     pub(crate) fn of_entry(entry: &Entry, sum: FileSum) -> Self {
         Self { kind: entry.kind, sum, bytes: entry.bytes, metadata: Some(entry.metadata) }
     }

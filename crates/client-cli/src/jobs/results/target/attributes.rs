@@ -9,10 +9,11 @@ use file_store::archive::EntryKind;
 use file_store::metadata;
 use nix::sys::stat::{Mode, umask};
 use protocol::FileMetadata;
+use protocol::WarningCode;
 use protocol::file_metadata::MODE_BITS;
 
-use crate::output::{self, safe};
 use crate::submission::files::version::Version;
+use crate::warnings;
 
 /// Modes and times that are set when all files of a job are there: writing into a folder changes its time, and needs its mode.
 pub(super) struct Attributes {
@@ -62,14 +63,12 @@ impl Attributes {
         for change in self.changes.drain(..).rev() {
             let mtime_ns = mtime(&change).map(|mtime_ns| mtime_ns.saturating_add(shift_ns));
             if let Err(cause) = change.apply(self.umask, mtime_ns) {
-                first_failure = Some(format!(
-                    "warning: cannot set the mode and time of {}: {cause}",
-                    change.path.display()
-                ));
+                first_failure =
+                    Some(format!("cannot set the mode and time of {}: {cause}", change.path.display()));
             }
         }
         // Some file systems have no modes, and the content is there.
-        first_failure.inspect(|text| output::print_notice(&safe(text)));
+        first_failure.inspect(|text| warnings::warn(WarningCode::FileMetadata, text));
     }
 }
 
