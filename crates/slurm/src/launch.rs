@@ -40,6 +40,9 @@ pub struct Launch {
     pub files: Files,
     /// Instead of the script, `srun` runs with the job's arguments.
     pub is_step: bool,
+    /// Warnings that no terminal has shown. They begin the file of standard error.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unseen_warnings: Vec<api_types::Warning>,
     /// What is known at the submission, without `SLURM_`.
     pub(crate) variables: Variables,
 }

@@ -11,6 +11,7 @@
 
 pub mod array;
 mod format;
+pub mod ignored;
 pub mod launch;
 pub mod nodes;
 pub mod options;
@@ -33,6 +34,12 @@ impl Refusal {
     pub fn unsupported(what: &str) -> Self {
         Self(format!("{what} is not supported."))
     }
+}
+
+/// A warning as all commands word it, after `COMMAND: warning: `.
+#[must_use]
+pub fn warning_text(warning: &api_types::Warning) -> String {
+    format::printable(&format!("{} [{}]", warning.text, warning.code))
 }
 
 /// A value, or why there is none.

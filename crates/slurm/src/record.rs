@@ -15,6 +15,7 @@ pub(crate) mod label {
     pub(crate) const CPUS: &str = "cpus";
     pub(crate) const MEMORY: &str = "mem";
     pub(crate) const TIME: &str = "time_limit";
+    pub(crate) const IGNORED: &str = "ignored_options";
 }
 
 /// The long and the short name of a state.

@@ -8,6 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use jiff::ZonedDateTime;
 use serde_json::{Value, json};
 
+use crate::ignored::Ignored;
 use crate::launch::{Files, Launch, TASK_VARIABLE, Warning, default_output};
 use crate::options::{Options, split};
 use crate::record::label;
@@ -37,6 +38,8 @@ pub struct Origin {
     pub umask: u32,
     pub environment: Variables,
     pub now: ZonedDateTime,
+    /// Whether warnings of ignored options go to the job's file, because no terminal shows them.
+    pub warns_in_file: bool,
 }
 
 /// What a job runs.
@@ -146,7 +149,7 @@ pub struct Request {
     tasks: Vec<u32>,
     tasks_at_once: Option<u32>,
     /// Options without an effect on this cluster.
-    pub ignored: Vec<&'static str>,
+    pub ignored: Ignored,
 }
 
 impl Request {
@@ -157,7 +160,12 @@ impl Request {
         let needs = Needs::of(options, choice.most_cpus())?;
         choice.check(&needs)?;
         let (tasks, tasks_at_once) = array_of(options)?;
-        let launch = launch(options, work, origin, &needs, &tasks)?;
+        let ignored = Ignored::new([sbatch::SBATCH.ignored_in(options), choice.ignored].concat(), options);
+        let mut launch = launch(options, work, origin, &needs, &tasks)?;
+        // The job of `srun` has no file: its standard error is that of `srun`.
+        if origin.warns_in_file && !launch.is_step {
+            launch.unseen_warnings = ignored.noticeable();
+        }
         let mut environment = origin.environment.clone();
         if environment.contains_key("SLURM_JOB_ID") || environment.contains_key("UNDERSTUDY_JOB") {
             environment.retain(|name, _| {
@@ -173,7 +181,7 @@ impl Request {
         let mut fields = json!({
             "class": "sh", "payload_base64": STANDARD.encode(launch.payload(&work.script)), "args": work.arguments,
             "workdir": workdir, "user": origin.user, "private_env": sbatch::exported(options, &environment),
-            "labels": labels(options, &launch, &needs, tasks_at_once), "requires": choice.requires,
+            "labels": labels(options, &launch, &needs, tasks_at_once, &ignored), "requires": choice.requires,
             "cpu": needs.cpus, "resources": needs.resources, "held": options.has("hold"), "credential": true,
             "max_attempts": 1, "at_most_once": options.last_of(&["requeue", "no-requeue"]) == Some("no-requeue"),
             "kill_grace": format!("{KILL_GRACE_SECONDS}s"), "lost_after": "auto", "whole_output": launch.is_step,
@@ -190,7 +198,6 @@ impl Request {
                 fields[name] = value.into();
             }
         }
-        let ignored = [sbatch::SBATCH.ignored_in(options), choice.ignored].concat();
         Ok(Self { fields, tasks, tasks_at_once, ignored })
     }
 
@@ -273,6 +280,7 @@ fn launch(options: &Options, work: &Work, origin: &Origin, needs: &Needs, tasks:
         warning: seconds.and(warning),
         files: if is_step { Files::default() } else { files },
         is_step,
+        unseen_warnings: Vec::new(),
         variables: variables.into_iter().filter_map(|(name, value)| Some((name.into(), value?))).collect(),
     })
 }
@@ -283,6 +291,7 @@ fn labels(
     launch: &Launch,
     needs: &Needs,
     tasks_at_once: Option<u32>,
+    ignored: &Ignored,
 ) -> BTreeMap<&'static str, String> {
     let as_given = ["account", "comment", "error", "output", "partition", "qos", "wckey"];
     let as_given = as_given.map(|name| (name, options.text(name).map(String::from)));
@@ -292,6 +301,7 @@ fn labels(
         (label::MEMORY, (needs.mebibytes > 0).then(|| values::size(needs.mebibytes))),
         (label::TIME, launch.seconds.map(values::duration)),
         (label::AT_ONCE, tasks_at_once.map(|most| most.to_string())),
+        (label::IGNORED, ignored.label()),
     ];
     as_given.into_iter().chain(derived).filter_map(|(name, value)| Some((name, value?))).collect()
 }

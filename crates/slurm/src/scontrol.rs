@@ -10,6 +10,7 @@ use crate::record::{Record, label, time};
 use crate::request::KILL_GRACE_SECONDS;
 use crate::squeue::ENDED_SECONDS;
 use crate::values::duration;
+use crate::{ignored, warning_text};
 
 /// Most names in a list of hosts.
 const MAX_HOSTS: usize = 65_536;
@@ -77,7 +78,7 @@ pub fn job(job: &Record, is_one_line: bool, now: &ZonedDateTime) -> String {
     let task = job.task.map(|task| format!(" ArrayJobId={} ArrayTaskId={}", task.array, task.index));
     let [submitted, start, end] =
         [job.submitted(), job.start(), job.end()].map(|at| time(at, now, "Unknown"));
-    let lines = [
+    let mut lines = vec![
         format!("JobId={}{} JobName={}", job.number, task.unwrap_or_default(), job.name()),
         format!(
             "UserId={} Account={} QOS={}",
@@ -103,6 +104,12 @@ pub fn job(job: &Record, is_one_line: bool, now: &ZonedDateTime) -> String {
         format!("StdErr={}", path(&job.label("error", &output))),
         format!("StdOut={}", path(&output)),
     ];
+    let mut warnings = ignored::of_label(&job.label(label::IGNORED, ""));
+    warnings.extend(job.job.warnings.iter().cloned());
+    if !warnings.is_empty() {
+        let texts: Vec<String> = warnings.iter().map(warning_text).collect();
+        lines.push(format!("AdminComment=warning: {}", texts.join(" warning: ")));
+    }
     let (between, end) = if is_one_line { (" ", "\n") } else { ("\n   ", "\n\n") };
-    lines.map(|line| printable(&line)).join(between) + end
+    lines.iter().map(|line| printable(line)).collect::<Vec<_>>().join(between) + end
 }

@@ -1,11 +1,13 @@
 //! What Slurm cannot tell: our refusals, and the fields of our jobs. The cases in `tests/slurm` have its own answers.
 
 use api_types::{Job, Node};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use jiff::ZonedDateTime;
 use jiff::tz::{TimeZone, offset};
 use serde_json::{Value, json};
 
-use crate::launch::Warning;
+use crate::launch::{Launch, Warning};
 use crate::record::Record;
 use crate::request::{Origin, Request, Work, dependencies};
 use crate::selection::{SCANCEL, Selection};
@@ -44,6 +46,7 @@ fn body(directive: &str, nodes: &[Node]) -> Result<Value> {
         umask: 0,
         environment,
         now: now(),
+        warns_in_file: true,
     };
     let script = format!("#!/bin/sh\n#SBATCH {directive}\n").into_bytes();
     let options = sbatch::with_directives(Default::default(), &script, &origin.environment)?;
@@ -177,4 +180,36 @@ fn no_value_causes_a_panic() {
         let _ = (values::moment(&text, &now(), true), scontrol::hostnames(&format!("a[{text}]")));
         let _ = crate::launch::Allocation::default().file_name(&text, None, 0);
     }
+}
+
+#[test]
+fn ignored_options_whose_loss_matters_reach_the_file_and_the_record() {
+    for (directive, named) in [
+        ("--exclude=a --nice", Some("--exclude is")),
+        ("--mail-type=FAIL --mail-user=anna", Some("--mail-type is")),
+        ("--constraint=avx", Some("--constraint is")),
+        ("--mail-type=NONE --mail-user=anna --exclude= --hint=nomultithread", None),
+    ] {
+        let body = body(directive, &cluster()).unwrap();
+        let payload = STANDARD.decode(body["payload_base64"].as_str().unwrap()).unwrap();
+        let (launch, _) = Launch::of_payload(&payload).unwrap();
+        let mut record = record("queued", "", "anna");
+        record.job.labels = serde_json::from_value(body["labels"].clone()).unwrap();
+        let shown = scontrol::job(&record, false, &now());
+        let Some(named) = named else {
+            assert!(launch.unseen_warnings.is_empty() && !shown.contains("Comment"), "{shown}");
+            continue;
+        };
+        let [warning] = &launch.unseen_warnings[..] else { panic!("{directive}: {launch:?}") };
+        assert!(warning.text.starts_with(named) && warning.code == "ignored-option", "{warning:?}");
+        assert!(shown.contains(&format!("\n   AdminComment=warning: {named}")), "{shown}");
+    }
+}
+
+#[test]
+fn scontrol_shows_the_warnings_of_a_result_on_one_line() {
+    let mut record = record("succeeded", "", "anna");
+    record.job.warnings.push(protocol::WarningCode::ProcessesKilled.with("two\nwere killed").into());
+    let shown = scontrol::job(&record, true, &now());
+    assert!(shown.ends_with("were killed [processes-killed]\n") && shown.lines().count() == 1, "{shown}");
 }

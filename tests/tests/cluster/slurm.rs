@@ -118,3 +118,16 @@ async fn a_node_without_a_majority_lists_nothing() {
     site.cluster.kill(3);
     site.check("timeout 2 squeue -ho %T || echo no answer", "no answer\n");
 }
+
+#[tokio::test]
+async fn without_a_terminal_warnings_go_to_the_file_and_the_record() {
+    let script = r#"
+        run -o out --exclude=a --nice --wrap 'echo done' 2>&1
+        sed 's/ is ignored.* \[/ [/' out
+        scontrol show job "$job" | grep -o 'AdminComment=warning: --exclude'
+        UNDERSTUDY_NO_WARN=ignored-option run -o out --exclude=a --wrap 'echo silenced'
+        cat out
+        srun --exclude=a echo step 2>&1"#;
+    let expected = "sbatch: warning: --exclude [ignored-option]\ndone\nAdminComment=warning: --exclude\nsilenced\nstep\n";
+    Site::start(1, false).await.check(script, expected);
+}

@@ -148,7 +148,7 @@ pub(super) fn run(words: &[String]) -> Outcome {
     let (launch, script) = Launch::of_payload(&payload).ok_or_else(misused)?;
     let job = Running::new(launch).ok_or_else(misused)?;
     let mut command = job.command(script).map_err(about(&job.folder))?;
-    let Launch { files, umask: mask, .. } = &job.allocation.launch;
+    let Launch { files, umask: mask, unseen_warnings, .. } = &job.allocation.launch;
     umask(Mode::from_bits_truncate(*mask));
     let [input, out, error] = [&files.input, &files.output, &files.error]
         .map(|pattern| Some(PathBuf::from(job.allocation.file_name(pattern.as_ref()?, None, 0))));
@@ -160,6 +160,9 @@ pub(super) fn run(words: &[String]) -> Outcome {
         command
             .stderr(file.try_clone().map_err(about(error))?)
             .stdout(open_output(out, appends || out == error)?);
+        for warning in unseen_warnings {
+            let _ = writeln!(file, "sbatch: warning: {}", slurm::warning_text(warning));
+        }
     }
     let mut start = || {
         if let Some(path) = &input {

@@ -3,9 +3,10 @@
 use std::fs::File;
 use std::io::{self, IsTerminal as _, Read};
 
-use api_types::{AcceptedBatch, Batch, Job};
+use api_types::{AcceptedBatch, Batch, Job, Warning};
 use http_service::ApiRequest;
 use nix::sys::stat::{Mode, umask};
+use protocol::WarningCode;
 use protocol::limits::PAYLOAD_BYTES;
 use serde_json::{Value, json};
 use slurm::options::Options;
@@ -20,14 +21,16 @@ use crate::client::{Client, PATIENCE, new_key};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::jobs::{follow, run, whole_output};
 use crate::lookup::parse_id;
-use crate::output;
 use crate::submission::stdin;
+use crate::{output, warnings};
 
 /// A job, or the batch of an array.
 struct Submitted {
     id: String,
     number: u64,
     is_array: bool,
+    /// Those of the answer.
+    warnings: Vec<Warning>,
 }
 
 pub(super) fn sbatch(typed: &Options) -> Outcome {
@@ -64,7 +67,7 @@ fn read(source: impl Read) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn origin() -> Result<Origin, Failure> {
+fn origin(options: &Options) -> Result<Origin, Failure> {
     let folder = std::env::current_dir().map_err(about("the current folder"))?;
     let folder = folder.to_str().ok_or("its name is not UTF-8").map_err(about(&folder))?.into();
     let mask = umask(Mode::S_IRWXO);
@@ -81,7 +84,21 @@ fn origin() -> Result<Origin, Failure> {
         umask: mask.bits(),
         environment,
         now: jiff::ZonedDateTime::now(),
+        warns_in_file: !shows_warnings(options) && !warnings::is_silenced(WarningCode::IgnoredOption.name()),
     })
+}
+
+/// Some tools take anything on standard error for a failure.
+fn shows_warnings(options: &Options) -> bool {
+    io::stderr().is_terminal() && !options.has("quiet")
+}
+
+fn warn(command: &str, options: &Options, all: &[Warning]) {
+    for warning in all {
+        if shows_warnings(options) && !warnings::is_silenced(&warning.code) {
+            output::print_notice(&format!("{command}: warning: {}", slurm::warning_text(warning)));
+        }
+    }
 }
 
 /// The items of `after`. A whole array is its batch.
@@ -105,31 +122,27 @@ async fn submit(
     options: &Options,
     work: &Work,
 ) -> Result<Submitted, Failure> {
-    // Some tools take anything on standard error for a failure.
-    let warn = |text: &str| {
-        if io::stderr().is_terminal() && !options.has("quiet") {
-            output::print_notice(&format!("{command}: warning: {}", output::safe(text)));
-        }
-    };
     let nodes = if request::depends_on_nodes(options)? { queue::nodes(client).await? } else { Vec::new() };
-    let request = Request::new(options, work, &origin()?, &nodes)?;
-    if !request.ignored.is_empty() {
-        warn(&format!("ignored: --{}", request.ignored.join(", --")));
-    }
+    let request = Request::new(options, work, &origin(options)?, &nodes)?;
+    warn(command, options, &request.ignored.all());
     let (is_array, key) = (request.is_array(), new_key()?);
     let body = request.body(parents(client, options).await?, &key);
     let post = |path| ApiRequest::post(path, &key).body(&body).with_patience(PATIENCE);
-    let (id, number, warning) = if is_array {
+    let (id, number, released, mut warnings) = if is_array {
         let batch: AcceptedBatch = client.api.json(post("/api/v1/jobs/batch")).await?;
-        (batch.batch.unwrap_or_default(), batch.first_number, batch.warning)
+        (batch.batch.unwrap_or_default(), batch.first_number, batch.warning, batch.warnings)
     } else {
         let job: Job = client.api.json(post("/api/v1/jobs")).await?;
-        (job.id, job.number, job.warning)
+        (job.id, job.number, job.warning, job.warnings)
     };
-    warning.inspect(|text| warn(text));
+    // Nodes before 0.5.0 send only the field `warning`.
+    if warnings.is_empty() {
+        warnings.extend(released.map(|text| Warning::from(WarningCode::Unsatisfiable.with(text))));
+    }
+    warn(command, options, &warnings);
     let number = number
         .ok_or_else(|| Failure::error(format!("{id} is submitted, but the answer lacks its number.")))?;
-    Ok(Submitted { id, number, is_array })
+    Ok(Submitted { id, number, is_array, warnings })
 }
 
 /// Returns the highest exit code.
@@ -172,6 +185,9 @@ pub(super) async fn srun(client: &Client, options: &Options, words: &[String]) -
         if !is_printed {
             whole_output::print(client, id, &job).await?;
         }
+        let mut of_result = job.warnings.clone();
+        of_result.retain(|warning| !submitted.warnings.contains(warning));
+        warn("srun", options, &of_result);
         if !job.has_succeeded() {
             let why = job.result.as_ref().and_then(|result| result.error.as_ref()).unwrap_or(&job.state);
             output::print_notice(&format!("srun: error: job {}: {}", submitted.number, output::safe(why)));
