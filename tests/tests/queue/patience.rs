@@ -22,6 +22,7 @@ async fn a_message_that_the_server_takes_back_while_its_job_runs_stays_one_job()
     let plan = Plan::of(1).flag(format!("--script={}", script.display())).flag("--class=slow");
     let cluster = Cluster::start(plan.settings("[worker]\nslots = 4\n")).await;
     let bridge = bridge(&cluster, &rabbit, "bridge", &["--class", "slow"]);
+    bridge.wait_for_output("[no-dead-letters]").await;
     bridge.wait_for_output("takes messages from work").await;
     let (_connection, channel) = rabbit.channel().await;
     let named = BasicProperties::default().with_message_id("17".into());

@@ -11,7 +11,8 @@ use clap::{ArgGroup, Args, Subcommand};
 use client_cli::client::{self, ClientFlags};
 use client_cli::exit::{Exit, Failure, Outcome};
 use client_cli::jobs::job::parse_duration;
-use client_cli::output;
+use client_cli::{output, warnings};
+use protocol::{Warning, WarningCode};
 use system::StepError;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -149,6 +150,9 @@ fn zmq(flags: &ZmqFlags, common: ClientFlags) -> Outcome {
 
 fn amqp(flags: &AmqpFlags, common: ClientFlags) -> Outcome {
     let settings = flags.settings().map_err(|error| Failure::usage(error.to_string()))?;
+    if let Some(warning) = flags.warning() {
+        warnings::print(&[warning.into()]);
+    }
     let left = serve(common, async |api, stop, log| amqp::run(&settings, api, stop, log).await)?;
     if left > 0 {
         print_line(&format!("{left} messages went back to the queue; their jobs go on"));
@@ -170,6 +174,19 @@ fn serve<E: ToString>(
 }
 
 impl AmqpFlags {
+    /// AMQP has no way to ask whether a queue has a dead-letter exchange, so only `--dead` is known to keep messages.
+    fn warning(&self) -> Option<Warning> {
+        if self.dead.is_some() {
+            return None;
+        }
+        Some(WarningCode::NoDeadLetters.with(format!(
+            "the message of a failed job is deleted unless the queue {} has a dead-letter exchange; \
+             add --dead QUEUE, or give the queue such an exchange and add --no-warn {}",
+            self.queue,
+            WarningCode::NoDeadLetters.name(),
+        )))
+    }
+
     fn settings(&self) -> Result<AmqpSettings, StepError> {
         let settings = AmqpSettings::new(&self.url, &self.queue, &self.class, self.prefetch)?;
         let command = || self.discover_cmd.clone().map(ServiceDiscovery::Command);
@@ -275,6 +292,18 @@ mod tests {
             assert!(message.contains(part), "{args:?}: {message}");
         }
         assert!(parse(&minimal[..3]).unwrap_err().contains("--class"));
+    }
+
+    #[test]
+    fn a_bridge_without_a_queue_for_failures_warns_with_both_remedies() {
+        let warning = |more: &[&str]| {
+            let args = [&["amqp", "--queue", "q", "--class", "C"], more].concat();
+            let BridgeCommand::Amqp(flags) = parse(&args).unwrap() else { panic!("it is amqp") };
+            flags.warning()
+        };
+        let text = warning(&[]).unwrap().text;
+        assert!(text.contains("--dead QUEUE") && text.contains("dead-letter exchange"), "{text}");
+        assert_eq!(warning(&["--dead", "failed"]), None);
     }
 
     #[test]
