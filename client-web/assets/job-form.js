@@ -34,12 +34,13 @@
     if (place.closest("details")) place.closest("details").open = true;
   };
   const accepted = async (job) => {
-    if (!job.warning && !by("main").dataset.page) { keep(); location.assign("/jobs/" + job.id); return; }
+    const others = job.others || [];
+    if (!job.warning && !others.length && !by("main").dataset.page) { keep(); location.assign("/jobs/" + job.id); return; }
     understudy.resume();
     for (let i = 0; i < LOOKS && !(await understudy.refresh(true, job.rev)); i += 1) await new Promise((wake) => setTimeout(wake, LOOK_MS));
     const link = Object.assign(document.createElement("a"), { href: "/jobs/" + job.id, textContent: job.id });
     warn(job.warning);
-    say(["Job ", link, job.warning ? " is accepted, but waits until a node can run it." : " is accepted."]);
+    say(["Job ", link, job.warning ? " is accepted, but waits until a node can run it." : " is accepted.", ...others.map((line) => " " + line)]);
   };
   const base64 = (file) => new Promise((done, fail) => {
     const onerror = () => fail(file.name + " could not be read: choose it again.");

@@ -303,7 +303,8 @@
     if (answer && answer.redirected && new URL(answer.url).pathname === "/login") { toLogin(); return; }
     const page = parse(answer ? await answer.text().catch(() => "") : ""), isDone = Boolean(answer && answer.ok);
     const said = page.querySelector(isDone ? "[data-said]" : "main .error");
-    if (isDone) say(said ? said.textContent : "");
+    const warnings = said ? [...page.querySelectorAll("[data-code]")].map((warning) => warning.textContent) : [];
+    if (isDone) say(said ? [said.textContent, ...warnings].join(". ") : "", warnings.length > 0);
     else say("That did not work: " + (said ? said.textContent : "no answer came."), true);
     ["data-busy", "aria-disabled"].forEach((name) => button.removeAttribute(name));
     if (isDone) tell("acted", form);

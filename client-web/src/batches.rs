@@ -19,6 +19,7 @@ use crate::limits::{GRAPH_JOBS, LINKED_TILES, RESULT_ROWS};
 use crate::rows::JobRow;
 use crate::screen;
 use crate::text::{self, When};
+use crate::warnings::Warnings;
 use graph::Graph;
 use progress::Progress;
 use results::Results;
@@ -146,6 +147,10 @@ fn tiles(summary: &BatchSummary, total: u64) -> Vec<Tile> {
 }
 
 impl BatchPage {
+    fn warnings(&self) -> Warnings {
+        Warnings::new(&self.summary.warnings, None)
+    }
+
     /// Whether there are probably result files: the jobs of a batch are mostly like its first, and pipelines pass files on.
     fn has_result_files(&self) -> bool {
         let mut of_first = self.first.result.iter().flat_map(|result| &result.files);

@@ -14,6 +14,7 @@ use crate::api::Api;
 use crate::frame::{self, Frame, PageError, Shown, rendered};
 use crate::limits::{BULK_TIME, GROUP_ROWS};
 use crate::rows::JobRow;
+use crate::warnings::Warnings;
 use crate::{form, jobs, text};
 
 /// What can be done to many jobs.
@@ -179,6 +180,7 @@ async fn act(api: Api, action: BulkAction, request: Request) -> Shown {
     let route = if action == BulkAction::Retry { "/jobs/resubmit".to_string() } else { action.path() };
     let (key, began) = (field(&fields, "key"), Instant::now());
     let (mut done, mut after) = ((0, 0), field(&fields, "start"));
+    let mut warnings = Warnings::default();
     loop {
         let path =
             format!("/api/v1{route}?{}", chosen.query(&[("unchanged_since", &rev), ("after", &after)]));
@@ -195,6 +197,7 @@ async fn act(api: Api, action: BulkAction, request: Request) -> Shown {
             })?;
         done =
             (done.0 + part.ids.len().saturating_sub(part.dependents) as u64, done.1 + part.dependents as u64);
+        warnings.add(part.warnings);
         let Some(next) = part.next else { break };
         if began.elapsed() > BULK_TIME {
             let detail = in_part("the request timed out: repeat it for the remaining jobs", done);
@@ -202,5 +205,6 @@ async fn act(api: Api, action: BulkAction, request: Request) -> Shown {
         }
         after = next;
     }
-    frame::done(&api, "jobs", &action.said(done, field(&fields, "count").parse().ok()), &back(&fields)).await
+    let said = action.said(done, field(&fields, "count").parse().ok());
+    frame::done(&api, "jobs", &said, warnings, &back(&fields)).await
 }

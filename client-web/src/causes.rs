@@ -16,6 +16,7 @@ use crate::api::Api;
 use crate::frame::{self, PageError, Shown};
 use crate::limits::{BULK_TIME, CAUSE_ROWS, LABEL_CHARS};
 use crate::text::{self, When};
+use crate::warnings::Warnings;
 use crate::{chart, form};
 
 /// The failed jobs of a filter that have not been retried, by cause.
@@ -136,6 +137,7 @@ pub(crate) async fn retry(State(api): State<Api>, RawQuery(query): RawQuery, req
     }
     let (began, mut after) = (Instant::now(), String::new());
     let (mut retried, mut followed) = (0, 0);
+    let mut warnings = Warnings::default();
     while retried < count {
         if began.elapsed() > BULK_TIME {
             let detail = format!("{retried} of {count} jobs were retried in time. Retry the rest now.");
@@ -145,12 +147,13 @@ pub(crate) async fn retry(State(api): State<Api>, RawQuery(query): RawQuery, req
         let part: ChangedJobs = api.post(&path, form::key(&key), &json!({})).await?;
         retried += part.ids.len().saturating_sub(part.dependents) as u64;
         followed += part.dependents as u64;
+        warnings.add(part.warnings);
         let Some(next) = part.next else { break };
         after = format!("&after={next}");
     }
     let is_batch = back.strip_prefix("/batches/").is_some_and(|id| id.parse::<protocol::JobId>().is_ok());
     let (section, back) = if is_batch { ("batches", back.as_str()) } else { ("overview", "/") };
-    frame::done(&api, section, &said(count, retried, followed), back).await
+    frame::done(&api, section, &said(count, retried, followed), warnings, back).await
 }
 
 fn said(shown: u64, retried: u64, followed: u64) -> String {

@@ -1,6 +1,6 @@
 //! What every page has around its content: navigation, state of the cluster, alerts, and the nodes where one can go on.
 
-use api_types::{Problem, Status};
+use api_types::{Job, Problem, Status};
 use askama::Template;
 use axum::extract::State;
 use axum::http::{Method, StatusCode};
@@ -12,6 +12,7 @@ use crate::api::Api;
 use crate::hidden_characters;
 use crate::text::When;
 use crate::visit::Visit;
+use crate::warnings::Warnings;
 
 /// The navigation: section, address, word.
 const SECTIONS: [(&str, &str, &str); 6] = [
@@ -154,12 +155,38 @@ pub(crate) struct ConfirmPage {
 struct DonePage<'a> {
     frame: Frame,
     said: &'a str,
+    warnings: Warnings,
+    /// The words and the address of the link that leads on.
+    onward: &'a str,
     back: &'a str,
 }
 
 /// Says what a button has done. The script shows the sentence on the page that has the button.
-pub(crate) async fn done(api: &Api, section: &'static str, said: &str, back: &str) -> Shown {
-    Ok(rendered(&DonePage { frame: Frame::load(api, section).await, said, back }))
+pub(crate) async fn done(
+    api: &Api,
+    section: &'static str,
+    said: &str,
+    warnings: Warnings,
+    back: &str,
+) -> Shown {
+    let frame = Frame::load(api, section).await;
+    Ok(rendered(&DonePage { frame, said, warnings, onward: "Go back", back }))
+}
+
+/// Leads to the page of a new job. Warnings come first, because those about a request are not stored with the job.
+pub(crate) async fn accepted(api: &Api, job: &Job, page: &str) -> Shown {
+    let warnings = Warnings::beside_placement(&job.warnings);
+    if warnings.is_empty() {
+        return redirect(page);
+    }
+    let frame = Frame::load(api, "jobs").await;
+    Ok(rendered(&DonePage {
+        frame,
+        said: "The job is accepted",
+        warnings,
+        onward: "Go to the job",
+        back: page,
+    }))
 }
 
 pub(crate) fn rendered(page: &impl Template) -> Response {

@@ -23,6 +23,7 @@ use crate::limits::{ALIKE_MS, FIND_CHARS, JOB_LIST_ITEMS, LATE_OUTPUT_MS, LOG_LI
 use crate::pictures::{Gallery, Picture};
 use crate::rows::JobRow;
 use crate::text::{self, When};
+use crate::warnings::Warnings;
 use attempts::Timeline;
 use input::Input;
 use lines::Row;
@@ -170,6 +171,10 @@ impl JobPage {
         let finished_ms = self.job.finished_at.as_deref().and_then(parse_time).unwrap_or_default();
         let is_ending = self.job.attempts.last().is_some_and(|last| last.finished_at.is_none());
         self.job.has_ended() && !(is_ending && self.frame.now_ms < finished_ms + LATE_OUTPUT_MS)
+    }
+
+    fn warnings(&self) -> Warnings {
+        Warnings::new(&self.job.warnings, self.job.warning.as_deref())
     }
 
     fn state_word(&self) -> String {

@@ -43,6 +43,7 @@ mod submit;
 mod text;
 mod usage;
 mod visit;
+mod warnings;
 
 use std::convert::Infallible;
 
@@ -105,5 +106,7 @@ where
 
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod warning_tests;
 #[cfg(test)]
 mod weight_tests;

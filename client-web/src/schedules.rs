@@ -16,9 +16,10 @@ use serde_json::json;
 
 use crate::api::Api;
 use crate::form::{self, Button};
-use crate::frame::{ConfirmPage, Frame, PageError, Shown, redirect, rendered};
+use crate::frame::{self, ConfirmPage, Frame, PageError, Shown, redirect, rendered};
 use crate::limits::SCHEDULE_ROWS;
 use crate::text;
+use crate::warnings::Warnings;
 use definition::{FieldErrors, ScheduleForm};
 use preview::Preview;
 pub(crate) use preview::part as preview;
@@ -81,6 +82,12 @@ struct SchedulePage {
     /// A payload that the form cannot show, as HTML.
     payload: Option<String>,
     form: FormPart,
+}
+
+impl SchedulePage {
+    fn warnings(&self) -> Warnings {
+        Warnings::new(&self.row.schedule.warnings, self.row.schedule.warning.as_deref())
+    }
 }
 
 impl SchedulesAddress {
@@ -215,7 +222,7 @@ pub(crate) async fn act(
     match action.as_str() {
         "run" => {
             let job: Job = api.post(&format!("{path}/run"), None, &json!({})).await?;
-            redirect(&page_of_run(&job.id, job.batch.as_deref()))
+            frame::accepted(&api, &job, &page_of_run(&job.id, job.batch.as_deref())).await
         }
         "pause" | "resume" => {
             api.change(Method::POST, &format!("{path}/{action}")).await?;

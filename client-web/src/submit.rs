@@ -9,13 +9,14 @@ use askama::Template;
 use axum::Json;
 use axum::extract::{Query, Request, State};
 use axum::http::{StatusCode, header};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::{IntoResponse, Response};
 use http_service::sentence;
 use serde::Deserialize;
 use serde_json::json;
 
 use crate::api::Api;
-use crate::frame::{Frame, PageError, Shown, rendered};
+use crate::frame::{self, Frame, PageError, Shown, rendered};
+use crate::warnings::Warnings;
 use crate::{example_payload, form, text};
 use fields::JobForm;
 
@@ -79,6 +80,7 @@ struct WarningPage {
     frame: Frame,
     id: String,
     warning: String,
+    others: Warnings,
 }
 
 #[derive(Default, Deserialize)]
@@ -145,15 +147,16 @@ pub(crate) async fn submit(State(api): State<Api>, request: Request) -> Response
 
 async fn accepted(api: &Api, job: Job, wants_json: bool) -> Response {
     let warning = job.warning.as_deref().map(sentence);
+    let others = Warnings::beside_placement(&job.warnings);
     if wants_json {
-        let answer = json!({"id": job.id, "rev": job.rev, "warning": warning});
+        let answer = json!({"id": job.id, "rev": job.rev, "warning": warning, "others": others.lines()});
         return (StatusCode::CREATED, Json(answer)).into_response();
     }
     match warning {
         Some(warning) => {
-            rendered(&WarningPage { frame: Frame::load(api, "jobs").await, id: job.id, warning })
+            rendered(&WarningPage { frame: Frame::load(api, "jobs").await, id: job.id, warning, others })
         }
-        None => Redirect::to(&format!("/jobs/{}", job.id)).into_response(),
+        None => frame::accepted(api, &job, &format!("/jobs/{}", job.id)).await.into_response(),
     }
 }
 

@@ -4,7 +4,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ::text::parse_time;
-use api_types::{Batch, Job, JobSummary, Page, Status, UP_PAYLOAD};
+use api_types::{Batch, Job, JobSummary, Page, Status, UP_PAYLOAD, Why};
+use futures_util::future::join_all;
 
 use crate::api::Api;
 use crate::limits::{BATCH_ROW_JOBS, NOW_BATCHES, NOW_ROWS, NOW_RUNNING_JOBS, NOW_WAITING_ROWS};
@@ -45,13 +46,14 @@ impl JobsNow {
             && jobs.iter().all(is_of_up)
             && status.jobs.values().sum::<u64>() <= jobs.len() as u64;
         let (mut ended, open): (Vec<Job>, Vec<Job>) = jobs.into_iter().partition(Job::has_ended);
-        let (mut running, waiting): (Vec<Job>, Vec<Job>) =
+        let (mut running, mut waiting): (Vec<Job>, Vec<Job>) =
             open.into_iter().partition(|job| job.state == "running");
         ended.sort_by_key(|job| Reverse(job.finished_at.as_deref().and_then(parse_time)));
         running.sort_by_cached_key(|job| (job.started_at.as_deref().and_then(parse_time), job.id.clone()));
         let middle_ms = running.get(running.len() / 2).and_then(|job| parse_time(job.started_at.as_ref()?));
         let batches = batch_rows(api, &running).await;
         running.retain(|job| batches.iter().all(|row| job.batch.as_ref() != Some(&row.batch.id)));
+        join_all(waiting.iter_mut().take(NOW_WAITING_ROWS).map(|job| explain(api, job))).await;
         let rows = |jobs: &[Job], most| jobs.iter().take(most).map(|job| JobRow::new(job, now_ms)).collect();
         Self {
             rev,
@@ -69,6 +71,17 @@ impl JobsNow {
     pub(super) fn count(&self, states: &str) -> Option<u64> {
         let counts = states.split(',').filter_map(|state| self.counts.get(state));
         (!self.counts.is_empty()).then(|| counts.sum())
+    }
+}
+
+/// A list says of every queued job that it waits for a worker. That text stays if no better one comes.
+async fn explain(api: &Api, job: &mut Job) {
+    if job.state != "queued" || job.held {
+        return;
+    }
+    let why: Why = api.get_or_default(&format!("/api/v1/jobs/{}/why?stale=1", job.id)).await;
+    if why.state == job.state {
+        job.text = Some(why.text);
     }
 }
 

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::path_of;
 use crate::api::Api;
 use crate::form::{self, Button};
-use crate::frame::{ConfirmPage, Frame, PageError, Shown, redirect, rendered};
+use crate::frame::{self, ConfirmPage, Frame, PageError, Shown, redirect, rendered};
 use crate::text;
 
 /// What cancelling a job does.
@@ -39,5 +39,9 @@ pub(crate) async fn act(
     let button: Button = form::read(request).await.unwrap_or_default();
     let job: Job =
         api.post(&format!("{}/{action}", path_of(&id)?), form::key(&button.key), &json!({})).await?;
-    redirect(&format!("/jobs/{}", job.id))
+    let page = format!("/jobs/{}", job.id);
+    if matches!(action.as_str(), "retry" | "resubmit") {
+        return frame::accepted(&api, &job, &page).await;
+    }
+    redirect(&page)
 }
