@@ -146,8 +146,9 @@ def test_modes_and_times_travel_and_saving_loses_no_edit(cluster):
     job = cluster.submit("cd case; cp -p key copy; printf job > both", files="case", outputs="case")
     for name in ("notes", "both"):
         Path("case", name).write_text("edited")
-    with pytest.warns(UserWarning, match="both.local|notes changed here"):
+    with pytest.warns(UserWarning, match="both.local|notes changed here") as caught:
         job.save()
+    assert sorted(one.message.code for one in caught) == ["input-changed", "local-file-kept"]
     found = {path.name: path.read_text() for path in Path("case").iterdir()}
     assert found == {"key": "sent", "copy": "sent", "notes": "edited", "both": "job", "both.local": "edited"}
     key, copy = Path("case/key").stat(), Path("case/copy").stat()

@@ -16,7 +16,8 @@ if sys.argv[1] == "loky":
 elif sys.argv[1] == "here":
     pool = __import__("concurrent.futures").futures.ThreadPoolExecutor()
 else:
-    import understudy
+    import understudy, warnings
+    warnings.simplefilter("error", understudy.ClusterWarning)
     pool = understudy.Cluster()
 if sys.argv[1] == "other Python":
     importlib.util.MAGIC_NUMBER = b"none"

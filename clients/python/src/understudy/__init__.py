@@ -11,10 +11,12 @@ from ._fields import JobFields
 from ._http import VERSION as __version__
 from ._job import Job
 from ._schedule import Schedule
+from ._warnings import ClusterWarning
 
 __all__ = [
     "Batch",
     "Cluster",
+    "ClusterWarning",
     "Invalid",
     "Job",
     "JobFailed",

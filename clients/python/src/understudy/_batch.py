@@ -16,6 +16,7 @@ from . import _saving
 from ._errors import Refused
 from ._http import Nodes
 from ._job import Job
+from ._warnings import Warner
 
 T = TypeVar("T")
 BAR_WIDTH = 30
@@ -26,11 +27,12 @@ SHOWN_FAILURES = 3
 class Batch(Sequence[Job[T]]):
     """The jobs in the order of their arguments. One that fails does not affect the others."""
 
-    def __init__(self, nodes: Nodes, name: str) -> None:
+    def __init__(self, nodes: Nodes, name: str, warner: Warner) -> None:
         self.name = name
         #: The ids of the cluster's batches. One has at most 10,000 jobs and 8 MiB, so there may be several.
         self.ids: list[str] = []
         self._nodes = nodes
+        self._warner = warner
         self._jobs: list[Job[T]] = []
 
     def __len__(self) -> int:
@@ -61,6 +63,7 @@ class Batch(Sequence[Job[T]]):
         finally:
             if progress:
                 print(file=sys.stderr)
+        self._warner.warn_of_all_results()
 
     def results(self, timeout: float | None = None, *, progress: bool = False) -> list[T]:
         """Waits for all jobs, and returns their results in order. Raises the failure of the first that has none."""
@@ -85,7 +88,8 @@ class Batch(Sequence[Job[T]]):
         written = []
         for number, id in enumerate(self.ids, 1):
             part = Path(folder, str(number) if len(self.ids) > 1 else "").expanduser()
-            written += _saving.save(self._nodes, f"/api/v1/batches/{id}/files.tar", part, self._jobs[0]._sent)
+            address = f"/api/v1/batches/{id}/files.tar"
+            written += _saving.save(self._nodes, address, part, self._jobs[0]._sent, self._warner)
         self.results()
         return written
 
@@ -103,7 +107,7 @@ class Batch(Sequence[Job[T]]):
         pages = [html.escape(f"{self._nodes.preferred}/batches/{id}") for id in self.ids]
         links = " ".join(f'<a href="{page}" target="_blank">page</a>' for page in pages)
         bar = f'<progress value="{sum(job.done() for job in self._jobs)}" max="{len(self) or 1}"></progress>'
-        failures = [str(job.exception()) for job in self._jobs if _outcome(job) == "failed"][:SHOWN_FAILURES]
+        failures = [str(job._error()) for job in self._jobs if _outcome(job) == "failed"][:SHOWN_FAILURES]
         shown = "".join(f"<pre>{html.escape(failure)}</pre>" for failure in failures)
         return f"<p>Batch {html.escape(self.name)} {bar} {self._counts()} {links}</p>{shown}"
 
@@ -120,4 +124,4 @@ class Batch(Sequence[Job[T]]):
 def _outcome(job: Job[Any]) -> str:
     if not job.done():
         return "open"
-    return "cancelled" if job.cancelled() else "succeeded" if job.exception() is None else "failed"
+    return "cancelled" if job.cancelled() else "succeeded" if job._error() is None else "failed"

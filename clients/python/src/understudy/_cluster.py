@@ -9,7 +9,6 @@ import logging
 import os
 import pickle
 import time
-import warnings
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypeVar, overload
@@ -27,6 +26,7 @@ from ._preload import Preload
 from ._programs import Script
 from ._schedule import Schedule, local_zone
 from ._waiter import Waiter
+from ._warnings import ClusterWarning, Warner, silenced_codes
 
 if TYPE_CHECKING:
     from typing_extensions import Self, TypeVarTuple, Unpack
@@ -57,7 +57,7 @@ class Cluster(concurrent.futures.Executor):
     `proxy`, or else UNDERSTUDY_PROXY, names an HTTP proxy for all requests. `http_proxy` and the like are ignored.
     `trust_results`, or else UNDERSTUDY_TRUST_RESULTS=1, lets functions return objects of any class, and so lets the
     cluster run code in this program. `preload` names further packages that nodes import once for many calls; with
-    `False`, each call starts Python.
+    `False`, each call starts Python. `no_warn` and UNDERSTUDY_NO_WARN name codes of `ClusterWarning` to silence.
     """
 
     def __init__(
@@ -71,6 +71,7 @@ class Cluster(concurrent.futures.Executor):
         patience: float = 30,
         trust_results: bool | None = None,
         preload: bool | Iterable[str] = True,
+        no_warn: str | Iterable[str] = (),
     ) -> None:
         named = [one for given in servers for one in ([given] if isinstance(given, str) else given)]
         named = named or os.environ.get("UNDERSTUDY_SERVER", "").split(",")
@@ -87,6 +88,7 @@ class Cluster(concurrent.futures.Executor):
         is_set = os.environ.get("UNDERSTUDY_TRUST_RESULTS", "").lower() in ("1", "true", "yes")
         self._trusts_results = is_set if trust_results is None else trust_results
         self._preload = Preload(preload)
+        self._silenced = silenced_codes(no_warn)
         self._open_jobs: set[Job[Any]] = set()
         self._is_shut_down = False
 
@@ -102,8 +104,7 @@ class Cluster(concurrent.futures.Executor):
         info = submission.in_either_form(
             lambda: submission.send("POST", "/api/v1/jobs", submission.job([args]), key=submission.key)
         )
-        _warn(info)
-        return self._follow([info["id"]], submission)[0]
+        return self._accept(info, submission, submission.warner)
 
     @overload
     def batch(
@@ -128,17 +129,24 @@ class Cluster(concurrent.futures.Executor):
         calls = list(calls) if submission.key else calls
 
         def submit() -> tuple[Batch[Any], bool]:
-            batch: Batch[Any] = Batch(self._nodes, name)
+            batch: Batch[Any] = Batch(self._nodes, name, submission.warner)
             size, left = chunksize if submission.is_live else 1, iter(calls)
             chunks = iter(lambda: list(itertools.islice(left, size)), [])
             # All jobs are made first, so that a wrong argument leaves nothing submitted.
             parts = list(_parts(submission.job(chunk, size > 1) for chunk in chunks))
+            answers = []
             for number, jobs in enumerate(parts):
                 key = submission.key and f"{submission.key}/{number}"
                 accepted = submission.send("POST", "/api/v1/jobs/batch", {**common, "jobs": jobs}, key=key)
-                _warn(accepted)
+                answers.append(accepted)
                 batch.ids.append(accepted["batch"])
-                batch._jobs += self._follow(accepted["ids"], submission)
+                batch._jobs += self._follow(accepted["ids"], submission, submission.warner)
+            try:
+                submission.warner.warn_of_answers(*answers)
+            except ClusterWarning:
+                # A filter has made it an exception. `shutdown` must not wait for jobs that no node may ever run.
+                self._open_jobs.difference_update(batch._jobs)
+                raise
             return batch, size > 1
 
         return submission.in_either_form(submit)
@@ -195,9 +203,11 @@ class Cluster(concurrent.futures.Executor):
         options = {option: fields.pop(option, None) for option in ("timezone", "overlap", "catch_up")}
         options["timezone"] = options["timezone"] or (None if "TZ=" in cron else local_zone())
         submission = self._submission(program, {"whole_output": False, **fields}, JOB_INLINE_BYTES)
-        schedule = Schedule(self._nodes, name, lambda info: self._follow([info["id"]], submission)[0])
+        warner = submission.warner
+        schedule = Schedule(self._nodes, name, lambda info: self._accept(info, submission, warner.for_another_job()))
         given = {option: value for option, value in options.items() if value is not None}
-        submission.send("PUT", schedule._path, {"cron": cron, "job": submission.job([args]), **given})
+        answer = submission.send("PUT", schedule._path, {"cron": cron, "job": submission.job([args]), **given})
+        warner.warn_of_answers(answer)
         return schedule
 
     def job(self, id: str | int) -> Job[Any]:
@@ -207,7 +217,8 @@ class Cluster(concurrent.futures.Executor):
         path = f"/api/v1/jobs/{quote(id, safe='')}"
         info = self._nodes.json("GET", path)
         is_function = "\ndef _understudy_run(" in (self._nodes.json("GET", f"{path}/fields").get("payload") or "")
-        job: Job[Any] = Job(self._nodes, info["id"], "__main__" if is_function else None, self._trusts_results)
+        module = "__main__" if is_function else None
+        job: Job[Any] = Job(self._nodes, info["id"], module, self._trusts_results, Warner(self._silenced))
         job._end(info)
         self._waiter.add([] if job.done() else [job])
         return job
@@ -258,8 +269,12 @@ class Cluster(concurrent.futures.Executor):
         fields, keywords = split_keywords(program, fields)
         return _Submission(self, program, keywords, converted(fields), inline_bytes)
 
-    def _follow(self, ids: Sequence[str], submission: _Submission) -> list[Job[Any]]:
-        jobs: list[Job[Any]] = [Job(self._nodes, id, submission.module, self._trusts_results) for id in ids]
+    def _accept(self, info: Mapping[str, Any], submission: _Submission, warner: Warner) -> Job[Any]:
+        warner.warn_of_answers(info)
+        return self._follow([info["id"]], submission, warner)[0]
+
+    def _follow(self, ids: Sequence[str], submission: _Submission, warner: Warner) -> list[Job[Any]]:
+        jobs: list[Job[Any]] = [Job(self._nodes, id, submission.module, self._trusts_results, warner) for id in ids]
         self._open_jobs.update(jobs)
         for job in jobs:
             job._sent, job._classes = submission.sent, submission.classes
@@ -280,6 +295,7 @@ class _Submission:
         inline_bytes: int,
     ) -> None:
         self._nodes = nodes = cluster._nodes
+        self.warner = Warner(cluster._silenced)
         has_outputs = bool(fields.get("outputs"))
         self._program = Function(program, keywords, fields) if callable(program) else Script(program, fields)
         self.module = self._program.module if isinstance(self._program, Function) else None
@@ -288,7 +304,7 @@ class _Submission:
             raise ValueError("key must be printable ASCII, and not empty")
         sender = Sender(nodes, inline_bytes)
         if "files" in fields:
-            fields.update(sender.files(fields["files"], has_outputs))
+            fields.update(sender.files(fields["files"], has_outputs, self.warner))
         if "stdin" in fields:
             fields.update(sender.stdin(fields.pop("stdin")))
         self.shared = fields
@@ -368,8 +384,3 @@ def _results(batch: Batch[Any], has_chunks: bool, deadline: float | None) -> Ite
         with contextlib.suppress(UnderstudyError):
             batch.cancel()
         raise
-
-
-def _warn(accepted: Mapping[str, Any]) -> None:
-    if warning := accepted.get("warning"):
-        warnings.warn(warning, RuntimeWarning, stacklevel=3)

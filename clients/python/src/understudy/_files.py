@@ -14,7 +14,9 @@ from decimal import Decimal
 from pathlib import Path, PurePath
 from typing import IO, Any
 
+from ._folders import warn_of_contents
 from ._http import CHUNK_BYTES, Answer, Nodes
+from ._warnings import Warner
 
 #: Files of a job that may be part of its submission.
 INLINE_FILES = 64
@@ -33,9 +35,13 @@ class Sender:
         self._stored: set[str] = set()
         self.sent: Sent = {}
 
-    def files(self, given: Any, has_outputs: bool) -> dict[str, Any]:
+    def files(self, given: Any, has_outputs: bool, warner: Warner) -> dict[str, Any]:
+        sources = given if isinstance(given, Mapping) else self._named(given)
+        paths = [Path(source).expanduser() for source in sources.values() if not isinstance(source, bytes)]
+        # First, so that nothing is sent if a filter turns the warning into an exception.
+        warn_of_contents(filter(Path.is_dir, paths), warner)
         files, metadata = {}, {}
-        for name, source in (given if isinstance(given, Mapping) else self._named(given)).items():
+        for name, source in sources.items():
             path = None if isinstance(source, bytes) else Path(source).expanduser()
             if path and (path.is_dir() or path.is_file()):
                 metadata[name] = self._describe(path.resolve(), has_outputs)

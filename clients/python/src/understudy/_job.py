@@ -22,6 +22,7 @@ from ._http import Nodes
 from ._pickles import RESULT_FILE
 from ._reports import raised_classes, split_report
 from ._results import unpickled
+from ._warnings import Warner
 
 T = TypeVar("T")
 SHOWN_OUTPUT_BYTES = 2_000
@@ -36,7 +37,7 @@ class Job(Future[T]):
     It raises `JobFailed`, or `CancelledError`.
     """
 
-    def __init__(self, nodes: Nodes, id: str, module: str | None, trusts_results: bool) -> None:
+    def __init__(self, nodes: Nodes, id: str, module: str | None, trusts_results: bool, warner: Warner) -> None:
         """`module` is that of the job's function, if it runs one."""
         super().__init__()
         self.id = id
@@ -48,6 +49,21 @@ class Job(Future[T]):
         self._sent: _files.Sent = {}
         self._classes: dict[str, type] = {}
         self._ending = threading.Lock()
+        self._warner = warner
+        self._warning_codes: tuple[str, ...] = ()
+        warner.record_start()
+
+    def result(self, timeout: float | None = None) -> T:
+        try:
+            return super().result(timeout)
+        finally:
+            self._warner.warn_of_results(self._warning_codes)
+
+    def exception(self, timeout: float | None = None) -> BaseException | None:
+        try:
+            return super().exception(timeout)
+        finally:
+            self._warner.warn_of_results(self._warning_codes)
 
     def info(self) -> dict[str, Any]:
         """The job as the HTTP API shows it now: attempts, times, progress."""
@@ -97,12 +113,12 @@ class Job(Future[T]):
 
     def requeue(self) -> None:
         """Stops the running attempt without counting it. The job then waits for the next one."""
-        self._nodes.json("POST", f"{self._path}/requeue")
+        self._warner.warn_of_answers(self._nodes.json("POST", f"{self._path}/requeue"))
 
     def save(self, folder: str | os.PathLike[str] = ".") -> list[Path]:
         """Waits for the end, and writes the files of `outputs` to this folder. It replaces those of the same name."""
         self.result()
-        return _saving.save(self._nodes, f"{self._path}/files.tar", Path(folder).expanduser(), self._sent)
+        return _saving.save(self._nodes, f"{self._path}/files.tar", Path(folder).expanduser(), self._sent, self._warner)
 
     def __await__(self) -> Generator[Any, None, T]:
         # Imported late because it takes long. `asyncio.wrap_future` would cancel the job with the task.
@@ -137,6 +153,10 @@ class Job(Future[T]):
         link = f'<a href="{html.escape(self.url)}" target="_blank">{html.escape(self.id)}</a>'
         return f"<p>Job {link} {said}</p><pre>{html.escape(shown)}</pre>"
 
+    def _error(self) -> BaseException | None:
+        """As `exception` of an ended job, for who only shows it: that raises no warning."""
+        return super().exception()
+
     def _read(self, part: str) -> bytes:
         content = io.BytesIO()
         self._nodes.download(self._path + part, content)
@@ -164,7 +184,9 @@ class Job(Future[T]):
             is_first, self._ended = self._ended is None, self._ended or info
         if not is_first:
             wait([self])
-        elif info["state"] == "cancelled":
+            return
+        self._warning_codes = self._warner.record_end(info)
+        if info["state"] == "cancelled":
             super().cancel()
             self.set_running_or_notify_cancel()
         else:

@@ -9,7 +9,6 @@ import shutil
 import tarfile
 import tempfile
 import time
-import warnings
 from fractions import Fraction
 from pathlib import Path, PurePosixPath
 
@@ -17,9 +16,10 @@ from ._errors import UnreadableResult
 from ._files import Sent, content_id, leaves, sum_of
 from ._http import CHUNK_BYTES, Nodes
 from ._pickles import RESULT_FILE
+from ._warnings import Warner
 
 
-def save(nodes: Nodes, address: str, folder: Path, sent: Sent) -> list[Path]:
+def save(nodes: Nodes, address: str, folder: Path, sent: Sent, warner: Warner) -> list[Path]:
     """Unpacks the archive at this address. Nothing is written outside the folder, and no link leads out of it."""
     folder.mkdir(parents=True, exist_ok=True)
     top, files = folder.resolve(), []
@@ -33,7 +33,7 @@ def save(nodes: Nodes, address: str, folder: Path, sent: Sent) -> list[Path]:
                     raise UnreadableResult(f"{entry.name} would lead out of {folder}")
                 if entry.isdir():
                     _add_folder(entry, place, afterwards)
-                elif path.name != RESULT_FILE and _add_file(tar, entry, place, top, sent):
+                elif path.name != RESULT_FILE and _add_file(tar, entry, place, top, sent, warner):
                     files.append(path)
     return files
 
@@ -48,7 +48,7 @@ def _add_folder(entry: tarfile.TarInfo, path: Path, afterwards: contextlib.ExitS
         afterwards.callback(path.chmod, mode)
 
 
-def _add_file(tar: tarfile.TarFile, entry: tarfile.TarInfo, path: Path, top: Path, sent: Sent) -> bool:
+def _add_file(tar: tarfile.TarFile, entry: tarfile.TarInfo, path: Path, top: Path, sent: Sent, warner: Warner) -> bool:
     """Returns whether the file or link of the job is at `path` afterwards."""
     content = tar.extractfile(entry) if entry.isfile() else None
     mode, has_conflict = entry.mode & 0o777, False
@@ -56,7 +56,8 @@ def _add_file(tar: tarfile.TarFile, entry: tarfile.TarInfo, path: Path, top: Pat
         (before, mode_before), local = sent[path], content_id(path)
         result = sum_of(content) if content else f"-> {entry.linkname}"
         if result == before != local:
-            _warn(f"{path} changed here after it was sent; your changes are kept, but the job did not see them")
+            said = f"{path} changed here after it was sent; your changes are kept, but the job did not see them"
+            warner.warn("input-changed", said)
             return False
         if result == before and (mode == mode_before or not content):
             if _time_ns(entry) > path.lstat().st_mtime_ns:
@@ -64,7 +65,7 @@ def _add_file(tar: tarfile.TarFile, entry: tarfile.TarInfo, path: Path, top: Pat
             return True
         has_conflict = local not in ("", before, result)
     if not content and not (entry.issym() and Path(os.path.realpath(path.parent / entry.linkname)).is_relative_to(top)):
-        _warn(f"the link {path} to {entry.linkname} is left out: it leads out of {top}")
+        warner.warn("link-outside", f"the link {path} to {entry.linkname} is left out: it leads out of {top}")
         return False
     if path.is_file():
         # What exists is not opened to people who had no access.
@@ -72,7 +73,7 @@ def _add_file(tar: tarfile.TarFile, entry: tarfile.TarInfo, path: Path, top: Pat
     if has_conflict:
         names = (f"{path}.local{number if number > 1 else ''}" for number in itertools.count(1))
         aside = path.rename(next(itertools.filterfalse(os.path.lexists, names)))
-        _warn(f"{path} was changed both here and by the job; your version is now {aside}")
+        warner.warn("local-file-kept", f"{path} was changed both here and by the job; your version is now {aside}")
     path.parent.mkdir(parents=True, exist_ok=True)
     path.unlink(missing_ok=True)
     if content:
@@ -93,7 +94,3 @@ def _set_time(path: Path, entry: tarfile.TarInfo) -> None:
     # Windows cannot set the time of a link.
     with contextlib.suppress(NotImplementedError):
         os.utime(path, ns=(time.time_ns(), _time_ns(entry)), follow_symlinks=not entry.issym())
-
-
-def _warn(text: str) -> None:
-    warnings.warn(text, stacklevel=5)

@@ -1,0 +1,141 @@
+"""Raises the warnings of the cluster and of this client, each once for a job or batch."""
+
+from __future__ import annotations
+
+import collections
+import inspect
+import os
+import re
+import threading
+import warnings
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Any
+
+#: How the cluster begins a text that stands for several jobs.
+COUNTED = re.compile(r"(\d+) jobs: (.*)", re.DOTALL)
+
+
+# Filters that were written for version 0.4 name either base.
+class ClusterWarning(RuntimeWarning, UserWarning):
+    """Something was done that is probably not what you meant. `Cluster(no_warn=…)` silences it by its `code`."""
+
+    def __init__(self, text: str, code: str = "") -> None:
+        super().__init__(text, code)
+        #: Names the thing and the remedy.
+        self.text = text
+        #: Stays the same in later versions, such as `cache-workdir`.
+        self.code = code
+
+    def __str__(self) -> str:
+        return f"{self.text} [{self.code}]"
+
+
+def silenced_codes(given: str | Iterable[str]) -> frozenset[str]:
+    """These codes and those of UNDERSTUDY_NO_WARN. Unknown ones are accepted, because a newer node may know them."""
+    lists = [given] if isinstance(given, str) else list(given)
+    lists.append(os.environ.get("UNDERSTUDY_NO_WARN", ""))
+    return frozenset(code.strip() for code in ",".join(lists).split(","))
+
+
+class Warner:
+    """The warnings of one job, or of all jobs of a batch.
+
+    The thread that learns of an end only records them. They are raised when the user takes the result, so that they
+    point at that line, and so that a filter can turn them into exceptions there.
+    """
+
+    def __init__(self, silenced: frozenset[str], outside_link: Path | None = None) -> None:
+        self._silenced = silenced
+        #: A link among the inputs that leads out of its folder.
+        self.outside_link = outside_link
+        self._lock = threading.Lock()
+        self._raised: set[str] = set()
+        self._open_jobs = 0
+        #: The first text of each code among the ended jobs, and how many of them have it.
+        self._texts: dict[str, str] = {}
+        self._counts: collections.Counter[str] = collections.Counter()
+
+    def for_another_job(self) -> Warner:
+        """For a job with the same inputs."""
+        return Warner(self._silenced, self.outside_link)
+
+    def warn(self, code: str, text: str) -> None:
+        if code not in self._silenced:
+            warnings.warn(ClusterWarning(text, code), stacklevel=_level_of_user())
+
+    def warn_once(self, code: str, text: str) -> None:
+        with self._lock:
+            is_new = code not in self._raised
+            self._raised.add(code)
+        if is_new:
+            self.warn(code, text)
+
+    def warn_of_answers(self, *answers: Mapping[str, Any]) -> None:
+        """Raises what the answers to one call say. A large batch takes several requests."""
+        by_code: dict[str, list[str]] = {}
+        for answer in answers:
+            for code, text in self._found_in(answer).items():
+                by_code.setdefault(code, []).append(text)
+        for code, texts in by_code.items():
+            # The text of `unsatisfiable` counts its jobs in its own words.
+            self.warn_once(code, texts[0] if code == "unsatisfiable" else _summed(texts))
+
+    def record_start(self) -> None:
+        with self._lock:
+            self._open_jobs += 1
+
+    def record_end(self, info: Mapping[str, Any]) -> tuple[str, ...]:
+        """Returns the codes of this job."""
+        found = self._found_in(info)
+        with self._lock:
+            self._open_jobs -= 1
+            for code, text in found.items():
+                self._texts.setdefault(code, text)
+                self._counts[code] += 1
+        return tuple(found)
+
+    def warn_of_results(self, codes: Iterable[str]) -> None:
+        """Raises these of the recorded warnings."""
+        for code in codes:
+            with self._lock:
+                text, jobs = self._texts[code], self._counts[code]
+                so_far = " so far" if self._open_jobs else ""
+            self.warn_once(code, f"{jobs} jobs{so_far}: {text}" if jobs > 1 else text)
+
+    def warn_of_all_results(self) -> None:
+        with self._lock:
+            codes = sorted(self._texts)
+        self.warn_of_results(codes)
+
+    def _found_in(self, answer: Mapping[str, Any]) -> dict[str, str]:
+        """The texts by their codes."""
+        found = {warning["code"]: warning["text"] for warning in answer.get("warnings") or ()}
+        # A node of version 0.4 has only this field.
+        if answer.get("warning"):
+            found.setdefault("unsatisfiable", answer["warning"])
+        if answer.get("answered_by") and self.outside_link:
+            found["cache-link"] = (
+                f"this is the result of the earlier job {answer['answered_by']}, and what the link "
+                f'{self.outside_link} leads to was not compared; cache="0s" runs the job again'
+            )
+        return found
+
+
+def _summed(texts: list[str]) -> str:
+    """The first text, with the number of jobs that all stand for."""
+    first, jobs = "", 0
+    for text in texts:
+        counted = COUNTED.fullmatch(text)
+        first = first or (counted[2] if counted else text)
+        jobs += int(counted[1]) if counted else 1
+    return f"{jobs} jobs: {first}" if jobs > 1 else first
+
+
+def _level_of_user() -> int:
+    """The `stacklevel` of the nearest line outside this package, for the caller of this function."""
+    frame, level = inspect.currentframe(), 0
+    while frame and frame.f_globals.get("__package__") == __package__:
+        frame = frame.f_back
+        level += 1
+    return level
