@@ -12,7 +12,10 @@
 //!   <!-- before: COMMANDS -->          typed first: files and programs that a reader has of his own
 //!   <!-- beside: understudy up -->     a cluster that the reader has started, in another terminal
 //!   <!-- until: TEXT -->               the block stays open in a terminal of its own, and is ready when it prints this
+//!   <!-- warns: CODE, CODE -->         the block shows these warnings
 //! ```
+//!
+//! Any other warning of the command line, of the Python client or in JSON is a fault: correct use gets none.
 
 use std::fs;
 use std::os::unix::process::CommandExt as _;
@@ -29,7 +32,7 @@ use crate::process::without_settings;
 const SHELL: &str = "sh";
 const PYTHON: &str = "python";
 /// Words that a comment before a block may begin with.
-const NOTES: [&str; 4] = ["not run", "before", "beside", "until"];
+const NOTES: [&str; 5] = ["not run", "before", "beside", "until", "warns"];
 /// A cluster says that it is ready by naming the key that ends it.
 const IS_UP: &str = "Ctrl-C";
 
@@ -91,6 +94,8 @@ pub fn blocks(page: &str) -> Vec<Block> {
 /// Something that is typed, with what the page promises of it.
 #[derive(Debug, PartialEq, Eq)]
 struct Step {
+    /// The line of its block.
+    block: usize,
     line: usize,
     text: String,
     prints: Option<String>,
@@ -103,7 +108,14 @@ struct Step {
 fn steps(page: &str) -> Vec<Step> {
     let mut steps = Vec::new();
     for block in blocks(page).into_iter().filter(Block::is_run) {
-        let step = |line: usize, text: String| Step { line, text, prints: None, code: 0, until: None };
+        let step = |line: usize, text: String| Step {
+            block: block.line,
+            line,
+            text,
+            prints: None,
+            code: 0,
+            until: None,
+        };
         for (word, text) in &block.notes {
             match word.as_str() {
                 "before" => steps.push(step(block.line, text.clone())),
@@ -116,7 +128,7 @@ fn steps(page: &str) -> Vec<Step> {
         }
         let until = block.note("until").map(String::from);
         match block.language.as_str() {
-            _ if until.is_some() => steps.push(Step { until, ..step(block.line, block.text) }),
+            _ if until.is_some() => steps.push(Step { until, ..step(block.line, block.text.clone()) }),
             SHELL => steps.extend(commands(&block.text).into_iter().map(|(at, text)| {
                 let (prints, code) = promise(&text);
                 Step { prints, code, ..step(block.line + at, text) }
@@ -191,6 +203,42 @@ fn is_as_promised(output: &str, promised: &str) -> bool {
     rest.ends_with(last)
 }
 
+/// Returns true for a line with a warning. Those of compilers and `make` lack a code at their end.
+fn is_warning(line: &str) -> bool {
+    let is_of_command = line.contains("warning: ") && line.trim_end().ends_with(']');
+    is_of_command || line.contains("ClusterWarning: ") || line.contains(r#""warnings":[{"#)
+}
+
+/// Compares the warnings in all that each step has printed with those that its block announces.
+fn check_warnings(page: &str, steps: &[Step], printed: &[String]) -> Result<(), String> {
+    let mut faults = Vec::new();
+    for block in blocks(page).into_iter().filter(Block::is_run) {
+        let announced: Vec<&str> = block
+            .note("warns")
+            .unwrap_or_default()
+            .split(',')
+            .map(str::trim)
+            .filter(|code| !code.is_empty())
+            .collect();
+        let mut missing = announced.clone();
+        for (step, printed) in steps.iter().zip(printed).filter(|(step, _)| step.block == block.line) {
+            for line in printed.lines().filter(|line| is_warning(line)) {
+                let has = |code: &&str| {
+                    line.contains(&format!("[{code}]")) || line.contains(&format!("\"{code}\""))
+                };
+                missing.retain(|code| !has(code));
+                if !announced.iter().any(has) {
+                    faults.push(format!("line {}: {} warned\n{line}", step.line, step.text.trim_end()));
+                }
+            }
+        }
+        for code in missing {
+            faults.push(format!("line {}: the block did not warn with {code}", block.line));
+        }
+    }
+    if faults.is_empty() { Ok(()) } else { Err(faults.join("\n")) }
+}
+
 /// A shell that a page is typed into.
 #[derive(Debug)]
 pub struct Terminal {
@@ -206,7 +254,8 @@ impl Terminal {
     /// Types the commands of a page. Returns the number of commands, or what was not as the page says.
     ///
     /// # Errors
-    /// The first command that did not end or print as promised, with its line and its output.
+    /// The first command that did not end or print as promised, with its line and its output. Else all warnings that
+    /// the page does not announce, and those that it announces in vain.
     ///
     /// # Panics
     /// If the shell cannot be started.
@@ -229,12 +278,14 @@ impl Terminal {
             }
             std::thread::sleep(Duration::from_millis(50));
         }
+        let mut printed = Vec::new();
         for (number, step) in steps.iter().enumerate() {
             let read = |ending: &str| {
                 let bytes = fs::read(notes.path().join(format!("{number}.{ending}"))).unwrap_or_default();
                 String::from_utf8_lossy(&bytes).into_owned()
             };
             let (out, code) = (read("out"), read("code"));
+            printed.push(format!("{out}\n{}", read("err")));
             let is_ready = notes.path().join(format!("{number}.ready")).exists();
             let fault = match &step.prints {
                 _ if step.until.is_some() && !is_ready => {
@@ -251,6 +302,7 @@ impl Terminal {
             let Step { line, text, .. } = step;
             return Err(format!("line {line}: {text}{fault}{late}\n{out}{}", read("err")));
         }
+        check_warnings(page, &steps, &printed)?;
         Ok(steps.len())
     }
 }
@@ -320,6 +372,26 @@ mod tests {
                     ```sh\ncat letter # prints h…o\n```\n";
         assert_eq!(typed(page), Ok(4));
         assert!(typed("<!-- until: ready -->\n```sh\necho other\n```\n").is_err());
+    }
+
+    #[test]
+    fn a_block_warns_exactly_if_the_comment_before_it_says_so() {
+        let announced = "<!-- warns: old-input -->\n";
+        for command in [
+            "echo 'warning: edited [old-input]' >&2",
+            "echo 'example.py:3: ClusterWarning: edited [old-input]' >&2",
+            r#"echo '{"warnings":[{"code":"old-input","text":"edited"}]}'"#,
+        ] {
+            let block = format!("```sh\ntrue\n{command}\n```\n");
+            let fault = typed(&block).unwrap_err();
+            assert!(fault.starts_with("line 3: echo") && fault.contains("warned"), "{fault}");
+            assert_eq!(typed(&format!("{announced}{block}")), Ok(2));
+            assert!(typed(&format!("{announced}{block}{block}")).is_err(), "the comment is for one block");
+            assert!(typed(&format!("<!-- warns: list-cut -->\n{block}")).unwrap_err().contains("warned"));
+        }
+        let fault = typed(&format!("{announced}```sh\ntrue\n```\n")).unwrap_err();
+        assert!(fault.contains("did not warn with old-input"), "{fault}");
+        assert_eq!(typed("```sh\necho 'make: warning: clock skew' >&2\n```\n"), Ok(1));
     }
 
     #[test]
