@@ -192,6 +192,13 @@ pub(super) async fn run(context: ApiContext, call: Call) -> Reply {
     let order = ScheduleOrder::Run { name: name.clone(), job, key, fingerprint };
     let accepted = submit::accept(&context, Request::Schedule(order), job, mode).await;
     let mut accepted = accepted.map_err(|problem| about_schedule(&context, problem, &view, &name))?;
+    // The answer shows only the first job of a pipeline.
+    if let Some(run) = &run {
+        let unsatisfiable = admission::feasibility::of_batch(&context, &run.jobs.specs).await;
+        accepted
+            .warnings
+            .extend(unsatisfiable.map(|text| protocol::WarningCode::Unsatisfiable.with(text).into()));
+    }
     if let Some(open) = view.ledger.open_job_of(schedule).filter(|open| *open != accepted.id) {
         let text = format!(
             "job {open} of this schedule has not ended, and runs beside the new one; cancel one of them"

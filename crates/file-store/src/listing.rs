@@ -23,7 +23,7 @@ pub use links::BrokenLink;
 /// Most names that an error gives as examples.
 const EXAMPLES: usize = 5;
 /// The output in which the Python client returns a large value.
-const PYTHON_RESULT: &str = ".understudy-result";
+pub const PYTHON_RESULT: &str = ".understudy-result";
 
 /// Which files of a listing a job gets.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

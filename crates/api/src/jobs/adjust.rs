@@ -55,7 +55,8 @@ pub(crate) async fn one(context: ApiContext, call: Call, body: Body) -> Reply {
 /// Warns if a requeued job seems to write a checkpoint, into a folder that is deleted.
 fn lost_checkpoint(job: &protocol::Job) -> Option<protocol::Warning> {
     let fields = &job.spec.extensions;
-    let may_save = fields.kill_grace_ms.is_some() || fields.credential || !fields.outputs.is_empty();
+    let has_outputs = fields.outputs.iter().any(|name| name != file_store::listing::PYTHON_RESULT);
+    let may_save = fields.kill_grace_ms.is_some() || fields.credential || has_outputs;
     if fields.workdir.is_some() || !may_save || job.attempts.is_empty() {
         return None;
     }
