@@ -12,6 +12,8 @@ const NAME_BYTES: usize = 200;
 const CACHES: [&str; 5] = ["go", "nltk_data", "node_modules", "scikit_learn_data", "snap"];
 /// Where a system has the interpreters that no user has chosen.
 const SYSTEM_FOLDERS: [&str; 3] = ["/bin", "/usr/bin", "/usr/local/bin"];
+/// How the script of the Python client calls a function.
+const FUNCTION_CALL: &[u8] = b"\n_understudy_run";
 
 /// A text of the user, short enough and without control characters.
 fn shown(name: &str) -> String {
@@ -70,7 +72,8 @@ pub(crate) fn environment_missing(programs: &str) -> Warning {
 /// Whether the job is a script of Python, or a typed command that is looked up as Python or pip.
 pub(crate) fn runs_python(spec: &JobSpec) -> bool {
     if spec.class == "python" {
-        return true;
+        // The Python client sends functions from any machine, and brings its own modules along.
+        return memchr::memmem::find(&spec.payload, FUNCTION_CALL).is_none();
     }
     let Some(command) = spec.args.first().filter(|_| spec.payload == EXEC_SCRIPT) else { return false };
     matches!(command.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.'), "python" | "pip")

@@ -73,6 +73,7 @@ fn a_missing_environment_is_named_if_the_job_runs_python() {
     assert_warns(&fixture, in_venv(job("python", "pass")), WarningCode::EnvironmentMissing, path);
     assert_warns(&fixture, in_venv(typed(["python3", "-V"])), WarningCode::EnvironmentMissing, path);
     assert_silent(&fixture, in_venv(typed(["echo", "python"])));
+    assert_silent(&fixture, in_venv(job("python", "_understudy_run = print\n_understudy_run()")));
     fs::create_dir(venv.path().join("bin")).unwrap();
     assert_silent(&fixture, in_venv(job("python", "pass")));
 }
