@@ -78,7 +78,7 @@ pub struct ClientFlags {
     /// Print ids and hints at once [default on a terminal]
     #[arg(long, global = true)]
     pub verbose: bool,
-    /// Do not print warnings with these codes; so does UNDERSTUDY_NO_WARN
+    /// Omit warnings that end with these [codes], as UNDERSTUDY_NO_WARN does
     #[arg(long, global = true, value_name = "CODE,…", value_delimiter = ',')]
     pub no_warn: Vec<String>,
     /// The servers were named, not taken by default.

@@ -153,6 +153,9 @@ async fn change_jobs<B: DeserializeOwned>(
         let answer = batch::of_job_or_batch(client, id, Some((verb, &client::new_key()?))).await?;
         if verb == "retry" {
             answer.print_warnings();
+            if jobs.is_one() && matches!(answer, JobOrBatch::Job(_)) && crate::notes::shows_progress() {
+                name_dependent(client, id).await;
+            }
         }
         match answer {
             answer if client.json => answers.push(answer),
@@ -164,6 +167,20 @@ async fn change_jobs<B: DeserializeOwned>(
         output::json_of(&answers, jobs.is_one())?;
     }
     Ok(Exit::Ok)
+}
+
+/// Names a job that has failed because of a retried one, and stays so.
+async fn name_dependent(client: &Client, id: protocol::JobId) {
+    let Ok(related) = client.get::<api_types::Dependencies>(&format!("/api/v1/jobs/{id}/dependencies")).await
+    else {
+        return;
+    };
+    if let Some(job) = related.dependents.iter().find(|job| job.reason.as_deref() == Some("dependency")) {
+        let name = safe(&short_name(job));
+        crate::notes::print(&format!(
+            "{name} has failed because of it; to run that after the new job: understudy retry {name}"
+        ));
+    }
 }
 
 /// Changes all matching jobs and prints the ids in the answers. `route` is the last part of the path.

@@ -169,7 +169,7 @@ async fn a_warning_is_printed_once_without_a_terminal_unless_its_code_is_silence
         ("touch a; understudy run --input $PWD/a -- cat a", &[]),
         ("understudy run --input $PWD/a -- cat $PWD/a", &["input-renamed"]),
         (
-            "USER=other LOGNAME=other understudy submit echo x --in 1h; understudy cancel --class echo",
+            "USER=other LOGNAME=other understudy submit echo x --in 1h; USER=me understudy cancel --class echo",
             &["other-users"],
         ),
         (
@@ -210,7 +210,7 @@ async fn a_followed_job_that_fails_says_so() {
 async fn on_a_terminal_a_command_in_place_of_a_class_is_refused_and_a_batch_of_others_is_asked_for() {
     let cluster = Cluster::start(Plan::of(1)).await;
     let commands = "understudy run 'echo hello'; echo code $?; understudy jobs | grep -c queued
-        echo 1 | USER=other LOGNAME=other understudy submit echo --each - --in 1h; understudy batch cancel latest";
+        echo 1 | USER=other LOGNAME=other understudy submit echo --each - --in 1h; USER=me understudy batch cancel latest";
     let mut terminal = Terminal::open(&cluster.urls(), commands);
     let shown = terminal.shows("cancel them all? [y/N]").await;
     assert!(shown.contains("understudy exec echo hello\n") && shown.contains("code 2\n0\n"), "{shown}");

@@ -305,7 +305,8 @@ pub(crate) async fn retry_once(
     let request = Request::Submit { job, spec: Arc::clone(&spec), key: Some(key), fingerprint: call.0 };
     match admission::submit(context, request, false).await {
         Ok(Admitted { answer: Answer::Accepted { job, replayed }, warnings, .. }) => {
-            let mut warnings = warnings.all;
+            // What was true of the batch when the job was made may not be true of it now.
+            let mut warnings = if replayed { Vec::new() } else { warnings.all };
             let unsatisfiable = feasibility::of_one(context, &spec).await;
             warnings.extend(unsatisfiable.map(|text| WarningCode::Unsatisfiable.with(text).into()));
             Ok(Some(RetryResult { old: id, id: job, is_new: !replayed, warnings }))

@@ -74,9 +74,10 @@ impl NewestRuns {
                 parents.after.push(Parent { job: newest, ended: None, ..*parent });
             } else if parents.warning.is_none() {
                 parents.warning = Some(WarningCode::RetryWithoutParent.with(format!(
-                    "the job starts without waiting for its parent {newest}, which has not {}; `retry {newest} --dependents` \
-                     runs both in order, and --no-dependents asks for a start at once",
-                    if parent.on == protocol::WantedEnd::Succeeded { "succeeded" } else { "ended as wanted" }
+                    "the job starts without waiting for its parent {newest}, which has not {}; to run both in order, cancel \
+                     it and type: understudy retry {newest} {}",
+                    if parent.on == protocol::WantedEnd::Succeeded { "succeeded" } else { "ended as wanted" },
+ old.id
                 )));
             }
         }

@@ -66,7 +66,7 @@ fn not_compared(job: &JobExtensions, earlier: &Job) -> Vec<Warning> {
     let mut warnings = Vec::new();
     if let Some(folder) = &job.workdir {
         let text = format!(
-            "{used}; the files in {folder} were not compared. Send them with --input, or leave out --cache"
+            "{used}; the files in {folder} were not compared. Send them with --input instead of running in that folder, or leave out --cache"
         );
         warnings.push(WarningCode::CacheWorkdir.with(text));
     }
