@@ -78,8 +78,8 @@ pub struct ClientFlags {
     /// Print ids and hints at once [default on a terminal]
     #[arg(long, global = true)]
     pub verbose: bool,
-    /// Omit warnings that end with these [codes], as UNDERSTUDY_NO_WARN does
-    #[arg(long, global = true, value_name = "CODE,…", value_delimiter = ',')]
+    /// Omit warnings with these codes, which stand in brackets at their end
+    #[arg(long, global = true, env = "UNDERSTUDY_NO_WARN", value_name = "CODE,…", value_delimiter = ',')]
     pub no_warn: Vec<String>,
     /// The servers were named, not taken by default.
     #[arg(skip)]

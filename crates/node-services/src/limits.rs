@@ -36,3 +36,5 @@ pub(crate) const RESOLVED_JOBS: usize = 1_000;
 pub(crate) const RESOLVE_PAUSE: Duration = Duration::from_secs(1);
 /// The same if that was not for lack of a leader. Each time it is logged, and archives are read again.
 pub(crate) const RESOLVE_ERROR_PAUSE: Duration = Duration::from_secs(10);
+/// Among so many first jobs of a batch, one that has succeeded is looked for, to compare a retry with it.
+pub(crate) const SEARCHED_SIBLINGS: usize = 100;

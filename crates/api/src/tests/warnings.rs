@@ -194,6 +194,24 @@ async fn other_code_for_a_part_of_a_batch_warns_and_more_time_does_not() {
 }
 
 #[tokio::test]
+async fn another_input_warns_only_if_a_successful_job_had_the_old_one() {
+    for (input, expected) in [("shared", vec!["mixed-results"]), ("second", vec![])] {
+        let (app, node) = start();
+        let job =
+            |own: &str| json!({"class": "sh", "max_attempts": 1, "files": {"shared": "YQ==", own: "YQ=="}});
+        let jobs = ids(&post(&app, "/jobs/batch", json!([job("first"), job("second")])).await);
+        node.run(jobs[0], b"1");
+        fail(&node, jobs[1]);
+        let answer =
+            post(&app, &format!("/jobs/{}/resubmit", jobs[1]), json!({"files": {input: "Yg=="}})).await;
+        let mut found = codes(&answer);
+        // The fake node does not have the class.
+        found.retain(|code| *code != "unsatisfiable");
+        assert_eq!(found, expected);
+    }
+}
+
+#[tokio::test]
 async fn a_success_after_a_failure_in_the_same_folder_warns_unless_attempts_were_chosen() {
     for (attempts, expected) in [(3, vec!["repeated-in-workdir"]), (5, vec![])] {
         let (app, node) = start();

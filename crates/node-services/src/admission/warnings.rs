@@ -3,10 +3,15 @@
 use std::sync::Arc;
 
 use api_types::WarningCounts;
-use protocol::{BUILT_IN_CLASSES, BatchRecord, JobSpec, JobState, Request, Warning, WarningCode};
+use file_store::Hasher;
+use node::NodeView;
+use protocol::{
+    BUILT_IN_CLASSES, BatchRecord, FileSum, JobExtensions, JobSpec, JobState, Request, Warning, WarningCode,
+};
 
 use super::feasibility;
 use crate::NodeClient;
+use crate::limits::SEARCHED_SIBLINGS;
 
 /// The warnings of one request.
 #[derive(Debug, Default)]
@@ -32,8 +37,9 @@ pub(super) async fn collect(client: &NodeClient, request: &mut Request) -> Reque
         Arc::make_mut(job).extensions.warnings.push(WarningCode::FilesIgnored.with(text));
     }
     let mut counts = WarningCounts::default();
-    if let Some(batch) = retried_batch(client, request).await {
-        counts.add(check_retry(&batch, request));
+    if let Some((view, batch)) = retried_batch(client, request).await {
+        check_mixed(client, &view, &batch, request).await;
+        counts.add(check_final(&batch, request));
     }
     for job in request.jobs() {
         counts.add(job.extensions.warnings.iter().cloned());
@@ -57,24 +63,66 @@ fn ignores_files(job: &JobSpec) -> bool {
 }
 
 /// The batch whose jobs the request repeats.
-async fn retried_batch(client: &NodeClient, request: &Request) -> Option<Arc<BatchRecord>> {
+async fn retried_batch(client: &NodeClient, request: &Request) -> Option<(NodeView, Arc<BatchRecord>)> {
     let first = &request.jobs().first()?.extensions;
     let id = first.batch.filter(|_| first.retry_of.is_some())?;
-    client.view().await.ok()?.ledger.batch(id).cloned()
+    let view = client.view().await.ok()?;
+    let batch = Arc::clone(view.ledger.batch(id)?);
+    Some((view, batch))
 }
 
-/// Drops the warning of mixed results where there are no earlier ones, and warns if the final job will not see the new ones.
-fn check_retry(batch: &BatchRecord, request: &mut Request) -> Option<Warning> {
-    let is_final =
-        |job: &JobSpec| batch.final_job.is_some_and(|last| Some(last.job) == job.extensions.retry_of);
+fn is_final(batch: &BatchRecord, retry: &JobSpec) -> bool {
+    batch.final_job.is_some_and(|last| Some(last.job) == retry.extensions.retry_of)
+}
+
+/// A retry with other code or inputs comes with the warning of mixed results. Drops it unless successful jobs had the old ones.
+async fn check_mixed(client: &NodeClient, view: &NodeView, batch: &BatchRecord, request: &mut Request) {
     let is_mixed = |warning: &Warning| warning.code == WarningCode::MixedResults.name();
+    let Some(first) = request.jobs().iter().find(|job| job.extensions.warnings.iter().any(is_mixed)) else {
+        return;
+    };
+    let is_shared =
+        batch.counts.succeeded > 0 && changes_shared(client, view, batch, first).await.unwrap_or(true);
     for job in request.jobs_mut() {
-        if (batch.counts.succeeded == 0 || is_final(job)) && job.extensions.warnings.iter().any(is_mixed) {
+        if !is_shared || is_final(batch, job) {
             Arc::make_mut(job).extensions.warnings.retain(|warning| !is_mixed(warning));
         }
     }
+}
+
+/// Whether a retry changes the code, or an input that a successful job had too. `None` if those jobs are not found.
+async fn changes_shared(
+    client: &NodeClient,
+    view: &NodeView,
+    batch: &BatchRecord,
+    retry: &JobSpec,
+) -> Option<bool> {
+    let old = client.job(view, retry.extensions.retry_of?).await.ok()??;
+    if old.spec.payload != retry.payload || old.spec.extensions.image != retry.extensions.image {
+        return Some(true);
+    }
+    // The ids of the first round follow that of the batch.
+    for id in batch.id.following(SEARCHED_SIBLINGS).skip(1) {
+        let other = client.job(view, id).await.ok()??;
+        if other.state == JobState::Succeeded {
+            let new = &retry.extensions;
+            let used = &other.spec.extensions;
+            let differs = |name| content(new, name).is_some_and(|now| Some(now) != content(used, name));
+            return Some(used.input_names().any(differs));
+        }
+    }
+    None
+}
+
+fn content(job: &JobExtensions, name: &str) -> Option<FileSum> {
+    let stored = job.stored_files.iter().find(|file| file.is_in_folder() && file.name == name);
+    stored.map(|file| file.sum).or_else(|| job.files.get(name).map(|bytes| Hasher::digest(bytes)))
+}
+
+/// Warns if the final job will not see the results of the retries.
+fn check_final(batch: &BatchRecord, request: &Request) -> Option<Warning> {
     let has_succeeded = batch.final_job.is_some_and(|last| last.end == Some(JobState::Succeeded));
-    if !has_succeeded || request.jobs().iter().any(|job| is_final(job)) {
+    if !has_succeeded || request.jobs().iter().any(|job| is_final(batch, job)) {
         return None;
     }
     Some(stale_final(batch))
