@@ -220,6 +220,20 @@ fn the_final_job_can_be_retried_by_itself_after_the_end() {
 }
 
 #[test]
+fn a_final_job_that_has_succeeded_runs_again_only_from_level_4_on() {
+    for (level, rounds) in [(3, 1), (4, 2)] {
+        let mut book = Book::new();
+        book.apply(Command::Configure(protocol::ClusterChange::Level(level)));
+        submit(&mut book, first_round(1, Some(WantedEnd::Ended)));
+        end(&mut book, 100, true);
+        end(&mut book, 101, true);
+        submit(&mut book, retry(1, 200, alloc::vec![last(WantedEnd::Ended, Some(101))]));
+        assert_eq!((book.ledger.level(), record(&book).round), (level, rounds));
+        assert_eq!(book.ledger.holds(JobId(200)), level == 4);
+    }
+}
+
+#[test]
 fn a_job_can_wait_for_a_whole_batch() {
     let mut book = Book::new();
     let waits = |on| {

@@ -310,6 +310,16 @@ pub(super) mod tests {
         assert_eq!((head[0], JobRow::read(&head, None)), (LEVEL_0_FORMAT + 2, Some(job)));
     }
 
+    #[test]
+    fn a_row_with_a_warning_has_format_8_and_shows_it_in_lists() {
+        let mut job = ended(9, 4);
+        let warnings = vec![protocol::WarningCode::FilesDiscarded.with("gone")];
+        Arc::make_mut(job.result.as_mut().unwrap()).warnings.clone_from(&warnings);
+        let head = JobRow::of(&job).head;
+        assert_eq!(listed(&head).unwrap().job.result.as_ref().unwrap().warnings, warnings);
+        assert_eq!((head[0], JobRow::read(&head, None)), (8, Some(job)));
+    }
+
     fn bytes_of(hex: &str) -> Vec<u8> {
         let hex = hex.trim();
         (0..hex.len() / 2).map(|i| u8::from_str_radix(&hex[2 * i..2 * i + 2], 16).unwrap()).collect()

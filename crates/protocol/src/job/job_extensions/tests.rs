@@ -197,6 +197,13 @@ fn a_wish_of_a_newer_version_is_refused() {
 }
 
 #[test]
+fn warnings_keep_their_bytes() {
+    let warnings = vec![Warning { code: "c".into(), text: "t".into() }];
+    let job = JobExtensions { warnings, ..JobExtensions::default() };
+    assert_eq!((codec::encode(&job), job.level()), (vec![2, 1, 43, 1, 1, b'c', 1, b't'], 4));
+}
+
+#[test]
 fn what_programs_add_keeps_its_bytes() {
     let user = JobExtensions { user: "a".to_string(), ..JobExtensions::default() };
     assert_eq!(codec::encode(&user), [2, 1, 17, 1, b'a']);
