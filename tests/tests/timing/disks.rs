@@ -133,7 +133,13 @@ async fn new_jobs_are_refused_by_name_before_the_disks_of_a_majority_are_full() 
     disks[0].fill();
     let second = another_leads(&cluster).await;
     println!("node {second} leads: the disk of node 1 is nearly full");
-    assert_eq!(readyz(&cluster, 1).await.0, 200, "it can still write and takes part");
+    // The new leader knows of its election before the old one does.
+    eventually("node 1 takes part", async || {
+        let (status, checks) = readyz(&cluster, 1).await;
+        assert!(checks.contains("[+] disk"), "it can still write: {checks}");
+        (status == 200).then_some(())
+    })
+    .await;
     assert!(log_of(&cluster, 1).await.contains("Disk is nearly full"), "it says so");
     let taken = cluster.client(3).run(&job("echo", "a majority has room")).await;
     assert_eq!(taken["state"], "succeeded", "{taken}");
