@@ -171,18 +171,18 @@ impl<'a> WatchedProgram<'a> {
                 return None;
             }
             let mut living = Vec::new();
-            let mut patience = HELPER_WAIT;
+            let mut timeout = HELPER_WAIT;
             for pid in self.own_processes() {
                 let Some(stat) = stat(Path::new(PROC), pid.as_raw()).filter(|stat| !stat.zombie) else {
                     continue;
                 };
                 if stat.is_busy {
-                    patience = BUSY_HELPER_WAIT;
+                    timeout = BUSY_HELPER_WAIT;
                 }
                 living.push(pid);
             }
             let first = living.first()?;
-            if began.elapsed() >= patience {
+            if began.elapsed() >= timeout {
                 let name = name(Path::new(PROC), first.as_raw())?;
                 return Some(KilledProcesses { count: living.len() as u64, name });
             }
