@@ -10,7 +10,7 @@ use jiff::tz::TimeZone;
 use serde::Serialize;
 
 pub use http_service::safe;
-pub use text::text_of_bytes as size;
+pub use text::{quoted, text_of_bytes as size};
 
 use crate::exit::Failure;
 use crate::terminal::table::{aligned, coloured};
@@ -124,16 +124,6 @@ pub(crate) fn details(rows: impl IntoIterator<Item = (&'static str, String)>) ->
 pub(crate) fn next_page(next: Option<&String>) -> Result<(), Failure> {
     next.inspect(|next| print_notice(&format!("next page: --after {}", safe(next))));
     Ok(())
-}
-
-/// Quotes a word for a POSIX shell.
-pub fn quoted(word: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:,=@%+".contains(c);
-    if !word.is_empty() && word.chars().all(plain) {
-        word.to_string()
-    } else {
-        format!("'{}'", word.replace('\'', r"'\''"))
-    }
 }
 
 #[cfg(test)]

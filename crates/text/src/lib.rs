@@ -20,4 +20,4 @@ pub use values::{
     DURATION_MS, DurationError, exact_duration, parse_milli, parse_ms, parse_seconds_or_duration_ms,
     text_of_milli,
 };
-pub use words::{count, counted, truncated};
+pub use words::{count, counted, quoted, truncated};

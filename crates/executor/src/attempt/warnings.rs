@@ -35,10 +35,11 @@ pub(crate) fn processes_killed(killed: &KilledProcesses) -> Warning {
 pub(crate) fn files_discarded(left_behind: &[String]) -> Option<Warning> {
     let mut names = left_behind.iter().filter(|name| !CACHES.contains(&name.as_str()));
     let name = shown(names.next()?);
+    let argument = text::quoted(&name);
     let more = if names.next().is_some() { " and other files" } else { "" };
     Some(WarningCode::FilesDiscarded.with(format!(
         "the job printed nothing, and its folder was deleted with {name}{more}; \
-         --output {name} keeps that file, and --here runs the job in the current folder"
+         --output {argument} keeps that file, and --here runs the job in the current folder"
     )))
 }
 

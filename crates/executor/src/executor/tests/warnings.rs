@@ -40,6 +40,7 @@ fn deleted_files_are_named_if_the_job_has_no_other_result() {
     let folder = TempDir::new().unwrap();
     let fixture = Fixture::new(folder.path());
     assert_warns(&fixture, sh("echo 1 >model.bin"), WarningCode::FilesDiscarded, "--output model.bin");
+    assert_warns(&fixture, sh("touch \"it's 1\""), WarningCode::FilesDiscarded, r"--output 'it'\''s 1' ");
     assert_silent(&fixture, sh("echo 1 >model.bin; echo done"));
     assert_silent(&fixture, sh("mkdir .cache __pycache__ go"));
     let mut with_input = sh("true");
