@@ -1,17 +1,17 @@
-"""The same calls on a cluster, in a `ProcessPoolExecutor` and on dask.distributed. Judges only the values."""
+"""The same calls on a cluster, on dask.distributed and in loky. Judges only the values."""
 
-import concurrent.futures
 import json
-import multiprocessing
 import os
 import statistics
 import time
 
 import distributed
+import loky
 import numpy as np
 from conftest import Nodes
 
 from understudy import Cluster
+from understudy._chunks import auto_size
 
 CORES = os.cpu_count()
 ROUNDS = 3
@@ -23,10 +23,6 @@ def norm(scale):
 
 def largest_singular_value(seed):
     return round(float(np.linalg.svd(np.random.default_rng(seed).random((400, 400)), compute_uv=False)[0]), 6)
-
-
-def square(x):
-    return x * x
 
 
 def part_maximum(array, start):
@@ -55,12 +51,27 @@ class Dask:
         return self.client.gather(self.client.map(function, *lists, pure=False))
 
 
+def many(pool, _, **options):
+    return list(pool.map(norm, list(range(1_000)), **options))
+
+
+def in_auto_chunks(pool, _):
+    """The peers get the size that `"auto"` chooses for three nodes."""
+    return many(pool, _, chunksize="auto" if isinstance(pool, Cluster) else auto_size(1_000, 3 * CORES))
+
+
+def in_turn(pool, _):
+    return [pool.submit(norm, x).result() for x in range(100)]
+
+
 #: Each gets a pool and an array of 50 MB that is new in each round.
 WORKS = {
-    "1,000 NumPy calls in `map`": lambda pool, _: list(pool.map(norm, list(range(1_000)))),
-    "100 of them, one after another": lambda pool, _: [pool.submit(norm, x).result() for x in range(100)],
+    "1,000 NumPy calls in `map`": many,
+    "the same with `reuse=True`": many,
+    'the same with `chunksize="auto"`; the others get the same chunks': in_auto_chunks,
+    "100 of them, one after another": in_turn,
+    "one after another with `reuse=True`": in_turn,
     "200 SVDs of 400 x 400": lambda pool, _: list(pool.map(largest_singular_value, list(range(200)))),
-    "10,000 tiny calls in chunks of 250": lambda pool, _: list(pool.map(square, list(range(10_000)), chunksize=250)),
     "20 calls that share 50 MB": lambda pool, array: list(pool.map(part_maximum, [array] * 20, list(range(20)))),
 }
 
@@ -71,12 +82,13 @@ def test_speed(tmp_path, monkeypatch):
     try:
         with (
             Cluster(nodes.leader()) as cluster,
-            concurrent.futures.ProcessPoolExecutor(CORES, multiprocessing.get_context("spawn")) as processes,
+            Cluster(nodes.leader(), reuse=True) as reusing,
+            loky.ProcessPoolExecutor(CORES) as processes,
             distributed.Client(n_workers=CORES, threads_per_worker=1, dashboard_address=None) as client,
         ):
-            pools = [cluster, Dask(client), processes]
-            print("\n| Work | Understudy | Dask | `ProcessPoolExecutor` | Understudy / Dask |")
+            print("\n| Work | Understudy | Dask | loky | Understudy / Dask |")
             for name, work in WORKS.items():
+                pools = [reusing if "reuse" in name else cluster, Dask(client), processes]
                 # The first round starts interpreters and imports NumPy.
                 rounds = [timed(work, pools) for _ in range(ROUNDS + 1)][1:]
                 medians = " | ".join(f"{statistics.median(times):.2f} s" for times in zip(*rounds, strict=True))

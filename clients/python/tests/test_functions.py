@@ -129,6 +129,17 @@ def test_keywords_that_are_no_fields_go_to_the_function(cluster):
         cluster.submit(fit, 2, memroy="1GiB")
 
 
+def test_nodes_place_a_job_unless_its_function_takes_them(cluster):
+    first = cluster.submit(abs, -1)
+    first.result()
+    name = first.info()["attempts"][-1]["node"]
+    placed = cluster.submit(abs, -2, nodes=name, exclude_nodes=["other"])
+    assert (placed.result(), placed.info()["attempts"][-1]["node"]) == (2, name)
+    assert cluster.submit(lambda nodes: nodes + 1, nodes=4).result() == 5
+    with pytest.warns(RuntimeWarning, match="nodes is given to the function"):
+        assert cluster.submit(lambda **all: all, nodes="a").result() == {"nodes": "a"}
+
+
 def test_a_chunk_is_one_job_and_a_shared_argument_one_file(cluster):
     numbers, words = np.arange(100_000.0), [f"word {number}" for number in range(50_000)]
     arguments = range(10), [numbers] * 10, [words] * 10

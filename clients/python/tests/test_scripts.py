@@ -109,6 +109,25 @@ SCRIPTS = {
         print(pool.submit(run, 3).result(), pool.submit(model.fit, 4).result())
         """,
     ),
+    "a writable map": (
+        None,
+        """
+        import numpy as np
+        def store(out, at):
+            out[at] = at + 1
+        np.zeros(20).tofile("out")
+        out = np.memmap("out", dtype=float, shape=(3, 4), offset=16)
+        parts, places = [out[0], out[1:, 3], np.asarray(out)[1]], [1, 0, 2]
+        if sys.argv[1] == "loky":
+            # Without joblib, loky sends a copy.
+            import joblib
+            pool.shutdown()
+            joblib.Parallel(2)(map(joblib.delayed(store), parts, places))
+        else:
+            list(pool.map(store, parts, places))
+        print(out.tolist())
+        """,
+    ),
     "an exception with attributes": (
         None,
         """
@@ -153,6 +172,8 @@ def test_a_script_prints_what_it_does_with_loky_or_says_why_another_python_canno
         assert other.returncode == 1 and why_not in other.stderr and "this node has Python" in other.stderr
     else:
         assert printed(other) == expected
+        # A failed job has that notice in its exception.
+        assert "runs from its source text" in other.stderr or "exception" in name
 
 
 @pytest.mark.parametrize("fields", ["", ", cache=True"])
@@ -245,3 +266,112 @@ def test_a_restarted_script_gets_its_jobs_by_their_keys_also_after_source_text_a
     assert printed(run(nodes, tmp_path, text, "cluster", "# A new first line.\n" + START)) == first
     changed = run(nodes, tmp_path, text.replace("+ 1", "+ 2"), "cluster")
     assert changed.returncode == 1 and "understudy._errors.Invalid" in changed.stderr
+
+
+POOLS = """
+import concurrent.futures, dataclasses, functools, multiprocessing, pickle
+@dataclasses.dataclass
+class Model:
+    size: int
+@functools.cache
+def square(model):
+    return Model(model ** 2)
+def total(method):
+    with multiprocessing.get_context(method).Pool(1) as pool:
+        return sum(model.size for model in pool.map(square, range(4))), pickle.loads(pickle.dumps(Model(2)))
+"""
+
+
+@pytest.mark.parametrize("module", ["", "from study.pools import total\n"])
+def test_pools_and_pickle_find_the_definitions_inside_a_function(nodes, tmp_path, module):
+    Path(tmp_path, "study").mkdir()
+    Path(tmp_path, "study/pools.py").write_text(POOLS)
+    text = """
+        if __name__ == "__main__":
+            import concurrent.futures, understudy
+            pool = understudy.Cluster() if sys.argv[1] == "cluster" else concurrent.futures.ProcessPoolExecutor()
+            print(list(pool.map(total, ["fork", "spawn", "forkserver"])))
+        """
+    start = f"import sys\n{module or POOLS}"
+    assert printed(run(nodes, tmp_path, text, "cluster", start)) == printed(run(nodes, tmp_path, text, "here", start))
+
+
+@pytest.mark.parametrize("options", ["", "reuse=True"])
+def test_a_module_travels_as_the_caller_has_it(nodes, tmp_path, options):
+    text = f"""
+        import importlib, pathlib, warnings
+        sys.dont_write_bytecode = True
+        pool = understudy.Cluster({options})
+        def write(rate):
+            pathlib.Path("tax.py").write_text(f"def rate():\\n    return {{rate}}\\n")
+        def show(**fields):
+            print(pool.submit(lambda: tax.rate(), **fields).result(), tax.rate())
+        write(1)
+        import tax
+        show()
+        write(20)
+        show()
+        show(workdir=".")
+        importlib.reload(tax)
+        show()
+        write(300)
+        tax.rate.__code__ = compile("def rate():\\n    return 300", tax.__file__, "exec").co_consts[0]
+        show()
+        write(4000)
+        importlib.reload(tax)
+        write(50000)
+        show()
+        """
+    ran = run(nodes, tmp_path, text, "cluster")
+    assert ran.stdout == "1 1\n1 1\n1 1\n20 20\n300 300\n", ran.stderr
+    assert "tax.py was edited after its import" in ran.stderr
+
+
+def test_an_installed_copy_runs_only_while_it_equals_the_callers(nodes, tmp_path):
+    code = "def rate(): return {}\ndef data(): return open(__path__[0] + '/a.txt').read()"
+    for folder in (tmp_path / "taxes", tmp_path / "node/taxes"):
+        folder.mkdir(parents=True)
+        Path(folder, "__init__.py").write_text(code.format(10))
+        Path(folder, "a.txt").write_text("old")
+    text = """
+        import taxes
+        pool = understudy.Cluster(no_warn="package-data")
+        for call in (lambda: taxes.rate(), lambda: taxes.data()):
+            job = pool.submit(call, env={"PYTHONPATH": os.path.abspath("node")})
+            print(str(job.exception() or job.result()).splitlines()[-1])
+        """
+    assert printed(run(nodes, tmp_path, text, "cluster")) == "10\nold\n"
+    Path(tmp_path, "taxes/a.txt").write_text("new")
+    rate, data = printed(run(nodes, tmp_path, text, "cluster")).splitlines()
+    assert rate == "10" and "node/taxes/a.txt differs from the caller's" in data
+    Path(tmp_path, "taxes/a.txt").write_text("old")
+    Path(tmp_path, "taxes/__init__.py").write_text(code.format(200))
+    assert printed(run(nodes, tmp_path, text, "cluster")).startswith("200\n")
+
+
+@pytest.mark.parametrize("options", ["", "reuse=True"])
+def test_a_package_that_misses_its_data_is_warned_of(nodes, tmp_path, options):
+    Path(tmp_path, "eco").mkdir()
+    Path(tmp_path, "eco/__init__.py").write_text("import os\ndef has(): return os.path.exists(__path__[0] + '/a.csv')")
+    Path(tmp_path, "eco/a.csv").write_text("1")
+    text = f"""
+        import eco
+        pool = understudy.Cluster({options})
+        print(pool.submit(lambda: eco.has(), files="eco").result())
+        pool.submit(lambda: eco.has()).result()
+        """
+    ran = run(nodes, tmp_path, text, "cluster")
+    assert ran.stdout == "True\n" and "ClusterWarning: the node has no copy of the package eco" in ran.stderr
+
+
+def test_a_standard_library_behind_a_link_is_not_sent(nodes, tmp_path):
+    Path(tmp_path, "opt").symlink_to(sys.base_prefix)
+    start = f"import sys\nsys.base_prefix = {str(tmp_path / 'opt')!r}\n{START}"
+    text = """
+        import sysconfig
+        def where():
+            import colorsys
+            return colorsys.__file__
+        print("/opt/" in sysconfig.get_path("stdlib"), os.path.isfile(pool.submit(where).result()))
+        """
+    assert printed(run(nodes, tmp_path, text, "cluster", start)) == "True True\n"

@@ -22,12 +22,12 @@ def test_the_example_of_the_readme_runs_in_a_fresh_notebook(cluster, nodes, monk
     cells = [
         re.search(r"```python\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL)[1],
         "from dataclasses import dataclass\n%time UNIT = 2\n@dataclass\nclass Circle:\n    radius: float",
-        "def size(circle):\n    return round(area(circle.radius * UNIT))",
+        "def size(circle):\n    return round(3.14 * square(circle.radius * UNIT))",
         "job = Cluster().submit(size, Circle(1))\nprint(await job)\njob",
     ]
     notebook = nbformat.v4.new_notebook(cells=[nbformat.v4.new_code_cell(cell) for cell in cells])
     first, *_, last = nbclient.execute(notebook, timeout=90).cells
-    assert "".join(output.text for output in first.outputs).startswith("42\n[0.0, 3.14")
+    assert "".join(output.text for output in first.outputs).startswith("[0, 1, 4, 9, 16]")
     assert last.outputs[0].text.startswith("13") and "size: succeeded on n" in last.outputs[-1].data["text/html"]
 
 
@@ -66,6 +66,6 @@ def test_fields_and_version_are_those_of_the_program():
     description = json.loads((ROOT / "crates/api-types/openapi.json").read_text())
     of_api = set(description["components"]["schemas"]["JobFields"]["properties"])
     made_here = {"class", "payload", "payload_base64", "stdin_base64", "args", "ref", "file_metadata"}
-    assert set(JobFields.__annotations__) - {"class_", "name", "key"} == of_api - made_here
+    assert set(JobFields.__annotations__) - {"class_", "name", "key", "exclude"} == of_api - made_here
     assert understudy.__version__ == description["info"]["version"]
     assert f'version = "{understudy.__version__}"' in (ROOT / "clients/python/pyproject.toml").read_text()

@@ -169,8 +169,6 @@ def test_every_way_of_making_a_job_gives_the_same_warnings(cluster, url):
 
 @pytest.mark.parametrize("case", FOLDERS, ids=lambda case: case["name"])
 def test_folders_give_the_warnings_of_the_command_line(cluster, case):
-    if "exclude" in case:
-        pytest.skip("this client sends whole folders")
     for name in [*case.get("files", {}), *case.get("links", {}), *case.get("pipes", [])]:
         Path(name).parent.mkdir(parents=True, exist_ok=True)
     for name, content in case.get("files", {}).items():
@@ -180,7 +178,7 @@ def test_folders_give_the_warnings_of_the_command_line(cluster, case):
     for name in case.get("pipes", []):
         os.mkfifo(name)
     with recorded() as found:
-        cluster.submit("echo 1", files=case["input"]).result()
+        cluster.submit("echo 1", files=case["input"], exclude=case.get("exclude")).result()
     assert codes(found) == sorted(case["warnings"])
     for warning in found:
         assert case["warnings"][warning.code] in warning.text
@@ -273,3 +271,8 @@ def test_the_counts_of_a_batch_of_several_requests_are_added():
     with recorded() as found:
         Warner(frozenset()).warn_of_answers(*answers)
     assert [warning.text for warning in found] == ["10001 jobs: a"]
+
+
+def test_a_node_that_is_not_there_is_named(cluster):
+    with pytest.warns(ClusterWarning, match="no present node is named absent"):
+        cluster.submit(abs, -3, nodes="absent").cancel()

@@ -12,7 +12,7 @@ def area(radius: float) -> float:
 async def examples(cluster: Cluster) -> None:
     number: Job[float] = cluster.submit(area, 2.0)
     text: str = await cluster.submit("./thumbnail $1", "a.png")
-    areas: list[float] = list(cluster.map(area, range(5)))
+    areas: list[float] = list(cluster.map(area, range(5), chunksize="auto"))
     frames = cluster.batch("./render $1", range(250), name="film", workdir="/srv/film")
     cluster.submit(["make", "-j4"], workdir=Path.cwd(), cpu=4, timeout="10m", after=[frames, (number, "ended")])
     cluster.submit(Path("plot.py"), "data.csv", files=["data.csv"], outputs=["plot.png"]).save("results")

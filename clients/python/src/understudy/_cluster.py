@@ -2,29 +2,32 @@
 
 from __future__ import annotations
 
+import collections
 import concurrent.futures
 import contextlib
 import itertools
 import logging
+import operator
 import os
-import pickle
 import time
+import uuid
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypeVar, overload
 from urllib.parse import quote
 
 from ._batch import Batch
-from ._errors import Invalid, NotFound, UnderstudyError
-from ._fields import JobFields, StrPath, converted, split_keywords
-from ._files import Sender
-from ._function import Function
-from ._http import Nodes, encode, read_token
+from ._chunks import Hint, auto_size, items_of, results
+from ._errors import NotFound, UnderstudyError
+from ._fields import JobFields, StrPath, converted, split_keywords, takes_keyword
+from ._function import Chunks
+from ._generators import Generators
+from ._http import Nodes, read_token
 from ._job import Job
 from ._logins import find_login
 from ._preload import Preload
-from ._programs import Script
 from ._schedule import Schedule, local_zone
+from ._submission import BATCH_INLINE_BYTES, JOB_INLINE_BYTES, Submission, in_batches
 from ._waiter import Waiter
 from ._warnings import ClusterWarning, Warner, silenced_codes
 
@@ -37,12 +40,7 @@ T = TypeVar("T")
 Program: TypeAlias = "str | bytes | os.PathLike[str] | Sequence[str | float | os.PathLike[str]]"
 Argument: TypeAlias = "str | float | os.PathLike[str]"
 
-#: The limits of one batch of the cluster, with room for its name.
-BATCH_JOBS = 10_000
-BATCH_BYTES = (8 << 20) - (64 << 10)
-#: Files up to this size are part of their job. Those of a batch would be repeated in each job.
-JOB_INLINE_BYTES = 256 << 10
-BATCH_INLINE_BYTES = 1 << 10
+ChunkSize: TypeAlias = 'int | Literal["auto"]'
 
 
 class Cluster(concurrent.futures.Executor):
@@ -57,7 +55,8 @@ class Cluster(concurrent.futures.Executor):
     `proxy`, or else UNDERSTUDY_PROXY, names an HTTP proxy for all requests. `http_proxy` and the like are ignored.
     `trust_results`, or else UNDERSTUDY_TRUST_RESULTS=1, lets functions return objects of any class, and so lets the
     cluster run code in this program. `preload` names further packages that nodes import once for many calls; with
-    `False`, each call starts Python. `no_warn` and UNDERSTUDY_NO_WARN name codes of `ClusterWarning` to silence.
+    `False`, each call starts Python. With `reuse`, the calls of this object share interpreters, as in Dask and loky.
+    `no_warn` and UNDERSTUDY_NO_WARN name codes of `ClusterWarning` to silence.
     """
 
     def __init__(
@@ -71,8 +70,11 @@ class Cluster(concurrent.futures.Executor):
         patience: float = 30,
         trust_results: bool | None = None,
         preload: bool | Iterable[str] = True,
+        reuse: bool = False,
         no_warn: str | Iterable[str] = (),
     ) -> None:
+        if reuse and preload is False:
+            raise ValueError("reuse=True keeps an interpreter, and preload=False asks for a new one for each call")
         named = [one for given in servers for one in ([given] if isinstance(given, str) else given)]
         named = named or os.environ.get("UNDERSTUDY_SERVER", "").split(",")
         token_file = token_file or os.environ.get("UNDERSTUDY_TOKEN_FILE")
@@ -88,6 +90,9 @@ class Cluster(concurrent.futures.Executor):
         is_set = os.environ.get("UNDERSTUDY_TRUST_RESULTS", "").lower() in ("1", "true", "yes")
         self._trusts_results = is_set if trust_results is None else trust_results
         self._preload = Preload(preload)
+        self._reuse_id = uuid.uuid4().hex if reuse else ""
+        self._generators = Generators()
+        self._remembered: dict[bytes, str] = {}
         self._silenced = silenced_codes(no_warn)
         self._open_jobs: set[Job[Any]] = set()
         self._is_shut_down = False
@@ -102,74 +107,147 @@ class Cluster(concurrent.futures.Executor):
         """Submits one job. It is on the disks of a majority when this returns."""
         submission = self._submission(program, fields, JOB_INLINE_BYTES)
         info = submission.in_either_form(
-            lambda: submission.send("POST", "/api/v1/jobs", submission.job([args]), key=submission.key)
+            lambda: submission.send("POST", "/api/v1/jobs", submission.job([args], Chunks()), key=submission.key)
         )
         return self._accept(info, submission, submission.warner)
 
     @overload
     def batch(
-        self, program: Callable[..., T], /, *iterables: Iterable[Any], **fields: Unpack[JobFields]
+        self,
+        program: Callable[..., T],
+        /,
+        *iterables: Iterable[Any],
+        chunksize: ChunkSize = 1,
+        **fields: Unpack[JobFields],
     ) -> Batch[T]: ...
     @overload
     def batch(self, program: Program, /, *iterables: Iterable[Argument], **fields: Unpack[JobFields]) -> Batch[str]: ...
     def batch(self, program: object, /, *iterables: Iterable[Any], **fields: Any) -> Batch[Any]:
-        """Submits a job for each item, with one argument from each iterable. A `webhook` is told of the whole batch."""
-        return self._batch(program, iterables, 1, fields)[0]
+        """Submits a job for each item, with one argument from each iterable. A `webhook` is told of the whole batch.
+
+        With `chunksize`, a job makes several calls of a function, and the batch still has a future for each item.
+        """
+        is_of_function = "chunksize" in fields and takes_keyword(program, "chunksize")
+        chunksize = 1 if is_of_function else fields.pop("chunksize", 1)
+        batch, is_chunked = self._batch(program, iterables, chunksize, fields, keeps_going=True)
+        if is_chunked:
+            batch._jobs = [item for chunk in batch._jobs for item in items_of(chunk)]
+        return batch
 
     def _batch(
-        self, program: object, iterables: Sequence[Iterable[Any]], chunksize: int, fields: Mapping[str, object]
+        self,
+        program: object,
+        iterables: Sequence[Iterable[Any]],
+        chunksize: ChunkSize,
+        fields: Mapping[str, object],
+        keeps_going: bool,
     ) -> tuple[Batch[Any], bool]:
         """Returns the batch, and whether the result of each job is a list of results."""
         if not iterables:
             raise TypeError("batch and map need the items: batch(program, items)")
+        _check_size(chunksize)
         submission = self._submission(program, fields, BATCH_INLINE_BYTES)
         name = submission.shared.get("labels", {}).get("name", "")
         common = {"name": name or None, "webhook": submission.shared.pop("webhook", None)}
         calls: Iterable[tuple[Any, ...]] = zip(*iterables, strict=False)
-        calls = list(calls) if submission.key else calls
+        is_stable = all(type(items) in (list, tuple, range) for items in iterables)
+        if submission.key or (chunksize == "auto" and submission.is_live):
+            calls, is_stable = list(calls), True
+            if chunksize == "auto":
+                # A restarted script must make the same jobs, whatever the cluster has then.
+                is_compared = submission.key or submission.shared.get("cache")
+                chunksize = auto_size(len(calls), 0 if is_compared else self._slots())
 
         def submit() -> tuple[Batch[Any], bool]:
             batch: Batch[Any] = Batch(self._nodes, name, submission.warner)
-            size, left = chunksize if submission.is_live else 1, iter(calls)
-            chunks = iter(lambda: list(itertools.islice(left, size)), [])
+            chunks = Chunks(int(chunksize) if submission.is_live else 1, keeps_going, is_stable)
             # All jobs are made first, so that a wrong argument leaves nothing submitted.
-            parts = list(_parts(submission.job(chunk, size > 1) for chunk in chunks))
+            made = list(_jobs_of(submission, calls, chunks))
+            items = (items for _, items in made)
             answers = []
-            for number, jobs in enumerate(parts):
+            for number, jobs in enumerate(list(in_batches(job for job, _ in made))):
                 key = submission.key and f"{submission.key}/{number}"
                 accepted = submission.send("POST", "/api/v1/jobs/batch", {**common, "jobs": jobs}, key=key)
                 answers.append(accepted)
                 batch.ids.append(accepted["batch"])
-                batch._jobs += self._follow(accepted["ids"], submission, submission.warner)
+                batch._jobs += self._follow(accepted["ids"], submission, submission.warner, items)
             try:
                 submission.warner.warn_of_answers(*answers)
             except ClusterWarning:
                 # A filter has made it an exception. `shutdown` must not wait for jobs that no node may ever run.
                 self._open_jobs.difference_update(batch._jobs)
                 raise
-            return batch, size > 1
+            return batch, chunks.size > 1
 
         return submission.in_either_form(submit)
 
     @overload  # type: ignore[override]
     def map(
-        self, program: Callable[..., T], /, *iterables: Iterable[Any], chunksize: int = 1, **fields: Unpack[JobFields]
+        self,
+        program: Callable[..., T],
+        /,
+        *iterables: Iterable[Any],
+        chunksize: ChunkSize | None = None,
+        buffersize: int | None = None,
+        **fields: Unpack[JobFields],
     ) -> Iterator[T]: ...
     @overload
     def map(
-        self, program: Program, /, *iterables: Iterable[Argument], chunksize: int = 1, **fields: Unpack[JobFields]
+        self,
+        program: Program,
+        /,
+        *iterables: Iterable[Argument],
+        chunksize: ChunkSize | None = None,
+        buffersize: int | None = None,
+        **fields: Unpack[JobFields],
     ) -> Iterator[str]: ...
-    def map(self, program: Any, /, *iterables: Iterable[Any], chunksize: int = 1, **fields: Any) -> Iterator[Any]:
+    def map(
+        self, program: Any, /, *iterables: Iterable[Any], chunksize: ChunkSize | None = None, **fields: Any
+    ) -> Iterator[Any]:
         """As `Executor.map`: submits all jobs, and yields their results in order. The first failure cancels the rest.
 
         A number in `timeout` limits the wait for all results, as there; a text or `timedelta` the time of each job.
-        Each job makes `chunksize` calls of a function.
+        Each job makes `chunksize` calls of a function: one by default, and a suitable number with `"auto"`.
+        With `buffersize`, only so many jobs are submitted ahead of the results that were taken.
         """
-        if chunksize < 1:
-            raise ValueError("chunksize must be at least 1")
         is_timed = isinstance(fields.get("timeout"), (int, float))
         deadline = time.monotonic() + fields.pop("timeout") if is_timed else None
-        return _results(*self._batch(program, iterables, chunksize, fields), deadline)
+        size = 1 if chunksize is None else chunksize
+        if "buffersize" in fields and not takes_keyword(program, "buffersize"):
+            buffersize = fields.pop("buffersize")
+            if buffersize is not None:
+                return self._buffered_map(program, iterables, size, buffersize, fields, deadline)
+        batch, is_chunked = self._batch(program, iterables, size, fields, keeps_going=False)
+        wants_hint = chunksize is None and callable(program) and not self._reuse_id
+        return _results(batch, is_chunked, deadline, Hint() if wants_hint else None)
+
+    def _buffered_map(
+        self,
+        program: object,
+        iterables: Sequence[Iterable[Any]],
+        chunksize: ChunkSize,
+        buffersize: int,
+        fields: Mapping[str, object],
+        deadline: float | None,
+    ) -> Iterator[Any]:
+        _check_size(chunksize)
+        if buffersize < 1:
+            raise ValueError("buffersize must be at least 1")
+        if chunksize == "auto" or "webhook" in fields:
+            raise ValueError('chunksize="auto" and webhook need all items at once, so they do not go with buffersize')
+        submission = self._submission(program, fields, BATCH_INLINE_BYTES)
+        chunks = Chunks(chunksize if submission.is_live else 1, is_stable=False)
+
+        def submitted() -> Iterator[Job[Any]]:
+            for job, items in _jobs_of(submission, zip(*iterables, strict=False), chunks):
+                key = submission.key and f"{submission.key}/{items.start}"
+                info = submission.send("POST", "/api/v1/jobs", job, key=key)
+                submission.warner.warn_of_answers(info)
+                yield from self._follow([info["id"]], submission, submission.warner, iter([items]))
+
+        further = submitted()
+        first = collections.deque(itertools.islice(further, buffersize))
+        return _buffered_results(first, further, chunks.size > 1, deadline)
 
     @overload
     def schedule(
@@ -205,8 +283,12 @@ class Cluster(concurrent.futures.Executor):
         submission = self._submission(program, {"whole_output": False, **fields}, JOB_INLINE_BYTES)
         warner = submission.warner
         schedule = Schedule(self._nodes, name, lambda info: self._accept(info, submission, warner.for_another_job()))
+        # Its jobs outlast this client.
+        submission.reuse_id = ""
         given = {option: value for option, value in options.items() if value is not None}
-        answer = submission.send("PUT", schedule._path, {"cron": cron, "job": submission.job([args]), **given})
+        answer = submission.send(
+            "PUT", schedule._path, {"cron": cron, "job": submission.job([args], Chunks()), **given}
+        )
         warner.warn_of_answers(answer)
         return schedule
 
@@ -235,10 +317,14 @@ class Cluster(concurrent.futures.Executor):
 
     @property
     def _max_workers(self) -> int:
-        """The slots for functions. Dask keeps so many calls open."""
+        """Dask keeps so many calls open."""
+        return max(1, self._slots())
+
+    def _slots(self) -> int:
+        """Those for functions."""
         nodes = self._nodes.json("GET", "/api/v1/nodes")["items"]
         usable = [node for node in nodes if node["alive"] and not node["draining"] and "python" in node["classes"]]
-        return max(1, sum(node["slots"] for node in usable))
+        return sum(node["slots"] for node in usable)
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
         """Takes no more jobs, and waits for those submitted here. `cancel_futures` cancels those that wait."""
@@ -263,118 +349,50 @@ class Cluster(concurrent.futures.Executor):
     def __repr__(self) -> str:
         return f"Cluster({', '.join(map(repr, self._nodes.servers))})"
 
-    def _submission(self, program: object, fields: Mapping[str, object], inline_bytes: int) -> _Submission:
+    def _submission(self, program: object, fields: Mapping[str, object], inline_bytes: int) -> Submission:
         if self._is_shut_down:
             raise RuntimeError("cannot submit jobs after shutdown")
         fields, keywords = split_keywords(program, fields)
-        return _Submission(self, program, keywords, converted(fields), inline_bytes)
+        return Submission(self, program, keywords, converted(fields), inline_bytes)
 
-    def _accept(self, info: Mapping[str, Any], submission: _Submission, warner: Warner) -> Job[Any]:
+    def _accept(self, info: Mapping[str, Any], submission: Submission, warner: Warner) -> Job[Any]:
         warner.warn_of_answers(info)
         return self._follow([info["id"]], submission, warner)[0]
 
-    def _follow(self, ids: Sequence[str], submission: _Submission, warner: Warner) -> list[Job[Any]]:
+    def _follow(
+        self, ids: Sequence[str], submission: Submission, warner: Warner, items: Iterator[range] | None = None
+    ) -> list[Job[Any]]:
         jobs: list[Job[Any]] = [Job(self._nodes, id, submission.module, self._trusts_results, warner) for id in ids]
         self._open_jobs.update(jobs)
         for job in jobs:
             job._sent, job._classes = submission.sent, submission.classes
+            if items:
+                job._items = next(items)
             job.add_done_callback(self._open_jobs.discard)
         self._waiter.add(jobs)
         return jobs
 
 
-class _Submission:
-    """What the jobs of one call share. Their files are sent once, when it is made."""
-
-    def __init__(
-        self,
-        cluster: Cluster,
-        program: object,
-        keywords: Mapping[str, object],
-        fields: dict[str, Any],
-        inline_bytes: int,
-    ) -> None:
-        self._nodes = nodes = cluster._nodes
-        self.warner = Warner(cluster._silenced)
-        has_outputs = bool(fields.get("outputs"))
-        self._program = Function(program, keywords, fields) if callable(program) else Script(program, fields)
-        self.module = self._program.module if isinstance(self._program, Function) else None
-        self.key: str | None = fields.pop("key", None)
-        if self.key is not None and not (self.key and self.key.isascii() and self.key.isprintable()):
-            raise ValueError("key must be printable ASCII, and not empty")
-        sender = Sender(nodes, inline_bytes)
-        if "files" in fields:
-            fields.update(sender.files(fields["files"], has_outputs, self.warner))
-        if "stdin" in fields:
-            fields.update(sender.stdin(fields.pop("stdin")))
-        self.shared = fields
-        self.sent = sender.sent
-        #: Whether a function travels as the live object, and not only as source text.
-        self.is_live = isinstance(self._program, Function) and self._program.prepare(
-            sender, inline_bytes, cluster._preload
-        )
-        self.classes = self._program.classes if isinstance(self._program, Function) else {}
-
-    def in_either_form(self, submit: Callable[[], T]) -> T:
-        """If the key belongs to another request, that may be the same function from the client 0.3.0."""
-        try:
-            return submit()
-        except Invalid as refused:
-            if refused.type != "key-reused" or not self.is_live:
-                raise
-            self.is_live = False
-            try:
-                return submit()
-            except (TypeError, AttributeError, pickle.PicklingError):
-                raise refused from None
-
-    def send(self, method: str, path: str, body: dict[str, Any], key: str | None = None) -> dict[str, Any]:
-        """Sends a job, batch or schedule: without modes and times to a node of 0.3.0, which refuses them by name."""
-        try:
-            return self._nodes.json(method, path, body, key=key)
-        except Invalid as error:
-            if "file_metadata" not in str(error):
-                raise
-        for job in body.get("jobs") or [body.get("job", body)]:
-            job.pop("file_metadata", None)
-        return self._nodes.json(method, path, body, key=key)
-
-    def job(self, calls: Sequence[Sequence[object]], is_chunk: bool = False) -> dict[str, Any]:
-        """Only a live function takes several calls."""
-        sender = Sender(self._nodes, JOB_INLINE_BYTES)
-        if isinstance(self._program, Script):
-            return {**self.shared, **self._program.job(calls[0])}
-        if not self.is_live:
-            return {**self.shared, **self._program.source_job(calls[0], sender)}
-        own = self._program.job(calls, is_chunk, sender)
-        files = {**self.shared.get("files", {}), **own.pop("files")}
-        return {**self.shared, **own, **({"files": files} if files else {})}
+def _jobs_of(
+    submission: Submission, calls: Iterable[tuple[Any, ...]], chunks: Chunks
+) -> Iterator[tuple[dict[str, Any], range]]:
+    """Each job with the places of its calls."""
+    left, first = iter(calls), 0
+    while chunk := list(itertools.islice(left, chunks.size)):
+        yield submission.job(chunk, chunks), range(first, first + len(chunk))
+        first += len(chunk)
 
 
-def _parts(jobs: Iterable[dict[str, Any]]) -> Iterator[list[dict[str, Any]]]:
-    """Divides jobs into batches that the cluster takes."""
-    part: list[dict[str, Any]] = []
-    part_bytes = 0
-    for job in jobs:
-        job_bytes = len(encode(job)) + 1
-        if part and (len(part) == BATCH_JOBS or part_bytes + job_bytes > BATCH_BYTES):
-            yield part
-            part, part_bytes = [], 0
-        part.append(job)
-        part_bytes += job_bytes
-    if part:
-        yield part
-
-
-def _results(batch: Batch[Any], has_chunks: bool, deadline: float | None) -> Iterator[Any]:
+def _results(batch: Batch[Any], is_chunked: bool, deadline: float | None, hint: Hint | None) -> Iterator[Any]:
     # Each job is dropped with its result once that is yielded.
     jobs = batch._jobs
     jobs.reverse()
     try:
         while jobs:
-            results = jobs[-1].result(None if deadline is None else deadline - time.monotonic())
-            jobs.pop()
-            yield from results if has_chunks else [results]
+            yield from results(jobs[-1], is_chunked, deadline)
+            job = jobs.pop()
+            if hint:
+                hint.add(job)
     except KeyboardInterrupt:
         advice = "; ".join(f"understudy batch cancel {id}" for id in batch.ids)
         left = sum(not job.done() for job in jobs)
@@ -384,3 +402,24 @@ def _results(batch: Batch[Any], has_chunks: bool, deadline: float | None) -> Ite
         with contextlib.suppress(UnderstudyError):
             batch.cancel()
         raise
+
+
+def _buffered_results(
+    open_jobs: collections.deque[Job[Any]], further: Iterator[Job[Any]], is_chunked: bool, deadline: float | None
+) -> Iterator[Any]:
+    """Submits one of `further` for each job that has ended."""
+    try:
+        while open_jobs:
+            yield from results(open_jobs[0], is_chunked, deadline)
+            open_jobs.popleft()
+            open_jobs.extend(itertools.islice(further, 1))
+    except (Exception, GeneratorExit):
+        for job in open_jobs:
+            with contextlib.suppress(UnderstudyError):
+                job.cancel()
+        raise
+
+
+def _check_size(chunksize: object) -> None:
+    if chunksize != "auto" and (not hasattr(chunksize, "__index__") or operator.index(chunksize) < 1):
+        raise ValueError('chunksize must be at least 1, or "auto"')

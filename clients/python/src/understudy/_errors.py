@@ -17,6 +17,9 @@ class UnderstudyError(Exception):
 class Refused(UnderstudyError):
     """A node has refused a request. `type` is the word of the problem, such as `full`."""
 
+    #: The job or batch that the refusal is about.
+    _about = ""
+
     def __init__(self, message: str, type: str = "", status: int = 0) -> None:
         super().__init__(message)
         self.type = type
@@ -68,10 +71,12 @@ def refusal(status: int, problem: dict[str, Any]) -> Refused:
         advice += ", or run `understudy login` with a new invitation"
         return Unauthorized(f"the token is missing or wrong: {advice}", word, status)
     kinds = {400: Invalid, 413: Invalid, 422: Invalid, 404: NotFound, 410: NotFound}
-    return (Unauthorized if word == "forbidden" else kinds.get(status, Refused))(message, word, status)
+    refused = (Unauthorized if word == "forbidden" else kinds.get(status, Refused))(message, word, status)
+    refused._about = str(problem.get("id") or "")
+    return refused
 
 
-def job_failure(job: Job[Any], info: dict[str, Any], raised: tuple[type[Exception], ...] = ()) -> JobFailed:
+def job_failure(job: Job[Any], info: dict[str, Any], raised: tuple[type[Exception], ...], items: str) -> JobFailed:
     """The exception for a failed job. It gets the first class of `raised` that can be a base of it."""
     failure = JobFailed()
     for base in raised:
@@ -87,6 +92,6 @@ def job_failure(job: Job[Any], info: dict[str, Any], raised: tuple[type[Exceptio
     failure.stderr = result.get("stderr_tail") or ""
     failure.node = info["attempts"][-1]["node"] if info.get("attempts") else None
     place = f" on {failure.node}" if failure.node else ""
-    first_line = f"job {job.id} failed{place}: {result.get('error') or failure.reason}"
+    first_line = f"job {job.id} failed{place}: {result.get('error') or failure.reason}{items and f' ({items})'}"
     failure.args = ("\n".join([first_line, *failure.stderr.splitlines()[-SHOWN_STDERR_LINES:]]),)
     return failure

@@ -24,9 +24,13 @@ Parent: TypeAlias = "Job[Any] | Batch[Any] | str"
 ParentEnd: TypeAlias = "Parent | tuple[Parent, Literal['succeeded', 'failed', 'unsuccessful', 'ended']]"
 Source: TypeAlias = "Parent | tuple[Parent, StrPath]"
 
+_NODE_FIELDS = ("nodes", "exclude_nodes")
+#: Fields whose names functions got as keywords before 0.5.0, and still get if they take them.
+_NEWER_FIELDS = (*_NODE_FIELDS, "exclude")
+
 
 class JobFields(TypedDict, total=False):
-    """The keywords of `submit`, `map`, `batch` and `schedule`. docs/jobs.md explains the fields."""
+    """The keywords of `submit`, `map`, `batch` and `schedule`. docs/reference/job-fields.md explains the fields."""
 
     #: What runs the payload, if not `sh` or `python`.
     class_: str
@@ -38,12 +42,18 @@ class JobFields(TypedDict, total=False):
     env: Mapping[str, object]
     #: Files and folders to send, or their paths or contents by the names that they get.
     files: StrPath | Iterable[StrPath] | Mapping[str, StrPath | bytes]
+    #: Patterns, like lines of a `.gitignore`, for what is left out of the folders in `files`.
+    exclude: str | Iterable[str]
     #: Jobs and batches whose outputs the job waits for and gets; `(job, "parts/*")` for those that match.
     input_from: Source | Sequence[Source]
     workdir: StrPath
     outputs: StrPath | Iterable[StrPath]
     labels: Mapping[str, object]
     requires: Mapping[str, object]
+    #: Names of the nodes on which the job may run.
+    nodes: str | Sequence[str]
+    #: Names of the nodes on which it must not run.
+    exclude_nodes: str | Sequence[str]
     cpu: float | str
     memory: int | str
     resources: Mapping[str, float]
@@ -89,26 +99,51 @@ def split_keywords(program: object, given: Mapping[str, object]) -> tuple[dict[s
     fields = dict(given)
     if not callable(program) or not fields:
         return fields, {}
-    try:
-        parameters = inspect.signature(program).parameters.values()
-    except (ValueError, TypeError):
-        named, takes_all = set(), True
-    else:
-        named = {one.name for one in parameters if one.kind in (one.POSITIONAL_OR_KEYWORD, one.KEYWORD_ONLY)}
-        takes_all = any(one.kind == one.VAR_KEYWORD for one in parameters)
-    for name in sorted(named & fields.keys() & JobFields.__annotations__.keys()):
+    named, takes_all = _parameters(program)
+    of_job = JobFields.__annotations__.keys() - {name for name in _NEWER_FIELDS if takes_all or name in named}
+    for name in sorted(named & fields.keys() & of_job):
         advice = "functools.partial gives it to the function"
         warnings.warn(f"{name} is taken as a field of the job; {advice}", RuntimeWarning, stacklevel=4)
-    own = [name for name in fields if name not in JobFields.__annotations__ and (takes_all or name in named)]
+    for name in _NODE_FIELDS:
+        if takes_all and name not in named and _are_names(fields.get(name)):
+            advice = "to place the job with it, submit a function without **kwargs"
+            warnings.warn(f"{name} is given to the function; {advice}", RuntimeWarning, stacklevel=4)
+    if takes_all and "exclude" not in named and "files" in fields and _are_names(fields.get("exclude")):
+        advice = "to leave files out with it, submit a function without **kwargs"
+        warnings.warn(f"exclude is given to the function; {advice}", RuntimeWarning, stacklevel=4)
+    own = [name for name in fields if name not in of_job and (takes_all or name in named)]
     return fields, {name: fields.pop(name) for name in own}
 
 
+def takes_keyword(program: object, name: str) -> bool:
+    named, takes_all = _parameters(program) if callable(program) else ((), False)
+    return takes_all or name in named
+
+
+def _parameters(function: Any) -> tuple[set[str], bool]:
+    """The keywords that a function names, and whether it takes all others too."""
+    try:
+        parameters = inspect.signature(function).parameters.values()
+    except (ValueError, TypeError):
+        return set(), True
+    named = {one.name for one in parameters if one.kind in (one.POSITIONAL_OR_KEYWORD, one.KEYWORD_ONLY)}
+    return named, any(one.kind == one.VAR_KEYWORD for one in parameters)
+
+
+def _are_names(value: object) -> bool:
+    if isinstance(value, (list, tuple)):
+        return bool(value) and all(isinstance(one, str) for one in value)
+    return isinstance(value, str)
+
+
 def converted(given: Mapping[str, object]) -> dict[str, Any]:
-    """The fields for the API, with the defaults of this client. `class_`, `key`, `stdin` and `files` stay as given."""
+    """The fields for the API, with the defaults of this client. `class_`, `key` and the inputs stay as given."""
     fields: dict[str, Any] = {"whole_output": True, **_of_user()}
     for name, value in given.items():
         if name not in JobFields.__annotations__:
             close = difflib.get_close_matches(name, JobFields.__annotations__, 1, 0.75)
+            # The command line calls them so.
+            close = ["files"] if name in ("input", "inputs") else close
             raise TypeError(f"{name} is not a field of a job" + (f"; did you mean {close[0]}?" if close else ""))
         if value is not None:
             fields[name] = _converted(name, value)
@@ -126,6 +161,8 @@ def _converted(name: str, value: Any) -> Any:
         return {key: argument(one, name) for key, one in value.items()}
     if name == "retry":
         return {key: time_text(one) if key in ("base", "max") else one for key, one in value.items()}
+    if name in _NODE_FIELDS:
+        return [value] if isinstance(value, str) else list(value)
     if name == "workdir":
         return str(Path(value).expanduser().absolute())
     if name == "outputs":

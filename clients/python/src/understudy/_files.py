@@ -9,11 +9,12 @@ import os
 import stat
 import tarfile
 import tempfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from decimal import Decimal
 from pathlib import Path, PurePath
 from typing import IO, Any
 
+from ._exclude import Exclusions, Listing
 from ._folders import warn_of_contents
 from ._http import CHUNK_BYTES, Answer, Nodes
 from ._warnings import Warner
@@ -23,39 +24,55 @@ INLINE_FILES = 64
 
 #: Content and mode of the inputs as they were sent, by their places on this machine.
 Sent = dict[Path, tuple[str, int]]
+#: Stands for what `exclude` has kept back from a folder that returns as a result.
+EXCLUDED = ("excluded", 0)
+#: So many small contents are not looked for again, such as the code that all functions need.
+REMEMBERED_CONTENTS = 64
 
 
 class Sender:
     """Makes the fields for the files of one job. Up to `inline_bytes` are part of it; others are stored."""
 
-    def __init__(self, nodes: Nodes, inline_bytes: int) -> None:
+    def __init__(self, nodes: Nodes, inline_bytes: int, remembered: dict[bytes, str] | None = None) -> None:
+        """`remembered` has the sums of small contents that earlier submissions have stored."""
         self._nodes = nodes
         self._left_bytes = inline_bytes
         self._left_files = INLINE_FILES
         self._stored: set[str] = set()
+        self._remembered = {} if remembered is None else remembered
+        self._assumed: set[bytes] = set()
         self.sent: Sent = {}
 
-    def files(self, given: Any, has_outputs: bool, warner: Warner) -> dict[str, Any]:
+    def files(self, given: Any, exclusions: Exclusions, outputs: Sequence[str], warner: Warner) -> dict[str, Any]:
         sources = given if isinstance(given, Mapping) else self._named(given)
-        paths = [Path(source).expanduser() for source in sources.values() if not isinstance(source, bytes)]
+        paths = {name: Path(source).expanduser() for name, source in sources.items() if not isinstance(source, bytes)}
+        listings = {name: exclusions.listing(path, name) for name, path in paths.items() if path.is_dir()}
         # First, so that nothing is sent if a filter turns the warning into an exception.
-        warn_of_contents(filter(Path.is_dir, paths), warner)
+        warn_of_contents({paths[name]: listing.entries for name, listing in listings.items()}, warner)
         files, metadata = {}, {}
         for name, source in sources.items():
-            path = None if isinstance(source, bytes) else Path(source).expanduser()
+            path, listing = paths.get(name), listings.get(name, Listing([], []))
             if path and (path.is_dir() or path.is_file()):
-                metadata[name] = self._describe(path.resolve(), has_outputs)
-            files[name] = self._file(source)
+                metadata[name] = self._describe(path, listing.entries)
+                if outputs:
+                    self._note_sent(name, path, listing, outputs)
+            files[name] = self._folder(paths[name], listing.entries) if name in listings else self._file(source)
         return {"files": files, "file_metadata": metadata} if metadata else {"files": files}
 
-    def _describe(self, path: Path, has_outputs: bool) -> dict[str, str]:
+    def _describe(self, path: Path, entries: list[Path]) -> dict[str, str]:
         """Modes and times. They travel beside the content, so that they count neither for `key` nor for `cache`."""
-        entries = sorted(path.rglob("*")) if path.is_dir() else []
-        for one in [path, *entries] if has_outputs else []:
-            self.sent[one] = (content_id(one), one.lstat().st_mode & 0o777)
         listed = ("{mode} {mtime} {path}\0".format(**_metadata(one), path=one.relative_to(path)) for one in entries)
         below = {"entries": self.store(io.BytesIO(os.fsencode("".join(listed))))} if entries else {}
-        return {**_metadata(path), **below}
+        return {**_metadata(path.resolve()), **below}
+
+    def _note_sent(self, name: str, path: Path, listing: Listing, outputs: Sequence[str]) -> None:
+        real = path.resolve()
+        for one in [real, *(real / entry.relative_to(path) for entry in listing.entries)]:
+            self.sent[one] = (content_id(one), one.lstat().st_mode & 0o777)
+        for below in (entry.relative_to(path) for entry in listing.excluded):
+            # What an output names itself is meant to be replaced.
+            if not any(Path(output).is_relative_to(name / below) for output in outputs):
+                self.sent[real / below] = EXCLUDED
 
     def _named(self, given: Any) -> dict[str, Path]:
         paths: dict[str, Path] = {}
@@ -71,11 +88,12 @@ class Sender:
             inline = self._inline(content)
             return {"stdin": {"file": self.store(content)}} if inline is None else {"stdin_base64": inline}
 
+    def _folder(self, folder: Path, entries: list[Path]) -> dict[str, Any]:
+        with tempfile.TemporaryFile() as archive:
+            _pack(folder, entries, archive)
+            return {"archive": self.store(archive)}
+
     def _file(self, source: str | bytes | os.PathLike[str]) -> dict[str, Any]:
-        if not isinstance(source, bytes) and Path(source).expanduser().is_dir():
-            with tempfile.TemporaryFile() as archive:
-                _pack(Path(source).expanduser(), archive)
-                return {"archive": self.store(archive)}
         with _opened(source) as content:
             is_program = not isinstance(source, bytes) and bool(os.fstat(content.fileno()).st_mode & 0o100)
             inline = self._inline(content)
@@ -92,9 +110,26 @@ class Sender:
         self._left_files -= 1
         return base64.b64encode(head).decode()
 
-    def store(self, content: IO[bytes]) -> str:
+    def store_small(self, content: bytes) -> str:
+        """As `store`, without a request if the cluster had this content at an earlier submission."""
+        if stored := self._remembered.get(content):
+            self._assumed.add(content)
+            return stored
+        if len(self._remembered) >= REMEMBERED_CONTENTS:
+            self._remembered.clear()
+        stored = self._remembered[content] = self.store(memoryview(content))
+        return stored
+
+    def store_again(self) -> bool:
+        """Sends what `store_small` has taken to be there. Returns false if there is no such content."""
+        assumed, self._assumed = self._assumed, set()
+        for content in assumed:
+            self.store(memoryview(content))
+        return bool(assumed)
+
+    def store(self, content: IO[bytes] | memoryview) -> str:
         """Sends what the cluster lacks of a file, and returns its sum."""
-        size, digest = content.seek(0, os.SEEK_END), sum_of(content)
+        size, digest = _size(content), sum_of(content)
         path, nodes = f"/api/v1/files/{digest}", self._nodes
 
         def send(server: str) -> Answer:
@@ -121,9 +156,13 @@ class Sender:
         return f"sha256:{digest}"
 
 
-def sum_of(content: IO[bytes]) -> str:
+def _size(content: IO[bytes] | memoryview) -> int:
+    return len(content) if isinstance(content, memoryview) else content.seek(0, os.SEEK_END)
+
+
+def sum_of(content: IO[bytes] | memoryview) -> str:
     digest = hashlib.sha256()
-    for chunk in _chunks(content, 0, content.seek(0, os.SEEK_END)):
+    for chunk in _chunks(content, 0, _size(content)):
         digest.update(chunk)
     return digest.hexdigest()
 
@@ -155,7 +194,10 @@ def leaves(path: PurePath) -> bool:
     return path.is_absolute() or ".." in path.parts
 
 
-def _chunks(content: IO[bytes], offset: int, size: int) -> Iterator[bytes]:
+def _chunks(content: IO[bytes] | memoryview, offset: int, size: int) -> Iterator[Any]:
+    if isinstance(content, memoryview):
+        yield from (content[at : at + CHUNK_BYTES] for at in range(offset, size, CHUNK_BYTES))
+        return
     content.seek(offset)
     while offset < size:
         chunk = content.read(min(CHUNK_BYTES, size - offset))
@@ -165,10 +207,10 @@ def _chunks(content: IO[bytes], offset: int, size: int) -> Iterator[bytes]:
         yield chunk
 
 
-def _pack(folder: Path, archive: IO[bytes]) -> None:
+def _pack(folder: Path, entries: list[Path], archive: IO[bytes]) -> None:
     """Without times and owners, so that an unchanged folder has the same sum and is not sent again."""
     with tarfile.open(fileobj=archive, mode="w", format=tarfile.GNU_FORMAT) as tar:
-        for path in sorted(folder.rglob("*")):
+        for path in entries:
             entry = tarfile.TarInfo(path.relative_to(folder).as_posix())
             entry.mode = 0o755 if path.lstat().st_mode & 0o100 else 0o644
             if path.is_symlink():

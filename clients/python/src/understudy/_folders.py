@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import itertools
 import stat
-from collections.abc import Iterable
+from collections.abc import Mapping
 from pathlib import Path
 
 from ._warnings import Warner
@@ -27,10 +27,11 @@ KEY_HEAD_BYTES = 64 << 10
 NAMED_PATHS = 3
 
 
-def warn_of_contents(folders: Iterable[Path], warner: Warner) -> None:
+def warn_of_contents(folders: Mapping[Path, list[Path]], warner: Warner) -> None:
+    """Each folder comes with the entries that are sent."""
     secrets, links, specials = [], [], []
-    for folder in folders:
-        for path in sorted(folder.rglob("*")):
+    for folder, entries in folders.items():
+        for path in entries:
             found = path.lstat()
             if stat.S_ISLNK(found.st_mode):
                 if not stays_inside(path.relative_to(folder), path.readlink()):
@@ -42,7 +43,7 @@ def warn_of_contents(folders: Iterable[Path], warner: Warner) -> None:
                 specials.append(path)
     if secrets:
         said = f"what usually holds passwords or keys is sent and stored with the job: {_listed(secrets)}"
-        warner.warn_once("secret-file", f"{said}; move it out of the folder, or list in files= only what the job needs")
+        warner.warn_once("secret-file", f"{said}; exclude={secrets[0].name!r} keeps it here")
     if links:
         warner.outside_link = links[0]
         said = f"links are sent as links, and the job may not find what is outside their folder: {_listed(links)}"

@@ -2,27 +2,51 @@
 
 from __future__ import annotations
 
+import dataclasses
 import functools
+import hashlib
 import importlib.util
 import inspect
 import math
 import pickle
 import sys
-from collections.abc import Callable, Mapping, Sequence
+import warnings
+from collections.abc import Mapping, Sequence
 from types import CodeType, FunctionType, ModuleType
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from . import _runner, _source_runner
+from . import _runner, _source_runner, _stub
 from ._errors import UnderstudyError
 from ._files import Sender
-from ._modules import archives, is_used_by_others, local_uses, warn_of_changed_constants
+from ._generators import is_generator
+from ._maps import writable_map_of
+from ._modules import OwnModules, is_used_by_others
 from ._parts import NamingPickler, Parts, Pickled, separated
 from ._pickles import PROTOCOL, RESULT_FILE, pickled
 from ._preload import FIRST_LINE, Preload
-from ._source import Source, is_installed
+from ._source import HEAD, Source, is_installed
+from ._warnings import Warner
 
+if TYPE_CHECKING:
+    from ._live import LivePickler
+
+#: Tells a node that the script only reads its inputs named `.understudy-…`, and finds them without copies.
+SECOND_LINE = "# understudy: shared inputs"
+#: Names by which a package finds its data.
+OWN_FILE_NAMES = ("__file__", "__path__", "resources", "pkgutil")
 #: Calls what has no definition of its own, and is found by its name or its object as an argument is.
 CALL_FIRST = "lambda call, /, *args, **keywords: call(*args, **keywords)"
+
+
+@dataclasses.dataclass(frozen=True)
+class Chunks:
+    """How the calls of a submission become jobs."""
+
+    size: int = 1
+    #: Whether a chunk makes its other calls after one has failed.
+    keeps_going: bool = False
+    #: Whether all arguments exist already. A generator may change an array between two items.
+    is_stable: bool = True
 
 
 class Function:
@@ -33,7 +57,7 @@ class Function:
             raise TypeError("a function has no stdin: pass the data as an argument")
         self._args: tuple[object, ...] = ()
         self._keywords = dict(keywords)
-        while type(function) is functools.partial:
+        while type(function) is functools.partial and not _has_placeholder(function):
             self._args, self._keywords = (*function.args, *self._args), {**function.keywords, **self._keywords}
             function = function.func
         self._function, inner = function, inspect.unwrap(function)
@@ -51,8 +75,14 @@ class Function:
             self._no_source = str(error)
         #: The classes that were sent as they are now.
         self.classes: dict[str, type] = {}
-        self._make_live: Callable[[Sequence[Sequence[object]], Parts], tuple[dict[str, Any], object]] | None = None
-        self._is_compared = "key" in fields or bool(fields.get("cache"))
+        #: The random generators of the last job.
+        self.generators: list[object] = []
+        #: Differs if the last job needs other modules of the user.
+        self.modules_sum = ""
+        #: The runner of the client 0.4.0, if the jobs have to equal those that it has submitted.
+        self.old_runner = ""
+        self._has_key, self._is_cached = "key" in fields, bool(fields.get("cache"))
+        self._is_compared = self._has_key or self._is_cached
         self._threads = _threads(fields.get("cpu"))
         # Files in the folder of a user would be shared by all jobs.
         self._result_file = "" if "workdir" in fields else RESULT_FILE
@@ -61,75 +91,86 @@ class Function:
         fields["class"] = fields.pop("class_", "python")
         fields["labels"] = {"name": getattr(inner, "__name__", type(inner).__name__), **fields.get("labels", {})}
 
-    def prepare(self, sender: Sender, inline_bytes: int, preload: Preload) -> bool:
+    def prepare(self, sender: Sender, inline_bytes: int, preload: Preload, warner: Warner, is_reused: bool) -> bool:
         """Stores what all jobs share. Returns false if the function can travel only as source text."""
         try:
             from . import _live
         except ImportError:
             self._check_source("cloudpickle is not installed")
             return False
-        self._sender, self._inline_bytes = sender, inline_bytes
-        own_module = None if self.module == "__main__" or is_used_by_others(self.module) else self.module
-        definitions = _live.Definitions(own_module, self._is_compared)
-        self.classes = definitions.classes
-        picklers: list[_live.LivePickler] = []
-
-        def pickler(*args: Any, **keywords: Any) -> Any:
-            picklers[1:] = [_live.LivePickler(definitions, picklers[0] if picklers else None, *args, **keywords)]
-            return picklers[-1]
-
+        self._inline_bytes, self._preload, self._modules = inline_bytes, preload, OwnModules(warner)
+        self._is_reused = is_reused
+        # A node would write an archive into the job's folder. Keys of 0.4.0 need that form.
+        self._archive_bytes = inline_bytes if self._has_key and not is_reused else 0
+        self._own_module = None if self.module == "__main__" or is_used_by_others(self.module) else self.module
+        self._definitions = _live.Definitions(self._own_module, self._is_compared, not self._is_cached)
+        self.classes = self._definitions.classes
+        self._picklers: list[LivePickler] = []
         # A job with a working directory can have no inputs.
-        self._shared_parts = parts = Parts(sender if self._result_file else None)
+        self._sender = sender if self._result_file else None
+        self._shared_parts = parts = Parts(self._sender)
         try:
-            function = parts.pickled((self._function, self._args, self._keywords), pickler)
+            function = parts.pickled((self._function, self._args, self._keywords), self._pickler)
         except UnderstudyError:
             raise
         except Exception as error:
             self._check_source(str(error))
             return False
         about = {"magic": importlib.util.MAGIC_NUMBER, "version": "{}.{}".format(*sys.version_info)}
-        shared = {**about, "module": self.module, "live": function, "lines": picklers[0].lines}
-        common = {
+        shared = {**about, "module": self.module, "live": function, "lines": self._picklers[0].lines}
+        self._common = {
             "shared": parts.add(pickle.dumps(shared, PROTOCOL), inline_bytes),
             "cloudpickle": parts.add(_live.cloudpickle_archive(), 0),
         }
-
-        checked: set[frozenset[str]] = set()
-
-        def make_live(calls: Sequence[Sequence[object]], parts: Parts) -> tuple[dict[str, Any], object]:
-            live, last = parts.pickled(calls, pickler), picklers[-1]
-            found = archives(needed := frozenset(last.modules | last.uses.imports))
-            if needed not in checked:
-                checked.add(needed)
-                warn_of_changed_constants(local_uses(needed)[1], None if own_module in needed else own_module)
-            modules = [(parts.add(data, inline_bytes), is_first) for data, is_first in found]
-            names = preload.modules(last.modules, last.uses, self._is_compared)
-            stored = common["cloudpickle"] if isinstance(common["cloudpickle"], str) else ""
-            preloaded = None if names is None else (stored, names)
-            return {**common, "live": live, "lines": last.lines, "modules": modules}, preloaded
-
-        self._make_live = make_live
         return True
 
-    def job(self, calls: Sequence[Sequence[object]], is_chunk: bool, sender: Sender) -> dict[str, Any]:
+    def _pickler(self, *args: Any, **keywords: Any) -> LivePickler:
+        """The first one is for the function. Each later one continues its stream."""
+        from ._live import LivePickler
+
+        first = self._picklers[0] if self._picklers else None
+        self._picklers[1:] = [LivePickler(self._definitions, first, *args, **keywords)]
+        return self._picklers[-1]
+
+    def job(self, calls: Sequence[Sequence[object]], chunks: Chunks, sender: Sender) -> dict[str, Any]:
         """The fields in which the jobs of a batch differ. The result of a chunk is the list of its results."""
-        assert self._make_live
-        parts = Parts(self._sender if self._result_file else None, self._shared_parts)
+        parts = Parts(self._sender, self._shared_parts, chunks.is_stable)
         calls = separated(calls, self._is_portable)
-        live, preloaded = self._make_live(calls, parts)
-        call = {**live, "source": self._source_form(calls, parts), "is_chunk": is_chunk}
-        run = f"_understudy_run({self._result_file!r}, {self._threads}, {preloaded!r})\n"
-        payload = (
-            f"{FIRST_LINE if preloaded else ''}\nfrom __future__ import annotations\n\n{_text_of(_runner)}\n\n{run}"
-        )
+        live, last = parts.pickled(calls, self._pickler), self._picklers[-1]
+        self.generators = last.generators
+        own = self._modules.needed_by(frozenset(last.modules | last.uses.imports), self._own_module)
+        modules = [(parts.add(data, self._archive_bytes), is_complete) for data, is_complete in own.archives]
+        call: dict[str, Any] = {**self._common, "live": live, "lines": last.lines, "modules": modules}
+        call.update(source=self._source_form(calls, parts), is_chunk=chunks.size > 1)
+        # A restarted script gets its jobs back although it has written into its package.
+        if own.other_files and not self._has_key:
+            call["other_files"] = parts.add(pickle.dumps(own.other_files, PROTOCOL), self._inline_bytes)
+            call["reads_own_files"] = not own.uses.names.isdisjoint(OWN_FILE_NAMES)
+        if chunks.keeps_going and chunks.size > 1:
+            call["keeps_going"] = True
+        self.modules_sum = hashlib.sha256(repr((modules, call.get("other_files"))).encode()).hexdigest()[:16]
+        names = self._preload.modules(last.modules, last.uses, own, self._is_compared)
+        # A reused process keeps what its calls import, and each list of modules would need another process.
+        payload = self._payload([] if self._is_reused and names else names, parts)
         return {"payload": payload, **sender.stdin(pickle.dumps(call, PROTOCOL)), "files": parts.files}
+
+    def _payload(self, preloaded_modules: list[str] | None, parts: Parts) -> str:
+        stored = self._common["cloudpickle"] if isinstance(self._common["cloudpickle"], str) else ""
+        preloaded = None if preloaded_modules is None else (stored, preloaded_modules)
+        first_line = FIRST_LINE if preloaded else ""
+        arguments = f"{self._result_file!r}, {self._threads}, {preloaded!r}"
+        if self.old_runner:
+            return f"{first_line}\n{HEAD}\n{self.old_runner}\n\n_understudy_run({arguments})\n"
+        runner = parts.add(_runner_text(), 0)
+        runner = runner if isinstance(runner, str) else runner.decode()
+        return f"{first_line}\n{SECOND_LINE}\n{HEAD}\n{_text_of(_stub)}\n_understudy_run({runner!r}, {arguments})\n"
 
     def source_job(self, args: Sequence[object], sender: Sender) -> dict[str, Any]:
         """The job as source text alone. It is what the client 0.3.0 sends, byte for byte, and fits its keys."""
         if self._no_source:
             raise TypeError(self._no_source)
         first = self._args if self._name else (self._function, *self._args)
-        stdin = sender.stdin(pickled(((*first, *args), self._keywords), self._add_used))
+        stdin = sender.stdin(pickled(((*first, *args), self._keywords), self._add_to_source_job))
         if self._source.difference:
             raise TypeError(f"the function cannot be sent as source text: {self._source.difference}")
         call = f"_understudy_run({self._name or CALL_FIRST}, {self.module!r}, {self._result_file!r})\n"
@@ -145,7 +186,7 @@ class Function:
             return why
         first = (None if self._name else self._function, self._args, self._keywords)
         try:
-            args = parts.pickled((first, calls), functools.partial(NamingPickler, self._add_used))
+            args = parts.pickled((first, calls), functools.partial(NamingPickler, self._add_used, not self._is_cached))
         except UnderstudyError:
             raise
         except Exception as error:
@@ -155,8 +196,15 @@ class Function:
 
     def _is_portable(self, item: object) -> bool:
         """Whether both forms pickle this object alike."""
-        is_named = isinstance(item, (type, FunctionType))
-        return not isinstance(item, (CodeType, ModuleType)) and (not is_named or is_installed(item))
+        if isinstance(item, (type, FunctionType)):
+            return is_installed(item)
+        return not isinstance(item, (CodeType, ModuleType)) and not is_generator(item)
+
+    def _add_to_source_job(self, item: Any) -> None:
+        if writable_map_of(item) is not None:
+            said = "this function travels as source text alone, so what it writes to a numpy.memmap is lost"
+            warnings.warn(said, RuntimeWarning, stacklevel=2)
+        self._add_used(item)
 
     def _add_used(self, item: Any) -> None:
         if (inspect.isclass(item) or inspect.isfunction(item)) and self._source.owns(item):
@@ -165,12 +213,22 @@ class Function:
             self._source.add_definition(getattr(sys.modules[self.module], outer) if is_member else item)
 
 
+def _has_placeholder(function: functools.partial[Any]) -> bool:
+    """Since Python 3.14, the arguments of a call can go between those of a partial."""
+    return hasattr(functools, "Placeholder") and any(one is functools.Placeholder for one in function.args)
+
+
 def _threads(cpu: Any) -> int:
     """As many as the job has reserved cores, so that the numerical libraries of several jobs share a node."""
     try:
         return max(1, math.ceil(float(cpu or 1)))
     except (ValueError, OverflowError):
         return 1
+
+
+@functools.cache
+def _runner_text() -> bytes:
+    return inspect.getsource(_runner).encode()
 
 
 @functools.cache

@@ -9,7 +9,7 @@ import html
 import io
 import logging
 import os
-import re
+import pickle
 import threading
 from collections.abc import Generator
 from concurrent.futures import Future, wait
@@ -26,7 +26,10 @@ from ._warnings import Warner
 
 T = TypeVar("T")
 SHOWN_OUTPUT_BYTES = 2_000
-FROM_SOURCE = re.compile(r"^understudy: (this node has Python [\d.]+ and the caller [\d.]+, so the .*text)$", re.M)
+#: So much of the end of a long output is recorded.
+RECORDED_END_BYTES = 256 << 10
+#: The words under which the runner reports, in the output of a function.
+REPORTS = ("result", "partial", "raised", "attributes", "package-data", "from-source")
 END_STATES = ("succeeded", "failed", "cancelled")
 
 
@@ -48,6 +51,8 @@ class Job(Future[T]):
         self._ended: dict[str, Any] | None = None
         self._sent: _files.Sent = {}
         self._classes: dict[str, type] = {}
+        #: The places of its calls among the items of a `map` or `batch`.
+        self._items = range(0)
         self._ending = threading.Lock()
         self._warner = warner
         self._warning_codes: tuple[str, ...] = ()
@@ -163,7 +168,7 @@ class Job(Future[T]):
         return content.getvalue()
 
     def _without_reports(self, printed: bytes) -> bytes:
-        for word in ("result", "raised", "attributes") if self._module else ():
+        for word in REPORTS if self._module else ():
             printed = split_report(printed, word)[0]
         return printed
 
@@ -185,7 +190,10 @@ class Job(Future[T]):
         if not is_first:
             wait([self])
             return
-        self._warning_codes = self._warner.record_end(info)
+        warnings = list(info.get("warnings") or ())
+        if note := self._note(info, "package-data"):
+            warnings.append({"code": "package-data", "text": note})
+        self._warning_codes = self._warner.record_end({**info, "warnings": warnings})
         if info["state"] == "cancelled":
             super().cancel()
             self.set_running_or_notify_cancel()
@@ -210,23 +218,60 @@ class Job(Future[T]):
             raise self._failure(info)
         if self._module is None:
             return cast(T, self._whole_output(info).decode(errors="replace").rstrip("\n"))
-        # With a result file, the report is short enough for the end of the output that is always recorded.
-        has_file = any(file["name"] == RESULT_FILE for file in info["result"].get("files") or [])
-        report = split_report(_recorded_output(info) if has_file else self._whole_output(info), "result")[1]
+        report = self._report(info, "result")
         if report is None:
             raise UnreadableResult(f"job {self.id} has exited before its function returned")
-        if found := FROM_SOURCE.search(info["result"].get("stderr_tail") or ""):
-            _log_once(found[1])
-        return cast(T, self._unpickled(report or self._read(f"/files/{RESULT_FILE}")))
+        if note := self._note(info, "from-source"):
+            _log_once(note)
+        return cast(T, self._unpickled(report))
+
+    def _note(self, info: dict[str, Any], word: str) -> str:
+        """A text of the runner. Standard error would not do, because only a failed job's is in its record."""
+        try:
+            report = split_report(_recorded_output(info), word)[1] if self._module else None
+        except ValueError:
+            return ""
+        return (report or b"").decode(errors="replace")
+
+    def _report(self, info: dict[str, Any], word: str) -> bytes | None:
+        """What the runner has printed under this word, or has left in the result file."""
+        output = _recorded_output(info)
+        if info["result"].get("truncated") and f"\n::{word} ".encode() not in output[-RECORDED_END_BYTES:]:
+            output = self._whole_output(info)
+        report = split_report(output, word)[1]
+        return self._read(f"/files/{RESULT_FILE}") if report == b"" else report
+
+    def _partial(self) -> list[tuple[Any, BaseException | None]]:
+        """The result or exception of each call that a failed chunk has made. Empty if they are not known."""
+        info = self.info()
+        try:
+            report = self._report(info, "partial") if info["result"] else None
+            data, failures = unpickled(report, "", False, {}) if report else (b"", {})
+            found: list[tuple[Any, BaseException | None]] = [(value, None) for value in self._unpickled(data)]
+        except (UnderstudyError, EOFError, pickle.UnpicklingError, ImportError, AttributeError):
+            return []
+        for index, (arguments, traceback, raised, attributes) in failures.items():
+            own = {**info, "result": {**info["result"], "stderr_tail": traceback}}
+            found[index] = (
+                None,
+                self._exception_of(own, raised, attributes, f"item {self._items[index]}: {arguments}"),
+            )
+        return found
 
     def _unpickled(self, data: bytes) -> Any:
         return unpickled(data, self._module or "", self._trusts_results, self._classes)
 
     def _failure(self, info: dict[str, Any]) -> JobFailed:
         output = _recorded_output(info) if self._module else b""
-        raised = raised_classes(split_report(output, "raised")[1], self._module or "", self._classes.values())
-        failure = job_failure(self, info, raised)
-        attributes = split_report(output, "attributes")[1]
+        items = "" if not self._items else f"item {self._items[0]}"
+        if len(self._items) > 1:
+            items = f"one of the items {self._items[0]} to {self._items[-1]}"
+        return self._exception_of(info, split_report(output, "raised")[1], split_report(output, "attributes")[1], items)
+
+    def _exception_of(
+        self, info: dict[str, Any], raised: bytes | None, attributes: bytes | None, items: str
+    ) -> JobFailed:
+        failure = job_failure(self, info, raised_classes(raised, self._module or "", self._classes.values()), items)
         for name, data in self._unpickled(attributes).items() if attributes else ():
             # The failure matters more than an attribute that cannot be read.
             with contextlib.suppress(Exception):

@@ -16,8 +16,9 @@ from weakref import WeakKeyDictionary
 import cloudpickle
 from cloudpickle.cloudpickle import _dynamic_class_reduce
 
+from ._generators import is_generator
 from ._modules import ENVIRONMENT_NAMES, Uses, archive, is_local
-from ._parts import Call, imported, random_function
+from ._parts import Call, imported, random_function, writable_map
 from ._pickles import is_plain
 from ._source import find_import
 
@@ -29,11 +30,13 @@ _CACHED_FUNCTION = type(functools.cache(print))
 class Definitions:
     """What the picklers of one submission share."""
 
-    def __init__(self, own_module: str | None, is_compared: bool) -> None:
+    def __init__(self, own_module: str | None, is_compared: bool, opens_maps: bool) -> None:
         #: Its functions and classes are sent although a node could import them.
         self.own_module = own_module
         #: For `key` and `cache`, the place of a function in its file must not count.
         self.is_compared = is_compared
+        #: A result from the cache would not write to them.
+        self.opens_maps = opens_maps
         #: The classes that were sent, by the names under which results refer to them.
         self.classes: dict[str, type] = {}
 
@@ -57,6 +60,8 @@ class LivePickler(cloudpickle.Pickler):  # type: ignore[misc]
         self.uses = Uses()
         #: Modules that unpickling imports.
         self.modules: set[str] = set(earlier.modules) if earlier else set()
+        #: The random generators in the pickle.
+        self.generators: list[object] = list(earlier.generators) if earlier else []
         if earlier:
             self.uses.add(earlier.uses)
             self.memo = earlier.memo  # type: ignore[has-type]
@@ -76,7 +81,10 @@ class LivePickler(cloudpickle.Pickler):  # type: ignore[misc]
             if reduced is NotImplemented:
                 self.modules.add(item.__module__)
             return reduced
-        return random_function(item) or NotImplemented
+        reduced = random_function(item) or writable_map(item, self._definitions.opens_maps)
+        if not reduced and is_generator(item):
+            self.generators.append(item)
+        return reduced or NotImplemented
 
     def _definition(self, item: Any) -> Any:
         is_own = item.__module__ in ("__main__", self._definitions.own_module)

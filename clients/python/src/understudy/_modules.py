@@ -9,6 +9,7 @@ import dataclasses
 import functools
 import importlib.util
 import io
+import os
 import re
 import reprlib
 import sys
@@ -19,13 +20,22 @@ from collections.abc import Mapping
 from pathlib import Path
 from types import FunctionType
 
+from ._module_files import description_of, source_of
 from ._pickles import is_plain
+from ._warnings import Warner, level_of_user
 
 #: The most Python text of one package.
 PACKAGE_BYTES = 64 << 20
+#: The most other files of one package that are compared with a node's copy.
+COMPARED_FILES = 1_000
 _PYTHON_SUFFIXES = (".py", ".pyc", ".pyi", ".typed")
+#: Documents change no result, and two builds of the same sources differ.
+_UNCOMPARED_SUFFIXES = (".md", ".rst", ".so", ".pyd", ".dylib", ".o")
 #: Names by which code changes its environment.
 ENVIRONMENT_NAMES = {"environ", "environb", "putenv", "load_dotenv"}
+#: Homebrew names the standard library by a link, and loads it from the real folder.
+_STANDARD_FOLDERS = {Path(sysconfig.get_path("stdlib")), Path(os.__file__).parent}
+_STANDARD_FOLDERS |= {folder.resolve() for folder in _STANDARD_FOLDERS}
 
 
 @dataclasses.dataclass
@@ -43,17 +53,16 @@ class Uses:
         self.prepares_imports |= other.prepares_imports
 
 
+@functools.lru_cache(maxsize=1 << 14)
 def is_local_path(path: str) -> bool:
-    is_in_packages = not {"site-packages", "dist-packages"}.isdisjoint(Path(path).parts)
-    return not is_in_packages and not Path(path).is_relative_to(sysconfig.get_path("stdlib"))
+    if not {"site-packages", "dist-packages"}.isdisjoint(Path(path).parts):
+        return False
+    return _STANDARD_FOLDERS.isdisjoint([*Path(path).parents, *Path(path).resolve().parents])
 
 
 def is_local(module: object) -> bool:
     file = getattr(module, "__dict__", {}).get("__file__")
-    return isinstance(file, str) and _is_local_file(file)
-
-
-_is_local_file = functools.lru_cache(maxsize=1 << 14)(is_local_path)
+    return isinstance(file, str) and is_local_path(file)
 
 
 def is_used_by_others(name: str) -> bool:
@@ -69,46 +78,113 @@ def is_used_by_others(name: str) -> bool:
     return False
 
 
-@functools.lru_cache(maxsize=64)
-def archives(modules: frozenset[str]) -> list[tuple[bytes, bool]]:
-    """The local ones of these modules with all that they import, and whether each archive precedes the node's own.
+@dataclasses.dataclass
+class Package:
+    """A package or a single module. Files have their paths in an archive."""
 
-    A package that has more than Python files is complete only where it is installed, so that copy is preferred.
-    """
-    files: dict[bool, dict[str, bytes]] = {True: {}, False: {}}
-    for texts, is_complete in map(_package, local_uses(modules)[1]):
-        files[is_complete].update(texts)
-    return [(archive(texts), is_complete) for is_complete, texts in files.items() if texts]
+    sources: dict[str, bytes] = dataclasses.field(default_factory=dict)
+    #: Without further files, the sources are all that a node needs.
+    is_complete: bool = True
+    other_files: dict[str, Path] = dataclasses.field(default_factory=dict)
 
 
-@functools.lru_cache(maxsize=64)
-def local_uses(modules: frozenset[str]) -> tuple[Uses, set[str]]:
-    """What the local ones of these modules use, with all local ones that they import; and their packages."""
-    uses, packages = Uses(), set()
-    pending, seen = [name for name in modules if name], {"__main__", "understudy", ""}
-    while pending:
-        if (name := pending.pop().partition(".")[0]) not in seen:
+@dataclasses.dataclass
+class OwnCode:
+    """The local ones of some modules, with all local ones that they import."""
+
+    packages: dict[str, Package]
+    uses: Uses
+
+    @functools.cached_property
+    def archives(self) -> list[tuple[bytes, bool]]:
+        """One of the complete packages, and one of the others."""
+        files: dict[bool, dict[str, bytes]] = {True: {}, False: {}}
+        for package in self.packages.values():
+            files[package.is_complete].update(package.sources)
+        return [(_archive(tuple(sorted(texts.items()))), is_complete) for is_complete, texts in files.items() if texts]
+
+    @functools.cached_property
+    def other_files(self) -> dict[str, tuple[int, bytes]]:
+        """Size and checksum, by which a node tells whether its copy of a package has the caller's data."""
+        paths = {name: path for package in self.packages.values() for name, path in package.other_files.items()}
+        return {name: description_of(paths[name]) for name in sorted(paths)}
+
+    def warn_of_changed_constants(self, sent_module: str | None) -> None:
+        """A node imports these packages anew, so it does not see what this program has assigned to their variables."""
+        for path, text in (item for package in self.packages.values() for item in package.sources.items()):
+            module = _module_name(path)
+            values = getattr(sys.modules.get(module), "__dict__", {}) if module != sent_module else {}
+            for name, written in _constants(text).items() if values else ():
+                now = values.get(name, written)
+                if not is_plain(now) or now != written:
+                    said = f"{module}.{name} is {reprlib.repr(now)} here, but nodes import {path}, where it is"
+                    advice = "pass it as an argument"
+                    warnings.warn(
+                        f"{said} {reprlib.repr(written)}: {advice}", RuntimeWarning, stacklevel=level_of_user()
+                    )
+
+
+class OwnModules:
+    """The modules as they are at one submission."""
+
+    def __init__(self, warner: Warner) -> None:
+        self._warner = warner
+        self._packages: dict[str, Package] = {}
+        self._found: dict[frozenset[str], OwnCode] = {}
+
+    def needed_by(self, modules: frozenset[str], sent_module: str | None) -> OwnCode:
+        """The definitions of `sent_module` travel with their values."""
+        if modules not in self._found:
+            self._found[modules] = code = self._find(modules)
+            code.warn_of_changed_constants(None if sent_module in modules else sent_module)
+        return self._found[modules]
+
+    def _find(self, modules: frozenset[str]) -> OwnCode:
+        code = OwnCode({}, Uses())
+        pending, seen = [name for name in modules if name], {"__main__", "understudy", ""}
+        while pending:
+            name = pending.pop().partition(".")[0]
+            if name in seen:
+                continue
             seen.add(name)
-            for one in map(_uses, _package(name)[0].values()):
-                packages.add(name)
-                uses.add(one)
-                pending += one.imports
-    return uses, packages
+            if name not in self._packages:
+                self._packages[name] = self._read(name)
+            for uses in map(_uses, self._packages[name].sources.values()):
+                code.packages[name] = self._packages[name]
+                code.uses.add(uses)
+                pending += uses.imports
+        return code
+
+    def _read(self, name: str) -> Package:
+        try:
+            spec = importlib.util.find_spec(name)
+        except (ImportError, ValueError):
+            spec = None
+        files = {}
+        if spec and spec.submodule_search_locations is None and spec.origin and spec.origin.endswith(".py"):
+            files = {f"{name}.py": Path(spec.origin)} if is_local_path(spec.origin) else {}
+        for folder in filter(is_local_path, (spec and spec.submodule_search_locations) or []):
+            for path in filter(Path.is_file, Path(folder).rglob("*")):
+                files[f"{name}/{path.relative_to(folder).as_posix()}"] = path
+        package = Package()
+        for inner, path in sorted(files.items()):
+            if path.suffix == ".py":
+                package.sources[inner] = source_of(path, _module_name(inner), self._warner)
+            elif path.suffix not in _PYTHON_SUFFIXES:
+                package.is_complete = False
+                is_compared = path.suffix not in _UNCOMPARED_SUFFIXES and "/." not in inner
+                if is_compared and len(package.other_files) < COMPARED_FILES:
+                    package.other_files[inner] = path
+        if sum(map(len, package.sources.values())) > PACKAGE_BYTES:
+            raise ValueError(f"the package {name} has more than {PACKAGE_BYTES >> 20} MiB of Python files: install it")
+        return package
 
 
-def warn_of_changed_constants(packages: set[str], sent_module: str | None) -> None:
-    """A node imports these packages anew, so it does not see what this program has assigned to their variables."""
-    for path, text in (item for name in packages for item in _package(name)[0].items()):
-        module = path.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
-        values = getattr(sys.modules.get(module), "__dict__", {}) if module != sent_module else {}
-        for name, written in _constants(text).items() if values else ():
-            now = values.get(name, written)
-            if not is_plain(now) or now != written:
-                said = f"{module}.{name} is {reprlib.repr(now)} here, but nodes import {path}, where it is"
-                warnings.warn(f"{said} {reprlib.repr(written)}: pass it as an argument", RuntimeWarning, stacklevel=2)
+def _module_name(path: str) -> str:
+    return path.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
 
 
-@functools.cache
+@functools.lru_cache(maxsize=1 << 14)
 def _constants(text: bytes) -> dict[str, object]:
     """The public variables that a module assigns once, and with a literal. An empty container is rather a cache."""
     found = {}
@@ -125,27 +201,7 @@ def _constants(text: bytes) -> dict[str, object]:
     return found
 
 
-@functools.cache
-def _package(name: str) -> tuple[dict[str, bytes], bool]:
-    """Is read once, so that an edit does not reach the later jobs of a running script."""
-    try:
-        spec = importlib.util.find_spec(name)
-    except (ImportError, ValueError):
-        spec = None
-    texts, is_complete = {}, True
-    if spec and spec.submodule_search_locations is None and spec.origin and spec.origin.endswith(".py"):
-        return ({f"{name}.py": Path(spec.origin).read_bytes()} if is_local_path(spec.origin) else {}), True
-    for folder in filter(is_local_path, (spec and spec.submodule_search_locations) or []):
-        for path in filter(Path.is_file, Path(folder).rglob("*")):
-            is_complete &= path.suffix in _PYTHON_SUFFIXES
-            if path.suffix == ".py":
-                texts[f"{name}/{path.relative_to(folder).as_posix()}"] = path.read_bytes()
-    if sum(map(len, texts.values())) > PACKAGE_BYTES:
-        raise ValueError(f"the package {name} has more than {PACKAGE_BYTES >> 20} MiB of Python files: install it")
-    return texts, is_complete
-
-
-@functools.cache
+@functools.lru_cache(maxsize=1 << 14)
 def _uses(text: bytes) -> Uses:
     try:
         nodes = list(ast.walk(ast.parse(text)))
@@ -166,3 +222,8 @@ def archive(files: Mapping[str, bytes]) -> bytes:
         for name, content in sorted({**folders, **files}.items()):
             packed.writestr(zipfile.ZipInfo(name), content, zipfile.ZIP_DEFLATED)
     return data.getvalue()
+
+
+@functools.lru_cache(maxsize=16)
+def _archive(files: tuple[tuple[str, bytes], ...]) -> bytes:
+    return archive(dict(files))

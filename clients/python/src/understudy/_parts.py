@@ -10,6 +10,7 @@ from types import BuiltinFunctionType, MethodType
 from typing import Any, TypeAlias
 
 from ._files import Sender
+from ._maps import map_arguments, writable_map_of
 
 #: Values above this size are stored as files of their own.
 PART_BYTES = 256 << 10
@@ -30,25 +31,42 @@ Pickled: TypeAlias = "tuple[Part, list[Part]]"
 class Parts:
     """The inputs of one job, or those that all jobs of a batch share. Without a sender, nothing is stored."""
 
-    def __init__(self, sender: Sender | None, shared: Parts | None = None) -> None:
-        self._sender = sender
+    def __init__(self, sender: Sender | None, shared: Parts | None = None, is_stable: bool = False) -> None:
+        """With `is_stable`, no code of the user runs between the jobs, so an object keeps its content."""
+        self._sender, self._is_stable = sender, is_stable
         self.files: dict[str, dict[str, str]] = dict(shared.files) if shared else {}
-        #: By their names in the cluster. The one used last is at the end.
+        #: Contents by their names in the cluster. The one used last is at the end.
         self._recent: dict[str, bytes] = shared._recent if shared else {}
+        #: The names of buffers, by the id of the object that has them. That is kept, so that its id stays its own.
+        self._by_id: dict[int, tuple[object, str]] = shared._by_id if shared and is_stable else {}
 
     def add(self, data: bytes | memoryview, inline_bytes: int = PART_BYTES) -> Part:
         if self._sender is None or len(data) <= inline_bytes or len(self.files) >= PARTS:
             return bytes(data)
-        recent = self._recent
-        stored = next((name for name, old in recent.items() if len(old) == len(data) and old.startswith(data)), "")
-        content = recent.pop(stored, None) or bytes(data)
-        stored = stored or self._sender.store(io.BytesIO(content))
-        recent[stored] = content
-        while len(recent) > RECENT_PARTS or sum(map(len, recent.values())) > RECENT_BYTES:
-            del recent[next(iter(recent))]
+        if isinstance(data, bytes) and len(data) <= PART_BYTES:
+            stored = self._sender.store_small(data)
+        elif isinstance(data, bytes) or isinstance(data.obj, bytes):
+            stored = self._store_unless_recent(self._sender, data)
+        else:
+            _, stored = self._by_id.pop(id(data.obj), (None, ""))
+            if not stored:
+                stored = self._sender.store(data) if self._is_stable else self._store_unless_recent(self._sender, data)
+            self._by_id[id(data.obj)] = (data.obj, stored)
+            if len(self._by_id) > RECENT_PARTS:
+                del self._by_id[next(iter(self._by_id))]
         name = f".understudy-{stored[-32:]}"
         self.files[name] = {"file": stored}
         return name
+
+    def _store_unless_recent(self, sender: Sender, data: bytes | memoryview) -> str:
+        recent = self._recent
+        stored = next((name for name, old in recent.items() if len(old) == len(data) and old.startswith(data)), "")
+        content = recent.pop(stored, None) or bytes(data)
+        stored = stored or sender.store(memoryview(content))
+        recent[stored] = content
+        while len(recent) > RECENT_PARTS or sum(map(len, recent.values())) > RECENT_BYTES:
+            del recent[next(iter(recent))]
+        return stored
 
     def pickled(self, value: object, make: Callable[..., pickle.Pickler], inline_bytes: int = PART_BYTES) -> Pickled:
         """`make` gets the arguments of a pickler. Large arrays at any depth become parts."""
@@ -80,18 +98,24 @@ class Call:
 class NamingPickler(pickle.Pickler):
     """Sends functions and classes by name, and shows each object to `on_object` first."""
 
-    def __init__(self, on_object: Callable[[object], None], *args: Any, **keywords: Any) -> None:
+    def __init__(self, on_object: Callable[[object], None], opens_maps: bool, *args: Any, **keywords: Any) -> None:
         super().__init__(*args, **keywords)
-        self._on_object = on_object
+        self._on_object, self._opens_maps = on_object, opens_maps
 
     def reducer_override(self, item: Any) -> Any:
         self._on_object(item)
-        return random_function(item) or NotImplemented
+        return random_function(item) or writable_map(item, self._opens_maps) or NotImplemented
 
 
 def imported(module: str, name: str) -> Call:
     """Is unpickled as this attribute of a module of the node."""
     return Call(getattr, Call(__import__, module, None, None, [name]), name)
+
+
+def writable_map(item: object, may_open: bool) -> tuple[Any, tuple[object, ...]] | None:
+    """A copy of it would drop what the call writes."""
+    whole = writable_map_of(item)
+    return None if whole is None else (imported("_understudy", "open_map"), map_arguments(item, whole, may_open))
 
 
 def random_function(item: object) -> tuple[Any, tuple[object, ...]] | None:
@@ -112,7 +136,7 @@ def separated(calls: Sequence[Sequence[object]], is_portable: Callable[[object],
     replaced: dict[int, object] = {}
 
     def check(item: object) -> None:
-        if not is_portable(item):
+        if not is_portable(item) or writable_map_of(item) is not None:
             raise pickle.PicklingError
 
     def separate(value: object) -> object:
@@ -121,10 +145,10 @@ def separated(calls: Sequence[Sequence[object]], is_portable: Callable[[object],
         if id(value) not in replaced:
             replaced[id(value)], stream = value, io.BytesIO()
             try:
-                NamingPickler(check, stream, PROTOCOL, buffer_callback=lambda _: False).dump(value)
+                NamingPickler(check, False, stream, PROTOCOL, buffer_callback=lambda _: False).dump(value)
                 if stream.tell() > PART_BYTES:
                     stream = io.BytesIO()
-                    NamingPickler(check, stream, PROTOCOL).dump(value)
+                    NamingPickler(check, False, stream, PROTOCOL).dump(value)
                     replaced[id(value)] = Call(pickle.loads, pickle.PickleBuffer(stream.getvalue()))
             except Exception:
                 # It stays among the other arguments, whose pickler can do more, or tells the cause.

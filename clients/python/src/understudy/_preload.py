@@ -8,7 +8,7 @@ import pkgutil
 import sys
 from collections.abc import Iterable
 
-from ._modules import Uses, local_uses
+from ._modules import OwnCode, Uses
 
 #: Tells a node that the script imports its modules, and does nothing else, if its name is `__preload__`.
 FIRST_LINE = "# understudy: preload"
@@ -29,10 +29,10 @@ class Preload:
         self._packages = _STANDARD | _PACKAGES | {name.partition(".")[0] for name in further}
         self._so_far: frozenset[str] = frozenset()
 
-    def modules(self, loaded: set[str], sent: Uses, is_compared: bool) -> list[str] | None:
+    def modules(self, loaded: set[str], sent: Uses, own: OwnCode, is_compared: bool) -> list[str] | None:
         """Unpickling imports `loaded`, and the code in the pickle uses `sent`. `None` if nothing may be preloaded."""
-        local, own_names = local_uses(frozenset(loaded | sent.imports))
-        if not self._is_on or not own_names.isdisjoint(self._packages):
+        local = own.uses
+        if not self._is_on or not self._packages.isdisjoint(own.packages):
             return None
         # Libraries read variables such as OMP_NUM_THREADS when they are imported.
         if local.prepares_imports:

@@ -7,6 +7,7 @@ import ast
 import bisect
 import dis
 import enum
+import functools
 import inspect
 from collections.abc import Iterator
 from types import CodeType, FunctionType
@@ -17,11 +18,18 @@ from ._pickles import is_plain
 #: Instructions that depend on the rest of the file, not on the definition.
 _IGNORED = ("PUSH_NULL", "EXTENDED_ARG", "NOP")
 _UNKNOWN = object()
+#: The analysis of so many definitions is kept, because each submission needs it.
+DEFINITIONS = 1_024
+
+
+@functools.lru_cache(maxsize=DEFINITIONS)
+def parsed(text: str) -> ast.Module:
+    return ast.parse(text)
 
 
 def difference(value: Any, text: str, names: dict[str, Any]) -> str | None:
     """Says why the text cannot be shown to give this function or class. `names` are the globals of its module."""
-    node: Any = ast.parse(text).body[0]
+    node: Any = parsed(text).body[0]
     node = node.body[0] if isinstance(node, ast.If) else node
     check = _class_difference if inspect.isclass(value) else _function_difference
     return check(value, node, text, names)
@@ -33,9 +41,7 @@ def _function_difference(value: Any, node: Any, text: str, names: dict[str, Any]
     if added := [one for one in attributes if not one.startswith("__")]:
         return f"{name} has the attribute {min(added)}"
     code = function.__code__
-    flags = code.co_flags & __future__.annotations.compiler_flag
-    compiled = _codes(compile(text, name, "exec", flags, dont_inherit=True))
-    if _instructions(code) not in map(_instructions, compiled):
+    if not _is_compiled_from(code, text):
         return f"the file of {name} has changed since it was read"
     defaults = list(zip(node.args.defaults, function.__defaults__ or (), strict=False))
     keywords = zip(node.args.kwonlyargs, node.args.kw_defaults, strict=True)
@@ -46,6 +52,13 @@ def _function_difference(value: Any, node: Any, text: str, names: dict[str, Any]
         if not _gives(expression, default, names):
             return f"the default {ast.unparse(expression)} of {name} may have another value now"
     return _decorator_difference(node)
+
+
+@functools.lru_cache(maxsize=DEFINITIONS)
+def _is_compiled_from(code: CodeType, text: str) -> bool:
+    flags = code.co_flags & __future__.annotations.compiler_flag
+    compiled = codes_in(compile(text, code.co_name, "exec", flags, dont_inherit=True))
+    return instructions_of(code) in map(instructions_of, compiled)
 
 
 def _decorator_difference(node: Any) -> str | None:
@@ -106,14 +119,14 @@ def _value(expression: Any, names: dict[str, Any]) -> object:
         return _UNKNOWN
 
 
-def _codes(code: CodeType) -> Iterator[CodeType]:
+def codes_in(code: CodeType) -> Iterator[CodeType]:
     yield code
     for inner in code.co_consts:
         if isinstance(inner, CodeType):
-            yield from _codes(inner)
+            yield from codes_in(inner)
 
 
-def _instructions(code: CodeType) -> list[object]:
+def instructions_of(code: CodeType) -> list[object]:
     kept = [one for one in dis.get_instructions(code) if one.opname not in _IGNORED]
     found: list[object] = [code.co_name, code.co_varnames]
     for one in kept:
@@ -121,6 +134,6 @@ def _instructions(code: CodeType) -> list[object]:
         if one.opcode in dis.hasjrel:
             argument = bisect.bisect_left(kept, argument, key=lambda other: other.offset)
         elif isinstance(argument, CodeType):
-            argument = _instructions(argument)
+            argument = instructions_of(argument)
         found.append((one.opname.replace("LOAD_METHOD", "LOAD_ATTR"), type(argument), argument))
     return found

@@ -13,7 +13,7 @@ from fractions import Fraction
 from pathlib import Path, PurePosixPath
 
 from ._errors import UnreadableResult
-from ._files import Sent, content_id, leaves, sum_of
+from ._files import EXCLUDED, Sent, content_id, leaves, sum_of
 from ._http import CHUNK_BYTES, Nodes
 from ._pickles import RESULT_FILE
 from ._warnings import Warner
@@ -52,8 +52,9 @@ def _add_file(tar: tarfile.TarFile, entry: tarfile.TarInfo, path: Path, top: Pat
     """Returns whether the file or link of the job is at `path` afterwards."""
     content = tar.extractfile(entry) if entry.isfile() else None
     mode, has_conflict = entry.mode & 0o777, False
-    if path in sent:
-        (before, mode_before), local = sent[path], content_id(path)
+    is_excluded = any(sent.get(one) is EXCLUDED for one in (path, *path.parents))
+    if is_excluded or path in sent:
+        (before, mode_before), local = sent.get(path, EXCLUDED), content_id(path)
         result = sum_of(content) if content else f"-> {entry.linkname}"
         if result == before != local:
             said = f"{path} changed here after it was sent; your changes are kept, but the job did not see them"
@@ -73,7 +74,8 @@ def _add_file(tar: tarfile.TarFile, entry: tarfile.TarInfo, path: Path, top: Pat
     if has_conflict:
         names = (f"{path}.local{number if number > 1 else ''}" for number in itertools.count(1))
         aside = path.rename(next(itertools.filterfalse(os.path.lexists, names)))
-        warner.warn("local-file-kept", f"{path} was changed both here and by the job; your version is now {aside}")
+        said = "was excluded, and the job has made one" if is_excluded else "was changed both here and by the job"
+        warner.warn("local-file-kept", f"{path} {said}; your version is now {aside}")
     path.parent.mkdir(parents=True, exist_ok=True)
     path.unlink(missing_ok=True)
     if content:

@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 import ast
+import functools
 import inspect
 import symtable
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from types import FunctionType, ModuleType
+from types import CodeType, FunctionType, ModuleType
 from typing import Any
 
 from ._modules import is_local
 from ._pickles import is_plain, pickled
-from ._same import difference
+from ._same import DEFINITIONS, difference, parsed
 
 #: The largest constant that is sent as part of the source.
 CONSTANT_BYTES = 64 << 10
@@ -75,13 +76,14 @@ class Source:
 
     def _text_of(self, value: Any) -> str:
         try:
-            text = inspect.getsource(value)
+            code = value.__code__ if isinstance(value, FunctionType) else None
+            text = _text_of_code(code, id(code)) if code else inspect.getsource(value)
         except (OSError, TypeError):
             text = self._class_in_cells(value.__name__) if inspect.isclass(value) else ""
         # Removing the indentation would change texts of several lines.
         text = f"if True:\n{text}" if text[:1].isspace() else text
         try:
-            node: Any = ast.parse(text).body[0]
+            node: Any = parsed(text).body[0]
         except (SyntaxError, IndexError):
             node = None
         if getattr(node.body[0] if isinstance(node, ast.If) else node, "name", None) != value.__name__:
@@ -104,20 +106,19 @@ class Source:
         return ""
 
     def _add_uses(self, text: str, user: str) -> None:
-        needed = set(_global_names(symtable.symtable(HEAD + text, user, "exec")))
-        nodes = list(ast.walk(ast.parse(text)))
+        needed, names, attributes = _names_in(text)
         for name in sorted(needed & self._names.keys()):
             self._add_name(name, user)
-        for node in nodes:
+        for name in names:
             # A dataclass recognises `ClassVar` only if it is imported.
-            if isinstance(node, ast.Name) and self._is_of_annotations(node.id):
-                self._add_name(node.id, user)
-            elif isinstance(node, ast.Attribute):
-                first, _, rest = ast.unparse(node).partition(".")
-                module = self._names.get(first) if first in needed else None
-                # `import xml` alone does not give `xml.dom`.
-                if isinstance(module, ModuleType) and (inner := f"{module.__name__}.{rest}") in sys.modules:
-                    self._imports.add(f"__import__({inner!r})")
+            if self._is_of_annotations(name):
+                self._add_name(name, user)
+        for attribute in attributes:
+            first, _, rest = attribute.partition(".")
+            module = self._names.get(first) if first in needed else None
+            # `import xml` alone does not give `xml.dom`.
+            if isinstance(module, ModuleType) and (inner := f"{module.__name__}.{rest}") in sys.modules:
+                self._imports.add(f"__import__({inner!r})")
 
     def _is_of_annotations(self, name: str) -> bool:
         return name in ("ClassVar", "InitVar", "KW_ONLY", "typing", "dataclasses") and name in self._names
@@ -161,6 +162,21 @@ def find_import(name: str, value: object, own_module: str | None) -> tuple[str, 
         return None
     *_, where, known = min(found)
     return where, known
+
+
+@functools.lru_cache(maxsize=DEFINITIONS)
+def _text_of_code(code: CodeType, identity: int) -> str:
+    """Equal code may stand in two places, with other defaults. So its identity counts."""
+    return inspect.getsource(code)
+
+
+@functools.lru_cache(maxsize=DEFINITIONS)
+def _names_in(text: str) -> tuple[set[str], list[str], list[str]]:
+    """The globals that a definition reads, all its names, and its attributes such as `xml.dom`."""
+    needed = set(_global_names(symtable.symtable(HEAD + text, "<definition>", "exec")))
+    nodes = list(ast.walk(parsed(text)))
+    names = [node.id for node in nodes if isinstance(node, ast.Name)]
+    return needed, names, [ast.unparse(node) for node in nodes if isinstance(node, ast.Attribute)]
 
 
 def _global_names(table: symtable.SymbolTable) -> Iterator[str]:

@@ -62,7 +62,7 @@ class Warner:
 
     def warn(self, code: str, text: str) -> None:
         if code not in self._silenced:
-            warnings.warn(ClusterWarning(text, code), stacklevel=_level_of_user())
+            warnings.warn(ClusterWarning(text, code), stacklevel=level_of_user())
 
     def warn_once(self, code: str, text: str) -> None:
         with self._lock:
@@ -132,7 +132,7 @@ def _summed(texts: list[str]) -> str:
     return f"{jobs} jobs: {first}" if jobs > 1 else first
 
 
-def _level_of_user() -> int:
+def level_of_user() -> int:
     """The `stacklevel` of the nearest line outside this package, for the caller of this function."""
     frame, level = inspect.currentframe(), 0
     while frame and frame.f_globals.get("__package__") == __package__:

@@ -1,0 +1,140 @@
+"""One call of `submit`, `map`, `batch` or `schedule`: turns a program and its arguments into jobs, and sends them."""
+
+from __future__ import annotations
+
+import hashlib
+import pickle
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from ._errors import Invalid, Refused
+from ._exclude import Exclusions
+from ._files import Sender
+from ._function import Chunks, Function
+from ._http import encode
+from ._programs import Script
+from ._warnings import Warner
+
+if TYPE_CHECKING:
+    from ._cluster import Cluster
+
+T = TypeVar("T")
+
+#: The limits of one batch of the cluster, with room for its name.
+BATCH_JOBS = 10_000
+BATCH_BYTES = (8 << 20) - (64 << 10)
+#: Files up to this size are part of their job. Those of a batch would be repeated in each job.
+JOB_INLINE_BYTES = 256 << 10
+BATCH_INLINE_BYTES = 1 << 10
+#: Calls with the same value may share a process. In `client_env` it counts for neither `key` nor `cache`.
+REUSE_VARIABLE = "_UNDERSTUDY_REUSE"
+#: The SHA-256 of the runner in the jobs of the client 0.4.0.
+OLD_RUNNER_SUM = "0c42b4d75a0a5d4dafae4ecdde4ea030e22c4e45b496a6e441823f616fbb9919"
+
+
+class Submission:
+    """What the jobs of one call share. Their files are sent once, when it is made."""
+
+    def __init__(
+        self,
+        cluster: Cluster,
+        program: object,
+        keywords: Mapping[str, object],
+        fields: dict[str, Any],
+        inline_bytes: int,
+    ) -> None:
+        self._nodes, self._generators, self.reuse_id = cluster._nodes, cluster._generators, cluster._reuse_id
+        self.warner = Warner(cluster._silenced)
+        outputs = fields.get("outputs", [])
+        self._program = Function(program, keywords, fields) if callable(program) else Script(program, fields)
+        self.module = self._program.module if isinstance(self._program, Function) else None
+        self.key: str | None = fields.pop("key", None)
+        if self.key is not None and not (self.key and self.key.isascii() and self.key.isprintable()):
+            raise ValueError("key must be printable ASCII, and not empty")
+        self._sender = sender = Sender(self._nodes, inline_bytes, cluster._remembered)
+        if "exclude" in fields and "files" not in fields:
+            raise TypeError("exclude leaves parts out of the folders in files, and there is no files=")
+        if "files" in fields:
+            fields.update(sender.files(fields["files"], Exclusions(fields.pop("exclude", ())), outputs, self.warner))
+        if "stdin" in fields:
+            fields.update(sender.stdin(fields.pop("stdin")))
+        self.shared = fields
+        self.sent = sender.sent
+        #: Whether a function travels as the live object, and not only as source text.
+        self.is_live = isinstance(self._program, Function) and self._program.prepare(
+            sender, inline_bytes, cluster._preload, self.warner, bool(self.reuse_id)
+        )
+        self.classes = self._program.classes if isinstance(self._program, Function) else {}
+
+    def in_either_form(self, submit: Callable[[], T]) -> T:
+        """If the key belongs to another request, that may be the same function from an older client."""
+        try:
+            return submit()
+        except Invalid as refused:
+            if refused.type != "key-reused" or not self.is_live:
+                raise
+            assert isinstance(self._program, Function)
+            self._program.old_runner = self._old_runner_in(refused._about)
+            self.is_live = bool(self._program.old_runner)
+            try:
+                return submit()
+            except (TypeError, AttributeError, pickle.PicklingError):
+                raise refused from None
+
+    def _old_runner_in(self, id: str) -> str:
+        """The runner of the client 0.4.0, if this job or batch has it."""
+        try:
+            jobs = self._nodes.json("GET", f"/api/v1/jobs?batch={id}&limit=1")["items"]
+        except Refused:
+            jobs = []
+        try:
+            payload = self._nodes.json("GET", f"/api/v1/jobs/{jobs[0]['id'] if jobs else id}/fields").get("payload")
+        except Refused:
+            return ""
+        found = re.search(r"^def _understudy_run\(.*\n(?=\n\n_understudy_run\()", payload or "", re.M | re.S)
+        return found[0] if found and hashlib.sha256(found[0].encode()).hexdigest() == OLD_RUNNER_SUM else ""
+
+    def send(self, method: str, path: str, body: dict[str, Any], key: str | None = None) -> dict[str, Any]:
+        """Sends a job, batch or schedule: without modes and times to a node of 0.3.0, which refuses them by name."""
+        try:
+            return self._nodes.json(method, path, body, key=key)
+        except Invalid as error:
+            if "is on no node" in str(error) and self._sender.store_again():
+                return self.send(method, path, body, key)
+            if "file_metadata" not in str(error):
+                raise
+        for job in body.get("jobs") or [body.get("job", body)]:
+            job.pop("file_metadata", None)
+        return self._nodes.json(method, path, body, key=key)
+
+    def job(self, calls: Sequence[Sequence[object]], chunks: Chunks) -> dict[str, Any]:
+        """Only a live function takes several calls."""
+        sender = Sender(self._nodes, JOB_INLINE_BYTES)
+        if isinstance(self._program, Script):
+            return {**self.shared, **self._program.job(calls[0])}
+        if not self.is_live:
+            return {**self.shared, **self._program.source_job(calls[0], sender)}
+        own = self._program.job(calls, chunks, sender)
+        if not self._program.old_runner:
+            self._generators.add_job(self._program.generators, self.warner)
+        if self.reuse_id:
+            reuse = {REUSE_VARIABLE: f"{self.reuse_id} {self._program.modules_sum}"}
+            own["client_env"] = {**self.shared.get("client_env", {}), **reuse}
+        files = {**self.shared.get("files", {}), **own.pop("files")}
+        return {**self.shared, **own, **({"files": files} if files else {})}
+
+
+def in_batches(jobs: Iterable[dict[str, Any]]) -> Iterator[list[dict[str, Any]]]:
+    """Divides jobs into batches that the cluster takes."""
+    part: list[dict[str, Any]] = []
+    part_bytes = 0
+    for job in jobs:
+        job_bytes = len(encode(job)) + 1
+        if part and (len(part) == BATCH_JOBS or part_bytes + job_bytes > BATCH_BYTES):
+            yield part
+            part, part_bytes = [], 0
+        part.append(job)
+        part_bytes += job_bytes
+    if part:
+        yield part
