@@ -18,11 +18,10 @@
   // The same example as the server's: Python that sleeps 10 to 60 s and prints a sum.
   const upTo = (most) => crypto.getRandomValues(new Uint16Array(1))[0] % (most + 1);
   const fill = () => {
-    form.elements.class.value = "python";
-    form.elements.payload.value = "import time\n\ntime.sleep(" + (10 + upTo(50)) + ")\nprint(" + upTo(999) + " + " + upTo(999) + ")\n";
+    form.elements.example.value = "import time\n\ntime.sleep(" + (10 + upTo(50)) + ")\nprint(" + upTo(999) + " + " + upTo(999) + ")\n";
     form.elements.key.value = random();
     keep();
-    say(["Payload generated: review it, then send it."]);
+    say(["The example is generated: review it, then press Send payload."]);
   };
   // Says beside the field that is the cause why no node can run the job.
   const warn = (text) => {
@@ -33,13 +32,13 @@
     Object.assign(place, { hidden: false, textContent: text });
     if (place.closest("details")) place.closest("details").open = true;
   };
-  const accepted = async (job) => {
+  const accepted = async (job, isExample) => {
     const others = job.others || [];
     if (!job.warning && !others.length && !by("main").dataset.page) { keep(); location.assign("/jobs/" + job.id); return; }
     understudy.resume();
     for (let i = 0; i < LOOKS && !(await understudy.refresh(true, job.rev)); i += 1) await new Promise((wake) => setTimeout(wake, LOOK_MS));
     const link = Object.assign(document.createElement("a"), { href: "/jobs/" + job.id, textContent: job.id });
-    warn(job.warning);
+    if (isExample && job.warning) others.unshift(job.warning); else warn(job.warning);
     say(["Job ", link, job.warning ? " is accepted, but waits until a node can run it." : " is accepted.", ...others.map((line) => " " + line)]);
   };
   const base64 = (file) => new Promise((done, fail) => {
@@ -89,9 +88,10 @@
     });
   }
   // The form as a browser would send it, and the chosen files. A text says why they cannot be sent.
-  const read = async () => {
+  const read = async (isExample) => {
     const body = new URLSearchParams(new FormData(form)), files = chooser ? [...chooser.files] : [];
-    if (files.length === 0) return body;
+    if (isExample) body.set("act", "send");
+    if (isExample || files.length === 0) return body;
     const inline = async () => Object.fromEntries(await Promise.all(files.map(async (file) => [file.name, await base64(file)])));
     const fits = files.reduce((sum, file) => sum + file.size, 0) <= Number(chooser.dataset.mostBytes) && files.length <= INLINE_FILES;
     // After a failure they are sent once more, or go with the job as older nodes take them.
@@ -104,14 +104,14 @@
     return body;
   };
   let isSending = false;
-  const send = async () => {
+  const send = async (isExample) => {
     if (isSending) return;
     isSending = true;
     warn("");
     say(["Sending …"]);
     let slow;
     try {
-      const body = await read();
+      const body = await read(isExample);
       if (typeof body === "string") { say([], body); return; }
       slow = setTimeout(() => say(["Still no answer. Retrying will not create a duplicate job."]), SLOW_MS);
       const answer = await fetch("/submit", { method: "POST", headers: { accept: "application/json" }, body });
@@ -119,7 +119,7 @@
       const job = await answer.json();
       clearTimeout(slow);
       if (answer.ok || job.is_key_used) form.elements.key.value = random();
-      if (answer.ok) await accepted(job); else say([], job.detail);
+      if (answer.ok) await accepted(job, isExample); else say([], job.detail);
     } catch {
       say([], "No answer came. The job may have been accepted; submitting it again will not create a duplicate.");
     } finally {
@@ -139,7 +139,8 @@
   form.addEventListener("input", keep);
   form.addEventListener("submit", (event) => {
     event.preventDefault();
-    if (event.submitter && event.submitter.value === "generate") fill(); else send();
+    const act = event.submitter?.value;
+    if (act === "generate") fill(); else send(act === "send");
   });
 
   // Without a script the sheet is opened by its address. As a modal dialog it keeps the focus, and Escape closes it.

@@ -31,7 +31,7 @@
   markDays(document);
   document.addEventListener("understudy:fresh", ({ detail: fresh }) => markDays(fresh));
 
-  // The lines stay while the log store is away.
+  // The lines stay while neither the log store nor the nodes can be searched.
   document.addEventListener("understudy:fresh", ({ detail: fresh }) => {
     if (!fresh.getElementById("away")) return;
     for (const id of ["levels", "log", "below"]) fresh.getElementById(id).replaceWith(fresh.importNode(by(id), true));

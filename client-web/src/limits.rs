@@ -67,6 +67,8 @@ pub(crate) const LOG_PATIENCE: Duration = Duration::from_secs(2);
 pub(crate) const LOG_SEARCH_PATIENCE: Duration = Duration::from_secs(6);
 /// How long it may take to count the lines. The page has no chart otherwise.
 pub(crate) const LOG_COUNT_PATIENCE: Duration = Duration::from_secs(2);
+/// Most nodes that are named because they did not answer a search.
+pub(crate) const LOG_NAMED_NODES: usize = 10;
 /// Most nodes whose own logs are linked when the store is away.
 pub(crate) const LOG_NODE_LINKS: usize = 100;
 /// Schedules on a page of their list.

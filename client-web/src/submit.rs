@@ -125,8 +125,8 @@ pub(crate) async fn submit(State(api): State<Api>, request: Request) -> Response
     let (mut form, error) = match form::read::<JobForm>(request).await {
         Err(error) => (JobForm::default(), error),
         Ok(form) if form.act == "generate" => {
-            let (class, payload) = ("python".to_string(), example_payload::payload());
-            return show(&api, JobForm { class, payload, ..JobForm::default() }, None, None).await;
+            let example = Some(example_payload::payload());
+            return show(&api, JobForm { example, key: String::new(), ..form }, None, None).await;
         }
         Ok(form) => match send(&api, &form).await {
             Ok(job) => return accepted(&api, job, wants_json).await,
@@ -160,6 +160,15 @@ async fn accepted(api: &Api, job: Job, wants_json: bool) -> Response {
     }
 }
 
+/// The part of the form that the pressed button stands for.
+fn new_job(form: &JobForm) -> Result<JobForm, String> {
+    let Some(example) = form.example.as_ref().filter(|_| form.act == "send") else { return Ok(form.clone()) };
+    if example.trim().is_empty() {
+        return Err("There is no payload to send: generate one first.".to_string());
+    }
+    Ok(JobForm { class: "python".to_string(), payload: example.clone(), ..JobForm::default() })
+}
+
 /// Submits the job. An error says what the user can do.
 async fn send(api: &Api, form: &JobForm) -> Result<Job, PageError> {
     let (path, fields) = match form.copy.parse::<protocol::JobId>() {
@@ -167,7 +176,7 @@ async fn send(api: &Api, form: &JobForm) -> Result<Job, PageError> {
             let old = fields_of(api, &form.copy).await?;
             (format!("/api/v1/jobs/{id}/resubmit?copy=1"), form.changes(&old))
         }
-        Err(_) => ("/api/v1/jobs".to_string(), form.fields()),
+        Err(_) => ("/api/v1/jobs".to_string(), new_job(form).and_then(|form| form.fields())),
     };
     let fields = fields.map_err(|message| PageError::new(422, "", &message))?;
     api.post(&path, form::key(&form.key), &fields).await.map_err(|PageError(mut problem)| {

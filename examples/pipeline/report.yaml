@@ -1,5 +1,5 @@
 name: report
-cron: "0 2 * * *"
+shell: bash
 steps:
   split: {run: ./split data.csv, inputs: [split, data.csv], outputs: [parts/*]}
   fit:   {run: "./fit {} > {}.out", inputs: [fit], each: "split:parts/*", outputs: ["{}.out"], cache: true, memory: 2G}

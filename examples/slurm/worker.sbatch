@@ -18,6 +18,11 @@ shift
 read -r _ _ address invitation _ <"$file" || true
 : "${invitation:?$file must have the line that \`understudy invite --ephemeral\` prints}"
 
+# The node keeps jobs away that would outlast the allocation. Slurm sets this variable itself from version 23.02 on.
+SLURM_JOB_END_TIME=${SLURM_JOB_END_TIME:-$(SLURM_TIME_FORMAT=%s scontrol show job "$SLURM_JOB_ID" |
+  awk -v id="JobId=$SLURM_JOB_ID" '/^JobId=/ { own = $1 == id } own && sub(/.* EndTime=/, "") { print $1 }')}
+export SLURM_JOB_END_TIME
+
 # Flags override these variables.
 export UNDERSTUDY_INVITATION=$invitation
 export UNDERSTUDY_NAME=slurm-$SLURM_JOB_ID

@@ -21,7 +21,7 @@ use crate::record::Record;
 /// Client of a log store. Clones share their connections.
 #[derive(Clone, Debug)]
 pub struct LogStoreClient {
-    /// `http://HOST:PORT` without a path.
+    /// `http://HOST:PORT` without a path, or the address of a member.
     base: String,
     client: ClusterClient,
     stopped: watch::Receiver<bool>,
@@ -43,6 +43,12 @@ impl LogStoreClient {
         let invalid = || format!("log store {shown:?} is not a URL such as http://127.0.0.1:3003");
         let base = Origin::parse(base).ok_or_else(invalid)?.base;
         Ok(Self { base, client: http_client(security), stopped })
+    }
+
+    /// Creates a client for the store in the member at `http` (`HOST:PORT`).
+    #[must_use]
+    pub fn of_member(http: &str, client: ClusterClient, stopped: watch::Receiver<bool>) -> Self {
+        Self { base: http.to_string(), client, stopped }
     }
 
     /// Routes `GET /api/v1/logs`, which forwards requests to the store.

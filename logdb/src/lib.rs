@@ -12,6 +12,7 @@
 //!
 //! - Jobs never wait for log lines. Whoever writes them reads them from memory, and counts those that have left it before.
 //! - The texts of a node's lines are made in `node` (`log_lines.rs`).
+//! - An [`EmbeddedStore`] runs in a node and only fetches. Without any store, a [`MergedSearch`] reads `/logging` of all nodes.
 //! - Entry points: [`Log::record`], [`logging_router`], [`Shipper::start`] and [`store::run`].
 
 mod block;
@@ -39,5 +40,7 @@ pub use order::in_order;
 pub use rate_limiter::RateLimiter;
 pub use record::{CLUSTER, Level, Record};
 pub use ship::{OtherLogger, Shipper};
-pub use store::{LogStore, LogStoreSettings};
-pub use writer::{Console, stdout_console};
+pub use store::{
+    EmbeddedStore, LogStore, LogStoreSettings, MergedLines, MergedSearch, NodeAddress, SkippedLines,
+};
+pub use writer::{Console, shorten_console, stdout_console};

@@ -71,6 +71,8 @@ pub const STORE_ROWS: usize = 200;
 pub const STORE_LINES: u64 = 5_000_000;
 /// Number of lines in a part of the store.
 pub const PART_LINES: u64 = 500_000;
+/// Full parts that a store in a node keeps. It shares the disk with the jobs.
+pub const EMBEDDED_PARTS: u64 = 2;
 /// Lines of an earlier format that move into parts together.
 pub const EARLIER_LINES: u64 = 10_000;
 /// Maximum number of sources whose lines are numbered. Lines of further ones are kept as text.
@@ -148,3 +150,17 @@ pub const FETCH_FACTS_A_ROUND: usize = 20_000;
 pub const FETCH_BYTES: usize = 32 << 20;
 /// Maximum number of facts that a new store reads of a cluster's past.
 pub const FACTS_AT_FIRST: u64 = 1_000_000;
+/// Most other nodes that a search without a store asks. Its cursor must fit into the head of a request.
+pub const MERGE_NODES: usize = 500;
+/// Most sources in that cursor.
+pub const MERGE_CURSOR_SOURCES: usize = 600;
+/// Most lines that such a search reads of all nodes together.
+pub const MERGE_LINES: usize = 400_000;
+/// Lines that it first asks each node for. They are enough for most searches that are repeated.
+pub const MERGE_FIRST_LINES: usize = 100;
+/// Lines that it then asks for at once.
+pub const MERGE_PAGE_LINES: u64 = 5_000;
+/// Time limit for the first answer of a node that is alive.
+pub const MERGE_ALIVE_MS: u64 = 2_000;
+/// The same for any other node.
+pub const MERGE_SILENT_MS: u64 = 500;

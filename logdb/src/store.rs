@@ -8,9 +8,11 @@
 //! ```
 //! Pushing is quick, fetching is complete: a container numbers its lines, so the store knows which ones it lacks, and asks for them.
 
+mod embedded;
 mod fetch;
 mod held_lines;
 pub(crate) mod input;
+mod merged;
 pub(crate) mod port;
 mod routes;
 mod search_routes;
@@ -31,8 +33,10 @@ use tokio::task::JoinHandle;
 use crate::record::{Level, Record, now_ms};
 use crate::writer::Console;
 use crate::{diagnostics, limits};
+pub use embedded::EmbeddedStore;
 use fetch::{Directory, Fetcher};
 use input::{IncomingRecord, StoreInput};
+pub use merged::{MergedLines, MergedSearch, SkippedLines};
 use port::{PrivateEndpoint, PullPort};
 use routes::StoreReader;
 use tables::{LogTables, PartSizes};
@@ -66,6 +70,17 @@ pub struct LogStoreSettings {
     pub security: http_service::HttpSecurity,
     /// Containers that are asked for missing lines (`http://HOST:PORT`). The members that nodes among them name are asked too.
     pub sources: Vec<String>,
+}
+
+/// Another node, or this one, whose lines are read over HTTP.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeAddress {
+    /// Its name.
+    pub name: String,
+    /// `http://HOST:PORT` or `https://HOST:PORT`.
+    pub url: String,
+    /// Whether the cluster takes it for alive. A stopped node is not, but still shows its lines.
+    pub is_alive: bool,
 }
 
 /// Runs a log store until SIGTERM or SIGINT.

@@ -7,13 +7,14 @@ use std::fmt::Write as _;
 use std::io::{self, Write as _};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use crate::limits;
 use crate::line::Line;
 use crate::log::LogShared;
 use crate::rate_limiter::RateLimiter;
+use crate::record::Level;
 use files::TextFiles;
 
 /// Receives one or more console lines, separated by line ends and without a final one. Called on the log's writer thread.
@@ -25,6 +26,15 @@ pub fn stdout_console() -> Console {
     // After a failed write, printing stops and the process continues.
     let mut open = true;
     Box::new(move |line| open = open && writeln!(io::stdout().lock(), "{line}").is_ok())
+}
+
+/// The events of [`shorten_console`], once it was called.
+static SHORT_CONSOLE: OnceLock<&[&str]> = OnceLock::new();
+
+/// Makes the console of this process one for a person. It gets only warnings that are not about a job, and lines with one of these
+/// events, and no container numbers. Files and readers get all lines.
+pub fn shorten_console(events: &'static [&'static str]) {
+    SHORT_CONSOLE.get_or_init(|| events);
 }
 
 /// How long lines are collected before they are written together. Recording then need not wake the thread for each line.
@@ -182,6 +192,12 @@ impl WriterThread {
         if self.console.is_none() {
             return false;
         }
+        if let Some(events) = SHORT_CONSOLE.get() {
+            let is_warning = line.kind.level >= Level::Warn && line.job.is_none();
+            if !is_warning && !events.contains(&&*line.kind.event) {
+                return false;
+            }
+        }
         let limiter = if line.is_common() { &mut self.job_lines } else { &mut self.other_lines };
         let is_printed = limiter.take();
         self.dropped += u64::from(!is_printed);
@@ -194,6 +210,9 @@ impl WriterThread {
         }
         // Writing to a `String` cannot fail.
         let _ = match shared.number() {
+            _ if SHORT_CONSOLE.get().is_some() => {
+                write!(self.printing, "{}: {}", line.kind.level.word(), line.message())
+            }
             NO_NUMBER => write!(self.printing, "-,{}", line.message()),
             number => write!(self.printing, "{number},{}", line.message()),
         };

@@ -24,6 +24,7 @@ mod level;
 mod losses;
 mod membership;
 mod mutants;
+mod own_names;
 pub mod placement;
 mod prefetch;
 pub(crate) mod queue;
@@ -39,6 +40,7 @@ mod slot_usage;
 mod stopping;
 mod summary;
 pub(crate) mod voters;
+mod waiting_job;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
@@ -65,6 +67,7 @@ use queue::JobQueue;
 use replicas::ReplicaPlanner;
 use requests::attempt_of;
 use reservation::Reservations;
+use retention::RetentionState;
 use roster::{BusySlot, RosterNode};
 use settings::MasterSettings;
 use stopping::StoppingParents;
@@ -186,6 +189,7 @@ pub struct Master {
     pub(crate) forgetting: Option<u64>,
     /// The last end for which this leader has proposed `ForgetFiles`.
     pub(crate) forgetting_files: u64,
+    pub(crate) retention: RetentionState,
     pub(crate) loads_reported_ms: Option<u64>,
     checked_ms: u64,
     /// Moving average of the time from a proposal until it is applied.
@@ -255,6 +259,7 @@ impl Master {
             overloaded: false,
             forgetting: None,
             forgetting_files: 0,
+            retention: RetentionState::new(now_ms),
             loads_reported_ms: None,
             checked_ms: now_ms,
             commit_ms: 0,
@@ -267,6 +272,7 @@ impl Master {
         ledger.schedules().into_iter().for_each(|schedule| master.due_slots.wake(&schedule.spec.name));
         master.found_level(ledger);
         master.propose_quotas(ledger);
+        master.propose_own_names(ledger);
         if master.settings.expected_voters <= 1 {
             master.open(ledger);
         }
@@ -336,7 +342,7 @@ impl Master {
             self.checked_ms = now_ms;
             self.check_losses(ledger);
             self.forget_lost_nodes(ledger);
-            self.place_reservations();
+            self.review_reservations(ledger);
             self.decide_unsatisfiable(ledger);
             self.transfer_from_full_disk();
             self.raise_level(ledger);
@@ -471,6 +477,7 @@ fn weight_bytes(command: &Command) -> usize {
             Command::Configure(ClusterChange::Quotas(quotas)) => {
                 quotas.named.keys().map(|name| name.len() + fixed).sum()
             }
+            Command::Configure(ClusterChange::OwnNames(names)) => names.len() * fixed,
             Command::Fire(fire) => fire.name.len() + fire.slots.len() * 8,
             Command::SettleCalls { delivered, lost } => 8 * delivered.len() + 9 * lost.len(),
             Command::Finish { outcome, .. }

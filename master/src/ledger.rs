@@ -30,7 +30,7 @@ pub(crate) mod stored_job;
 pub(crate) mod usage;
 mod webhooks;
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -84,6 +84,8 @@ pub struct Ledger {
     pub(crate) members: Members,
     pub(crate) absences: Absences,
     pub(crate) people: Arc<People>,
+    /// The names that have the role `own` in the leader's token file.
+    pub(crate) own_names: Arc<BTreeSet<String>>,
     pub(crate) secrets: secrets::Secrets,
     pub(crate) gateways: GatewaySessions,
     pub(crate) facts: RecentFacts,
@@ -236,6 +238,11 @@ impl Ledger {
     #[must_use]
     pub fn is_ephemeral(&self, id: NodeId) -> bool {
         self.members.is_ephemeral(id)
+    }
+
+    /// Returns true if the node is an ephemeral member, or one that was removed recently.
+    pub(crate) fn was_ephemeral(&self, id: NodeId) -> bool {
+        self.members.was_ephemeral(id)
     }
 
     /// A member by its name.

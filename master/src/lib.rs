@@ -32,7 +32,7 @@ pub use leader::due_slots::SlotFunctions;
 pub use leader::placement::{
     self, ClusterView, NodeVerdict, PlacementReport, Policy, ReasonLine, RunsJobs, explain, placement_warning,
 };
-pub use leader::retention::Retention;
+pub use leader::retention::{MemberRetentions, Retention};
 pub use leader::settings::MasterSettings;
 pub use leader::voters::Configuration;
 pub use leader::{Action, Master};

@@ -2,6 +2,9 @@
 
 use protocol::limits;
 
+/// How long a new leader forgets no history while it does not know the retention of a member, as after a start of all nodes. A member
+/// that never returns must not let the disks fill up.
+pub const UNKNOWN_RETENTION_MS: u64 = 3_600_000;
 /// Groups of shards in a map of the ledger. The first write after a clone copies one shard, the pointers of its group
 /// and the pointers to all groups. There are so many shards that an entry with a thousand jobs copies only a small part
 /// of a million jobs.
@@ -33,8 +36,22 @@ pub const OVERFLOW_AFTER_MS: u64 = 5_000;
 pub const RESERVE_AFTER_MS: u64 = 10_000;
 /// Least time for which a reservation waits on one node for attempts whose end is not in sight.
 pub const RESERVATION_PATIENCE_MS: u64 = 30 * 60 * 1000;
+/// It also waits as long as the node's longest attempt took, up to this time.
+pub const RESERVATION_USUAL_MOST_MS: u64 = 6 * 3_600_000;
 /// Most reservations, and most skipped jobs of one scan that may get one.
 pub const RESERVATIONS: usize = 64;
+/// Of the nodes that suit a job, about one in this many may be reserved.
+pub const RESERVED_PART: usize = 3;
+/// But no more than this, because each reservation looks at every node each second.
+pub const RESERVED_NODES: usize = 16;
+/// For this long after the last reservation, jobs that reserve cores go to the fullest node.
+pub const PACKING_MS: u64 = 3_600_000;
+/// Scores that differ by no more than this count as equal where a node has a job's inputs.
+pub const EQUAL_SCORE: u64 = 250;
+/// A node whose processes wait for a processor for this part of the time is overloaded, per mille.
+pub const OVERLOAD_CPU_PRESSURE_PERMILLE: u32 = 500;
+/// The same for memory.
+pub const OVERLOAD_MEMORY_PRESSURE_PERMILLE: u32 = 100;
 /// Slices in the period of a rate limit. A start counts for at most one slice longer than the period.
 pub const RATE_SLICES: u64 = 20;
 /// Keys whose starts are counted at the same time, for each period. When it is reached, rate-limited jobs of other keys wait.

@@ -80,24 +80,19 @@ class Logs(BrowserTest):
         page.goto(self.url + "/logs?q=%22open")
         expect(page.locator("main .error")).to_contain_text("there is no end of the quote")
 
-    def test_a_frozen_log_store_is_named_with_links_to_the_logs_of_the_nodes(self):
-        reader = self.page()
-        self.logged(reader, 1)
-        self.live(reader, "/logs")
+    def test_a_frozen_log_store_is_named_and_the_nodes_are_searched(self):
+        page = self.page()
+        self.logged(page, 1)
+        self.live(page, "/logs")
         store = self.log_store()
         os.kill(store, signal.SIGSTOP)
         try:
-            # Not a watched page: it follows a link to a node.
-            page = self.context().new_page()
-            page.goto(self.url + "/logs")
-            expect(page.locator("#away")).to_have_text("The log store has not answered within 2 s.")
-            expect(reader.locator("#away")).to_be_visible(timeout=PATIENCE_MS)
-            self.assertGreater(reader.locator("#log li").count(), 5, "an open page keeps its lines")
-            page.locator(".own-logs").get_by_role("link", name="worker1").click()
-            expect(page.locator("#log li").first).to_contain_text("worker1")
+            expect(page.locator("#merged")).to_contain_text("The log store has not answered within 2 s.", timeout=PATIENCE_MS)
+            job = self.job(**{"class": "echo"})["id"]
+            expect(page.locator("#log")).to_contain_text(f"Sent result: {job} for leader", timeout=PATIENCE_MS)
         finally:
             os.kill(store, signal.SIGCONT)
-        expect(reader.locator("#histogram .chart")).to_be_visible(timeout=PATIENCE_MS)
+        expect(page.locator("#histogram .chart")).to_be_visible(timeout=PATIENCE_MS)
 
 
 if __name__ == "__main__":

@@ -49,6 +49,7 @@ pub mod queue_components;
 pub mod queue_compose;
 pub mod rabbitmq;
 pub mod recodex;
+pub mod reference;
 pub mod source;
 pub mod store;
 pub mod tap;

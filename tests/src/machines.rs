@@ -20,7 +20,7 @@ pub const USER: u32 = 65_534;
 const DISK_MIB: u64 = 256;
 const KEY: &str = "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
 const TOKEN: &str = "a-token-of-the-tests-that-is-long-enough";
-/// The settings of docs/operations.md, without the paths.
+/// The settings of docs/install.md, without the paths.
 const SETTINGS: &str = "[node]\nlisten = \"0.0.0.0:3002\"\n[cluster]\n\
                         join = [\"a.example:3002\", \"b.example:3002\", \"c.example:3002\"]\nexpect = 3\n";
 
@@ -220,7 +220,7 @@ impl Machine {
         self.node.kill();
     }
 
-    /// Waits as docs/operations.md says after a restart.
+    /// Waits as docs/upgrade.md says after a restart.
     pub async fn up_to_date(&self) {
         let check = "understudy health && understudy status --verify";
         let what = format!("{} is up to date", self.node.name);

@@ -16,6 +16,15 @@
 //! ```
 //!
 //! Any other warning of the command line, of the Python client or in JSON is a fault: correct use gets none.
+//!
+//! A block of the language `text` that follows a typed block, with no sentence between them, shows what that block
+//! prints: either all of its commands, or the last one. White space counts as one blank, and … stands for any text,
+//! also for several lines. Standard error may be left out, or stand before or after a command's standard output.
+//!
+//! ```text
+//!   <!-- output -->                    this text is the output of the last typed block, although sentences stand between
+//!   <!-- not checked: REASON -->       this text follows a typed block, but is not compared
+//! ```
 
 use std::fs;
 use std::os::unix::process::CommandExt as _;
@@ -28,11 +37,15 @@ use nix::unistd::Pid;
 
 use crate::process::without_settings;
 
+mod shown;
+
+use shown::Printed;
+
 /// Languages of the blocks that are run.
 const SHELL: &str = "sh";
 const PYTHON: &str = "python";
 /// Words that a comment before a block may begin with.
-const NOTES: [&str; 5] = ["not run", "before", "beside", "until", "warns"];
+const NOTES: [&str; 7] = ["not run", "before", "beside", "until", "warns", "output", "not checked"];
 /// A cluster says that it is ready by naming the key that ends it.
 const IS_UP: &str = "Ctrl-C";
 
@@ -47,6 +60,8 @@ pub struct Block {
     pub text: String,
     /// What the comments before it say, as pairs of word and text.
     pub notes: Vec<(String, String)>,
+    /// No sentence stands between it and the block before it.
+    pub follows_block: bool,
 }
 
 impl Block {
@@ -69,6 +84,7 @@ impl Block {
 pub fn blocks(page: &str) -> Vec<Block> {
     let mut found = Vec::new();
     let mut notes = Vec::new();
+    let mut follows_block = false;
     let mut lines = page.lines().enumerate();
     while let Some((at, line)) = lines.next() {
         let text = line.trim();
@@ -83,9 +99,11 @@ pub fn blocks(page: &str) -> Vec<Block> {
             let text: String =
                 inner.map(|line| format!("{}\n", line.get(indentation..).unwrap_or_default())).collect();
             let notes = std::mem::take(&mut notes);
-            found.push(Block { line: at + 2, language: language.to_string(), text, notes });
+            found.push(Block { line: at + 2, language: language.to_string(), text, notes, follows_block });
+            follows_block = true;
         } else if !text.is_empty() {
             notes.clear();
+            follows_block = false;
         }
     }
     found
@@ -102,6 +120,8 @@ struct Step {
     code: i32,
     /// It stays open, and is ready when it has printed this.
     until: Option<String>,
+    /// It comes from a comment, so the reader sees neither it nor its output.
+    is_hidden: bool,
 }
 
 /// The steps of a page: each complete command of its shell blocks, and each program.
@@ -115,13 +135,14 @@ fn steps(page: &str) -> Vec<Step> {
             prints: None,
             code: 0,
             until: None,
+            is_hidden: false,
         };
         for (word, text) in &block.notes {
             match word.as_str() {
-                "before" => steps.push(step(block.line, text.clone())),
+                "before" => steps.push(Step { is_hidden: true, ..step(block.line, text.clone()) }),
                 "beside" => {
                     let until = Some(IS_UP.to_string());
-                    steps.push(Step { until, ..step(block.line, text.clone()) });
+                    steps.push(Step { until, is_hidden: true, ..step(block.line, text.clone()) });
                 }
                 _ => {}
             }
@@ -210,7 +231,7 @@ fn is_warning(line: &str) -> bool {
 }
 
 /// Compares the warnings in all that each step has printed with those that its block announces.
-fn check_warnings(page: &str, steps: &[Step], printed: &[String]) -> Result<(), String> {
+fn check_warnings(page: &str, steps: &[Step], printed: &[Printed]) -> Result<(), String> {
     let mut faults = Vec::new();
     for block in blocks(page).into_iter().filter(Block::is_run) {
         let announced: Vec<&str> = block
@@ -222,7 +243,7 @@ fn check_warnings(page: &str, steps: &[Step], printed: &[String]) -> Result<(), 
             .collect();
         let mut missing = announced.clone();
         for (step, printed) in steps.iter().zip(printed).filter(|(step, _)| step.block == block.line) {
-            for line in printed.lines().filter(|line| is_warning(line)) {
+            for line in printed.out.lines().chain(printed.err.lines()).filter(|line| is_warning(line)) {
                 let has = |code: &&str| {
                     line.contains(&format!("[{code}]")) || line.contains(&format!("\"{code}\""))
                 };
@@ -254,8 +275,8 @@ impl Terminal {
     /// Types the commands of a page. Returns the number of commands, or what was not as the page says.
     ///
     /// # Errors
-    /// The first command that did not end or print as promised, with its line and its output. Else all warnings that
-    /// the page does not announce, and those that it announces in vain.
+    /// The first command that did not end or print as promised, with its line and its output. Else all shown
+    /// output that differs, all warnings that the page does not announce, and those that it announces in vain.
     ///
     /// # Panics
     /// If the shell cannot be started.
@@ -285,7 +306,7 @@ impl Terminal {
                 String::from_utf8_lossy(&bytes).into_owned()
             };
             let (out, code) = (read("out"), read("code"));
-            printed.push(format!("{out}\n{}", read("err")));
+            printed.push(Printed { out: out.clone(), err: read("err") });
             let is_ready = notes.path().join(format!("{number}.ready")).exists();
             let fault = match &step.prints {
                 _ if step.until.is_some() && !is_ready => {
@@ -302,8 +323,10 @@ impl Terminal {
             let Step { line, text, .. } = step;
             return Err(format!("line {line}: {text}{fault}{late}\n{out}{}", read("err")));
         }
-        check_warnings(page, &steps, &printed)?;
-        Ok(steps.len())
+        let warnings = check_warnings(page, &steps, &printed);
+        let mut faults = shown::faults(page, &steps, &printed);
+        faults.extend(warnings.err());
+        if faults.is_empty() { Ok(steps.len()) } else { Err(faults.join("\n")) }
     }
 }
 
@@ -392,6 +415,22 @@ mod tests {
         let fault = typed(&format!("{announced}```sh\ntrue\n```\n")).unwrap_err();
         assert!(fault.contains("did not warn with old-input"), "{fault}");
         assert_eq!(typed("```sh\necho 'make: warning: clock skew' >&2\n```\n"), Ok(1));
+    }
+
+    #[test]
+    fn text_after_a_block_is_what_all_its_commands_or_the_last_one_print() {
+        let block =
+            "<!-- before: echo hidden -->\n```sh\necho one\necho note >&2; echo two; echo three\n```\n\n";
+        for shown in ["one\ntwo\nthree", "two\nthree", "one\nnote\n…\nthree", "two\nthree\nnote"] {
+            assert_eq!(typed(&format!("{block}```text\n{shown}\n```\n")), Ok(3), "{shown}");
+        }
+        let other = "```text\none\nfour\n```\n";
+        let fault = typed(&format!("{block}{other}")).unwrap_err();
+        assert!(fault.starts_with("line 8: ") && fault.contains("three"), "{fault}");
+        assert_eq!(typed(&format!("{block}<!-- not checked: it differs -->\n{other}")), Ok(3));
+        assert_eq!(typed(&format!("{block}A file:\n{other}")), Ok(3));
+        assert!(typed(&format!("{block}It prints:\n<!-- output -->\n{other}")).is_err());
+        assert_eq!(typed(&format!("{block}<!-- not run: far away -->\n```sh\nfalse\n```\n{other}")), Ok(3));
     }
 
     #[test]

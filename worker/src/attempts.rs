@@ -24,6 +24,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use protocol::limits::{IDLE_REPORT_MS, PROGRESS_SHOWN, REPORT_MS, RESEND_MS};
+use protocol::placement_hints::PlacementHints;
 use protocol::recodex::CLASS;
 use protocol::{
     AttemptEnd, AttemptRef, Dispatch, ExpectedAttempts, LAB_HEADER, LedgerCheckpoint, Load, LossCause,
@@ -105,6 +106,7 @@ pub struct Worker {
     paused: bool,
     /// Resources that programs need to start and that this node does not have.
     lacks: MissingResources,
+    hints: PlacementHints,
     /// The node is shutting down.
     shutting_down: bool,
     /// Time since the shutdown began.
@@ -469,6 +471,7 @@ impl Worker {
         let mut offer = self.offer.clone();
         offer.draining |= self.accepts_none();
         self.lacks.add_to(&mut offer);
+        self.hints.add_to(&mut offer);
         if !offer.lab_workers.is_empty() {
             let open = offer.headers.entry(LAB_HEADER.to_string()).or_default();
             open.extend(offer.lab_workers.keys().cloned());

@@ -39,9 +39,8 @@ impl NodeRow {
         let cpu = loads.and_then(|node| node.recent_cpu_percent.as_deref()).unwrap_or_default();
         let memory = loads.and_then(|node| node.recent_memory_percent.as_deref()).unwrap_or_default();
         let used = percent(node.memory_used_bytes, node.memory_total_bytes);
-        let load = |percents, now: String| {
-            NodeLoad::new(percents, if node.alive && !node.unconfirmed { now } else { "–".into() })
-        };
+        let load =
+            |percents, now: String| NodeLoad::new(percents, if node.answers() { now } else { "–".into() });
         Self {
             loads: [
                 load(cpu, format!("{} %", node.cpu_percent)),

@@ -13,16 +13,14 @@ pub(super) struct Verdict {
 
 /// How many more voters may fail now.
 pub(crate) fn spare_voters(status: &Status) -> usize {
-    let here = status.nodes.iter().filter(|node| node.voter && node.alive && !node.unconfirmed).count();
+    let here = status.voters_answering();
     if status.quorum { here.saturating_sub(status.voters_alive().1 / 2 + 1) } else { 0 }
 }
 
 impl Verdict {
     pub(super) fn new(status: &Status, losses: &Losses) -> Self {
         let (alive, all) = status.voters_alive();
-        let unconfirmed =
-            status.nodes.iter().filter(|node| node.voter && node.alive && node.unconfirmed).count();
-        let (here, needed) = (alive - unconfirmed, all / 2 + 1);
+        let (here, needed) = (status.voters_answering(), all / 2 + 1);
         let verdict = |kind, title: &str, text: String| Self { kind, title: title.to_string(), text };
         let count = format!("{here} of {all} voters answer");
         if all == 0 {
@@ -39,7 +37,7 @@ impl Verdict {
                 "New jobs wait until then; running ones continue.".to_string(),
             );
         }
-        if status.quorum && unconfirmed > 0 {
+        if status.quorum && here < alive {
             let text = format!("{here} of {all} voters have answered since the leader changed.");
             return verdict("changing", "The new leader waits for answers.", text);
         }

@@ -80,10 +80,11 @@ impl Stats {
         };
         let steps: Vec<StepRow> = series.items.iter().map(row).collect();
         let sum = |count: fn(&SeriesStep) -> u64| series.items.iter().map(count).sum::<u64>();
-        let with_slots = status.nodes.iter().filter(|node| node.alive && node.slots > 0);
-        // A leader leaves jobs to the others, so that with its slots a full cluster would seem to have room.
-        let is_alone = with_slots.clone().count() == 1;
-        let working = with_slots.filter(|node| is_alone || node.role != "leader" || node.running > 0);
+        // The same nodes as in "If it fails now" on the page of the cluster.
+        let working = status
+            .nodes
+            .iter()
+            .filter(|node| node.alive && !node.unconfirmed && !node.draining && node.slots > 0);
         let slots = working.clone().map(|node| u64::from(node.slots)).sum();
         let count = |states| jobs.count(states).unwrap_or_default();
         let first = series.items.first().map(|step| step.at.as_str());

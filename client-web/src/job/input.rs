@@ -18,12 +18,14 @@ const SHOWN: [&str; 9] = [
     "after",
 ];
 /// Fields that are part of the input, with their words. All others are details.
-const INPUTS: [(&str, &str); 8] = [
+const INPUTS: [(&str, &str); 10] = [
     ("args", "Arguments"),
     ("env", "Environment"),
     ("stdin", "Standard input"),
     ("stdin_base64", "Standard input (base64)"),
     ("workdir", "Runs in"),
+    ("nodes", "Only on nodes"),
+    ("exclude_nodes", "Not on nodes"),
     ("requires", "Requires"),
     ("input_from", "Files from"),
     ("outputs", "Result files"),

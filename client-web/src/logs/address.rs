@@ -17,6 +17,8 @@ pub(super) const TIMES: [(&str, &str); 6] = [
 const NEAR_LINES: usize = 5;
 const MORE_LINES: usize = 10;
 const MOST_LINES: usize = 55;
+/// Most lines that are skipped. With those of the page, one answer of the API has them.
+const MOST_SKIPPED: usize = 9_000;
 
 /// The query of the address.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -38,6 +40,8 @@ pub(crate) struct LogAddress {
     around: String,
     /// How many these are on each side.
     near: String,
+    /// Without a log store, on an older page: how many lines of its newest millisecond the pages before have shown.
+    skip: String,
 }
 
 impl LogAddress {
@@ -47,6 +51,18 @@ impl LogAddress {
 
     pub(super) fn near(&self) -> usize {
         self.near.parse().unwrap_or(NEAR_LINES).min(MOST_LINES)
+    }
+
+    pub(super) fn skip(&self) -> usize {
+        self.skip.parse().unwrap_or(0).min(MOST_SKIPPED)
+    }
+
+    /// The address of the lines up to this time, without the newest `skip`.
+    pub(super) fn up_to(&self, time: &str, skip: usize, now_ms: u64) -> Option<String> {
+        let (from, _) = self.range(now_ms);
+        let to = time_text(text::parse_time(time)? + 1);
+        let changes = [("time", ""), ("from", &from), ("to", &to), ("skip", &skip.to_string())];
+        (skip <= MOST_SKIPPED).then(|| self.with(&changes))
     }
 
     /// Whether the page begins with the newest lines, so that new ones belong on it.
@@ -126,8 +142,9 @@ impl LogAddress {
         self.context(self.around().unwrap_or(0), Some(0))
     }
 
-    pub(super) fn download(&self) -> String {
-        format!("/api/v1/logs?{}&limit=10000", self.api_query(logdb::record::now_ms()))
+    pub(super) fn download(&self, is_of_nodes: bool) -> String {
+        let route = if is_of_nodes { "/api/v1/logs/recent" } else { "/api/v1/logs" };
+        format!("{route}?{}&limit=10000", self.api_query(logdb::record::now_ms()))
     }
 }
 

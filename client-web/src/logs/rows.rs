@@ -6,7 +6,7 @@ use std::ops::Range;
 use api_types::{LogGap, LogLine, Logs};
 
 use super::address::LogAddress;
-use crate::limits::LOG_ROWS_BYTES;
+use crate::limits::{LOG_PAGE_LINES, LOG_ROWS_BYTES};
 use crate::text;
 
 /// Bytes of markup around the text of a line.
@@ -83,6 +83,20 @@ impl LogRows {
         }
         rows.extend(gaps.filter(|_| !is_cut).map(LogRow::Gap));
         Self { rows, found: count, older: older.map(|n| address.with(&[("before", &n.to_string())])) }
+    }
+
+    /// The same for lines from the nodes. They have no common numbers, so the next page begins at a time.
+    pub(super) fn of_nodes(lines: Vec<LogLine>, address: &LogAddress, now_ms: u64) -> Self {
+        let skip = address.skip().min(lines.len());
+        let found = Logs { items: lines[skip..].to_vec(), ..Logs::default() };
+        let mut rows = Self::new(found, Vec::new(), address);
+        let (shown, rest) = lines.split_at(skip + rows.found);
+        let has_older = !rest.is_empty() || rows.found == LOG_PAGE_LINES;
+        if let Some(oldest) = shown.last().filter(|_| has_older) {
+            let at_that_time = shown.iter().filter(|line| line.time == oldest.time).count();
+            rows.older = address.up_to(&oldest.time, at_that_time, now_ms);
+        }
+        rows
     }
 }
 
@@ -167,6 +181,17 @@ mod tests {
             LogRow::ContextEnd => "end".to_string(),
         };
         rows.rows.iter().map(tell).collect()
+    }
+
+    #[test]
+    fn pages_of_lines_from_the_nodes_go_on_within_a_millisecond() {
+        let line = |seq| LogLine { seq, time: "2026-01-01T00:00:00.000Z".into(), ..LogLine::default() };
+        let first = LogRows::of_nodes((0..100).map(line).collect(), &LogAddress::default(), 0);
+        assert_eq!(first.older.as_deref(), Some("/logs?to=2026-01-01T00%3A00%3A00.001Z&skip=100"));
+        let address: LogAddress = serde_json::from_value(json!({"skip": "100"})).unwrap();
+        let second = LogRows::of_nodes((0..130).map(line).collect(), &address, 0);
+        assert!(matches!(&second.rows[0], LogRow::Line(row) if row.line.seq == 100));
+        assert_eq!((second.found, second.older), (30, None));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use api_types::{ProblemKind, Schedule};
+use api_types::{BASH_FIRST_LINE, BASH_OPTIONS, ProblemKind, Schedule};
 use axum::http::StatusCode;
 use http_service::sentence;
 use protocol::item::{PathPart, VARIABLE};
@@ -263,11 +263,16 @@ pub(super) fn steps(schedule: &Schedule) -> Vec<[String; 3]> {
     let steps = schedule.pipeline.iter().filter_map(|pipeline| pipeline.get("steps")?.as_array()).flatten();
     let row = |step: &Map<String, Value>| {
         let field = |name: &str| match step.get(name)? {
-            Value::Array(items) => Some(items.iter().map(plain).collect::<Vec<_>>().join(", ")),
+            Value::Array(items) => {
+                let names = items.iter().map(|item| plain(item.get("file").unwrap_or(item)));
+                Some(names.collect::<Vec<_>>().join(", "))
+            }
             value => value.as_str().map(String::from),
         };
         let command =
             typed_command(step).or_else(|| field("payload")).or_else(|| field("class")).unwrap_or_default();
+        let command =
+            command.trim_start_matches(BASH_FIRST_LINE).trim_start_matches(BASH_OPTIONS).to_string();
         let waits = ["each", "needs", "after"].into_iter().filter_map(|name| {
             field(name).filter(|steps| !steps.is_empty()).map(|steps| format!("{name} {steps}"))
         });

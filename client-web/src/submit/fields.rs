@@ -38,6 +38,8 @@ pub(crate) struct JobForm {
     pub(crate) requires: String,
     /// Id of the job that is edited. Its other fields stay.
     pub(crate) copy: String,
+    /// The example of the course, which "Send payload" submits in place of all other fields.
+    pub(crate) example: Option<String>,
     /// The button that was pressed.
     pub(crate) act: String,
 }

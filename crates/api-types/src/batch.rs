@@ -17,7 +17,7 @@ objects! {
         pub total: u32,
         /// The share of them that has ended, from 0 to 1.
         pub progress: f64,
-        /// The same jobs by state.
+        /// The same jobs by state. A retried job counts as its newest run.
         pub counts: BTreeMap<String, u32>,
         #[serde(rename = "final")]
         pub final_job: Option<FinalJob>,

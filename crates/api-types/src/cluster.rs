@@ -32,7 +32,7 @@ objects! {
         /// Number of voters that must have been in sync once before the first job is accepted. Absent after that.
         #[serde(skip_serializing_if = "is_default")]
         pub expected_voters: Option<usize>,
-        /// Why new jobs are refused although there is a leader.
+        /// Why new jobs are refused although there is a leader: a lack of disk space or memory.
         #[serde(skip_serializing_if = "is_default")]
         pub refuses_jobs: Option<String>,
         pub voters: usize,
@@ -42,14 +42,14 @@ objects! {
         pub intended_replicas: Option<usize>,
         /// How many voters may fail.
         pub losses_survived: usize,
-        /// What may be used. Rises when all nodes are updated.
+        /// Rises by one when all nodes run the next version. It is 4 once all run 0.5.0.
         pub level: u16,
-        /// The nodes that keep the level from rising although others are updated.
+        /// The nodes that still run an older version than others. New features wait for them.
         #[serde(skip_serializing_if = "is_default")]
         pub outdated: Vec<String>,
         pub stopped: bool,
         pub rev: String,
-        /// The last leaders, newest first.
+        /// The last 20 leaders, newest first.
         pub leaders: Vec<Leader>,
         pub nodes: Vec<Node>,
         /// Number of jobs by state.
@@ -84,6 +84,12 @@ objects! {
         #[serde(skip_serializing_if = "is_default")]
         pub starts: Option<u64>,
         pub url: String,
+        /// The host name of its machine. Absent until all nodes run 0.5.0.
+        #[serde(skip_serializing_if = "is_default")]
+        pub host: Option<String>,
+        /// A text that only the nodes of one machine have in common. Absent until all nodes run 0.5.0.
+        #[serde(skip_serializing_if = "is_default")]
+        pub machine: Option<String>,
         /// `leader` or `worker`.
         pub role: String,
         pub voter: bool,
@@ -92,6 +98,7 @@ objects! {
         /// Whether it only runs jobs: it is never a replica, and is removed when it leaves or is lost. Absent if not.
         #[serde(skip_serializing_if = "is_default")]
         pub ephemeral: bool,
+        /// Whether it answers the leader or, without a leader, the node that is asked.
         pub alive: bool,
         /// When a silent node was last known to be alive. Absent if that was before the asked node started.
         #[serde(skip_serializing_if = "is_default")]
@@ -109,6 +116,8 @@ objects! {
         pub cpu_percent: u32,
         pub memory_used_bytes: u64,
         pub memory_total_bytes: u64,
+        /// Of the file system of its data folder, as last reported to a leader. So are the other two figures
+        /// of the disk.
         pub disk_free_bytes: u64,
         pub disk_total_bytes: u64,
         pub disk_nearly_full: bool,
@@ -138,8 +147,16 @@ objects! {
         #[serde(skip_serializing_if = "is_default")]
         pub recent_memory_percent: Option<Vec<u32>>,
         /// True if it is `alive` only because a new leader assumes so, and has not answered that leader yet.
+        /// This lasts 3 s at most.
         #[serde(skip_serializing_if = "is_default")]
         pub unconfirmed: bool,
+        /// Whether a user drains it and it has no jobs left. Nodes before 0.5.0 do not send it.
+        #[serde(skip_serializing_if = "is_default")]
+        pub drained: Option<bool>,
+        /// Settings that must be equal on all nodes, and in which it differs from the leader; for `limits` see `other_limits` of the
+        /// status. Absent for an ephemeral node, until both have reported theirs, and until all nodes run 0.5.0.
+        #[serde(skip_serializing_if = "is_default")]
+        pub other_settings: Option<Vec<String>>,
     }
 
     /// What the loss of each node would mean now.
@@ -223,7 +240,21 @@ pub fn is_electing(leaderless_ms: u64, (alive, all): (usize, usize)) -> bool {
     (1..ELECTION_MS).contains(&leaderless_ms) && alive > all / 2
 }
 
+impl Node {
+    /// Returns true if it is known to be alive, and not only assumed to be.
+    #[must_use]
+    pub fn answers(&self) -> bool {
+        self.alive && !self.unconfirmed
+    }
+}
+
 impl Status {
+    /// How many voters are known to be alive.
+    #[must_use]
+    pub fn voters_answering(&self) -> usize {
+        self.nodes.iter().filter(|node| node.voter && node.answers()).count()
+    }
+
     /// How many voters are alive, and how many there are.
     #[must_use]
     pub fn voters_alive(&self) -> (usize, usize) {

@@ -126,7 +126,7 @@ objects! {
     /// A job or batch that must end before another job starts.
     pub struct Parent {
         pub job: String,
-        /// How it must end: `succeeded`, `failed` or `ended`.
+        /// How it must end: `succeeded`, `failed`, `unsuccessful` or `ended`.
         pub on: String,
         /// How it ended, if it has.
         pub ended: Option<String>,
@@ -145,6 +145,8 @@ objects! {
         pub node: String,
         /// The term of the leader that sent it. With `number`, its fencing token.
         pub term: u64,
+        /// `running`, `succeeded`, `failed`, `lost`, `cancelled`, or `superseded` if another attempt ended
+        /// the job first.
         pub state: String,
         pub reason: Option<String>,
         pub exit_code: Option<i32>,
@@ -153,9 +155,13 @@ objects! {
         pub finished_at: Option<String>,
         pub cpu_ms: Option<u64>,
         pub memory_peak_bytes: Option<u64>,
-        /// Why it was placed on this node.
+        /// Why it was placed on this node. The codes: `only` (no other could take it then), `least-loaded`,
+        /// `fullest` (large jobs were waiting, and it had the fewest free cores), `has-inputs` (it had the
+        /// large input files), `most-time` (it had the most time left), `ahead` (a slot would be free there
+        /// soonest), `turn` (the policy `multi`).
         pub why: Option<Reason>,
-        /// Why its result was refused.
+        /// Why its result was not used. The codes: `late-failure` (it failed after it had been given up),
+        /// `job-ended`, `job-cancelled`.
         pub refused: Option<Reason>,
     }
 
@@ -179,7 +185,7 @@ objects! {
         pub truncated: bool,
         pub exit_code: Option<i32>,
         pub error: Option<String>,
-        /// The end of what a failed program wrote to standard error.
+        /// The last 4 KiB that a failed program wrote to standard error; in lists 512 bytes.
         #[serde(skip_serializing_if = "is_default")]
         pub stderr_tail: Option<String>,
         /// Not in lists.
@@ -188,6 +194,9 @@ objects! {
         /// Files that the program left in its folder, and that were deleted with it.
         #[serde(skip_serializing_if = "is_default")]
         pub left_behind: Vec<String>,
+        /// Whether the result has anything from standard error. Not in lists, and not for a job that ended without a result.
+        #[serde(skip_serializing_if = "is_default")]
+        pub has_stderr: Option<bool>,
     }
 
     /// A file of a result. Its content is at `/api/v1/jobs/{id}/files/{name}`.

@@ -21,6 +21,7 @@ macro_rules! objects {
 
 mod batch;
 mod cluster;
+mod command;
 pub mod csv;
 mod disk;
 mod error_codes;
@@ -45,7 +46,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 
 pub use batch::*;
+pub use chunk;
 pub use cluster::*;
+pub use command::*;
 pub use disk::*;
 pub use error_codes::ErrorCode;
 pub use failures::*;

@@ -18,6 +18,12 @@ objects! {
         pub lost: Vec<LogGap>,
         #[serde(skip_serializing_if = "is_default")]
         pub bars: Vec<LogBar>,
+        /// Nodes that did not answer, so that lines of theirs are missing.
+        #[serde(skip_serializing_if = "is_default")]
+        pub unanswered: Vec<String>,
+        /// Without a log store: the parameter `cursor` of the lines that come later.
+        #[serde(skip_serializing_if = "is_default")]
+        pub cursor: Option<String>,
     }
 
     /// One line of a log.

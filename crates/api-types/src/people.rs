@@ -1,5 +1,7 @@
 //! People, their secrets, and invitations.
 
+use crate::{Warning, is_default};
+
 objects! {
     /// Somebody who was added to the cluster. The names in token files are not among them.
     pub struct Person {
@@ -15,11 +17,16 @@ objects! {
         pub name: String,
         pub submitter: String,
         pub set_at: String,
+        /// The key of the node that answers does not decrypt it.
+        #[serde(skip_serializing_if = "is_default")]
+        pub unusable: bool,
     }
 
     /// Secrets by submitter and name.
     pub struct Secrets {
         pub items: Vec<Secret>,
+        #[serde(skip_serializing_if = "is_default")]
+        pub warnings: Vec<Warning>,
     }
 
     /// A new value of a secret.

@@ -58,11 +58,11 @@ parameters! {
     CAUSE "cause" Text, "Jobs that failed with the cause that has this key"
     RETRIED "retried" Flag, "Jobs that have been retried, or that have not"
     ENDED_FROM "ended_from" Text, "Jobs that ended at this time or later: RFC 3339, or counted back from now, such as `-24h`"
-    ID "id" Text, "Jobs with one of these ids, separated by commas. Can be repeated"
-    NUMBER "number" Text, "The same for their numbers"
+    ID "id" Text, "Jobs with one of these ids, up to 500, separated by commas. Can be repeated"
+    NUMBER "number" Text, "Jobs with one of these numbers, up to 500, separated by commas"
     ON_NODE "node" Text, "Jobs whose last attempt is or was on the node with this name"
     HELD "held" Flag, "Jobs that are held, or that are not"
-    FIND "search" Text, "Jobs with this text where `q` looks, in their command, or in what they printed when they failed. Can be repeated"
+    FIND "search" Text, "Jobs with this text where `q` looks, in the first 1 KiB of their payload, in their arguments, or in what they printed when they failed. Can be repeated"
     UNCHANGED "unchanged_since" Text, "Jobs that have not changed after this `rev`"
     AS_OF "as_of" Number(0, u64::MAX), "Jobs that had ended when the answer with this `as_of` was made"
     RANGE "range" Text, "How far back from now, from `1m` to `7d`; `1h` if it is not given"
@@ -75,20 +75,20 @@ parameters! {
     FROM "from" Text, "From this time on: RFC 3339, or counted back from now, such as `-15m`"
     TO "to" Text, "Before this time"
     LIMIT "limit" Number(1, PAGE_JOBS as u64), "Items on the page; 50 if it is not given"
-    BULK_LIMIT "limit" Number(1, BULK_JOBS), "Most jobs to change"
-    SCHEDULE_LIMIT "limit" Number(1, PAGE_SCHEDULES), "Schedules on the page"
-    JOB_LINES "limit" Number(1, JOB_LOG_LINES), "Most lines"
+    BULK_LIMIT "limit" Number(1, BULK_JOBS), "Most jobs to change; 10,000 if it is not given"
+    SCHEDULE_LIMIT "limit" Number(1, PAGE_SCHEDULES), "Schedules on the page; 100 if it is not given"
+    JOB_LINES "limit" Number(1, JOB_LOG_LINES), "Most lines; 1,000 if it is not given"
     AFTER "after" Text, "The `next` of the answer before"
     BATCH_STATE "state" Text, "Batches in this state: `running`, `succeeded`, `failed` or `cancelled`"
-    PARTS "parts" Number(1, BATCH_PARTS), "Most parts"
+    PARTS "parts" Number(1, BATCH_PARTS), "Most parts; 1,000 if it is not given"
     SKIP_STEPS "skip" Number(0, u32::MAX as u64), "Steps to leave out"
     RESULTS "results" Flag, "List `steps` also without dependencies, each with its last line and its pictures"
     OF_STEP "step" Text, "List only the jobs of this step of a pipeline"
-    STREAM "stream" Text, "`stdout` or `stderr`"
+    STREAM "stream" Text, "`stdout` or `stderr`; `stdout` if it is not given"
     ATTEMPT "attempt" Number(1, u32::MAX as u64), "Number of an attempt; the last one if it is not given"
-    FOLLOW "follow" Flag, "Go on with what comes later"
-    SKIP "from" Number(0, u64::MAX), "With `follow` or `whole`: bytes to skip"
-    TAIL "tail" Number(1, u64::MAX), "Only so many bytes of the end"
+    FOLLOW "follow" Flag, "Keep the answer open, and send what is written later"
+    SKIP "from" Number(0, u64::MAX), "With `follow` or `whole`: bytes to skip of the first attempt that is sent"
+    TAIL "tail" Number(1, u64::MAX), "Without `follow`: only so many bytes of the end"
     WHOLE "whole" Flag, "After the end: all that the attempt printed, from its node"
     INDEX "index" Number(1, u64::MAX), "Index of the log; the last applied one if it is not given"
     KINDS "kinds" Text, "Of `job`, `node`, `leader` (the default), `progress` and `beat`, separated by commas"
@@ -101,14 +101,17 @@ parameters! {
     BEFORE_LINE "before" Number(0, u64::MAX), "Lines that are older than the one with this number"
     AFTER_LINE "after" Number(0, u64::MAX), "Lines that came after the one with this number"
     AROUND "around" Number(0, u64::MAX), "The line with this number and its neighbours"
-    BARS "bars" Number(1, 500), "Count the matching lines in so many parts of the time"
+    CURSOR "cursor" Text, "Lines that came after the answer with this `cursor`"
+    BARS "bars" Number(1, 500), "Count the matching lines in so many equal periods. This is slower, so use a second request with `limit=1`"
     FORMAT "format" Text, "`text` or `jsonl`"
     ORDER "order" Text, "`time` sorts the lines by their time"
     INCARNATION "incarnation" Text, "Lines of this run of the process"
     SOURCE "source" Text, "`cluster`: what has happened to jobs and members"
     BEFORE "before" Text, "Jobs that finished before this time: RFC 3339, or counted back from now, such as `-7d`"
     DRY_RUN "dry_run" Flag, "Only say what would be deleted"
-    PARTIAL "partial" Flag, "Answer although the node lacks some finished jobs"
+    CHECK_SCHEDULE "dry_run" Flag, "Check the schedule and answer with its warnings, but store nothing"
+    CHECK_STEPS "dry_run" Flag, "Only check the steps, also against the limits of their submitter. Stored files need not be there"
+    PARTIAL "partial" Flag, "Answer although the node lacks some finished jobs or stored files"
     VERBOSE "verbose" Flag, "List the checks"
     BYTES "bytes" Number(0, u64::MAX), "Refuse as an upload of this size would be refused"
     BY_JOB "by_job" Flag, "A folder for each job. Without it, only if jobs have different files of one name"
@@ -125,7 +128,7 @@ parameters! {
     CPU "cpu" Text, "Cores to reserve"
     MEMORY "memory" Text, "Bytes to reserve, such as `512MiB`"
     TIMEOUT "timeout" Text, "Time limit of one attempt"
-    PRIORITY "priority" Number(0, 9), "9 first"
+    PRIORITY "priority" Number(0, 9), "Priority, 9 first"
     MAX_ATTEMPTS "max_attempts" Number(1, 1_000), "Attempts that may fail; 1 if it is not given"
     AT_MOST_ONCE "at_most_once" Flag, "No second attempt, even if the worker is lost"
     IF_UNSATISFIABLE "if_unsatisfiable" Text, "`wait` or `fail` if no present node could run the job; `fail` if it is not given"
@@ -145,8 +148,10 @@ pub struct Route {
 
 /// Defines the operations. A row: name, method, path, summary, parameters, the body if there is one, and after the arrow the statuses
 /// of success, the answer, and the errors beside those that any request can get. `crates/api` has a handler for each.
+/// The comment of a row is its description in `openapi.json`.
 macro_rules! operations {
     ($(
+        $(#[doc = $note:literal])*
         $name:ident: $method:ident $path:literal $summary:literal
         [$($parameter:ident),*] $($body:ty)? => $($status:literal)+ $(: $answer:ty)? $(, or [$($problem:ident),*])?;
     )*) => {
@@ -169,40 +174,73 @@ macro_rules! operations {
             use crate::tests::media::*;
             use crate::*;
             $(description.operation(Operation::$name, &[$($status),+], &[$($(ProblemKind::$problem),*)?])
-                $(.takes::<$body>())? $(.answers::<$answer>())?;)*
+                .explained(&[$($note),*]) $(.takes::<$body>())? $(.answers::<$answer>())?;)*
         }
     };
 }
 
 operations! {
+    /// With `Content-Type: application/json`, the body has the fields of a job. Otherwise the body is the
+    /// payload, and `class` names the class. The answer comes once a majority of the voters has the job on
+    /// disk. `Prefer: wait=10` is another form of `wait`, and `Prefer: return=minimal` leaves out the body of
+    /// the answer.
     SubmitJob: POST "/api/v1/jobs" "Submit a job"
         [RAW_CLASS, WAIT] JobFields => 201 200: Job;
+    /// A job must match all filters; `from` and `to` mean the time at which it was accepted. Searches for
+    /// text ignore case. A node searches for about half a second, so even a short or empty page can have a
+    /// `next`.
     ListJobs: GET "/api/v1/jobs" "List jobs, newest first"
         [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, NUMBER, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, LIMIT, AFTER] => 200: Page<Job>;
+    /// Each group lists the `limit` jobs that changed last. For the next page of a group, name its states in
+    /// `state` and pass its `next` as `after`.
     SummarizeJobs: GET "/api/v1/jobs/summary" "Count the jobs of a filter by state, and list those that changed last"
         [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, NUMBER, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, LIMIT, AFTER] => 200: JobSummary;
+    /// The body can also be a list of jobs, or one job in each line (`application/x-ndjson`). Errors name a
+    /// job by its index from 0: `[17].timeout`.
     SubmitBatch: POST "/api/v1/jobs/batch" "Submit several jobs, all or none"
         [NAME] BatchFields => 201 200: AcceptedBatch;
+    /// Placeholders are replaced in `args`, `env`, `labels`, `outputs` and `needs` of a step. The payload is
+    /// never changed: it reads the variable `EACH`, or for parts of the path `EACH_PATH` (`{.}`), `EACH_NAME`
+    /// (`{/}`), `EACH_FOLDER` (`{//}`) and `EACH_STEM` (`{/.}`).
     RunPipeline: POST "/api/v1/pipelines" "Run a pipeline as a batch"
-        [] PipelineFields => 201 200: AcceptedBatch;
+        [CHECK_STEPS] PipelineFields => 201 200: AcceptedBatch;
     WaitForJobs: POST "/api/v1/jobs/wait" "Wait until one of many jobs has ended"
         [WAIT] JobIds => 200: EndedJobs;
+    /// The answer streams standard output. If the job does not succeed, it ends with a line such as `::exit 3
+    /// job ID`, and the transfer is cut. The job continues without its client: `Location` names it, and a
+    /// repetition with the same `Idempotency-Key` sends its output from the start.
     RunJob: PUT "/run/{class}" "Run the body as a job and send its output; the transfer is cut unless it succeeds"
         [ARG, ENV, JOB_NAME, NEW_LABEL, WORKDIR, REQUIRE, RESOURCE, CPU, MEMORY, TIMEOUT, PRIORITY, MAX_ATTEMPTS, AT_MOST_ONCE, IF_UNSATISFIABLE] Bytes => 200: Bytes;
+    /// Needs at least one filter. Acts on the newest matching jobs for about 8 s; while `next` is not null,
+    /// call again with `after`. Each job runs again once, however many calls match it. With the same
+    /// `Idempotency-Key`, the answer has the jobs that the first call made.
     RetryJobs: POST "/api/v1/jobs/retry" "Run the failed and cancelled jobs again that match a filter"
         [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, NUMBER, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, BULK_LIMIT, AFTER] RetryChanges => 200: ChangedJobs;
+    /// Needs at least one filter. Acts on the newest matching jobs for about 8 s; while `next` is not null,
+    /// call again with `after`.
     CancelJobs: POST "/api/v1/jobs/cancel" "Cancel the jobs that match a filter"
         [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, NUMBER, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, BULK_LIMIT, AFTER] => 200: ChangedJobs;
+    /// Needs at least one filter. Acts on the newest matching jobs for about 8 s; while `next` is not null,
+    /// call again with `after`. Dependent jobs follow, last in `ids`.
     ResubmitJobs: POST "/api/v1/jobs/resubmit" "Run the failed and cancelled jobs that match a filter again, with changes"
         [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, NUMBER, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, BULK_LIMIT, AFTER, DEPENDENTS] ChangedFields => 200: ChangedJobs;
+    /// Needs at least one filter. Acts on the newest matching jobs for about 8 s; while `next` is not null,
+    /// call again with `after`.
     HoldJobs: POST "/api/v1/jobs/hold" "Hold the waiting jobs that match a filter"
         [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, NUMBER, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, BULK_LIMIT, AFTER] => 200: ChangedJobs;
+    /// Needs at least one filter. Acts on the newest matching jobs for about 8 s; while `next` is not null,
+    /// call again with `after`.
     ReleaseJobs: POST "/api/v1/jobs/release" "Release the held jobs that match a filter"
         [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, NUMBER, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, BULK_LIMIT, AFTER] => 200: ChangedJobs;
+    /// Needs at least one filter. Acts on the newest matching jobs for about 8 s; while `next` is not null,
+    /// call again with `after`.
     SetPriorities: POST "/api/v1/jobs/priority" "Change the priority of the waiting jobs that match a filter"
         [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, NUMBER, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, BULK_LIMIT, AFTER] PriorityFields => 200: ChangedJobs;
     GetJob: GET "/api/v1/jobs/{id}" "Read a job, or wait for its end"
         [STALE, WAIT] => 200: Job, or [Forgotten];
+    /// The recorded output, or what the job has printed so far. The output of an attempt that did not decide
+    /// the job, and that of `whole`, comes from its node: 404 if the node no longer has it, 503 if the node
+    /// does not answer.
     GetOutput: GET "/api/v1/jobs/{id}/output" "Read what a job has printed"
         [STREAM, ATTEMPT, STALE, FOLLOW, SKIP, TAIL, WHOLE] => 200: Bytes, or [Forgotten];
     GetStreams: GET "/api/v1/jobs/{id}/streams" "Read standard output and standard error in the order in which they were printed"
@@ -213,8 +251,10 @@ operations! {
         [STALE] => 200: Bytes, or [Forgotten];
     GetFields: GET "/api/v1/jobs/{id}/fields" "Read a job as it was submitted, ready to be sent again"
         [STALE] => 200: JobFields, or [Forgotten];
+    /// Searches the newest 20,000 jobs.
     ListRetries: GET "/api/v1/jobs/{id}/retries" "List the jobs that repeat a job"
         [STALE] => 200: Retries, or [Forgotten];
+    /// Takes `Range`. A folder is sent as a tar archive.
     GetFile: GET "/api/v1/jobs/{id}/files/{*name}" "Read a file of the result, or one that came with the job"
         [STALE] => 200 206: Bytes, or [Forgotten, OutOfRange, Copying];
     GetResultFiles: GET "/api/v1/jobs/{id}/files.tar" "Read all files of the result as a tar archive" [STALE] => 200: Bytes, or [Forgotten];
@@ -227,18 +267,29 @@ operations! {
         [] => 200: Job, or [Ended, Forgotten];
     RetryJob: POST "/api/v1/jobs/{id}/retry" "Run a failed or cancelled job again, as a new job"
         [WAIT] RetryChanges => 201 200: Job, or [Ended, Forgotten];
+    /// A copy has no `retry_of` and no batch.
     ResubmitJob: POST "/api/v1/jobs/{id}/resubmit" "Run a failed or cancelled job again, with changes"
         [WAIT, DEPENDENTS, COPY] ChangedFields => 201 200: Job, or [Ended, Forgotten];
     HoldJob: POST "/api/v1/jobs/{id}/hold" "Keep a waiting job from starting"
         [] => 200: Job, or [Ended, Running, Forgotten];
+    /// Also succeeds if the job was not held.
     ReleaseJob: POST "/api/v1/jobs/{id}/release" "Let a held job start"
         [] => 200: Job, or [Ended, Forgotten];
+    /// The job in the answer may still be stopping. A job with `at_most_once` gets 422.
     RequeueJob: POST "/api/v1/jobs/{id}/requeue" "Stop the running attempt, and queue the job again"
         [] => 200: Job, or [Ended, Forgotten];
     SetPriority: POST "/api/v1/jobs/{id}/priority" "Change the priority of a waiting job"
         [] PriorityFields => 200: Job, or [Ended, Running, Forgotten];
+    /// `limit` counts groups. Retried jobs are left out unless `retried` is true. To retry one group, pass
+    /// its `key` as `cause`, with `retried=false` and this answer's `as_of`, to `POST /api/v1/jobs/retry`.
+    ///
+    /// Causes share a key if they differ only in numbers, ids, times, paths, file names, quoted data or the
+    /// job's arguments. Do not store keys: they may change with the version.
     ListFailures: GET "/api/v1/failures" "Group the failed jobs that have not been retried by their cause"
         [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, NUMBER, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, LIMIT] => 200: Failures;
+    /// At most 90 steps of 1 minute to 2 hours. The numbers come from the records of the jobs, so they are
+    /// equal on all nodes and survive restarts. A job waits from its submission or start time to its first
+    /// attempt, also while it is blocked or held, and again after a lost attempt.
     GetSeries: GET "/api/v1/series" "Read throughput, queue, waiting time and slots in use over time"
         [RANGE] => 200: Series;
     GetUsage: GET "/api/v1/usage" "Read what each submitter has used"
@@ -251,12 +302,16 @@ operations! {
         [PARTS, SKIP_STEPS, RESULTS, OF_STEP, STALE] => 200: BatchSummary, or [Forgotten];
     GetBatchFiles: GET "/api/v1/batches/{id}/files.tar" "Read the result files of the jobs that have succeeded as a tar archive" [BY_JOB]
         => 200: Bytes, or [Forgotten];
+    /// The table of `understudy output --csv`. More than 1,000 different labels get 413.
     GetBatchTable: GET "/api/v1/batches/{id}/results.csv" "Read parameters, output and state of each job as CSV" []
         => 200: Bytes, or [Forgotten, TooLarge];
+    /// Gets 409 `ended` if the batch had ended, unless it was cancelled.
     CancelBatch: POST "/api/v1/batches/{id}/cancel" "Cancel the jobs of a batch that have not ended"
         [] => 200: Batch, or [Ended, Forgotten];
+    /// Gets 409 `batch-open` while jobs are open, and 409 `ended` if all have succeeded.
     RetryBatch: POST "/api/v1/batches/{id}/retry" "Run the failed and cancelled jobs of a batch again"
         [FINAL] RetryChanges => 201 200: AcceptedBatch, or [Ended, BatchOpen, Forgotten];
+    /// The final job gets the changes only if no other job runs again.
     ResubmitBatch: POST "/api/v1/batches/{id}/resubmit" "Run the failed and cancelled jobs of a batch again, with changes"
         [FINAL] ChangedFields => 201 200: AcceptedBatch, or [Ended, BatchOpen, Forgotten];
     CreateSchedule: POST "/api/v1/schedules" "Make a schedule"
@@ -266,9 +321,11 @@ operations! {
     GetSchedule: GET "/api/v1/schedules/{name}" "Read a schedule"
         [] => 200: Schedule;
     PutSchedule: PUT "/api/v1/schedules/{name}" "Make or change a schedule; also takes one as it was read"
-        [] ScheduleFields => 200 201: Schedule;
+        [CHECK_SCHEDULE] ScheduleFields => 200 201: Schedule;
     RemoveSchedule: DELETE "/api/v1/schedules/{name}" "Remove a schedule; its jobs stay"
         [] => 200: RemovedSchedule;
+    /// Works during a pause too. For a pipeline, the answer is a job of the first step, whose `batch` names
+    /// the run, and `wait` is refused.
     RunSchedule: POST "/api/v1/schedules/{name}/run" "Make the job of a schedule now"
         [WAIT] => 201 200: Job;
     PauseSchedule: POST "/api/v1/schedules/{name}/pause" "Pause a schedule"
@@ -279,10 +336,15 @@ operations! {
         [ONLY, SCHEDULE_LIMIT, AFTER] => 200: ScheduleRunsPage;
     PreviewSchedule: GET "/api/v1/schedule-preview" "Say what a cron expression means, and list its next times"
         [CRON, TIMEZONE, TIMES] => 200: SchedulePreview;
+    /// Answers once enough nodes have the file on disk. A lack of disk space is refused before the body is
+    /// read.
     PostFile: POST "/api/v1/files" "Store a file of any size" [] Bytes => 201: StoredFile, or [Copying, NoRoom];
     PutFile: PUT "/api/v1/files" "Store a file of any size, as `curl -T` sends it" [] Bytes => 201: StoredFile, or [Copying, NoRoom];
+    /// `{sum}` is in hexadecimal, with or without `sha256:`. Answers 200 if the file is known, and 422 if the
+    /// checksum differs.
     UploadFile: PUT "/api/v1/files/{sum}" "Store a file with this SHA-256; with `Content-Range`, go on where a transfer was cut" [] Bytes
         => 201 200: StoredFile, or [UploadConflict, Copying, NoRoom];
+    /// Takes `Range`.
     GetStoredFile: GET "/api/v1/files/{sum}" "Read a stored file. If there is none, `Upload-Offset` says how much of it has arrived" [OF_RESULT]
         => 200 206: Bytes, or [OutOfRange, Copying];
     GetFileRoom: GET "/api/v1/file-room" "Ask how large an upload through this node may be" [BYTES]
@@ -303,6 +365,7 @@ operations! {
         [] => 200: Person;
     CreateInvitation: POST "/api/v1/invitations" "Invite machines or a person"
         [] InvitationFields => 201: Invitation;
+    /// Only for the role `admin`.
     ListInvitations: GET "/api/v1/invitations" "List the open invitations"
         [] => 200: Invitations;
     WithdrawInvitation: DELETE "/api/v1/invitations/{name}" "Withdraw the invitation with this id"
@@ -311,6 +374,7 @@ operations! {
         [] => 200: Status;
     ListNodes: GET "/api/v1/nodes" "List the nodes"
         [] => 200: Nodes;
+    /// Examines the running jobs and 10,000 waiting ones, with up to 200 different sets of requirements.
     ListLosses: GET "/api/v1/losses" "Say what the loss of each node would mean now"
         [] => 200: Losses;
     GetNode: GET "/api/v1/nodes/{name}" "Read a node; `self` is the one that is asked"
@@ -321,16 +385,21 @@ operations! {
         [] => 200: NodeChange;
     UndrainNode: POST "/api/v1/nodes/{name}/undrain" "Give a node jobs again"
         [] => 200: NodeChange;
+    /// Gets 422 if the program or the settings fail the check. The restart is over when the node's `starts`
+    /// has risen.
     RestartNode: POST "/api/v1/nodes/{name}/restart" "Restart a node while its programs keep running"
         [] => 200: NodeChange;
+    /// Needs `--chaos` on that node.
     StopNode: POST "/api/v1/nodes/{name}/stop" "Simulate a crash of a node"
         [] => 200: NodeChange, or [ChaosOff];
     ResumeNode: POST "/api/v1/nodes/{name}/resume" "End a simulated crash"
         [] => 200: NodeChange, or [ChaosOff];
+    /// Gets 404 if the index is too old or not reached yet.
     GetDigest: GET "/api/v1/nodes/{name}/digest" "Read the digest of a node's ledger"
         [INDEX] => 200: Digest;
     ListDisks: GET "/api/v1/disk" "Read the disk usage of each node"
         [] => 200: Disks;
+    /// Repeat the call while jobs remain. Then all nodes free the space.
     CleanDisks: POST "/api/v1/disk/clean" "Delete finished jobs by age, and free their disk space"
         [BEFORE, DRY_RUN, FILES_ONLY] => 200: DiskCleaning;
     GetDisk: GET "/api/v1/nodes/{name}/disk" "Read the disk usage of a node"
@@ -338,8 +407,25 @@ operations! {
     ShrinkDisk: POST "/api/v1/nodes/{name}/disk/shrink" "Free the disk space of deleted jobs on a node"
         [] => 200: NodeDisk;
     GetBackup: GET "/api/v1/backup" "Make a backup of jobs, history, schedules and stored files" [PARTIAL, FILES] => 200: Bytes;
+    /// Answers once leadership has moved.
     TransferLeadership: POST "/api/v1/leader/transfer" "Make another node the leader"
         [] TransferFields => 200: NewLeader, or [NotFound];
+    /// | Event | Data | Sent |
+    /// | --- | --- | --- |
+    /// | `leader` | `term`, `leader`, `previous`, `gap_ms` | first, then on each change |
+    /// | `quorum` | `quorum` | with the kind `leader`, when contact with a majority is lost or regained |
+    /// | `node` | a node | first for each node, then on each change |
+    /// | `job` | a job without payload and output | on each change |
+    /// | `progress` | `job`, `attempt`, `value`, `text` | when a program reports progress |
+    /// | `beat` | `node`, `leader`, `term`, `quorum`, `electing`, `rev`, `nodes` | each second, and on a change |
+    /// | `reset` | `rev` | when events were missed: read the lists again |
+    ///
+    /// The id of a `job` event is its `rev`, which is the same on all nodes. With `since` or `Last-Event-ID`,
+    /// any node first sends the jobs that changed after it, possibly several changes as one event. A comment
+    /// is sent after 15 s of silence.
+    ///
+    /// In a `beat`, the text `nodes` changes when a node joins, leaves, stops answering, or is stopped or
+    /// drained. `electing` means no leader for less than 10 s, while a majority seems alive.
     FollowEvents: GET "/api/v1/events" "Follow changes as server-sent events"
         [KINDS, JOB, SINCE] => 200: Events;
     ListViews: GET "/api/v1/views" "Read all that the nodes publish, by node and kind"
@@ -348,18 +434,29 @@ operations! {
         [] => 200: Json;
     PublishMessage: POST "/api/v1/messages" "Publish a message to the subscribers of this node"
         [] MessageFields => 200: Published;
+    /// Gets 404 if the node knows no log store, and 400 with the position of a mistake in `q`. Pass `next` as
+    /// `before` for older lines, and `prev` as `after` to follow a search.
     SearchLogs: GET "/api/v1/logs" "Search the log lines of all processes"
         [SEARCH, JOB, NODE, LEVEL, FROM, TO, LINES, BEFORE_LINE, AFTER_LINE, AROUND, BARS] => 200: Logs, or [NotFound, LogStoreUnavailable];
+    /// These lines have no `n`. To follow a search, pass the `cursor` of each answer to the next request, at
+    /// any node. `lost` then counts new lines that did not fit into `limit`.
+    SearchRecentLogs: GET "/api/v1/logs/recent" "Search the newest log lines of all nodes, without a log store"
+        [SEARCH, JOB, NODE, LEVEL, FROM, TO, LINES, CURSOR] => 200: Logs;
     CheckReadiness: GET "/readyz" "Ask whether the node can serve"
         [VERBOSE] => 200 503: Text;
     GetMetrics: GET "/metrics" "Read the metrics for Prometheus"
         [] => 200: Text;
+    /// A stopped process answers too.
     CheckLiveness: GET "/livez" "Ask whether the process lives"
         [] => 200: Text;
+    /// With `format=jsonl`, the first line names what is kept: `first`, `last`, `incarnation` (this run) and
+    /// `earlier` runs. Errors are plain text.
     GetOwnLog: GET "/logging" "Read the log of this process"
         [AFTER_LINE, LINES, FORMAT, ORDER, FOLLOW, INCARNATION, SOURCE] => 200 400 404: Lines;
+    /// Needs `--chaos`. Answers `True` or `False`.
     ToggleStop: GET "/stop" "Stop the service of this process, or resume it"
         [] => 200: Text, or [ChaosOff];
+    /// `/docs` shows it as a page.
     GetDescription: GET "/openapi.json" "Read this description"
         [] => 200: Json;
 }

@@ -1,5 +1,7 @@
 //! Schedules: jobs at the times of a cron expression.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Map, Value};
 
 use crate::is_default;
@@ -41,6 +43,9 @@ objects! {
         /// No token has that name.
         #[serde(skip_serializing_if = "is_default")]
         pub submitter_lacks_token: bool,
+        /// That name has the role `own`, so its programs get `isolated`.
+        #[serde(skip_serializing_if = "is_default")]
+        pub submitter_is_isolated: bool,
         /// Why no present node could run its job. Not in lists.
         #[serde(skip_serializing_if = "is_default")]
         pub warning: Option<String>,
@@ -132,5 +137,42 @@ objects! {
     pub struct RemovedSchedule {
         pub removed: bool,
         pub schedule: String,
+    }
+}
+
+/// The variable in `client_env` of a step with the time at which `pipeline apply` read its inputs.
+pub const INPUTS_COPIED_VARIABLE: &str = "INPUTS_COPIED_AT";
+/// Most inputs that [`Schedule::inputs_note`] names.
+const NAMED_INPUTS: usize = 5;
+
+impl Schedule {
+    /// When the inputs of its pipeline were read. Clients before 0.5.0 did not record it.
+    #[must_use]
+    pub fn inputs_copied_at(&self) -> Option<&str> {
+        self.steps().find_map(|step| step["client_env"][INPUTS_COPIED_VARIABLE].as_str())
+    }
+
+    /// Says that all runs of its pipeline get the same copy of the inputs. `None` if it has none.
+    #[must_use]
+    pub fn inputs_note(&self) -> Option<String> {
+        let files = self.steps().filter_map(|step| step["files"].as_object());
+        let names: BTreeSet<&str> =
+            files.flat_map(Map::keys).filter_map(|name| name.split('/').next()).collect();
+        let mut listed = names.iter().copied().take(NAMED_INPUTS).collect::<Vec<_>>().join(", ");
+        if names.len() > NAMED_INPUTS {
+            listed = format!("{listed} and {} more", names.len() - NAMED_INPUTS);
+        }
+        let time = match self.inputs_copied_at().and_then(|time| time.get(..16)) {
+            Some(minute) => format!("{} UTC", minute.replace('T', " ")),
+            None => "the last apply".to_string(),
+        };
+        let note = format!(
+            "Every run gets the same copy of its inputs ({listed}), as of {time}. Apply the file again to send changes."
+        );
+        (!names.is_empty()).then_some(note)
+    }
+
+    fn steps(&self) -> impl Iterator<Item = &Value> {
+        self.pipeline.iter().filter_map(|pipeline| pipeline.get("steps")?.as_array()).flatten()
     }
 }

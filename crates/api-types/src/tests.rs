@@ -16,10 +16,7 @@ fn the_committed_description_is_that_of_the_types() {
     if std::env::var_os("UPDATE_OPENAPI").is_some() {
         return std::fs::write(concat!(env!("CARGO_MANIFEST_DIR"), "/openapi.json"), made).unwrap();
     }
-    assert!(
-        made == OPENAPI,
-        "openapi.json is out of date: UPDATE_OPENAPI=1 cargo test -p api-types writes it"
-    );
+    assert!(made == OPENAPI, "openapi.json is out of date: UPDATE_OPENAPI=1 scripts/test unit writes it");
 }
 
 #[test]

@@ -14,12 +14,17 @@ objects! {
     pub struct SubmitterUsage {
         /// Null for all beyond 2,000 names.
         pub submitter: Option<String>,
+        /// Attempts that ended, in any way. A result from the cache needs none.
         pub attempts: u64,
+        /// Those that were lost or given back by their node.
         pub lost_attempts: u64,
+        /// Measured processor time.
         pub cpu_ms: u64,
+        /// Time from the assignment of each attempt to its end.
         pub slot_ms: u64,
-        /// Reserved, as is `gpu_ms`.
+        /// Slot time multiplied by the job's `cpu`.
         pub core_ms: u64,
+        /// Slot time multiplied by the job's resource `gpu`.
         pub gpu_ms: u64,
     }
 }

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use protocol::NodeId;
 use tokio::sync::{OnceCell, Semaphore};
 
-use self::state::{Contact, FailureAnswers, Recent, SeriesSums, ShrinkState, UsageAnswers};
+use self::state::{Contact, FailureAnswers, Recent, SeriesSums, ShrinkState, UnusableSecrets, UsageAnswers};
 use super::limits::{BACKUPS, EVENT_STREAMS, PEER_PATIENCE, WEBHOOK_TESTS};
 
 /// What a handler works with: the client of its node, and the state of the HTTP side.
@@ -34,6 +34,10 @@ pub(super) struct ApiState {
     pub(super) forwarder: Forwarder,
     /// Client for the log store, if one is configured.
     pub(super) log_store: Option<logdb::LogStoreClient>,
+    /// The log store in this node, or why it could not be opened.
+    pub(super) embedded_store: OnceCell<Result<logdb::EmbeddedStore, String>>,
+    /// Searches in the log lines of all nodes that may run at once.
+    pub(super) merged_searches: Semaphore,
     pub(super) streams: Arc<Semaphore>,
     /// What this node has noticed of each member.
     pub(super) contacts: Mutex<BTreeMap<NodeId, Contact>>,
@@ -53,6 +57,7 @@ pub(super) struct ApiState {
     /// What was seen in the last minutes.
     pub(super) recent: Mutex<Recent>,
     pub(super) usage: Mutex<UsageAnswers>,
+    pub(super) unusable_secrets: Arc<tokio::sync::Mutex<UnusableSecrets>>,
 }
 
 impl std::ops::Deref for ApiContext {
@@ -79,6 +84,8 @@ impl ApiContext {
             forwarder: Forwarder::new(to_replicas, Arc::clone(&node.handle.stop_switch)),
             access_rules,
             log_store,
+            embedded_store: OnceCell::new(),
+            merged_searches: Semaphore::new(super::limits::MERGED_SEARCHES),
             client,
             streams: Arc::new(Semaphore::new(EVENT_STREAMS)),
             contacts: Mutex::default(),
@@ -92,6 +99,7 @@ impl ApiContext {
             shrink: Mutex::default(),
             recent: Mutex::default(),
             usage: Mutex::default(),
+            unusable_secrets: Arc::default(),
         });
         Self { node_client, state }
     }

@@ -46,6 +46,7 @@ pub fn service(client: NodeClient, pages: impl FnOnce(Router) -> Router) -> Guar
     tokio::spawn(recent::watch(context.clone()));
     tokio::spawn(contacts::watch(context.clone()));
     tokio::spawn(people::watch(context.clone()));
+    tokio::spawn(logs::store::watch(context.clone()));
     let api = router::router(context.clone());
     let cluster_log = logs::ClusterLog::new(context.clone());
     let logging = logdb::logging_router(context.node.log.clone(), Some(cluster_log.source()));

@@ -62,6 +62,10 @@ pub(super) const CONTACT_MAX_AGE: Duration = Duration::from_secs(5);
 pub(super) const PROBE_TEXT_CHARS: usize = 500;
 /// Most bytes that are read of another node's answer.
 pub(super) const PEER_ANSWER_BYTES: usize = 2 << 20;
+/// Searches in the log lines of all nodes that may run at once. Further ones wait.
+pub(super) const MERGED_SEARCHES: usize = 8;
+/// How often the log store in this node is told who the members are.
+pub(super) const LOG_SOURCES_PAUSE: Duration = Duration::from_millis(500);
 /// How long another node may take to say what is on its disk.
 pub(super) const DISK_PATIENCE: Duration = Duration::from_secs(4);
 /// How long the files of a data folder are counted.

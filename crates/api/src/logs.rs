@@ -4,13 +4,16 @@
 //! Facts have the `source` `cluster`. Old ones come from history. The newest ones are kept here too, apart from the ledger, so
 //! that `/logging` needs no leader, no quorum and no event loop: a stopped node shows what it knew last.
 
+pub(super) mod store;
+
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use api_types::{JOB_LOG_LINES, LogLine, Logs};
+use api_types::{JOB_LOG_LINES, LogGap, LogLine, Logs};
 use axum::http::HeaderMap;
 use http_service::{Problem, ProblemKind};
-use logdb::{CLUSTER, ClusterFactPage, ClusterFacts, FactWording, Record};
+use logdb::record::{now_ms, time_text};
+use logdb::{CLUSTER, ClusterFactPage, ClusterFacts, FactWording, MergedSearch, Record, SkippedLines};
 use node::NodeView;
 use node::log_lines::FactLines;
 use node_services::problem;
@@ -22,16 +25,43 @@ use crate::context::ApiContext;
 use crate::http::call::Call;
 use crate::http::response;
 use crate::http::response::Reply;
+use store::Store;
 
 /// `GET /logs`: the answer of the log store.
 pub(super) async fn of_all(context: ApiContext, call: Call) -> Reply {
-    let none = || {
-        Problem::new(
-            ProblemKind::NotFound,
-            "this node knows no log store: start it with --logdb, or ask /logging",
-        )
+    match Store::find(&context).await? {
+        Store::Remote(store) => Ok(store.logs(call.head.uri.query()).await),
+        Store::Embedded(store) => Ok(response::json(&store.search(parameters(&call)).await?)),
+    }
+}
+
+/// `GET /logs/recent`: the same search in the memory of all nodes.
+pub(super) async fn recent(context: ApiContext, call: Call) -> Reply {
+    let search = MergedSearch::read(parameters(&call));
+    let search = search.map_err(|error| Problem::new(ProblemKind::Malformed, error))?;
+    // The semaphore is never closed.
+    let _permit = context.state.merged_searches.acquire().await;
+    let mut others = store::addresses(&context, &context.view().await?);
+    others.retain(|node| node.name != context.node.settings.name);
+    let facts = ClusterLog::new(context.clone()).source();
+    let found = search.run(&context.node.log, &facts, &context.state.client, &others).await;
+    let oldest_ms = found.records.last().map_or_else(now_ms, |record| record.time_ms);
+    let gap = |skipped: SkippedLines| LogGap {
+        source: skipped.source.to_string(),
+        missing: skipped.lines,
+        time: time_text(oldest_ms),
     };
-    Ok(context.state.log_store.as_ref().ok_or_else(none)?.logs(call.head.uri.query()).await)
+    Ok(response::json(&Logs {
+        items: found.records.iter().map(line).collect(),
+        lost: found.skipped.into_iter().map(gap).collect(),
+        unanswered: found.unanswered,
+        cursor: Some(found.cursor),
+        ..Logs::default()
+    }))
+}
+
+fn parameters(call: &Call) -> Vec<(String, String)> {
+    form_urlencoded::parse(call.head.uri.query().unwrap_or_default().as_bytes()).into_owned().collect()
 }
 
 pub(super) async fn of_job(context: ApiContext, call: Call) -> Reply {
@@ -40,9 +70,10 @@ pub(super) async fn of_job(context: ApiContext, call: Call) -> Reply {
     let limit = limit.unwrap_or(JOB_LOG_LINES) as usize;
     let view = context.view().await?;
     // Some records may not have reached the log store yet, so this node's own records are always included.
-    let stored = match &context.state.log_store {
-        Some(store) => store.of_job(id, limit).await.unwrap_or_default(),
-        None => Vec::new(),
+    let stored = match Store::find(&context).await {
+        Ok(Store::Remote(store)) => store.of_job(id, limit).await.unwrap_or_default(),
+        Ok(Store::Embedded(store)) => store.of_job(id, limit).await.unwrap_or_default(),
+        Err(_) => Vec::new(),
     };
     let history = context.node.handle.history.now();
     let job = match context.job(&view, id).await {
@@ -90,7 +121,7 @@ fn line(record: &Record) -> LogLine {
         container: None,
         source: record.source.to_string(),
         seq: record.seq,
-        time: logdb::record::time_text(record.time_ms),
+        time: time_text(record.time_ms),
         level: record.level.word().into(),
         event: record.event.to_string(),
         job: record.job.map(|job| job.to_string()),

@@ -3,6 +3,7 @@
 pub(crate) mod admission;
 pub(crate) mod invitations;
 pub(crate) mod secrets;
+pub(crate) mod unusable_secrets;
 
 use std::time::Duration;
 

@@ -41,6 +41,12 @@ const STATISTICS: Handler = |context, call, _| match call.operation() {
     _ => crate::series::get(context, call).boxed(),
 };
 
+const LOGS: Handler = |context, call, _| match call.operation() {
+    Operation::ListJobLogs => logs::of_job(context, call).boxed(),
+    Operation::SearchRecentLogs => logs::recent(context, call).boxed(),
+    _ => logs::of_all(context, call).boxed(),
+};
+
 const ADJUST_ONE: Handler = |context, call, body| adjust::one(context, call, body).boxed();
 const ADJUST_ALL: Handler = |context, call, body| adjust::all(context, call, body).boxed();
 
@@ -81,7 +87,7 @@ fn handler(operation: Operation) -> Option<Handler> {
         GetPayload | GetFile | GetStoredFile | GetFileRoom => READ_FILES,
         PostFile | PutFile | UploadFile => |context, call, body| files::upload(context, call, body).boxed(),
         ExplainJob => |context, call, _| job::why(context, call).boxed(),
-        ListJobLogs => |context, call, _| logs::of_job(context, call).boxed(),
+        ListJobLogs | SearchLogs | SearchRecentLogs => LOGS,
         CancelJob => |context, call, _| submit::cancel(context, call).boxed(),
         RetryJob | ResubmitJob => |context, call, body| retry::one(context, call, body).boxed(),
         ListFailures => |context, call, _| crate::jobs::failures::list(context, call).boxed(),
@@ -123,7 +129,6 @@ fn handler(operation: Operation) -> Option<Handler> {
         ListViews => |context, _, _| messages::all(context).boxed(),
         GetView => |context, call, _| messages::one(context, call).boxed(),
         PublishMessage => |context, call, body| messages::post_message(context, call, body).boxed(),
-        SearchLogs => |context, call, _| logs::of_all(context, call).boxed(),
         CheckReadiness => |context, call, _| health::readyz(context, call).boxed(),
         GetMetrics => |context, _, _| health::metrics(context).boxed(),
         CheckLiveness | GetOwnLog | ToggleStop | GetDescription => return None,

@@ -77,8 +77,11 @@ pub(super) async fn put(context: ApiContext, call: Call, body: Body) -> Reply {
         .try_for_each(|stored| sent_back::complete_all_addresses(&mut fields, &stored.spec))
         .map_err(Problem::not_accepted)?;
     let caller = call.caller();
+    // Without tokens nobody owns anything, and `submitter` is a field like any other.
+    let security = &context.node.settings.security;
+    let owned = stored.as_ref().filter(|_| security.tokens.is_some());
     for job in definition::jobs(&mut fields) {
-        match (job, stored.as_ref().filter(|_| caller.name().is_some())) {
+        match (job, owned) {
             // A change by an admin leaves the schedule with its owner.
             (Value::Object(job), Some(stored)) if job.get("submitter").is_none_or(Value::is_null) => {
                 job.insert("submitter".to_string(), json!(stored.spec.job.submitter));
@@ -91,9 +94,16 @@ pub(super) async fn put(context: ApiContext, call: Call, body: Body) -> Reply {
         .try_for_each(|stored| caller.check_owner("the schedule belongs to", &stored.spec.job.submitter))?;
     // Somebody else may take the name meanwhile.
     let is_new = stored.is_none() && caller.only_submitter().is_some();
-    let schedule = parse(&context, &fields, Some(&name)).await.map_err(Problem::not_accepted)?;
+    let mut schedule = parse(&context, &fields, Some(&name)).await.map_err(Problem::not_accepted)?;
+    if let Some(stored) = owned.filter(|_| security.has_role_own(&schedule.job.submitter)) {
+        sent_back::complete_limit_keys(&mut schedule, &stored.spec);
+    }
     if matches!(pause, Some(ScheduleOrder::PauseUntil { .. })) {
         check_pause_end(&context, "paused_until").await?;
+    }
+    if call.flag("dry_run").map_err(Problem::not_accepted)? {
+        context.confine(schedule.jobs_mut());
+        return shown_unstored(&context, caller, schedule).await;
     }
     send(&context, ScheduleOrder::Put { schedule: Arc::new(schedule), is_new, request: None }).await?;
     if let Some(order) = pause {
@@ -282,6 +292,24 @@ async fn shown(context: &ApiContext, caller: &Caller, name: &str) -> Reply {
     let view = context.confirmed_view(APPLY_PATIENCE).await.ok_or_else(|| problem::outcome_unknown(None))?;
     let schedule = view.ledger.schedule(name).ok_or_else(|| unknown(context, &view.ledger, name))?;
     Ok(response::json(&schedule_json::whole(context, caller, &view, schedule).await))
+}
+
+/// Answers with a definition as a new schedule would be shown.
+async fn shown_unstored(context: &ApiContext, caller: &Caller, spec: ScheduleSpec) -> Reply {
+    let schedule = Schedule {
+        spec: Arc::new(spec),
+        request: None,
+        change: 0,
+        paused: false,
+        settled_ms: wall_ms(),
+        waiting: Vec::new(),
+        last_job: None,
+        missed: 0,
+        recent: Vec::new(),
+        paused_until_ms: None,
+    };
+    let view = context.view().await?;
+    Ok(response::json(&schedule_json::whole(context, caller, &view, &schedule).await))
 }
 
 /// Sets the status 201 and the schedule's location.

@@ -5,6 +5,7 @@ mod batches;
 mod cache;
 mod client_fields;
 mod events;
+mod every_way;
 mod fake_node;
 mod guards;
 mod history;

@@ -1,6 +1,7 @@
 //! Commands that show and change a running cluster.
 
 pub(crate) mod disk;
+pub mod drain;
 pub(crate) mod logs;
 pub mod nodes;
 pub mod restart;

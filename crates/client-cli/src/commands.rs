@@ -3,8 +3,8 @@
 use clap::{Args, Subcommand};
 
 use crate::client::{Client, ClientFlags};
-use crate::cluster::{disk, logs, nodes, restart, say, status, top, usage, verify};
-use crate::exit::{Failure, Outcome};
+use crate::cluster::{disk, drain, logs, nodes, restart, say, status, top, usage, verify};
+use crate::exit::{Exit, Failure, Outcome};
 use crate::jobs::{
     self, adjust, batch, exec, job, pipeline, retry, run, schedule, selection, submit, wait, webhook,
 };
@@ -77,7 +77,7 @@ pub enum ClientCommand {
     /// End a simulated crash
     Resume(NodeName),
     /// Give a node no new jobs; those that run there continue
-    Drain(NodeName),
+    Drain(drain::DrainFlags),
     /// Give a drained node jobs again
     Undrain(NodeName),
     /// Restart a node while its jobs continue
@@ -176,12 +176,16 @@ async fn run_with(client: &Client, command: ClientCommand, servers: Vec<String>)
         ClientCommand::Nodes => nodes::list(client).await,
         ClientCommand::Usage(flags) => usage::run(client, &flags).await,
         ClientCommand::Logs(flags) => logs::run(client, &flags).await,
-        ClientCommand::Stop(name) => nodes::change(client, &name.node, "stop", "stopped").await,
-        ClientCommand::Resume(name) => nodes::change(client, &name.node, "resume", "resumed").await,
-        ClientCommand::Drain(name) => {
-            nodes::change(client, &name.node, "drain", "is drained: it gets no new jobs").await
+        ClientCommand::Stop(name) => {
+            nodes::change(client, &name.node, "stop", "stopped").await.and(Ok(Exit::Ok))
         }
-        ClientCommand::Undrain(name) => nodes::change(client, &name.node, "undrain", "gets jobs again").await,
+        ClientCommand::Resume(name) => {
+            nodes::change(client, &name.node, "resume", "resumed").await.and(Ok(Exit::Ok))
+        }
+        ClientCommand::Drain(flags) => drain::run(client, &flags).await,
+        ClientCommand::Undrain(name) => {
+            nodes::change(client, &name.node, "undrain", "gets jobs again").await.and(Ok(Exit::Ok))
+        }
         ClientCommand::Restart(flags) => restart::run(client, &flags).await,
         ClientCommand::Forget(name) => nodes::forget(client, &name.node).await,
         ClientCommand::Transfer(flags) => nodes::transfer(client, &flags).await,

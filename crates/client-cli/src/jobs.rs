@@ -2,6 +2,7 @@
 
 pub(crate) mod adjust;
 pub(crate) mod batch;
+pub(crate) mod chunks;
 mod edited_inputs;
 pub(crate) mod exec;
 pub(crate) mod follow;
@@ -39,7 +40,7 @@ use crate::terminal::list::{self, PageFlags};
 use crate::warnings;
 
 /// Most jobs in one request that changes all matching jobs, so that each answer arrives in time.
-const BATCH_JOBS: &str = "1000";
+pub(crate) const BATCH_JOBS: &str = "1000";
 /// Longest command or item in the list, in characters.
 const COMMAND_CHARS: usize = 40;
 
@@ -208,13 +209,23 @@ pub(crate) async fn change_matching(
     path: &str,
     body: Option<&Value>,
 ) -> Result<Vec<String>, Failure> {
+    change_in_pages(client, path, body, !client.json).await
+}
+
+/// The same, with or without printing the ids.
+pub(crate) async fn change_in_pages(
+    client: &Client,
+    path: &str,
+    body: Option<&Value>,
+    prints_ids: bool,
+) -> Result<Vec<String>, Failure> {
     let (key, mut ids, mut after) = (client::new_key()?, Vec::new(), None);
     loop {
         let path = with_query(path, [("after", after.as_deref())]);
         let request = body.into_iter().fold(ApiRequest::post(&path, &key), ApiRequest::body);
         let changed: ChangedJobs =
             client.api.json(request.with_patience(client::PATIENCE)).await.map_err(client::of_newer_route)?;
-        if !client.json {
+        if prints_ids {
             changed.ids.iter().try_for_each(|id| output::line(id))?;
         }
         warnings::print(&changed.warnings);

@@ -4,13 +4,15 @@ pub(crate) mod batch;
 
 use std::str::FromStr;
 
-use api_types::Job;
-use protocol::JobId;
+use api_types::{Batch, Job};
 use protocol::schedule::LABEL;
+use protocol::{JobId, WarningCode};
+use slurm::record::Record;
 
 use crate::client::{Client, MAX_ITEMS, with_query};
 use crate::exit::Failure;
 use crate::submission::client_fields;
+use crate::warnings;
 
 /// Length of an id in characters.
 const ID_CHARS: usize = 26;
@@ -131,6 +133,34 @@ async fn find_number(client: &Client, number: u64) -> Result<Job, Failure> {
         })
         .await?;
     found.ok_or_else(|| Failure::error(format!("no job has the number %{number}")))
+}
+
+/// `sbatch --array` prints the number of the first task, and Slurm's commands take that for all tasks.
+pub(crate) async fn warn_of_arrays(client: &Client, named: &[JobRef]) {
+    for job in named {
+        // Whoever also names the next job means single tasks.
+        if let JobRef::Number(number) = job
+            && !named.contains(&JobRef::Number(number.saturating_add(1)))
+        {
+            warn_of_array(client, *number).await;
+        }
+    }
+}
+
+async fn warn_of_array(client: &Client, number: u64) {
+    let Some(record) = find_number(client, number).await.ok().and_then(Record::of) else { return };
+    if record.task.is_none_or(|task| task.array != record.number) {
+        return;
+    }
+    let id = record.batch_or_id();
+    if let Ok(Batch { total: total @ 2.., .. }) =
+        client.get::<Batch>(&format!("{}/{id}", batch::BATCHES)).await
+    {
+        let text = format!(
+            "%{number} is only the first of {total} tasks; the whole array is --batch %{number}, or as an id {id}"
+        );
+        warnings::warn(WarningCode::ArrayTask, text);
+    }
 }
 
 /// Returns up to two ids that begin or end with `part`.

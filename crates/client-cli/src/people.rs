@@ -3,5 +3,6 @@
 pub(crate) mod accounts;
 pub mod invite;
 pub mod login;
+pub(crate) mod removal;
 pub(crate) mod secret;
 pub mod typed;

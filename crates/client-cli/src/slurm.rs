@@ -1,6 +1,9 @@
 //! Slurm's commands, which are links to this program. The package `slurm` reads and writes their texts.
 
 mod control;
+mod details;
+mod links;
+mod mpi;
 mod processes;
 mod queue;
 mod runner;
@@ -12,7 +15,6 @@ use std::path::Path;
 
 use clap::parser::ValueSource;
 use clap::{Args as _, FromArgMatches as _};
-use nix::unistd::gethostname;
 use slurm::launch::RUNNER;
 use slurm::options::{Options, Syntax};
 use slurm::{Refusal, Variables};
@@ -64,7 +66,7 @@ fn run(name: &str, words: &[String]) -> Outcome {
         "srun" => with(slurm::sbatch::SRUN, &|options| match runner::Running::around_this_process() {
             _ if options.operands.is_empty() => Err(Failure::error("No command is given.")),
             Some(job) => step::run(&job, options),
-            None => ask(async |client| submit::srun(client, options, words).await),
+            None => ask(async |client| submit::srun(client, words).await),
         }),
         "squeue" => {
             with(slurm::squeue::SQUEUE, &|options| ask(async |client| queue::squeue(client, options).await))
@@ -117,7 +119,7 @@ pub fn about<E: std::fmt::Display>(path: impl AsRef<Path>) -> impl Fn(E) -> Fail
 }
 
 fn host() -> String {
-    gethostname().unwrap_or_default().to_string_lossy().split('.').next().unwrap_or_default().into()
+    system::machine::host_name().split('.').next().unwrap_or_default().into()
 }
 
 /// The variables of this process that are UTF-8.

@@ -1,5 +1,6 @@
-//! Tables, lists and progress lines.
+//! Tables, lists, progress lines and questions.
 
 pub(crate) mod list;
 pub mod meter;
+pub mod question;
 pub(crate) mod table;

@@ -41,7 +41,7 @@ pub struct SyntaxError {
     pub detail: String,
 }
 
-/// What happens to tags and further documents.
+/// What happens to tags, anchors of single values, and further documents.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Extras {
     Ignore,
@@ -62,7 +62,8 @@ impl Node {
 
 /// The first document. `None` if it is empty.
 pub fn read(text: &str, extras: Extras) -> Result<Option<Node>, SyntaxError> {
-    let mut reader = Reader { parser: Parser::new_from_str(text.trim_start_matches('\u{feff}')), extras };
+    let mut reader =
+        Reader { parser: Parser::new_from_str(text.trim_start_matches('\u{feff}')), extras, key_line: 1 };
     let Some(first) = reader.node(0)? else { return Ok(None) };
     while extras == Extras::Refuse
         && let Some(next) = reader.node(0)?
@@ -81,6 +82,8 @@ fn error(line: usize, detail: &str) -> SyntaxError {
 struct Reader<'a> {
     parser: Parser<'a, StrInput<'a>>,
     extras: Extras,
+    /// The line of the last key. The parser places an empty value at what follows it.
+    key_line: usize,
 }
 
 impl Reader<'_> {
@@ -92,8 +95,17 @@ impl Reader<'_> {
             let is_folded = span.end.line() > line
                 && matches!(&event, Event::Scalar(_, style, ..) if !matches!(style, ScalarStyle::Literal | ScalarStyle::Folded));
             let content = match event {
-                Event::Scalar(.., Some(_)) if self.extras == Extras::Refuse => {
+                Event::Scalar(.., Some(_))
+                | Event::SequenceStart(_, Some(_))
+                | Event::MappingStart(_, Some(_))
+                    if self.extras == Extras::Refuse =>
+                {
                     return Err(error(line, "a value that begins with ! needs quotes"));
+                }
+                // YAML takes the first word for the name of an anchor, and drops it.
+                Event::Scalar(_, _, 1.., _) if self.extras == Extras::Refuse => {
+                    let line = if span.is_empty() { self.key_line } else { line };
+                    return Err(error(line, "a value that begins with & needs quotes"));
                 }
                 // The parser gives `~` for some missing values.
                 Event::Scalar(_, ScalarStyle::Plain, ..) if span.is_empty() => {
@@ -126,6 +138,7 @@ impl Reader<'_> {
             let Content::Scalar { text: key, .. } = content else {
                 return Err(error(line, "a key must be a word"));
             };
+            self.key_line = line;
             entries.extend(self.node(depth)?.map(|value| Entry { key, line, value }));
         }
         Ok(entries)

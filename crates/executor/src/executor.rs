@@ -25,14 +25,16 @@ use protocol::{AttemptEnd, AttemptRef, Dispatch, FailureReason, JobSpec, LossCau
 use tokio::runtime::Handle;
 use worker::MissingResources;
 
+use crate::attempt::command::ProgramSpec;
 use crate::attempt::no_outcome::{DISK_SPACE, InputError, NoOutcome, NotStarted};
 use crate::attempt::program::{Held, StartedProgram};
 use crate::attempt::running::{RunningAttempt, StopLevel};
 use crate::inputs::input_files::{self, PreparedFolder};
+use crate::inputs::shared_inputs;
 use crate::launcher::{Launchers, NOT_LAUNCHED, Refusal};
 use crate::limits::resource_units::ResourceUnits;
 use crate::limits::usage;
-use crate::output::AttemptOutputs;
+use crate::output::{AttemptOutputs, OutputCapture};
 use crate::process::pool::SupervisorPool;
 use crate::process::scratch::ScratchFolders;
 use crate::process::search::{find_program, is_folder};
@@ -201,6 +203,13 @@ impl Executor {
         }
     }
 
+    /// The running attempts, each with the time since it began.
+    #[must_use]
+    pub fn ages(&self) -> Vec<(AttemptRef, Duration)> {
+        let state = self.shared.state.lock();
+        state.running.iter().map(|(attempt, running)| (*attempt, running.began.elapsed())).collect()
+    }
+
     /// Kills all attempts at once and waits up to 5 s until they are gone. Sends no events afterwards. Must not be
     /// called on the only thread of the runtime.
     pub fn kill_all(self) {
@@ -241,7 +250,13 @@ impl ExecutorShared {
             let task = tokio::spawn({
                 let (shared, dispatch, running) =
                     (Arc::clone(&shared), dispatch.clone(), Arc::clone(&running));
-                async move { shared.attempt(&dispatch, &running, program).await }
+                async move {
+                    tokio::select! {
+                        biased;
+                        ended = shared.attempt(&dispatch, &running, program) => ended,
+                        never = shared_inputs::keep(shared.settings.files.as_ref(), &dispatch.spec) => match never {},
+                    }
+                }
             });
             // A separate task, so that the slot becomes free even if the attempt's code panics.
             let ended = task.await.unwrap_or_else(|error| {
@@ -383,26 +398,38 @@ impl ExecutorShared {
         let whole = spec.extensions.whole_output.then(|| self.settings.scratch.clone());
         let capture = self.outputs.open(attempt, whole);
         capture.mask_secrets(spec);
-        let mut prepared = None;
-        if !spec.extensions.stored_files.is_empty() || !spec.extensions.file_metadata.is_empty() {
-            let store = self.settings.files.as_ref();
-            let serial = self.next_serial.fetch_add(1, Ordering::Relaxed);
-            let folder =
-                prepared.insert(PreparedFolder(self.scratch.attempts.join(format!("inputs-{serial}"))));
-            tokio::select! {
-                ended = running.interrupted() => return ended,
-                done = input_files::prepare(store, folder, &spec.extensions, &mut program, &capture) => match done {
-                    Ok(()) => {}
-                    Err(InputError::Lacks(what)) => return Err(NoOutcome::NotStarted(what)),
-                    Err(InputError::Invalid(error)) => return Ok(Outcome::failure(FailureReason::Exit, error)),
-                },
-            }
-        }
+        let prepared = tokio::select! {
+            biased;
+            done = self.provide_inputs(spec, &mut program, &capture) => match done {
+                Ok(prepared) => prepared,
+                Err(InputError::Lacks(what)) => return Err(NoOutcome::NotStarted(what)),
+                Err(InputError::Invalid(error)) => return Ok(Outcome::failure(FailureReason::Exit, error)),
+            },
+            ended = running.interrupted() => return ended,
+        };
         let held = Held { units, prepared, capture };
         crate::attempt::program::run(&self.supervisors, program, running, held, || {
             self.begin_storing(running)
         })
         .await
+    }
+
+    /// Returns the folder with the copies of the job's stored inputs, if it needs one.
+    async fn provide_inputs(
+        &self,
+        spec: &JobSpec,
+        program: &mut ProgramSpec,
+        capture: &OutputCapture,
+    ) -> Result<Option<PreparedFolder>, InputError> {
+        let store = self.settings.files.as_ref();
+        let copied = shared_inputs::provide(store, spec, program).await?;
+        if !input_files::needs_preparation(&copied) {
+            return Ok(None);
+        }
+        let serial = self.next_serial.fetch_add(1, Ordering::Relaxed);
+        let folder = PreparedFolder(self.scratch.attempts.join(format!("inputs-{serial}")));
+        input_files::prepare(store, &folder, &copied, program, capture).await?;
+        Ok(Some(folder))
     }
 }
 

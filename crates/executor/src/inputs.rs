@@ -2,3 +2,4 @@
 
 pub(crate) mod input_files;
 pub(crate) mod secrets;
+pub(crate) mod shared_inputs;

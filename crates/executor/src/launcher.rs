@@ -7,6 +7,7 @@
 
 mod apptainer;
 mod bubblewrap;
+mod gpus;
 mod images;
 mod paths;
 mod probe;
@@ -84,12 +85,18 @@ impl Launchers {
             self.plain(spec.extensions.image.as_deref(), &spec.submitter).map_err(Refusal::Lacks)?;
         let Some(mut sandbox) = sandbox else { return Ok(None) };
         sandbox.gpus = units.collect::<BTreeMap<_, _>>().remove(sandbox::GPUS);
+        if let (Some(assigned), Tool::Bubblewrap(_)) = (&mut sandbox.gpus, &sandbox.tool) {
+            let of_node = std::env::var(sandbox::GPUS).unwrap_or_default();
+            *assigned = gpus::devices(assigned, &of_node, Path::new("/dev")).map_err(Refusal::Invalid)?;
+        }
         if let Some(folder) = &spec.extensions.workdir {
             let found = paths::workdir(&sandbox.shared, Path::new(folder));
             sandbox.workdir = Some(found.ok_or_else(|| {
+                let cause = self.settings.lack_of_name(&spec.submitter, Path::new(folder));
+                let advice = cause.as_deref().unwrap_or("use such a folder, or send the files with --input");
                 Refusal::Invalid(format!(
                     "its workdir {folder} is not below a path that the setting isolation.read or isolation.write of its node shares with it; \
-                     use such a folder, or send the files with --input"
+                     {advice}"
                 ))
             })?);
         }

@@ -1,5 +1,6 @@
 //! Limits of programs and of the node, and what they use.
 
+pub(crate) mod allocation;
 pub(crate) mod attempt_cgroup;
 pub(crate) mod load;
 pub(crate) mod node_cgroup;

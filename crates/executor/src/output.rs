@@ -4,10 +4,12 @@
 pub(crate) mod captured;
 mod handover;
 pub(crate) mod head_and_tail;
-mod mask;
+pub(crate) mod mask;
 pub(crate) mod output_files;
 pub(crate) mod output_names;
 pub(crate) mod progress;
+mod secret_lines;
+pub(crate) mod step_outputs;
 pub(crate) mod stream_order;
 pub(crate) mod whole_stream;
 

@@ -9,6 +9,7 @@
 //! grandchildren do not inherit it. It has one thread. The node decides about time limits, so the only timers here are the
 //! grace period, the memory measurement and short waits at a program's end.
 
+pub mod chunk;
 mod connection;
 mod direct;
 mod folder;
@@ -185,12 +186,14 @@ impl Supervisor {
             }
         };
         let kill_grace = start.options.kill_grace_ms.map(Duration::from_millis);
+        let kill_after = start.options.kill_after_ms.map(Duration::from_millis);
         let is_ephemeral = start.options.is_ephemeral;
         drop(start);
         let measured_bytes = if cgroup.is_some() { 0 } else { limit_bytes };
         let meter = MemoryMeter::new(measured_bytes, Instant::now());
         let mut program = WatchedProgram::new(pid, self.starts, meter, kill_grace, &mut self.server);
         program.launch = launch;
+        program.kill_after = kill_after;
         let has_ended = program.watch(&mut self.node).is_ok_and(|end| end == WatchEnd::Ended);
         program.note_cpu_time();
         let signal_wait = is_ephemeral.then(|| program.signal_wait());

@@ -4,8 +4,9 @@
 //! enough such answers, and only while it has made no promise itself. So copies are left whatever either believes about members and
 //! ranks. The same promise covers a submission between the search for its files and its log entry.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, VecDeque};
 
+use protocol::placement_hints::{LARGE_FILE_BYTES, REPORTED_FILES};
 use protocol::{FileSum, Mutant};
 
 /// The times of the rules. All are multiples of a minute, which tests shorten.
@@ -68,6 +69,8 @@ struct Holding {
 #[derive(Clone, Debug)]
 pub struct Holdings {
     files: BTreeMap<FileSum, Holding>,
+    /// The large files that were promised last, the newest first. At most [`REPORTED_FILES`].
+    recent_large: VecDeque<FileSum>,
     bytes: u64,
     times: Times,
     mutant: Option<Mutant>,
@@ -77,7 +80,7 @@ impl Holdings {
     /// No files.
     #[must_use]
     pub fn new(times: Times, mutant: Option<Mutant>) -> Self {
-        Self { files: BTreeMap::new(), bytes: 0, times, mutant }
+        Self { files: BTreeMap::new(), recent_large: VecDeque::new(), bytes: 0, times, mutant }
     }
 
     /// Adds a file of an earlier run, whose promises are not known. `age_ms` comes from a clock that may be wrong.
@@ -100,6 +103,7 @@ impl Holdings {
     /// Forgets a file.
     pub fn remove(&mut self, sum: FileSum) {
         self.bytes -= self.files.remove(&sum).map_or(0, |holding| holding.bytes);
+        self.recent_large.retain(|other| *other != sum);
     }
 
     /// The size of a file, without a promise.
@@ -115,7 +119,17 @@ impl Holdings {
             holding.promised_until_ms = now_ms + self.times.promise_ms();
         }
         holding.wanted_until_ms = now_ms + self.times.unused_ms();
+        if holding.bytes >= LARGE_FILE_BYTES {
+            self.recent_large.retain(|other| *other != sum);
+            self.recent_large.truncate(REPORTED_FILES - 1);
+            self.recent_large.push_front(sum);
+        }
         Some(holding.bytes)
+    }
+
+    /// The large files that were used or asked for last, the newest first.
+    pub fn recent_large(&self) -> impl Iterator<Item = FileSum> + '_ {
+        self.recent_large.iter().copied()
     }
 
     /// Whether the file may be deleted now. With `needs_room`, it does not get its day.

@@ -20,5 +20,5 @@ mod room;
 
 pub use holdings::{Evidence, Holdings, Times};
 pub use message::{CopyState, FileNode, FileNodes, FileOwner, Question, Reply};
-pub use placement::{Placement, PlacementQuestion, PlacementStep};
+pub use placement::{Holders, LARGE_FILE_BYTES, Placement, PlacementQuestion, PlacementStep};
 pub use room::{DiskState, Purpose, Room};

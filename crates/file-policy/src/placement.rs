@@ -6,6 +6,18 @@ use protocol::{FileSum, NodeId};
 
 use crate::message::{CopyState, FileNodes};
 
+/// From this size on, a transfer costs much more than a further round of questions.
+pub const LARGE_FILE_BYTES: u64 = 16 << 20;
+
+/// Whose copies count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Holders {
+    /// Those of the nodes that rank first. All nodes agree on them, so the others can delete theirs.
+    Ranked,
+    /// For a large file, those of any file nodes, so that nobody waits for one copy more than is needed. The next comparison goes by rank.
+    Any,
+}
+
 /// What a node is asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PlacementQuestion {
@@ -39,7 +51,10 @@ pub enum PlacementStep {
 pub struct Placement {
     /// The file nodes by rank, each with its last answer.
     nodes: Vec<(NodeId, Option<CopyState>)>,
+    /// So many of them, at the front, are alive.
+    alive: usize,
     copies: usize,
+    holders: Holders,
     /// A node that has the file or is receiving it, and the size. It counts as a copy only if it is a file node and says so.
     origin: Option<(NodeId, u64)>,
 }
@@ -47,10 +62,16 @@ pub struct Placement {
 impl Placement {
     /// Nodes that the leader does not hear are asked last.
     #[must_use]
-    pub fn new(sum: FileSum, nodes: &FileNodes, origin: Option<(NodeId, u64)>) -> Self {
+    pub fn new(sum: FileSum, nodes: &FileNodes, origin: Option<(NodeId, u64)>, holders: Holders) -> Self {
         let mut ranked = nodes.ranked(sum);
         ranked.sort_by_key(|node| !node.is_alive);
-        Self { nodes: ranked.iter().map(|node| (node.id, None)).collect(), copies: nodes.copies(), origin }
+        Self {
+            nodes: ranked.iter().map(|node| (node.id, None)).collect(),
+            alive: ranked.iter().filter(|node| node.is_alive).count(),
+            copies: nodes.copies(),
+            holders,
+            origin,
+        }
     }
 
     /// Takes the answer of a node, or [`CopyState::Silent`].
@@ -79,6 +100,13 @@ impl Placement {
             return PlacementStep::Ask(others, PlacementQuestion::Have);
         };
         let lacking = with(|state| !matches!(state, Some(CopyState::Synced { .. })));
+        if !lacking.is_empty() && self.counts_any_copy() {
+            let others = self.nodes[..self.alive].iter().filter(|(_, state)| state.is_none());
+            let others: Vec<NodeId> = others.map(|(node, _)| *node).collect();
+            if !others.is_empty() {
+                return PlacementStep::Ask(others, PlacementQuestion::Have);
+            }
+        }
         if !lacking.is_empty() {
             PlacementStep::Ask(lacking, PlacementQuestion::Fetch { bytes })
         } else if self.candidates().count() == self.copies {
@@ -88,12 +116,25 @@ impl Placement {
         }
     }
 
-    /// The first nodes by rank that are not passed over.
+    /// A single copy belongs on the single voter, because the cluster needs its disk in any case.
+    fn counts_any_copy(&self) -> bool {
+        let is_large = self.bytes().is_some_and(|bytes| bytes >= LARGE_FILE_BYTES);
+        self.holders == Holders::Any && self.copies > 1 && is_large
+    }
+
+    /// The first nodes by rank that are not passed over. If any copy counts, those that have the file come first, and then the origin.
     fn candidates(&self) -> impl Iterator<Item = (NodeId, Option<CopyState>)> + '_ {
         let is_usable = |(_, state): &(NodeId, Option<CopyState>)| {
             !matches!(state, Some(CopyState::Silent | CopyState::NoRoom | CopyState::Failed))
         };
-        self.nodes.iter().copied().filter(is_usable).take(self.copies)
+        let mut usable: Vec<_> = self.nodes.iter().copied().filter(is_usable).collect();
+        if self.counts_any_copy() {
+            let origin = self.origin.map(|(node, _)| node);
+            usable.sort_by_key(|(node, state)| {
+                (!matches!(state, Some(CopyState::Synced { .. })), Some(*node) != origin)
+            });
+        }
+        usable.into_iter().take(self.copies)
     }
 
     fn synced(&self) -> impl Iterator<Item = (NodeId, u64)> + '_ {
@@ -140,7 +181,10 @@ mod tests {
 
     fn begin(origin: Option<(NodeId, u64)>) -> (Placement, [NodeId; 3]) {
         let nodes = nodes(3, 3);
-        (Placement::new(SUM, &nodes, origin), core::array::from_fn(|rank| nodes.ranked(SUM)[rank].id))
+        (
+            Placement::new(SUM, &nodes, origin, Holders::Any),
+            core::array::from_fn(|rank| nodes.ranked(SUM)[rank].id),
+        )
     }
 
     #[test]
@@ -165,6 +209,44 @@ mod tests {
         assert_eq!(placement.step(), Ask(vec![third], Have));
         placement.on_answer(third, NONE);
         assert_eq!(placement.step(), Missing);
+    }
+
+    /// The ranks of the nodes that have to fetch a file, if the nodes with the ranks `have` hold it.
+    fn fetchers(
+        voters: u64,
+        bytes: u64,
+        holders: Holders,
+        origin: Option<usize>,
+        have: &[usize],
+    ) -> Vec<usize> {
+        let nodes = nodes(3, voters);
+        let ranked: Vec<NodeId> = nodes.ranked(SUM).iter().map(|node| node.id).collect();
+        let mut placement = Placement::new(SUM, &nodes, origin.map(|rank| (ranked[rank], bytes)), holders);
+        let mut fetchers = Vec::new();
+        while let Ask(asked, question) = placement.step() {
+            for node in asked {
+                let rank = ranked.iter().position(|other| *other == node).unwrap();
+                if question != Have {
+                    fetchers.push(rank);
+                }
+                let has_it = have.contains(&rank) || question != Have;
+                placement.on_answer(node, if has_it { Synced { bytes } } else { NONE });
+            }
+        }
+        assert_eq!(placement.step(), Placed { bytes });
+        assert_eq!(placement.holders().count(), nodes.copies());
+        fetchers
+    }
+
+    #[test]
+    fn any_copy_of_a_large_file_counts_except_in_a_comparison() {
+        let (large, any) = (LARGE_FILE_BYTES, Holders::Any);
+        assert_eq!(fetchers(3, large, any, Some(2), &[]), [2, 0], "an upload that arrives at the third node");
+        assert_eq!(fetchers(3, large, any, Some(2), &[2]), [0], "a result of the third node");
+        assert_eq!(fetchers(3, large, any, None, &[0, 2]), [0; 0], "a submission at the second node");
+        assert_eq!(fetchers(3, large, Holders::Ranked, Some(2), &[0, 2]), [1]);
+        assert_eq!(fetchers(3, large - 1, any, Some(2), &[2]), [0, 1]);
+        assert_eq!(fetchers(1, large, any, Some(2), &[2]), [0], "the only voter");
     }
 
     #[test]

@@ -1,23 +1,26 @@
 //! A folder as one file: a tar archive with sorted names, without times and owners, so that the same content has the same sum.
 //! Modes and times travel beside it ([`crate::metadata`]).
 
-use std::collections::BTreeSet;
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, BufWriter, ErrorKind, Read, Write};
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
-use std::path::{Component, Path, PathBuf};
+mod unpack;
 
+use std::fs::File;
+use std::io::{self, BufWriter, ErrorKind, Read, Write};
+use std::os::fd::AsFd;
+use std::path::{Path, PathBuf};
+
+use nix::fcntl::AtFlags;
 use nix::libc;
-use protocol::file_metadata::{SECOND_NS, parse_mtime};
+use nix::sys::stat::fstatat;
 use protocol::limits::FILE_PIECE_BYTES;
 use protocol::{FileMetadata, FileSum};
+use rustix::fs::{CWD, Mode, OFlags, openat};
 use tar::{EntryType, Header};
 
 use crate::content::{CancelFlag, Hasher};
 use crate::limits::{ARCHIVED_BYTES, FOLDER_ENTRIES};
 use crate::metadata;
-use crate::pacing::FolderWriteback;
-use crate::tree::Tree;
+use crate::tree::{Cursor, Tree};
+pub use unpack::unpack;
 
 /// What an entry of a folder is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,21 +57,20 @@ impl Entry {
     /// # Errors
     /// There is nothing, or it cannot be read.
     pub fn of(folder: &Path, path: PathBuf) -> io::Result<Self> {
-        let found = fs::symlink_metadata(folder.join(&path))?;
-        let kind = match found.file_type() {
-            kind if kind.is_dir() => EntryKind::Folder,
-            kind if kind.is_file() => {
-                EntryKind::File { is_executable: found.permissions().mode() & 0o100 != 0 }
-            }
-            kind if kind.is_symlink() => EntryKind::Link,
-            _ => EntryKind::Special,
+        Self::of_name(CWD, &folder.join(&path), path)
+    }
+
+    /// Describes `name` in an open folder as the entry `path`.
+    pub(crate) fn of_name(folder: impl AsFd, name: &Path, path: PathBuf) -> io::Result<Self> {
+        let found = fstatat(folder, name, AtFlags::AT_SYMLINK_NOFOLLOW)?;
+        let (kind, bytes) = match found.st_mode & libc::S_IFMT {
+            libc::S_IFDIR => (EntryKind::Folder, 0),
+            libc::S_IFREG => (EntryKind::File { is_executable: found.st_mode & 0o100 != 0 }, found.st_size),
+            libc::S_IFLNK => (EntryKind::Link, 0),
+            _ => (EntryKind::Special, 0),
         };
-        Ok(Self {
-            path,
-            kind,
-            bytes: if found.is_file() { found.len() } else { 0 },
-            metadata: metadata::of(&found),
-        })
+        let metadata = metadata::of_fields(found.st_mode, found.st_mtime, found.st_mtime_nsec);
+        Ok(Self { path, kind, bytes: bytes as u64, metadata })
     }
 }
 
@@ -83,6 +85,7 @@ pub(crate) fn at(path: &Path) -> impl Fn(io::Error) -> io::Error {
 /// An entry cannot be read, or there are too many.
 pub fn list(folder: impl Into<Tree>, is_excluded: impl Fn(&Path, bool) -> bool) -> io::Result<Vec<Entry>> {
     let folder = folder.into();
+    let mut cursor = Cursor::new(&folder);
     let (mut entries, mut open) = (Vec::new(), vec![PathBuf::new()]);
     while let Some(below) = open.pop() {
         for found in folder.read_dir(&below).map_err(at(&below))? {
@@ -94,7 +97,7 @@ pub fn list(folder: impl Into<Tree>, is_excluded: impl Fn(&Path, bool) -> bool) 
             if entries.len() == FOLDER_ENTRIES {
                 return Err(io::Error::other(format!("it has more than {FOLDER_ENTRIES} entries")));
             }
-            let entry = folder.entry(path.clone()).map_err(at(&path))?;
+            let entry = cursor.entry(&path).map_err(at(&path))?;
             open.extend((entry.kind == EntryKind::Folder).then_some(path));
             entries.push(entry);
         }
@@ -130,7 +133,12 @@ pub fn take_large(entries: &mut Vec<Entry>, name: &str, most: usize) -> Vec<(Str
 /// # Errors
 /// It is no file, or cannot be opened.
 pub fn open_file(path: &Path) -> io::Result<File> {
-    let file = OpenOptions::new().read(true).custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK).open(path)?;
+    open_file_in(CWD, path)
+}
+
+pub(crate) fn open_file_in(folder: impl AsFd, name: &Path) -> io::Result<File> {
+    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    let file = File::from(openat(folder, name, flags, Mode::empty())?);
     if file.metadata()?.is_file() {
         Ok(file)
     } else {
@@ -184,6 +192,7 @@ pub fn pack(
     cancel: &CancelFlag,
 ) -> io::Result<()> {
     let folder = folder.into();
+    let mut cursor = Cursor::new(&folder);
     let mut archive = tar::Builder::new(BufWriter::with_capacity(FILE_PIECE_BYTES, out));
     for Entry { path, kind, bytes, .. } in entries {
         cancel.check()?;
@@ -194,7 +203,7 @@ pub fn pack(
                 .read_link(path)
                 .and_then(|target| append_link(&mut archive, &mut header, path, &target)),
             EntryKind::Special => Ok(()),
-            EntryKind::File { .. } => folder.open(path).and_then(|file| {
+            EntryKind::File { .. } => cursor.open(path).and_then(|file| {
                 let mut content = (&file).take(*bytes);
                 archive.append_data(&mut header, path, &mut content)?;
                 let is_whole = content.limit() == 0 && file.metadata()?.len() == *bytes;
@@ -219,119 +228,4 @@ pub fn sums(archive: impl Read) -> io::Result<Vec<(PathBuf, FileSum)>> {
         Ok((entry.path()?.into_owned(), hasher.sum()))
     });
     sums.collect()
-}
-
-/// The modification time of an entry, if it has one.
-///
-/// # Errors
-/// It is a sparse file in pax format, which the `tar` crate would unpack with the wrong name and content.
-fn checked_mtime(entry: &mut tar::Entry<'_, impl Read>) -> io::Result<Option<i64>> {
-    let seconds = entry.header().mtime().ok().and_then(|seconds| i64::try_from(seconds).ok());
-    let mut mtime_ns = seconds.map(|seconds| seconds.saturating_mul(SECOND_NS));
-    for extension in entry.pax_extensions()?.into_iter().flatten().flatten() {
-        if extension.key_bytes().starts_with(b"GNU.sparse.") {
-            let text = "sparse files in pax archives are not supported; pack it with tar --format=gnu, or without --sparse";
-            return Err(io::Error::new(ErrorKind::InvalidData, text));
-        }
-        if extension.key_bytes() == b"mtime" {
-            mtime_ns = extension.value().ok().and_then(parse_mtime).or(mtime_ns);
-        }
-    }
-    Ok(mtime_ns.filter(|mtime_ns| *mtime_ns != 0))
-}
-
-/// Unpacks an archive into the folder `name` below `top`. Nothing is written outside of it, whatever the archive holds. The paths
-/// `left_out`, which begin at `top`, are skipped with all that is in them.
-///
-/// # Errors
-/// It is no tar archive, an entry leads elsewhere, or the folder cannot be written.
-pub fn unpack(
-    archive: File,
-    top: &Path,
-    name: &str,
-    left_out: &[String],
-    cancel: &CancelFlag,
-) -> io::Result<()> {
-    let mut folder = top.to_path_buf();
-    for part in name.split('/') {
-        folder.push(part);
-        match fs::symlink_metadata(&folder) {
-            Ok(found) if found.is_dir() => {}
-            Ok(_) => {
-                return Err(io::Error::new(
-                    ErrorKind::InvalidInput,
-                    "a file or link has the name of its folder",
-                ));
-            }
-            Err(_) => fs::create_dir(&folder)?,
-        }
-    }
-    let mut archive = tar::Archive::new(io::BufReader::with_capacity(FILE_PIECE_BYTES, archive));
-    archive.set_preserve_mtime(false);
-    let no_archive = |error: io::Error| match error.raw_os_error() {
-        Some(_) => error,
-        None => io::Error::new(ErrorKind::InvalidData, "not an uncompressed tar archive"),
-    };
-    let mut writeback = FolderWriteback::default();
-    let left_out: BTreeSet<PathBuf> = left_out.iter().map(|name| top.join(name)).collect();
-    let mut put = |mut entry: tar::Entry<'_, _>| {
-        let mtime_ns = checked_mtime(&mut entry)?;
-        // Without `/` at either end: it would lead to the root, or through a link.
-        let below: PathBuf =
-            entry.path()?.components().filter(|part| matches!(part, Component::Normal(_))).collect();
-        let path = folder.join(below);
-        if path.ancestors().any(|above| left_out.contains(above)) {
-            return Ok(());
-        }
-        if !entry.unpack_in(&folder)? {
-            return Err(io::Error::new(
-                ErrorKind::InvalidData,
-                "a name in the archive leads out of its folder",
-            ));
-        }
-        mtime_ns.map_or(Ok(()), |mtime_ns| metadata::set_mtime(&path, mtime_ns))?;
-        cancel.check()?;
-        writeback.on_written(entry.size(), || open_file(&path).ok())
-    };
-    // Folders get their modes last, because one that is read-only could not be filled.
-    let mut folders = Vec::new();
-    for entry in archive.entries()? {
-        match entry.map_err(no_archive)? {
-            entry if entry.header().entry_type().is_dir() && folders.len() < FOLDER_ENTRIES => {
-                folders.push(entry)
-            }
-            entry if entry.header().entry_type().is_pax_global_extensions() => {}
-            entry => put(entry)?,
-        }
-    }
-    folders.into_iter().rev().try_for_each(put)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Unpacks what GNU tar makes of a sparse file, and returns its size and time.
-    fn through_tar(options: &str) -> io::Result<(u64, i64)> {
-        let top = tempfile::tempdir()?;
-        let script =
-            format!("truncate -s 1M holes; echo >>holes; touch -d @7.5 holes; tar cf a.tar {options} holes");
-        assert!(
-            std::process::Command::new("sh").args(["-ec", &script]).current_dir(&top).status()?.success()
-        );
-        unpack(File::open(top.path().join("a.tar"))?, top.path(), "out", &[], &CancelFlag::default())?;
-        Entry::of(top.path(), "out/holes".into()).map(|entry| (entry.bytes, entry.metadata.mtime_ns))
-    }
-
-    #[test]
-    fn archives_of_tar_are_unpacked_with_their_times_or_refused() {
-        let bytes = (1 << 20) + 1;
-        assert_eq!(through_tar("--format=gnu --sparse").unwrap(), (bytes, 7_000_000_000));
-        assert_eq!(through_tar("--format=pax --pax-option=comment=x").unwrap(), (bytes, 7_500_000_000));
-        for version in ["0.0", "0.1", "1.0"] {
-            let error =
-                through_tar(&format!("--format=pax --sparse --sparse-version={version}")).unwrap_err();
-            assert!(error.to_string().contains("--format=gnu"), "{version}: {error}");
-        }
-    }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use file_policy::{Evidence, FileNodes, Purpose};
+use file_policy::{Evidence, FileNodes, Holders, Purpose};
 use futures_util::{StreamExt as _, stream};
 use parking_lot::Mutex;
 use protocol::{FileSum, NodeId};
@@ -123,7 +123,9 @@ impl FileStore {
     /// Places a file, and deletes the own copy if it is one too many and the rules allow it. Returns false if copies are lacking.
     async fn complete_copies(&self, sum: FileSum, needs_room: bool) -> bool {
         let evidence = Evidence::Surplus { since_ms: self.0.folder.now_ms() };
-        let Ok(placed) = self.place_from(sum, None, Purpose::Accepted, &|_| ()).await else { return false };
+        let Ok(placed) = self.place_from(sum, None, Purpose::Accepted, Holders::Ranked, &|_| ()).await else {
+            return false;
+        };
         if !placed.is_holder {
             self.with_folder(move |folder| folder.delete(sum, evidence, needs_room)).await;
         }

@@ -177,6 +177,28 @@ impl FileStore {
         }
     }
 
+    /// Promises to keep these files on this node for [`FileStore::promise_time`]. Returns those that it does not have.
+    pub async fn keep_here(&self, mut sums: Vec<FileSum>) -> Vec<FileSum> {
+        self.with_folder(move |folder| {
+            sums.retain(|sum| folder.promise(*sum).is_none());
+            sums
+        })
+        .await
+    }
+
+    /// How long a file stays after [`FileStore::keep_here`] or [`FileStore::obtain`], even if its room is needed.
+    #[must_use]
+    pub fn promise_time(&self) -> std::time::Duration {
+        std::time::Duration::from_millis(self.0.folder.settings.times.promise_ms())
+    }
+
+    /// Where this node's copy of a file is, if it has one. Nothing may write to it.
+    #[must_use]
+    pub fn path_of(&self, sum: FileSum) -> PathBuf {
+        let path = self.0.folder.path(sum);
+        std::path::absolute(&path).unwrap_or(path)
+    }
+
     /// Why [`FileStore::obtain`] would fail now. `None` if it would not.
     pub async fn lack(&self, sum: FileSum) -> Option<FileLack> {
         match self.find(sum).await {

@@ -32,7 +32,7 @@ mod tree;
 mod upload;
 
 pub use content::{CancelFlag, Hasher, sum_of};
-pub use pacing::PacedWriter;
+pub use pacing::{PacedWriter, on_log_synced};
 pub use place::PlaceError;
 pub use read::FoundFile;
 pub use result::ResultFile;

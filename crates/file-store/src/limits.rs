@@ -11,6 +11,12 @@ pub(crate) const TRANSFERS: usize = 8;
 pub(crate) const DOWNLOADS: usize = 32;
 /// Written bytes after which a file is synced. A sync of the log waits for about one step of each transfer.
 pub(crate) const STEP_BYTES: RangeInclusive<u64> = 512 << 10..=16 << 20;
+/// The step on a fast disk while the log is quiet. The first syncs of the log after that wait for one such step of each transfer.
+pub(crate) const QUIET_STEP_BYTES: u64 = 4 << 20;
+/// The same for a process without a log, such as the command line. A node on the same disk may have a busy one.
+pub(crate) const NO_LOG_STEP_BYTES: u64 = 2 << 20;
+/// The log counts as quiet when it has not been synced for so long.
+pub(crate) const QUIET_AFTER: Duration = Duration::from_secs(1);
 /// Size of a step for each microsecond that the fastest sync has taken: about what a disk writes in that time.
 pub(crate) const STEP_BYTES_A_US: u64 = 256;
 /// Bytes of a result or a folder that are sent to the disk at a time.

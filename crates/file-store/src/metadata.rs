@@ -3,19 +3,21 @@
 
 use std::collections::HashMap;
 use std::ffi::OsStr;
-use std::fs::{self, Permissions};
+use std::fs;
 use std::io::{self, BufRead as _, BufReader, BufWriter, ErrorKind, Read, Write};
+use std::os::fd::{AsFd as _, BorrowedFd};
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use protocol::FileMetadata;
 use protocol::file_metadata::{MODE_BITS, SECOND_NS};
-use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_OMIT, utimensat};
+use rustix::fs::{AtFlags, CWD, Mode, Timespec, Timestamps, UTIME_OMIT, chmodat, utimensat};
 
 use crate::archive::{self, Entry, EntryKind};
 use crate::content::CancelFlag;
 use crate::limits::{FOLDER_ENTRIES, METADATA_BYTES};
+use crate::tree::{Cursor, Tree};
 
 /// The metadata of a folder's entries, by their paths below it.
 pub type EntryMetadata = HashMap<PathBuf, FileMetadata>;
@@ -23,8 +25,12 @@ pub type EntryMetadata = HashMap<PathBuf, FileMetadata>;
 /// The part of a file's metadata that travels.
 #[must_use]
 pub fn of(found: &fs::Metadata) -> FileMetadata {
-    let mtime_ns = found.mtime().saturating_mul(SECOND_NS).saturating_add(found.mtime_nsec());
-    FileMetadata { mode: found.mode() & MODE_BITS, mtime_ns }
+    of_fields(found.mode(), found.mtime(), found.mtime_nsec())
+}
+
+pub(crate) fn of_fields(mode: u32, seconds: i64, nanoseconds: i64) -> FileMetadata {
+    let mtime_ns = seconds.saturating_mul(SECOND_NS).saturating_add(nanoseconds);
+    FileMetadata { mode: mode & MODE_BITS, mtime_ns }
 }
 
 /// Sets a modification time: of a link, not of its target.
@@ -32,14 +38,18 @@ pub fn of(found: &fs::Metadata) -> FileMetadata {
 /// # Errors
 /// Those of the file system.
 pub fn set_mtime(path: &Path, mtime_ns: i64) -> io::Result<()> {
-    let times = Timestamps {
+    Ok(utimensat(CWD, path, &timestamps(mtime_ns), AtFlags::SYMLINK_NOFOLLOW)?)
+}
+
+/// A modification time alone.
+pub(crate) fn timestamps(mtime_ns: i64) -> Timestamps {
+    Timestamps {
         last_access: Timespec { tv_sec: 0, tv_nsec: UTIME_OMIT },
         last_modification: Timespec {
             tv_sec: mtime_ns.div_euclid(SECOND_NS),
             tv_nsec: mtime_ns.rem_euclid(SECOND_NS),
         },
-    };
-    Ok(utimensat(CWD, path, &times, AtFlags::SYMLINK_NOFOLLOW)?)
+    }
 }
 
 /// Writes the list for these entries.
@@ -87,12 +97,15 @@ pub fn read_list(list: impl Read) -> io::Result<EntryMetadata> {
 /// # Errors
 /// Those of the file system.
 pub fn apply(folder: &Path, entry: &Entry, metadata: FileMetadata) -> io::Result<()> {
-    let (path, mode) =
-        (folder.join(&entry.path), metadata.mode & !0o100 | entry.metadata.mode & 0o100 | 0o400);
+    apply_in(CWD, &folder.join(&entry.path), entry, metadata)
+}
+
+fn apply_in(folder: BorrowedFd<'_>, name: &Path, entry: &Entry, metadata: FileMetadata) -> io::Result<()> {
+    let mode = metadata.mode & !0o100 | entry.metadata.mode & 0o100 | 0o400;
     if entry.kind != EntryKind::Link && mode != entry.metadata.mode {
-        fs::set_permissions(&path, Permissions::from_mode(mode))?;
+        chmodat(folder, name, Mode::from_raw_mode(mode), AtFlags::empty())?;
     }
-    set_mtime(&path, metadata.mtime_ns)
+    Ok(utimensat(folder, name, &timestamps(metadata.mtime_ns), AtFlags::SYMLINK_NOFOLLOW)?)
 }
 
 /// Applies a list to the entries of an input folder. It walks the folder, so no path in the list can lead out of it.
@@ -101,9 +114,12 @@ pub fn apply(folder: &Path, entry: &Entry, metadata: FileMetadata) -> io::Result
 /// Those of [`read_list`] and of the file system.
 pub fn apply_list(folder: &Path, list: impl Read, cancel: &CancelFlag) -> io::Result<()> {
     let listed = read_list(list)?;
+    let tree = Tree::from(folder);
+    let mut cursor = Cursor::new(&tree);
     for entry in archive::list(folder, |path, _| !listed.contains_key(path))? {
         cancel.check()?;
-        apply(folder, &entry, listed[&entry.path])?;
+        let (parent, name) = cursor.locate(&entry.path)?;
+        apply_in(parent.as_fd(), name, &entry, listed[&entry.path])?;
     }
     Ok(())
 }

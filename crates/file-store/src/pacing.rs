@@ -1,7 +1,8 @@
 //! Writing that does not hold up the log.
 //!
 //! A sync of the log waits for all that the disk has been sent before it. One sync of a large file would take seconds, and a leader
-//! whose log hangs gives up the lead. So large files are synced in small steps.
+//! whose log hangs gives up the lead. So large files are synced in small steps. Those cost half the speed of a disk, so
+//! they are larger while the log is quiet.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -14,7 +15,27 @@ use nix::libc;
 use parking_lot::Mutex;
 
 use crate::content::CancelFlag;
-use crate::limits::{STEP_BYTES, STEP_BYTES_A_US, UNSYNCED_BYTES, WRITEBACK_BYTES};
+use crate::limits::{
+    NO_LOG_STEP_BYTES, QUIET_AFTER, QUIET_STEP_BYTES, STEP_BYTES, STEP_BYTES_A_US, UNSYNCED_BYTES,
+    WRITEBACK_BYTES,
+};
+
+/// When this process has last synced its log.
+static LOG_SYNCED_AT: Mutex<Option<Instant>> = Mutex::new(None);
+
+/// Makes all files of this process sync in small steps for a while.
+pub fn on_log_synced() {
+    *LOG_SYNCED_AT.lock() = Some(Instant::now());
+}
+
+/// The size of a step on a fast disk. `log_idle` is the time since the last sync of the log, if this process has one.
+fn fast_step_bytes(log_idle: Option<Duration>) -> u64 {
+    match log_idle {
+        Some(idle) if idle < QUIET_AFTER => *STEP_BYTES.start(),
+        Some(_) => QUIET_STEP_BYTES,
+        None => NO_LOG_STEP_BYTES,
+    }
+}
 
 /// Syncs a file that is being appended to. A step is as small as the disk allows: one whose syncs are slow anyway gets larger ones.
 #[derive(Debug)]
@@ -78,15 +99,17 @@ impl Steps {
         if let Some(syncer) = self.syncer.as_mut().filter(|syncer| syncer.is_busy) {
             syncer.is_busy = false;
             let time = syncer.times.get_mut().recv().map_err(io::Error::other)??;
-            self.on_synced(time);
+            let log_idle = LOG_SYNCED_AT.lock().map(|at| at.elapsed());
+            self.on_synced(time, log_idle);
         }
         Ok(())
     }
 
-    fn on_synced(&mut self, time: Duration) {
+    fn on_synced(&mut self, time: Duration, log_idle: Option<Duration>) {
         self.fastest_sync = self.fastest_sync.min(time);
-        let wanted_bytes = (self.fastest_sync.as_micros() as u64).saturating_mul(STEP_BYTES_A_US);
-        // It grows slowly, so that one slow sync at the beginning does not decide.
+        let disk_bytes = (self.fastest_sync.as_micros() as u64).saturating_mul(STEP_BYTES_A_US);
+        let wanted_bytes = disk_bytes.max(fast_step_bytes(log_idle));
+        // It grows slowly, so that one slow sync at the beginning does not decide, and the fastest sync is that of a small step.
         let (least, most) = (*STEP_BYTES.start(), (2 * self.step_bytes).min(*STEP_BYTES.end()));
         self.step_bytes = (wanted_bytes / least * least).clamp(least, most);
     }
@@ -261,15 +284,30 @@ mod tests {
             [(300, 500, 512), (3_000, 400, 768), (12_000, 150, 3_328), (900_000, 10, 16_384)]
         {
             let mut steps = Steps::new();
-            steps.on_synced(Duration::from_secs(5));
+            steps.on_synced(Duration::from_secs(5), Some(Duration::ZERO));
             assert_eq!(steps.step_bytes, 1 << 20);
             for _ in 0..20 {
-                steps.on_synced(Duration::from_micros(sync_us + steps.step_bytes / speed));
+                steps.on_synced(
+                    Duration::from_micros(sync_us + steps.step_bytes / speed),
+                    Some(Duration::ZERO),
+                );
             }
             assert!(
                 (step_kib..=step_kib * 3 / 2).contains(&(steps.step_bytes >> 10)),
                 "{sync_us}: {steps:?}"
             );
         }
+    }
+
+    #[test]
+    fn steps_grow_while_the_log_is_quiet_and_are_small_at_once_when_it_is_not() {
+        let mut steps = Steps::new();
+        let mut next_kib = |log_idle| {
+            steps.on_synced(Duration::from_micros(300 + steps.step_bytes / 500), log_idle);
+            steps.step_bytes >> 10
+        };
+        assert_eq!([Some(QUIET_AFTER); 4].map(&mut next_kib), [1_024, 2_048, 4_096, 4_096]);
+        assert_eq!(next_kib(Some(QUIET_AFTER / 2)), 512);
+        assert_eq!([None; 3].map(&mut next_kib), [1_024, 2_048, 2_048], "a process without a log");
     }
 }

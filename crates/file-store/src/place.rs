@@ -1,7 +1,7 @@
 //! Drives a [`Placement`], and puts into words what it waits for.
 
 use file_policy::{
-    CopyState, FileNode, FileNodes, Placement, PlacementQuestion, PlacementStep, Purpose, Question,
+    CopyState, FileNode, FileNodes, Holders, Placement, PlacementQuestion, PlacementStep, Purpose, Question,
 };
 use futures_util::future::join_all;
 use protocol::{FileSum, NodeId};
@@ -48,7 +48,8 @@ impl FileStore {
     /// # Errors
     /// [`PlaceError`].
     pub async fn place(&self, sum: FileSum, on_wait: &(dyn Fn(String) + Sync)) -> Result<u64, PlaceError> {
-        self.place_from(sum, None, Purpose::Accepted, on_wait).await.map(|placed| placed.bytes)
+        let placed = self.place_from(sum, None, Purpose::Accepted, Holders::Any, on_wait).await?;
+        Ok(placed.bytes)
     }
 
     /// With `own_bytes`, the file can be read here even if it is not in the store.
@@ -57,11 +58,12 @@ impl FileStore {
         sum: FileSum,
         own_bytes: Option<u64>,
         purpose: Purpose,
+        holders: Holders,
         on_wait: &(dyn Fn(String) + Sync),
     ) -> Result<Placed, PlaceError> {
         let (me, nodes) = (&self.0.me, self.0.cluster.nodes().await.ok_or(PlaceError::NoCluster)?);
         let own_bytes = own_bytes.or_else(|| self.0.folder.holdings.lock().size(sum));
-        let mut placement = Placement::new(sum, &nodes, own_bytes.map(|bytes| (me.id, bytes)));
+        let mut placement = Placement::new(sum, &nodes, own_bytes.map(|bytes| (me.id, bytes)), holders);
         let node = |id: NodeId| nodes.nodes.iter().find(|node| node.id == id).unwrap_or(me);
         loop {
             let (asked, question) = match placement.step() {

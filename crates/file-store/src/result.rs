@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use file_policy::{CopyState, Purpose};
+use file_policy::{CopyState, Holders, Purpose};
 use protocol::FileSum;
 use tokio::time::sleep;
 
@@ -69,9 +69,9 @@ impl FileStore {
         }
         self.0.offered.lock().push((sum, Arc::clone(&file)));
         let _offer = Offer(self, Arc::clone(&file));
+        let on_copying = |states| on_wait(false, states);
         loop {
-            match self.place_from(sum, Some(bytes), Purpose::Accepted, &|states| on_wait(false, states)).await
-            {
+            match self.place_from(sum, Some(bytes), Purpose::Accepted, Holders::Any, &on_copying).await {
                 Ok(_) => return Ok((sum, bytes)),
                 Err(_) if version(&file.metadata()?) != version(&found) => {
                     return Err(io::Error::other("it has changed while it was copied"));

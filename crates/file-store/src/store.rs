@@ -187,6 +187,20 @@ impl FileStore {
         }
     }
 
+    /// The large files that arrive now, then those that were used last. Never waits: `None` while the folder is busy.
+    #[must_use]
+    pub fn large_files(&self) -> Option<Vec<FileSum>> {
+        let mut sums = Vec::new();
+        // A job that is submitted right after its upload must find the nodes that have taken part in it.
+        for (sum, part) in self.0.folder.parts.try_lock()?.iter() {
+            if part.is_arriving() && part.reserved_bytes >= protocol::placement_hints::LARGE_FILE_BYTES {
+                sums.push(*sum);
+            }
+        }
+        sums.extend(self.0.folder.holdings.try_lock()?.recent_large());
+        Some(sums)
+    }
+
     /// Who keeps most files, first.
     pub async fn owners(&self) -> Option<Vec<FileOwner>> {
         self.0.cluster.owners().await

@@ -3,13 +3,17 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
-use std::os::fd::AsRawFd as _;
+use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{CWD, Mode, OFlags, openat};
 use rustix::io::Errno;
 
 use crate::archive::{self, Entry};
+
+/// Opens a folder only to reach its entries, and fails at a link.
+pub(crate) const FOLDER_FLAGS: OFlags =
+    OFlags::PATH.union(OFlags::DIRECTORY).union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
 
 /// A folder and what lies below it. One that is made from a path follows links on the way to an entry, as usual.
 #[derive(Clone, Debug)]
@@ -48,16 +52,24 @@ impl Tree {
         if !self.is_guarded {
             return read(folder);
         }
+        let open = self.open_folder(folder)?;
+        read(Path::new(&format!("/proc/self/fd/{}", open.as_raw_fd())))
+    }
+
+    fn open_folder(&self, folder: &Path) -> io::Result<OwnedFd> {
+        if !self.is_guarded {
+            let flags = FOLDER_FLAGS.difference(OFlags::NOFOLLOW);
+            return Ok(openat(CWD, Path::new(".").join(folder), flags, Mode::empty())?);
+        }
         // Step by step, because systemd's `RestrictSUIDSGID` forbids `openat2`.
-        let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let mut open = openat(CWD, "/", flags, Mode::empty())?;
+        let mut open = openat(CWD, "/", FOLDER_FLAGS, Mode::empty())?;
         for part in folder {
-            open = openat(&open, part, flags, Mode::empty()).map_err(|error| match error {
+            open = openat(&open, part, FOLDER_FLAGS, Mode::empty()).map_err(|error| match error {
                 Errno::NOTDIR => io::Error::new(ErrorKind::NotADirectory, "it lies behind a link or a file"),
                 error => error.into(),
             })?;
         }
-        read(Path::new(&format!("/proc/self/fd/{}", open.as_raw_fd())))
+        Ok(open)
     }
 
     /// The same for the folder and the name of an entry.
@@ -93,6 +105,40 @@ impl Tree {
 
     pub(crate) fn read_link(&self, path: &Path) -> io::Result<PathBuf> {
         self.at(path, |folder, name| folder.join(name).read_link())
+    }
+}
+
+/// Reaches many entries of a tree. It keeps the folder of the last one open, so that the way there is walked once.
+pub(crate) struct Cursor<'a> {
+    tree: &'a Tree,
+    last: Option<(PathBuf, OwnedFd)>,
+}
+
+impl<'a> Cursor<'a> {
+    pub(crate) fn new(tree: &'a Tree) -> Self {
+        Self { tree, last: None }
+    }
+
+    /// The open folder of an entry, and its name there.
+    pub(crate) fn locate<'p>(&mut self, path: &'p Path) -> io::Result<(&OwnedFd, &'p Path)> {
+        let parent = path.parent().unwrap_or(path);
+        let name = path.file_name().map_or(Path::new("."), Path::new);
+        let last = match self.last.take() {
+            Some(last) if last.0.as_os_str() == parent.as_os_str() => last,
+            _ => (parent.to_path_buf(), self.tree.open_folder(&self.tree.top.join(parent))?),
+        };
+        Ok((&self.last.insert(last).1, name))
+    }
+
+    pub(crate) fn entry(&mut self, path: &Path) -> io::Result<Entry> {
+        let (folder, name) = self.locate(path)?;
+        Entry::of_name(folder, name, path.to_path_buf())
+    }
+
+    /// Opens a regular file.
+    pub(crate) fn open(&mut self, path: &Path) -> io::Result<File> {
+        let (folder, name) = self.locate(path)?;
+        archive::open_file_in(folder, name)
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
-use file_policy::{FileNode, Purpose, Question, Reply, Room};
+use file_policy::{FileNode, Holders, Purpose, Question, Reply, Room};
 use futures_util::future::join_all;
 use futures_util::{Stream, StreamExt as _};
 use protocol::FileSum;
@@ -178,7 +178,7 @@ impl FileStore {
             let copies = async {
                 if let Some((sum, bytes)) = upload.sum.zip(upload.bytes) {
                     // Only a head start: the copies are counted when the file is whole.
-                    let _ = self.place_from(sum, Some(bytes), Purpose::Upload, &|_| ()).await;
+                    let _ = self.place_from(sum, Some(bytes), Purpose::Upload, Holders::Any, &|_| ()).await;
                 }
                 std::future::pending().await
             };
@@ -241,7 +241,7 @@ impl FileStore {
     async fn place_upload(&self, sum: FileSum) -> Result<u64, UploadError> {
         let mut failed_at = None;
         loop {
-            match self.place_from(sum, None, Purpose::Upload, &|_| ()).await {
+            match self.place_from(sum, None, Purpose::Upload, Holders::Any, &|_| ()).await {
                 Ok(placed) => return Ok(placed.bytes),
                 Err(PlaceError::TooFew { lacks_room: true, states }) => {
                     return Err(UploadError::NoRoom(format!("no room for its copies: {states}")));

@@ -9,7 +9,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use api_types::Problem;
+use api_types::{Problem, ProblemKind};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use protocol::people::{Grant, SecretHash};
@@ -32,6 +32,8 @@ const CONNECT_PATIENCE: Duration = Duration::from_secs(5);
 const ANSWER_PATIENCE: Duration = Duration::from_secs(20);
 /// Pause before an application is repeated.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// A node that was killed counts as alive for some seconds, so a taken name is an error only after this time.
+const NAME_TIMEOUT: Duration = Duration::from_millis(2 * protocol::limits::LIVENESS_MS);
 /// Size limit of an answer.
 const ANSWER_BYTES: usize = 256 << 10;
 
@@ -129,6 +131,7 @@ impl InvitationCode {
             ),
         };
         let deadline = Instant::now() + PATIENCE;
+        let mut taken_since = None;
         loop {
             let request = client.post(format!("https://{address}{ADMISSION_PATH}")).json(application);
             let answer = request.send().await.map_err(failed)?;
@@ -138,8 +141,15 @@ impl InvitationCode {
                 return serde_json::from_slice(&body)
                     .map_err(|error| format!("reading the answer of {address}: {error}"));
             }
-            if !status.is_server_error() || Instant::now() >= deadline {
-                let problem = serde_json::from_slice::<Problem>(&body);
+            let problem = serde_json::from_slice::<Problem>(&body);
+            let is_taken =
+                problem.as_ref().is_ok_and(|problem| problem.kind() == Some(ProblemKind::NameTaken));
+            let may_pass = if is_taken {
+                taken_since.get_or_insert_with(Instant::now).elapsed() < NAME_TIMEOUT
+            } else {
+                status.is_server_error()
+            };
+            if !may_pass || Instant::now() >= deadline {
                 return Err(problem.map_or_else(
                     |_| format!("{address} answers {status}"),
                     |problem| safe(&problem.detail),

@@ -4,13 +4,13 @@
 //!   ledger ──▶ copy of a replica ◀── GET /internal/v1/people, waits for a change ── worker, client-web, log store
 //! ```
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::RwLock;
 use reqwest::StatusCode;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -65,8 +65,8 @@ pub struct PeopleList {
 #[derive(Clone, Debug, Default)]
 pub struct People {
     list: watch::Sender<Arc<PeopleList>>,
-    /// Whether somebody in the list has the role `own`. This is asked for each event.
-    has_private: Arc<AtomicBool>,
+    /// Who in the list has the role `own`. This is asked for each event and each new job.
+    own_names: Arc<RwLock<BTreeSet<String>>>,
     /// Locked while the file is written.
     file: Arc<OnceLock<tokio::sync::Mutex<PathBuf>>>,
 }
@@ -85,8 +85,8 @@ impl People {
     }
 
     fn noted(&self, list: PeopleList) -> Arc<PeopleList> {
-        self.has_private
-            .store(list.tokens.values().any(|(_, role)| role == Role::Own.word()), Ordering::Relaxed);
+        let own = list.tokens.values().filter(|(_, role)| role == Role::Own.word());
+        *self.own_names.write() = own.map(|(name, _)| name.clone()).collect();
         Arc::new(list)
     }
 
@@ -150,7 +150,14 @@ impl HttpSecurity {
     pub fn has_private_jobs(&self) -> bool {
         self.tokens
             .as_ref()
-            .is_some_and(|tokens| tokens.now().has_private || self.people.has_private.load(Ordering::Relaxed))
+            .is_some_and(|tokens| tokens.now().has_private || !self.people.own_names.read().is_empty())
+    }
+
+    /// Whether this name has the role `own`, as a person or in the token file.
+    #[must_use]
+    pub fn has_role_own(&self, name: &str) -> bool {
+        let Some(tokens) = &self.tokens else { return false };
+        tokens.now().own_names().contains(name) || self.people.own_names.read().contains(name)
     }
 
     /// Keeps the copy current by asking `nodes` in turn, until the process ends. Asks nobody while it is stopped.

@@ -1,8 +1,9 @@
 //! The token file. A line is `NAME ROLE TOKEN`, or a token alone, which has all rights. Errors never quote a line: it has a secret.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use icu_normalizer::ComposingNormalizerBorrowed;
 use icu_properties::CodePointMapData;
@@ -29,6 +30,7 @@ pub struct TokenList {
     own: Token,
     /// Whether some token has the role `own`.
     pub(crate) has_private: bool,
+    own_names: Arc<BTreeSet<String>>,
 }
 
 impl TokenList {
@@ -84,7 +86,20 @@ impl TokenList {
                 return Err(format!("line {number}: an earlier line has the same token"));
             }
         }
-        Ok(Self { has_private: tokens.values().any(|token| token.role() == Role::Own), tokens, own })
+        let names_with =
+            |role| tokens.values().filter(move |token| token.role() == role).filter_map(Token::name);
+        let mut own_names: BTreeSet<String> = names_with(Role::Own).map(String::from).collect();
+        let has_private = !own_names.is_empty();
+        for name in names_with(Role::Submit).chain(names_with(Role::Admin)) {
+            own_names.remove(name);
+        }
+        Ok(Self { tokens, own, has_private, own_names: Arc::new(own_names) })
+    }
+
+    /// The names whose highest role is `own`.
+    #[must_use]
+    pub fn own_names(&self) -> Arc<BTreeSet<String>> {
+        Arc::clone(&self.own_names)
     }
 
     /// The token that this process sends to others.

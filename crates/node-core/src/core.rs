@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use consensus::{Config, Consensus, InitialState, PeerId, SnapshotMeta};
-use master::{Ledger, Master};
+use master::{Ledger, Master, MemberRetentions};
 use protocol::limits::{LIVENESS_MS, REJOIN_MS};
 use protocol::{CommandBatch, Envelope, Mutant, NodeId, NodeLoad, ToMaster, ToNode};
 use worker::{Gateway, Worker};
@@ -79,6 +79,7 @@ pub struct NodeCore {
     pub(crate) digests: LedgerDigests,
     /// The roster comes from the current leader.
     pub(crate) roster_is_new: bool,
+    pub(crate) retentions: MemberRetentions,
     /// While the disk hangs: milliseconds since the last attempt to transfer leadership.
     pub(crate) disk_hangs: Option<u64>,
     /// All jobs are watched ([`NodeCore::watch`]).
@@ -175,6 +176,7 @@ impl NodeCore {
             reassignments: PendingReassignments::default(),
             digests: LedgerDigests::default(),
             roster_is_new: false,
+            retentions: MemberRetentions::default(),
             disk_hangs: None,
             watched: true,
             wall_ms: 0,
@@ -226,8 +228,15 @@ impl NodeCore {
             Input::SnapshotLost { index } => self.consensus.snapshot_failed(index),
             Input::BatchReady => self.batch_ready(),
             Input::Images(images) => self.worker.set_images(images),
+            Input::Hints(hints) => self.worker.set_hints(hints),
             Input::Load(load) => self.worker.set_load(load),
             Input::CertificateExpiry(expiry_ms) => self.worker.set_certificate_expiry(expiry_ms),
+            Input::OwnNames(names) => {
+                self.settings.master.own_names = Arc::clone(&names);
+                if let Some(master) = &mut self.master {
+                    master.set_own_names(&self.ledger, names);
+                }
+            }
             Input::Progress(progress) => self.worker.set_progress(progress),
             Input::Overloaded(overloaded) => {
                 self.overloaded = overloaded;

@@ -130,6 +130,8 @@ pub enum Input {
     Lacks(worker::MissingResources),
     /// This node has these images now.
     Images(std::collections::BTreeSet<String>),
+    /// How long this node stays, and which large files it has.
+    Hints(protocol::placement_hints::PlacementHints),
     /// An event of a worker that is attached to this node.
     Attached(WorkerId, AttachedEvent),
     /// A ReCodEx worker that counted as lost returned a result.
@@ -159,6 +161,8 @@ pub enum Input {
     Load(Load),
     /// When this node's certificate expires, in milliseconds since 1970. `None` until that time is near.
     CertificateExpiry(Option<u64>),
+    /// The names that have the role `own` in this node's token file.
+    OwnNames(std::sync::Arc<std::collections::BTreeSet<String>>),
     /// The progress that programs on this node report: a complete list.
     Progress(Vec<protocol::Progress>),
     /// A snapshot begun by [`NodeCore::begin_snapshot`] is safe on disk. The log before it may leave memory, except for a margin.

@@ -138,6 +138,10 @@ impl NodeCore {
     fn on_report_answer(&mut self, mut answered: ExpectedAttempts, summary: Option<WorkerSummary>) {
         self.roster = std::mem::take(&mut answered.roster).into();
         self.roster_is_new = true;
+        self.retentions.update(&self.roster);
+        if let Some(master) = &mut self.master {
+            master.set_member_retentions(&self.retentions);
+        }
         self.leader_silent_ms = 0;
         self.set_summary(summary);
         self.outputs.push(Output::Roster);

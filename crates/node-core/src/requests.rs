@@ -81,6 +81,17 @@ impl NodeCore {
                     if self.level() < protocol::protection::LEVEL {
                         report.offer.set_protection(false, [].into());
                     }
+                    if self.level() < protocol::node_names::LEVEL {
+                        report.offer.remove_names();
+                    }
+                    if self.level() < protocol::placement_hints::LEVEL {
+                        report.offer.remove_hints();
+                    }
+                    if self.level() < protocol::shared_settings::LEVEL || self.settings.is_ephemeral {
+                        report.offer.remove_shared_settings();
+                    } else {
+                        self.settings.master.retention.add_to(&mut report.offer);
+                    }
                     self.send_to_leader(match self.ledger_status() {
                         Some(status) => ToMaster::ReportWithLedger(report, status),
                         None => ToMaster::Report(report),

@@ -295,7 +295,7 @@ fn reopened(written: u16, known: u16) -> Option<String> {
 #[test]
 fn a_program_ends_on_the_log_of_a_higher_level_and_says_why() {
     assert_eq!(reopened(2, 2), None);
-    let why = "a newer program is needed: the level is 2 here, and this program knows only levels up to 1";
+    let why = "a newer program is needed: the cluster was updated to a version after 0.2";
     assert_eq!(reopened(2, 1).as_deref(), Some(why));
 }
 

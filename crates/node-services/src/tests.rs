@@ -237,11 +237,15 @@ impl FakeNode {
             | Request::Forget { .. }
             | Request::ForgetJobs { .. }
             | Request::ForgetFiles { .. }
-            | Request::People(_)
             | Request::Secret(_)
             | Request::Restart
             | Request::Adopt { .. }
             | Request::Recodex(_) => Answer::Done,
+            Request::People(change) => {
+                let number = self.next_number();
+                let origin = ForwardId { gateway: ME, boot: Boot(1), number, floor: number };
+                decided(self.apply(vec![Command::People { change, origin }]))
+            }
             Request::Resolve(jobs) => {
                 let number = self.next_number();
                 let origin = ForwardId { gateway: ME, boot: Boot(1), number, floor: number };
@@ -323,6 +327,7 @@ pub fn settings(chaos: bool, logdb: Option<String>) -> Settings {
         ephemeral: false,
         idle_timeout_ms: None,
         time_limit_ms: None,
+        allocation: Default::default(),
         join: Vec::new(),
         expect: 1,
         voters: 3,
@@ -360,6 +365,7 @@ pub fn settings(chaos: bool, logdb: Option<String>) -> Settings {
         allowed_hosts: vec!["allowed.test".into()],
         logger: None,
         logdb,
+        keeps_logs: false,
         snapshot_bytes: u64::MAX,
         replace_after_ms: 10_000,
         webhooks: WebhookSettings {

@@ -20,6 +20,7 @@ use crate::error::NodeError;
 use crate::handle::NodeContext;
 use crate::inbox::{EventReceivers, event_channels};
 use crate::signals::{NodeSignals, Shutdown};
+use crate::stop_warning;
 use batching::BatchDeadline;
 use restart::RestartProgress;
 
@@ -296,6 +297,10 @@ impl EventLoop {
             self.next_tick = now + self.tick.saturating_sub(late.min(self.tick / 2));
             self.watch_disk(wall_ms);
             self.driver.report_ledger_use(&mut self.core);
+            // Before the tick, in which schedules become due.
+            if let Some(tokens) = &self.context.settings.security.tokens {
+                self.core.handle(Input::OwnNames(tokens.now().own_names()), wall_ms);
+            }
             self.core.handle(Input::Tick, wall_ms);
             self.driver.retry_requests(&mut self.core, wall_ms);
         }
@@ -371,6 +376,10 @@ impl EventLoop {
             name: "leaving",
             "is leaving: {running} attempts run here, they have {deadline_ms} ms"
         );
+        let ages = self.driver.executor.ages();
+        if let Some(text) = stop_warning::text(&self.context.settings.name, ages, deadline_ms) {
+            tracing::warn!(name: "leaving", "{text}");
+        }
         DrainState { give_up_at: Instant::now() + Duration::from_millis(deadline_ms), gave_up: false }
     }
 

@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use api_types::{self as api, Reason, ResultFile};
 use base64::Engine as _;
 use master::Ledger;
-use protocol::item::{PathPart, VARIABLE};
 use protocol::{Attempt, AttemptEnd, AttemptRef, Job, JobSpec, JobState, NodeId, NodeLoad, Outcome, Parent};
 use serde_json::Number;
 use storage::{Cause, ListedJob};
@@ -22,8 +21,6 @@ pub use self::warnings::warnings;
 
 /// Longest output that a list of jobs contains. Longer ones must be read from the job itself.
 const LIST_OUTPUT_BYTES: usize = 4 << 10;
-/// Characters of the payload shown with a job.
-const EXCERPT_CHARS: usize = 200;
 
 /// How much of a job is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,8 +62,9 @@ fn files_from(job: &JobSpec, ledger: &Ledger) -> Vec<String> {
         && let Some(run) = ledger.batch(step.run)
     {
         let each =
-            step.each.iter().map(|each| (each.position, step.item.as_deref().or(each.pattern.as_deref())));
-        let sources = each.chain(step.needs.iter().map(|need| (need.position, need.pattern.as_deref())));
+            step.item_source().map(|each| (each.position, step.item.as_deref().or(each.pattern.as_deref())));
+        let sources =
+            each.into_iter().chain(step.needs.iter().map(|need| (need.position, need.pattern.as_deref())));
         all.extend(
             sources.filter_map(|(position, files)| Some(typed(&run.steps.get(position)?.name, files))),
         );
@@ -161,9 +159,9 @@ pub(crate) fn job_named(
         batch: spec.extensions.batch.map(|id| id.to_string()),
         retry_of: spec.extensions.retry_of.map(|id| id.to_string()),
         answered_by: job.answered_by().map(|id| id.to_string()),
-        command: command(spec),
+        command: api::command_of(spec),
         payload_bytes: spec.payload.len() as u64,
-        payload_excerpt: (detail != JobDetail::Event).then(|| excerpt(&spec.payload)),
+        payload_excerpt: (detail != JobDetail::Event).then(|| api::excerpt(&spec.payload)),
         submitted_at: time(job.submitted_wall_ms),
         started_at: job.started_wall_ms.map(time),
         finished_at: job.finished_wall_ms.map(time),
@@ -272,6 +270,9 @@ fn result(job: &Job, detail: JobDetail) -> api::Outcome {
         stderr_tail: if job.state == JobState::Failed { stderr_tail(&outcome.stderr, detail) } else { None },
         files: (detail == JobDetail::Whole).then(|| files(outcome)),
         left_behind: if detail == JobDetail::Whole { outcome.left_behind() } else { Vec::new() },
+        // Without a result, the node that ran the job may still have what it printed.
+        has_stderr: (detail == JobDetail::Whole && job.result.is_some())
+            .then_some(!outcome.stderr.is_empty()),
     }
 }
 
@@ -322,63 +323,6 @@ fn files(outcome: &Outcome) -> Vec<ResultFile> {
     files
 }
 
-/// The first line of the payload that is neither empty nor a comment, and the arguments. `None` if there is neither.
-fn command(spec: &JobSpec) -> Option<String> {
-    let args =
-        spec.args.iter().map(|arg| if arg.contains([' ', '\n']) { format!("{arg:?}") } else { arg.clone() });
-    let mut head = excerpt(&spec.payload);
-    // Long items would leave no room for the command behind them.
-    if head.contains(VARIABLE) {
-        head = String::from_utf8_lossy(&spec.payload[..spec.payload.len().min(EXCERPT_CHARS * 4)]).into();
-    }
-    let line = head.lines().map(str::trim).find(|line| !line.is_empty() && !line.starts_with('#'));
-    let line = line
-        .filter(|_| spec.payload != protocol::EXEC_SCRIPT)
-        .map(with_values)
-        .map(|line| with_item(line, spec));
-    let words: Vec<String> = line.into_iter().chain(args).collect();
-    let text: String = words.join(" ").chars().take(EXCERPT_CHARS).collect();
-    Some(text).filter(|text| !text.is_empty())
-}
-
-/// The job of a step has its item in variables of the environment.
-fn with_item(line: String, spec: &JobSpec) -> String {
-    let Some(item) = spec.extensions.step.as_ref().and_then(|step| step.item.as_ref()) else { return line };
-    let fill = |line: String, part: PathPart| {
-        line.replace(&format!("${{{VARIABLE}{}}}", part.suffix()), part.of(item))
-    };
-    PathPart::ALL.into_iter().fold(line, fill)
-}
-
-/// `submit --each` puts lines with special characters into variables before the script: `EACH='a b'; wc "${EACH}"`. People know the
-/// job as `wc "a b"`.
-fn with_values(line: &str) -> String {
-    let (mut rest, mut values) = (line, Vec::new());
-    while let Some((name, quoted)) = rest.split_once("='")
-        && name.starts_with("EACH")
-        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
-    {
-        // A quote in the value is written '\'', so the first one before `; ` that follows no such beginning ends it.
-        let is_end = |(at, _): &(usize, &str)| !quoted[..*at].ends_with(r"'\'");
-        let Some((end, mark)) = quoted.match_indices("';").find(is_end) else { break };
-        values.push((format!("${{{name}}}"), quoted[..end].replace(r"'\''", "'")));
-        rest = quoted[end + mark.len()..].trim_start();
-    }
-    let shown = values.iter().fold(rest.to_string(), |shown, (name, value)| shown.replace(name, value));
-    // The script may use the line only further down. Then it is what tells the jobs apart.
-    let unused =
-        values.iter().filter(|(name, _)| !rest.contains(name)).map(|(_, value)| format!(" ({value})"));
-    unused.fold(shown, |shown, value| shown + &value).trim_start().to_string()
-}
-
-/// The first characters of a payload.
-fn excerpt(payload: &[u8]) -> String {
-    String::from_utf8_lossy(&payload[..payload.len().min(EXCERPT_CHARS * 4)])
-        .chars()
-        .take(EXCERPT_CHARS)
-        .collect()
-}
-
 /// Converts thousandths to numbers that people read.
 #[expect(clippy::float_arithmetic, reason = "only shown")]
 pub fn amounts(thousandths: &BTreeMap<String, u64>) -> BTreeMap<String, Number> {
@@ -393,52 +337,4 @@ pub fn amounts(thousandths: &BTreeMap<String, u64>) -> BTreeMap<String, Number> 
 /// The name of a node, or its id if the ledger does not hold the node (any more).
 pub fn node_name(ledger: &Ledger, id: NodeId) -> String {
     ledger.name_of(id)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_command_shows_lines_of_a_list_where_they_are_used() {
-        for (line, shown) in [
-            (r#"EACH='a b.txt'; wc "${EACH}""#, r#"wc "a b.txt""#),
-            (r#"EACH_1='it'\''; s'; EACH_2='x y'; cp "${EACH_1}" "${EACH_2}""#, r#"cp "it'; s" "x y""#),
-            ("EACH='a b'; set -e", "set -e (a b)"),
-            ("X='a b'; wc", "X='a b'; wc"),
-        ] {
-            assert_eq!(with_values(line), shown);
-        }
-    }
-
-    #[test]
-    fn a_command_is_the_first_line_that_does_something_with_its_arguments() {
-        let of = |payload: &'static [u8], args: &[&str]| {
-            let spec = protocol::submit::defaults("sh");
-            let args = args.iter().map(ToString::to_string).collect();
-            command(&JobSpec { payload: payload.into(), args, ..spec })
-        };
-        assert_eq!(
-            of(b"#!/bin/sh\n\n# build\nmake -j4\nmake install\n", &["a b"]).unwrap(),
-            "make -j4 \"a b\""
-        );
-        assert_eq!(of(protocol::EXEC_SCRIPT.as_bytes(), &["sort", "-r"]).unwrap(), "sort -r");
-        assert_eq!(of(b"", &[]), None);
-    }
-
-    #[test]
-    fn an_excerpt_is_the_first_characters_of_whatever_bytes_there_are() {
-        let long = "ä".repeat(EXCERPT_CHARS + 1);
-        for (payload, shown) in [
-            (b"" as &[u8], String::new()),
-            (b"hello", "hello".to_string()),
-            (&[b'x'; EXCERPT_CHARS], "x".repeat(EXCERPT_CHARS)),
-            (&[b'x'; 5 * EXCERPT_CHARS], "x".repeat(EXCERPT_CHARS)),
-            (long.as_bytes(), "ä".repeat(EXCERPT_CHARS)),
-            (b"a\xffb", "a\u{fffd}b".to_string()),
-            (&[0xff; 5 * EXCERPT_CHARS], "\u{fffd}".repeat(EXCERPT_CHARS)),
-        ] {
-            assert_eq!(excerpt(payload), shown);
-        }
-    }
 }

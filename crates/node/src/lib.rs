@@ -35,6 +35,7 @@ mod signals;
 pub mod silence;
 mod slots;
 mod snapshots;
+mod stop_warning;
 mod stored_files;
 pub mod unresolved;
 pub mod webhooks;
@@ -55,6 +56,7 @@ pub use requests::{
 pub use routing::{LedgerGuard, Route, Routing};
 pub use run::{RunError, run};
 pub use snapshots::limits::DUE_BYTES as SNAPSHOT_BYTES;
+pub use stop_warning::STOP_WARNING;
 pub use stored_files::{CurrentFiles, kept_files};
 pub use transport::RefusalLog;
 

@@ -1,12 +1,37 @@
-//! The idle timeout and the time limit of an ephemeral node. Both end it as SIGTERM does.
+//! The idle timeout and the time limit of an ephemeral node, which end it as SIGTERM does, and the time that it has left.
 
 use std::future::pending;
-use std::time::Duration;
+use std::sync::LazyLock;
+use std::time::{Duration, Instant};
 
+use protocol::placement_hints::Lifetime;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use crate::settings::Settings;
+
+/// `worker.sbatch` asks for its signal 30 s before the end of the allocation, and Slurm sends it up to 60 s earlier.
+const SLURM_SIGNAL_MS: u64 = 90_000;
+
+/// The start of the time limit. It belongs to the process, because `/stop` and a resume do not renew the limit.
+static STARTED: LazyLock<Instant> = LazyLock::new(Instant::now);
+
+/// How long this node stays: until its time limit or the end of its allocation, whichever comes first.
+pub(crate) fn left(settings: &Settings) -> Lifetime {
+    if !settings.ephemeral {
+        return Lifetime::Lasting;
+    }
+    let mut lifetime = Lifetime::Unknown;
+    if let Some(limit_ms) = settings.time_limit_ms {
+        let passed_ms = u64::try_from(STARTED.elapsed().as_millis()).unwrap_or(u64::MAX);
+        lifetime = Lifetime::Left(limit_ms.saturating_sub(passed_ms));
+    }
+    if let Some(end_ms) = settings.allocation.end_wall_ms {
+        let left_ms = end_ms.saturating_sub(SLURM_SIGNAL_MS).saturating_sub(system::clock::wall_ms());
+        lifetime = lifetime.min(Lifetime::Left(left_ms));
+    }
+    lifetime
+}
 
 /// Whether the node holds an attempt, or a result that the leader has not confirmed. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -39,7 +64,7 @@ pub(crate) async fn until_over(settings: &Settings, activity: &Activity) {
     };
     let limit = async {
         let Some(ms) = settings.time_limit_ms else { return pending().await };
-        sleep(Duration::from_millis(ms)).await;
+        sleep(Duration::from_millis(ms).saturating_sub(STARTED.elapsed())).await;
         tracing::info!(name: "leaving", "has reached its time limit of {ms} ms");
     };
     tokio::select! {

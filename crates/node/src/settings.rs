@@ -1,5 +1,6 @@
 //! Settings of a node. The program reads and checks them from flags, environment and file.
 
+mod shared;
 mod webhooks;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,6 +16,9 @@ pub use node_core::AnswerTimeouts;
 use protocol::limits;
 pub use recodex::settings::{BrokerLogFile, FrontEndApi, RecodexSettings};
 pub use webhooks::WebhookSettings;
+
+/// Header by which a node reports that it runs the log store.
+pub const LOG_STORE_HEADER: &str = "understudy.logs";
 
 /// All settings of one node.
 #[derive(Clone, Debug)]
@@ -37,6 +41,8 @@ pub struct Settings {
     pub idle_timeout_ms: Option<u64>,
     /// An ephemeral node leaves so long after its start.
     pub time_limit_ms: Option<u64>,
+    /// What Slurm has given to an ephemeral node.
+    pub allocation: executor::Allocation,
     /// HTTP addresses (`HOST:PORT`) of nodes to ask for the cluster.
     pub join: Vec<String>,
     /// Whether a cluster is founded only by the first node in `join`, once all of them say that they have none.
@@ -115,6 +121,8 @@ pub struct Settings {
     pub logger: Option<String>,
     /// Log store that is queried for log lines: `http://HOST:PORT`.
     pub logdb: Option<String>,
+    /// Whether this node runs the log store of the cluster. Never together with `logdb`.
+    pub keeps_logs: bool,
     /// A snapshot is due after this many bytes of commands.
     pub snapshot_bytes: u64,
     /// Which webhooks the node calls as a leader, and how.

@@ -58,6 +58,8 @@ pub const JOB_LIST: usize = 256;
 pub const RESOURCES: usize = 32;
 /// Maximum length of a resource's name.
 pub const RESOURCE_NAME_BYTES: usize = 100;
+/// Longest name of a node.
+pub const NODE_NAME_BYTES: usize = 100;
 /// Highest amount of a resource.
 pub const RESOURCE_MAX: u64 = 1_000_000;
 /// Greatest age of an earlier result for a job with `cache: true`: a day.
@@ -114,6 +116,10 @@ pub const BATCHES_BYTES: u64 = 64 << 20;
 pub const SCHEDULES: usize = 10_000;
 /// Maximum total size of the schedules with their jobs.
 pub const SCHEDULES_BYTES: u64 = 64 << 20;
+/// Maximum number of schedules of a submitter who has limits or the role `own`.
+pub const SUBMITTER_SCHEDULES: usize = 1_000;
+/// Maximum total size of these.
+pub const SUBMITTER_SCHEDULES_BYTES: u64 = 8 << 20;
 /// Maximum length of the name of a schedule.
 pub const SCHEDULE_NAME_BYTES: usize = 100;
 /// Number of slots of a schedule whose outcome the ledger keeps.

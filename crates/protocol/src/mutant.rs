@@ -1,4 +1,5 @@
-//! Rules that are broken on purpose. For each, the simulator must report the invariant meant for it (`docs/verification.md`).
+//! Rules that are broken on purpose. For each, the simulator must report the invariant meant for it
+//! (`docs/development/verification.md`).
 
 macro_rules! mutants {
     ($($(#[$doc:meta])* $name:ident,)*) => {

@@ -23,6 +23,7 @@ mod files;
 mod final_job;
 mod input_from;
 mod key_limits;
+mod listed_items;
 mod parents;
 mod pipeline;
 mod placement;

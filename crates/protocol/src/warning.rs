@@ -92,6 +92,8 @@ codes! {
     ScriptText "script-text",
     /// Something looks like a placeholder, and is not replaced.
     Placeholder "placeholder",
+    /// A command would run special characters of a line as code.
+    LineAsCode "line-as-code",
     /// A row or cell of a table of parameters looks wrong.
     TableCell "table-cell",
     /// A name selects jobs of several batches.
@@ -114,6 +116,28 @@ codes! {
     NoIsolation "no-isolation",
     /// The message of a failed job may be deleted.
     NoDeadLetters "no-dead-letters",
+    /// Several Python calls get copies of one random generator.
+    SharedGenerator "shared-generator",
+    /// The file of a Python module no longer has the code that the caller has imported.
+    ModuleEdited "module-edited",
+    /// A Python package that looks for its data has run without it.
+    PackageData "package-data",
+    /// A step without `shell` has a pipe, whose failures `sh` hides, or syntax that only bash knows.
+    StepShell "step-shell",
+    /// A value in a pipeline's file is valid, and probably means something else than its author thinks.
+    StepValue "step-value",
+    /// A pattern of `outputs` passes an unchanged input on as a result.
+    InputAsResult "input-as-result",
+    /// Local files look like results of a pipeline, and this run has not made them.
+    OldResults "old-results",
+    /// The number of an array names only its first task.
+    ArrayTask "array-task",
+    /// A script starts an MPI program with `srun`, which cannot connect its tasks.
+    Mpi "mpi",
+    /// After a restart, nodes differ in a setting that must be equal on all.
+    SettingsDiffer "settings-differ",
+    /// The key of a node does not decrypt some stored secrets.
+    SecretUnusable "secret-unusable",
 }
 
 impl WarningCode {

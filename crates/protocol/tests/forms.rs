@@ -261,3 +261,25 @@ fn an_adjustment_keeps_its_bytes() {
     assert_eq!(codec::encode(&FactKind::Adjusted { job, adjustment, priority_before: 4 }), [26, 5, 1, 4]);
     assert_eq!(codec::encode(&Refusal::Running { job }), [16, 5]);
 }
+
+#[test]
+fn names_of_nodes_and_listed_items_keep_their_bytes() {
+    let none = JobExtensions::default;
+    let items = vec![protocol::step::ListedItem { name: "i".to_owned(), is_file: true }];
+    for (job, stored) in [
+        (JobExtensions { nodes: vec!["a".to_owned()], ..none() }, &[2, 1, 44, 1, 1, b'a'][..]),
+        (JobExtensions { exclude_nodes: vec!["b".to_owned()], ..none() }, &[2, 1, 45, 1, 1, b'b']),
+        (JobExtensions { items, ..none() }, &[2, 1, 46, 1, 1, b'i', 1]),
+        (JobExtensions { create_folders: true, ..none() }, &[2, 1, 47]),
+    ] {
+        assert_eq!((codec::encode(&job), job.level()), (stored.to_vec(), 4));
+        assert_eq!(codec::decode::<JobExtensions>(stored).ok(), Some(job));
+    }
+}
+
+#[test]
+fn the_names_with_the_role_own_keep_their_bytes() {
+    let change = protocol::ClusterChange::OwnNames(Arc::new(["a".to_string()].into()));
+    assert_eq!(codec::encode(&change), [8, 1, 1, b'a']);
+    assert_eq!(Command::Configure(change).level(), 4);
+}

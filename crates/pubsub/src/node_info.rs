@@ -86,13 +86,14 @@ impl StaticInfo {
     /// Whether this still describes the node's offer and memory.
     pub(crate) fn is_of(&self, status: &NodeStatus, memory_bytes: u64) -> bool {
         let offer = &status.offer;
-        (self.memory_bytes, self.slots, &self.headers, &self.classes)
-            == (memory_bytes, offer.slots, &offer.headers, &offer.classes)
+        (self.memory_bytes, self.slots, &self.classes) == (memory_bytes, offer.slots, &offer.classes)
+            && self.headers.iter().eq(published_headers(offer))
     }
 
     pub(crate) fn of(status: &NodeStatus, load: &Load, formats: &JsonFormats) -> Self {
         let offer = &status.offer;
-        let mut headers = offer.headers.clone();
+        let mut headers: BTreeMap<_, _> =
+            published_headers(offer).map(|(name, values)| (name.clone(), values.clone())).collect();
         if (formats.is_private)() {
             headers.remove(protocol::LACKS_FOLDER_HEADER);
         }
@@ -106,6 +107,14 @@ impl StaticInfo {
             classes: offer.classes.clone(),
         }
     }
+}
+
+/// The headers without those that only carry the node's name, machine and settings to the leader.
+fn published_headers(offer: &Offer) -> impl Iterator<Item = (&String, &BTreeSet<String>)> {
+    let is_internal = |name: &str| {
+        protocol::node_names::HEADERS.contains(&name) || protocol::shared_settings::HEADERS.contains(&name)
+    };
+    offer.headers.iter().filter(move |(name, _)| !is_internal(name))
 }
 
 /// Load of a node.
@@ -194,6 +203,17 @@ pub(crate) fn kernel(root: &Path) -> String {
 #[cfg(test)]
 mod host_tests {
     use super::*;
+
+    #[test]
+    fn the_name_and_machine_of_a_node_are_not_published_as_headers() {
+        let mut offer = Offer::default();
+        offer.headers.insert("node".into(), ["own".to_string()].into());
+        offer.set_name("a".into());
+        offer.set_machine("host".into(), "machine".into());
+        offer.set_shared_settings(&Default::default());
+        let names: Vec<&String> = published_headers(&offer).map(|(name, _)| name).collect();
+        assert_eq!(names, ["node"]);
+    }
 
     #[test]
     fn pressure_and_kernel_are_read_and_what_is_missing_is_none() {

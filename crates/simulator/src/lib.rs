@@ -8,8 +8,8 @@
 //!                 └────────────────────────────────────────────────────────┘
 //! ```
 //!
-//! - Faults of all kinds in [`Fault`] happen at random times. After every step, all invariants of `docs/verification.md` are
-//!   checked.
+//! - Faults of all kinds in [`Fault`] happen at random times. After every step, all invariants of
+//!   `docs/development/verification.md` are checked.
 //! - Then the faults end, and the cluster must agree and serve new jobs.
 //! - The same [`Plan`] always gives the same simulation, byte by byte ([`Summary::digest`]). So this package uses no clocks,
 //!   files, sockets or threads, and no random numbers except those from the seed.

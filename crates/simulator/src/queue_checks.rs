@@ -23,17 +23,13 @@ impl World<'_> {
             running.flat_map(|running| running.core.worker().waiting()).map(|attempt| attempt.job);
         let is_lab = |id: protocol::JobId| ledger.spec(id).is_some_and(|terms| terms.class == LAB_CLASS);
         // With a queue per worker, prefetched attempts wait for that worker only, so they are excluded. So are jobs that request
-        // a resource, are held back by the limits of their key, or wait for a node that has their command, because they may wait
+        // a resource, are held back by the limits of their key, or avoid some nodes, because they may wait
         // although a slot is free.
         let prefetched = prefetched.filter(|_| self.config.policy == master::Policy::Single);
-        let lacked_command = |id: &protocol::JobId| {
-            ledger
-                .changed_job(*id)
-                .is_some_and(|job| job.attempts.iter().any(protocol::Attempt::lacked_command))
-        };
         let needs_slot = |id: &protocol::JobId| {
             ledger.spec(*id).is_some_and(|t| t.cpu_milli == 0 && t.extensions.resources.is_empty())
-                && !lacked_command(id)
+                && !self.avoids_some_nodes(ledger, *id)
+                && !awaits_reports(core, *id)
         };
         let queued = ledger.queued().filter(|id| !ledger.is_held(*id) && !ledger.is_held_back(*id));
         let waiting = queued.chain(prefetched).filter(needs_slot);
@@ -79,4 +75,22 @@ impl World<'_> {
         self.checker.nobody_is_forgotten(self.now_us, ledger)?;
         self.checker.no_child_is_forgotten(self.now_us, ledger)
     }
+
+    /// Whether a job waits for a node that has its command, or for one that lasts.
+    fn avoids_some_nodes(&self, ledger: &master::Ledger, id: protocol::JobId) -> bool {
+        let Some(job) = ledger.changed_job(id) else { return false };
+        job.attempts.iter().any(|attempt| {
+            let was_stopped =
+                attempt.state == protocol::AttemptState::Lost && self.config.is_ephemeral(attempt.node);
+            was_stopped || attempt.lacked_command()
+        })
+    }
+}
+
+/// Whether a new leader cannot know yet if an unsuccessful parent of the job still runs, because a member has not reported to it.
+fn awaits_reports(core: &node_core::NodeCore, id: protocol::JobId) -> bool {
+    use protocol::JobState::{Cancelled, Failed};
+    let Some(spec) = core.ledger().spec(id) else { return false };
+    spec.extensions.after.iter().any(|parent| matches!(parent.ended, Some(Cancelled | Failed)))
+        && core.roster().iter().any(|node| node.alive && !node.has_reported())
 }

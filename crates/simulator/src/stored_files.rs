@@ -21,7 +21,7 @@ use crate::{Plan, Summary};
 const TIMES: Times = Times { minute_ms: 1_000 };
 const FILE_NODES: usize = 5;
 /// All files have this size.
-const BYTES: u64 = 1;
+const BYTES: u64 = file_policy::LARGE_FILE_BYTES;
 
 /// A node with its disk.
 struct Host {

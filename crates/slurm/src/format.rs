@@ -31,12 +31,17 @@ impl<T: Copy> Format<T> {
             let sized = field.trim_start_matches(['.', '-']);
             let (digits, rest) = sized.split_at(sized.bytes().take_while(u8::is_ascii_digit).count());
             let column = columns.iter().find(|column| rest.starts_with(column.0));
-            let column = *column.ok_or_else(|| Refusal::unsupported(&format!("The column %{rest:.1}")))?;
+            let known = columns.iter().map(|column| format!("%{}", column.0));
+            let column = *column.ok_or_else(|| Refusal::unknown_column(&format!("%{rest:.1}"), known))?;
             let width = digits.parse().unwrap_or(0).min(MAX_WIDTH);
             fields.push(Field { before: before.into(), column, width, is_right: field.starts_with('.') });
             text = &rest[1..];
         }
         Ok(Self { fields, end: text.into() })
+    }
+
+    pub(crate) fn has_any(&self, letters: &str) -> bool {
+        self.fields.iter().any(|field| letters.contains(field.column.0))
     }
 
     pub(crate) fn line(&self, value: impl Fn(Column<T>) -> String) -> String {

@@ -3,17 +3,33 @@
 use api_types::Warning;
 use protocol::WarningCode;
 
+use crate::choice::GPU_MODEL;
 use crate::options::Options;
+use crate::{Variables, sbatch, variables};
 
+/// What the label calls the directives of other schedulers.
+const FOREIGN_DIRECTIVES: &str = "pbs";
 /// The options whose loss changes what the user gets, each with its warning. Scripts for other clusters are full of the others.
-const NOTICEABLE: [(&str, &str); 3] = [
+const NOTICEABLE: [(&str, &str); 6] = [
     (
         "constraint",
         "--constraint is ignored, because no node has such a header; start the nodes that fit with --header constraint=NAME",
     ),
     (
         "exclude",
-        "--exclude is ignored, so the job may run on those nodes; choose nodes with --partition or --constraint",
+        "--exclude is ignored, so the job may run on those nodes; it takes a list such as a[01-04] or a readable file, and needs 0.5.0 on all nodes",
+    ),
+    (
+        GPU_MODEL,
+        "the model of GPU is ignored, because no node names its own; start the nodes with --header gpu-model=NAME",
+    ),
+    (
+        FOREIGN_DIRECTIVES,
+        "the lines with #PBS or #BSUB are ignored; write them as #SBATCH, or add --ignore-pbs",
+    ),
+    (
+        "container",
+        "SBATCH_CONTAINER is ignored, so the script runs outside the container; start the container in the script",
     ),
     (
         "mail-type",
@@ -25,21 +41,37 @@ const NOTICEABLE: [(&str, &str); 3] = [
 #[derive(Debug, Default)]
 pub struct Ignored {
     noticeable: Vec<&'static str>,
-    harmless: Vec<&'static str>,
+    /// Options with their dashes, and variables.
+    harmless: Vec<String>,
 }
 
 impl Ignored {
     pub(crate) fn new(names: Vec<&'static str>, options: &Options) -> Self {
         let mut ignored = Self::default();
         for name in names {
-            let asks = options.text(name).is_some_and(|value| !value.eq_ignore_ascii_case("none"));
+            let asks = name == GPU_MODEL
+                || options.text(name).is_some_and(|value| !value.eq_ignore_ascii_case("none"));
             if asks && warning_of(name).is_some() {
                 ignored.noticeable.push(name);
             } else {
-                ignored.harmless.push(name);
+                ignored.harmless.push(format!("--{name}"));
             }
         }
         ignored
+    }
+
+    /// Adds what only `sbatch` is given: directives and variables.
+    pub(crate) fn add_of_script(&mut self, options: &Options, script: &[u8], environment: &Variables) {
+        if !options.has("ignore-pbs") && sbatch::has_foreign_directives(script) {
+            self.noticeable.push(FOREIGN_DIRECTIVES);
+        }
+        for name in variables::ignored_by_sbatch(environment) {
+            if name == "SBATCH_CONTAINER" {
+                self.noticeable.push("container");
+            } else {
+                self.harmless.push(name);
+            }
+        }
     }
 
     /// The warnings for a terminal, which name all options.
@@ -47,7 +79,7 @@ impl Ignored {
     pub fn all(&self) -> Vec<Warning> {
         let mut warnings = self.noticeable();
         if !self.harmless.is_empty() {
-            let text = format!("ignored: --{}", self.harmless.join(", --"));
+            let text = format!("ignored: {}", self.harmless.join(", "));
             warnings.push(WarningCode::IgnoredOption.with(text).into());
         }
         warnings

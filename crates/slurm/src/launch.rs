@@ -9,6 +9,8 @@ use crate::{Result, Variables};
 pub const RUNNER: &str = "slurm-job";
 /// The variable with the index of an array task and its position in the batch.
 pub const TASK_VARIABLE: &str = "UNDERSTUDY_SLURM_TASK";
+/// The private variable with the `--export` of an `srun` that has submitted its job, if that has values.
+pub const EXPORT_VARIABLE: &str = "UNDERSTUDY_SLURM_EXPORT";
 /// Slurm looks at time limits this often, so a signal that is due before the start comes then.
 const OVERDUE_SIGNAL_SECONDS: u64 = 30;
 /// What `%a` is outside an array.
@@ -30,7 +32,7 @@ pub struct Launch {
     pub umask: u32,
     /// All cores of the job.
     pub cpus: u32,
-    /// How many tasks `srun` starts by default.
+    /// `--ntasks`, or 1.
     pub tasks: u32,
     /// The time limit.
     pub seconds: Option<u64>,
@@ -48,6 +50,15 @@ pub struct Launch {
 }
 
 impl Launch {
+    /// How many tasks `mpirun` starts. Without `--ntasks`, Slurm names as many as the cores allow.
+    fn possible_tasks(&self) -> u32 {
+        if self.variables.contains_key("NTASKS") {
+            return self.tasks;
+        }
+        let each = self.variables.get("CPUS_PER_TASK").and_then(|count| count.parse().ok());
+        self.cpus.checked_div(each.unwrap_or(1)).unwrap_or(1).max(1)
+    }
+
     /// The payload of a job of the class `sh`.
     pub(crate) fn payload(&self, script: &[u8]) -> Vec<u8> {
         [format!("#!understudy {RUNNER}\n# {}\n", serde_json::json!(self)).as_bytes(), script].concat()
@@ -111,8 +122,9 @@ impl Files {
     pub fn of(options: &Options) -> Result<Self> {
         let file =
             |name| options.text(name).map(|file| if file == "none" { "/dev/null" } else { file }.into());
-        let appends = options
-            .read("open-mode", |mode| matches!(mode, "append" | "truncate").then_some(mode == "append"))?;
+        let appends = options.read("open-mode", |mode| {
+            matches!(mode, "append" | "a" | "truncate" | "t").then_some(mode.starts_with('a'))
+        })?;
         Ok(Self { input: file("input"), output: file("output"), error: file("error"), appends })
     }
 }
@@ -169,9 +181,9 @@ impl Allocation {
         set("JOB_USER", &launch.user);
         set("JOB_NODELIST NODELIST", host);
         set("JOB_NUM_NODES NNODES", &1);
-        set("PROCID LOCALID NODEID", &0);
+        set("PROCID LOCALID NODEID GTIDS", &0);
         set("CPUS_ON_NODE JOB_CPUS_PER_NODE", &launch.cpus);
-        set("TASKS_PER_NODE", &launch.tasks);
+        set("TASKS_PER_NODE", &launch.possible_tasks());
         if self.restarts > 0 {
             set("RESTART_COUNT", &self.restarts);
         }

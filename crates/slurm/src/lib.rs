@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   options, directives ──▶ request ──▶ a job or batch, whose payload is a launch ──▶ variables and file names on the node
-//!   jobs ──▶ record ──▶ selection ──▶ squeue, sacct, scontrol          nodes ──▶ sinfo, and what a request may ask for
+//!   jobs ──▶ record ──▶ selection ──▶ squeue, sacct, scontrol          nodes ──▶ sinfo, and the choice of a request
 //! ```
 //!
 //! **Decides:** what an option means, what is refused, how answers look.
@@ -10,9 +10,12 @@
 //! **Driven by:** the commands of the program.
 
 pub mod array;
+mod choice;
+pub mod dependency;
 mod format;
 pub mod ignored;
 pub mod launch;
+pub mod mpi;
 pub mod nodes;
 pub mod options;
 pub mod record;
@@ -23,6 +26,7 @@ pub mod scontrol;
 pub mod selection;
 pub mod squeue;
 pub mod values;
+pub mod variables;
 
 /// Why a command does nothing, as a sentence for its user.
 #[derive(Debug, PartialEq, Eq)]
@@ -33,6 +37,11 @@ impl Refusal {
     #[must_use]
     pub fn unsupported(what: &str) -> Self {
         Self(format!("{what} is not supported."))
+    }
+
+    pub(crate) fn unknown_column(name: &str, known: impl Iterator<Item = String>) -> Self {
+        let known: Vec<String> = known.collect();
+        Self(format!("The column {name} is not supported. These are: {}", known.join(" ")))
     }
 }
 

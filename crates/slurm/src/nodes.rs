@@ -1,15 +1,13 @@
-//! Nodes and partitions: `sinfo`, and what a job may ask for.
+//! Nodes and partitions, and `sinfo`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_types::Node;
+use api_types::{Candidate, Node, Why};
 use protocol::RESERVES_HEADER;
-use text::text_of_bytes;
 
+use crate::Result;
 use crate::format::{Column, Format};
 use crate::options::{Options, Syntax};
-use crate::request::Needs;
-use crate::{Refusal, Result};
 
 /// It has all nodes.
 pub(crate) const DEFAULT_PARTITION: &str = "main";
@@ -22,12 +20,12 @@ pub const SINFO: Syntax = Syntax {
     starts_program: false,
 };
 
-fn header<'a>(node: &'a Node, name: &str) -> Vec<&'a str> {
+pub(crate) fn header<'a>(node: &'a Node, name: &str) -> Vec<&'a str> {
     node.headers.get(name).into_iter().flatten().map(String::as_str).collect()
 }
 
 /// The nodes that run scripts with reservations, when they are there.
-fn usable(nodes: &[Node]) -> Vec<&Node> {
+pub(crate) fn usable(nodes: &[Node]) -> Vec<&Node> {
     nodes
         .iter()
         .filter(|node| {
@@ -36,78 +34,19 @@ fn usable(nodes: &[Node]) -> Vec<&Node> {
         .collect()
 }
 
-fn cpus(node: &Node) -> u32 {
+pub(crate) fn cpus(node: &Node) -> u32 {
     node.cpu_total_milli / 1_000
 }
 
-/// The nodes that `--partition` and `--constraint` leave.
-pub(crate) struct Choice<'a> {
-    nodes: Vec<&'a Node>,
-    pub(crate) requires: BTreeMap<&'static str, String>,
-    pub(crate) ignored: Vec<&'static str>,
-}
-
-impl<'a> Choice<'a> {
-    pub(crate) fn of(options: &Options, all: &'a [Node]) -> Result<Self> {
-        let mut choice = Self { nodes: usable(all), requires: BTreeMap::new(), ignored: Vec::new() };
-        for (name, separator) in [("partition", ','), ("constraint", '|')] {
-            let Some(text) = options.text(name) else { continue };
-            let wanted: Vec<&str> = text.split(separator).collect();
-            if name == "partition" && wanted.contains(&DEFAULT_PARTITION) {
-                continue;
-            }
-            if !all.iter().any(|node| node.headers.contains_key(name)) {
-                choice.ignored.push(name);
-                continue;
-            }
-            if wanted.iter().any(|value| value.contains(['&', ',', '[', '(', '*'])) {
-                return Err(Refusal(format!("--{name} takes only names with {separator} between them.")));
-            }
-            choice.nodes.retain(|node| header(node, name).iter().any(|value| wanted.contains(value)));
-            if choice.nodes.is_empty() {
-                return Err(Refusal(format!("No node fits {name}={text}. Override it with --{name}.")));
-            }
-            choice.requires.insert(name, wanted.join("|"));
-        }
-        Ok(choice)
-    }
-
-    pub(crate) fn most_cpus(&self) -> u32 {
-        self.nodes.iter().map(|node| cpus(node)).max().unwrap_or(0)
-    }
-
-    /// Refuses more than any node has. While the size of one is unknown, as that of a silent one can be, the job may wait for it.
-    pub(crate) fn check(&self, needs: &Needs) -> Result<()> {
-        if self.nodes.iter().any(|node| node.cpu_total_milli == 0) {
-            return Ok(());
-        }
-        let check =
-            |wanted: u64, has: &dyn Fn(&Node) -> u64, show: fn(u64) -> String, what: &str, option: &str| {
-                let Some(most) = self.nodes.iter().map(|node| has(node)).max().filter(|most| *most < wanted)
-                else {
-                    return Ok(());
-                };
-                Err(Refusal(format!(
-                    "No node has {} {what}; the largest has {}. Override it with {option}.",
-                    show(wanted),
-                    show(most)
-                )))
-            };
-        check(
-            needs.cpus.into(),
-            &|node| cpus(node).into(),
-            text::count,
-            "cores",
-            "--cpus-per-task or --ntasks",
-        )?;
-        check(needs.bytes(), &|node| node.memory_total_bytes, text_of_bytes, "of memory", "--mem")?;
-        needs.resources.iter().try_for_each(|(name, count)| {
-            let has = |node: &Node| {
-                node.resources.get(name).and_then(|amount| amount.as_f64()).map_or(0, |amount| amount as u64)
-            };
-            check((*count).into(), &has, text::count, &format!("of the resource {name}"), "--gres or --gpus")
-        })
-    }
+/// Whether a job waits only because the nodes that could run it lack its folder.
+#[must_use]
+pub fn all_lack_folder(why: &Why, all: &[Node]) -> bool {
+    const LASTING: [&str; 7] = ["workdir", "silent", "draining", "class", "nodes", "requires", "master"];
+    let has =
+        |node: &Candidate, codes: &[&str]| node.reasons.iter().any(|reason| codes.contains(&&*reason.code));
+    let names: BTreeSet<&String> = usable(all).into_iter().map(|node| &node.name).collect();
+    let mut candidates = why.nodes.iter().filter(|node| names.contains(&node.name));
+    candidates.clone().any(|node| has(node, &["workdir"])) && candidates.all(|node| has(node, &LASTING))
 }
 
 /// The long and the short name of a node's state.

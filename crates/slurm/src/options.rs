@@ -97,6 +97,22 @@ impl Syntax {
         }
     }
 
+    /// A command line that [`Self::parse`] reads as these options.
+    pub(crate) fn words(&self, options: &Options) -> Vec<String> {
+        let mut words = Vec::new();
+        for (name, value) in &options.given {
+            let needs_value = self.all().any(|option| option.name == *name && option.needs_value);
+            words.push(if needs_value || !value.is_empty() {
+                format!("--{name}={value}")
+            } else {
+                format!("--{name}")
+            });
+        }
+        words.push("--".into());
+        words.extend_from_slice(&options.operands);
+        words
+    }
+
     /// Those of these options that have no effect.
     #[must_use]
     pub fn ignored_in(&self, options: &Options) -> Vec<&'static str> {
@@ -147,6 +163,11 @@ impl Options {
             .rfind(|(given, _)| *given == name)
             .map(|(_, value)| &**value)
             .filter(|value| !value.is_empty())
+    }
+
+    /// Overrides the value of an option.
+    pub fn set(&mut self, name: &'static str, value: String) {
+        self.given.push((name, value));
     }
 
     /// Its last value, which is refused unless `read` understands it.

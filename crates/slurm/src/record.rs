@@ -15,6 +15,7 @@ pub(crate) mod label {
     pub(crate) const CPUS: &str = "cpus";
     pub(crate) const MEMORY: &str = "mem";
     pub(crate) const TIME: &str = "time_limit";
+    pub(crate) const GRES: &str = "gres";
     pub(crate) const IGNORED: &str = "ignored_options";
 }
 
@@ -41,8 +42,21 @@ pub struct Record {
     pub number: u64,
     /// Its place in an array.
     pub task: Option<Task>,
+    /// The time limit in seconds. That of an admin is not in the labels.
+    pub limit_seconds: Option<u64>,
+    /// Whether it waits because no node has its folder.
+    pub lacks_folder: bool,
     /// The waiting tasks that share its line.
     group: Vec<u32>,
+}
+
+/// What a command shows that lists of jobs lack, and that takes further requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Details {
+    /// [`Record::limit_seconds`].
+    pub limits: bool,
+    /// [`Record::lacks_folder`].
+    pub reasons: bool,
 }
 
 /// What gives the value of a column at this time.
@@ -60,7 +74,15 @@ impl Record {
             .zip(job.labels.get(label::POSITION))
             .filter(|_| job.retry_of.is_none() && job.batch.is_some());
         let task = labels.and_then(|(index, position)| Task::of(number, index, position));
-        Some(Self { job: Job { result: None, ..job }, number, task, group: Vec::new() })
+        let limit_seconds = job.labels.get(label::TIME).and_then(|limit| values::time_limit(limit));
+        Some(Self {
+            job: Job { result: None, ..job },
+            number,
+            task,
+            limit_seconds,
+            lacks_folder: false,
+            group: Vec::new(),
+        })
     }
 
     /// Never `UNKNOWN`, which Snakemake counts as a success.
@@ -82,6 +104,7 @@ impl Record {
             (PENDING, _) if self.job.held => "JobHeldUser",
             (PENDING, "blocked") => "Dependency",
             (PENDING, "scheduled") => "BeginTime",
+            (PENDING, _) if self.lacks_folder => "NoNodeHasWorkDir",
             (PENDING, _) => "Resources",
             (CANCELLED, "failed") => "DependencyNeverSatisfied",
             (TIMEOUT, _) => "TimeLimit",
@@ -113,6 +136,12 @@ impl Record {
     /// The number of its array, or else its own.
     pub(crate) fn array(&self) -> u64 {
         self.task.map_or(self.number, |task| task.array)
+    }
+
+    /// The id of its array, or else its own.
+    #[must_use]
+    pub fn batch_or_id(&self) -> &str {
+        self.job.batch.as_ref().filter(|_| self.task.is_some()).unwrap_or(&self.job.id)
     }
 
     pub(crate) fn label(&self, name: &str, default: &str) -> String {
@@ -168,8 +197,7 @@ impl Record {
 
     /// The time limit less so many seconds.
     pub(crate) fn limit(&self, used: u64, write: fn(u64) -> String) -> String {
-        values::time_limit(&self.label(label::TIME, ""))
-            .map_or("UNLIMITED".into(), |limit| write(limit.saturating_sub(used)))
+        self.limit_seconds.map_or("UNLIMITED".into(), |limit| write(limit.saturating_sub(used)))
     }
 
     /// `CODE:SIGNAL`.

@@ -1,6 +1,6 @@
 //! From the options of `sbatch` or `srun` to the body of a submission.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::Node;
 use base64::Engine as _;
@@ -8,16 +8,19 @@ use base64::engine::general_purpose::STANDARD;
 use jiff::ZonedDateTime;
 use serde_json::{Value, json};
 
+use crate::choice::{Choice, WholeNode};
+use crate::dependency::Parents;
 use crate::ignored::Ignored;
-use crate::launch::{Files, Launch, TASK_VARIABLE, Warning, default_output};
+use crate::launch::{EXPORT_VARIABLE, Files, Launch, TASK_VARIABLE, Warning, default_output};
 use crate::options::{Options, split};
 use crate::record::label;
 use crate::sbatch::{self, MEMORY};
-use crate::selection::Id;
-use crate::{Refusal, Result, Variables, array, nodes, values};
+use crate::{Refusal, Result, Variables, array, nodes, scontrol, values, variables};
 
 /// Slurm's default for `KillWait`.
 pub(crate) const KILL_GRACE_SECONDS: u64 = 30;
+/// Most bytes of a user and a name in the key of a shared limit, which has 200 bytes.
+const SINGLETON_KEY_BYTES: usize = 160;
 /// Beginnings of the variables that describe a job. One that it submits does not inherit them.
 const OF_ONE_JOB: [&str; 7] = [
     "SLURM_",
@@ -37,9 +40,23 @@ pub struct Origin {
     pub folder: String,
     pub umask: u32,
     pub environment: Variables,
-    pub now: ZonedDateTime,
+    /// Called only for `--begin`, because the search for the time zone reads all folders of its database.
+    pub now: fn() -> ZonedDateTime,
     /// Whether warnings of ignored options go to the job's file, because no terminal shows them.
     pub warns_in_file: bool,
+}
+
+impl Origin {
+    /// The variables that `--export` chooses from.
+    fn inherited(&self) -> Variables {
+        let mut environment = self.environment.clone();
+        if variables::describe_a_job(&environment) {
+            environment.retain(|name, _| {
+                name != "CUDA_VISIBLE_DEVICES" && !OF_ONE_JOB.iter().any(|start| name.starts_with(start))
+            });
+        }
+        environment
+    }
 }
 
 /// What a job runs.
@@ -61,31 +78,54 @@ pub(crate) struct Needs {
     pub(crate) cpus: u32,
     pub(crate) mebibytes: u64,
     pub(crate) resources: BTreeMap<String, u32>,
+    pub(crate) gpu_models: BTreeSet<String>,
+}
+
+/// An item of `--gres`.
+struct Resource {
+    name: String,
+    model: Option<String>,
+    count: u32,
 }
 
 /// Reads `gpu:a100:2`, `gpu:2` or `gpu`.
-fn resource(text: &str) -> Option<(String, u32)> {
-    let parts: Vec<&str> = text.trim_start_matches("gres:").trim_start_matches("gres/").split(':').collect();
-    let count = match parts[1..] {
-        [] => 1,
-        [model] if model.starts_with(char::is_alphabetic) => 1,
-        [count] | [_, count] => count.parse().ok()?,
+fn resource(text: &str) -> Option<Resource> {
+    let parts: Vec<&str> = without_gres(text).split(':').collect();
+    let (model, count) = match parts[1..] {
+        [] => (None, 1),
+        [model] if model.starts_with(char::is_alphabetic) => (Some(model), 1),
+        [count] => (None, count.parse().ok()?),
+        [model, count] => (Some(model), count.parse().ok()?),
         _ => return None,
     };
-    Some((parts[0].into(), count))
+    let model = model.filter(|model| !model.is_empty() && count > 0);
+    Some(Resource { name: parts[0].into(), model: model.map(String::from), count })
+}
+
+fn without_gres(item: &str) -> &str {
+    item.trim_start_matches("gres:").trim_start_matches("gres/")
+}
+
+fn gres_items(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').filter(|item| !item.eq_ignore_ascii_case("none"))
 }
 
 impl Needs {
-    /// `most_cpus` are those of `--exclusive`.
-    fn of(options: &Options, most_cpus: u32) -> Result<Self> {
-        let listed = |text: &str| {
-            text.split(',').filter(|item| !item.eq_ignore_ascii_case("none")).map(resource).collect()
-        };
-        let mut resources: BTreeMap<String, u32> = options.read("gres", listed)?.unwrap_or_default();
+    /// `whole` is the size of a node, for `--exclusive`.
+    fn of(options: &Options, whole: WholeNode) -> Result<Self> {
+        let listed = |text: &str| gres_items(text).map(resource).collect();
+        let mut asked: Vec<Resource> = options.read("gres", listed)?.unwrap_or_default();
         let tasks = sbatch::tasks(options)?;
         for (option, times) in [("gpus-per-task", tasks.unwrap_or(1)), ("gpus-per-node", 1), ("gpus", 1)] {
-            let gpus = options.read(option, |text| resource(&format!("gpu:{text}")))?;
-            resources.extend(gpus.map(|(name, count)| (name, count.saturating_mul(times))));
+            if let Some(gpus) = options.read(option, |text| resource(&format!("gpu:{text}")))? {
+                asked.push(Resource { count: gpus.count.saturating_mul(times), ..gpus });
+            }
+        }
+        let mut resources = BTreeMap::new();
+        let mut gpu_models = BTreeSet::new();
+        for Resource { name, model, count } in asked {
+            gpu_models.extend(model.filter(|_| name == "gpu"));
+            resources.insert(name, count);
         }
         resources.retain(|_, count| *count > 0);
         let gpus = resources.get("gpu").copied();
@@ -94,7 +134,7 @@ impl Needs {
         let tasks = tasks.or(for_gpus("ntasks-per-gpu")?);
         let cpus = tasks.unwrap_or(1).saturating_mul(options.count("cpus-per-task")?.unwrap_or(1));
         let cpus = cpus.max(for_gpus("cpus-per-gpu")?.unwrap_or(0)).max(if options.has("exclusive") {
-            most_cpus
+            whole.cpus
         } else {
             0
         });
@@ -105,7 +145,11 @@ impl Needs {
             _ => 1,
         };
         let mebibytes = options.read(memory, values::mebibytes)?.unwrap_or(0).saturating_mul(times.into());
-        Ok(Self { tasks, cpus, mebibytes, resources })
+        // `--exclusive=user` only keeps others away.
+        if options.has("exclusive") && options.text("exclusive").is_none() && whole.gpus > gpus.unwrap_or(0) {
+            resources.insert("gpu".into(), whole.gpus);
+        }
+        Ok(Self { tasks, cpus, mebibytes, resources, gpu_models })
     }
 
     pub(crate) fn bytes(&self) -> u64 {
@@ -116,29 +160,10 @@ impl Needs {
 /// Whether [`Request::new`] needs the nodes. Most submissions save that question.
 pub fn depends_on_nodes(options: &Options) -> Result<bool> {
     sbatch::check_one_node(options)?;
-    let needs = Needs::of(options, 0)?;
+    let needs = Needs::of(options, WholeNode::default())?;
     let is_smallest = needs.cpus == 1 && needs.mebibytes == 0 && needs.resources.is_empty();
-    Ok(!is_smallest || options.last_of(&["partition", "constraint", "exclusive"]).is_some())
-}
-
-/// The jobs of `--dependency`, each with the end that it must have.
-pub fn dependencies(options: &Options) -> Result<Vec<(Id, &'static str)>> {
-    let (mut all, mut on) = (Vec::new(), "ended");
-    for word in options.text("dependency").into_iter().flat_map(|text| text.split([',', ':'])) {
-        match word {
-            "afterok" => on = "succeeded",
-            "afterany" => on = "ended",
-            "afternotok" => on = "unsuccessful",
-            _ if word.starts_with(char::is_alphabetic) || word.contains('?') => {
-                return Err(Refusal(
-                    "--dependency: A dependency must be afterok, afterany or afternotok.".into(),
-                ));
-            }
-            _ => all.push((Id::read(word).map_err(|why| Refusal(format!("--dependency: {}", why.0)))?, on)),
-        }
-    }
-    options.read("dependency", |_| all.first().map(drop))?;
-    Ok(all)
+    Ok(!is_smallest
+        || options.last_of(&["partition", "constraint", "exclusive", "exclude", "nodelist"]).is_some())
 }
 
 /// A job or an array, ready to be sent.
@@ -156,21 +181,31 @@ impl Request {
     /// Checks the options against the nodes, as far as those are known.
     pub fn new(options: &Options, work: &Work, origin: &Origin, nodes: &[Node]) -> Result<Self> {
         sbatch::check_one_node(options)?;
-        let choice = nodes::Choice::of(options, nodes)?;
-        let needs = Needs::of(options, choice.most_cpus())?;
+        let least = Needs::of(options, WholeNode::default())?;
+        let choice = Choice::of(options, &least, nodes)?;
+        let needs = Needs::of(options, choice.whole_node(&least))?;
         choice.check(&needs)?;
         let (tasks, tasks_at_once) = array_of(options)?;
-        let ignored = Ignored::new([sbatch::SBATCH.ignored_in(options), choice.ignored].concat(), options);
+        let mut ignored =
+            Ignored::new([sbatch::SBATCH.ignored_in(options), choice.ignored].concat(), options);
+        if work.step_input.is_none() {
+            ignored.add_of_script(options, &work.script, &origin.environment);
+        }
         let mut launch = launch(options, work, origin, &needs, &tasks)?;
         // The job of `srun` has no file: its standard error is that of `srun`.
         if origin.warns_in_file && !launch.is_step {
             launch.unseen_warnings = ignored.noticeable();
         }
-        let mut environment = origin.environment.clone();
-        if environment.contains_key("SLURM_JOB_ID") || environment.contains_key("UNDERSTUDY_JOB") {
-            environment.retain(|name, _| {
-                name != "CUDA_VISIBLE_DEVICES" && !OF_ONE_JOB.iter().any(|start| name.starts_with(start))
-            });
+        let environment = origin.inherited();
+        let mut private_env = sbatch::exported(options, &environment);
+        let mut arguments = work.arguments.clone();
+        // Every reader sees the arguments of a job.
+        if launch.is_step && options.given.iter().any(|(name, list)| *name == "export" && list.contains('='))
+        {
+            private_env.insert(EXPORT_VARIABLE.into(), options.text("export").unwrap_or("ALL").into());
+            let mut shown = sbatch::SRUN.parse(&arguments)?;
+            shown.given.retain(|(name, _)| *name != "export");
+            arguments = sbatch::SRUN.words(&shown);
         }
         // `srun` changes the folder on the node.
         let workdir = match options.text("chdir").filter(|_| !launch.is_step) {
@@ -179,14 +214,14 @@ impl Request {
             None => origin.folder.clone(),
         };
         let mut fields = json!({
-            "class": "sh", "payload_base64": STANDARD.encode(launch.payload(&work.script)), "args": work.arguments,
-            "workdir": workdir, "user": origin.user, "private_env": sbatch::exported(options, &environment),
+            "class": "sh", "payload_base64": STANDARD.encode(launch.payload(&work.script)), "args": arguments,
+            "workdir": workdir, "user": origin.user, "private_env": private_env,
             "labels": labels(options, &launch, &needs, tasks_at_once, &ignored), "requires": choice.requires,
             "cpu": needs.cpus, "resources": needs.resources, "held": options.has("hold"), "credential": true,
             "max_attempts": 1, "at_most_once": options.last_of(&["requeue", "no-requeue"]) == Some("no-requeue"),
             "kill_grace": format!("{KILL_GRACE_SECONDS}s"), "lost_after": "auto", "whole_output": launch.is_step,
         });
-        let begin = options.read("begin", |text| values::moment(text, &origin.now, true))?;
+        let begin = options.read("begin", |text| values::moment(text, &(origin.now)(), true))?;
         for (name, value) in [
             ("memory", (needs.mebibytes > 0).then(|| format!("{}MiB", needs.mebibytes))),
             ("home", fields["private_env"]["HOME"].is_null().then(|| "node".into())),
@@ -198,6 +233,12 @@ impl Request {
                 fields[name] = value.into();
             }
         }
+        // Nodes before 0.5.0 refuse these fields, even empty ones.
+        for (name, names) in [("nodes", choice.wanted), ("exclude_nodes", choice.excluded)] {
+            if !names.is_empty() {
+                fields[name] = names.into();
+            }
+        }
         Ok(Self { fields, tasks, tasks_at_once, ignored })
     }
 
@@ -207,11 +248,32 @@ impl Request {
         !self.tasks.is_empty()
     }
 
-    /// The body with these items of `after`. No other submission may have the same `key`.
+    /// The job's name.
     #[must_use]
-    pub fn body(mut self, after: Vec<Value>, key: &str) -> Value {
-        self.fields["after"] = after.into();
+    pub fn name(&self) -> &str {
+        self.fields["labels"]["name"].as_str().unwrap_or_default()
+    }
+
+    /// The folder in which the job runs.
+    #[must_use]
+    pub fn workdir(&self) -> &str {
+        self.fields["workdir"].as_str().unwrap_or_default()
+    }
+
+    /// The body of a job that waits for these parents. No other submission may have the same `key`.
+    #[must_use]
+    pub fn body(mut self, parents: &Parents, key: &str) -> Value {
+        self.fields["after"] = parents.after(None);
         if !self.is_array() {
+            // Singletons that are submitted at the same moment do not find each other as parents.
+            if parents.is_singleton {
+                let mut key =
+                    format!("singleton-{}-{}", self.fields["user"].as_str().unwrap_or_default(), self.name());
+                while key.len() > SINGLETON_KEY_BYTES {
+                    key.pop();
+                }
+                self.fields["limits"] = json!({"key": key, "concurrency": 1});
+            }
             return self.fields;
         }
         if let Some(most) = self.tasks_at_once {
@@ -219,7 +281,11 @@ impl Request {
         }
         let job = |(position, index): (usize, &u32)| {
             let labels = json!({label::TASK: index.to_string(), label::POSITION: position.to_string()});
-            json!({"labels": labels, "env": {TASK_VARIABLE: format!("{index} {position}")}})
+            let mut job = json!({"labels": labels, "env": {TASK_VARIABLE: format!("{index} {position}")}});
+            if parents.differ_by_task() {
+                job["after"] = parents.after(Some(*index));
+            }
+            job
         };
         let jobs: Vec<Value> = self.tasks.iter().enumerate().map(job).collect();
         json!({"name": self.fields["labels"]["name"], "common": self.fields, "jobs": jobs})
@@ -263,6 +329,16 @@ fn launch(options: &Options, work: &Work, origin: &Origin, needs: &Needs, tasks:
         ("NTASKS_PER_NODE", number(sbatch::tasks_per_node(options)?)),
         ("CPUS_PER_TASK", text("cpus-per-task")),
         ("GPUS_ON_NODE", number(needs.resources.get("gpu").copied())),
+        ("CLUSTER_NAME", Some(scontrol::CLUSTER_NAME.into())),
+        ("JOB_DEPENDENCY", text("dependency")),
+        ("NTASKS_PER_CORE", text("ntasks-per-core")),
+        ("NTASKS_PER_GPU", text("ntasks-per-gpu")),
+        ("THREADS_PER_CORE", text("threads-per-core")),
+        ("CPUS_PER_GPU", text("cpus-per-gpu")),
+        ("GPUS", text("gpus")),
+        ("GPUS_PER_NODE", text("gpus-per-node")),
+        ("GPUS_PER_TASK", text("gpus-per-task")),
+        ("MEM_PER_GPU", memory("mem-per-gpu")),
         ("MEM_PER_NODE", memory("mem")),
         ("MEM_PER_CPU", memory("mem-per-cpu")),
         ("ARRAY_TASK_MIN", number(tasks.first().copied())),
@@ -285,6 +361,15 @@ fn launch(options: &Options, work: &Work, origin: &Origin, needs: &Needs, tasks:
     })
 }
 
+/// What the job has asked of its node, as `squeue` shows it.
+fn gres_label(options: &Options) -> Option<String> {
+    let mut items = Vec::from_iter(options.text("gpus-per-node").map(|gpus| format!("gres:gpu:{gpus}")));
+    for item in options.text("gres").into_iter().flat_map(gres_items) {
+        items.push(format!("gres:{}", without_gres(item)));
+    }
+    (!items.is_empty()).then(|| items.join(","))
+}
+
 /// Lists of jobs lack most fields, so the labels have all that `squeue` and `sacct` show.
 fn labels(
     options: &Options,
@@ -301,6 +386,7 @@ fn labels(
         (label::MEMORY, (needs.mebibytes > 0).then(|| values::size(needs.mebibytes))),
         (label::TIME, launch.seconds.map(values::duration)),
         (label::AT_ONCE, tasks_at_once.map(|most| most.to_string())),
+        (label::GRES, gres_label(options)),
         (label::IGNORED, ignored.label()),
     ];
     as_given.into_iter().chain(derived).filter_map(|(name, value)| Some((name, value?))).collect()

@@ -4,7 +4,7 @@ use jiff::ZonedDateTime;
 
 use crate::format::{MAX_WIDTH, printable};
 use crate::options::{Options, Syntax, split};
-use crate::record::{Cell, Record, label, time};
+use crate::record::{Cell, Details, Record, label, time};
 use crate::selection::Selection;
 use crate::values::{duration, moment};
 use crate::{Refusal, Result};
@@ -92,6 +92,14 @@ fn padded(value: &str, signed_width: isize) -> String {
     }
 }
 
+/// What its columns need.
+#[must_use]
+pub fn details(options: &Options) -> Details {
+    let columns: Vec<Column> = options.list(&["format"]).into_iter().filter_map(column).collect();
+    let has = |heading| columns.iter().any(|column| column.0 == heading);
+    Details { limits: has("Timelimit"), reasons: has("Reason") }
+}
+
 /// What it prints.
 pub fn text(options: &Options, records: &[Record], now: &ZonedDateTime) -> Result<String> {
     let names = match options.list(&["format"]) {
@@ -99,9 +107,8 @@ pub fn text(options: &Options, records: &[Record], now: &ZonedDateTime) -> Resul
         _ if options.has("brief") => vec!["JobID", "State", "ExitCode"],
         _ => vec!["JobID", "JobName", "Partition", "Account", "AllocCPUS", "State", "ExitCode"],
     };
-    let columns = names
-        .iter()
-        .map(|name| column(name).ok_or_else(|| Refusal::unsupported(&format!("The column {name}"))));
+    let unknown = |name| Refusal::unknown_column(name, COLUMNS.iter().map(|column| column.0.to_string()));
+    let columns = names.iter().map(|name| column(name).ok_or_else(|| unknown(name)));
     let columns = columns.collect::<Result<Vec<_>>>()?;
     let (style, delimiter) =
         (options.last_of(&["parsable", "parsable2"]), options.text("delimiter").unwrap_or("|"));

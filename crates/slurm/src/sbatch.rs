@@ -1,17 +1,17 @@
 //! The options of `sbatch` and `srun`, and where they come from.
 
 use crate::options::{Options, Syntax, split};
-use crate::{Refusal, Result, Variables};
+use crate::{Refusal, Result, Variables, variables};
 
 const SHARED: &str = "A,account= b,begin= D,chdir= comment= C,constraint= cpus-per-gpu= c,cpus-per-task= d,dependency= e,error= \
-    exclusive? export= G,gpus= gpus-per-node= gpus-per-task= gres= H,hold i,input= J,job-name= mem= mem-per-cpu= mem-per-gpu= N,nodes= \
+    x,exclude= exclusive? export= G,gpus= gpus-per-node= gpus-per-task= gres= H,hold i,input= J,job-name= mem= mem-per-cpu= mem-per-gpu= w,nodelist= N,nodes= \
     n,ntasks= ntasks-per-gpu= ntasks-per-node= tasks-per-node= open-mode= o,output= p,partition= q,qos= Q,quiet signal= t,time= wckey=";
-const IGNORED: &str = "M,clusters= m,distribution= x,exclude= gpu-bind= gres-flags= hint= mail-type= mail-user= mem-bind= nice? \
+const IGNORED: &str = "M,clusters= m,distribution= gpu-bind= gres-flags= hint= mail-type= mail-user= mem-bind= nice? \
     ntasks-per-core= s,oversubscribe threads-per-core= time-min= tmp= v,verbose";
 
 /// The options of `sbatch`.
 pub const SBATCH: Syntax = Syntax {
-    known: &[SHARED, "a,array= no-requeue parsable requeue W,wait wrap="],
+    known: &[SHARED, "a,array= ignore-pbs no-requeue parsable requeue W,wait wrap="],
     ignored: &[IGNORED, "get-user-env? kill-on-invalid-dep="],
     operands: "[SCRIPT [ARGUMENTS]]",
     starts_program: true,
@@ -26,9 +26,6 @@ pub const SRUN: Syntax = Syntax {
 };
 
 pub(crate) const MEMORY: [&str; 3] = ["mem", "mem-per-cpu", "mem-per-gpu"];
-/// Variables that stand for options, without `SBATCH_`.
-const VARIABLES: &str = "ACCOUNT=account ARRAY_INX=array CONSTRAINT=constraint ERROR=error EXPORT=export GPUS=gpus GRES=gres \
-    JOB_NAME=job-name MEM_PER_CPU=mem-per-cpu MEM_PER_NODE=mem OUTPUT=output PARTITION=partition QOS=qos SIGNAL=signal TIMELIMIT=time";
 
 /// Adds the directives of a script and the variables `SBATCH_…` to a command line, which overrides both.
 pub fn with_directives(mut typed: Options, script: &[u8], environment: &Variables) -> Result<Options> {
@@ -44,8 +41,11 @@ pub fn with_directives(mut typed: Options, script: &[u8], environment: &Variable
     if script.contains("\r\n") {
         return Err(Refusal("The script has DOS line ends; dos2unix converts them.".into()));
     }
-    let head = script.lines().take_while(|line| line.trim().is_empty() || line.trim().starts_with('#'));
-    let lines = head.filter_map(|line| line.strip_prefix("#SBATCH")).map(words);
+    let first_line = script.lines().next().unwrap_or_default();
+    if first_line.trim_end().contains('\r') || head(&script).any(|line| line.contains("\r#SBATCH")) {
+        return Err(Refusal("The script has the line ends of old Macs (CR); mac2unix converts them.".into()));
+    }
+    let lines = head(&script).filter_map(|line| line.strip_prefix("#SBATCH")).map(words);
     let directives = SBATCH.parse(&lines.collect::<Result<Vec<_>>>()?.concat())?;
     match directives.operands.first().map(String::as_str) {
         Some("hetjob" | "packjob") => return Err(several_nodes("hetjob", "several")),
@@ -56,12 +56,20 @@ pub fn with_directives(mut typed: Options, script: &[u8], environment: &Variable
     {
         return Err(Refusal("--mem, --mem-per-cpu and --mem-per-gpu exclude each other.".into()));
     }
-    let variables = VARIABLES.split(' ').filter_map(|pair| {
-        let (variable, option) = pair.split_once('=')?;
-        Some((option, environment.get(&format!("SBATCH_{variable}"))?.clone()))
-    });
+    let variables = variables::of_sbatch(environment)?.given;
     typed.given = directives.given.into_iter().chain(variables).chain(typed.given).collect();
     Ok(typed)
+}
+
+/// The lines before the first command.
+fn head(script: &str) -> impl Iterator<Item = &str> {
+    script.lines().take_while(|line| line.trim().is_empty() || line.trim().starts_with('#'))
+}
+
+/// Whether the script has directives of PBS or LSF, which Slurm would translate.
+pub(crate) fn has_foreign_directives(script: &[u8]) -> bool {
+    let script = String::from_utf8_lossy(script);
+    head(&script).any(|line| matches!(line.split([' ', '\t']).next(), Some("#PBS" | "#BSUB")))
 }
 
 /// The words of a directive, without quotes and comment.
@@ -82,7 +90,7 @@ fn words(line: &str) -> Result<Vec<String>> {
     quote.map_or(Ok(words), |_| Err(Refusal(format!("A quote is not closed: #SBATCH{line}"))))
 }
 
-fn several_nodes(option: &str, count: &str) -> Refusal {
+pub(crate) fn several_nodes(option: &str, count: &str) -> Refusal {
     Refusal(format!("{option}: A job runs on one node; this one asks for {count}."))
 }
 
@@ -106,7 +114,7 @@ pub fn check_one_node(options: &Options) -> Result<()> {
         return Err(several_nodes("--ntasks-per-node", &tasks.div_ceil(each).to_string()));
     }
     if options.text("mpi").is_some_and(|kind| kind != "none") {
-        return Err(Refusal("--mpi: A job runs on one node, and srun sets up no MPI. Use mpirun.".into()));
+        return Err(Refusal("--mpi: A job runs on one node, and srun sets up no MPI. Use mpirun, or --mpi=none for independent copies.".into()));
     }
     if options.operands.first().is_some_and(|word| word == ":") {
         return Err(several_nodes("hetjob", "several"));

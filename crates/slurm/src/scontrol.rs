@@ -1,6 +1,9 @@
 //! What `scontrol show` prints.
 
+use std::collections::BTreeSet;
+
 use jiff::ZonedDateTime;
+use protocol::WarningCode;
 
 use crate::array::MAX_TASKS;
 use crate::format::printable;
@@ -12,6 +15,7 @@ use crate::squeue::ENDED_SECONDS;
 use crate::values::duration;
 use crate::{ignored, warning_text};
 
+pub(crate) const CLUSTER_NAME: &str = "understudy";
 /// Most names in a list of hosts.
 const MAX_HOSTS: usize = 65_536;
 
@@ -27,7 +31,7 @@ pub const SCONTROL: Syntax = Syntax {
 #[must_use]
 pub fn config() -> String {
     let settings = [
-        ("ClusterName", "understudy".into()),
+        ("ClusterName", CLUSTER_NAME.into()),
         ("KillWait", format!("{KILL_GRACE_SECONDS} sec")),
         ("MaxArraySize", MAX_TASKS.to_string()),
         ("MinJobAge", format!("{ENDED_SECONDS} sec")),
@@ -61,6 +65,24 @@ pub fn hostnames(list: &str) -> Option<String> {
         all.extend(names.iter().map(|name| format!("{name}{rest}\n")));
     }
     (!all.is_empty()).then(|| all.concat())
+}
+
+/// The names in the value of `--nodelist` or `--exclude`. `None` also for the path of a file, which must be read first.
+#[must_use]
+pub fn hosts(list: &str) -> Option<BTreeSet<String>> {
+    if list.contains('/') {
+        return None;
+    }
+    let names = hostnames(&list.replace(char::is_whitespace, ","))?;
+    Some(names.lines().map(String::from).collect())
+}
+
+/// The warning of a job that waits because no node has its folder.
+#[must_use]
+pub fn folder_warning(folder: &str) -> api_types::Warning {
+    let text =
+        format!("no node has the folder {folder}, so the job waits; use a folder that the nodes share");
+    WarningCode::Unsatisfiable.with(text).into()
 }
 
 /// `show job`.
@@ -106,6 +128,9 @@ pub fn job(job: &Record, is_one_line: bool, now: &ZonedDateTime) -> String {
     ];
     let mut warnings = ignored::of_label(&job.label(label::IGNORED, ""));
     warnings.extend(job.job.warnings.iter().cloned());
+    if job.lacks_folder {
+        warnings.push(folder_warning(folder));
+    }
     if !warnings.is_empty() {
         let texts: Vec<String> = warnings.iter().map(warning_text).collect();
         lines.push(format!("AdminComment=warning: {}", texts.join(" warning: ")));

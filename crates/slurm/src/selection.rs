@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 
 use crate::options::{Options, Syntax, items, split};
-use crate::record::{PENDING, RUNNING, Record, STATES, State};
+use crate::record::{PENDING, RUNNING, Record, STATES, State, label};
 use crate::{Refusal, Result, array};
 
 /// States that a filter may name, but no job has here.
@@ -14,6 +14,9 @@ const OTHER_STATES: &str = "SUSPENDED S COMPLETING CG CONFIGURING CF PREEMPTED P
 /// Options that select jobs.
 const FILTERS: [&str; 9] =
     ["jobs", "name", "jobname", "user", "state", "states", "partition", "account", "accounts"];
+
+/// Up to so many tasks of an array are asked for one by one. For more, one list of the array is cheaper.
+const SINGLE_TASKS: usize = 8;
 
 /// The options of `scancel`.
 pub const SCANCEL: Syntax = Syntax {
@@ -86,6 +89,13 @@ impl Selection {
         selection
     }
 
+    /// The jobs of a user with this name that have not ended.
+    #[must_use]
+    pub fn open_of_name(name: &str, user: &str) -> Self {
+        let states = Some(vec![PENDING, RUNNING]);
+        Self { names: vec![name.into()], users: vec![user.into()], states, ..Self::default() }
+    }
+
     pub(crate) fn of(options: &Options, me: &str) -> Result<Self> {
         // An unset variable of a script must not widen the selection.
         if let Some(name) = FILTERS.iter().find(|name| options.has(name) && options.list(&[name]).is_empty())
@@ -142,6 +152,27 @@ impl Selection {
         };
         if let [name] = &self.names[..] {
             queries.iter_mut().for_each(|query| query.push(("label", format!("name={name}"))));
+        }
+        queries
+    }
+
+    /// The same for the lists of the array with this number.
+    #[must_use]
+    pub fn queries_in(&self, array: u64) -> Vec<Vec<(&'static str, String)>> {
+        let mut tasks = BTreeSet::<u32>::new();
+        for id in self.ids.get(&array).into_iter().flatten() {
+            let Some(named) = &id.tasks else { return self.queries() };
+            tasks.extend(named);
+        }
+        if tasks.len() > SINGLE_TASKS {
+            return self.queries();
+        }
+        let mut queries = Vec::new();
+        for task in tasks {
+            for mut query in self.queries() {
+                query.push(("label", format!("{}={task}", label::TASK)));
+                queries.push(query);
+            }
         }
         queries
     }

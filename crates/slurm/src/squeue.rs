@@ -5,7 +5,7 @@ use jiff::{SignedDuration, ZonedDateTime};
 use crate::Result;
 use crate::format::{Column, Format};
 use crate::options::{Options, Syntax};
-use crate::record::{self, Cell, PENDING, RUNNING, Record, label, time};
+use crate::record::{self, Cell, Details, PENDING, RUNNING, Record, label, time};
 use crate::selection::Selection;
 use crate::values::short_duration;
 
@@ -24,7 +24,7 @@ pub const SQUEUE: Syntax = Syntax {
     starts_program: false,
 };
 
-const COLUMNS: [Column<Cell>; 24] = [
+const COLUMNS: [Column<Cell>; 25] = [
     ('i', "JOBID", |job, _| job.id()),
     ('A', "JOBID", |job, _| job.number.to_string()),
     ('F', "ARRAY_JOB_ID", |job, _| job.array().to_string()),
@@ -43,6 +43,7 @@ const COLUMNS: [Column<Cell>; 24] = [
     ('D', "NODES", |_, _| "1".into()),
     ('C', "CPUS", |job, _| job.label(label::CPUS, "1")),
     ('m', "MIN_MEMORY", |job, _| job.label(label::MEMORY, "0")),
+    ('b', "TRES_PER_NODE", |job, _| job.label(label::GRES, "N/A")),
     ('M', "TIME", |job, now| short_duration(job.seconds(now))),
     ('l', "TIME_LIMIT", |job, _| job.limit(0, short_duration)),
     ('L', "TIME_LEFT", |job, now| job.limit(job.seconds(now), short_duration)),
@@ -61,12 +62,20 @@ pub fn selection(options: &Options, me: &str, now: &ZonedDateTime) -> Result<Sel
     Ok(selection)
 }
 
+fn format(options: &Options) -> Result<Format<Cell>> {
+    let default = if options.has("long") { LONG } else { DEFAULT };
+    Format::read(options.text("format").unwrap_or(default), &COLUMNS)
+}
+
+/// What its columns need.
+pub fn details(options: &Options) -> Result<Details> {
+    let format = format(options)?;
+    Ok(Details { limits: format.has_any("lL"), reasons: format.has_any("rR") })
+}
+
 /// What it prints.
 pub fn text(options: &Options, mut records: Vec<Record>, now: &ZonedDateTime) -> Result<String> {
-    let format = Format::read(
-        options.text("format").unwrap_or(if options.has("long") { LONG } else { DEFAULT }),
-        &COLUMNS,
-    )?;
+    let format = format(options)?;
     records.sort_by_key(|record| record.state().1);
     let by_task = options.has("array") || options.list(&["jobs"]).iter().any(|id| id.contains('_'));
     let records = if by_task { records } else { record::grouped(records) };

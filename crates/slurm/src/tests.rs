@@ -7,11 +7,12 @@ use jiff::ZonedDateTime;
 use jiff::tz::{TimeZone, offset};
 use serde_json::{Value, json};
 
+use crate::dependency::Dependencies;
 use crate::launch::{Launch, Warning};
 use crate::record::Record;
-use crate::request::{Origin, Request, Work, dependencies};
+use crate::request::{Origin, Request, Work};
 use crate::selection::{SCANCEL, Selection};
-use crate::{Result, nodes, sacct, sbatch, scontrol, squeue, values};
+use crate::{Result, Variables, mpi, nodes, sacct, sbatch, scontrol, squeue, values, variables};
 
 fn words(line: &str) -> Vec<String> {
     line.split_whitespace().map(String::from).collect()
@@ -37,6 +38,11 @@ fn cluster() -> Vec<Node> {
 }
 
 fn body(directive: &str, nodes: &[Node]) -> Result<Value> {
+    body_after(directive, nodes, &[])
+}
+
+/// `records` are the jobs that exist.
+fn body_after(directive: &str, nodes: &[Node], records: &[Record]) -> Result<Value> {
     let environment =
         ["SECRET", "SLURM_JOB_ID", "UNDERSTUDY_JOB_TOKEN"].map(|name| (name.into(), "7".into())).into();
     let origin = Origin {
@@ -45,14 +51,15 @@ fn body(directive: &str, nodes: &[Node]) -> Result<Value> {
         folder: "/lab".into(),
         umask: 0,
         environment,
-        now: now(),
+        now,
         warns_in_file: true,
     };
     let script = format!("#!/bin/sh\n#SBATCH {directive}\n").into_bytes();
     let options = sbatch::with_directives(Default::default(), &script, &origin.environment)?;
-    dependencies(&options)?;
+    let dependencies = Dependencies::of(&options)?;
+    let parents = dependencies.parents(records, if dependencies.is_singleton { records } else { &[] })?;
     let work = Work { name: "job".into(), script, arguments: Vec::new(), step_input: None };
-    Ok(Request::new(&options, &work, &origin, nodes)?.body(Vec::new(), "key"))
+    Ok(Request::new(&options, &work, &origin, nodes)?.body(&parents, "key"))
 }
 
 fn record(state: &str, reason: &str, user: &str) -> Record {
@@ -76,6 +83,13 @@ fn directives_become_fields() {
         ("--gres=gpu:9 --gres=none", "/resources", json!({})),
         ("--exclusive", "/cpu", json!(16)),
         ("--exclusive -p gpu", "/cpu", json!(8)),
+        ("--exclusive", "/resources", json!({})),
+        ("--exclusive -p gpu", "/resources", json!({"gpu": 4})),
+        ("--exclusive=user -p gpu", "/resources", json!({})),
+        ("--exclusive --gres=gpu:1", "/resources", json!({"gpu": 4})),
+        ("--exclusive --gres=gpu:1", "/cpu", json!(8)),
+        ("--gres=gpu:a100:2", "/labels/gres", json!("gres:gpu:a100:2")),
+        ("--gpus-per-node=1", "/labels/gres", json!("gres:gpu:1")),
         ("-p cpu,gpu -C 'a&b'", "/requires", json!({"partition": "cpu|gpu"})),
         ("-p main", "/requires", json!({})),
         ("--no-requeue --requeue", "/at_most_once", json!(false)),
@@ -89,6 +103,39 @@ fn directives_become_fields() {
 }
 
 #[test]
+fn values_of_export_reach_the_step_of_srun_and_are_only_in_private_env() {
+    let origin = Origin {
+        user: "anna".into(),
+        host: "h".into(),
+        folder: "/lab".into(),
+        umask: 0,
+        environment: Variables::new(),
+        now,
+        warns_in_file: true,
+    };
+    for (typed, list) in [
+        ("-ln2 --export=ALL,A=sesame", "ALL,A=sesame"),
+        ("-l --expo A=x,sesame -n 2 --", "A=x,sesame"),
+        ("--export=A=sesame --export=NONE -ln2 --comment=", "NONE"),
+    ] {
+        let arguments = words(&format!("{typed} tool --export=B=own"));
+        let options = sbatch::SRUN.parse(&arguments).unwrap();
+        let work = Work { name: "job".into(), script: Vec::new(), arguments, step_input: Some(Vec::new()) };
+        let mut fields =
+            Request::new(&options, &work, &origin, &[]).unwrap().body(&Default::default(), "key");
+        let private: Variables = serde_json::from_value(fields["private_env"].take()).unwrap();
+        assert!(!fields.to_string().contains("sesame"), "{fields}");
+        let sent: Vec<String> = serde_json::from_value(fields["args"].take()).unwrap();
+        let step = variables::for_step(&sbatch::SRUN.parse(&sent).unwrap(), &private).unwrap();
+        assert_eq!(
+            (step.text("export"), step.text("ntasks"), step.has("label")),
+            (Some(list), Some("2"), true)
+        );
+        assert_eq!(step.operands, ["tool", "--export=B=own"]);
+    }
+}
+
+#[test]
 fn a_refusal_names_its_option() {
     for (directive, message) in [
         ("-N2-4", "--nodes: A job runs on one node; this one asks for 2."),
@@ -97,10 +144,11 @@ fn a_refusal_names_its_option() {
         ("--mem=64G", "No node has 64 GiB of memory; the largest has 24 GiB. Override it with --mem."),
         ("-p gpu -c9", "No node has 9 cores; the largest has 8."),
         ("-p long", "No node fits partition=long."),
-        ("--nodelist=a", "--nodelist is not supported."),
+        ("--nodelist=a", "--nodelist needs version 0.5.0"),
+        ("-J a\r#SBATCH -J b", "The script has the line ends of old Macs"),
         ("--pty", "--pty: Interactive"),
-        ("-d singleton", "--dependency: A dependency must be"),
-        ("-d afterok:1?afterok:2", "--dependency: A dependency must be"),
+        ("-d after:1", "--dependency: A dependency must be"),
+        ("-d afterok:1?afterok:2", "--dependency: ? is not supported"),
         ("-d afterok:", "--dependency: Invalid job id"),
         ("-d afterok", "--dependency cannot be"),
         ("-a 0-4000000000", "--array cannot be"),
@@ -172,7 +220,7 @@ fn no_value_causes_a_panic() {
     let parts = ["", "0", "4294967295", "-", ":", "%", "é", "[", "]", "now+", "T", ","];
     for text in parts.iter().flat_map(|a| parts.iter().flat_map(move |b| parts.map(|c| format!("{a}{b}{c}"))))
     {
-        for option in ["-", "-t", "-a", "-d", "-G", "--signal=", "-c9 --mem-per-cpu="] {
+        for option in ["-", "-t", "-a", "-d", "-G", "-x", "-w", "--signal=", "-c9 --mem-per-cpu="] {
             let _ = body(&format!("{option}{text}"), &[]);
         }
         let options = squeue::SQUEUE.parse(&["-o".into(), format!("{text}j")]).unwrap();
@@ -188,6 +236,9 @@ fn ignored_options_whose_loss_matters_reach_the_file_and_the_record() {
         ("--exclude=a --nice", Some("--exclude is")),
         ("--mail-type=FAIL --mail-user=anna", Some("--mail-type is")),
         ("--constraint=avx", Some("--constraint is")),
+        ("--gres=gpu:a100:1", Some("the model of GPU is")),
+        ("-J a\n#PBS -l walltime=1:00:00", Some("the lines with #PBS")),
+        ("--ignore-pbs --gres=gpu:1\n#BSUB -n 2", None),
         ("--mail-type=NONE --mail-user=anna --exclude= --hint=nomultithread", None),
     ] {
         let body = body(directive, &cluster()).unwrap();
@@ -212,4 +263,129 @@ fn scontrol_shows_the_warnings_of_a_result_on_one_line() {
     record.job.warnings.push(protocol::WarningCode::ProcessesKilled.with("two\nwere killed").into());
     let shown = scontrol::job(&record, true, &now());
     assert!(shown.ends_with("were killed [processes-killed]\n") && shown.lines().count() == 1, "{shown}");
+}
+
+/// The cluster at level 4: `a` and `b` share a machine, and `c` names the model of its GPUs.
+fn named_cluster() -> Vec<Node> {
+    let mut nodes = cluster();
+    for (node, host) in nodes.iter_mut().zip(["n01.lab.example", "n01.lab.example", "n02"]) {
+        node.host = Some(host.into());
+    }
+    nodes[2].headers.insert("gpu-model".into(), ["A100".into()].into());
+    nodes
+}
+
+#[test]
+fn nodes_are_chosen_by_name_host_and_model() {
+    for (directive, field, value) in [
+        ("-x n[00-01],other", "exclude_nodes", json!(["a", "b"])),
+        ("-x c", "exclude_nodes", json!(["c"])),
+        ("-x other[1-900]", "exclude_nodes", Value::Null),
+        ("-x n01 --exclusive", "cpu", json!(8)),
+        ("-w n02", "nodes", json!(["c"])),
+        ("-N1 -w a,c,other", "nodes", json!(["a", "c"])),
+        ("--gres=gpu:a100:1", "requires", json!({"gpu-model": "A100"})),
+        ("-G a100:1", "requires", json!({"gpu-model": "A100"})),
+        ("--gres=gpu:1", "requires", json!({})),
+    ] {
+        let body = body(directive, &named_cluster()).unwrap();
+        assert_eq!(body[field], value, "{directive}");
+        assert_eq!(body["labels"]["ignored_options"], Value::Null, "{directive}");
+    }
+    for (directive, message) in [
+        ("-x n[01-02]", "exclude=n[01-02] leaves no node."),
+        ("-x c -G1", "No node has 1 of the resource gpu"),
+        ("-w other", "No node fits nodelist=other."),
+        ("-w a,b", "--nodelist: A job runs on one node"),
+        ("--gres=gpu:v100:1", "No node fits gpu-model=v100; the cluster has A100."),
+    ] {
+        let refusal = body(directive, &named_cluster()).unwrap_err().0;
+        assert!(refusal.starts_with(message), "{directive}: {refusal}");
+    }
+    assert_eq!(body("-x /no/file", &named_cluster()).unwrap()["labels"]["ignored_options"], "exclude");
+    assert!(body("-x a", &cluster()).unwrap().get("exclude_nodes").is_none());
+}
+
+/// Array 7 with the tasks 1 and 2.
+fn array() -> Vec<Record> {
+    let task = |position: u64| {
+        let labels =
+            json!({"array_task": (position + 1).to_string(), "array_position": position.to_string()});
+        let job = json!({"id": format!("T{}", position + 1), "number": 7 + position, "batch": "B", "labels": labels});
+        Record::of(serde_json::from_value(job).unwrap()).unwrap()
+    };
+    vec![task(0), task(1)]
+}
+
+#[test]
+fn a_task_waits_for_its_counterpart_or_else_for_the_whole_array() {
+    let after = |job| json!([{"job": job, "on": "succeeded"}]);
+    let tasks = body_after("-a 2-3 -d aftercorr:7", &[], &array()).unwrap();
+    assert_eq!([&tasks["jobs"][0]["after"], &tasks["jobs"][1]["after"]], [&after("T2"), &after("B")]);
+    assert_eq!(body_after("-d aftercorr:7", &[], &array()).unwrap()["after"], after("B"));
+}
+
+#[test]
+fn singletons_never_run_together_but_the_tasks_of_one_do() {
+    let job = body_after("-d singleton", &[], &array()).unwrap();
+    assert_eq!(job["after"], json!([{"job": "B", "on": "ended"}]));
+    assert_eq!(job["limits"], json!({"key": "singleton-anna-job", "concurrency": 1}));
+    assert_eq!(body("-d singleton -a 1-2", &[]).unwrap()["common"]["limits"], Value::Null);
+}
+
+#[test]
+fn a_few_tasks_are_asked_for_without_the_rest_of_their_array() {
+    let queries = |ids: &str| {
+        let options = sacct::SACCT.parse(&["-j".into(), ids.into()]).unwrap();
+        sacct::selection(&options, "anna", &now()).unwrap().queries_in(7)
+    };
+    assert_eq!(queries("7_3"), [[("label", "array_task=3".to_string())]]);
+    assert!(queries("7_3,7") == [[]] && queries("7_[1-99]") == [[]]);
+}
+
+fn environment(line: &str) -> Variables {
+    let pairs = line.split(' ').filter_map(|pair| pair.split_once('='));
+    pairs.map(|(name, value)| (name.into(), value.into())).collect()
+}
+
+#[test]
+fn variables_of_a_surrounding_job_ask_for_nothing() {
+    let asked = "SLURM_NTASKS=2 SLURM_LABELIO=1 SLURM_OVERLAP=0 SLURM_PARTITION=gpu";
+    assert_eq!(variables::for_new_job(&environment(asked)), ["--ntasks=2", "--label", "--partition=gpu"]);
+    assert!(variables::for_new_job(&environment(&format!("{asked} SLURM_JOB_ID=7"))).is_empty());
+    assert_eq!(variables::ignored_by_sbatch(&environment("SBATCH_WAIT=1 SBATCH_POWER=x")), ["SBATCH_POWER"]);
+}
+
+#[test]
+fn mpi_is_recognised_in_libraries_and_scripts() {
+    for (listed, found) in [
+        ("\tlibc.so.6 => /lib/libc.so.6\n\tlibmpich.so.12 => /lib/libmpich.so.12", Some("libmpich.so.12")),
+        ("\tlibmpi.so.40 => not found", Some("libmpi.so.40")),
+        ("\tlibmpir.so.23 => /opt/libmpich/libmpir.so.23\n\tlibmpiseq.so => /lib/libmpiseq.so", None),
+    ] {
+        assert_eq!(mpi::library(listed), found);
+    }
+    for (script, warns) in [
+        ("srun --mpi=pmix ./a", true),
+        ("time /usr/bin/srun -n2 \\\n --mpi pmi2 ./a", true),
+        ("srun --mpi=none ./a", false),
+        ("# srun --mpi=pmix ./a", false),
+        ("./configure --mpi=mpich; srun ./a", false),
+    ] {
+        assert_eq!(mpi::script_warning(script.as_bytes()).is_some(), warns, "{script}");
+    }
+}
+
+#[test]
+fn a_folder_is_missing_only_if_no_busy_node_may_have_it() {
+    for (codes, is_missing) in [
+        (["workdir", "workdir", "requires"], true),
+        (["workdir", "workdir", "cpu"], false),
+        (["silent", "silent", "requires"], false),
+    ] {
+        let node = |(name, code)| json!({"name": name, "reasons": [{"code": code}]});
+        let candidates: Vec<Value> = ["a", "b", "c"].into_iter().zip(codes).map(node).collect();
+        let why = serde_json::from_value(json!({"nodes": candidates})).unwrap();
+        assert_eq!(nodes::all_lack_folder(&why, &cluster()), is_missing, "{codes:?}");
+    }
 }

@@ -16,9 +16,11 @@ mod folder;
 mod restore;
 mod write;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use master::BadSnapshot;
+use protocol::people::{Invitation, Person, SecretHash};
 use serde::{Deserialize, Serialize};
 
 pub use archive::BackupReader;
@@ -90,6 +92,12 @@ pub struct BackupSummary {
     /// Present after a restore.
     #[serde(flatten)]
     pub prevented: Option<PreventedRepeats>,
+    /// After a restore, the people whose tokens work, by name.
+    #[serde(skip)]
+    pub people: BTreeMap<String, Person>,
+    /// After a restore, the invitations, expired ones too.
+    #[serde(skip)]
+    pub invitations: BTreeMap<SecretHash, Invitation>,
 }
 
 /// A backup cannot be made, read or restored.

@@ -42,8 +42,10 @@ pub use history::search::{FactsFrom, JobPage, list_jobs};
 pub use history::summary::{Group, GroupPage, Place, Summary, summarize_jobs};
 pub use history::sync::{HistorySync, SyncPeer, SyncRequest};
 pub use history::{CurrentHistory, History, HistoryProgress};
-pub use recovery::{RecoveryError, RecoveryPlan, RecoveryResult, RecoverySource, recover, would_recover};
-pub use replace::{set_aside, would_set_aside};
+pub use recovery::{
+    RecoveryError, RecoveryPlan, RecoveryResult, RecoverySource, read_ledger, recover, would_recover,
+};
+pub use replace::{is_set_aside, set_aside, would_set_aside};
 pub use snapshot_files::{PendingSnapshot, SnapshotDir};
 pub use wal::closing::ClosingWal;
 pub use wal::{DiskEvent, LOG_SYNCS, WalWriter};

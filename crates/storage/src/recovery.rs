@@ -143,6 +143,14 @@ pub fn would_recover(data: &Path) -> Result<RecoveryPlan, RecoveryError> {
     Ok(RecoveryPlan::Begin(replay(&mut data_dir)?.source))
 }
 
+/// Returns the ledger in the folder of a node that is not running, with its whole log applied. Changes nothing.
+///
+/// # Errors
+/// As for [`would_recover`].
+pub fn read_ledger(data: &Path) -> Result<Ledger, RecoveryError> {
+    Ok(replay(&mut lock(data)?)?.ledger)
+}
+
 /// Replaces the state in the folder. The node becomes the only voter of a new cluster with everything that the old state
 /// contained. The old state is set aside. After a crash, the next call continues where this one stopped.
 ///

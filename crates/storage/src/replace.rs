@@ -190,6 +190,16 @@ pub fn would_set_aside(data: &Path) -> Result<SetAside, DiskError> {
     Ok(SetAside { to: next_aside(data), names })
 }
 
+/// Returns true if [`set_aside`] has left this folder without a node, and none has begun in it since.
+#[must_use]
+pub fn is_set_aside(data: &Path) -> bool {
+    if data.join("identity").exists() || data.join(BEGUN).exists() {
+        return false;
+    }
+    let mut entries = fs::read_dir(data).into_iter().flatten().flatten();
+    entries.any(|entry| entry.file_name().to_string_lossy().starts_with(ASIDE_PREFIX))
+}
+
 /// The first unused directory name for state to set aside.
 pub(super) fn next_aside(data: &Path) -> PathBuf {
     match (1..).map(|number| data.join(format!("{ASIDE_PREFIX}{number}"))).find(|path| !path.exists()) {
@@ -239,8 +249,10 @@ mod repair_tests {
 
         let plan = would_set_aside(dir.path()).unwrap();
         assert!(!plan.to.exists(), "asking moves nothing");
+        assert!(!is_set_aside(dir.path()));
         let aside = set_aside(dir.path()).unwrap();
         assert_eq!(aside, plan);
+        assert!(is_set_aside(dir.path()));
         assert_eq!(aside.names, ["archive", "log", "snap", "boot", "identity"]);
         assert_eq!(fs::read(aside.to.join("archive/history.sqlite")).unwrap(), b"history");
         assert!(dir.path().join("logging").is_dir());

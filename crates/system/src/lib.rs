@@ -7,6 +7,7 @@ pub mod folders;
 mod free_space;
 mod histogram;
 mod ids;
+pub mod machine;
 mod memory_file;
 pub mod name_lookup;
 pub mod network;

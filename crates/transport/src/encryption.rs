@@ -5,11 +5,13 @@
 //! ```
 //!
 //! A piece that was changed, left out, repeated or moved does not match its number and ends the connection.
-
-use std::sync::Arc;
+//!
+//! The pieces are transport messages of Noise. `snow` only does the handshake: the cipher of `ring` is faster, and works in place.
 
 use bytes::{Buf, BytesMut};
-use snow::StatelessTransportState;
+use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use snow::HandshakeState;
+use snow::error::StateProblem;
 
 /// Maximum size of a piece without its length field: the largest message of Noise.
 pub(super) const PIECE_BYTES: usize = 65_535;
@@ -24,38 +26,56 @@ pub(super) struct DecryptError;
 
 /// Encrypts the outgoing direction.
 pub(super) struct Encryptor {
-    noise: Arc<StatelessTransportState>,
+    key: Box<LessSafeKey>,
     next_nonce: u64,
 }
 
 /// Decrypts the incoming direction.
 pub(super) struct Decryptor {
-    noise: Arc<StatelessTransportState>,
+    key: Box<LessSafeKey>,
     next_nonce: u64,
     /// Received bytes that are not decrypted yet.
     pub(super) encrypted: BytesMut,
 }
 
 /// Splits the result of a handshake into both directions.
-pub(super) fn split(noise: StatelessTransportState) -> (Encryptor, Decryptor) {
-    let noise = Arc::new(noise);
-    (
-        Encryptor { noise: Arc::clone(&noise), next_nonce: 0 },
-        Decryptor { noise, next_nonce: 0, encrypted: BytesMut::new() },
-    )
+pub(super) fn split(mut handshake: HandshakeState) -> Result<(Encryptor, Decryptor), snow::Error> {
+    if !handshake.is_handshake_finished() {
+        return Err(StateProblem::HandshakeNotFinished.into());
+    }
+    let (of_initiator, of_responder) = handshake.dangerously_get_raw_split();
+    let (outgoing, incoming) =
+        if handshake.is_initiator() { (of_initiator, of_responder) } else { (of_responder, of_initiator) };
+    let encryptor = Encryptor { key: key(&outgoing)?, next_nonce: 0 };
+    let decryptor = Decryptor { key: key(&incoming)?, next_nonce: 0, encrypted: BytesMut::new() };
+    Ok((encryptor, decryptor))
+}
+
+/// The box keeps half a kilobyte out of each future that holds a connection.
+fn key(bytes: &[u8]) -> Result<Box<LessSafeKey>, snow::Error> {
+    let key = UnboundKey::new(&CHACHA20_POLY1305, bytes).map_err(|_| snow::Error::Input)?;
+    Ok(Box::new(LessSafeKey::new(key)))
+}
+
+/// The nonce of a piece as Noise defines it: four zeros, and the number in little endian.
+fn nonce(number: u64) -> Nonce {
+    let mut bytes = [0; NONCE_LEN];
+    bytes[4..].copy_from_slice(&number.to_le_bytes());
+    Nonce::assume_unique_for_key(bytes)
 }
 
 impl Encryptor {
     /// Encrypts `plain` in pieces and appends them to `out`.
     pub(super) fn encrypt(&mut self, plain: &[u8], out: &mut Vec<u8>) -> Result<(), DecryptError> {
         for part in plain.chunks(PIECE_BYTES - TAG_BYTES) {
-            let encrypted_bytes = part.len() + TAG_BYTES;
-            let length = u16::try_from(encrypted_bytes).map_err(|_| DecryptError)?;
+            let length = u16::try_from(part.len() + TAG_BYTES).map_err(|_| DecryptError)?;
+            let nonce = nonce(self.next_nonce);
+            self.next_nonce = self.next_nonce.checked_add(1).ok_or(DecryptError)?;
             out.extend_from_slice(&length.to_be_bytes());
             let start = out.len();
-            out.resize(start + encrypted_bytes, 0);
-            self.noise.write_message(self.next_nonce, part, &mut out[start..]).map_err(|_| DecryptError)?;
-            self.next_nonce = self.next_nonce.checked_add(1).ok_or(DecryptError)?;
+            out.extend_from_slice(part);
+            let tag = self.key.seal_in_place_separate_tag(nonce, Aad::empty(), &mut out[start..]);
+            out.extend_from_slice(tag.map_err(|_| DecryptError)?.as_ref());
         }
         Ok(())
     }
@@ -66,17 +86,15 @@ impl Decryptor {
     pub(super) fn decrypt(&mut self, plain: &mut BytesMut) -> Result<(), DecryptError> {
         while let Some(length) = self.encrypted.first_chunk::<LENGTH_BYTES>() {
             let encrypted_bytes = usize::from(u16::from_be_bytes(*length));
-            let Some(part_bytes) = encrypted_bytes.checked_sub(TAG_BYTES) else { return Err(DecryptError) };
-            let Some(piece) = self.encrypted.get(LENGTH_BYTES..LENGTH_BYTES + encrypted_bytes) else { break };
-            let start = plain.len();
-            plain.resize(start + part_bytes, 0);
-            let decrypted = self.noise.read_message(self.next_nonce, piece, &mut plain[start..]);
-            if !matches!(decrypted, Ok(bytes) if bytes == part_bytes) {
-                plain.truncate(start);
+            if encrypted_bytes < TAG_BYTES {
                 return Err(DecryptError);
             }
+            let end = LENGTH_BYTES + encrypted_bytes;
+            let Some(piece) = self.encrypted.get_mut(LENGTH_BYTES..end) else { break };
+            let part = self.key.open_in_place(nonce(self.next_nonce), Aad::empty(), piece);
+            plain.extend_from_slice(part.map_err(|_| DecryptError)?);
             self.next_nonce = self.next_nonce.checked_add(1).ok_or(DecryptError)?;
-            self.encrypted.advance(LENGTH_BYTES + encrypted_bytes);
+            self.encrypted.advance(end);
         }
         Ok(())
     }

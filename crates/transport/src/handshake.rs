@@ -21,12 +21,12 @@ use std::io;
 
 use protocol::{Boot, ClusterId, NodeId};
 use serde::{Deserialize, Serialize};
-use snow::{Builder, HandshakeState, StatelessTransportState};
+use snow::{Builder, HandshakeState};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::cluster_key::{ClusterKey, KEY_BYTES};
-use crate::encryption::{TAG_BYTES, split};
+use crate::encryption::{Decryptor, Encryptor, TAG_BYTES, split};
 use crate::framing::{ConnectionEnd, ConnectionWriter, FrameReader, PeerConnection};
 use crate::link::LocalIdentity;
 
@@ -184,7 +184,7 @@ pub(super) async fn dial(
             handshake
                 .read_message(&second, &mut [])
                 .map_err(|_| refused("its cluster key is another one"))?;
-            Ok(connection(stream, Some(handshake.into_stateless_transport_mode()?), max_bytes))
+            Ok(connection(stream, Some(split(handshake)?), max_bytes))
         }
         _ => Err(refused("it does not say whether its links are sealed")),
     }
@@ -226,7 +226,7 @@ pub(super) async fn accept(
     let bytes = handshake.write_message(&[], &mut second)?;
     out.extend_from_slice(&second[..bytes]);
     stream.write_all(&out).await?;
-    Ok(connection(stream, Some(handshake.into_stateless_transport_mode()?), max_bytes))
+    Ok(connection(stream, Some(split(handshake)?), max_bytes))
 }
 
 /// Reads the dialler's first message with each accepted key. Returns `None` if it was made with none of them.
@@ -256,9 +256,13 @@ async fn refuse(
     HandshakeError::Refused(format!("a node that calls itself {name:?} was refused: {why}"))
 }
 
-fn connection(stream: TcpStream, noise: Option<StatelessTransportState>, max_bytes: usize) -> PeerConnection {
+fn connection(
+    stream: TcpStream,
+    ciphers: Option<(Encryptor, Decryptor)>,
+    max_bytes: usize,
+) -> PeerConnection {
     let (read, to) = stream.into_split();
-    let (encryptor, decryptor) = noise.map(split).unzip();
+    let (encryptor, decryptor) = ciphers.unzip();
     PeerConnection {
         reader: FrameReader::with_decryptor(read, decryptor, max_bytes),
         writer: ConnectionWriter::new(to, encryptor),

@@ -2,11 +2,14 @@
 
 mod examples;
 mod help;
+mod quick;
 mod variables;
+
+use std::ffi::OsString;
 
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
-use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use client_cli::ClientCommand;
 use client_cli::client::ClientFlags;
 use client_cli::exit::Failure;
@@ -20,9 +23,12 @@ use crate::commands::setup::{init, join};
 use crate::commands::up::UpFlags;
 use crate::settings::{ClientWebFlags, LogdbFlags, NodeFlags};
 
+const NAME: &str = "understudy";
+const VERSION: &str = env!("VERSION_WITH_COMMIT");
+
 /// Replicated job queue and scheduler: submit a job to any node, and the cluster runs it.
 #[derive(Debug, Parser)]
-#[command(name = "understudy", version = env!("VERSION_WITH_COMMIT"))]
+#[command(name = NAME, version = VERSION)]
 pub(crate) struct Cli {
     #[command(flatten, next_help_heading = "Connection")]
     pub(crate) common: ClientFlags,
@@ -33,11 +39,11 @@ pub(crate) struct Cli {
 impl Cli {
     /// Parses the command line. Invalid arguments end the process with code 2.
     pub(crate) fn read() -> Self {
-        let command = Self::for_help();
-        let words = cache::join_age(&command, std::env::args_os());
-        let matches = command.try_get_matches_from(words).unwrap_or_else(|error| {
+        let words: Vec<OsString> = std::env::args_os().collect();
+        let parsed = quick::parse(&words).unwrap_or_else(|| parse_in_full(&words));
+        let matches = parsed.unwrap_or_else(|error| {
             let typed: Vec<String> =
-                std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
+                words.iter().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
             if let Some(hint) = command_hint(&error, &typed) {
                 // clap selects the right stream: standard output for help and versions, standard error for errors.
                 let _ = error.print();
@@ -96,6 +102,13 @@ impl Cli {
     }
 }
 
+/// Parses a command line with all subcommands and their help.
+fn parse_in_full(typed: &[OsString]) -> clap::error::Result<ArgMatches> {
+    let command = Cli::for_help();
+    let words = cache::join_age(&command, typed.iter().cloned());
+    command.try_get_matches_from(words)
+}
+
 /// The hint for users who typed a whole command after `run sh` or `run python`.
 fn command_hint(error: &clap::Error, typed: &[String]) -> Option<String> {
     let [verb, class, rest @ ..] = typed else { return None };
@@ -109,7 +122,7 @@ fn command_hint(error: &clap::Error, typed: &[String]) -> Option<String> {
         .then(|| format!("\nto run the command as typed: understudy exec {words}"))
 }
 
-/// The subcommands.
+/// The subcommands. Each also has a line in [`quick`].
 #[derive(Debug, Subcommand)]
 #[expect(clippy::large_enum_variant, reason = "a process has one value of it")]
 pub(crate) enum Command {
@@ -171,6 +184,9 @@ pub(crate) enum Command {
 }
 
 #[cfg(test)]
+mod reference_tests;
+
+#[cfg(test)]
 mod tests {
     use std::process::Command as Process;
 
@@ -218,6 +234,25 @@ mod tests {
         }
     }
 
+    /// The arguments of a command line with their sources and values, then its subcommand with the same.
+    pub(super) fn values(matches: &ArgMatches) -> Vec<String> {
+        let mut lines = Vec::new();
+        for id in matches.ids().map(clap::Id::as_str) {
+            let given: Vec<_> = matches.get_raw(id).into_iter().flatten().collect();
+            lines.push(format!("{id} {:?} {given:?}", matches.value_source(id)));
+        }
+        lines.sort();
+        if let Some((name, inner)) = matches.subcommand() {
+            lines.push(name.to_string());
+            lines.extend(values(inner));
+        }
+        lines
+    }
+
+    pub(super) fn values_of_full(typed: &[OsString]) -> Vec<String> {
+        values(&parse_in_full(typed).unwrap_or_else(|error| panic!("{typed:?}: {error}")))
+    }
+
     #[test]
     fn every_command_has_examples_that_can_be_typed() {
         let known = names(&Cli::for_help(), "").into_iter().chain([String::new()]);
@@ -233,9 +268,11 @@ mod tests {
             let words = std::fs::read_to_string(folder.path().join("words")).unwrap();
             assert!(ran.success(), "{name}");
             for typed in words.split_terminator("\0\0") {
-                let parsed = Cli::for_help()
-                    .try_get_matches_from(std::iter::once("understudy").chain(typed.split('\0')));
-                assert!(parsed.is_ok(), "{typed:?}: {:?}", parsed.err());
+                let typed: Vec<OsString> =
+                    [NAME].into_iter().chain(typed.split('\0')).map(OsString::from).collect();
+                let full = values_of_full(&typed);
+                let quick = quick::parse(&typed).unwrap_or_else(|| panic!("{typed:?} is not parsed quickly"));
+                assert_eq!(values(&quick.unwrap()), full, "{typed:?}");
             }
         }
     }
@@ -283,7 +320,7 @@ mod tests {
 
     /// The words after joining, as one text.
     fn joined(words: &str) -> String {
-        let typed = ["understudy"].into_iter().chain(words.split(' ')).map(std::ffi::OsString::from);
+        let typed = ["understudy"].into_iter().chain(words.split(' ')).map(OsString::from);
         let joined = cache::join_age(&Cli::for_help(), typed);
         let texts: Vec<&str> = joined.iter().skip(1).filter_map(|word| word.to_str()).collect();
         texts.join(" ")

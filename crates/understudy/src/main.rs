@@ -11,7 +11,7 @@
 //!                ├─▶ demo ──▶ the same, and the HTTP API of its nodes      stops the leader, then ends
 //!                ├─▶ run, submit, status … ──▶ client_cli (HTTP) ──▶ any node
 //!                ├─▶ bench ──▶ bench::run                           measures, then ends
-//!                └─▶ simulate ──▶ simulator;  keeper ──▶ executor::supervisor
+//!                └─▶ simulate ──▶ simulator;  keeper, chunk-runner ──▶ executor::supervisor
 //!   links named sbatch, squeue … ──▶ client_cli::slurm
 //! ```
 //!
@@ -44,6 +44,9 @@ fn main() -> ExitCode {
     // Each attempt starts a supervisor process, which must not spend time on parsing the command line.
     if std::env::args_os().nth(1).is_some_and(|word| word == "keeper") {
         return executor::supervisor::main(std::env::args_os().skip(2));
+    }
+    if std::env::args_os().nth(1).is_some_and(|word| word == executor::supervisor::chunk::RUNNER) {
+        return executor::supervisor::chunk::main(std::env::args_os().skip(2));
     }
     system::name_lookup::use_built_in_sources();
     if let Some(exit) = client_cli::slurm::run_if_called() {
@@ -121,6 +124,3 @@ fn run_command(mut cli: Cli) -> Outcome {
         Command::Client(command) => client_cli::run(command, cli.common),
     }
 }
-
-#[cfg(test)]
-mod manual_tests;

@@ -30,7 +30,11 @@ fn flag_beats_environment_beats_file_beats_default() {
     assert_eq!(setting(&["-c", file], &variable, "/node/name"), "variable");
     assert_eq!(setting(&["-c", file], &[], "/node/name"), "file");
     assert_eq!(setting(&[], &[("UNDERSTUDY_CONFIG", file)], "/node/name"), "file");
-    assert_eq!(setting(&[], &[], "/node/name"), serde_json::Value::Null, "the host name is filled in later");
+    assert_eq!(
+        setting(&["master"], &[], "/node/name"),
+        serde_json::Value::Null,
+        "the host name is filled in later"
+    );
     assert_eq!(setting(&[], &variable, "/chaos/enabled"), true);
     assert_eq!(setting(&["worker"], &[], "/node/listen"), "127.0.0.1:3004");
 }

@@ -24,9 +24,10 @@ use crate::limits;
 use crate::log::EarlierRun;
 use crate::logging::LogHead;
 use crate::record::now_ms;
+use crate::store::NodeAddress;
 use crate::store::input::StoreInput;
 use crate::store::tables::{LogTables, LostRange, StoreError};
-use client::{Page, SourceClient, base};
+pub(crate) use client::{Page, SourceClient, base};
 pub(crate) use directory::Directory;
 use facts::FactFetcher;
 
@@ -52,6 +53,8 @@ pub(super) struct Fetcher {
     context: FetchContext,
     /// The given addresses.
     sources: Vec<String>,
+    /// In a store without a port, to which no lines are sent: the nodes that take the place of the given addresses.
+    nodes: Option<watch::Receiver<Vec<NodeAddress>>>,
     /// Addresses of the members that these have named.
     members: Vec<String>,
     members_at: Option<Instant>,
@@ -118,12 +121,18 @@ impl Fetcher {
         Self {
             context,
             sources,
+            nodes: None,
             members: Vec::new(),
             members_at: None,
             newest: HashMap::new(),
             turns: Turns::default(),
             seeks_source: false,
         }
+    }
+
+    /// Makes it fetch all lines of these nodes, without waiting for any to be sent.
+    pub(super) fn of_nodes(self, nodes: watch::Receiver<Vec<NodeAddress>>) -> Self {
+        Self { nodes: Some(nodes), ..self }
     }
 
     /// Asks until the store ends. A stopped store asks nobody.
@@ -145,6 +154,9 @@ impl Fetcher {
     }
 
     async fn round(&mut self) -> Result<(), StoreError> {
+        if let Some(nodes) = &self.nodes {
+            self.sources = nodes.borrow().iter().filter_map(|node| base(&node.url)).collect();
+        }
         let interval = Duration::from_millis(limits::MEMBERS_EVERY_MS);
         if self.members.is_empty() || self.members_at.is_none_or(|at| at.elapsed() >= interval) {
             self.members_at = Some(Instant::now());
@@ -196,7 +208,10 @@ impl Fetcher {
 
     /// Returns the container at this address, by the name of its source.
     async fn head<'a>(&self, base: &'a str) -> Option<(Arc<str>, Container<'a>)> {
-        let page = self.context.client.page(base, &format!("limit=1&after={}", i64::MAX)).await?;
+        let Some(page) = self.context.client.page(base, &format!("limit=1&after={}", i64::MAX)).await else {
+            self.context.directory.add_silent(base);
+            return None;
+        };
         let source = Arc::from(page.head.source.as_deref().filter(|source| source.contains('/'))?);
         self.context.directory.add_found(&source, base);
         Some((source, Container { base, head: page.head }))
@@ -222,9 +237,10 @@ impl Fetcher {
             wanted.extend(after_newest(source, run.first, run.last, &known));
         }
         // What is new since the last time may be on its way.
-        let last = self.newest.get(&**current).map_or(0, |last| container.head.last.min(*last));
+        let overdue = self.newest.get(&**current).map_or(0, |last| container.head.last.min(*last));
         let upto = known.get(&**current).copied().unwrap_or(0);
-        self.context.directory.set_missing(current, last.saturating_sub(upto));
+        self.context.directory.set_missing(current, overdue.saturating_sub(upto));
+        let last = if self.nodes.is_some() { container.head.last } else { overdue };
         wanted.extend(after_newest(Arc::clone(current), 1, last, &known));
         for gap in self.context.tables.open_gaps(&prefix).await? {
             // Until the container has read its disk, nobody knows which earlier runs it has.

@@ -19,15 +19,15 @@ const EARLIER: &str = "earlier-format";
 
 /// The parameters of a search.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct LogSearch {
-    filter: LineFilter,
+pub(super) struct LogSearch {
+    pub(super) filter: LineFilter,
     /// Number of parts of the time that lines are counted in.
     bars: Option<u64>,
 }
 
 impl LogSearch {
     /// Reads the parameters. Times such as `-15m` are counted back from `now_ms`.
-    fn read(pairs: &[(String, String)], now_ms: u64) -> Result<Self, String> {
+    pub(super) fn read(pairs: &[(String, String)], now_ms: u64) -> Result<Self, String> {
         let mut search =
             Self { filter: LineFilter { limit: limits::PAGE_LINES, ..LineFilter::default() }, bars: None };
         let (mut before, mut after, mut around) = (None, None, None);

@@ -1,4 +1,5 @@
-//! Parses the text of a search, such as `"connection refused" node:worker1 -retry`, into an expression of SQLite's full-text index.
+//! Parses the text of a search, such as `"connection refused" node:worker1 -retry`, into an expression of SQLite's full-text index,
+//! and checks lines that are in no index.
 //!
 //! | Text | Lines that |
 //! | --- | --- |
@@ -15,6 +16,7 @@ use std::fmt::Write as _;
 use protocol::JobId;
 
 use crate::limits;
+use crate::line::Line;
 use crate::record::Level;
 
 /// What lines must have. Nothing of a user's text is syntax in `with` and `without`, because every word is quoted.
@@ -27,6 +29,55 @@ pub(crate) struct LineMatch {
     pub(crate) job: Option<JobId>,
     /// This level or a higher one. Only `debug` and `info`: the others are words of the index.
     pub(crate) level: Option<Level>,
+    /// The same as `with`: lines meet one condition of each group.
+    required: Vec<Vec<Condition>>,
+    /// The same as `without`.
+    excluded: Vec<Condition>,
+}
+
+/// What the index can tell of a line.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Condition {
+    /// Its message has these words side by side.
+    Phrase(String),
+    /// The same, but the last word may go on.
+    Beginning(String),
+    Tag(String),
+    WarningOrError,
+}
+
+impl Condition {
+    fn expression(&self) -> String {
+        match self {
+            Self::Phrase(text) => format!("message : {}", quoted(text)),
+            Self::Beginning(text) => format!("message : {} *", quoted(text)),
+            Self::Tag(tag) => format!("tags : \"{tag}\""),
+            Self::WarningOrError => format!("tags : (\"{WARN_TAG}\" OR \"{ERROR_TAG}\")"),
+        }
+    }
+
+    /// `message` is a result of [`spaced_words`].
+    fn holds(&self, message: &str, tags: &str) -> bool {
+        let has_tag = |wanted: &str| tags.split(' ').any(|tag| tag == wanted);
+        match self {
+            Self::Phrase(text) => message.contains(&spaced_words(text)),
+            Self::Beginning(text) => message.contains(spaced_words(text).trim_end()),
+            Self::Tag(tag) => has_tag(tag),
+            Self::WarningOrError => has_tag(WARN_TAG) || has_tag(ERROR_TAG),
+        }
+    }
+}
+
+/// The words of a text in lower case, with a space on both sides of each. Unlike the index, it keeps accents.
+fn spaced_words(text: &str) -> String {
+    let mut spaced = String::from(" ");
+    for word in text.to_lowercase().split(|c: char| !c.is_alphanumeric()) {
+        if !word.is_empty() {
+            spaced.push_str(word);
+            spaced.push(' ');
+        }
+    }
+    spaced
 }
 
 /// A mistake in the text of a search.
@@ -55,8 +106,7 @@ impl Word<'_> {
 
 /// What a word means.
 enum Term {
-    /// An expression of the index.
-    Index(String),
+    Index(Condition),
     Job(JobId),
     /// `level:info` or `level:debug`, which most lines have.
     Level(Level),
@@ -69,7 +119,7 @@ impl LineMatch {
     pub(crate) fn parse(text: &str) -> Result<Self, BadSearch> {
         let mut found = Self::default();
         // Alternatives that the next word may belong to.
-        let mut group: Vec<String> = Vec::new();
+        let mut group: Vec<Condition> = Vec::new();
         let mut after_or: Option<usize> = None;
         let words = split(text)?;
         for (index, word) in words.iter().enumerate() {
@@ -92,8 +142,8 @@ impl LineMatch {
                 found.require(&mut group);
             }
             match term {
-                Term::Index(expression) if word.is_negative => found.exclude(&expression),
-                Term::Index(expression) => group.push(expression),
+                Term::Index(condition) if word.is_negative => found.exclude(condition),
+                Term::Index(condition) => group.push(condition),
                 Term::Nothing => {}
                 _ if word.is_negative => return Err(bad("a job or level:info cannot be left out")),
                 Term::Job(job) if found.job.is_some_and(|other| other != job) => {
@@ -112,31 +162,50 @@ impl LineMatch {
 
     /// Adds a condition: lines are of this node.
     pub(crate) fn of_node(&mut self, node: &str) {
-        self.require(&mut vec![tagged(&node_tag(node))]);
+        self.require(&mut vec![Condition::Tag(node_tag(node))]);
     }
 
     /// Adds a condition: lines have this level or a higher one.
     pub(crate) fn of_level(&mut self, level: Level) {
         match level_term(level) {
-            Term::Index(expression) => self.require(&mut vec![expression]),
+            Term::Index(condition) => self.require(&mut vec![condition]),
             _ => self.level = self.level.max(Some(level)),
         }
     }
 
-    fn require(&mut self, alternatives: &mut Vec<String>) {
+    /// Returns true if the log store would find this line.
+    pub(crate) fn fits(&self, line: &Line, is_fact: bool) -> bool {
+        let kind = &line.kind;
+        if self.job.is_some_and(|job| line.job != Some(job)) || Some(kind.level) < self.level {
+            return false;
+        }
+        if self.required.is_empty() && self.excluded.is_empty() {
+            return true;
+        }
+        // As in the index, the id of the line's own job is no word.
+        let message = spaced_words(&kind.message(Some(" ")));
+        let tags = tags(kind.level, &kind.node, &kind.event, is_fact);
+        let any_holds = |conditions: &[Condition]| conditions.iter().any(|one| one.holds(&message, &tags));
+        self.required.iter().all(|group| any_holds(group)) && !any_holds(&self.excluded)
+    }
+
+    fn require(&mut self, alternatives: &mut Vec<Condition>) {
         if alternatives.is_empty() {
             return;
         }
-        let one = format!("({})", alternatives.join(" OR "));
-        alternatives.clear();
+        let expressions: Vec<String> = alternatives.iter().map(Condition::expression).collect();
+        let one = format!("({})", expressions.join(" OR "));
+        self.required.push(std::mem::take(alternatives));
         self.with =
             Some(self.with.take().map_or_else(|| one.clone(), |others| format!("{others} AND {one}")));
     }
 
-    fn exclude(&mut self, expression: &str) {
+    fn exclude(&mut self, condition: Condition) {
+        let expression = condition.expression();
+        self.excluded.push(condition);
         let others = self.without.take();
         self.without =
-            Some(others.map_or_else(|| expression.to_string(), |others| format!("{others} OR {expression}")));
+            Some(others.map_or_else(|| expression.clone(), |others| format!("{others} OR {expression}")));
     }
 }
 
@@ -181,9 +250,13 @@ fn term(word: &Word<'_>) -> Result<Term, BadSearch> {
             return Ok(Term::Job(job));
         }
         match word.text.split_once(':') {
-            Some(("node", name)) if !name.is_empty() => return Ok(Term::Index(tagged(&node_tag(name)))),
-            Some(("event", name)) if !name.is_empty() => return Ok(Term::Index(tagged(&event_tag(name)))),
-            Some(("source", "cluster")) => return Ok(Term::Index(tagged(FACT_TAG))),
+            Some(("node", name)) if !name.is_empty() => {
+                return Ok(Term::Index(Condition::Tag(node_tag(name))));
+            }
+            Some(("event", name)) if !name.is_empty() => {
+                return Ok(Term::Index(Condition::Tag(event_tag(name))));
+            }
+            Some(("source", "cluster")) => return Ok(Term::Index(Condition::Tag(FACT_TAG.to_string()))),
             Some(("source", _)) => return Err(bad("source: must be cluster".to_string())),
             Some(("job", id)) => {
                 return id.parse().map(Term::Job).map_err(|_| bad("job: needs the id of a job".to_string()));
@@ -206,26 +279,22 @@ fn term(word: &Word<'_>) -> Result<Term, BadSearch> {
         if letters < limits::SEARCH_PREFIX {
             return Err(bad(format!("before * there must be {} letters or more", limits::SEARCH_PREFIX)));
         }
-        return Ok(Term::Index(format!("message : {} *", quoted(beginning))));
+        return Ok(Term::Index(Condition::Beginning(beginning.to_string())));
     }
-    Ok(Term::Index(format!("message : {}", quoted(word.text))))
+    Ok(Term::Index(Condition::Phrase(word.text.to_string())))
 }
 
 fn level_term(level: Level) -> Term {
     match level {
         Level::Debug | Level::Info => Term::Level(level),
-        Level::Warn => Term::Index(format!("tags : (\"{}\" OR \"{}\")", WARN_TAG, ERROR_TAG)),
-        Level::Error => Term::Index(tagged(ERROR_TAG)),
+        Level::Warn => Term::Index(Condition::WarningOrError),
+        Level::Error => Term::Index(Condition::Tag(ERROR_TAG.to_string())),
     }
 }
 
 /// A string of the index's language. A zero byte would end the whole expression.
 fn quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('"', "\"\"").replace('\0', " "))
-}
-
-fn tagged(tag: &str) -> String {
-    format!("tags : \"{tag}\"")
 }
 
 const WARN_TAG: &str = "lv2";

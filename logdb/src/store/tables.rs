@@ -99,7 +99,9 @@ pub(crate) async fn open(path: &Path, sizes: PartSizes) -> Result<(LogTables, Lo
         Migration::new(number, Cow::Borrowed(name), MigrationType::Simple, sql.into_sql_str(), false)
     };
     let migrator = Migrator::with_migrations((1..).zip(VERSIONS).map(version).collect());
-    migrator.run(&mut connection).await.map_err(|cause| failed("preparing the tables of", &cause))?;
+    // With `run`, the compiler cannot prove that this future is `Send`.
+    let migrated = migrator.run_direct(None, &mut connection, false).await;
+    migrated.map_err(|cause| failed("preparing the tables of", &cause))?;
     sqlx::query("INSERT INTO about (id) SELECT ? WHERE NOT EXISTS (SELECT 1 FROM about)")
         .bind(format!("store-{:x}", now_ms()))
         .execute(&mut connection)

@@ -106,6 +106,7 @@ impl Master {
             }
             FactKind::Upgraded { .. } => {
                 self.propose_quotas(ledger);
+                self.propose_own_names(ledger);
                 #[cfg(feature = "next-level")]
                 if ledger.level() >= protocol::LEVEL {
                     self.push(protocol::Command::Note { text: "upgraded".into() });

@@ -8,29 +8,18 @@ use protocol::{
     PlacementReason,
 };
 
-use crate::leader::feasibility::excluded_nodes;
-use crate::leader::placement::{Policy, RunsJobs, choose, could_ever, may_overflow, others_could};
+use crate::leader::placement::{
+    Policy, Preferences, RunsJobs, choose, could_ever, may_overflow, others_could,
+};
 use crate::leader::roster::{BusySlot, PrefetchLimit, RosterNode};
 use crate::leader::stopping::unsuccessful_parents;
+use crate::leader::waiting_job::WaitingJob;
 use crate::leader::{Action, Master, PendingAssign};
 use crate::ledger::Ledger;
 use crate::limits::{
     LOADS_REPORTED, OVERFLOW_AFTER_MS, REPEAT_MS, REQUIREMENTS_TRIED, SCAN_STEPS, SCAN_STEPS_A_NODE,
     SCAN_STEPS_MOST,
 };
-
-/// A job for which a node is sought.
-#[derive(Clone, Debug)]
-pub(crate) struct WaitingJob {
-    pub(crate) job: JobId,
-    pub(crate) spec: Arc<JobSpec>,
-    /// The nodes on which it must not be tried again.
-    pub(crate) excluded: Vec<NodeId>,
-    /// Cluster time at which it entered the queue.
-    pub(crate) since_ms: u64,
-    /// Its rank among the priorities, with ageing. The lowest goes first.
-    pub(crate) rank_ms: u64,
-}
 
 /// A node for a job, with the reason.
 type Choice = (NodeId, PlacementReason);
@@ -136,15 +125,14 @@ impl Master {
                 self.queue.hold_back(&entry);
                 continue;
             }
-            let excluded = ledger.changed_job(job).map_or_else(Vec::new, |job| excluded_nodes(ledger, job));
-            if !excluded.is_empty() && self.could_run_elsewhere(ledger, &spec, &excluded) == Some(false) {
+            let waiting = self.waiting_job(ledger, job, spec, entry.since_ms(), self.queue.rank_of(&entry));
+            let WaitingJob { spec, excluded, .. } = &waiting;
+            if !excluded.is_empty() && self.could_run_elsewhere(ledger, spec, excluded) == Some(false) {
                 self.queue.remove_entry(&entry);
                 commands.push(Command::Expire { job, reason: FailureReason::Exit });
                 assigned += 1;
                 continue;
             }
-            let (since_ms, rank_ms) = (entry.since_ms(), self.queue.rank_of(&entry));
-            let waiting = WaitingJob { job, spec, excluded, since_ms, rank_ms };
             if let Some((node, why)) = self.choose_open_node(ledger, &waiting, &open) {
                 self.queue.start_job(&entry);
                 commands.extend(self.assign(job, attempt, &waiting.spec, (node, why)));
@@ -180,8 +168,8 @@ impl Master {
         if !self.may_prefetch(&waiting.spec) {
             // The next free slot of such a node is for this job, so nothing later in the queue is prefetched there.
             let could_run = |id: &NodeId| {
-                !waiting.excluded.contains(id)
-                    && self.peers.get(id).is_some_and(|peer| could_ever(&waiting.spec, &peer.status))
+                let node = self.peers.get(id).map(|peer| &peer.status);
+                node.is_some_and(|node| waiting.accepts(node) && could_ever(&waiting.spec, node))
             };
             open.prefetching.retain(|id| !could_run(id));
         }
@@ -276,7 +264,7 @@ impl Master {
     /// Returns true if any node except the leader could ever run the job.
     fn others_could(&self, waiting: &WaitingJob) -> bool {
         let present = self.peers.values().filter(|peer| peer.is_available()).map(|peer| &peer.status);
-        let open = present.filter(|node| !waiting.excluded.contains(&node.id));
+        let open = present.filter(|node| waiting.accepts(node));
         self.awaits_report(waiting) || others_could(&waiting.spec, open, Some(self.settings.me))
     }
 
@@ -299,13 +287,16 @@ impl Master {
         limit: PrefetchLimit,
         others_could: bool,
     ) -> Option<Choice> {
-        let WaitingJob { spec, excluded, .. } = waiting;
+        let spec = &waiting.spec;
         let limit = if self.may_prefetch(spec) { limit } else { PrefetchLimit::None };
-        let peers = among.iter().filter(|id| !excluded.contains(id)).filter_map(|id| self.peers.get(id));
+        let peers =
+            among.iter().filter_map(|id| self.peers.get(id)).filter(|peer| waiting.accepts(&peer.status));
         let open = peers.filter(|peer| !self.is_kept_out(waiting, peer, limit));
         let candidates = open.map(|peer| peer.candidate(self.settings.me, spec, limit));
         let rules = (self.settings.runs_jobs, self.settings.policy);
-        let (node, why) = choose(spec, candidates, rules, others_could, self.last_chosen)?;
+        let starts_now = limit == PrefetchLimit::None && self.settings.policy == Policy::Single;
+        let preferences = if starts_now { waiting.preferences } else { Preferences::default() };
+        let (node, why) = choose(spec, candidates, rules, others_could, self.last_chosen, preferences)?;
         let why = match (limit, why) {
             (PrefetchLimit::Quick, PlacementReason::LeastLoaded { candidates: of, .. }) => {
                 PlacementReason::Prefetched { candidates: of }

@@ -4,20 +4,22 @@
 //! 1. is alive: it has reported in time, in the run that the ledger knows;
 //! 2. is not draining;
 //! 3. serves the job's class, itself or through an attached worker;
-//! 4. has the headers that the job requires ([`protocol::requires`]), its isolation and its image, and does not lack its working directory;
+//! 4. has a name that the job allows, the headers that it requires ([`protocol::requires`]), its isolation and its image, and does not
+//!    lack its working directory;
 //! 5. has a free slot, or a free attached worker of the class. If no node has one, a node that completes attempts of
 //!    this class quickly may get the job in advance (prefetching);
 //! 6. has enough processor time, memory and resources that its other attempts have not reserved;
 //! 7. is not the leader, unless the leader runs jobs: always, never, or (auto) if no other node could ever run this one,
 //!    or none has had room for this program during [`crate::limits::OVERFLOW_AFTER_MS`]. Workers attached to the leader get
 //!    jobs like any other, because they do not load it;
-//! 8. is not reserved for another job that this one could delay.
+//! 8. is not reserved for another job that this one could delay;
+//! 9. does not end before the job may, unless all nodes do ([`lifetime`]).
 //!
 //! **Score.** Of these nodes, the one with the lowest score gets the job. The score adds up, per mille of the node's
 //! capacity: processor use, half of the memory use, the slots in use (so that a burst spreads before any load shows),
 //! and one core for each attempt that is missing in the node's last report. Time spent waiting for a processor or for
 //! memory adds a part. Ties go to the node with the fewest attempts, then to the next id after the last chosen one.
-//! A job that is tried again gets another node than last time if one is free.
+//! A job that is tried again gets another node than last time if one is free. [`preference`] has the exceptions to the score.
 //!
 //! **Policies.** The above is `single`. With `multi`, each worker has its own queue: up to [`crate::limits::PREFETCHED`]
 //! prefetched attempts of each class. A job goes at once to the next worker in turn whose queue has space, however busy
@@ -28,15 +30,23 @@
 //! order above, and [`explain`] puts it into words.
 
 mod explain;
+mod explain_lifetime;
 mod explain_text;
+mod lifetime;
+mod preference;
+
+use alloc::vec::Vec;
 
 use crate::leader::reserved::ReservedResources;
 use crate::limits::{CPU_PRESSURE_PERMILLE, MEMORY_PRESSURE_PERMILLE, SENT_CPU_MILLI, SLOTS_PERMILLE};
+use protocol::placement_hints::Lifetime;
 use protocol::recodex::pool_class;
 use protocol::requires::satisfies;
 use protocol::{BUILT_IN_CLASSES, JobId, JobSpec, LAB_HEADER, NodeId, NodeLoad, Offer, PlacementReason};
 
 pub use explain::{ClusterView, NodeVerdict, PlacementReport, ReasonLine, explain, placement_warning};
+pub(crate) use lifetime::{TimeNeeded, nodes_that_lost};
+pub(crate) use preference::{Preferences, large_inputs};
 
 /// Whether the leader runs jobs itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -86,6 +96,8 @@ pub(crate) enum Obstacle<'a> {
     /// The node has not reported its offer yet.
     Unknown,
     Class(&'a str),
+    /// The job asks for other nodes by name, or excludes this one.
+    Name,
     Requires {
         name: &'a str,
         wanted: &'a str,
@@ -116,6 +128,8 @@ pub(crate) enum Obstacle<'a> {
     Reserved(JobId),
     /// The job was tried there, and its command could not be run.
     NoCommand,
+    /// The node is ephemeral and may end before the job does.
+    Ends(Lifetime),
 }
 
 /// A shortage of a resource, in thousandths or in bytes.
@@ -202,7 +216,7 @@ fn check_slots<'a>(spec: &JobSpec, candidate: &Candidate<'_>, found: &mut impl F
     }
 }
 
-/// Reports permanent obstacles: class, required headers, working directory, and a node without any slots.
+/// Reports permanent obstacles: class, name, required headers, working directory, and a node without any slots.
 fn check_offer<'a>(spec: &'a JobSpec, offer: &Offer, found: &mut impl FnMut(Obstacle<'a>)) {
     if spec.extensions.recodex.is_some() {
         if offer.pools.is_empty() {
@@ -214,6 +228,9 @@ fn check_offer<'a>(spec: &'a JobSpec, offer: &Offer, found: &mut impl FnMut(Obst
     }
     if !offer.serves(&spec.class) {
         found(Obstacle::Class(&spec.class));
+    }
+    if !spec.allows_node(offer) {
+        found(Obstacle::Name);
     }
     if let Some(why) = offer.unprotected(spec) {
         found(Obstacle::Unprotected(why));
@@ -292,16 +309,23 @@ pub(crate) fn may_overflow(spec: &JobSpec, rules: (RunsJobs, Policy)) -> bool {
 /// The load of a candidate: the sum of all kinds, each per mille of its capacity. The lowest score gets the job.
 pub(crate) fn score(candidate: &Candidate<'_>) -> u64 {
     let load = &candidate.node.load;
-    let per_mille = |used: u64, total: u64| used.saturating_mul(1_000).checked_div(total).unwrap_or(0);
-    let sent_milli = u64::from(candidate.sent) * SENT_CPU_MILLI;
-    let cpu = per_mille(u64::from(load.cpu_used_milli) + sent_milli, u64::from(load.cpu_total_milli));
     let memory = per_mille(load.memory_used_bytes, load.memory_total_bytes) / 2;
     let slots = per_mille(u64::from(candidate.own_used), u64::from(candidate.node.offer.slots))
         * SLOTS_PERMILLE
         / 1_000;
     let pressure = u64::from(load.cpu_pressure_permille) * CPU_PRESSURE_PERMILLE / 1_000
         + u64::from(load.memory_pressure_permille) * MEMORY_PRESSURE_PERMILLE / 1_000;
-    cpu + memory + slots + pressure
+    cpu_score(candidate) + memory + slots + pressure
+}
+
+fn cpu_score(candidate: &Candidate<'_>) -> u64 {
+    let load = &candidate.node.load;
+    let sent_milli = u64::from(candidate.sent) * SENT_CPU_MILLI;
+    per_mille(u64::from(load.cpu_used_milli) + sent_milli, u64::from(load.cpu_total_milli))
+}
+
+fn per_mille(used: u64, total: u64) -> u64 {
+    used.saturating_mul(1_000).checked_div(total).unwrap_or(0)
 }
 
 /// Chooses the node for a job and returns the reason. `last` is the node that was chosen last.
@@ -311,6 +335,7 @@ pub(crate) fn choose<'a>(
     (runs_jobs, policy): (RunsJobs, Policy),
     others_could: bool,
     last: NodeId,
+    preferences: Preferences,
 ) -> Option<(NodeId, PlacementReason)> {
     let mut count = 0;
     let suitable = candidates.filter(|candidate| {
@@ -326,7 +351,18 @@ pub(crate) fn choose<'a>(
         };
         (busy, candidate.node.id <= last, candidate.node.id)
     };
-    let candidate = suitable.min_by_key(rank)?;
+    let candidate = if preferences.is_none() {
+        suitable.min_by_key(rank)?
+    } else {
+        let mut nodes: Vec<Candidate<'_>> = suitable.collect();
+        nodes.sort_by_cached_key(rank);
+        let reason = preferences.narrow(spec, &mut nodes);
+        let first = *nodes.first()?;
+        if let Some(reason) = reason {
+            return Some((first.node.id, reason));
+        }
+        first
+    };
     let why = if count == 1 {
         PlacementReason::Only
     } else {

@@ -7,8 +7,6 @@ use alloc::vec::Vec;
 use protocol::{Job, JobSpec, NodeId, ToNode, WorkerReport};
 
 use crate::leader::Master;
-use crate::leader::assign::WaitingJob;
-use crate::leader::feasibility::excluded_nodes;
 use crate::leader::placement::Policy;
 use crate::leader::queue::starts_at_once;
 use crate::leader::roster::{PrefetchLimit, RosterNode};
@@ -63,13 +61,7 @@ impl Master {
             // An at-most-once job would not get another one.
             let current = current.filter(|job| !job.spec.extensions.at_most_once);
             let has_free_node = |job: &Arc<Job>| {
-                let waiting = WaitingJob {
-                    job: job.id,
-                    spec: Arc::clone(&job.spec),
-                    excluded: excluded_nodes(ledger, job),
-                    since_ms: self.now_ms,
-                    rank_ms: u64::MAX,
-                };
+                let waiting = self.waiting_job(ledger, job.id, Arc::clone(&job.spec), self.now_ms, u64::MAX);
                 self.choose_node(&waiting, &free, PrefetchLimit::None).is_some()
             };
             if is_late && current.is_some_and(has_free_node) {

@@ -10,8 +10,8 @@
 //! later. The priority that has waited longest goes first, where each level counts as [`AGEING_MS`] of waiting. So no priority
 //! starves, and an old backlog passes a more urgent job only once. Ranks do not change with time.
 //!
-//! **Requirements.** Jobs with equal requirements (class, headers, processor, memory, resources, time limit, key limits, and the nodes that
-//! could not run their command) are treated alike: if the first one fits nowhere, none of them does. So a scan checks requirements instead of jobs, a
+//! **Requirements.** Jobs with equal requirements (class, headers, processor, memory, resources, time limit, key limits, and the nodes on
+//! which attempts went wrong) are treated alike: if the first one fits nowhere, none of them does. So a scan checks requirements instead of jobs, a
 //! limited number in each step, and the next step continues where the scan stopped. Jobs whose key limit is reached are
 //! held back: they are skipped until part of the limit is free again.
 //!
@@ -26,12 +26,11 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::leader::feasibility::nodes_without_command;
 use crate::ledger::{LEVELS, Ledger, level_of};
 use crate::limits::AGEING_MS;
 use priority::{PriorityLevel, ScanProgress};
-use protocol::{JobId, JobSpec, KeyLimits, NodeId};
-use requirements::Requirements;
+use protocol::{JobId, JobSpec, KeyLimits};
+use requirements::{Requirements, TriedNodes};
 use shares::Shares;
 
 /// Returns true if the job's own fields require that its attempts start as soon as they are assigned.
@@ -187,7 +186,7 @@ impl JobQueue {
     fn reorder_arrived(
         &mut self,
         QueueEntry { group, position: before }: &QueueEntry,
-        QueuedJob { spec, failed_on }: &QueuedJob<'_>,
+        QueuedJob { spec, tried_on }: &QueuedJob<'_>,
         position: QueuePosition,
     ) -> bool {
         let fits = group.level == level_of(spec)
@@ -195,7 +194,7 @@ impl JobQueue {
             && self
                 .requirements
                 .get(&group.requirements_id)
-                .is_some_and(|known| known.requirements.is_of(spec, failed_on));
+                .is_some_and(|known| known.requirements.is_of(spec, tried_on));
         if fits
             && self.levels[group.level].reorder(&group.submitter, group.requirements_id, *before, position)
         {
@@ -210,7 +209,7 @@ impl JobQueue {
         self.end_arrival(job);
         self.arrivals += 1;
         let order = ARRIVING + self.arrivals;
-        let waiting = QueuedJob { spec, failed_on: Vec::new() };
+        let waiting = QueuedJob { spec, tried_on: TriedNodes::default() };
         let entry = self.add(waiting, QueuePosition::of(spec, now_ms, order));
         self.arriving_by_order.insert(order, job);
         self.arriving.insert(job, NewJob { spec: Arc::clone(spec), entry: Some(entry) });
@@ -355,6 +354,16 @@ impl JobQueue {
         next.map(|(_, entry)| entry).filter(|_| scan.steps > 0)
     }
 
+    /// The first `most` jobs with the priority and requirements of this one, in turn.
+    pub(crate) fn first_alike(&self, entry: &QueueEntry, most: usize) -> Vec<QueueEntry> {
+        let JobGroup { level, requirements_id, .. } = entry.group;
+        let mut entries = Vec::new();
+        for (submitter, position) in self.levels[level].first_with(requirements_id, most) {
+            entries.push(QueueEntry { group: JobGroup { level, submitter, requirements_id }, position });
+        }
+        entries
+    }
+
     /// The job at this position.
     pub(crate) fn job_at(&self, ledger: &Ledger, entry: &QueueEntry) -> Option<JobId> {
         let order = entry.position.order;
@@ -429,21 +438,21 @@ impl JobQueue {
     /// The position that a job of the ledger has if it is in the queue. It can be computed because a waiting job changes
     /// only in its priority ([`JobQueue::remove_from_priority`]).
     pub(crate) fn entry_of(&self, ledger: &Ledger, job: JobId) -> Option<QueueEntry> {
-        let (QueuedJob { spec, failed_on }, position) = position_of(ledger, job)?;
-        let requirements_id = *self.requirements_ids.get(&Requirements::of(spec, failed_on))?;
+        let (QueuedJob { spec, tried_on }, position) = position_of(ledger, job)?;
+        let requirements_id = *self.requirements_ids.get(&Requirements::of(spec, tried_on))?;
         let submitter = Arc::from(spec.turn());
         Some(QueueEntry { group: JobGroup { level: level_of(spec), submitter, requirements_id }, position })
     }
 
     /// Returns the number of the job's requirements and registers new ones. The caller then adds the job to a group.
-    fn requirements_id_of(&mut self, QueuedJob { spec, failed_on }: QueuedJob<'_>) -> u64 {
+    fn requirements_id_of(&mut self, QueuedJob { spec, tried_on }: QueuedJob<'_>) -> u64 {
         // Most jobs have the newest requirements. Comparing with those first avoids building a copy.
         if let Some((number, newest)) = self.requirements.last_key_value()
-            && newest.requirements.is_of(spec, &failed_on)
+            && newest.requirements.is_of(spec, &tried_on)
         {
             return *number;
         }
-        let requirements = Arc::new(Requirements::of(spec, failed_on));
+        let requirements = Arc::new(Requirements::of(spec, tried_on));
         if let Some(number) = self.requirements_ids.get(&requirements) {
             return *number;
         }
@@ -460,13 +469,12 @@ impl JobQueue {
 /// What decides on a waiting job's requirements.
 struct QueuedJob<'a> {
     spec: &'a JobSpec,
-    /// Nodes that could not run its command.
-    failed_on: Vec<NodeId>,
+    tried_on: TriedNodes,
 }
 
 fn position_of(ledger: &Ledger, job: JobId) -> Option<(QueuedJob<'_>, QueuePosition)> {
     let stored = ledger.jobs.get(&job)?;
     let spec = stored.spec();
-    let failed_on = stored.changed().map_or_else(Vec::new, |job| nodes_without_command(job));
-    Some((QueuedJob { spec, failed_on }, QueuePosition::of(spec, stored.accepted_ms, stored.order())))
+    let tried_on = stored.changed().map_or_else(TriedNodes::default, |job| TriedNodes::of(job));
+    Some((QueuedJob { spec, tried_on }, QueuePosition::of(spec, stored.accepted_ms, stored.order())))
 }

@@ -180,6 +180,8 @@ impl Master {
         let (now_ms, prefetch_ms) = (self.now_ms, self.prefetch_ms(ledger));
         let Some(peer) = self.peers.get_mut(&from) else { return };
         let is_first = !peer.reported;
+        let may_be_ephemeral = ledger.is_ephemeral(from) || ledger.member(from).is_none();
+        peer.owes_lifetime = may_be_ephemeral && ledger.level() >= protocol::placement_hints::LEVEL;
         match peer.on_report(report, now_ms, prefetch_ms) {
             ReportEffect::Old => return,
             ReportEffect::Changed => self.queue.wake(),
@@ -334,7 +336,7 @@ impl Master {
         // The slot is free now, so the next assignment can travel in the same log entry as this result.
         let slot = self.peers.get(&from).and_then(|peer| peer.slots().get(&attempt));
         let limits = slot.and_then(BusySlot::key_limits).cloned();
-        if self.peers.get_mut(&from).is_some_and(|peer| peer.complete(attempt)) {
+        if self.peers.get_mut(&from).is_some_and(|peer| peer.complete(attempt, self.now_ms)) {
             self.queue.wake();
             self.recheck_key(ledger, limits.as_ref());
         }

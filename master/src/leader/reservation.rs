@@ -3,32 +3,38 @@
 //! **Who.** A job gets a reservation when it has waited for [`RESERVE_AFTER_MS`], and a job that is later in turn is about to take
 //! what it waits for. So jobs of equal size never need one. The job is tried before all others, and starts wherever it first fits.
 //!
-//! **Order.** Among the nodes that could run a job, only one is reserved: others reserve only nodes that it cannot use. Each priority
-//! may have one job that waits for this turn. They are ranked as in the queue, but age from the time at which they were overtaken.
+//! **Order.** Of the nodes that could run a job, about a third may be reserved, each for one job. Each priority may have as many jobs
+//! that wait for this turn. They are ranked as in the queue, but age from the time at which they were overtaken.
+//!
+//! **Packing.** While there are reservations, and for [`PACKING_MS`] afterwards, other jobs fill up nodes instead of spreading.
 //!
 //! **Where.** On the node with the best [`Outlook`]. The reservation moves when another node is better.
 //!
 //! **Backfill.** Other jobs start on the node only if they cannot delay the job ([`outlook::delays`]), or have a higher priority
 //! and an earlier rank.
 //!
-//! **Endless jobs.** A reservation waits on one node for [`RESERVATION_PATIENCE_MS`], or as long as its job had waited before. The
-//! attempts that outlast this are taken for endless, and no reservation waits for them again. The patience grows with each try, so
-//! the job starts in the end unless they really are.
+//! **Endless jobs.** A reservation waits on one node for [`RESERVATION_PATIENCE_MS`], or as long as its job had waited before, or
+//! as long as attempts that have ended there had run. The attempts that outlast this are taken for endless, and no reservation
+//! waits for them again. The timeout grows with each try, so the job starts in the end unless they really are.
 //!
 //! Reservations live in the leader's memory. The next leader makes them again when it sees the jobs overtaken.
 
 mod outlook;
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use protocol::{Command, JobId, JobSpec, Mutant, NodeId};
 
 use crate::leader::Master;
-use crate::leader::assign::WaitingJob;
 use crate::leader::placement::could_ever;
 use crate::leader::roster::{PrefetchLimit, RosterNode};
+use crate::leader::waiting_job::WaitingJob;
 use crate::ledger::{Ledger, level_of};
-use crate::limits::{RESERVATION_PATIENCE_MS, RESERVATIONS, RESERVE_AFTER_MS};
+use crate::limits::{
+    PACKING_MS, RESERVATION_PATIENCE_MS, RESERVATION_USUAL_MOST_MS, RESERVATIONS, RESERVE_AFTER_MS,
+    RESERVED_NODES, RESERVED_PART,
+};
 use outlook::{Outlook, delays, fits_beside_endless};
 
 /// A job's claim to a node.
@@ -36,10 +42,24 @@ use outlook::{Outlook, delays, fits_beside_endless};
 struct Reservation {
     /// Its `rank_ms` is the rank of the reservation.
     holder: WaitingJob,
-    /// `None` while all nodes that suit the job could run one with an earlier reservation.
+    /// `None` while earlier reservations leave it no node.
     node: Option<NodeId>,
     /// Cluster time at which `node` was set.
     since_ms: u64,
+    /// The nodes that it could reserve, sorted.
+    usable: Vec<NodeId>,
+    /// How many reservations may compete for one of them, with this one.
+    quota: usize,
+}
+
+/// Returns true if one more reservation may compete with these for the node.
+fn has_room<'a>(others: impl Iterator<Item = &'a Reservation>, node: NodeId) -> bool {
+    let (mut rivals, mut quota) = (0, usize::MAX);
+    for other in others.filter(|other| other.usable.binary_search(&node).is_ok()) {
+        rivals += 1;
+        quota = quota.min(other.quota);
+    }
+    rivals < quota
 }
 
 /// The reservations, and the jobs that may need one.
@@ -49,6 +69,8 @@ pub(crate) struct Reservations {
     granted: Vec<Reservation>,
     /// Jobs for which the current scan has found no node, in turn. At most [`RESERVATIONS`].
     skipped: Vec<WaitingJob>,
+    /// Cluster time until which nodes are packed.
+    packing_until_ms: u64,
 }
 
 impl Reservations {
@@ -62,6 +84,11 @@ impl Reservations {
     /// Forgets the jobs that the last scan has skipped.
     pub(crate) fn begin_scan(&mut self) {
         self.skipped.clear();
+    }
+
+    /// Returns true if large jobs wait, or have waited recently.
+    pub(crate) fn asks_for_packing(&self, now_ms: u64) -> bool {
+        now_ms < self.packing_until_ms
     }
 
     /// The job for which a node is reserved.
@@ -136,31 +163,88 @@ impl Master {
         // Jobs before that one would be overtaken by its reservation.
         let overtaken: Vec<WaitingJob> =
             self.reservations.skipped.extract_if(..=last, |earlier| is_due(earlier)).collect();
-        let granted = overtaken.into_iter().filter(|earlier| self.grant(ledger, earlier)).count();
-        granted > 0
+        let before = self.reservations.granted.len();
+        for earlier in &overtaken {
+            self.grant(ledger, earlier);
+        }
+        for earlier in &overtaken {
+            self.grant_to_alike(ledger, earlier);
+        }
+        if self.reservations.granted.len() == before {
+            return false;
+        }
+        self.place_reservations();
+        true
     }
 
-    /// Returns false if no node is left for the job, because of endless attempts or earlier reservations of its priority.
-    fn grant(&mut self, ledger: &Ledger, waiting: &WaitingJob) -> bool {
+    /// A scan skips all jobs with equal requirements at once, so those behind an overtaken one are overtaken too.
+    fn grant_to_alike(&mut self, ledger: &Ledger, first: &WaitingJob) {
+        let Some(own) = self.reservations.granted.iter().find(|granted| granted.holder.job == first.job)
+        else {
+            return;
+        };
+        let Some(entry) = self.queue.entry_of(ledger, first.job) else { return };
+        for entry in self.queue.first_alike(&entry, own.quota) {
+            let job = self.queue.job_at(ledger, &entry);
+            let Some((job, spec, _)) = job.and_then(|job| self.next_attempt(ledger, job)) else { continue };
+            if self.now_ms.saturating_sub(entry.since_ms()) >= RESERVE_AFTER_MS {
+                self.grant(ledger, &self.waiting_job(ledger, job, spec, entry.since_ms(), first.rank_ms));
+            }
+        }
+    }
+
+    /// Does nothing if no node is left for the job, because of endless attempts or earlier reservations of its priority.
+    fn grant(&mut self, ledger: &Ledger, waiting: &WaitingJob) {
         let granted = &self.reservations.granted;
         let level = level_of(&waiting.spec);
         let is_left = |peer: &RosterNode| {
-            let mut equals = granted.iter().filter(|other| level_of(&other.holder.spec) == level);
-            !equals.any(|other| self.may_reserve(&other.holder, peer)) && self.may_reserve(waiting, peer)
+            let equals = granted.iter().filter(|other| level_of(&other.holder.spec) == level);
+            has_room(equals, peer.status.id) && self.may_reserve(waiting, peer)
         };
         // The job may have left the queue while the scan was paused.
         if granted.len() >= RESERVATIONS
+            || granted.iter().any(|other| other.holder.job == waiting.job)
             || !self.peers.values().any(is_left)
             || !self.queue.contains(ledger, waiting.job)
             || ledger.spec(waiting.job).is_none_or(|spec| level_of(spec) != level)
         {
-            return false;
+            return;
         }
-        let holder = WaitingJob { rank_ms: self.queue.rank_of_new(level), ..waiting.clone() };
+        let mut holder = waiting.clone();
+        holder.rank_ms = self.queue.rank_of_new(level);
         let at = granted.partition_point(|other| other.holder.rank_ms <= holder.rank_ms);
-        self.reservations.granted.insert(at, Reservation { holder, node: None, since_ms: self.now_ms });
+        let mut reservation =
+            Reservation { holder, node: None, since_ms: self.now_ms, usable: Vec::new(), quota: 1 };
+        self.find_usable(&mut reservation);
+        self.reservations.granted.insert(at, reservation);
+    }
+
+    fn find_usable(&self, reservation: &mut Reservation) {
+        let mut suited = 0;
+        reservation.usable.clear();
+        for peer in self.peers.values().filter(|peer| self.suits(&reservation.holder, peer)) {
+            suited += 1;
+            if fits_beside_endless(&reservation.holder.spec, peer) {
+                reservation.usable.push(peer.status.id);
+            }
+        }
+        reservation.quota = ((suited + 1) / RESERVED_PART).clamp(1, RESERVED_NODES);
+    }
+
+    /// Follows the changes of the nodes. Called each second.
+    pub(crate) fn review_reservations(&mut self, ledger: &Ledger) {
+        let mut granted = core::mem::take(&mut self.reservations.granted);
+        for Reservation { holder, .. } in &mut granted {
+            *holder = self.waiting_job(
+                ledger,
+                holder.job,
+                Arc::clone(&holder.spec),
+                holder.since_ms,
+                holder.rank_ms,
+            );
+        }
+        self.reservations.granted = granted;
         self.place_reservations();
-        true
     }
 
     /// Ends the reservation of a job that starts or has left its place in the queue.
@@ -173,17 +257,21 @@ impl Master {
     }
 
     /// Gives each reservation the best node that is left for it, and ends those that no node suits.
-    pub(crate) fn place_reservations(&mut self) {
+    fn place_reservations(&mut self) {
         for mut reservation in core::mem::take(&mut self.reservations.granted) {
             self.find_endless(&mut reservation);
-            let holder = &reservation.holder;
-            let mut usable = self.peers.values().filter(|peer| self.may_reserve(holder, peer)).peekable();
-            if usable.peek().is_none() {
+            self.find_usable(&mut reservation);
+            if reservation.usable.is_empty() {
                 self.queue.wake();
                 continue;
             }
+            let holder = &reservation.holder;
+            if holder.spec.cpu_milli > 0 || holder.spec.memory_bytes > 0 {
+                self.reservations.packing_until_ms = self.now_ms.saturating_add(PACKING_MS);
+            }
             let earlier = || self.reservations.granted.iter().filter(|other| other.node.is_some());
-            let left = usable.filter(|peer| !earlier().any(|other| self.may_reserve(&other.holder, peer)));
+            let is_left = |id: &&NodeId| self.reservations.on(**id).is_none() && has_room(earlier(), **id);
+            let left = reservation.usable.iter().filter(is_left).filter_map(|id| self.peers.get(id));
             let rank = |peer: &&RosterNode| {
                 (Outlook::of(&holder.spec, peer, self.now_ms), Some(peer.status.id) != reservation.node)
             };
@@ -199,9 +287,11 @@ impl Master {
     /// If the patience of a reservation is over, takes the attempts that have outlasted it for endless. That holds on all nodes
     /// that suit the job, or it would idle each of them in turn.
     fn find_endless(&mut self, reservation: &mut Reservation) {
-        let Reservation { holder, node, since_ms } = reservation;
-        let patience_ms = since_ms.saturating_sub(holder.since_ms).max(RESERVATION_PATIENCE_MS);
+        let Reservation { holder, node, since_ms, .. } = reservation;
         let Some(peer) = node.and_then(|node| self.peers.get(&node)) else { return };
+        let waited_ms = since_ms.saturating_sub(holder.since_ms);
+        let usual_ms = peer.longest_run_ms.clamp(RESERVATION_PATIENCE_MS, RESERVATION_USUAL_MOST_MS);
+        let patience_ms = waited_ms.max(usual_ms);
         if self.now_ms.saturating_sub(*since_ms) < patience_ms {
             return;
         }
@@ -227,7 +317,7 @@ impl Master {
         let id = peer.status.id;
         peer.is_available()
             && !peer.status.offer.draining
-            && !waiting.excluded.contains(&id)
+            && waiting.accepts(&peer.status)
             && could_ever(&waiting.spec, &peer.status)
             && (id != self.settings.me || self.leader_may_run(waiting))
     }

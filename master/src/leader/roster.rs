@@ -7,6 +7,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use protocol::limits::{LIVENESS_MS, PROGRESS_SHOWN};
+use protocol::placement_hints::{Lifetime, PlacementHints};
 use protocol::recodex::{CLASS, Evaluation, pool_class, pool_number};
 use protocol::{AttemptRef, Boot, JobSpec, KeyLimits, LedgerStatus, NodeId, NodeLoad, Offer, WorkerReport};
 
@@ -29,12 +30,16 @@ pub(crate) struct RosterNode {
     pub(crate) trusted: bool,
     /// What the node has reported about its ledger in this run.
     pub(crate) ledger: LedgerStatus,
+    /// The node may be ephemeral, and the level of the cluster lets it say how long it stays.
+    pub(crate) owes_lifetime: bool,
     /// A user drains this node. It is shown as draining even before it knows.
     drained: bool,
     /// The node's wall time minus cluster time, as of its last report in this run.
     pub(crate) clock_offset_ms: Option<i64>,
     /// No reservation waits for attempts that began up to this cluster time: they have outlasted one.
     pub(crate) endless_until_ms: Option<u64>,
+    /// The longest attempt that has ended here by itself under this leader.
+    pub(crate) longest_run_ms: u64,
     /// Cluster time of the last valid sign of life.
     last_seen_ms: u64,
     /// Cluster time at which the session began.
@@ -142,9 +147,11 @@ impl RosterNode {
             reported: false,
             trusted: false,
             ledger: LedgerStatus::default(),
+            owes_lifetime: false,
             drained: false,
             clock_offset_ms: None,
             endless_until_ms: None,
+            longest_run_ms: 0,
             last_seen_ms: now_ms,
             session_ms: now_ms,
             last_report: 0,
@@ -211,11 +218,14 @@ impl RosterNode {
         }
         self.reported = true;
         let totals = |load: &protocol::Load| (load.cpu_total_milli, load.memory_total_bytes);
-        let offer = if self.drained && !report.offer.draining {
-            Cow::Owned(Offer { draining: true, ..report.offer.clone() })
-        } else {
-            Cow::Borrowed(&report.offer)
-        };
+        let mut offer = Cow::Borrowed(&report.offer);
+        if self.drained && !offer.draining {
+            offer.to_mut().draining = true;
+        }
+        // The first reports of a node come before it knows the level, and so lack the time that it has left.
+        if self.owes_lifetime && offer.lifetime() == Lifetime::Lasting {
+            PlacementHints { lifetime: Lifetime::Left(0), files: Vec::new() }.add_to(offer.to_mut());
+        }
         let is_unchanged = was_alive == self.status.alive
             && self.status.offer == *offer
             && totals(&self.status.load) == totals(&report.load);
@@ -239,7 +249,9 @@ impl RosterNode {
 
     /// The node's line in the roster.
     pub(crate) fn load(&self) -> NodeLoad {
-        NodeLoad { alive: self.counts_as_alive(), ..self.status.clone() }
+        let mut line = NodeLoad { alive: self.counts_as_alive(), ..self.status.clone() };
+        line.offer.remove_files();
+        line
     }
 
     /// Registers an answer that is sent now. Returns its number.
@@ -384,8 +396,9 @@ impl RosterNode {
 
     /// Frees the slot of an attempt that ended by itself and counts it in the completion rate. Returns false if the
     /// slot was not in use.
-    pub(crate) fn complete(&mut self, attempt: AttemptRef) -> bool {
+    pub(crate) fn complete(&mut self, attempt: AttemptRef, now_ms: u64) -> bool {
         if let Some(slot) = self.slots.get(&attempt) {
+            self.longest_run_ms = self.longest_run_ms.max(now_ms.saturating_sub(slot.since_ms));
             self.throughput.count_ended(slot.class());
         }
         self.free(attempt)

@@ -1,5 +1,7 @@
 //! Settings of the leader.
 
+use alloc::collections::BTreeSet;
+use alloc::string::String;
 use alloc::sync::Arc;
 
 use protocol::level::WORKERS_LEVEL;
@@ -31,6 +33,8 @@ pub struct MasterSettings {
     pub lost_after: Option<LostAfter>,
     /// The limits of submitters.
     pub quotas: Arc<Quotas>,
+    /// The names that have the role `own` in this node's token file.
+    pub own_names: Arc<BTreeSet<String>>,
     /// Length of one [`crate::Master::tick`].
     pub tick_ms: u64,
     /// Whether the leader runs jobs itself.
@@ -79,6 +83,7 @@ impl MasterSettings {
             replace_after_ms: REPLACE_AFTER_MS,
             lost_after: None,
             quotas: Arc::default(),
+            own_names: Arc::default(),
             tick_ms,
             runs_jobs: RunsJobs::Auto,
             policy: Policy::Single,

@@ -247,6 +247,7 @@ impl EntryApplier<'_> {
         let accepted = (self.rev(), wall_ms);
         let (mut spec, answer) = self.take_answer(spec);
         self.ledger.quotas.fit(&mut spec);
+        self.ledger.bound_grace(&mut spec);
         let clock_lead_ms = self.ledger.latest_wall_ms - self.ledger.wall_ms;
         if spec.extensions.clock_lead_ms != clock_lead_ms {
             Arc::make_mut(&mut spec).extensions.clock_lead_ms = clock_lead_ms;

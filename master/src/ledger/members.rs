@@ -124,6 +124,10 @@ impl Members {
         self.ephemeral.members.contains(&id)
     }
 
+    pub(crate) fn was_ephemeral(&self, id: NodeId) -> bool {
+        self.is_ephemeral(id) || self.ephemeral.departed.iter().any(|(other, _)| *other == id)
+    }
+
     pub(crate) fn has_ephemeral(&self) -> bool {
         !self.ephemeral.members.is_empty()
     }

@@ -5,9 +5,11 @@ use alloc::format;
 use alloc::string::String;
 
 use protocol::people::{
-    Grant, INVITATIONS, Invitation, PEOPLE, PERSON_TOKENS, PeopleChange, Person, SecretHash,
+    Grant, INVITATIONS, Invitation, OWN, PEOPLE, PERSON_TOKENS, PeopleChange, Person, SecretHash,
 };
 use serde::{Deserialize, Serialize};
+
+use crate::ledger::Ledger;
 
 /// People and invitations. Expired invitations stay until their room is needed, so that a refusal can name the cause.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,6 +74,14 @@ impl People {
             person.tokens.drain(..person.tokens.len().saturating_sub(PERSON_TOKENS));
         }
         Ok(())
+    }
+}
+
+impl Ledger {
+    /// Whether this name has the role `own`, as a person or in the leader's token file.
+    pub(crate) fn has_role_own(&self, name: &str) -> bool {
+        self.own_names.contains(name)
+            || self.people.persons.get(name).is_some_and(|person| person.role == OWN)
     }
 }
 

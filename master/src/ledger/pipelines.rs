@@ -68,7 +68,8 @@ impl Ledger {
                 "each has {count} items, but {why}; make fewer, larger parts, or retry later"
             ));
         }
-        let bytes = job.for_item(items.iter().max_by_key(|item| item.len())?).weight_bytes() * count as u64;
+        let longest = items.iter().max_by_key(|item| item.len())?;
+        let bytes = protocol::item::ItemJobs::of(job).job(longest).weight_bytes() * count as u64;
         (bytes > STEP_BYTES).then(|| format!("the {count} jobs of each would have {bytes} bytes, the limit is {STEP_BYTES}; send its script and inputs as stored files"))
     }
 

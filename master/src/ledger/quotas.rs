@@ -5,7 +5,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 
-use protocol::quota::shown;
+use protocol::quota::{GRACE_LEVEL, shown};
 use protocol::{JobSpec, JobState, Quotas, Refusal};
 use text::{count, counted};
 
@@ -71,6 +71,14 @@ impl Ledger {
             self.submitter_jobs.remove(&name);
         } else {
             self.submitter_jobs.insert(name, jobs);
+        }
+    }
+
+    /// Keeps the `kill_grace` of a new job from extending its submitter's time limit. A retry may bring the bound of an earlier limit.
+    pub(super) fn bound_grace(&self, job: &mut Arc<JobSpec>) {
+        let kill_after_ms = self.quotas.kill_after_ms(job);
+        if self.level >= GRACE_LEVEL && job.extensions.kill_after_ms != kill_after_ms {
+            Arc::make_mut(job).extensions.kill_after_ms = kill_after_ms;
         }
     }
 

@@ -1,11 +1,16 @@
 //! The schedules in the ledger.
 
+use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use protocol::limits::WAITING_SLOTS;
-use protocol::{JobId, JobState, Schedule};
+use protocol::limits::{SUBMITTER_SCHEDULES, SUBMITTER_SCHEDULES_BYTES, WAITING_SLOTS};
+use protocol::people::OWN_LEVEL;
+use protocol::quota::shown;
+use protocol::schedule::OWNER_LEVEL;
+use protocol::{JobId, JobState, Quota, Schedule, ScheduleSpec};
+use text::{count, exact_size};
 
 use crate::ledger::Ledger;
 use crate::ledger::sharded_map::ShardedMap;
@@ -94,6 +99,52 @@ impl Ledger {
         let mut all: Vec<_> = self.schedules.by_name.iter().map(|(_, schedule)| schedule).collect();
         all.sort_unstable_by(|one, other| one.spec.name.cmp(&other.spec.name));
         all
+    }
+
+    /// The definition with the isolation that the role of its submitter demands. `None` if it lacks none.
+    pub(crate) fn with_isolation(&self, spec: &ScheduleSpec) -> Option<Arc<ScheduleSpec>> {
+        let must_isolate = self.level >= OWN_LEVEL && self.has_role_own(&spec.job.submitter);
+        if !must_isolate || !spec.jobs().iter().any(|job| job.lacks_isolation()) {
+            return None;
+        }
+        let mut isolated = spec.clone();
+        for job in isolated.jobs_mut() {
+            Arc::make_mut(job).isolate();
+        }
+        Some(Arc::new(isolated))
+    }
+
+    /// Says why a submitter with limits or the role `own` has no room for this definition.
+    pub(crate) fn share_excess(&self, spec: &ScheduleSpec) -> Option<String> {
+        let owner = spec.turn();
+        let is_bounded = *self.quotas.of(owner) != Quota::default() || self.has_role_own(&spec.job.submitter);
+        if self.level < OWNER_LEVEL || !is_bounded {
+            return None;
+        }
+        let replaced = self.schedule(&spec.name).filter(|known| known.spec.turn() == owner);
+        // Whoever has more from earlier times can still change it.
+        if replaced.is_some_and(|known| spec.job.weight_bytes() <= known.spec.job.weight_bytes()) {
+            return None;
+        }
+        let (mut schedules, mut bytes) = (1, spec.weight_bytes());
+        for (name, other) in self.schedules.by_name.iter() {
+            if other.spec.turn() == owner && *name != spec.name {
+                schedules += 1;
+                bytes += other.spec.weight_bytes();
+            }
+        }
+        let owner = shown(owner);
+        if replaced.is_none() && schedules > SUBMITTER_SCHEDULES {
+            let most = count(SUBMITTER_SCHEDULES as u64);
+            return Some(format!("the limit for {owner} is {most} schedules; remove one first"));
+        }
+        if bytes > SUBMITTER_SCHEDULES_BYTES {
+            let most = exact_size(SUBMITTER_SCHEDULES_BYTES);
+            return Some(format!(
+                "the schedules of {owner} together have at most {most}; remove one, or keep large payloads in files"
+            ));
+        }
+        None
     }
 
     /// The pauses that end by themselves, with the names of their schedules, sorted by name.

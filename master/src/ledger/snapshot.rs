@@ -4,7 +4,7 @@
 //!   Head │ Former │ Members │ [Draining] │ Gateway… │ Facts… │ Jobs… │ Keys… │ EndedKeys… │ Started… │ [Recodex] │
 //!   [Parents…] │ [Schedules…] │ [PauseEnds…] │ [Leaders] │ [Batches…] │ [Steps…] │ [LastBatches] │
 //!   [OwedCalls…] │ [LastCall] │ [FilesFloor] │ [Absences] │ [Ephemeral] │ [People] │ [Submitters…] │ [Secrets…] │
-//!   [Numbering] │ [Quotas] │ [Usage…] │ End
+//!   [Numbering] │ [Quotas] │ [Usage…] │ [OwnNames] │ End
 //! ```
 //!
 //! Jobs are in the order of acceptance. Equal ledgers give equal pieces. Each piece has a limited size, so neither side
@@ -14,6 +14,7 @@
 
 mod jobs;
 
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -113,6 +114,8 @@ enum SnapshotPart {
     Quotas(Arc<protocol::Quotas>),
     /// What submitters have used in one month. From level 3 on.
     Usage(u32, Arc<MonthUsage>),
+    /// The names with the role `own` in the leader's token file. From level 4 on, if there are any.
+    OwnNames(Arc<BTreeSet<String>>),
 }
 
 /// The first piece.
@@ -227,13 +230,14 @@ impl Ledger {
             .then(|| SnapshotPart::Numbering(self.numbering.clone()));
         let quotas = (!self.quotas.is_empty()).then(|| SnapshotPart::Quotas(Arc::clone(&self.quotas)));
         let usage = self.usage.iter().map(|(month, usage)| SnapshotPart::Usage(*month, Arc::clone(usage)));
+        let own = (!self.own_names.is_empty()).then(|| SnapshotPart::OwnNames(Arc::clone(&self.own_names)));
         let end = SnapshotPart::End(self.snapshot_totals());
         let before = [header, former, members].into_iter().chain(draining).chain(gateways).chain(facts);
         let after = keys.chain(ended).chain(started).chain(recodex).chain(parents).chain(schedules);
         let after = after.chain(leaders).chain(all_batches).chain(last_batches);
         let after = after.chain(calls).chain(last_call).chain(corrected).chain(files_floor);
         let after = after.chain(absences).chain(ephemeral).chain(people).chain(self.private_parts());
-        let after = after.chain(numbering).chain(quotas).chain(usage).chain([end]);
+        let after = after.chain(numbering).chain(quotas).chain(usage).chain(own).chain([end]);
         let encode = |part| protocol::codec::encode(&part);
         before.map(encode).chain(jobs).chain(after.map(encode))
     }
@@ -404,6 +408,7 @@ impl LedgerBuilder {
             }
             SnapshotPart::Ephemeral(nodes) => self.ledger.members.restore_ephemeral(nodes),
             SnapshotPart::People(all) => core::mem::replace(&mut self.ledger.people, all).version == 0,
+            SnapshotPart::OwnNames(all) => core::mem::replace(&mut self.ledger.own_names, all).is_empty(),
             SnapshotPart::Started(starts) => {
                 starts.into_iter().all(|started| self.ledger.key_usage.restore(started))
             }

@@ -1,7 +1,8 @@
 //! Jobs after their end: they stay in the ledger for a while, become history, and are forgotten.
 
 use super::scene::*;
-use crate::{Effect, LedgerLimits, Retention};
+use crate::limits::UNKNOWN_RETENTION_MS;
+use crate::{Effect, LedgerLimits, MemberRetentions, Retention};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use protocol::limits::{FORGET_JOBS, KEEP_BYTES, KEEP_JOBS, KEEP_MS};
@@ -178,6 +179,59 @@ fn a_leader_forgets_what_is_past_in_bounded_steps() {
     let digest = scene.ledger.digest();
     scene.advance(1_000);
     assert_eq!(scene.ledger.digest(), digest, "and nothing is proposed when nothing more is past");
+}
+
+/// Thirty ended jobs, and a new leader that keeps two of them and no files. anna keeps 25 and all files, bert 10.
+fn unlike_retentions() -> Scene {
+    let mut scene = Scene::with_slots(&[2, 2]);
+    let level = Command::Configure(protocol::ClusterChange::Level(protocol::shared_settings::LEVEL));
+    scene.apply(&protocol::CommandBatch { clock_ms: 0, wall_ms: WALL_MS, term: 5, commands: [level].into() });
+    for (id, keep_jobs) in [(ANNA, 25), (BERT, 10)] {
+        Retention { keep_jobs, ..Retention::default() }
+            .add_to(&mut scene.workers.get_mut(&id).unwrap().offer);
+    }
+    for _ in 0..30 {
+        let job = scene.submit(spec("nobody serves this"));
+        scene.call(ANNA, Request::Cancel { job });
+    }
+    scene.advance(1_000);
+    scene.settings.retention = Retention { keep_jobs: 2, keep_files_ms: 1, ..Retention::default() };
+    scene
+}
+
+/// Passes the roster on to the leader, as its node does, and lets it act.
+fn learn(scene: &mut Scene, known: &mut MemberRetentions) {
+    scene.advance(1_000);
+    known.update(&scene.master.roster(&scene.ledger));
+    scene.master.set_member_retentions(known);
+    scene.advance(1_000);
+}
+
+#[test]
+fn the_longest_retention_applies_also_that_of_a_member_that_never_reports_to_this_leader() {
+    let (mut scene, mut known) = (unlike_retentions(), MemberRetentions::default());
+    learn(&mut scene, &mut known);
+    scene.workers.get_mut(&ANNA).unwrap().cut = true;
+    scene.promote();
+    learn(&mut scene, &mut known);
+    assert_eq!((scene.ledger.retention_floor().upto, scene.ledger.files_floor()), (5, 5));
+
+    scene.workers.get_mut(&ANNA).unwrap().cut = false;
+    scene.settings.retention.add_to(&mut scene.workers.get_mut(&ANNA).unwrap().offer);
+    learn(&mut scene, &mut known);
+    assert_eq!(scene.ledger.retention_floor().upto, 20, "now bert's is the longest");
+}
+
+#[test]
+fn a_leader_waits_for_an_unknown_retention_for_a_limited_time() {
+    let mut scene = unlike_retentions();
+    scene.workers.get_mut(&ANNA).unwrap().cut = true;
+    scene.promote();
+    learn(&mut scene, &mut MemberRetentions::default());
+    assert_eq!(scene.ledger.files_floor(), 0);
+    scene.master.now_ms += UNKNOWN_RETENTION_MS;
+    scene.advance(1_000);
+    assert_eq!(scene.ledger.retention_floor().upto, 20);
 }
 
 #[test]

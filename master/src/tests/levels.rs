@@ -80,7 +80,9 @@ fn a_program_below_the_level_cannot_join() {
     scene.workers.insert(DORA, Worker::new(1));
     let refused = scene.call(DORA, Request::Join { member: member(DORA, 1), level: 1 });
     let Some(Answer::Refused(Refusal::Impossible(why))) = refused else { panic!("{refused:?}") };
-    assert!(why.starts_with("dora cannot join: a newer program is needed: the level is 2 here"), "{why}");
+    let expected =
+        "dora cannot join: a newer program is needed: the cluster was updated to a version after 0.2";
+    assert!(why.starts_with(expected), "{why}");
     assert_eq!(scene.call(DORA, Request::Join { member: member(DORA, 1), level: 2 }), Some(Answer::Done));
 }
 

@@ -1,7 +1,7 @@
 //! Compares placement with a small model: for any nodes and jobs, and for any history of a few workers.
 
 use super::scene::*;
-use crate::leader::placement::{Candidate, choose, could_ever, score};
+use crate::leader::placement::{Candidate, Preferences, choose, could_ever, score};
 use crate::leader::reserved::ReservedResources;
 use crate::{Policy, RunsJobs};
 use alloc::boxed::Box;
@@ -125,7 +125,7 @@ proptest! {
                 leads: false,
             })
             .collect();
-        let chosen = choose(&spec, candidates.iter().copied(), RULES, true, NodeId(last));
+        let chosen = choose(&spec, candidates.iter().copied(), RULES, true, NodeId(last), Preferences::default());
         let could: Vec<NodeId> =
             nodes.iter().filter(|(node, held)| fits(&spec, node, held)).map(|(node, _)| node.id).collect();
         prop_assert_eq!(chosen.is_some(), !could.is_empty());
@@ -146,9 +146,9 @@ proptest! {
         }
         let count = candidates.len().max(1);
         candidates.rotate_left(rotation % count);
-        prop_assert_eq!(choose(&spec, candidates.iter().copied(), RULES, true, NodeId(last)), chosen);
+        prop_assert_eq!(choose(&spec, candidates.iter().copied(), RULES, true, NodeId(last), Preferences::default()), chosen);
         candidates.reverse();
-        prop_assert_eq!(choose(&spec, candidates.iter().copied(), RULES, true, NodeId(last)), chosen);
+        prop_assert_eq!(choose(&spec, candidates.iter().copied(), RULES, true, NodeId(last), Preferences::default()), chosen);
     }
 
     #[test]

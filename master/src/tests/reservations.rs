@@ -10,27 +10,31 @@ use crate::{RunsJobs, explain};
 use protocol::limits::REPORT_MS;
 use protocol::{JobId, JobSpec, JobState, NodeId, Request};
 
-const MINUTE_MS: u64 = 60_000;
+pub(super) const MINUTE_MS: u64 = 60_000;
 
-fn cores(cores: u32) -> JobSpec {
+pub(super) fn cores(cores: u32) -> JobSpec {
     JobSpec { cpu_milli: cores * 1_000, ..spec("echo") }
 }
 
-fn limited(number: u32, minutes: u64) -> JobSpec {
+pub(super) fn limited(number: u32, minutes: u64) -> JobSpec {
     JobSpec { timeout_ms: Some(minutes * MINUTE_MS), ..cores(number) }
 }
 
-fn on(node: NodeId, mut spec: JobSpec) -> JobSpec {
+pub(super) fn on(node: NodeId, mut spec: JobSpec) -> JobSpec {
     spec.requires.insert("name".to_string(), std::format!("n{node}"));
     spec
 }
 
 /// Nodes with eight slots and a header with their name, at the newest level.
-fn cluster(nodes: usize) -> Scene {
+pub(super) fn cluster(nodes: usize) -> Scene {
+    cluster_at(nodes, protocol::LEVEL)
+}
+
+pub(super) fn cluster_at(nodes: usize, level: u16) -> Scene {
     let mut scene = Scene::with_slots(&alloc::vec![8; nodes]);
-    scene.settings.level = protocol::LEVEL;
+    scene.settings.level = level;
     for (id, worker) in &mut scene.workers {
-        worker.level = protocol::LEVEL;
+        worker.level = level;
         worker.offer.classes.insert("sh".to_string());
         worker.offer.headers.insert("name".to_string(), [std::format!("n{id}")].into());
     }
@@ -40,7 +44,7 @@ fn cluster(nodes: usize) -> Scene {
 }
 
 impl Scene {
-    fn end(&mut self, job: JobId) {
+    pub(super) fn end(&mut self, job: JobId) {
         let (node, attempt) = self.holder(job).expect("a running job");
         self.finish(node, attempt, success("done"));
     }
@@ -49,12 +53,12 @@ impl Scene {
         self.state(job) == JobState::Running
     }
 
-    fn reserved(&self) -> Vec<Option<JobId>> {
+    pub(super) fn reserved(&self) -> Vec<Option<JobId>> {
         self.workers.keys().map(|id| self.master.reservations.holder_of(*id)).collect()
     }
 
     /// Submits a job that fits nowhere, and lets it wait until it may reserve a node.
-    fn submit_and_wait(&mut self, spec: JobSpec) -> JobId {
+    pub(super) fn submit_and_wait(&mut self, spec: JobSpec) -> JobId {
         let job = self.submit(spec);
         self.advance(RESERVE_AFTER_MS);
         job

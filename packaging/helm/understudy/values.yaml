@@ -17,7 +17,7 @@ existingSecret: ""
 allowedHosts: []
 clusterDomain: cluster.local
 
-# Settings of all nodes, with the tables and keys of docs/configuration.md.
+# Settings of all nodes, with the tables and keys of docs/reference/settings.md.
 settings:
   queue:
     lost_after: auto

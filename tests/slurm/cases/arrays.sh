@@ -15,3 +15,16 @@ sacct -X -o JobID,State --parsable2 -j "${job}_1" -j "${job}_3" | masked
 for job in "${waiting[@]}"; do state "$job"; done
 code sbatch -W -a 0-4:2 -o 'task.%2a' --wrap 'echo $SLURM_ARRAY_TASK_STEP; exit $((SLURM_ARRAY_TASK_ID % 4))'
 files task.*
+first=$(sbatch --parsable --hold -o /dev/null -a 1-2 --wrap '[ $SLURM_ARRAY_TASK_ID = 1 ]')
+job=$(sbatch --parsable -o /dev/null -a 1-3 -d "aftercorr:$first" --wrap 'echo $SLURM_ARRAY_TASK_ID >>corresponding')
+scontrol release "$first"
+eventually test -s corresponding
+queue_is_empty() { [ -z "$(squeue -h)" ]; }
+eventually queue_is_empty
+files corresponding
+first=$(sbatch --parsable --hold -o /dev/null -J same --wrap 'echo first >>order')
+job=$(sbatch --parsable -o /dev/null -J same -d singleton --wrap 'echo second >>order')
+sbatch -QW -o /dev/null -J other -d singleton --wrap 'echo other >>order'
+scontrol release "$first"
+ended "$job"
+files order

@@ -18,6 +18,7 @@ SBATCH_JOB_NAME=variable show -J typed job.sh
 for time in 90 0:01 2:30 1:02:03 1-2 1-2:30 2-0:0:1 0 UNLIMITED; do show -J "$time" --mem 1500 -t "$time" --wrap true; done
 show --mem=2048K -N 1-4 --ntasks-per-node=2 --wrap true
 printf '#!/bin/sh\ntrue\n' | show --mem=100m -p main
+job=$(sbatch --parsable -H --ignore-pbs -w "$(uname -n | cut -d. -f1)" --wrap true) && squeue -j "$job" -o %b && scancel "$job"
 
 echo "the script is copied, and options after it are its own"
 job=$(sbatch --parsable -H job.sh --time 'b c')

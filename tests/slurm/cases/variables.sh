@@ -20,3 +20,9 @@ export ONE=$'a\nb' TWO=2
 for exported in ALL NONE TWO ALL,TWO=new,THREE=3 THREE=3 "TWO='a,b',THREE=3" "'TWO=a,b',THREE=\"c,d\""; do
   run -o out --export=$exported --wrap 'echo ${ONE-unset} ${TWO-unset} ${THREE-unset}' && echo "$exported: $(cat out)"
 done
+HOSTNAME=elsewhere run -o out -d "afterany:$job" --ntasks-per-core=1 --wrap 'echo $ENVIRONMENT $SLURM_GTIDS $SLURM_NTASKS_PER_CORE ${SLURM_JOB_DEPENDENCY%:*}
+  [ $HOSTNAME = $SLURMD_NODENAME ] && [ $SLURM_JOB_UID:$SLURM_JOB_GID = $(id -u):$(id -g) ] && echo of this node' && files out
+run -o out --exclusive --wrap '[ $SLURM_TASKS_PER_NODE = $SLURM_CPUS_ON_NODE ] && echo a task for each core' && files out
+echo input >in
+SBATCH_WAIT=1 SBATCH_INPUT=in SBATCH_OPEN_MODE=append code sbatch -o out --wrap 'cat; exit 4' && files out
+for off in 0 no; do SBATCH_WAIT=$off code sbatch -o /dev/null --wrap 'exit 4'; done

@@ -10,6 +10,8 @@ use serde_json::Value;
 use tests::{Cluster, Plan, ProcessOutput, understudy};
 use tokio::net::TcpListener;
 
+use crate::terminal::Terminal;
+
 /// Largest body that the relay passes on.
 const BODY_BYTES: usize = 1 << 20;
 
@@ -72,7 +74,16 @@ async fn the_demo_ends_well_and_with_an_error_if_the_record_lacks_a_job() {
     let cluster = Cluster::start(Plan::of(3)).await;
     let urls: Vec<String> = cluster.all().map(|k| cluster.node(k).url()).collect();
 
+    let status = cluster.status(1).await.expect("an answer");
+    let named =
+        format!("the leader of the running cluster {} at http", status["cluster"].as_str().expect("an id"));
+    let mut terminal = Terminal::open(&urls.join(","), "understudy demo; echo exit $?");
+    assert!(terminal.shows("[y/N]").await.contains(&named));
+    terminal.press("\n");
+    terminal.shows("nothing was done\nexit 1").await;
+
     let shown = demo(urls.clone(), &["--json"]).await;
+    assert!(shown.err.contains(&named), "{}", shown.err);
     assert_eq!(shown.status.code(), Some(0), "{}", shown.err);
     let receipt: Value = serde_json::from_str(&shown.out).expect("JSON");
     let counts = ["accepted", "done"].map(|field| receipt[field].as_u64());

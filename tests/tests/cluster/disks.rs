@@ -1,14 +1,46 @@
-//! Kills of all nodes at once under load, with and without a simulated power cut: no acknowledged job is lost. If no disk can be
+//! Kills of all nodes at once under load, with and without a simulated power cut: no acknowledged job or file is lost. If no disk can be
 //! mounted, the test prints `not run: …` and passes.
 
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use tests::loop_disk::can_run;
-use tests::{Cluster, Load, LoopDisk, Plan};
+use tests::{Cluster, Load, LoopDisk, Plan, eventually};
+
+use crate::backup::succeeds;
+use crate::stored_files::{begin_upload, follower, holders, make};
 
 /// Size of each node's disk, enough for the log of a test.
 const DISK_MIB: u64 = 192;
+
+/// Size of each node's disk for the log and some large files.
+const FILES_DISK_MIB: u64 = 512;
+
+/// Starts each node on a disk of its own.
+async fn start_on_disks(cluster: &mut Cluster, mib: u64) -> Vec<LoopDisk> {
+    let mut disks = Vec::new();
+    for k in cluster.all() {
+        let image = cluster.folder().join(format!("disk{k}.img"));
+        disks.push(LoopDisk::new(&image, &cluster.node(k).data, mib));
+    }
+    cluster.all().for_each(|k| cluster.restart(k));
+    cluster.whole().await;
+    disks
+}
+
+/// Kills all nodes, and leaves them only what their disks have.
+fn cut_power(cluster: &mut Cluster, disks: &mut Vec<LoopDisk>, round: u32) {
+    // The nodes are paused while the images are copied. Bytes that are not in an image yet are lost, as in a power cut.
+    cluster.all().for_each(|k| cluster.pause(k));
+    let copies: Vec<_> = disks.iter().map(LoopDisk::copy).collect();
+    cluster.all().for_each(|k| cluster.kill(k));
+    disks.clear();
+    for (k, copy) in cluster.all().zip(copies) {
+        let image = copy.with_file_name(format!("disk{k}.{round}.img"));
+        std::fs::rename(copy, &image).expect("a new name");
+        disks.push(LoopDisk::of(&image, &cluster.node(k).data));
+    }
+}
 
 /// Four concurrent loads of jobs.
 fn loads(cluster: &Cluster) -> Vec<Load> {
@@ -60,33 +92,76 @@ async fn a_power_cut_of_all_disks_at_once_loses_no_promised_job() {
         return;
     }
     let mut cluster = Cluster::laid_out(Plan::of(3));
-    let mut disks: Vec<LoopDisk> = Vec::new();
-    for k in cluster.all() {
-        let image = cluster.folder().join(format!("disk{k}.img"));
-        disks.push(LoopDisk::new(&image, &cluster.node(k).data, DISK_MIB));
-    }
-    cluster.all().for_each(|k| cluster.restart(k));
-    cluster.whole().await;
+    let mut disks = start_on_disks(&mut cluster, DISK_MIB).await;
     let loads = loads(&cluster);
     for round in 1..=3 {
         for load in &loads {
             load.goes_on(20).await;
         }
-        // The nodes are paused while the images are copied. Bytes that are not in an image yet are lost, as in a power cut.
-        cluster.all().for_each(|k| cluster.pause(k));
-        let copies: Vec<_> = disks.iter().map(LoopDisk::copy).collect();
-        cluster.all().for_each(|k| cluster.kill(k));
-        disks.clear();
-        for (k, copy) in cluster.all().zip(copies) {
-            let image = copy.with_file_name(format!("disk{k}.{round}.img"));
-            std::fs::rename(copy, &image).expect("a new name");
-            disks.push(LoopDisk::of(&image, &cluster.node(k).data));
-        }
+        cut_power(&mut cluster, &mut disks, round);
         cluster.all().for_each(|k| cluster.restart(k));
         cluster.whole().await;
     }
     all_kept(loads).await;
     same_everywhere(&cluster).await;
+    // Kills the nodes before their disks are unmounted.
+    cluster.all().for_each(|k| cluster.kill(k));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_power_cut_during_an_upload_and_a_result_loses_no_acknowledged_file() {
+    if !can_run() {
+        return;
+    }
+    let mut cluster = Cluster::laid_out(Plan::of(3));
+    let mut disks = start_on_disks(&mut cluster, FILES_DISK_MIB).await;
+    let folder = cluster.folder().to_path_buf();
+    // The odd bytes at the end are in no step, so only the last sync of a file saves them.
+    let make_odd = async |name: &str, bytes: usize| {
+        let line = format!("head -c {bytes} /dev/urandom > {name} && sha256sum {name}");
+        succeeds(&cluster, &line).await[..64].to_string()
+    };
+    let sent = make_odd("sent", (16 << 20) + 999).await;
+    let made = make_odd("made", (16 << 20) + 999).await;
+    let half_made = make_odd("half-made", (3 << 20) + 999).await;
+    let half_sent = make(&cluster, "half-sent", 10).await;
+
+    let submit = "understudy submit --node master --output out -- sh -c";
+    let script =
+        format!("cd {}; until [ -e go ]; do touch waits; sleep 0.05; done; cat half-made", folder.display());
+    let open_job = succeeds(&cluster, &format!("{submit} '({script}) > out'")).await;
+    let ended_job = succeeds(&cluster, &format!("{submit} 'cat {}/made > out'", folder.display())).await;
+    assert_eq!(cluster.client(1).ended(ended_job.trim()).await["state"], "succeeded");
+    succeeds(&cluster, &format!("curl -fsST sent {}/api/v1/files/{sent}", cluster.node(2).url())).await;
+    eventually("the job runs", async || folder.join("waits").exists().then_some(())).await;
+
+    let content = std::fs::read(folder.join("half-sent")).expect("it is there");
+    let _upload = begin_upload(&cluster, 3, &half_sent, &content, 9 << 20);
+    follower(&cluster, 3, &half_sent, 9 << 20).await;
+    // Without other nodes, the result gets no second copy.
+    [2, 3].into_iter().for_each(|k| cluster.pause(k));
+    std::fs::write(folder.join("go"), "").expect("it can be written");
+    eventually("the result has one copy", async || (holders(&cluster, &half_made) == [1]).then_some(()))
+        .await;
+    cut_power(&mut cluster, &mut disks, 1);
+
+    // Checked before the nodes start, because they would repair copies.
+    for (name, sum, least_copies) in [("sent", &sent, 2), ("made", &made, 2), ("half-made", &half_made, 0)] {
+        let holders = holders(&cluster, sum);
+        assert!(holders.len() >= least_copies, "{name} is on {holders:?}");
+        for k in holders {
+            succeeds(&cluster, &format!("cmp {name} {}/files/{sum}", cluster.node(k).data.display())).await;
+        }
+    }
+    cluster.all().for_each(|k| cluster.restart(k));
+    cluster.whole().await;
+    for (name, job) in [("made", ended_job.trim()), ("half-made", open_job.trim())] {
+        assert_eq!(cluster.client(1).ended(job).await["state"], "succeeded", "{name}");
+        succeeds(&cluster, &format!("understudy output {job} --files {job} && cmp {name} {job}/out")).await;
+    }
+    let sums =
+        succeeds(&cluster, "understudy run --input sent --input half-sent -- sha256sum sent half-sent").await;
+    assert_eq!(sums, format!("{sent}  sent\n{half_sent}  half-sent\n"));
     // Kills the nodes before their disks are unmounted.
     cluster.all().for_each(|k| cluster.kill(k));
 }

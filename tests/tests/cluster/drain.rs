@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
+use tests::account::Account;
 use tests::client::{attempts, id, job};
-use tests::{Client, Cluster, Plan, eventually, understudy};
+use tests::{Client, Cluster, Plan, ProcessOutput, eventually, understudy};
 
 /// Time limit for the end of a node, long enough for a busy machine.
 const FAREWELL: Duration = Duration::from_secs(40);
@@ -34,6 +35,11 @@ async fn load(client: &Client, over: &AtomicBool) -> Vec<Value> {
         ended.push(client.run(&job("sleep", "5ms")).await);
     }
     ended
+}
+
+/// Runs a command that asks node 3.
+fn typed(cluster: &Cluster, line: &str) -> ProcessOutput {
+    Account::default().run(&format!("{line} --server {}", cluster.node(3).url()))
 }
 
 async fn card(cluster: &Cluster, k: usize, name: &str) -> Option<Value> {
@@ -106,9 +112,18 @@ async fn a_drained_worker_ends_what_it_runs_and_starts_nothing_new_under_load() 
             assert_eq!(client.get_job(id(&waits)).await["state"], "queued");
             let why = cluster.get(3, &format!("/api/v1/jobs/{}/why", id(&waits))).await.expect("an answer").1;
             assert!(why.to_string().contains("\"draining\""), "{why}");
+            let early = typed(&cluster, "drain worker1 --wait --timeout 600ms");
+            assert!(early.status.code() == Some(4) && early.err.contains("still has jobs"), "{early:?}");
+            assert!(!typed(&cluster, "nodes").out.contains("no jobs left"));
             for (name, _) in &held {
                 fs::write(cluster.folder().join(format!("{name}.go")), "").expect("a word");
             }
+            let waited = typed(&cluster, "drain worker1 --wait");
+            assert!(
+                waited.status.success() && waited.out.ends_with("worker1 has no jobs left\n"),
+                "{waited:?}"
+            );
+            assert!(typed(&cluster, "status").out.contains("draining (no jobs left)"));
             for (name, id) in &held {
                 let ended = client.ended(id).await;
                 assert_eq!(ended["state"], "succeeded", "{ended}");
@@ -205,6 +220,8 @@ async fn what_does_not_end_in_time_goes_to_another_node_and_counts_as_no_loss() 
     assert_eq!((&ended["state"], states), (&json!("succeeded"), vec!["lost", "succeeded"]), "{ended}");
     let log = fs::read_to_string(&cluster.node(at).log).expect("a log");
     assert!(log.contains("attempts unfinished") && log.contains("has left"), "it says so");
+    let named = format!("Stopping with 1 running job: {} (for ", id(&submitted));
+    assert!(log.contains(&named) && log.contains("`understudy restart "), "{log}");
 }
 
 #[tokio::test]

@@ -1,6 +1,7 @@
 //! Nodes that only run jobs, and come and go.
 
 use std::fs;
+use std::time::UNIX_EPOCH;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -17,6 +18,12 @@ async fn one_voter() -> Cluster {
 
 /// Starts an ephemeral worker on place `k` of these ports, with an empty data folder.
 fn start(cluster: &Cluster, ports: &Ports, k: usize, name: &str, flags: &[&str]) -> Node {
+    let mut node = plan(cluster, ports, k, name, flags);
+    node.start();
+    node
+}
+
+fn plan(cluster: &Cluster, ports: &Ports, k: usize, name: &str, flags: &[&str]) -> Node {
     let address = format!("127.0.0.1:{}", ports.http(k));
     let fixed = ["worker", "--ephemeral", "--allow=sh", "--slots=2"].iter().chain(flags);
     let own = [
@@ -25,10 +32,9 @@ fn start(cluster: &Cluster, ports: &Ports, k: usize, name: &str, flags: &[&str])
         format!("--join={}", cluster.node(1).address),
     ];
     let words = fixed.map(ToString::to_string).chain(own).chain(ports.flags(k)).collect();
-    let mut node = Node::new(name, &address, cluster.folder(), words);
+    let node = Node::new(name, &address, cluster.folder(), words);
     // Only a name that was used before has a folder.
     let _ = fs::remove_dir_all(&node.data);
-    node.start();
     node
 }
 
@@ -158,4 +164,38 @@ async fn a_worker_that_was_forgotten_while_it_was_cut_off_joins_again() {
     worker.signal(Signal::SIGCONT);
     assert_eq!(client.run(&job("sh", "true")).await["state"], "succeeded");
     assert_eq!(workers(&cluster).await.map(|all| all.len()), Some(1));
+}
+
+#[tokio::test]
+async fn a_job_of_an_hour_avoids_nodes_with_five_minutes_left_and_a_node_offers_its_allocation() {
+    let (cluster, ports) = (Cluster::start(Plan::of(1)).await, Ports::take());
+    let _limited = start(&cluster, &ports, 1, "limited", &["--time-limit=5m"]);
+    let mut allocated = plan(&cluster, &ports, 2, "allocated", &[]);
+    let end = (UNIX_EPOCH.elapsed().expect("a time").as_secs() + 390).to_string();
+    for (name, value) in
+        [("JOB_ID", "7"), ("CPUS_ON_NODE", "1"), ("MEM_PER_CPU", "500"), ("JOB_END_TIME", &end)]
+    {
+        allocated.environment.push((format!("SLURM_{name}"), value.into()));
+    }
+    allocated.start();
+    let node = eventually("both have reported", async || {
+        let nodes = workers(&cluster).await?;
+        let reported = nodes.iter().filter(|node| node["cpu_total_milli"].as_u64() > Some(0)).count();
+        nodes.into_iter().find(|node| reported == 2 && node["name"] == "allocated")
+    })
+    .await;
+    assert_eq!([&node["cpu_total_milli"], &node["memory_total_bytes"]], [1_000, 500 << 20], "{node}");
+
+    let client = cluster.client(1);
+    let long = client.submit(&json!({"class": "sleep", "payload": "600", "timeout": "1h"})).await;
+    let why = eventually("it runs, and both nodes have said how long they stay", async || {
+        let (_, why) = cluster.get(1, &format!("/api/v1/jobs/{}/why", id(&long))).await?;
+        let text = why["text"].to_string();
+        (why["state"] == "running" && text.matches(" left").count() == 2).then_some(text)
+    })
+    .await;
+    let runs = format!("runs on {}", cluster.node(1).name);
+    assert!([&runs, "limited (has ", "allocated (has "].iter().all(|part| why.contains(part)), "{why}");
+    let short = client.run(&json!({"class": "echo", "timeout": "1m"})).await;
+    assert_ne!(short["attempts"][0]["node"], *cluster.node(1).name, "the leader leaves jobs to others");
 }

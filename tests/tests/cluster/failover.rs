@@ -53,8 +53,9 @@ async fn two_hundred_jobs_survive_a_stopped_and_a_killed_master() {
         stop_one_master_and_kill_the_next(&mut cluster, &done),
     );
     for response in clients.iter().flat_map(Client::errors) {
-        // A node that is stopped during a request cannot know the outcome.
-        let was_hit = hit.contains(&response.url) && response.problem == "outcome-unknown";
+        // A node that is stopped during a request cannot know the outcome. One that resumes is starting while it reads its data folder.
+        let was_hit =
+            hit.contains(&response.url) && ["outcome-unknown", "starting"].contains(&&*response.problem);
         assert!(was_hit, "a live node answered with an error: {response:?}");
     }
     let ended: Vec<Value> = [a, b, c, d].concat();

@@ -60,6 +60,8 @@ async fn all_nodes_restart_under_load_and_programs_keep_output_exit_code_and_fil
     let mut ids = Vec::new();
     for last in ["true", "exit 7", "head -c 3000000 /dev/zero > large"] {
         let mut job = counting(folder, last);
+        // A busy machine can stall a node for more than the default of 2.5 s. A restart that drops an attempt loses it regardless.
+        job["lost_after"] = json!("1m");
         job["outputs"] = if last.ends_with("large") { json!(["large"]) } else { json!([]) };
         ids.push(id(&client.submit(&job).await).to_string());
         has_printed(&cluster, ids.last().expect("an id")).await;

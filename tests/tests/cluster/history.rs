@@ -112,6 +112,42 @@ async fn assert_alike_before_rounds(cluster: &Cluster, ended: &[Value]) {
 }
 
 #[tokio::test]
+async fn settings_that_differ_are_named_and_the_retention_of_a_failed_leader_stays() {
+    let mut cluster = Cluster::laid_out(Plan::of(3).settings("[retention]\ncount = 2\n"));
+    let own = cluster.folder().join("own.toml");
+    std::fs::write(&own, "[retention]\ncount = 6\n[webhooks]\nallow = ['127.0.0.1']\n").expect("a file");
+    let words = &mut cluster.node_mut(1).words;
+    words.retain(|word| !word.starts_with("--config"));
+    words.push(format!("--config={}", own.display()));
+    for k in cluster.all() {
+        cluster.restart(k);
+    }
+    cluster.whole().await;
+    let restarted =
+        tests::account::Account::default().run(&format!("restart worker1 --server {}", cluster.urls()));
+    for key in ["retention.count", "webhooks.allow"] {
+        assert!(restarted.err.contains(&format!("the setting {key} differs")), "{restarted:?}");
+    }
+    assert_eq!(restarted.err.matches("[settings-differ]").count(), 2, "{restarted:?}");
+    for k in [2, 3] {
+        eventually("the node knows the settings of master", async || {
+            cluster.status(k).await.filter(|status| status["nodes"][0]["other_settings"].is_array())
+        })
+        .await;
+    }
+
+    cluster.kill(1);
+    let client = cluster.client_of([2, 3]);
+    for _ in 0..10 {
+        client.run(&serde_json::json!({"class": "echo"})).await;
+    }
+    let kept = eventually("jobs are forgotten", async || {
+        Some(list(&cluster, 2, "").await.len()).filter(|kept| *kept <= 6)
+    });
+    assert_eq!(kept.await, 6);
+}
+
+#[tokio::test]
 async fn what_is_past_its_retention_is_forgotten_on_every_node() {
     let cluster = Cluster::start(Plan::of(3).flag(HELD).settings("[retention]\ncount = 30\n")).await;
     let ended = round(&cluster, [1], 0).await;

@@ -41,6 +41,8 @@ async fn a_held_job_waits_over_a_new_leader_and_a_restart_of_all_nodes() {
     cluster.kill(leader);
     printed(&cluster, &["cancel", &parent]);
     assert_eq!(client.ended(&free).await["state"], "succeeded");
+    let why = printed(&cluster, &["why", &free]);
+    assert!(why.contains("\n  attempt 1 ran on ") && !why.contains(" fits "), "{why}");
     cluster.all().filter(|k| *k != leader).for_each(|k| cluster.kill(k));
     cluster.all().for_each(|k| cluster.restart(k));
     cluster.whole().await;

@@ -1,4 +1,4 @@
-//! What docs/operations.md tells an operator to do when machines fail, on machines with addresses, names and disks of their own.
+//! What docs/backup.md and docs/operations.md say to do when machines fail, on machines with addresses, names and disks of their own.
 //! These tests need root and network namespaces. Without them they print `not run: …` and pass.
 
 use serde_json::Value;

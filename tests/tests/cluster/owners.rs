@@ -75,3 +75,23 @@ async fn commands_prefer_what_the_token_owns_and_find_the_schedules_of_who_has_l
     let of_anna = typed("ops", "schedule list --submitter anna");
     assert!(of_anna.trim_end().ends_with("anna") && !of_anna.contains("paused"), "{of_anna}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_role_that_is_lowered_in_the_token_file_isolates_a_pipeline_and_an_admin_leaves_it_so() {
+    let team = Team::start(&token_file(&[("ops", "admin"), ("anna", "submit")])).await;
+    let apply = |name: &str, day: u8| {
+        let file = format!(r"name: p\ncron: 0 0 {day} 1 *\ntimezone: UTC\nsteps: {{a: {{run: date}}}}");
+        team.shell(name, &format!("printf '{file}' > p.yaml; understudy pipeline apply p.yaml"))
+    };
+    let ops = Visitor::with_token(&team.node(1), "ops");
+    let is_isolated = async || {
+        ops.may("GET", "/schedules/p", Value::Null).await["pipeline"]["steps"][0]["isolated"] == true
+    };
+    apply("anna", 1);
+    assert!(!is_isolated().await);
+    std::fs::write(&team.file, token_file(&[("ops", "admin"), ("anna", "own")])).expect("it is written");
+    tests::eventually("the step is isolated", async || is_isolated().await.then_some(())).await;
+    let said = apply("ops", 2);
+    assert!(said.contains("p: updated") && !said.contains("step a"), "{said}");
+    assert!(is_isolated().await);
+}

@@ -104,6 +104,50 @@ async fn a_person_counts_in_every_process_until_removed_and_also_while_no_replic
 }
 
 #[tokio::test]
+async fn the_work_of_a_removed_person_is_counted_and_can_be_ended() {
+    let (ports, [admin, laptop]) = (Ports::take(), <[Account; 2]>::default());
+    let node = admin.start("init", &ports, 1).await;
+    laptop.must(&admin.must("invite --user ben"));
+    let header = format!("Authorization: Bearer {}", laptop.must("login --show-token"));
+    let put = [
+        "-H",
+        &header,
+        "-X",
+        "PUT",
+        "-H",
+        "Content-Type: application/json",
+        "-d",
+        r#"{"value": "long enough"}"#,
+    ];
+    assert_eq!(status(&admin, &node, &put, "/api/v1/secrets/KEY"), "200");
+    for (account, name) in [(&laptop, "his"), (&admin, "other")] {
+        account.must("submit sleep 600");
+        account.must("submit echo later --in 1d");
+        account.must(&format!("schedule add @yearly echo hello --name {name} --timezone UTC"));
+    }
+    let work = "2 open jobs, 1 schedule and 1 secret";
+    let removed = admin.run("people remove ben");
+    assert_eq!(removed.out, "ben is removed, with 1 token\n");
+    assert!(removed.status.success() && removed.err.contains(work), "{removed:?}");
+    admin.must_fail("people remove ben", work);
+
+    assert_eq!(admin.must("people remove ben --end-work"), format!("ended {work} of ben"));
+    admin.must_fail("people remove ben --end-work", "there is no person");
+    assert_eq!(admin.must("jobs --submitter ben --state cancelled").lines().count(), 3);
+    assert_eq!(
+        admin.must("jobs --state scheduled,queued,running").lines().count(),
+        3,
+        "those of others stay"
+    );
+    assert_eq!(admin.must("schedule list").lines().count(), 2);
+
+    laptop.must(&admin.must("invite --user eve --role admin"));
+    laptop.must("submit echo later --in 1d");
+    assert!(laptop.must("people remove eve --end-work").contains("ended 1 open job, "));
+    admin.must("cancel --state running,queued --yes");
+}
+
+#[tokio::test]
 async fn logins_are_named_and_flags_win_over_them() {
     let (ports, [one, other, laptop]) = (Ports::take(), <[Account; 3]>::default());
     let nodes = [one.start("init", &ports, 1).await, other.start("init", &ports, 2).await];

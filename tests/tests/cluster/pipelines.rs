@@ -66,15 +66,19 @@ async fn the_example_gives_the_report_of_a_local_run_and_repeats_only_what_chang
 #[tokio::test]
 async fn an_applied_file_runs_without_the_client_and_can_be_applied_again() {
     let shell = with_example(1).await;
+    shell.printed("echo 'cron: \"0 2 * * *\"' >> in/report.yaml");
     let apply = |flag: &str| {
         shell.printed(&format!(
-            "u pipeline apply in/report.yaml {flag} > said; grep -v ' next \\| then ' said"
+            "u pipeline apply in/report.yaml {flag} > said; grep -v ' next \\| then \\| copy ' said"
         ))
     };
     assert_eq!(apply("--dry-run"), "report: created (dry run)\n");
     let path = format!("/api/v1/files/{}", &shell.printed("sha256sum in/fit")[..64]);
     assert_eq!(shell.cluster.get(1, &path).await.expect("an answer").0, 404);
     assert_eq!(apply(""), "report: created\n");
+    for said in ["cat said", "u schedule show report"] {
+        assert!(shell.printed(said).contains("same copy of its inputs (data.csv, fit, split), as of 2"));
+    }
     shell.printed("touch in/*");
     assert_eq!(apply(""), "report: unchanged\n");
     shell.printed("echo bean,28,35 >> in/data.csv; sed -i 's/2G/1G/; s/0 2/0 3/' in/report.yaml");
@@ -84,7 +88,7 @@ async fn an_applied_file_runs_without_the_client_and_can_be_applied_again() {
     // Only the node knows which addresses it may call.
     shell.printed("echo 'webhook: http://127.0.0.1:21999/x' >> in/report.yaml");
     for verb in ["run", "apply"] {
-        shell.fails(&format!("u pipeline {verb} in/report.yaml"), 2, "in/report.yaml:7: webhook");
+        shell.fails(&format!("u pipeline {verb} in/report.yaml"), 2, "in/report.yaml:8: webhook");
     }
 
     let report = shell.printed(LOCAL_RUN);
@@ -98,6 +102,61 @@ async fn an_applied_file_runs_without_the_client_and_can_be_applied_again() {
     assert!(shell.printed("u schedule pause report; u schedule show report").contains(&run));
     assert_eq!(shell.printed(&format!("u output {run} --files out --follow; cat out/report.txt")), report);
     assert_eq!(shell.printed("u wait $(u schedule run report)"), "succeeded: 6 succeeded\n");
+}
+
+#[tokio::test]
+async fn local_samples_run_in_the_active_environment_and_only_a_changed_one_runs_again() {
+    let shell = Shell::beside(Plan::of(1)).await;
+    let steps = "shell: bash
+steps:
+  count:
+    each: '*.gz'
+    run: gzip -dc {} | rows > stats/{/.}.txt
+    outputs: stats/{/.}.txt
+    cache: true";
+    shell.write("p.yaml", steps);
+    shell.printed("mkdir -p env/bin; printf '#!/bin/sh\\nwc -l' > env/bin/rows; chmod +x env/bin/rows");
+    shell.printed("seq 1 | gzip > ./-V.gz; seq 2 | gzip > b.gz; seq 3 | gzip > c.gz");
+    let run = "XDG_CACHE_HOME=$PWD/.cache VIRTUAL_ENV=$PWD/env u pipeline run p.yaml";
+    let results = "2>&1; cat stats/*";
+    assert!(
+        shell
+            .printed(&format!("{run} --dry-run"))
+            .starts_with("count: 3 jobs\n  items: ./-V.gz, b.gz, c.gz\n")
+    );
+    assert_eq!(shell.printed(&format!("{run} {results} | sort")), "count: 3 succeeded\n1\n2\n3\n");
+    assert_eq!(
+        shell.printed(&format!("seq 20000 | gzip > b.gz; {run} {results} | sort -n")),
+        "count: 3 succeeded (2 cached)\n1\n3\n20000\n"
+    );
+    shell.fails(&format!("rm c.gz; {run}"), 0, "has not made them: stats/c.txt; --prune");
+    assert_eq!(shell.printed(&format!("{run} --prune > said; ls stats | wc -l")), "2\n");
+
+    shell.fails(&format!("truncate -s 9000 b.gz; {run}"), 3, "step count failed for b.gz");
+    // The new script has the shell of its step.
+    shell.fails("u batch retry p --payload 'false | tee stats/b.txt' && u wait latest", 3, "");
+    let fixed = "seq 5 | gzip > b.gz; u batch retry p --input b.gz --payload 'zcat {} > stats/b.txt' 2>&1";
+    assert!(!shell.printed(&format!("{fixed}; u wait latest")).contains("old-input"));
+    shell.write("p.yaml", "steps:\n  a: {run: echo > new.gz, inputs: b.gz, outputs: '*.gz'}");
+    shell.fails(run, 0, "passes them on as results: b.gz;");
+}
+
+#[tokio::test]
+async fn a_step_above_a_limit_is_named_also_in_a_dry_run() {
+    let shell = Shell::beside(Plan::of(1).settings("[limits.default]\ntimeout = '1m'\n")).await;
+    shell.write(
+        "p.yaml",
+        "name: p\ncron: '@daily'\ntimezone: UTC\nsteps:\n  a: {run: x}\n  b: {run: y, timeout: 2m}",
+    );
+    // Once a job is accepted, the limits are in the ledger.
+    shell.printed("u run echo hi");
+    for command in ["apply --dry-run", "apply", "run"] {
+        shell.fails(
+            &format!("u pipeline {command} p.yaml"),
+            2,
+            "p.yaml:6: steps.b: timeout is 2m, and the limit",
+        );
+    }
 }
 
 #[tokio::test]

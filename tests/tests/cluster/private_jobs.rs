@@ -232,6 +232,9 @@ async fn its_programs_are_always_isolated_and_its_names_are_its_own() {
     assert!(applied.contains("p: unchanged"), "{applied}");
     let warned = team.shell("anna", "understudy schedule add @yearly --timezone UTC -- ls 2>&1");
     assert!(warned.contains("among the paths that isolation shares"), "{warned}");
+    let backup = "understudy schedule add @yearly --timezone UTC --env UNDERSTUDY_TOKEN_FILE=/home/anna/token sh true 2>&1";
+    let warned = team.shell("anna", backup);
+    assert!(warned.contains("the token file /home/anna/token in its sandbox"), "{warned}");
     // Large files go both ways by their checksums.
     team.shell(
         "anna",

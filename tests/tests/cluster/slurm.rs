@@ -100,6 +100,28 @@ async fn a_job_shows_why_it_failed_but_not_its_environment() {
 }
 
 #[tokio::test]
+async fn the_jobs_of_a_node_share_their_links() {
+    let script = r#"
+        for round in 1 2; do
+            sbatch -QW -o "out$round" --wrap 'ls -i "$(command -v squeue)"; ls "$UNDERSTUDY_DIR"; printenv UNDERSTUDY_SLURM_LINKS'
+        done
+        cmp out1 out2 && sed 's|.*/scratch/||' out1"#;
+    Site::start(1, false).await.check(script, "commands/squeue\nslurm_script\n");
+}
+
+#[tokio::test]
+async fn values_of_export_reach_the_task_and_are_not_shown() {
+    let script = r#"
+        srun --export=ALL,PASSWORD=sesame,TMPDIR=/later sh -c 'echo ${#PASSWORD} $TMPDIR; PASSWORD=new srun printenv PASSWORD'
+        run -o out --export=PASSWORD=sesame --wrap 'srun --export=COPY=$PASSWORD,PATH sh -c "echo \${#COPY}"'
+        cat out
+        for id in $("$PROGRAM" jobs --json | grep -oE '[0-9A-Z]{26}'); do
+            curl -s "$UNDERSTUDY_SERVER/api/v1/jobs/$id"{,/fields,/payload}
+        done | grep -o 'COPY=\|printenv\|sesame' | sort -u"#;
+    Site::start(1, false).await.check(script, "6 /later\nnew\n6\nCOPY=\nprintenv\n");
+}
+
+#[tokio::test]
 async fn a_retried_task_stays_in_its_array() {
     let script = r#"
         sbatch -QW --array=5-7 --wrap 'echo $SLURM_ARRAY_JOB_ID $SLURM_JOB_ID; echo $SLURM_JOB_ID | grep -q [135]'
@@ -122,12 +144,34 @@ async fn a_node_without_a_majority_lists_nothing() {
 #[tokio::test]
 async fn without_a_terminal_warnings_go_to_the_file_and_the_record() {
     let script = r#"
-        run -o out --exclude=a --nice --wrap 'echo done' 2>&1
+        run -o out --constraint=a --nice --wrap 'echo done' 2>&1
         sed 's/ is ignored.* \[/ [/' out
-        scontrol show job "$job" | grep -o 'AdminComment=warning: --exclude'
-        UNDERSTUDY_NO_WARN=ignored-option run -o out --exclude=a --wrap 'echo silenced'
+        scontrol show job "$job" | grep -o 'AdminComment=warning: --constraint'
+        UNDERSTUDY_NO_WARN=ignored-option run -o out --constraint=a --wrap 'echo silenced'
         cat out
-        srun --exclude=a echo step 2>&1"#;
-    let expected = "sbatch: warning: --exclude [ignored-option]\ndone\nAdminComment=warning: --exclude\nsilenced\nstep\n";
+        srun --constraint=a echo step 2>&1"#;
+    let expected = "sbatch: warning: --constraint [ignored-option]\ndone\nAdminComment=warning: --constraint\nsilenced\nstep\n";
+    Site::start(1, false).await.check(script, expected);
+}
+
+#[tokio::test]
+async fn what_would_go_unnoticed_is_refused_or_shown() {
+    let script = r#"
+        echo 'from mpi4py import MPI' >solver.py
+        printf '#!/bin/sh\necho copy\n' >python3 && chmod +x python3
+        run -o out -n2 --wrap 'srun ./python3 solver.py; SLURM_MPI_TYPE=pmix srun true; srun --mpi=none ./python3 solver.py'
+        cut -d, -f1 out
+        job=$(sbatch --parsable --chdir=/no/such/folder --wrap true)
+        lacks_folder() { squeue -h -j "$job" -o %r | grep NoNodeHasWorkDir; }
+        eventually lacks_folder
+        job=$(sbatch --parsable -o /dev/null --array=1-2 --wrap true)
+        "$PROGRAM" wait "%$job" 2>&1 | grep -o 'first of 2 tasks'
+        "$PROGRAM" submit sh true --after "%$job" --name limited --timeout 2h 2>&1 | grep -o 'first of 2 tasks'
+        squeue -h -t all -n limited -o %l"#;
+    let expected = "srun: error: solver.py imports mpi4py\nsrun: error: SLURM_MPI_TYPE is pmix\ncopy\ncopy\n\
+                    NoNodeHasWorkDir\nfirst of 2 tasks\nfirst of 2 tasks\n2:00:00\n";
+    if std::thread::available_parallelism().map_or(1, usize::from) < 2 {
+        return tests::needs::not_run("one core");
+    }
     Site::start(1, false).await.check(script, expected);
 }

@@ -15,13 +15,13 @@ use crate::backup::{fails, succeeds, typed};
 const SHORT_MINUTE: &str = "--file-minute-ms=200";
 
 /// Makes a file with content of its own in the cluster's folder, and returns its sum.
-async fn make(cluster: &Cluster, name: &str, mib: usize) -> String {
+pub(crate) async fn make(cluster: &Cluster, name: &str, mib: usize) -> String {
     let line = format!("head -c {mib}M /dev/urandom > {name} && sha256sum {name}");
     succeeds(cluster, &line).await[..64].to_string()
 }
 
 /// The nodes that have a whole copy.
-fn holders(cluster: &Cluster, sum: &str) -> Vec<usize> {
+pub(crate) fn holders(cluster: &Cluster, sum: &str) -> Vec<usize> {
     cluster.all().filter(|k| cluster.node(*k).data.join("files").join(sum).exists()).collect()
 }
 
@@ -49,7 +49,13 @@ async fn says(cluster: &Cluster, line: &str, texts: &[&str]) {
 }
 
 /// Begins an upload to node `k`, and sends so many bytes of it.
-fn begin_upload(cluster: &Cluster, k: usize, sum: &str, content: &[u8], bytes: usize) -> TcpStream {
+pub(crate) fn begin_upload(
+    cluster: &Cluster,
+    k: usize,
+    sum: &str,
+    content: &[u8],
+    bytes: usize,
+) -> TcpStream {
     let address = &cluster.node(k).address;
     let mut stream = TcpStream::connect(address).expect("a connection");
     let head = format!(
@@ -61,7 +67,7 @@ fn begin_upload(cluster: &Cluster, k: usize, sum: &str, content: &[u8], bytes: u
 }
 
 /// Waits until another node than `k` has so much of a file, and returns it.
-async fn follower(cluster: &Cluster, k: usize, sum: &str, bytes: usize) -> usize {
+pub(crate) async fn follower(cluster: &Cluster, k: usize, sum: &str, bytes: usize) -> usize {
     let has_part = |other: &usize| {
         let part = cluster.node(*other).data.join("files/parts").join(sum).metadata();
         *other != k && part.is_ok_and(|part| part.len() == bytes as u64)
@@ -370,4 +376,17 @@ async fn a_backup_has_every_file_that_a_job_names_and_a_folder_of_backups_has_ea
     let line =
         format!("understudy output --name twice --files out; cmp out/out {}/out", cluster.folder().display());
     succeeds(&restored, &line).await;
+}
+
+#[tokio::test]
+async fn jobs_go_to_the_nodes_that_have_their_large_input() {
+    let cluster = Cluster::start(Plan::of(5).flag("--replicas=3")).await;
+    let sum = make(&cluster, "scene", 16).await;
+    // Nodes name their files with their next measurement of the load, which a job of a second outlasts.
+    succeeds(&cluster, "understudy run --input scene -- sleep 1").await;
+    let before = holders(&cluster, &sum);
+    // With equal loads, the nodes would take turns.
+    succeeds(&cluster, "for n in 1 2 3 4; do understudy run --input scene -- test -s scene || exit; done")
+        .await;
+    assert_eq!(holders(&cluster, &sum), before);
 }

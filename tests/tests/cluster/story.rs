@@ -224,7 +224,15 @@ async fn one_command_starts_a_cluster_runs_a_job_and_ends_with_all_its_children(
         assert_eq!(job["result"]["output"], "42\n", "{job}");
     }
     let pid = Pid::from_raw(i32::try_from(up.0.id()).expect("a process number"));
+    let began = out.with_extension("began");
+    let script = format!("touch {0}; while [ -e {0} ]; do sleep 0.05; done", began.display());
+    let request = http.post(format!("{master}/api/v1/jobs")).json(&tests::client::job("sh", &script));
+    let (_, running) = tests::client::answer(request).await.expect("an answer");
+    tests::eventually("the job has begun", async || began.exists().then_some(())).await;
     kill(pid, Signal::SIGINT).expect("Ctrl-C");
+    let warning = format!("Stopping with 1 running job: {}", tests::client::id(&running));
+    tests::eventually("up warns", async || said().contains(&warning).then_some(())).await;
+    std::fs::remove_file(&began).expect("the job may end");
     until("up has ended", Duration::from_secs(60), async || up.0.try_wait().expect("a child")).await;
     let alive = http.get(format!("{master}/livez")).send().await;
     assert!(alive.is_err(), "no node is left behind");

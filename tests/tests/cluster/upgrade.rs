@@ -114,6 +114,7 @@ async fn a_cluster_gets_a_newer_program_node_by_node_and_loses_no_job() {
     assert!(cluster.node_mut(3).wait_end(FAREWELL).success());
     cluster.node_mut(3).program = program().to_path_buf();
     let ended = cluster.node(3).start_and_end();
-    let why = format!("a newer program is needed: the level is {} here", before + 1);
+    let version = protocol::level::version(protocol::LEVEL);
+    let why = format!("a newer program is needed: the cluster was updated to a version after {version}");
     assert!(ended.status.code() == Some(1) && ended.err.contains(&why), "{ended:?}");
 }

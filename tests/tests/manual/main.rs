@@ -5,7 +5,7 @@
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tests::manual::{Terminal, blocks};
 use tests::process::program;
@@ -107,6 +107,20 @@ fn up_takes_the_development_build_only_when_asked_and_says_so() {
     }
 }
 
+/// The pages to type, by their paths from `docs`: those that `UNDERSTUDY_PAGES` names, or all.
+fn pages(docs: &Path) -> Vec<String> {
+    if let Ok(chosen) = std::env::var("UNDERSTUDY_PAGES") {
+        return chosen.split_whitespace().map(String::from).collect();
+    }
+    // The other pages of the examples need containers, and have tests of their own.
+    let mut pages = vec!["../examples/lab/logs.md".to_string()];
+    for page in source::files(docs, &[".md"]) {
+        let name = page.strip_prefix(docs).expect("a page in docs");
+        pages.push(name.to_string_lossy().into_owned());
+    }
+    pages
+}
+
 #[test]
 fn the_commands_of_the_manual_work_beside_a_cluster() {
     let folder = tempfile::tempdir().expect("a folder");
@@ -120,13 +134,14 @@ fn the_commands_of_the_manual_work_beside_a_cluster() {
         .expect("a program");
     std::fs::set_permissions(programs.join("python3"), PermissionsExt::from_mode(0o755)).expect("its mode");
     let mut faults = Vec::new();
-    for page in source::files(&root().join("docs"), &[".md"]) {
-        let name = page.file_name().expect("a name").to_string_lossy().into_owned();
-        let text = std::fs::read_to_string(&page).expect("a page");
+    let docs = root().join("docs");
+    for name in pages(&docs) {
+        let text = std::fs::read_to_string(docs.join(&name));
+        let text = text.unwrap_or_else(|error| panic!("docs/{name}: {error}"));
         if !blocks(&text).iter().any(|block| block.is_run()) {
             continue;
         }
-        let desk = folder.path().join(name.trim_end_matches(".md"));
+        let desk = folder.path().join(name.trim_end_matches(".md").replace(['/', '.'], "-"));
         std::fs::create_dir(&desk).expect("a folder");
         let terminal = Terminal {
             environment: vec![
@@ -139,9 +154,12 @@ fn the_commands_of_the_manual_work_beside_a_cluster() {
             folder: desk,
             patience: PAGE_PATIENCE,
         };
-        match terminal.type_page(&text) {
-            Ok(typed) => println!("{name}: {typed} commands"),
-            Err(fault) => faults.push(format!("docs/{name}, {fault}")),
+        let began = Instant::now();
+        let typed = terminal.type_page(&text);
+        let seconds = began.elapsed().as_secs();
+        match typed {
+            Ok(typed) => println!("{name}: {typed} commands in {seconds} s"),
+            Err(fault) => faults.push(format!("docs/{name}, after {seconds} s, {fault}")),
         }
     }
     assert!(faults.is_empty(), "\n{}", faults.join("\n"));

@@ -7,6 +7,7 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
         &[
             "api-types",
             "calendar",
+            "chunk",
             "file-policy",
             "file-store",
             "http-service",
@@ -20,11 +21,12 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
             "text",
         ],
     ),
-    ("api-types", &["protocol", "text"]),
+    ("api-types", &["chunk", "protocol", "text"]),
     ("bench", &["protocol", "system", "text"]),
     ("bridge", &["api-types", "http-service", "protocol", "system", "text"]),
     ("broker", &["protocol", "system"]),
     ("calendar", &["protocol", "text"]),
+    ("chunk", &["protocol"]),
     ("http-callbacks", &["protocol"]),
     // No package of the server: a change there would compile the whole client again.
     (
@@ -33,7 +35,7 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("client-web", &["api-types", "http-service", "logdb", "protocol", "text"]),
     ("consensus", &[]),
-    ("executor", &["file-store", "protocol", "system", "text", "worker"]),
+    ("executor", &["chunk", "file-store", "protocol", "system", "text", "worker"]),
     ("file-store", &["file-policy", "protocol", "system", "text"]),
     ("file-policy", &["protocol"]),
     ("http-service", &["api-types", "http-callbacks", "protocol", "system", "text"]),

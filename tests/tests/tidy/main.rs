@@ -1,6 +1,5 @@
 //! Checks of the source files: rules for code and documents, and reference pages that list exactly what the code has.
 
 mod arrows;
-mod http;
-mod metrics;
+mod reference;
 mod rules;

@@ -14,7 +14,7 @@ use crate::arrows::ARROWS;
 const NO_STD_PACKAGES: &[&str] = &["file-policy", "master", "protocol", "text", "worker"];
 
 /// Packages with the same restriction whose libraries need the standard library.
-const PURE_PACKAGES: &[&str] = &["node-core", "consensus", "simulator", "slurm"];
+const PURE_PACKAGES: &[&str] = &["chunk", "node-core", "consensus", "simulator", "slurm"];
 
 /// Names that pure packages must not use: access to the outside, and anything that differs between two runs with the same input.
 const WORLDLY: &[&str] = &[
@@ -344,7 +344,7 @@ fn every_promise_in_the_documents_names_a_test_that_exists() {
     let there = tests_there_are();
     assert!(there.contains("no_test_is_switched_off"), "the search for tests finds this file's");
     let mut faults = Vec::new();
-    for page in ["tests/behaviours.md", "docs/verification.md"] {
+    for page in ["tests/behaviours.md", "docs/development/verification.md"] {
         let text = read(&root().join(page));
         let rows = rows_with_tests(&text);
         assert!(!rows.is_empty(), "{page} has no table whose last column is headed Test");
@@ -393,7 +393,7 @@ fn every_path_in_the_documents_exists() {
 
 #[test]
 fn every_invariant_has_its_one_name_in_the_code_and_in_the_documents() {
-    let verification = read(&root().join("docs/verification.md"));
+    let verification = read(&root().join("docs/development/verification.md"));
     let code: String = ["node-core", "master", "simulator", "node", "consensus"]
         .iter()
         .flat_map(|package| source::files(&folder(package), &[".rs"]))

@@ -3,6 +3,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
 
+use protocol::placement_hints::PlacementHints;
 use protocol::{AttemptRef, FileLack, FileSum, LACKS_FOLDER_HEADER, LACKS_HEADER, LossCause, Offer};
 
 use super::Worker;
@@ -43,6 +44,11 @@ impl Worker {
     pub fn set_images(&mut self, images: BTreeSet<String>) {
         self.offer.set_protection(self.offer.isolates(), images);
         self.report();
+    }
+
+    /// Updates what the next reports say of the node's lifetime and its large files.
+    pub fn set_hints(&mut self, hints: PlacementHints) {
+        self.hints = hints;
     }
 
     /// Updates the missing resources.

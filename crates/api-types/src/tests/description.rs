@@ -81,7 +81,9 @@ impl Description {
             },
             "security": [{}, {"token": []}],
             "paths": description.paths,
+            "x-problems": problems(),
             "components": {
+                "headers": headers(),
                 "schemas": description.generator.take_definitions(true),
                 "responses": description.errors,
                 "securitySchemes": {"token": {"type": "http", "scheme": "bearer", "description": "Needed if the nodes have `--token-file`"}},
@@ -125,6 +127,15 @@ impl Description {
         self
     }
 
+    /// Adds the lines of the row's comment.
+    pub(crate) fn explained(&mut self, lines: &[&str]) -> &mut Self {
+        if !lines.is_empty() {
+            let lines: Vec<&str> = lines.iter().map(|line| line.trim()).collect();
+            self.current()["description"] = json!(lines.join("\n"));
+        }
+        self
+    }
+
     pub(crate) fn takes<T: Content + 'static>(&mut self) -> &mut Self {
         let optional =
             [std::any::TypeId::of::<crate::RetryChanges>(), std::any::TypeId::of::<crate::TransferFields>()];
@@ -157,6 +168,42 @@ impl Description {
             self.current()["responses"][status.to_string()] = response;
         }
     }
+}
+
+/// Each kind of error with its cause. OpenAPI has no place for that, because many kinds share a status.
+fn problems() -> Vec<Value> {
+    let mut problems = Vec::new();
+    for kind in ProblemKind::ALL {
+        let (word, status, _) = kind.parts();
+        let (cause, repeat) = kind.advice();
+        problems.push(json!({"type": word, "status": status, "cause": cause, "repeat": repeat}));
+    }
+    problems
+}
+
+/// The headers that answers can have.
+fn headers() -> Value {
+    let mut headers = json!({});
+    for (name, meaning) in [
+        (
+            "Idempotent-Replayed",
+            "`true` if the request repeats an earlier one with the same `Idempotency-Key`",
+        ),
+        ("Location", "The path of the job that was made"),
+        ("Retry-After", "Seconds to wait before a refused request is repeated"),
+        ("Upload-Offset", "How many bytes of an unfinished upload have arrived"),
+        ("X-Understudy-Age", "Age in seconds of a read that no majority has confirmed"),
+        ("X-Understudy-History", "`incomplete` on a list while the node is still fetching older jobs"),
+        ("X-Understudy-Index", "The last log entry that the answering node has applied"),
+        ("X-Understudy-Leader", "The leader that the answering node knows"),
+        ("X-Understudy-Node", "The node that answers"),
+        ("X-Understudy-Term", "The term that the answering node knows"),
+        ("X-Understudy-Truncated-From", "Full length in bytes of an output whose middle is missing"),
+        ("X-Understudy-Unreachable", "`1` if the output is empty because the job's node does not answer"),
+    ] {
+        headers[name] = json!({"description": meaning, "schema": {"type": "string"}});
+    }
+    headers
 }
 
 /// Returns true for the errors that any request with such a method and path can get.

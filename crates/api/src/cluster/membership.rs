@@ -101,7 +101,10 @@ fn check_key(context: &ApiContext, headers: &HeaderMap, bytes: &[u8]) -> Result<
         (None, None) => return Ok(()),
         (Some(key), Some(proof)) if key.verify(bytes, proof) => return Ok(()),
         (Some(_), Some(_)) => "its cluster key is another one",
-        (Some(_), None) => "it has no cluster key, and this cluster has one",
+        (Some(_), None) => {
+            "it has no cluster key, and this cluster has one; give it with --cluster-key-file \
+             (`up` keeps it in cluster.key)"
+        }
         (None, Some(_)) => "it has a cluster key, and this cluster has none",
     };
     let name = serde_json::from_slice::<MemberInfo>(bytes).map(|member| member.name).unwrap_or_default();
@@ -139,7 +142,7 @@ async fn check_ephemeral_level(context: &ApiContext) -> Result<(), Problem> {
     } else if view.has_quorum() && view.member(view.node).is_some() {
         Err(Problem::new(ProblemKind::Invalid, EPHEMERAL_TOO_EARLY))
     } else {
-        Err(Problem::new(ProblemKind::Starting, "this node does not know the level of its cluster yet")
+        Err(Problem::new(ProblemKind::Starting, "this node does not know yet whether all nodes are updated")
             .not_accepted())
     }
 }

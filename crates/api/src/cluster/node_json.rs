@@ -4,7 +4,10 @@ use api_types::Node;
 
 use node::NodeView;
 use node::json::amounts;
-use protocol::{CERTIFICATE_HEADER, CHAOS_HEADER, LACKS_HEADER, Load, Member, NodeLoad, RESERVED_FOR_HEADER};
+use protocol::{
+    CERTIFICATE_HEADER, CHAOS_HEADER, LACKS_HEADER, Load, Member, NodeId, NodeLoad, RESERVED_FOR_HEADER,
+    shared_settings,
+};
 use text::text_of_time;
 
 use crate::cluster::contacts::{self, MemberState};
@@ -24,6 +27,8 @@ pub(crate) fn node(context: &ApiContext, member: &Member, view: &NodeView) -> No
         number: Some(member.number),
         starts: Some(member.boot.0),
         url: context.state.client.url_of(&member.http),
+        host: offer.host().cloned(),
+        machine: offer.machine().cloned(),
         role: role(alive && view.leader == Some(member.id)),
         voter: view.voters.contains(&member.id),
         replica: Some(view.replicas.as_ref().is_none_or(|replicas| replicas.contains(&member.id))),
@@ -59,7 +64,11 @@ pub(crate) fn node(context: &ApiContext, member: &Member, view: &NodeView) -> No
                 ![LACKS_HEADER, CHAOS_HEADER, CERTIFICATE_HEADER, RESERVED_FOR_HEADER]
                     .contains(&name.as_str())
                     && !protocol::protection::HEADERS.contains(&name.as_str())
+                    && !protocol::node_names::HEADERS.contains(&name.as_str())
+                    && !protocol::placement_hints::HEADERS.contains(&name.as_str())
+                    && !shared_settings::HEADERS.contains(&name.as_str())
                     && name != protocol::quota::HEADER
+                    && name != node::settings::LOG_STORE_HEADER
             })
             // The folders are those that jobs have asked for.
             .filter(|(name, _)| {
@@ -71,7 +80,32 @@ pub(crate) fn node(context: &ApiContext, member: &Member, view: &NodeView) -> No
         recent_cpu_percent: None,
         recent_memory_percent: None,
         unconfirmed: alive && view.has_quorum() && !contacts::has_answered(view, member.id),
+        drained: Some(is_drained(view, member.id)),
+        other_settings: other_settings(view, member.id),
     }
+}
+
+/// Returns true if a user drains the node, and neither the ledger nor the leader knows of a job there. The leader also counts programs
+/// that are still being stopped.
+fn is_drained(view: &NodeView, id: NodeId) -> bool {
+    if !view.ledger.is_draining(id) || view.ledger.attempts_on(id).next().is_some() {
+        return false;
+    }
+    let Some(entry) = view.roster.iter().find(|entry| entry.id == id) else { return false };
+    if !entry.alive {
+        return view.has_quorum() && view.roster_is_new;
+    }
+    // A roster from before the drain may lack the last job.
+    contacts::has_answered(view, id) && entry.offer.draining && entry.running == 0
+}
+
+/// The settings that would change if the node became the leader.
+fn other_settings(view: &NodeView, id: NodeId) -> Option<Vec<String>> {
+    // Without a level, the offer is that of an earlier run.
+    let reported = |id: NodeId| view.roster.iter().find(|entry| entry.id == id && entry.level.is_some());
+    let mut keys = reported(id)?.offer.settings_unlike(&reported(view.leader?)?.offer)?;
+    keys.retain(|key| *key != shared_settings::EXPECT_KEY || !view.ledger.is_open());
+    Some(keys.into_iter().map(String::from).collect())
 }
 
 pub(crate) fn cpu_percent(load: Load) -> u32 {

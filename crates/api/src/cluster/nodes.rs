@@ -14,6 +14,7 @@ use crate::context::ApiContext;
 use crate::http::call::Call;
 use crate::http::response::{Reply, with_age};
 use crate::http::{peers, response};
+use crate::people::unusable_secrets;
 
 pub(crate) fn leaders(view: &NodeView) -> Vec<Leader> {
     let shown = |LeaderTerm { name, term, since_ms, silent_ms, .. }: &LeaderTerm| Leader {
@@ -29,6 +30,7 @@ pub(crate) async fn status(context: ApiContext, call: Call) -> Reply {
     let view = context.view().await?;
     let outdated = protocol::outdated_nodes(view.roster.iter(), view.ledger.level());
     let stuck = skipped::all(&view.ledger, |schedule| context.sees_schedule(schedule));
+    let unusable = unusable_secrets::find(&context, &view.ledger, call.caller().scope()).await;
     let response = response::json(&Status {
         cluster: view.cluster.to_string(),
         node: call.asked_node().unwrap_or(&context.node.settings.name).to_owned(),
@@ -55,7 +57,7 @@ pub(crate) async fn status(context: ApiContext, call: Call) -> Reply {
         jobs: counts(&view),
         leaderless_ms: leaderless_ms(&view),
         other_limits: with_other_limits(&view),
-        warnings: skipped::for_status(stuck),
+        warnings: skipped::for_status(stuck).into_iter().chain(unusable.warning).collect(),
     });
     Ok(with_age(response, Some(view.leaderless_ms).filter(|age_ms| *age_ms > 0)))
 }

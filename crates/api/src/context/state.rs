@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use api_types::{Failures, Usage};
+use protocol::secret::SecretName;
 use protocol::{NodeId, Revision};
 use storage::JobFilter;
 use tokio::sync::OnceCell;
@@ -86,4 +87,13 @@ pub(crate) struct SeriesSums {
     pub(crate) rev: Option<Revision>,
     /// Until then changes are ignored, because counting took long.
     pub(crate) reused_until: Option<Instant>,
+}
+
+/// The secrets that this node could not decrypt when it last tried.
+#[derive(Clone, Default)]
+pub(crate) struct UnusableSecrets {
+    /// A hash of the key and the secrets of that time.
+    pub(crate) checked: Option<u64>,
+    pub(crate) names: Vec<SecretName>,
+    pub(crate) why: String,
 }

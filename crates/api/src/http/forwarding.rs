@@ -44,7 +44,7 @@ pub(crate) fn need_of(context: &ApiContext, operation: Operation, headers: &Head
             Need::Nothing
         }
         PostFile | PutFile | UploadFile | GetStoredFile | GetFileRoom => Need::Nothing,
-        SearchLogs if context.state.log_store.is_some() => Need::Nothing,
+        SearchLogs if context.state.log_store.is_some() || context.node.settings.keeps_logs => Need::Nothing,
         StopNode | ResumeNode | RestartNode | GetDigest | GetDisk | ShrinkDisk | GetView
             if nodes::is_self(context, name) =>
         {

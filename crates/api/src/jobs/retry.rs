@@ -125,6 +125,14 @@ impl RetryOptions {
     }
 
     fn with(&self, changes: &JobChanges, job: &Job) -> Result<JobSpec, Problem> {
+        let mut spec = self.copy_with(changes, job)?;
+        chunk::keep_unfinished(job, &mut spec).map_err(|error| {
+            Problem::invalid(&error.field, &error.detail).about(Some(job.id)).not_accepted()
+        })?;
+        Ok(spec)
+    }
+
+    fn copy_with(&self, changes: &JobChanges, job: &Job) -> Result<JobSpec, Problem> {
         let mut spec = retry_spec(job, &self.client);
         spec.extensions.original_number = spec.extensions.original_number.or(self.numbering.of(job));
         if changes.is_empty() {

@@ -8,6 +8,7 @@ use protocol::Request;
 use protocol::limits::{JSON_BODY_BYTES, SUBMITTER_BYTES};
 use protocol::secret::{LEAST_VALUE_BYTES, SecretChange, SecretName, VALUE_BYTES, check_name};
 
+use super::unusable_secrets;
 use crate::context::ApiContext;
 use crate::http::body;
 use crate::http::call::Call;
@@ -21,10 +22,14 @@ pub(crate) async fn list(context: ApiContext, call: Call) -> Reply {
     }
     let owner = call.get("submitter").or(call.caller().only_submitter());
     let ledger = context.newest_view(CONFIRM_PATIENCE).await?.ledger;
-    let listed = ledger.secrets().filter(|(name, _)| owner.is_none_or(|owner| owner == name.owner));
-    Ok(response::json(&api_types::Secrets {
-        items: listed.map(|(name, secret)| shown(name, secret.set_ms)).collect(),
-    }))
+    let unusable = unusable_secrets::find(&context, &ledger, owner).await;
+    let mut items = Vec::new();
+    for (name, secret) in ledger.secrets().filter(|(name, _)| owner.is_none_or(|owner| owner == name.owner)) {
+        let mut item = shown(name, secret.set_ms);
+        item.unusable = unusable.names.binary_search(name).is_ok();
+        items.push(item);
+    }
+    Ok(response::json(&api_types::Secrets { items, warnings: Vec::from_iter(unusable.warning) }))
 }
 
 /// `PUT /secrets/{name}`.
@@ -87,5 +92,6 @@ fn shown(name: &SecretName, set_ms: u64) -> api_types::Secret {
         name: name.name.clone(),
         submitter: name.owner.clone(),
         set_at: text::text_of_time(set_ms),
+        unusable: false,
     }
 }

@@ -1,6 +1,7 @@
 //! Warns of a schedule whose job no node could run. Nodes report a missing folder only after a job has needed it, which for a schedule
 //! may be at night, so they are asked.
 
+use std::path::Path;
 use std::time::Duration;
 
 use axum::extract::{RawQuery, State};
@@ -18,7 +19,7 @@ use crate::context::ApiContext;
 use crate::http::response;
 use crate::limits::SMALL_BODY_BYTES;
 
-/// Path at which a node says whether it has the `folder` and the `program` of the query.
+/// Path at which a node says whether it has the `folder`, the `program` and the `token_file` of the query.
 pub(crate) const PATH: &str = "/internal/v1/runnable";
 /// Below this level some nodes lack that path, and refuse a schedule that is sent back with its warning.
 const LEVEL: u16 = 3;
@@ -36,6 +37,8 @@ enum Found {
     NotShared,
     NoFolder,
     NoProgram,
+    /// Only in answers to a question with a `token_file`, so nodes before 0.5.0 never get it.
+    HiddenToken,
     All,
 }
 
@@ -47,6 +50,8 @@ struct Needs {
     folder: Option<String>,
     /// An absolute path, or a name in the node's `PATH`.
     program: Option<String>,
+    /// For a job that calls the cluster, such as a backup.
+    token_file: Option<String>,
 }
 
 /// Why no present node could run this job. `None` if one could, or does not answer.
@@ -62,16 +67,24 @@ pub(super) async fn warning(context: &ApiContext, view: &NodeView, spec: &JobSpe
         submitter: spec.submitter.clone(),
         folder: spec.extensions.workdir.clone(),
         program: program_of(spec),
+        token_file: token_file_of(spec),
     };
-    if nodes.is_empty() || (needs.folder.is_none() && needs.program.is_none()) {
+    if nodes.is_empty() || (needs.folder.is_none() && needs.program.is_none() && needs.token_file.is_none()) {
         return None;
     }
     let missing = match timeout(ANSWER_TIMEOUT, best_of(context, view, &nodes, &needs)).await.ok()?? {
         Found::NotShared => {
-            format!("the folder {} among the paths that isolation shares with it", needs.folder?)
+            let folder = needs.folder?;
+            let cause = context.node.settings.isolation.lack_of_name(&needs.submitter, folder.as_ref());
+            let cause = cause.map(|cause| format!("; {cause}")).unwrap_or_default();
+            format!("the folder {folder} among the paths that isolation shares with it{cause}")
         }
         Found::NoFolder => format!("the folder {}", needs.folder?),
         Found::NoProgram => format!("an executable file {}", needs.program?),
+        Found::HiddenToken => format!(
+            "the token file {} in its sandbox; store the token with `understudy secret set`, and pipe it to --token-file /dev/stdin",
+            needs.token_file?
+        ),
         Found::All => return None,
     };
     Some(match nodes.len() {
@@ -99,6 +112,21 @@ fn program_of(spec: &JobSpec) -> Option<String> {
     }
 }
 
+/// The absolute path of the token that the job names for `understudy`.
+fn token_file_of(spec: &JobSpec) -> Option<String> {
+    let mut file = spec.env.get("UNDERSTUDY_TOKEN_FILE").map(String::as_str);
+    if spec.args.first().is_some_and(|program| Path::new(program).ends_with("understudy")) {
+        for (before, word) in spec.args.iter().zip(&spec.args[1..]) {
+            if before == "--token-file" {
+                file = Some(word.as_str());
+            } else if let Some(attached) = word.strip_prefix("--token-file=") {
+                file = Some(attached);
+            }
+        }
+    }
+    file.filter(|file| file.starts_with('/')).map(String::from)
+}
+
 /// The best answer of these nodes. `None` if one gives none.
 async fn best_of(context: &ApiContext, view: &NodeView, nodes: &[NodeId], needs: &Needs) -> Option<Found> {
     let mut best =
@@ -120,6 +148,7 @@ async fn ask(context: &ApiContext, http: &str, needs: &Needs) -> Option<Found> {
         Some(("submitter", &needs.submitter)),
         needs.folder.as_ref().map(|folder| ("folder", folder)),
         needs.program.as_ref().map(|program| ("program", program)),
+        needs.token_file.as_ref().map(|file| ("token_file", file)),
     ];
     let query =
         form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs.into_iter().flatten()).finish();
@@ -137,11 +166,13 @@ pub(crate) async fn get(State(context): State<ApiContext>, RawQuery(query): RawQ
         submitter: value("submitter").unwrap_or_default(),
         folder: value("folder"),
         program: value("program"),
+        token_file: value("token_file"),
     };
     response::json(&timeout(ANSWER_TIMEOUT, look_up(&context, needs)).await.ok().flatten())
 }
 
-async fn look_up(context: &ApiContext, Needs { submitter, folder, program }: Needs) -> Option<Found> {
+async fn look_up(context: &ApiContext, needs: Needs) -> Option<Found> {
+    let Needs { submitter, folder, program, token_file } = needs;
     let isolation = context.node.settings.isolation.clone();
     let permit = LOOKUPS.acquire().await.ok()?;
     let found = tokio::task::spawn_blocking(move || {
@@ -153,6 +184,9 @@ async fn look_up(context: &ApiContext, Needs { submitter, folder, program }: Nee
                 Found::NoProgram
             }
             (_, Some(program)) if !node::has_program(&program) => Found::NoProgram,
+            _ if token_file.is_some_and(|file| isolation.hides(&submitter, file.as_ref())) => {
+                Found::HiddenToken
+            }
             _ => Found::All,
         }
     });

@@ -101,6 +101,9 @@ pub(super) async fn listed(context: &ApiContext, view: &NodeView, schedule: &Sch
         description: cron.and_then(|cron| cron.words()),
         submitter: spec.job.submitter.clone(),
         submitter_lacks_token: lacks_token(context, view, &spec.job.submitter),
+        // Older nodes refuse a schedule that is sent back with the mark.
+        submitter_is_isolated: view.ledger.level() >= protocol::people::OWN_LEVEL
+            && context.node.settings.security.has_role_own(&spec.job.submitter),
         warning: None,
         warnings: Vec::new(),
     }

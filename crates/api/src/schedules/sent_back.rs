@@ -9,7 +9,7 @@ use protocol::{ScheduleOrder, ScheduleSpec, Webhook};
 use serde_json::{Map, Value};
 
 /// Fields that only the cluster sets.
-const IGNORED: [&str; 9] = [
+const IGNORED: [&str; 10] = [
     "next",
     "last_job",
     "missed",
@@ -17,6 +17,7 @@ const IGNORED: [&str; 9] = [
     "description",
     "submitter",
     "submitter_lacks_token",
+    "submitter_is_isolated",
     "warning",
     "warnings",
 ];
@@ -45,6 +46,18 @@ pub(super) fn take_state(
         // Also a pause that has ended since it was read.
         _ => Some(ScheduleOrder::Resume { name }),
     })
+}
+
+/// Keeps the owner's name before a limit key that has it in the stored schedule. An admin's request would not get it.
+pub(super) fn complete_limit_keys(schedule: &mut ScheduleSpec, stored: &ScheduleSpec) {
+    let stored_limits = || stored.jobs().iter().filter_map(|job| job.extensions.limits.as_ref());
+    for job in schedule.jobs_mut().iter_mut().map(Arc::make_mut) {
+        let Some(limits) = &mut job.extensions.limits else { continue };
+        let key = format!("{}:{}", job.submitter, limits.key);
+        if stored_limits().any(|old| old.key == key) && stored_limits().all(|old| old.key != limits.key) {
+            limits.key = key;
+        }
+    }
 }
 
 /// Completes the addresses of the job, or those of the pipeline and of each step.

@@ -1,12 +1,13 @@
 //! `POST /pipelines`: starts a run of a pipeline. Schedules check theirs here too.
 
+use api_types::AcceptedBatch;
 use axum::body::Body;
-use http_service::Problem;
+use http_service::{Problem, ProblemKind};
 use node_services::admission;
 use node_services::problem;
 use protocol::pipeline::RUN_IDS;
-use protocol::submit::{fingerprint, parse_pipeline, remove_client_fields};
-use protocol::{Answer, JobId, Pipeline, Request, inputs, limits};
+use protocol::submit::{FieldError, fingerprint, parse_pipeline, remove_client_fields};
+use protocol::{Answer, JobId, Pipeline, Request, WarningCode, inputs, limits};
 use serde_json::Value;
 use system::clock::wall_ms;
 
@@ -19,7 +20,11 @@ use crate::limits::APPLY_PATIENCE;
 
 pub(crate) async fn run(context: ApiContext, call: Call, body: Body) -> Reply {
     let key = call.key().map_err(Problem::not_accepted)?;
-    let (pipeline, fingerprint) = read(&context, &call, body).await.map_err(Problem::not_accepted)?;
+    let (mut pipeline, fingerprint) = read(&context, &call, body).await.map_err(Problem::not_accepted)?;
+    if call.flag("dry_run").map_err(Problem::not_accepted)? {
+        context.confine(&mut pipeline.steps);
+        return dry_run(&context, &pipeline).await.map_err(Problem::not_accepted);
+    }
     let mut round = pipeline.run(context.generate_ids(RUN_IDS)?);
     (round.jobs.key, round.jobs.fingerprint) = (key, fingerprint);
     let id = round.batch;
@@ -34,6 +39,24 @@ pub(crate) async fn run(context: ApiContext, call: Call, body: Body) -> Reply {
         }
         _ => Err(problem::outcome_unknown(Some(id))),
     }
+}
+
+/// Answers as if the pipeline had been accepted, but without ids. A refusal names the step.
+async fn dry_run(context: &ApiContext, pipeline: &Pipeline) -> Reply {
+    let (view, mut errors) = (context.view().await?, Vec::new());
+    for (position, step) in pipeline.steps.iter().enumerate() {
+        let place = format!("steps[{position}]");
+        errors.extend(view.ledger.quotas().excess(step).map(|why| FieldError::new(place.clone(), why)));
+        for (name, _) in step.extensions.newer_fields().filter(|(_, level)| *level > view.ledger.level()) {
+            errors.push(FieldError::new(format!("{place}.{name}"), "works only after all nodes are updated"));
+        }
+    }
+    if !errors.is_empty() {
+        return Err(Problem::fields(ProblemKind::Invalid, errors));
+    }
+    let warning = admission::feasibility::of_batch(context, &pipeline.steps).await;
+    let warnings = warning.iter().map(|text| WarningCode::Unsatisfiable.with(text).into()).collect();
+    Ok(response::json(&AcceptedBatch { warning, warnings, ..AcceptedBatch::default() }))
 }
 
 /// The pipeline of a request, and its fingerprint.

@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use bytes::Bytes;
-use protocol::{FailureReason, JobId, Outcome, Refusal};
+use protocol::{Command, FailureReason, JobId, Outcome, Refusal};
 
 use super::{JSON, call, get, submit};
 use crate::tests::fake_node::start;
@@ -91,6 +91,23 @@ async fn a_failed_job_says_why_and_keeps_standard_error() {
         (&3.into(), &"exit".into())
     );
     assert!(job["not_before"].is_string(), "it is tried again: {job}");
+}
+
+#[tokio::test]
+async fn only_a_result_says_whether_there_is_standard_error() {
+    let (app, node) = start();
+    let has_stderr =
+        async |id| get(&app, &format!("/api/v1/jobs/{id}")).await.json()["result"]["has_stderr"].as_bool();
+    for (number, stderr) in [(1, ""), (2, "\n")] {
+        let id = node.accept(number, "echo", b"");
+        node.assign(id);
+        node.finish(id, Outcome { stderr: stderr.into(), ..Outcome::success(Bytes::new()) });
+        assert_eq!(has_stderr(id).await, Some(!stderr.is_empty()));
+    }
+    let id = node.accept(3, "echo", b"");
+    node.assign(id);
+    node.apply(vec![Command::Cancel { job: id }]);
+    assert_eq!(has_stderr(id).await, None);
 }
 
 #[tokio::test]

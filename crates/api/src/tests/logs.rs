@@ -70,3 +70,18 @@ async fn all_lines_are_the_stores_to_tell_and_its_absence_is_named() {
     let none = get(&app, "/api/v1/logs").await;
     assert_eq!((none.status, none.problem().1.as_str()), (StatusCode::NOT_FOUND, "not-found"));
 }
+
+#[tokio::test]
+async fn without_a_store_facts_and_own_lines_are_searched_and_a_silent_member_is_named() {
+    let (app, node) = start();
+    node.accept(1, "echo", b"x");
+    node.log.record(Level::Info, "started", Some(JOB), "Said here");
+    node.log.record(Level::Info, "audit", None, "About no job");
+    let found = get(&app, &format!("/api/v1/logs/recent?q={JOB}")).await.json();
+    let items = found["items"].as_array().unwrap();
+    assert!(items.iter().all(|line| line["job"] == JOB.to_string()), "{found}");
+    assert!(items.iter().any(|line| line["source"] == "cluster"), "{found}");
+    assert!(items.iter().any(|line| line["message"] == "Said here"), "{found}");
+    assert_eq!(found["unanswered"], serde_json::json!(["n2"]));
+    assert_eq!(get(&app, "/api/v1/logs/recent?q=or").await.problem(), (400, "malformed".into()));
+}

@@ -47,6 +47,17 @@ async fn a_schedule_is_made_changed_and_removed() {
 }
 
 #[tokio::test]
+async fn a_dry_run_checks_a_schedule_and_stores_nothing() {
+    let (app, node) = start();
+    let (route, mut schedule) = ("PUT /api/v1/schedules/backup?dry_run=1", backup());
+    let checked = call(&app, route, &[JSON], schedule.to_string()).await;
+    assert_eq!((checked.status, &checked.json()["cron"]), (StatusCode::OK, &schedule["cron"]));
+    assert!(node.view().ledger.schedule("backup").is_none());
+    schedule["cron"] = json!("61 * * * *");
+    assert_eq!(call(&app, route, &[JSON], schedule.to_string()).await.problem(), (422, "invalid".into()));
+}
+
+#[tokio::test]
 async fn a_slot_is_shown_with_its_job() {
     let (app, node) = start();
     let every_second = json!({"name": "often", "cron": "* * * * * *", "job": {"class": "echo"}});

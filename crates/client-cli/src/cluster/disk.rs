@@ -1,6 +1,5 @@
 //! `disk`: shows what takes room on each node, and deletes finished jobs by their age.
 
-use std::io::{IsTerminal as _, Write as _};
 use std::time::Duration;
 
 use api_types::{Answer, DiskCleaning, Disks, FileOwner, NodeDisk, ProblemKind};
@@ -13,6 +12,7 @@ use crate::exit::{Exit, Failure, Outcome};
 use crate::jobs::since::parse_since;
 use crate::notes;
 use crate::output::{self, row, safe, size};
+use crate::terminal::question;
 
 /// Pause between two questions whether the nodes have given the room back.
 const POLL_PAUSE: Duration = Duration::from_millis(300);
@@ -117,7 +117,7 @@ fn show(disks: &Disks) -> Result<(), Failure> {
     show_files(disks)?;
     if disks.finished_jobs > 0 {
         remarks.push(format!(
-            "the history has {} with their output; to delete older ones: understudy disk clean --before 7d",
+            "the history has {}; to delete older ones: understudy disk clean --before 7d",
             counted(disks.finished_jobs, "finished job")
         ));
     }
@@ -247,11 +247,10 @@ fn kept(cleaning: &DiskCleaning) -> String {
 
 /// Asks on a terminal. Elsewhere only `--yes` agrees.
 async fn is_agreed(client: &Client, plan: &str) -> Result<bool, Failure> {
-    if client.json || !std::io::stdin().is_terminal() || !std::io::stderr().is_terminal() {
+    if client.json || !question::can_ask() {
         return Err(Failure::usage(format!("{plan}\npass --yes to continue")));
     }
-    let _ = write!(std::io::stderr(), "{plan}\nDelete them? [y/N] ");
-    Ok(crate::jobs::other_users::answers_yes().await)
+    Ok(question::agrees(&format!("{plan}\nDelete them?")).await)
 }
 
 /// Returns the disks when no node gives room back any more. Of a node that has not begun, it keeps the reason.

@@ -1,4 +1,4 @@
-//! `logs`: searches the lines of all processes in the log store, or shows a node's own `/logging`, which answers even while the
+//! `logs`: searches the lines of all processes, or shows a node's own `/logging`, which answers even while the
 //! node is stopped and the store is away.
 
 mod search;
@@ -7,7 +7,7 @@ mod short_ids;
 use api_types::Status;
 use clap::Args;
 use futures_util::StreamExt as _;
-use http_service::ApiRequest;
+use http_service::{ApiError, ApiRequest};
 
 use crate::client::Client;
 use crate::exit::{Exit, Failure, Outcome};
@@ -17,7 +17,7 @@ use crate::{client, output};
 /// Which lines are printed.
 #[derive(Clone, Debug, Args)]
 pub struct LogsFlags {
-    /// Search in the lines of all processes, such as '"connection refused" level:warn -retry'
+    /// Search in the lines of all processes, such as %42 for a job, or '"connection refused" level:warn -retry'
     #[arg(value_name = "TEXT")]
     query: Option<String>,
     /// Print new lines as they are written
@@ -70,7 +70,16 @@ pub(crate) async fn run(client: &Client, flags: &LogsFlags) -> Outcome {
         None => None,
     };
     let api = node_api.as_ref().unwrap_or(&client.api);
-    let response = api.send(ApiRequest::get(&path).without_timeout()).await?;
+    let response = match (api.send(ApiRequest::get(&path).without_timeout()).await, &flags.node) {
+        (Ok(response), _) => response,
+        (Err(ApiError::NoAnswer { .. }), Some(name)) => {
+            let search = format!("understudy logs --node {} --since 1h", output::quoted(name));
+            return Err(Failure::error(format!(
+                "{name} does not answer; a log store may have its lines: {search}"
+            )));
+        }
+        (Err(error), _) => return Err(error.into()),
+    };
     let mut chunks = response.bytes_stream();
     let mut lines = Lines { rest: Vec::new(), query: flags.query.as_deref() };
     while let Some(chunk) = chunks.next().await {

@@ -1,6 +1,6 @@
-//! Subcommands for nodes: `nodes`, `stop`, `resume`, `drain`, `undrain`, `forget`, `transfer`, `health`.
+//! Subcommands for nodes: `nodes`, `stop`, `resume`, `undrain`, `forget`, `transfer`, `health`.
 
-use api_types::{NewLeader, Node, NodeChange, Nodes, TransferFields};
+use api_types::{Answer, NewLeader, Node, NodeChange, Nodes, TransferFields};
 use clap::Args;
 use http_service::{ApiError, ApiRequest, FAILED_CHECK};
 
@@ -31,14 +31,16 @@ pub(crate) fn print(nodes: &[Node]) -> Result<(), Failure> {
         let voter = if node.voter { "yes" } else { "no" };
         let memory = format!("{}/{} MiB", node.memory_used_bytes >> 20, node.memory_total_bytes >> 20);
         let running = format!("{}/{}", node.running, node.slots);
+        // The leader has no figures of such a node.
+        let known = |text: String| cell((!node.unconfirmed).then_some(text));
         rows.push(row![
             node.name,
             if node.ephemeral { "ephemeral" } else { &node.role },
             voter,
             state(node),
-            node.cpu_percent,
-            memory,
-            running,
+            known(node.cpu_percent.to_string()),
+            known(memory),
+            known(running),
             node.url,
             cell(node.number)
         ]);
@@ -58,6 +60,8 @@ pub(crate) fn state(node: &Node) -> String {
         Node { stopped: true, .. } => "stopped".into(),
         Node { alive: false, silent_since: Some(since), .. } => format!("silent since {since}"),
         Node { alive: false, .. } => "silent".into(),
+        Node { unconfirmed: true, .. } => "unconfirmed".into(),
+        Node { drained: Some(true), .. } => "draining (no jobs left)".into(),
         Node { draining: true, lacks: Some(lacks), .. } => format!("lacks {lacks}"),
         Node { draining: true, .. } => "draining".into(),
         _ => "alive".into(),
@@ -65,10 +69,16 @@ pub(crate) fn state(node: &Node) -> String {
 }
 
 /// Runs `stop`, `resume`, `drain` or `undrain`, and prints `message` after the name.
-pub(crate) async fn change(client: &Client, node: &str, verb: &str, message: &str) -> Outcome {
+pub(crate) async fn change(
+    client: &Client,
+    node: &str,
+    verb: &str,
+    message: &str,
+) -> Result<NodeChange, Failure> {
     let path = format!("{}/{verb}", node_path(node));
-    let answer = client.api.json(ApiRequest::post(&path, &client::new_key()?)).await?;
-    client.print(&answer, |_: &NodeChange| output::line(&format!("{} {message}", safe(node))))
+    let answer: Answer<NodeChange> = client.api.json(ApiRequest::post(&path, &client::new_key()?)).await?;
+    client.print(&answer, |_| output::line(&format!("{} {message}", safe(node))))?;
+    Ok(answer.value)
 }
 
 /// Runs `forget NODE`.

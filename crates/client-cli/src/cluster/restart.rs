@@ -2,19 +2,24 @@
 
 use std::time::Duration;
 
-use api_types::{Node, NodeChange, Nodes};
+use api_types::{Node, NodeChange, Nodes, Status};
 use clap::Args;
 use http_service::ApiRequest;
+use protocol::{WarningCode, shared_settings};
 use serde_json::json;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::nodes::{node_path, state};
+use super::status;
 use crate::client::{self, Client};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output::{self, safe};
+use crate::warnings;
 
 /// Pause between two looks at a node that restarts.
 const POLL_PAUSE: Duration = Duration::from_millis(100);
+/// How long nodes get to report their settings after the last restart.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The nodes to restart.
 #[derive(Debug, Args)]
@@ -59,7 +64,24 @@ pub(crate) async fn run(client: &Client, flags: &RestartFlags) -> Outcome {
         timeout(limit, wait_until_back(client, &before)).await.map_err(|_| not_back(&name))?;
         print_restarted(client, &name)?;
     }
+    warn_of_differences(client).await;
     Ok(exit)
+}
+
+/// Names the settings that now differ between nodes. The restart has succeeded whether or not they can be compared.
+async fn warn_of_differences(client: &Client) {
+    let deadline = Instant::now() + REPORT_TIMEOUT;
+    let is_awaited = |node: &Node| node.alive && !node.ephemeral && node.other_settings.is_none();
+    while let Ok(status) = client.get::<Status>("/api/v1/status").await {
+        let is_complete = status.level < shared_settings::LEVEL || !status.nodes.iter().any(is_awaited);
+        if is_complete || Instant::now() >= deadline {
+            for line in status::differences(&status) {
+                warnings::warn(WarningCode::SettingsDiffer, line);
+            }
+            return;
+        }
+        sleep(POLL_PAUSE).await;
+    }
 }
 
 async fn get_node(client: &Client, name: &str) -> Result<Node, Failure> {
@@ -77,7 +99,7 @@ async fn begin(client: &Client, node: &Node) -> Result<(), Failure> {
 async fn wait_until_back(client: &Client, before: &Node) {
     let is_back = |node: Node| {
         let takes_jobs = !node.draining || before.draining || node.lacks.is_some();
-        node.starts > before.starts && node.alive && !node.unconfirmed && takes_jobs
+        node.starts > before.starts && node.answers() && takes_jobs
     };
     // The node that is asked may be the one that restarts, so errors are expected.
     while !client.get(&node_path(&before.name)).await.is_ok_and(is_back) {

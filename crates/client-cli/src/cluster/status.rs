@@ -1,6 +1,9 @@
 //! `status`: an overview of the cluster.
 
+use std::collections::BTreeMap;
+
 use api_types::{Node, Status};
+use protocol::shared_settings::RETENTION_KEYS;
 
 use crate::client::Client;
 use crate::cluster::nodes;
@@ -28,11 +31,16 @@ pub(crate) fn has_leader(status: &Status) -> bool {
 
 /// Names the nodes that run programs without isolation, if there are any.
 pub(crate) fn unisolated(nodes: &[Node]) -> Option<String> {
-    const NAMED: usize = 5;
     let is_program = |class: &String| !protocol::BUILT_IN_CLASSES.contains(&class.as_str());
     let open =
         nodes.iter().filter(|node| !node.isolates && node.slots > 0 && node.classes.iter().any(is_program));
     let names: Vec<&str> = open.map(|node| node.name.as_str()).collect();
+    some_names(&names)
+}
+
+/// The first names, if there are any.
+fn some_names(names: &[&str]) -> Option<String> {
+    const NAMED: usize = 5;
     match names.len() {
         0 => None,
         1..=NAMED => Some(names.join(", ")),
@@ -40,14 +48,42 @@ pub(crate) fn unisolated(nodes: &[Node]) -> Option<String> {
     }
 }
 
+/// A line for each setting that must be equal on all nodes, and is not.
+pub(crate) fn differences(status: &Status) -> Vec<String> {
+    let mut by_key: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    by_key.insert("limits", status.other_limits.iter().map(String::as_str).collect());
+    for node in &status.nodes {
+        for key in node.other_settings.iter().flatten() {
+            by_key.entry(key).or_default().push(&node.name);
+        }
+    }
+    let mut lines = Vec::new();
+    for (key, names) in by_key {
+        let Some(names) = some_names(&names) else { continue };
+        let effect = if RETENTION_KEYS.contains(&key) {
+            "the highest value applies"
+        } else {
+            "a new leader applies its own"
+        };
+        lines.push(format!("the setting {key} differs from the leader's on {names}: {effect}"));
+    }
+    lines
+}
+
 /// Who leads, and what keeps jobs from being accepted or run, or may soon.
 pub(crate) fn lines(status: &Status) -> Vec<String> {
     let mut lines = vec![format!("cluster {}, answered by {}", status.cluster, status.node)];
     if has_leader(status) {
-        let ((alive, voters), leader) = (status.voters_alive(), cell(status.leader.as_ref()));
+        let (alive, voters) = (status.voters_answering(), status.voters_alive().1);
+        let leader = cell(status.leader.as_ref());
         let risk = if matches!(voters, 1 | 2) { ": the cluster stops if one fails" } else { "" };
+        let unheard = match status.voters_alive().0.saturating_sub(alive) {
+            0 => String::new(),
+            count => format!(" ({count} not heard from since the election)"),
+        };
+        let term = status.term;
         lines
-            .push(format!("leader {leader} in term {}, {alive} of {voters} voters alive{risk}", status.term));
+            .push(format!("leader {leader} in term {term}, {alive} of {voters} voters alive{unheard}{risk}"));
     } else {
         lines.push("no leader: writes wait for a majority of the voters".into());
         lines.push(
@@ -63,12 +99,7 @@ pub(crate) fn lines(status: &Status) -> Vec<String> {
     if !status.outdated.is_empty() {
         lines.push(format!("nodes with an older version, or silent: {}", status.outdated.join(", ")));
     }
-    if !status.other_limits.is_empty() {
-        let names = status.other_limits.join(", ");
-        lines.push(format!(
-            "the setting limits differs from the leader's on {names}: a new leader applies its own"
-        ));
-    }
+    lines.extend(differences(status));
     lines.extend(status.refuses_jobs.iter().map(|why| format!("new jobs are refused: {why}")));
     for node in &status.nodes {
         let name = &node.name;

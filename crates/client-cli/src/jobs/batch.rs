@@ -14,6 +14,7 @@ use text::text_of_bytes;
 
 use crate::client::{self, Client};
 use crate::exit::{Exit, Failure, Outcome};
+use crate::jobs::chunks::ItemEnds;
 use crate::jobs::job::memory_flag;
 use crate::jobs::retry::{self, JobChangeFlags};
 use crate::lookup::batch::{BATCHES, resolve};
@@ -238,7 +239,7 @@ pub(crate) fn retried(answer: &AcceptedBatch) -> String {
 }
 
 /// Older nodes have no summary, and commands can do without it.
-async fn read_summary(client: &Client, batch: &Batch) -> BatchSummary {
+pub(super) async fn read_summary(client: &Client, batch: &Batch) -> BatchSummary {
     let path = format!("{BATCHES}/{}/summary?parts=1&stale=1", batch.id);
     client.api.json(ApiRequest::get(&path)).await.unwrap_or_default()
 }
@@ -251,12 +252,14 @@ pub(crate) async fn print_warnings(client: &Client, batch: &Batch) {
 /// Prints everything about a batch.
 pub(crate) async fn show(client: &Client, batch: &Batch) -> Result<(), Failure> {
     let summary = read_summary(client, batch).await;
+    let items = ItemEnds::of_batch(client, &batch.id).await?;
     let peak = |bytes| format!("peak {} in the largest job", text_of_bytes(bytes));
     output::details([
         ("batch", batch.id.clone()),
         ("name", batch.name.clone()),
         ("state", batch.state.clone()),
         ("jobs", format!("{}: {}", batch.total, counts(batch))),
+        ("items", cell(items.as_ref().map(|items| format!("{}: {}", items.len(), items.counts())))),
         ("round", batch.round.to_string()),
         ("final job", cell(batch.final_job.as_ref().map(|last| &last.id))),
         ("submitted", local_time(Some(&batch.submitted_at))),
@@ -276,7 +279,12 @@ pub(crate) async fn show(client: &Client, batch: &Batch) -> Result<(), Failure> 
         output::table_with_states(&rows, 1)?;
     }
     warnings::print(&summary.warnings);
-    if batch.count("failed") > 0 {
+    if batch.count("failed") > 0 && items.is_some() {
+        notes::print(&format!(
+            "failed items: understudy output --batch {} --state failed --csv",
+            safe(&batch.id)
+        ));
+    } else if batch.count("failed") > 0 {
         notes::print(&format!("failed jobs: understudy jobs --batch {} --state failed", safe(&batch.id)));
     }
     Ok(())

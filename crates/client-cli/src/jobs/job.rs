@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api_types::{Job, Outcome as JobOutcome, Why};
+use api_types::{Answer, Job, Outcome as JobOutcome, Why};
 use clap::Args;
 use text::{plain_text, text_of_bytes};
 
@@ -10,8 +10,9 @@ use crate::client::Client;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::jobs::batch::{self, JobOrBatch};
 use crate::jobs::follow;
+use crate::jobs::results::items::{Streams, print_output};
 use crate::jobs::results::{self, ResultFlags};
-use crate::jobs::selection::{OneJob, SomeJobs};
+use crate::jobs::selection::{OneJob, SelectedJob, SomeJobs};
 use crate::output::{self, cell, local_time, row, safe};
 use crate::warnings;
 
@@ -60,11 +61,20 @@ pub(crate) async fn show(client: &Client, jobs: &SomeJobs) -> Outcome {
 /// Runs `why ID`.
 pub(crate) async fn why(client: &Client, job: &OneJob) -> Outcome {
     let id = job.id(client).await?;
-    client.print(&client.get(&format!("/api/v1/jobs/{id}/why")).await?, |why: &Why| {
+    let answer: Answer<Why> = client.get(&format!("/api/v1/jobs/{id}/why")).await?;
+    let mut ended = None;
+    if !client.json && ["succeeded", "failed", "cancelled"].contains(&answer.state.as_str()) {
+        ended = Some(client.get::<Job>(&format!("/api/v1/jobs/{id}")).await?);
+    }
+    client.print(&answer, |why: &Why| {
         output::line(&safe(&format!("{}: {}", why.state, why.text)))?;
         why.suggested_memory_bytes
             .iter()
             .try_for_each(|bytes| output::line(&format!("try {}", memory_flag(*bytes))))?;
+        // Which nodes are free now says nothing about a job that has run.
+        if let Some(job) = ended.as_ref().filter(|job| !job.attempts.is_empty()) {
+            return print_placements(job);
+        }
         why.nodes.iter().try_for_each(|node| {
             let fits = if node.fits { "fits" } else { "does not fit" };
             let reasons: Vec<&str> = node.reasons.iter().map(|reason| reason.text.as_str()).collect();
@@ -73,14 +83,33 @@ pub(crate) async fn why(client: &Client, job: &OneJob) -> Outcome {
     })
 }
 
+fn print_placements(job: &Job) -> Result<(), Failure> {
+    for attempt in &job.attempts {
+        let reason = attempt.why.as_ref().map(|why| format!(": {}", why.text)).unwrap_or_default();
+        output::line(&safe(&format!("  attempt {} ran on {}{reason}", attempt.number, attempt.node)))?;
+    }
+    Ok(())
+}
+
 /// Runs `output ID…`.
 pub(crate) async fn output(client: &Client, flags: &OutputFlags) -> Outcome {
+    let (jobs, filter) = flags.jobs.with_item_filter(client).await?;
     if flags.results.are_given() {
-        return results::run(client, &flags.results, &flags.jobs, flags.follow).await;
+        return results::run(client, &flags.results, &jobs, &filter, flags.follow).await;
     }
     let &OutputFlags { follow: follows, stderr: is_stderr, attempt, .. } = flags;
     let counts = std::cell::RefCell::new(api_types::WarningCounts::default());
-    let print = async |job| {
+    let print = async |SelectedJob { id: job, items }| {
+        if items.is_some() {
+            if attempt.is_some() {
+                return Err(Failure::usage("--attempt: a chunk keeps only the last attempt of each item"));
+            }
+            let printed = print_output(client, job, &filter, Streams { is_stderr, follows }).await?;
+            for item in printed.into_iter().filter(|_| follows) {
+                counts.borrow_mut().add(item.job.warnings);
+            }
+            return Ok(());
+        }
         if follows && !is_stderr && attempt.is_none() {
             follow::both_streams(client, job).await?;
         } else {
@@ -97,7 +126,8 @@ pub(crate) async fn output(client: &Client, flags: &OutputFlags) -> Outcome {
         }
         Ok(())
     };
-    flags.jobs.for_each_job(client, follows, print).await?;
+    jobs.for_each_job(client, follows, print).await?;
+    filter.check_matched()?;
     warnings::print(&counts.into_inner().finish());
     Ok(Exit::Ok)
 }

@@ -1,7 +1,6 @@
 //! Asks on a terminal before jobs of other people are changed.
 
 use std::collections::BTreeMap;
-use std::io::{IsTerminal as _, Write as _};
 
 use api_types::{Batch, Job};
 use protocol::JobId;
@@ -12,6 +11,7 @@ use crate::jobs::batch::{self, JobOrBatch};
 use crate::jobs::selection::{Filters, SomeJobs};
 use crate::output;
 use crate::submission::client_fields;
+use crate::terminal::question::{agrees, can_ask};
 
 /// Returns true if the jobs in these states may be changed: all are of this user, or the user agrees. Elsewhere than on a terminal
 /// nobody is asked, and only a cancel by filter warns.
@@ -21,7 +21,7 @@ pub(crate) async fn may_change(
     action: &str,
     states: &str,
 ) -> Result<bool, Failure> {
-    let is_asked = !client.json && std::io::stdin().is_terminal() && std::io::stderr().is_terminal();
+    let is_asked = !client.json && can_ask();
     let is_warned = action == "cancel" && !jobs.are_named() && !jobs.filters.names_owner();
     let Some(me) = client_fields::user().filter(|_| is_asked || is_warned) else { return Ok(true) };
     let mut owners = Owners { me, jobs: 0, others: BTreeMap::new() };
@@ -42,18 +42,7 @@ pub(crate) async fn may_change(
         crate::warnings::warn(protocol::WarningCode::OtherUsers, text);
         return Ok(true);
     }
-    let _ = write!(std::io::stderr(), "{question} [y/N] ");
-    Ok(answers_yes().await)
-}
-
-/// Reads the answer to a question.
-pub(crate) async fn answers_yes() -> bool {
-    let answer = tokio::task::spawn_blocking(|| {
-        let mut answer = String::new();
-        std::io::stdin().read_line(&mut answer).map(|_| answer)
-    });
-    let answer = answer.await.ok().and_then(Result::ok).unwrap_or_default();
-    matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
+    Ok(agrees(&question).await)
 }
 
 /// Whose jobs they are.

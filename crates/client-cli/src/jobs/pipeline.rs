@@ -1,9 +1,15 @@
 //! `pipeline`: steps that pass files on, described in a file. A run is a batch.
 
 mod apply;
+mod environment;
+mod failures;
 mod file;
+mod local_items;
+mod mistakes;
+mod old_results;
 pub(super) mod retry;
 mod run;
+mod step;
 
 use clap::Subcommand;
 

@@ -1,10 +1,11 @@
 //! `output --csv` and `output --files`: the results of many jobs together, in the order of their submission.
 
 mod folder;
+pub(crate) mod items;
 mod table;
 pub(crate) mod target;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use api_types::Job;
@@ -15,6 +16,7 @@ use protocol::limits::BATCH_JOBS;
 use crate::client::Client;
 use crate::exit::{Failure, Outcome};
 use crate::jobs::batch;
+use crate::jobs::chunks::{self, ItemFilter};
 use crate::jobs::selection::{Filters, SomeJobs};
 use crate::lookup::parse_id;
 use target::{ResultFiles, Target};
@@ -63,18 +65,30 @@ struct Run {
     job: Job,
     /// The id of its first run, which gives its place among the others.
     first_id: String,
+    /// For a chunk: the runs before it, newest first. They have the results of the items that it does not repeat.
+    earlier: Vec<Job>,
 }
 
 /// Prints or writes the results. With `follow`, waits for jobs that have not ended.
-pub(crate) async fn run(client: &Client, flags: &ResultFlags, jobs: &SomeJobs, follow: bool) -> Outcome {
+pub(crate) async fn run(
+    client: &Client,
+    flags: &ResultFlags,
+    jobs: &SomeJobs,
+    filter: &ItemFilter,
+    follow: bool,
+) -> Outcome {
     if flags.csv && client.json {
         return Err(Failure::usage("--csv and --json are two forms of the output: choose one"));
     }
     let runs = selected(client, jobs, follow).await?;
-    match &flags.files {
-        Some(folder) => folder::write(client, runs, folder, flags, follow).await,
-        None => table::print(client, runs, flags.separator.unwrap_or(','), follow).await,
+    if runs.iter().any(|run| chunks::is_chunk(&run.job)) {
+        filter.check_exact()?;
     }
+    let exit = match &flags.files {
+        Some(folder) => folder::write(client, runs, filter, folder, flags, follow).await?,
+        None => table::print(client, runs, filter, flags.separator.unwrap_or(','), follow).await?,
+    };
+    filter.check_matched().map(|()| exit)
 }
 
 /// The jobs that match, without those that were retried.
@@ -107,7 +121,11 @@ async fn selected(client: &Client, jobs: &SomeJobs, follow: bool) -> Result<Vec<
     let mut runs = Vec::new();
     for id in jobs.ids(client).await? {
         match client.get::<Job>(&format!("/api/v1/jobs/{id}")).await {
-            Ok(job) => runs.push(Run { first_id: first_id(client, &job, &BTreeMap::new()).await?, job }),
+            Ok(job) => runs.push(Run {
+                first_id: first_id(client, &job, &BTreeMap::new()).await?,
+                job,
+                earlier: Vec::new(),
+            }),
             Err(error) if batch::is_unknown(&error) => {
                 let of_batch = newest_runs(client, &Filters::of_batch(id), follow).await?;
                 if of_batch.is_empty() {
@@ -126,11 +144,8 @@ async fn matching(client: &Client, filters: &Filters, follow: bool) -> Result<Ve
     if runs.is_empty() { Err(Failure::error("no job matches")) } else { Ok(runs) }
 }
 
-/// The jobs that match. A job that was retried counts as its newest run, which takes the place of the first.
-async fn newest_runs(client: &Client, filters: &Filters, follow: bool) -> Result<Vec<Run>, Failure> {
-    if follow {
-        filters.wait_for_items(client).await?;
-    }
+/// The jobs that match, newest first.
+pub(super) async fn all_jobs(client: &Client, filters: &Filters) -> Result<Vec<Job>, Failure> {
     let mut jobs = Vec::new();
     let add = |job: Job| {
         jobs.push(job);
@@ -139,18 +154,29 @@ async fn newest_runs(client: &Client, filters: &Filters, follow: bool) -> Result
     if !client.scan(&filters.path("/api/v1/jobs"), MAX_JOBS, add).await? {
         return Err(Failure::usage(format!("more than {MAX_JOBS} jobs match: add a filter")));
     }
+    Ok(jobs)
+}
+
+/// The jobs that match. A job that was retried counts as its newest run, which takes the place of the first.
+async fn newest_runs(client: &Client, filters: &Filters, follow: bool) -> Result<Vec<Run>, Failure> {
+    if follow {
+        filters.wait_for_items(client).await?;
+    }
+    let jobs = all_jobs(client, filters).await?;
     filters.warn_of_batches(&jobs.iter().filter_map(|job| job.batch.clone()).collect());
     let earlier = jobs.iter().map(|job| (job.id.clone(), job.retry_of.clone())).collect();
-    let (mut runs, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut runs: BTreeMap<String, Run> = BTreeMap::new();
     // The list begins with the newest job.
     for job in jobs {
         let first_id = first_id(client, &job, &earlier).await?;
-        if seen.insert(first_id.clone()) {
-            runs.push(Run { job, first_id });
+        match runs.get_mut(&first_id) {
+            Some(run) if chunks::is_chunk(&job) => run.earlier.push(job),
+            Some(_) => {}
+            None => _ = runs.insert(first_id.clone(), Run { job, first_id, earlier: Vec::new() }),
         }
     }
     // Ids grow with time, and within a batch by one.
-    runs.sort_by(|a, b| a.first_id.cmp(&b.first_id));
+    let mut runs: Vec<Run> = runs.into_values().collect();
     filters.sort_by_step(client, &mut runs, |run| run.job.labels.get("step")).await?;
     Ok(runs)
 }

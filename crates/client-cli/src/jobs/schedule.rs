@@ -1,7 +1,6 @@
 //! `schedule`: jobs at the times of a cron expression.
 
 mod add_command;
-mod crontab;
 mod edit;
 mod import;
 
@@ -362,7 +361,10 @@ async fn pause(client: &Client, PauseFlags { name, submitter, until }: PauseFlag
 }
 
 /// All schedules, or those of one submitter.
-async fn read_all(client: &Client, submitter: Option<&str>) -> Result<Vec<Answer<Schedule>>, Failure> {
+pub(crate) async fn read_all(
+    client: &Client,
+    submitter: Option<&str>,
+) -> Result<Vec<Answer<Schedule>>, Failure> {
     let is_same = |stored: &str, typed| {
         stored == typed || http_service::parse_name(typed).is_ok_and(|name| name == stored)
     };

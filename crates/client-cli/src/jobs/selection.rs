@@ -10,6 +10,7 @@ use protocol::WarningCode;
 use crate::client::{Client, MAX_ITEMS, with_query};
 use crate::exit::Failure;
 use crate::jobs::batch;
+use crate::jobs::chunks::{self, ItemFilter};
 use crate::jobs::since::parse_since;
 use crate::lookup::{self, JobRef};
 use crate::output;
@@ -36,12 +37,15 @@ pub(crate) struct Filters {
     /// Jobs with this label (repeatable)
     #[arg(long, value_name = "NAME=VALUE")]
     label: Vec<String>,
-    /// Jobs that this user submitted
+    /// Jobs typed under this account of a machine; for a person of the cluster, use --submitter
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
-    /// Jobs of this submitter
+    /// Jobs of this submitter, such as an invited person
     #[arg(long, value_name = "NAME")]
     submitter: Option<String>,
+    /// Jobs whose last attempt is or was on this node
+    #[arg(long, value_name = "NAME")]
+    node: Option<String>,
     /// Jobs with this text in id, class, labels or submitter, or the job with a number such as %42
     #[arg(long, value_name = "TEXT")]
     q: Option<String>,
@@ -74,6 +78,14 @@ pub struct SomeJobs {
     pub(crate) filters: Filters,
 }
 
+/// A job that is selected.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SelectedJob {
+    pub(crate) id: JobId,
+    /// The number of its items, if a list has shown it to be a chunk.
+    pub(crate) items: Option<usize>,
+}
+
 impl OneJob {
     pub(crate) async fn id(&self, client: &Client) -> Result<JobId, Failure> {
         self.id.resolve_job(client).await
@@ -95,10 +107,15 @@ impl SomeJobs {
         self.ids.len() == 1
     }
 
+    /// Warns of numbers that `sbatch` has printed for whole arrays.
+    pub(crate) async fn warn_of_arrays(&self, client: &Client) {
+        lookup::warn_of_arrays(client, &self.ids).await;
+    }
+
     /// The ids of the selected jobs and batches: in the given order, or for filters the oldest first.
     pub(crate) async fn ids(&self, client: &Client) -> Result<Vec<JobId>, Failure> {
         if !self.are_named() {
-            return self.matching(client, MAX_ITEMS).await;
+            return Ok(self.matching(client, MAX_ITEMS).await?.iter().map(|job| job.id).collect());
         }
         let mut ids = Vec::new();
         for id in &self.ids {
@@ -107,16 +124,24 @@ impl SomeJobs {
         Ok(ids)
     }
 
-    /// The ids of the selected jobs. `latest` is a job here, not its batch.
-    pub(crate) async fn job_ids(&self, client: &Client) -> Result<Vec<JobId>, Failure> {
+    /// The selected jobs. `latest` is a job here, not its batch.
+    async fn jobs(&self, client: &Client) -> Result<Vec<SelectedJob>, Failure> {
         if !self.are_named() {
             return self.matching(client, MAX_ITEMS).await;
         }
-        let mut ids = Vec::new();
+        let mut jobs = Vec::new();
         for id in &self.ids {
-            ids.push(id.resolve_job(client).await?);
+            let id = id.resolve_job(client).await?;
+            jobs.push(SelectedJob { id, items: chunks::items_of(client, id).await? });
         }
-        Ok(ids)
+        Ok(jobs)
+    }
+
+    /// Splits a selection into one of jobs, and the filters that must be applied to the items of chunks instead.
+    pub(crate) async fn with_item_filter(&self, client: &Client) -> Result<(Self, ItemFilter), Failure> {
+        let mut jobs = self.pinned(client).await?;
+        let filter = jobs.filters.take_item_filter(client).await?;
+        Ok((jobs, filter))
     }
 
     /// The same selection, which stays with its batch when a newer one gets the name.
@@ -124,8 +149,8 @@ impl SomeJobs {
         Ok(Self { ids: self.ids.clone(), filters: self.filters.with_batch_id(client).await? })
     }
 
-    /// The ids of the jobs that match the filters, once the run of a pipeline has all of them.
-    pub(crate) async fn awaited(&self, client: &Client) -> Result<Vec<JobId>, Failure> {
+    /// The jobs that match the filters, once the run of a pipeline has all of them.
+    pub(crate) async fn awaited(&self, client: &Client) -> Result<Vec<SelectedJob>, Failure> {
         let jobs = self.pinned(client).await?;
         jobs.filters.wait_for_items(client).await?;
         jobs.matching(client, MAX_WAITED_JOBS).await
@@ -136,7 +161,7 @@ impl SomeJobs {
         &self,
         client: &Client,
         follows: bool,
-        visit: impl AsyncFn(JobId) -> Result<(), Failure>,
+        visit: impl AsyncFn(SelectedJob) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let jobs = self.pinned(client).await?;
         let size = async || match jobs.filters.batch_id().filter(|_| follows) {
@@ -146,11 +171,11 @@ impl SomeJobs {
         let mut seen = BTreeSet::new();
         'listing: loop {
             let listed = size().await?;
-            let mut ids = jobs.job_ids(client).await?;
-            ids.retain(|id| !seen.contains(id));
-            for id in ids {
-                visit(id).await?;
-                seen.insert(id);
+            let mut new = jobs.jobs(client).await?;
+            new.retain(|job| !seen.contains(&job.id));
+            for job in new {
+                visit(job).await?;
+                seen.insert(job.id);
                 if listed.is_some() && size().await? != listed {
                     continue 'listing;
                 }
@@ -159,13 +184,14 @@ impl SomeJobs {
         }
     }
 
-    /// The ids of at most `max` jobs that match the filters, the oldest first.
-    async fn matching(&self, client: &Client, max: usize) -> Result<Vec<JobId>, Failure> {
+    /// At most `max` jobs that match the filters, the oldest first.
+    async fn matching(&self, client: &Client, max: usize) -> Result<Vec<SelectedJob>, Failure> {
         let filters = self.filters.with_batch_id(client).await?;
         let (mut ids, mut batches) = (Vec::new(), BTreeSet::new());
         let add = |job: Job| {
+            let items = chunks::item_count(&job);
             batches.extend(job.batch);
-            ids.extend(job.id.parse::<JobId>().map(|id| (id, job.labels.get("step").cloned())));
+            ids.extend(job.id.parse().map(|id| (SelectedJob { id, items }, job.labels.get("step").cloned())));
             false
         };
         if !client.scan(&filters.path("/api/v1/jobs"), max, add).await? {
@@ -177,7 +203,7 @@ impl SomeJobs {
         filters.warn_of_batches(&batches);
         ids.reverse();
         filters.sort_by_step(client, &mut ids, |(_, step)| step.as_ref()).await?;
-        Ok(ids.into_iter().map(|(id, _)| id).collect())
+        Ok(ids.into_iter().map(|(job, _)| job).collect())
     }
 }
 
@@ -191,6 +217,33 @@ impl Filters {
             id => id.clone(),
         };
         Ok(Self { batch, ..self.clone() })
+    }
+
+    /// Takes out the filters that tell the items of a batch of chunks apart. Other selections stay as they are.
+    async fn take_item_filter(&mut self, client: &Client) -> Result<ItemFilter, Failure> {
+        let searches = self.node.is_some() || self.q.is_some() || !self.text.is_empty();
+        let is_by_result = searches || self.state.is_some() || self.reason.is_some();
+        let has_labels = self.name.is_some() || !self.label.is_empty();
+        let Some(batch) = self.batch_id() else {
+            if !is_by_result {
+                return Ok(ItemFilter::default());
+            }
+            // The selection may hold no chunk at all, although items match.
+            let labelled = Self { name: self.name.clone(), label: self.label.clone(), ..Self::default() };
+            if has_labels && chunks::newest_is_chunk(client, &labelled.path("/api/v1/jobs")).await? {
+                ItemFilter::inexact().check_exact()?;
+            }
+            return Ok(ItemFilter::inexact());
+        };
+        if !(is_by_result || has_labels) || !chunks::is_chunked(client, batch).await? {
+            return Ok(ItemFilter::default());
+        }
+        if searches {
+            ItemFilter::inexact().check_exact()?;
+        }
+        let mut labels = std::mem::take(&mut self.label);
+        labels.extend(self.name.take().map(|name| format!("name={name}")));
+        Ok(ItemFilter::new(self.state.take(), self.reason.take(), labels))
     }
 
     /// Warns if `--name` has selected jobs of several batches, as it does when a script runs a second time.
@@ -277,6 +330,7 @@ impl Filters {
             ("batch", self.batch.as_deref()),
             ("user", self.user.as_deref()),
             ("submitter", self.submitter.as_deref()),
+            ("node", self.node.as_deref()),
             match self.q.as_deref() {
                 Some(text) if protocol::numbering::parse(text).is_some() => {
                     ("number", text.strip_prefix('%'))

@@ -16,6 +16,7 @@ use crate::client::Client;
 use crate::exit::{Failure, Outcome};
 use crate::submission::after::blocked_notice;
 use crate::submission::cache::answer_notice;
+use crate::submission::each::chunks::{self, ChunkSize};
 use crate::submission::files::{inputs, read_script};
 use crate::submission::job_options::JobOptions;
 use crate::submission::start_times::start_notice;
@@ -40,6 +41,9 @@ pub struct SubmitFlags {
     each: Option<PathBuf>,
     #[command(flatten)]
     format: each::FormatFlags,
+    /// With --each: run up to N lines in one job, which is faster for short commands; auto chooses N
+    #[arg(long, value_name = "N", requires = "each", help_heading = "Work")]
+    chunk: Option<ChunkSize>,
     /// Print one id for all jobs, not the id of each
     #[arg(long, requires = "each", help_heading = "Work")]
     print_batch: bool,
@@ -89,13 +93,11 @@ pub(crate) async fn run(client: &Client, mut flags: SubmitFlags) -> Outcome {
             return output::line(&output::cell(batch.as_ref()));
         }
         ids.iter().try_for_each(|id| output::line(id))?;
-        batch.as_ref().inspect(|batch| {
-            notes::print(&format!(
-                "batch {}, {}",
-                output::safe(batch),
-                text::counted(ids.len() as u64, "job")
-            ))
-        });
+        let mut jobs = text::counted(ids.len() as u64, "job");
+        if flags.chunk.is_some() {
+            jobs = format!("{} in {jobs}", text::counted(items.count() as u64, "item"));
+        }
+        batch.as_ref().inspect(|batch| notes::print(&format!("batch {}, {jobs}", output::safe(batch))));
         Ok(())
     })
 }
@@ -147,6 +149,11 @@ async fn submit_each(
         .is_some_and(|field| each::has_placeholder(field, items, &submission.placeholders));
     let called_per = flags.options.webhooks.called_per(submission.webhook_per, differ)?;
     let of_batch = if called_per == Some(CalledPer::Batch) { job.webhook.take() } else { None };
+    let mut chunk_size = None;
+    if let Some(size) = submission.chunk {
+        chunks::check(&job)?;
+        chunk_size = Some(size.resolve(client, items.count(), flags.options.work.key.is_some()).await?);
+    }
     flags.options.after.add_to(client, &mut job).await?;
     job.payload = flags.payload()?.map(String::from);
     flags.options.files.add_inputs(client, &mut job, items.count()).await?;
@@ -171,14 +178,21 @@ async fn submit_each(
     if !own_inputs.is_empty() {
         per_item.add_inputs(client, &own_inputs, &flags.options.files.exclude, &mut batch).await?;
     }
-    let older = batch.clone();
+    // No earlier version has made chunks.
+    let older = chunk_size.is_none().then(|| batch.clone());
     per_item.set_patterns("outputs", job.get("outputs"), &mut batch);
-    if batch != older && !reads_escapes(client).await {
-        batch.clone_from(&older);
+    if let Some(older) = &older
+        && batch != *older
+        && !reads_escapes(client).await
+    {
+        batch.clone_from(older);
     }
     per_item.add_labels(&mut batch);
-    let response: Answer<AcceptedBatch> =
-        flags.send(client, "/api/v1/jobs/batch", batch, Some(older)).await?;
+    if let Some(size) = chunk_size {
+        let jobs = batch["jobs"].as_array().map_or(&[][..], Vec::as_slice);
+        batch["jobs"] = chunks::pack(jobs, size, system::clock::wall_ms())?.into();
+    }
+    let response: Answer<AcceptedBatch> = flags.send(client, "/api/v1/jobs/batch", batch, older).await?;
     flags.print_warnings(&response.warnings, response.warning.as_ref());
     if called_per == Some(CalledPer::Job) && submission.webhook_per.is_none() && !differ && items.count() > 1
     {

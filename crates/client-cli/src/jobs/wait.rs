@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
-use api_types::{Answer, Job, WAITED_JOBS};
+use api_types::{Answer, Batch, Job, WAITED_JOBS, WarningCounts};
 use clap::Args;
 use futures_util::{StreamExt as _, stream};
 use http_service::{ApiError, ApiRequest};
@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use crate::client::{self, Client};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::jobs::batch::{self, JobOrBatch};
+use crate::jobs::chunks::{self, ItemEnds};
 use crate::jobs::job;
 use crate::jobs::selection::SomeJobs;
 use crate::lookup::parse_id;
@@ -45,15 +46,19 @@ pub struct WaitFlags {
 /// Waits for all selected jobs.
 pub(crate) async fn run(client: &Client, flags: &WaitFlags) -> Outcome {
     let mut ids = if flags.jobs.are_named() { flags.jobs.ids(client).await? } else { Vec::new() };
+    flags.jobs.warn_of_arrays(client).await;
     match flags.jobs.are_named() {
         true => interrupt::waits_for(&ids),
         false => interrupt::waits_for_matching(),
     }
     let waiting = async {
+        let mut sizes = BTreeMap::new();
         if !flags.jobs.are_named() {
-            ids = flags.jobs.awaited(client).await?;
+            let jobs = flags.jobs.awaited(client).await?;
+            ids = jobs.iter().map(|job| job.id).collect();
+            sizes.extend(jobs.iter().filter_map(|job| Some((job.id, job.items?))));
         }
-        wait_for_all(client, &ids).await
+        wait_for_all(client, &ids, sizes).await
     };
     let ended = match flags.timeout {
         None => waiting.await?,
@@ -62,24 +67,73 @@ pub(crate) async fn run(client: &Client, flags: &WaitFlags) -> Outcome {
             Err(_) => return Err(Failure { exit: Exit::TimeOver, message: not_ended(&ids) }),
         },
     };
-    let ended = if flags.jobs.are_named() { ended } else { without_repeated(ended) };
-    let failed: Vec<&JobOrBatch> = ended.iter().filter(|one| !has_succeeded(one)).collect();
-    match ended.as_slice() {
-        _ if client.json => output::json_of(&ended, flags.jobs.is_one())?,
-        [JobOrBatch::Job(job)] => output::line(&safe(&job.state))?,
-        [JobOrBatch::Batch(batch)] => output::line(&batch::summary(batch))?,
-        _ => {
-            failed.iter().try_for_each(|one| output::line(&safe(&failure(one))))?;
-            output::line(&format!("{} succeeded, {} did not", ended.len() - failed.len(), failed.len()))?;
-        }
+    // A chunk that was retried still has the results of the items that its retry does not repeat.
+    let chunks: Vec<Job> = ended.iter().filter_map(as_chunk).filter(|_| !client.json).cloned().collect();
+    let items = ItemEnds::of_jobs(client, chunks).await?;
+    let mut ended = if flags.jobs.are_named() { ended } else { without_repeated(ended) };
+    let exit = if ended.iter().all(has_succeeded) { Exit::Ok } else { Exit::JobFailed };
+    let mut counts = WarningCounts::default();
+    if client.json {
+        output::json_of(&ended, flags.jobs.is_one())?;
+    } else {
+        ended.retain(|one| as_chunk(one).is_none());
+        print(client, &ended, &items, &mut counts).await?;
     }
-    print_warnings(client, &ended).await;
-    Ok(if failed.is_empty() { Exit::Ok } else { Exit::JobFailed })
+    print_warnings(client, &ended, counts).await;
+    Ok(exit)
+}
+
+fn as_chunk(ended: &JobOrBatch) -> Option<&Job> {
+    match ended {
+        JobOrBatch::Job(job) if chunks::is_chunk(job) => Some(job),
+        _ => None,
+    }
+}
+
+/// Prints what did not succeed, and the counts. `counts` gets the warnings of items.
+async fn print(
+    client: &Client,
+    ended: &[JobOrBatch],
+    items: &ItemEnds,
+    counts: &mut WarningCounts,
+) -> Result<(), Failure> {
+    items.add_warnings(counts);
+    let total = ended.len() + items.len();
+    match ended {
+        [JobOrBatch::Job(job)] if total == 1 => return output::line(&safe(&job.state)),
+        [JobOrBatch::Batch(batch)] if total == 1 => {
+            return output::line(&summary(client, batch, counts).await?);
+        }
+        _ => {}
+    }
+    if let Some(state) = items.only_state().filter(|_| total == 1) {
+        return output::line(&safe(state));
+    }
+    let mut failed = 0;
+    for one in ended.iter().filter(|one| !has_succeeded(one)) {
+        let line = match one {
+            JobOrBatch::Job(job) => failure(&job.id, job),
+            JobOrBatch::Batch(batch) => format!("{} {}", batch.id, summary(client, batch, counts).await?),
+        };
+        output::line(&safe(&line))?;
+        failed += 1;
+    }
+    for item in items.unsuccessful() {
+        output::line(&safe(&failure(&item.name(), &item.job)))?;
+        failed += 1;
+    }
+    output::line(&format!("{} succeeded, {failed} did not", total - failed))
+}
+
+/// The state of a batch, and the counts of its jobs, or of its items if it has chunks.
+async fn summary(client: &Client, batch: &Batch, counts: &mut WarningCounts) -> Result<String, Failure> {
+    let Some(items) = ItemEnds::of_batch(client, &batch.id).await? else { return Ok(batch::summary(batch)) };
+    items.add_warnings(counts);
+    Ok(format!("{}: {}", safe(&batch.state), items.counts()))
 }
 
 /// Prints the warnings of all results, and when stored files are deleted.
-async fn print_warnings(client: &Client, ended: &[JobOrBatch]) {
-    let mut counts = api_types::WarningCounts::default();
+async fn print_warnings(client: &Client, ended: &[JobOrBatch], mut counts: WarningCounts) {
     for one in ended {
         match one {
             JobOrBatch::Job(job) => counts.add(job.warnings.iter().cloned()),
@@ -105,21 +159,15 @@ fn has_succeeded(ended: &JobOrBatch) -> bool {
     }
 }
 
-/// The id and state of what did not succeed, with the error of a job or the counts of a batch. A terminal gets the title too.
-fn failure(ended: &JobOrBatch) -> String {
-    match ended {
-        JobOrBatch::Job(job) => {
-            let title = job.title().filter(|_| std::io::stdout().is_terminal());
-            format!(
-                "{}{} {}: {}",
-                job.id,
-                title.map(|title| format!(" ({title})")).unwrap_or_default(),
-                job.state,
-                cell(job.result.as_ref().and_then(|result| result.error.as_ref()))
-            )
-        }
-        JobOrBatch::Batch(batch) => format!("{} {}", batch.id, batch::summary(batch)),
-    }
+/// The name, state and error of a job or an item that did not succeed. A terminal gets the title too.
+fn failure(name: &str, job: &Job) -> String {
+    let title = job.title().filter(|_| std::io::stdout().is_terminal());
+    format!(
+        "{name}{} {}: {}",
+        title.map(|title| format!(" ({title})")).unwrap_or_default(),
+        job.state,
+        cell(job.result.as_ref().and_then(|result| result.error.as_ref()))
+    )
 }
 
 /// Removes jobs that were retried, because only the later job counts.
@@ -142,29 +190,42 @@ fn not_ended(ids: &[JobId]) -> String {
 /// What has ended so far, of how many.
 struct Ends {
     ended: BTreeMap<JobId, JobOrBatch>,
+    /// The number of items of each chunk. It counts as so many jobs.
+    sizes: BTreeMap<JobId, usize>,
     all: usize,
+    done: usize,
     failed: usize,
     is_shown: bool,
 }
 
 impl Ends {
     fn add(&mut self, id: JobId, ended: JobOrBatch) {
-        self.failed += usize::from(!has_succeeded(&ended));
+        self.done += self.sizes.get(&id).unwrap_or(&1);
+        if !has_succeeded(&ended) {
+            self.failed += as_chunk(&ended)
+                .filter(|_| self.sizes.contains_key(&id))
+                .map_or(1, chunks::unsuccessful_items);
+        }
         self.ended.insert(id, ended);
     }
 
     fn show(&self) {
         if self.is_shown {
-            meter::redraw(&bar(self.ended.len(), self.failed, self.all));
+            meter::redraw(&bar(self.done, self.failed, self.all));
         }
     }
 }
 
 /// Waits for all jobs and returns them in the given order.
-async fn wait_for_all(client: &Client, ids: &[JobId]) -> Result<Vec<JobOrBatch>, Failure> {
+async fn wait_for_all(
+    client: &Client,
+    ids: &[JobId],
+    sizes: BTreeMap<JobId, usize>,
+) -> Result<Vec<JobOrBatch>, Failure> {
     let open: BTreeSet<JobId> = ids.iter().copied().collect();
     let is_shown = open.len() > 1 && !client.json && notes::shows_progress();
-    let mut ends = Ends { ended: BTreeMap::new(), all: open.len(), failed: 0, is_shown };
+    let all = open.iter().map(|id| sizes.get(id).unwrap_or(&1)).sum();
+    let mut ends = Ends { ended: BTreeMap::new(), sizes, all, done: 0, failed: 0, is_shown };
     let others = if open.len() > 1 { wait_together(client, open, &mut ends).await? } else { open };
     let wait = |id: JobId| async move {
         match client.api.wait_for_end(id, None).await {

@@ -27,6 +27,10 @@ pub(crate) async fn print(client: &Client, id: JobId, ended: &Job) -> Result<(),
             &ended.output().map_err(|cause| Failure::error(format!("reading the output: {cause}")))?,
         )?;
     }
+    // Nodes before 0.5.0 do not say whether there is any.
+    if ended.result.as_ref().is_some_and(|result| result.has_stderr == Some(false)) {
+        return Ok(());
+    }
     let path = format!("/api/v1/jobs/{id}/output?stream=stderr");
     let recorded = client.api.send(ApiRequest::get(&path)).await?.bytes().await;
     let recorded = recorded.map_err(|cause| Failure::error(format!("reading standard error: {cause}")))?;
@@ -86,5 +90,32 @@ fn lost(id: JobId, error: &ApiError) -> Failure {
             ))
         }
         other => Failure::error(format!("reading the output: {other}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use serde_json::json;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn standard_error_is_asked_for_unless_the_result_says_that_there_is_none() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = Client::new(vec![listener.local_addr().unwrap().to_string()], None, false).unwrap();
+        let requests = Arc::new(AtomicUsize::new(0));
+        let counted = Arc::clone(&requests);
+        let node = axum::Router::new().fallback(async move || {
+            counted.fetch_add(1, Ordering::Relaxed);
+        });
+        tokio::spawn(async move { axum::serve(listener, node).await });
+        for (has_stderr, expected) in [(Some(false), 0), (Some(true), 1), (None, 1)] {
+            let job = json!({"state": "succeeded", "result": {"output": "", "has_stderr": has_stderr}});
+            print(&client, JobId(1), &serde_json::from_value(job).unwrap()).await.unwrap();
+            assert_eq!(requests.swap(0, Ordering::Relaxed), expected, "{has_stderr:?}");
+        }
     }
 }

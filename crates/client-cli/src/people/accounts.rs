@@ -3,13 +3,13 @@
 use api_types::{People, Person, PersonFields};
 use clap::Subcommand;
 use http_service::{ApiRequest, secret};
-use text::counted;
 
+use super::removal;
 use crate::client::{self, Client, PATIENCE, encoded};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output::{self, row, safe};
 
-const PATH: &str = "/api/v1/people";
+pub(super) const PATH: &str = "/api/v1/people";
 
 /// Subcommands of `people`.
 #[derive(Debug, Subcommand)]
@@ -24,10 +24,13 @@ pub enum PeopleCommand {
         #[arg(long, value_name = "ROLE")]
         role: Option<String>,
     },
-    /// Remove a person with all tokens and invitations; their jobs and schedules stay
+    /// Remove a person with all tokens and invitations; their jobs, schedules and secrets stay
     Remove {
         /// Name of the person
         name: String,
+        /// Also cancel their jobs, and remove their schedules and secrets; works after the person is gone too
+        #[arg(long)]
+        end_work: bool,
     },
 }
 
@@ -39,17 +42,7 @@ pub(crate) async fn run(client: &Client, command: PeopleCommand) -> Outcome {
             output::table(&[row!["NAME", "ROLE", "TOKENS"]].into_iter().chain(rows).collect::<Vec<_>>())
         }),
         PeopleCommand::Add { name, role } => add(client, &name, role).await,
-        PeopleCommand::Remove { name } => {
-            let path = format!("{PATH}/{}", encoded(&name));
-            let answer = client.api.json(ApiRequest::delete(&path).with_patience(PATIENCE)).await?;
-            client.print(&answer, |person: &Person| {
-                output::line(&format!(
-                    "{} is removed, with {}",
-                    safe(&person.name),
-                    counted(u64::from(person.tokens), "token")
-                ))
-            })
-        }
+        PeopleCommand::Remove { name, end_work } => removal::run(client, &name, end_work).await,
     }
 }
 

@@ -70,7 +70,7 @@ pub(crate) async fn run(client: &Client, flags: InviteFlags) -> Outcome {
         let until = local_time(Some(&made.expires_at));
         output::print_notice(&match (&made.user, &made.role) {
             (Some(user), role) => format!("With this line, {} logs in once, before {until}, with the role {}:", safe(user), cell(role.as_ref())),
-            (None, _) => format!("With this line, any number of machines join before {until}. Keep it secret: a node has all rights."),
+            (None, _) => format!("With this line, any number of machines join before {until}. Keep it secret: a node has all rights. It gets the admin token, the cluster key and the key of secrets."),
         });
         output::line(&line(made))
     })

@@ -11,6 +11,7 @@ use rustix::termios::{self, LocalModes, OptionalActions};
 use crate::client::{self, Client, PATIENCE, encoded};
 use crate::exit::{Failure, Outcome};
 use crate::output::{self, row};
+use crate::warnings;
 
 /// Most bytes that are read: the longest value in UTF-16, with a byte-order mark and a line end.
 const INPUT_BYTES: usize = 2 * VALUE_BYTES + 6;
@@ -64,10 +65,9 @@ pub(crate) async fn run(client: &Client, command: SecretCommand) -> Outcome {
     match command {
         SecretCommand::List(owner) => {
             let answer = client.get(&owner.path("")).await.map_err(client::of_newer_route)?;
-            client.print(&answer, |Secrets { items }| {
-                let rows = items.iter().map(|secret| row![secret.name, secret.set_at, secret.submitter]);
-                output::table(&[row!["NAME", "SET", "SUBMITTER"]].into_iter().chain(rows).collect::<Vec<_>>())
-            })
+            let exit = client.print(&answer, list)?;
+            warnings::print(&answer.warnings);
+            Ok(exit)
         }
         SecretCommand::Set(secret) => {
             let path = secret.path()?;
@@ -78,6 +78,22 @@ pub(crate) async fn run(client: &Client, command: SecretCommand) -> Outcome {
         }
         SecretCommand::Remove(secret) => change(client, ApiRequest::delete(&secret.path()?), "removed").await,
     }
+}
+
+fn list(Secrets { items, .. }: &Secrets) -> Result<(), Failure> {
+    let has_notes = items.iter().any(|secret| secret.unusable);
+    let mut rows = vec![row!["NAME", "SET", "SUBMITTER"]];
+    if has_notes {
+        rows[0].push("NOTE".into());
+    }
+    for secret in items {
+        let mut cells = row![secret.name, secret.set_at, secret.submitter];
+        if has_notes {
+            cells.push(if secret.unusable { "unusable" } else { "" }.into());
+        }
+        rows.push(cells);
+    }
+    output::table(&rows)
 }
 
 async fn change(client: &Client, request: ApiRequest<'_>, done: &str) -> Outcome {

@@ -7,14 +7,14 @@ use api_types::{ChangedJobs, Job, ProblemKind};
 use http_service::ApiRequest;
 use jiff::ZonedDateTime;
 use slurm::options::Options;
-use slurm::record::Record;
+use slurm::record::{Details, Record};
 use slurm::selection::{Id, Selection};
 use slurm::{Refusal, scontrol};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::queue::{NAMED_JOBS, UNKNOWN_JOB, find};
 use super::runner::Running;
-use super::{about, ask, print, user};
+use super::{about, ask, details, print, user};
 use crate::block_on;
 use crate::client::{self, ApiClient, Client, PATIENCE, new_key};
 use crate::exit::{Exit, Failure, Outcome};
@@ -105,10 +105,15 @@ fn show(ids: &[Id], is_one_line: bool) -> Outcome {
                     .as_slice(),
             )
         }),
-        None if ids.is_empty() => ask(async |client| {
-            show(&find(client, &slurm::squeue::selection(&Options::default(), "", &now)?).await?)
+        None => ask(async |client| {
+            let mut records = if ids.is_empty() {
+                find(client, &slurm::squeue::selection(&Options::default(), "", &now)?).await?
+            } else {
+                named(client, ids).await?
+            };
+            details::add(client, &mut records, Details { limits: true, reasons: true }).await?;
+            show(&records)
         }),
-        None => ask(async |client| show(&named(client, ids).await?)),
     }
 }
 

@@ -11,7 +11,7 @@ use slurm::options::Options;
 use slurm::record::Record;
 use slurm::selection::Selection;
 
-use super::{about, print, user};
+use super::{about, details, print, user};
 use crate::client::{Client, PAGE_ITEMS, PATIENCE, new_key, with_query};
 use crate::exit::{Failure, Outcome};
 
@@ -81,20 +81,21 @@ struct Reading<'a> {
 impl Reading<'_> {
     async fn fill(&mut self) -> Result<(), Failure> {
         let (numbers, mut known) = (self.selection.numbers(), 0);
-        let mut scopes = if numbers.is_empty() { vec![None] } else { Vec::new() };
+        let mut scopes = if numbers.is_empty() { vec![(None, self.selection.queries())] } else { Vec::new() };
+        let selection = self.selection;
         for numbers in numbers.chunks(NAMED_JOBS) {
             let numbers = numbers.iter().map(u64::to_string).collect::<Vec<_>>().join(",");
             let note_array = |record: &Record| {
                 known += 1;
                 if record.task.is_some_and(|task| task.array == record.number) {
-                    scopes.push(record.job.batch.clone());
+                    scopes.push((record.job.batch.clone(), selection.queries_in(record.number)));
                 }
             };
             self.add(&format!("/api/v1/jobs?number={numbers}"), note_array).await?;
         }
         self.known = known;
-        for batch in scopes {
-            for query in self.selection.queries() {
+        for (batch, queries) in scopes {
+            for query in queries {
                 let query = query
                     .iter()
                     .map(|(name, value)| (*name, Some(&**value)))
@@ -144,10 +145,14 @@ pub(super) async fn squeue(client: &Client, options: &Options) -> Outcome {
     if selection.numbers().len() == 1 && reading.known == 0 {
         return Err(Failure::error(UNKNOWN_JOB));
     }
-    print(&slurm::squeue::text(options, reading.records.into_values().collect(), &ZonedDateTime::now())?)
+    let mut records: Vec<Record> = reading.records.into_values().collect();
+    details::add(client, &mut records, slurm::squeue::details(options)?).await?;
+    print(&slurm::squeue::text(options, records, &ZonedDateTime::now())?)
 }
 
 pub(super) async fn sacct(client: &Client, options: &Options) -> Outcome {
-    let records = find(client, &slurm::sacct::selection(options, &user(), &ZonedDateTime::now())?).await?;
+    let mut records =
+        find(client, &slurm::sacct::selection(options, &user(), &ZonedDateTime::now())?).await?;
+    details::add(client, &mut records, slurm::sacct::details(options)).await?;
     print(&slurm::sacct::text(options, &records, &ZonedDateTime::now())?)
 }

@@ -3,7 +3,7 @@
 use std::env;
 use std::fs::{self, File};
 use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
-use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _, parent_id};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus};
@@ -13,12 +13,13 @@ use jiff::ZonedDateTime;
 use nix::libc::SIGTERM;
 use nix::sys::signal::SigSet;
 use nix::sys::stat::{Mode, umask};
+use nix::unistd::{getgid, getuid};
 use protocol::numbering;
 use serde::{Deserialize, Serialize};
 use slurm::launch::{Allocation, Launch, TASK_VARIABLE, Task};
 
 use super::processes::{Signals, clock, open_output, send};
-use super::{COMMANDS, about, host};
+use super::{about, host, links};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output;
 
@@ -33,8 +34,10 @@ const START_DELAY: Duration = Duration::from_secs(3);
 #[derive(Serialize, Deserialize)]
 pub(super) struct Running {
     pub(super) allocation: Allocation,
-    /// The attempt's own folder, with the script and links for the commands.
+    /// The attempt's own folder, with the script.
     pub(super) folder: PathBuf,
+    /// The folder with links for the commands. A runner before 0.5.0 has them in `folder`.
+    links: Option<PathBuf>,
     /// By the [`clock`].
     started: Duration,
     /// The process that stops the job by a signal to all its processes.
@@ -57,6 +60,7 @@ impl Running {
         Some(Self {
             allocation,
             folder: env::var("UNDERSTUDY_DIR").ok()?.into(),
+            links: None,
             started: clock(),
             supervisor: parent_id(),
         })
@@ -68,17 +72,13 @@ impl Running {
         Some((self.started.saturating_add(Duration::from_secs(warning.seconds)), warning.signal))
     }
 
-    /// The user's links may be missing on this node, or hidden by the sandbox.
-    fn link_commands(&self) -> std::io::Result<()> {
-        // After an update, the running program has no path.
-        let program = env::current_exe().ok().filter(|path| path.exists());
-        let program = program.unwrap_or_else(|| format!("/proc/{}/exe", std::process::id()).into());
-        COMMANDS.iter().try_for_each(|name| symlink(&program, self.folder.join(name)))
+    /// The folder with which the script's `PATH` begins.
+    pub(super) fn links(&self) -> &Path {
+        self.links.as_ref().unwrap_or(&self.folder)
     }
 
     fn command(&self, script: &[u8]) -> std::io::Result<Command> {
-        self.link_commands()?;
-        let mut command = Command::new(self.folder.join("srun"));
+        let mut command = Command::new(self.links().join("srun"));
         if !self.allocation.launch.is_step {
             let path = self.folder.join("slurm_script");
             fs::write(&path, script)?;
@@ -91,8 +91,20 @@ impl Running {
             command.args(words).arg(path);
         }
         command.envs(self.allocation.variables()).env(VARIABLE, serde_json::to_string(self)?);
-        command.env("PATH", format!("{}:{}", self.folder.display(), env::var("PATH").unwrap_or_default()));
+        command.env("PATH", format!("{}:{}", self.links().display(), env::var("PATH").unwrap_or_default()));
+        command.env_remove(links::SHARED_VARIABLE);
+        command.env("SLURM_JOB_UID", getuid().to_string()).env("SLURM_JOB_GID", getgid().to_string());
+        if env::var_os("UNDERSTUDY_RESOURCE_GPU").is_some() {
+            command.envs(env::var_os("CUDA_VISIBLE_DEVICES").map(|gpus| ("SLURM_JOB_GPUS", gpus)));
+        }
+        // Slurm overwrites it, but programs have their own uses for this name.
+        if !self.allocation.launch.is_step && env::var_os("ENVIRONMENT").is_none() {
+            command.env("ENVIRONMENT", "BATCH");
+        }
         // These come from another machine, or from outside the sandbox.
+        if env::var_os("HOSTNAME").is_some() {
+            command.env("HOSTNAME", &self.allocation.host);
+        }
         if !env::home_dir().is_some_and(|home| home.is_dir()) {
             command.env("HOME", &self.folder);
         }
@@ -146,7 +158,8 @@ pub(super) fn run(words: &[String]) -> Outcome {
     let (path, arguments) = words.split_first().ok_or_else(misused)?;
     let payload = fs::read(path).map_err(about(path))?;
     let (launch, script) = Launch::of_payload(&payload).ok_or_else(misused)?;
-    let job = Running::new(launch).ok_or_else(misused)?;
+    let mut job = Running::new(launch).ok_or_else(misused)?;
+    job.links = Some(links::provide(&job.folder).map_err(about(&job.folder))?);
     let mut command = job.command(script).map_err(about(&job.folder))?;
     let Launch { files, umask: mask, unseen_warnings, .. } = &job.allocation.launch;
     umask(Mode::from_bits_truncate(*mask));

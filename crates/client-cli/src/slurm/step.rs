@@ -9,13 +9,13 @@ use std::time::Duration;
 use std::{env, thread};
 
 use nix::libc::SIGKILL;
-use slurm::launch::Files;
+use slurm::launch::{EXPORT_VARIABLE, Files};
 use slurm::options::Options;
-use slurm::{sbatch, values};
+use slurm::{sbatch, scontrol, values, variables};
 
 use super::processes::{Signals, clock, open_output, send};
 use super::runner::Running;
-use super::{about, environment};
+use super::{about, environment, mpi};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output;
 
@@ -40,10 +40,12 @@ struct Step<'a> {
     labelled: Vec<Labelled>,
 }
 
-pub(super) fn run(job: &Running, options: &Options) -> Outcome {
-    sbatch::check_one_node(options)?;
+pub(super) fn run(job: &Running, typed: &Options) -> Outcome {
+    sbatch::check_one_node(typed)?;
+    check_hosts(job, typed)?;
+    let options = &variables::for_step(typed, &environment())?;
     let launch = &job.allocation.launch;
-    let tasks = sbatch::tasks(options)?.unwrap_or(launch.tasks);
+    let tasks = sbatch::tasks(options)?.unwrap_or(1);
     let cores = tasks.saturating_mul(options.count("cpus-per-task")?.unwrap_or(1));
     if cores > launch.cpus {
         return Err(Failure::error(format!(
@@ -58,6 +60,7 @@ pub(super) fn run(job: &Running, options: &Options) -> Outcome {
     if let Some(folder) = options.text("chdir") {
         env::set_current_dir(folder).map_err(about(folder))?;
     }
+    mpi::check(options, tasks)?;
     let number = next_number(job).map_err(about(&job.folder))?;
     let mut step = Step { job, options, files: Files::of(options)?, number, tasks, labelled: Vec::new() };
     // All files are truncated before the first task writes.
@@ -85,6 +88,23 @@ pub(super) fn run(job: &Running, options: &Options) -> Outcome {
         step.labelled.drain(..).for_each(|stream| drop(scope.spawn(|| stream.copy())));
         step.wait(children, &signals, timers)
     })
+}
+
+/// Refuses a step that asks for another machine. An `srun` that has submitted the job was placed by these options.
+fn check_hosts(job: &Running, options: &Options) -> Result<(), Failure> {
+    if job.allocation.launch.is_step {
+        return Ok(());
+    }
+    let host = &job.allocation.host;
+    let is_here = |name: &String| name.split('.').next() == Some(host);
+    let wanted = options.read("nodelist", scontrol::hosts)?.unwrap_or_default();
+    let excluded = options.text("exclude").and_then(scontrol::hosts).unwrap_or_default();
+    if !wanted.iter().all(is_here) || excluded.iter().any(is_here) {
+        return Err(Failure::error(format!(
+            "--nodelist or --exclude asks for another node; the job has only {host}."
+        )));
+    }
+    Ok(())
 }
 
 /// Counts the steps of a job by the length of a file.
@@ -123,15 +143,19 @@ impl Step<'_> {
                     || *name == "CUDA_VISIBLE_DEVICES"
             });
             command.env_clear().envs(of_job).envs(sbatch::exported(self.options, &all));
+            // An `srun` of a task has its own options.
+            command.env_remove(EXPORT_VARIABLE);
         }
         command.envs(
             self.job.allocation.variables().into_iter().filter(|(name, _)| env::var_os(name).is_none()),
         );
         command.envs(self.options.text("cpus-per-task").map(|count| ("SLURM_CPUS_PER_TASK", count)));
+        command.envs(env::var_os("SLURM_JOB_GPUS").map(|gpus| ("SLURM_STEP_GPUS", gpus)));
         for (names, value) in [
             ("PROCID LOCALID", rank.to_string()),
             ("NTASKS NPROCS STEP_NUM_TASKS TASKS_PER_NODE STEP_TASKS_PER_NODE", self.tasks.to_string()),
             ("STEP_ID STEPID", self.number.to_string()),
+            ("GTIDS", (0..self.tasks).map(|rank| rank.to_string()).collect::<Vec<_>>().join(",")),
             ("STEP_NUM_NODES", "1".into()),
             ("STEP_NODELIST", self.job.allocation.host.clone()),
         ] {

@@ -8,15 +8,15 @@ use http_service::ApiRequest;
 use nix::sys::stat::{Mode, umask};
 use protocol::WarningCode;
 use protocol::limits::PAYLOAD_BYTES;
-use serde_json::{Value, json};
+use slurm::dependency::{Dependencies, Parents};
 use slurm::options::Options;
 use slurm::record::Record;
 use slurm::request::{self, Origin, Request, Work};
-use slurm::selection::Id;
+use slurm::selection::{Id, Selection};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::runner::Running;
-use super::{about, ask, control, environment, host, print, queue, user};
+use super::{about, ask, control, details, environment, host, mpi, print, queue, user};
 use crate::client::{Client, PATIENCE, new_key};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::jobs::{follow, run, whole_output};
@@ -31,6 +31,7 @@ struct Submitted {
     is_array: bool,
     /// Those of the answer.
     warnings: Vec<Warning>,
+    folder: String,
 }
 
 pub(super) fn sbatch(typed: &Options) -> Outcome {
@@ -51,6 +52,7 @@ pub(super) fn sbatch(typed: &Options) -> Outcome {
         } else if !options.has("quiet") {
             print(&format!("Submitted batch job {}\n", submitted.number))?;
         }
+        warn_of_folder(client, "sbatch", &options, &submitted).await;
         if options.has("wait") { wait(client, &submitted).await } else { Ok(Exit::Ok) }
     })
 }
@@ -75,7 +77,7 @@ fn origin(options: &Options) -> Result<Origin, Failure> {
     let mut environment = environment();
     // In a chain of jobs, `PATH` would grow with each one.
     if let (Some(job), Some(path)) = (Running::around_this_process(), environment.get_mut("PATH")) {
-        *path = path.replace(&format!("{}:", job.folder.display()), "");
+        *path = path.replace(&format!("{}:", job.links().display()), "");
     }
     Ok(Origin {
         user: user(),
@@ -83,7 +85,7 @@ fn origin(options: &Options) -> Result<Origin, Failure> {
         folder,
         umask: mask.bits(),
         environment,
-        now: jiff::ZonedDateTime::now(),
+        now: jiff::ZonedDateTime::now,
         warns_in_file: !shows_warnings(options) && !warnings::is_silenced(WarningCode::IgnoredOption.name()),
     })
 }
@@ -101,19 +103,28 @@ fn warn(command: &str, options: &Options, all: &[Warning]) {
     }
 }
 
-/// The items of `after`. A whole array is its batch.
-async fn parents(client: &Client, options: &Options) -> Result<Vec<Value>, Failure> {
-    let (ids, ends): (Vec<Id>, Vec<&str>) = request::dependencies(options)?.into_iter().unzip();
-    let records =
-        control::named(client, &ids).await.map_err(|failure| about("--dependency")(failure.message))?;
-    let mut parents = std::collections::BTreeSet::new();
-    for (id, on) in ids.iter().zip(ends) {
-        for Record { job, task, .. } in records.iter().filter(|record| id.means(record)) {
-            let is_array = id.tasks.is_none() && task.is_some_and(|task| task.array == id.number);
-            parents.insert((job.batch.as_ref().filter(|_| is_array).unwrap_or(&job.id), on));
+async fn parents(client: &Client, options: &Options, name: &str) -> Result<Parents, Failure> {
+    let dependencies = Dependencies::of(options)?;
+    let named = control::named(client, &dependencies.ids()).await;
+    let named = named.map_err(|failure| about("--dependency")(failure.message))?;
+    let mut same_name = Vec::new();
+    if dependencies.is_singleton {
+        same_name = queue::find(client, &Selection::open_of_name(name, &user())).await?;
+    }
+    Ok(dependencies.parents(&named, &same_name)?)
+}
+
+/// As in Slurm, a list of hosts with a `/` is the path of a file that has them. One that cannot be read stays as it is.
+fn with_host_files(options: &Options) -> Options {
+    let mut options = options.clone();
+    for name in ["exclude", "nodelist"] {
+        if let Some(path) = options.text(name).filter(|list| list.contains('/'))
+            && let Ok(bytes) = File::open(path).and_then(read)
+        {
+            options.set(name, String::from_utf8_lossy(&bytes).trim().into());
         }
     }
-    Ok(parents.into_iter().map(|(job, on)| json!({"job": job, "on": on})).collect())
+    options
 }
 
 async fn submit(
@@ -122,11 +133,15 @@ async fn submit(
     options: &Options,
     work: &Work,
 ) -> Result<Submitted, Failure> {
+    let options = &with_host_files(options);
     let nodes = if request::depends_on_nodes(options)? { queue::nodes(client).await? } else { Vec::new() };
     let request = Request::new(options, work, &origin(options)?, &nodes)?;
     warn(command, options, &request.ignored.all());
+    warn(command, options, slurm::mpi::script_warning(&work.script).as_slice());
     let (is_array, key) = (request.is_array(), new_key()?);
-    let body = request.body(parents(client, options).await?, &key);
+    let folder = request.workdir().to_string();
+    let parents = parents(client, options, request.name()).await?;
+    let body = request.body(&parents, &key);
     let post = |path| ApiRequest::post(path, &key).body(&body).with_patience(PATIENCE);
     let (id, number, released, mut warnings) = if is_array {
         let batch: AcceptedBatch = client.api.json(post("/api/v1/jobs/batch")).await?;
@@ -142,7 +157,19 @@ async fn submit(
     warn(command, options, &warnings);
     let number = number
         .ok_or_else(|| Failure::error(format!("{id} is submitted, but the answer lacks its number.")))?;
-    Ok(Submitted { id, number, is_array, warnings })
+    Ok(Submitted { id, number, is_array, warnings, folder })
+}
+
+async fn warn_of_folder(client: &Client, command: &str, options: &Options, submitted: &Submitted) {
+    let code = WarningCode::Unsatisfiable.name();
+    let is_told = submitted.warnings.iter().any(|warning| warning.text.contains(&submitted.folder));
+    if shows_warnings(options)
+        && !is_told
+        && !warnings::is_silenced(code)
+        && details::is_folder_missing(client, submitted.number, &submitted.folder).await
+    {
+        warn(command, options, &[slurm::scontrol::folder_warning(&submitted.folder)]);
+    }
 }
 
 /// Returns the highest exit code.
@@ -159,12 +186,20 @@ async fn wait(client: &Client, submitted: &Submitted) -> Outcome {
 }
 
 /// Submits a job that runs `srun` with the same words, and passes its output on as `exec` does.
-pub(super) async fn srun(client: &Client, options: &Options, words: &[String]) -> Outcome {
+pub(super) async fn srun(client: &Client, typed: &[String]) -> Outcome {
+    // As words, the variables reach the node whatever `--export` says.
+    let words = [&slurm::variables::for_new_job(&environment())[..], typed].concat();
+    let options = &slurm::sbatch::SRUN.parse(&words)?;
+    slurm::sbatch::check_one_node(options)?;
+    // With `--chdir`, only the node knows which program is meant.
+    if !options.has("chdir") {
+        mpi::check(options, slurm::sbatch::tasks(options)?.unwrap_or(1))?;
+    }
     let has_input = stdin::source() == stdin::Source::Own && !options.has("input");
     let work = Work {
         name: base_name(&options.operands[0]),
         script: b"srun \"$@\"\n".to_vec(),
-        arguments: words.to_vec(),
+        arguments: words,
         step_input: Some(if has_input {
             read(io::stdin()).map_err(about("standard input"))?
         } else {
@@ -176,6 +211,7 @@ pub(super) async fn srun(client: &Client, options: &Options, words: &[String]) -
     let (mut interrupt, mut term) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
     let id = parse_id(&submitted.id)?;
     let attend = async {
+        warn_of_folder(client, "srun", options, &submitted).await;
         let is_printed = io::stdout().is_terminal() && follow::both_streams(client, id).await.is_ok();
         let job = client
             .api

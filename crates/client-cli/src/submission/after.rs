@@ -8,7 +8,8 @@ use protocol::{JobId, WantedEnd};
 
 use crate::client::Client;
 use crate::exit::Failure;
-use crate::lookup::{JobRef, batch};
+use crate::jobs::chunks;
+use crate::lookup::{self, JobRef, batch};
 
 /// The jobs that a new one starts after.
 #[derive(Debug, Default, Args)]
@@ -66,12 +67,21 @@ impl AfterFlags {
 
     /// Adds the fields `after` and `input_from` to a submission. Asks the cluster for the ids that are not typed in full.
     pub(crate) async fn add_to(&self, client: &Client, job: &mut JobFields) -> Result<(), Failure> {
+        let mut named: Vec<JobRef> = self.after.iter().map(|parent| parent.job.clone()).collect();
+        named.extend(self.input_from.iter().filter_map(|(source, _)| source.parse().ok()));
+        lookup::warn_of_arrays(client, &named).await;
         for parent in &self.after {
             let id = parent.job.resolve(client).await?;
             job.after.push(ParentFields { job: id.to_string(), on: Some(parent.on.name().into()) });
         }
         for (source, pattern) in &self.input_from {
             let id = source_id(client, source).await?;
+            let parsed = lookup::parse_id(&id)?;
+            if chunks::is_chunked(client, parsed).await? || chunks::items_of(client, parsed).await?.is_some()
+            {
+                let text = "was submitted with --chunk, so its files are not where a job expects them; submit it without, or fetch them by output --files";
+                return Err(Failure::usage(format!("--input-from {}: {text}", crate::output::safe(source))));
+            }
             job.input_from.push(SourceFields { job: id, pattern: pattern.clone() });
         }
         Ok(())

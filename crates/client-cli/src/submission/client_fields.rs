@@ -1,6 +1,6 @@
 //! What this program adds to a job by itself: who typed it, and in which environment ([`protocol::submit::CLIENT_FIELDS`]).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api_types::JobFields;
@@ -34,11 +34,13 @@ pub(crate) fn add_to(job: &mut JobFields, is_typed: bool) {
     job.user = user();
     if is_typed {
         job.home = Some("node".to_string());
-        job.client_env = ENVIRONMENTS
-            .into_iter()
-            .filter_map(|name| Some((name.into(), std::env::var(name).ok()?)))
-            .collect();
+        job.client_env = environment();
     }
+}
+
+/// The variables of the active environments of Python.
+pub(crate) fn environment() -> BTreeMap<String, String> {
+    ENVIRONMENTS.into_iter().filter_map(|name| Some((name.into(), std::env::var(name).ok()?))).collect()
 }
 
 /// Sends a submission. A node of an earlier version refuses these fields by name: then they are left out.

@@ -1,13 +1,16 @@
 //! `submit --each FILE`: one job for each line, or for each row of a table. Either all jobs are accepted or none.
 
+pub(crate) mod chunks;
 mod columns;
 mod evaluators;
+mod line_as_code;
 mod odd_rows;
 mod per_item;
 mod placeholders;
 mod python;
 mod script;
 mod shell;
+mod step_script;
 mod table;
 mod unreplaced;
 
@@ -30,7 +33,8 @@ use table::Table;
 
 pub(crate) use per_item::PerItem;
 pub(crate) use placeholders::PlaceholderFlags;
-pub(crate) use script::{is_shell, script_of_step, shell_script_of_step};
+pub(crate) use script::is_shell;
+pub(crate) use step_script::{StepShell, script_of_step, shell_script_of_step, shell_warning};
 pub(crate) use unreplaced::{first_in_field, unreplaced};
 
 /// Longest file of lines: a full batch in UTF-16.
@@ -161,6 +165,9 @@ pub(crate) fn batch(
         Items::Table(table) => columns::jobs(job.clone(), table, placeholders, has_script)?,
     };
     check_size(&jobs)?;
+    if let Some(warning) = line_as_code::warning(job, items, placeholders) {
+        warnings::warn(WarningCode::LineAsCode, warning);
+    }
     Ok(json!({ "jobs": jobs }))
 }
 

@@ -14,7 +14,7 @@ use std::sync::{Arc, OnceLock};
 
 use api_types::JobFields;
 use clap::Args;
-use protocol::limits::PAYLOAD_BYTES;
+use protocol::limits::{FILE_NAME_BYTES, PAYLOAD_BYTES};
 use protocol::submit::is_file_name;
 use text::file as text_file;
 
@@ -194,12 +194,18 @@ fn name_in_folder(path: &str) -> Result<&str, Failure> {
 fn check_name<'a>(flag: &str, name: &'a str) -> Result<&'a str, Failure> {
     let name = name.strip_prefix("./").unwrap_or(name);
     // `{//}` stands for the folder of an item.
-    if is_file_name(&name.replace("//}", "}")) {
+    let plain = name.replace("//}", "}");
+    if is_file_name(&plain) {
         return Ok(name);
     }
-    Err(Failure::usage(format!(
-        "--{flag} {name}: must be a path below the program's folder, without / in front and without .."
-    )))
+    let cause = if plain.len() > FILE_NAME_BYTES {
+        format!("has {} bytes, the limit is {FILE_NAME_BYTES}; name a folder above it instead", plain.len())
+    } else if plain.contains(char::is_control) {
+        "has a control character; name a folder above it instead".to_string()
+    } else {
+        "must be a path below the program's folder, without / in front and without ..".to_string()
+    };
+    Err(Failure::usage(format!("--{flag} {name}: {cause}")))
 }
 
 #[cfg(test)]
@@ -215,6 +221,16 @@ mod tests {
         }
         assert!(name_in_folder("..").is_err() && check_name("output", "/tmp/x").is_err());
         assert_eq!(crate::client::encoded("a/b c%ü"), "a%2Fb%20c%25%C3%BC");
+    }
+
+    #[test]
+    fn a_refused_name_gets_its_own_cause() {
+        let long = format!("out/{}", "a".repeat(FILE_NAME_BYTES));
+        for (name, cause) in
+            [(&*long, "has 204 bytes"), ("a\tb", "control character"), ("../a", "without ..")]
+        {
+            assert!(check_name("output", name).unwrap_err().message.contains(cause), "{name}");
+        }
     }
 
     #[test]

@@ -18,6 +18,9 @@ pub(crate) struct JobOptions {
     cache: CacheFlags,
     #[command(flatten, next_help_heading = "Files and folders")]
     pub(crate) files: FileFlags,
+    /// Run only on the node with this name (repeatable)
+    #[arg(long, value_name = "NAME", value_delimiter = ',', help_heading = "Where it runs")]
+    node: Vec<String>,
     #[command(flatten, next_help_heading = "Where it runs")]
     placement: Box<PlacementFlags>,
     #[command(flatten, next_help_heading = "When it starts")]
@@ -39,6 +42,9 @@ pub(crate) struct JobOptions {
 pub(crate) struct ChangeableOptions {
     #[command(flatten, next_help_heading = "Changes of files and folders")]
     files: FileFlags,
+    /// Run only on the node with this name, in place of the old ones (repeatable)
+    #[arg(long, value_name = "NAME", value_delimiter = ',', help_heading = "Changes of where it runs")]
+    set_node: Vec<String>,
     #[command(flatten, next_help_heading = "Changes of where it runs")]
     placement: Box<PlacementFlags>,
     #[command(flatten, next_help_heading = "Changes of when it starts")]
@@ -54,10 +60,10 @@ pub(crate) struct ChangeableOptions {
 
 impl From<ChangeableOptions> for JobOptions {
     fn from(
-        ChangeableOptions { files, placement, start, priority, limits, retries }: ChangeableOptions,
+        ChangeableOptions { files, set_node, placement, start, priority, limits, retries }: ChangeableOptions,
     ) -> Self {
         let turn = TurnFlags { priority, submitter: None };
-        Self { files, placement, start, turn, limits, retries, ..Self::default() }
+        Self { files, node: set_node, placement, start, turn, limits, retries, ..Self::default() }
     }
 }
 
@@ -96,6 +102,9 @@ pub(crate) struct WorkFlags {
 /// What the node of a job must have.
 #[derive(Debug, Default, Args)]
 struct PlacementFlags {
+    /// Never run on the node with this name (repeatable)
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    exclude_node: Vec<String>,
     /// Header that the node must have, such as env=python (repeatable)
     #[arg(long, value_name = "HEADER=VALUE", value_parser = pair)]
     require: Vec<(String, String)>,
@@ -224,6 +233,8 @@ impl JobOptions {
         JobFields {
             env: work.export.iter().chain(&work.env).cloned().collect(),
             labels: name.chain(work.label.iter().cloned()).collect(),
+            nodes: self.node.clone(),
+            exclude_nodes: placement.exclude_node.clone(),
             requires: placement.require.iter().cloned().collect(),
             cpu: placement.cpu.clone().map(Amount::Text),
             memory: placement.memory.clone().map(Amount::Text),

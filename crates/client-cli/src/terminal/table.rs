@@ -20,7 +20,7 @@ fn colour_of(state: &str) -> Option<u8> {
         "succeeded" | "alive" => Some(32),
         "failed" | "silent" => Some(31),
         "running" => Some(36),
-        "cancelled" | "scheduled" | "draining" | "stopped" => Some(33),
+        "cancelled" | "scheduled" | "draining" | "stopped" | "unconfirmed" => Some(33),
         _ => None,
     }
 }

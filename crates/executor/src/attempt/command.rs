@@ -11,13 +11,19 @@ use system::open_files;
 
 use super::warnings::{environment_missing, interpreter_missing, runs_python};
 use crate::launcher::{Sandbox, resolved};
+use crate::output::step_outputs::MatchedInputs;
 use crate::process::control::{StartOptions, StartRequest};
 use crate::process::login_env;
+use crate::process::scratch::LINKS_FOLDER;
 use crate::process::search::{OWN_PROGRAM, find_program, is_folder, is_program, search_path};
 use crate::settings::{ExecutorSettings, SCRIPTS, SHELL};
 
 /// After `#!`, this names the node's own program, whose path a client cannot know.
 const OWN_NAME: &str = "understudy";
+/// With this argument, the node's own program runs a script of `sbatch`.
+const SLURM_RUNNER: &str = "slurm-job";
+/// Tells that runner the path of [`LINKS_FOLDER`].
+const LINKS_VARIABLE: &str = "UNDERSTUDY_SLURM_LINKS";
 /// The home folder of the user that the package creates. It is meant for the data of nodes alone.
 const SERVICE_HOME: &str = "/var/lib/understudy";
 
@@ -31,6 +37,7 @@ pub(crate) struct ProgramSpec {
     pub(crate) outputs: Vec<String>,
     /// Names of the files that come with the job.
     pub(crate) given: Vec<String>,
+    pub(crate) matched_inputs: MatchedInputs,
     /// Takes large output files.
     pub(crate) store: Option<file_store::FileStore>,
     /// For the result. A handover does not keep them.
@@ -82,6 +89,10 @@ impl ExecutorSettings {
             }
             None => self.script(spec, &folders, sandbox.as_mut())?,
         };
+        let is_of_sbatch = base.program == OWN_PROGRAM && interpreter_arg.as_deref() == Some(SLURM_RUNNER);
+        if is_of_sbatch && sandbox.is_none() {
+            env.extend(self.links_folder().map(|folder| (LINKS_VARIABLE.to_owned(), folder)));
+        }
         let warnings = substitutions(spec, &base, &folders, sandbox.as_ref());
         let class_memory_bytes = class.and_then(|class| class.memory_bytes).unwrap_or(0);
         let request = StartRequest {
@@ -99,17 +110,34 @@ impl ExecutorSettings {
             nice: spec.extensions.nice,
             prepared: None,
             kill_grace_ms: spec.extensions.kill_grace_ms,
+            kill_after_ms: spec.extensions.kill_after_ms,
             // The warm interpreter is outside the sandbox.
             preload: crate::process::preload::key(spec, &request).filter(|_| sandbox.is_none()),
             sandbox,
             is_ephemeral: self.is_ephemeral,
+            is_reused: crate::process::preload::is_reused(spec, &request),
         };
         let timeout_ms = spec.timeout_ms.or(class.and_then(|class| class.timeout_ms));
         let limits = ProgramLimits { timeout_ms, quiet_ms: spec.extensions.quiet_limit_ms };
         let given = spec.extensions.files.keys().cloned().collect();
         let store = self.files.clone().filter(|store| store.is_enabled());
         let outputs = spec.extensions.outputs.clone();
-        Some(ProgramSpec { request, options, limits, outputs, given, store, warnings })
+        Some(ProgramSpec {
+            request,
+            options,
+            limits,
+            outputs,
+            given,
+            matched_inputs: MatchedInputs::default(),
+            store,
+            warnings,
+        })
+    }
+
+    /// The value of [`LINKS_VARIABLE`].
+    fn links_folder(&self) -> Option<String> {
+        let folder = std::path::absolute(self.scratch.join(LINKS_FOLDER)).ok()?;
+        folder.into_os_string().into_string().ok()
     }
 
     /// Returns the variables that the job's own ones override: those of the node, and of the user's environment. `folders` come first

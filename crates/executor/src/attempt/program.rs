@@ -25,6 +25,7 @@ use crate::output::captured::CapturedOutput;
 use crate::output::output_files::ExpectedFiles;
 use crate::process::control::{self, ExitReport, MemoryKill};
 use crate::process::pool::{OutputPipes, Supervisor, SupervisorPool};
+use crate::process::search::OWN_PROGRAM;
 use crate::supervisor::{GRACE_PERIOD, SWEEP_TIMEOUT};
 pub(crate) use handover::HandedProgram;
 
@@ -64,7 +65,7 @@ struct ProgramTimes {
 
 /// Why the node stopped the attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-enum KillReason {
+pub(crate) enum KillReason {
     Timeout,
     Quiet,
     Cancel,
@@ -78,13 +79,17 @@ pub(crate) async fn run(
     held: Held,
     begin_storing: impl FnOnce() -> bool,
 ) -> Result<Outcome, NoOutcome> {
-    let ProgramSpec { request, options, limits, outputs, given, store, warnings } = program;
+    let ProgramSpec { request, options, limits, outputs, given, matched_inputs, store, warnings } = program;
     let message = match control::start_message(&request, &options) {
         Ok(message) => message,
         Err(error) => return Ok(Outcome::failure(FailureReason::Exit, error.to_string())),
     };
     let grace = options.kill_grace_ms.map_or(GRACE_PERIOD, Duration::from_millis);
-    let files = ExpectedFiles { names: outputs, given, workdir: options.workdir, store };
+    // The runner of a chunk collects the results of its items in the job's own folder, wherever they run.
+    let is_chunk =
+        request.program == OWN_PROGRAM && options.interpreter_arg.as_deref() == Some(chunk::RUNNER);
+    let workdir = options.workdir.filter(|_| !is_chunk);
+    let files = ExpectedFiles { names: outputs, given, matched_inputs, workdir, store };
     drop(request);
     let started = supervisors.start(&message, options.preload).await;
     drop(message);
@@ -315,7 +320,7 @@ fn outcome(
 }
 
 /// Returns how a started program ended. `kill_reason` counts only if the supervisor had sent TERM before the program ended.
-fn ended(
+pub(crate) fn ended(
     exit_code: Option<i32>,
     signal: Option<i32>,
     kill_reason: Option<KillReason>,

@@ -1,6 +1,6 @@
 //! The warnings that a result gets from its node.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use protocol::{EXEC_SCRIPT, JobSpec, Warning, WarningCode};
 
@@ -8,6 +8,8 @@ use crate::process::control::KilledProcesses;
 
 /// Longest name or path in a warning.
 const NAME_BYTES: usize = 200;
+/// Most inputs named in a warning.
+const NAMED_INPUTS: usize = 3;
 /// Folders that tools fill in `HOME` and that are not hidden.
 const CACHES: [&str; 5] = ["go", "nltk_data", "node_modules", "scikit_learn_data", "snap"];
 /// Where a system has the interpreters that no user has chosen.
@@ -43,6 +45,22 @@ pub(crate) fn files_discarded(left_behind: &[String]) -> Option<Warning> {
     )))
 }
 
+/// For a step whose patterns have taken these inputs as results.
+pub(crate) fn input_as_result(inputs: &[PathBuf]) -> Option<Warning> {
+    let mut names: Vec<String> =
+        inputs.iter().take(NAMED_INPUTS).map(|path| shown(&path.to_string_lossy())).collect();
+    match inputs.len() {
+        0 => return None,
+        count if count > NAMED_INPUTS => names.push(format!("{} more", count - NAMED_INPUTS)),
+        _ => {}
+    }
+    Some(WarningCode::InputAsResult.with(format!(
+        "a pattern in outputs also takes inputs that the job has not changed, and passes them on as results: {}; \
+         narrow the pattern, write the results to a folder of their own, or leave old results out of inputs",
+        names.join(", ")
+    )))
+}
+
 /// For a script whose first line names one program while another runs it. `usual` is the name of the class's interpreter.
 pub(crate) fn interpreter_missing(named: &str, used: &str, usual: &str) -> Option<Warning> {
     // Systems differ in where they have `sh` or `python3`, and in whether that is also called `python`.
@@ -70,11 +88,14 @@ pub(crate) fn environment_missing(programs: &str) -> Warning {
     ))
 }
 
-/// Whether the job is a script of Python, or a typed command that is looked up as Python or pip.
+/// Whether the job is a script of Python, a step that names Python, or a typed command that is looked up as Python or pip.
 pub(crate) fn runs_python(spec: &JobSpec) -> bool {
     if spec.class == "python" {
         // The Python client sends functions from any machine, and brings its own modules along.
         return memchr::memmem::find(&spec.payload, FUNCTION_CALL).is_none();
+    }
+    if spec.extensions.step.is_some() {
+        return memchr::memmem::find(&spec.payload, b"python").is_some();
     }
     let Some(command) = spec.args.first().filter(|_| spec.payload == EXEC_SCRIPT) else { return false };
     matches!(command.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.'), "python" | "pip")

@@ -2,6 +2,7 @@
 //! it runs as a node that only runs attempts, so that a test can kill it.
 
 mod built_in;
+mod chunks;
 mod forked;
 mod handover;
 mod killed_node;
@@ -53,6 +54,10 @@ extern "C" fn before_main() {
     match args.first().and_then(|word| word.to_str()) {
         Some("keeper") => {
             let code = crate::supervisor::main(args.into_iter().skip(1));
+            std::process::exit(i32::from(code != std::process::ExitCode::SUCCESS));
+        }
+        Some(chunk::RUNNER) => {
+            let code = crate::supervisor::chunk::main(args.into_iter().skip(1));
             std::process::exit(i32::from(code != std::process::ExitCode::SUCCESS));
         }
         Some(TEST_NODE) => run_test_node(&args[1..]),

@@ -16,6 +16,7 @@ use system::{folders, free_space};
 use crate::attempt::command::ProgramSpec;
 use crate::attempt::no_outcome::{InputError, NeededFile, NotStarted, lacking};
 use crate::output::OutputCapture;
+use crate::output::step_outputs::{self, MatchedInputs};
 use crate::process::control::{STDIN, WORK};
 use crate::supervisor::start::write_inputs;
 
@@ -42,6 +43,12 @@ pub(crate) fn has_room(folder: &Path, bytes: u64) -> bool {
     free_space(folder).is_none_or(|space| {
         space.free_bytes >= bytes.saturating_add(DISK_LOW_BYTES.min(space.total_bytes / 10))
     })
+}
+
+/// Whether the job's folder needs more than a supervisor writes into it.
+pub(crate) fn needs_preparation(job: &JobExtensions) -> bool {
+    let creates_folders = job.create_folders && job.workdir.is_none();
+    creates_folders || !job.stored_files.is_empty() || !job.file_metadata.is_empty()
 }
 
 /// Fills `folder` with private copies of the inputs, and lets the program start there.
@@ -82,6 +89,18 @@ pub(crate) async fn prepare(
         add_results(store()?, &work, job, manifest).await?;
         capture.show(None);
     }
+    if job.step.is_some() {
+        let (work, outputs, creates_folders) =
+            (Tree::guarded(work.clone()), job.outputs.clone(), job.create_folders);
+        let look = move |_: &CancelFlag| {
+            let matched = MatchedInputs::find(&work, &outputs);
+            if creates_folders {
+                step_outputs::create_folders(&work, &outputs)?;
+            }
+            Ok(matched)
+        };
+        program.matched_inputs = CancelFlag::run(look).await.map_err(failed)?;
+    }
     let list = move |_: &CancelFlag| {
         Ok(fs::read_dir(&work)?.flatten().filter_map(|entry| entry.file_name().into_string().ok()).collect())
     };
@@ -91,7 +110,7 @@ pub(crate) async fn prepare(
 }
 
 /// The node cannot get `content`, which is or belongs to this input of a job.
-fn lacks(job: &JobExtensions, file: &StoredFile, content: FileSum, lack: FileLack) -> InputError {
+pub(super) fn lacks(job: &JobExtensions, file: &StoredFile, content: FileSum, lack: FileLack) -> InputError {
     let folder_bytes =
         job.stored_files.iter().map(|file| file.bytes).fold(results_bytes(job), u64::saturating_add);
     let name = file.shown_name().to_string();

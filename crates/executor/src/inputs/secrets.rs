@@ -66,6 +66,12 @@ impl SecretsKey {
         Some([&nonce[..], &encrypted].concat().into())
     }
 
+    /// Whether a line of the key decrypts this secret.
+    #[must_use]
+    pub fn decrypts(&self, name: &SecretName, ciphertext: &[u8]) -> bool {
+        self.decrypt(name, ciphertext).is_some()
+    }
+
     fn decrypt(&self, name: &SecretName, ciphertext: &[u8]) -> Option<String> {
         let ((nonce, msg), aad) = (ciphertext.split_first_chunk::<NONCE_BYTES>()?, &codec::encode(name));
         let mut ciphers = self.0.iter().map(|key| XChaCha20Poly1305::new(key.into()));

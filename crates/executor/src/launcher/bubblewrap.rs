@@ -11,6 +11,7 @@ use std::process::Command;
 
 use serde::{Deserialize, Serialize};
 
+use super::gpus::{MAX_GPUS, numbers};
 use super::paths::{SYSTEM, cover_of};
 use super::sandbox::{GPUS, Inside, Sandbox, inherited_file, launcher};
 
@@ -20,8 +21,6 @@ const ALWAYS: &str = "--unshare-user --unshare-pid --unshare-ipc --new-session -
 const NO_NESTING: &str = "--disable-userns";
 /// Devices that all GPUs of NVIDIA need.
 const GPU_CONTROL: [&str; 4] = ["nvidiactl", "nvidia-uvm", "nvidia-uvm-tools", "nvidia-caps"];
-/// Most GPUs of one machine.
-const MAX_GPUS: u32 = 64;
 /// More than bubblewrap writes about one program.
 const STATUS_BYTES: usize = 1_024;
 
@@ -50,7 +49,7 @@ impl Options {
     }
 
     fn add_gpus(&mut self, gpus: &str) {
-        let numbers: Option<Vec<u32>> = gpus.split(',').map(|gpu| gpu.parse().ok()).collect();
+        let numbers = numbers(gpus);
         if let Some(numbers) = &numbers {
             // CUDA counts only the devices that it can open.
             self.add(

@@ -103,10 +103,39 @@ impl IsolationSettings {
         !self.enabled || workdir(&self.shared_with(submitter, &self.real_hidden()), path).is_some()
     }
 
-    /// Whether they see it.
+    /// Says so if a job lacks this folder because it has no submitter. Does not look at the file system.
+    #[must_use]
+    pub fn lack_of_name(&self, submitter: &str, folder: &Path) -> Option<String> {
+        if !submitter.is_empty() {
+            return None;
+        }
+        let inside = folder.join("file");
+        let mut personal = self.read.iter().chain(&self.write).filter(|listed| listed.contains(SUBMITTER));
+        let listed = personal.find(|listed| may_be_below(&inside, Path::new(listed)))?;
+        Some(format!(
+            "{listed} matches nothing, because the job has no submitter, and the login that `init` saves has no name: \
+             add --submitter NAME, or log in with a name after `understudy invite --user NAME --role admin`"
+        ))
+    }
+
+    /// Whether the programs of this submitter see the path.
     #[must_use]
     pub fn shows(&self, submitter: &str, path: &Path) -> bool {
         self.shares(submitter, path) || SYSTEM.iter().any(|folder| resolved(path).starts_with(folder))
+    }
+
+    /// Whether they cannot find this file. In their own folders, such as `/tmp`, they may make it themselves.
+    #[must_use]
+    pub fn hides(&self, submitter: &str, file: &Path) -> bool {
+        if self.shares(submitter, file) {
+            return false;
+        }
+        let real = resolved(file);
+        if self.real_hidden().iter().any(|hidden| real.starts_with(cover_of(hidden).unwrap_or(hidden))) {
+            return true;
+        }
+        let is_own = file.starts_with("/tmp") || PRIVATE.iter().any(|folder| file.starts_with(folder));
+        !is_own && !self.shows(submitter, file)
     }
 
     /// Checks that the paths can be shared and hidden as the settings say.

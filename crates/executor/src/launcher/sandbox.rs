@@ -44,7 +44,7 @@ pub(crate) struct Sandbox {
     pub(super) shared: Vec<Mount>,
     pub(super) network: bool,
     pub(super) workdir: Option<Mount>,
-    /// The value of [`GPUS`] that the node has assigned.
+    /// The value of [`GPUS`] that the node has assigned. For bubblewrap, numbers are those of devices.
     pub(super) gpus: Option<String>,
 }
 

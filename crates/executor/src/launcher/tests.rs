@@ -72,3 +72,28 @@ fn a_variable_cannot_add_options_to_the_launcher() {
     };
     assert!(is_accepted("--share-net") && !is_accepted("\0--share-net"));
 }
+
+#[test]
+fn a_file_is_hidden_unless_it_is_shared_or_of_the_system_or_the_job() {
+    let isolating = settings(&["/srv/lab"], &[], "/etc/understudy");
+    let hides = |file: &str| isolating.hides("ann", Path::new(file));
+    assert_eq!(["/etc/understudy/token", "/home/ann/token"].map(hides), [true; 2]);
+    assert_eq!(["/srv/lab/token", "/etc/token", "/dev/stdin", "/tmp/token"].map(hides), [false; 4]);
+    let open = IsolationSettings { enabled: false, ..isolating };
+    assert!(!open.hides("ann", Path::new("/etc/understudy/token")));
+}
+
+#[test]
+fn a_refused_workdir_names_the_missing_submitter_only_if_that_is_the_cause() {
+    let launchers = Launchers::new(&settings(&[], &["/srv/lab/{submitter}"], "/srv/data"));
+    let names_it = |submitter: &str, workdir: &str| {
+        let mut spec = protocol::submit::defaults("sh");
+        (spec.submitter, spec.extensions.workdir) = (submitter.into(), Some(workdir.into()));
+        let Err(Refusal::Invalid(why)) = launchers.sandbox(&spec, std::iter::empty()) else {
+            panic!("{workdir}")
+        };
+        why.contains("/srv/lab/{submitter} matches nothing, because the job has no submitter")
+    };
+    assert!(names_it("", "/srv/lab/ann") && names_it("", "/srv/lab/ann/work"));
+    assert!(!names_it("", "/home/ann") && !names_it("", "/srv/lab") && !names_it("bert", "/srv/lab/ann"));
+}

@@ -5,6 +5,8 @@
 //! memory      limit in the cgroup?  yes: the cgroup's use and limit     no: the machine's
 //! pressure    files in the cgroup?  yes: the cgroup's                   no: the machine's
 //! ```
+//! An [`Allocation`] lowers both totals. The memory in use is then that of the node and its child processes.
+//!
 //! Pressure is how long work waited for a processor or for memory (the kernel's pressure stall information).
 //!
 //! All arithmetic uses integers. A limit that cannot be read counts as no limit, never as an error.
@@ -22,9 +24,10 @@ use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use nix::unistd::{Pid, getpid};
 use protocol::Load;
 use sysinfo::{MemoryRefreshKind, System};
-use system::processes::{PROC, stat, tree};
+use system::processes::{PROC, kib_field, stat, tree};
 use text::parse_milli;
 
+use crate::limits::allocation::Allocation;
 use crate::limits::node_cgroup::NodeCgroup;
 
 /// Shortest time between two measurements of processor time. An earlier call returns the last value.
@@ -39,6 +42,7 @@ pub struct LoadMeter {
     cgroup: NodeCgroup,
     proc: PathBuf,
     cores_milli: u32,
+    allocation: Allocation,
     system: Option<System>,
     data: PathBuf,
     last_sample: Option<CpuSample>,
@@ -64,6 +68,7 @@ impl LoadMeter {
             cgroup: NodeCgroup::new(root),
             proc: root.join("proc"),
             cores_milli: cores().saturating_mul(1_000),
+            allocation: Allocation::default(),
             system: System::new().ok(),
             data: data.to_path_buf(),
             last_sample: None,
@@ -72,16 +77,30 @@ impl LoadMeter {
         }
     }
 
+    /// Limits the node to this part of the machine.
+    #[must_use]
+    pub fn within(self, allocation: Allocation) -> Self {
+        Self { allocation, ..self }
+    }
+
     /// Returns the current load. Processor use is the average since the last call, slightly smoothed, and 0 at the
     /// first call. Takes less than a millisecond.
     pub fn load(&mut self) -> Load {
         let host = self.memory_bytes();
-        let (memory_used_bytes, memory_total_bytes) = self.cgroup.memory_bytes(host.1).unwrap_or(host);
+        let (mut memory_used_bytes, mut memory_total_bytes) =
+            self.cgroup.memory_bytes(host.1).unwrap_or(host);
+        if let Some(allocated) = self.allocation.memory_bytes.filter(|bytes| *bytes < memory_total_bytes) {
+            memory_total_bytes = allocated;
+            memory_used_bytes = self.own_memory_bytes().min(allocated);
+        }
         let cores_milli = self.cores_milli;
-        let (used, cpu_total_milli) = match self.cgroup.cpu(cores_milli) {
+        let (used, mut cpu_total_milli) = match self.cgroup.cpu(cores_milli) {
             Some(cpu) => ((cpu.used_us, Some(cpu.file)), cpu.quota_milli),
             None => ((self.used_us(), None), cores_milli),
         };
+        if let Some(cores) = self.allocation.cores {
+            cpu_total_milli = cpu_total_milli.min(cores.saturating_mul(1_000));
+        }
         // A quota holds only on average, so the use may exceed it for a moment. It cannot exceed the number of cores.
         self.measure(Instant::now(), used.0, used.1, cores_milli);
         let disk = system::free_space(&self.data);
@@ -161,6 +180,19 @@ impl LoadMeter {
             Some(stat.own_ticks + stat.ended_children_ticks)
         });
         ticks.sum::<u64>().saturating_mul(TICK_US)
+    }
+
+    /// Returns the memory of this process and all its descendants, without what they map from files.
+    fn own_memory_bytes(&self) -> u64 {
+        let mut bytes = 0;
+        for pid in tree(&self.proc, getpid().as_raw(), PROCESSES) {
+            // A process may end meanwhile.
+            let Ok(status) = fs::read_to_string(self.proc.join(pid.to_string()).join("status")) else {
+                continue;
+            };
+            bytes += kib_field(&status, "RssAnon:").unwrap_or(0);
+        }
+        bytes
     }
 
     /// Returns the share of the last ten seconds in which a task waited for `what` (`cpu`,

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use nix::time::ClockId;
 use serde::{Deserialize, Serialize};
 use system::clock::thread_cpu_time;
 use system::processes::{MEASURED_PROCESSES, PROC, kib_field, proportional_bytes, stat, tree};
@@ -22,6 +23,8 @@ pub(crate) const PAUSE_FACTOR: u32 = 50;
 /// Shared pages are not looked for if all other processes together have less than this fraction of the largest one's memory.
 const NEGLIGIBLE_PART: u64 = 32;
 const TICK_MS: u64 = 10;
+/// A program's own process may be this much older than the moment at which the node has noted its start.
+const OLDER_TICKS: u64 = 20;
 
 /// What all processes of a program use together.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,7 +45,7 @@ pub struct ProgramUsage {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct UsageMeter {
     supervisor_pid: i32,
-    /// [`Sample::reaped_ticks`] at the first measurement. They are those of the supervisor's earlier programs.
+    /// [`Sample::reaped_ticks`] and [`Sample::older_ticks`] at the first measurement. They are those of the supervisor's earlier programs.
     earlier_ticks: Option<u64>,
     /// The time of `usage.cpu_ms`.
     counted_at: Moment,
@@ -56,6 +59,8 @@ struct Sample {
     reaped_ticks: u64,
     /// Processor time of the others, with the descendants that they have reaped.
     ticks: u64,
+    /// The part of `ticks` in processes that are older than the program: a reused interpreter.
+    older_ticks: u64,
     memory_bytes: u64,
     process_peak_bytes: u64,
 }
@@ -71,7 +76,7 @@ impl UsageMeter {
     }
 
     fn add(&mut self, sample: Sample, now: Moment) {
-        let earlier_ticks = *self.earlier_ticks.get_or_insert(sample.reaped_ticks);
+        let earlier_ticks = *self.earlier_ticks.get_or_insert(sample.reaped_ticks + sample.older_ticks);
         let cpu_ms = (sample.ticks + sample.reaped_ticks).saturating_sub(earlier_ticks) * TICK_MS;
         let usage = &mut self.usage;
         usage.cpu_milli = 0;
@@ -102,7 +107,9 @@ pub(crate) fn measure(captures: &[Arc<OutputCapture>]) -> Duration {
         let Some(meter) = meter.filter(|meter| meter.counted_at.elapsed() >= MEASURED_AFTER) else {
             continue;
         };
-        let Some((sample, now)) = sample(Path::new(PROC), meter.supervisor_pid) else { continue };
+        let Some((sample, now)) = sample(Path::new(PROC), meter.supervisor_pid, meter.counted_at) else {
+            continue;
+        };
         // If the program has ended meanwhile, the sample may be of the supervisor's next one.
         if let Some(meter) = capture.meter.lock().as_mut() {
             meter.add(sample, now);
@@ -112,14 +119,21 @@ pub(crate) fn measure(captures: &[Arc<OutputCapture>]) -> Duration {
 }
 
 /// Reads the processes below a supervisor. Returns them with the moment of their processor times.
-fn sample(proc: &Path, supervisor_pid: i32) -> Option<(Sample, Moment)> {
+fn sample(proc: &Path, supervisor_pid: i32, began: Moment) -> Option<(Sample, Moment)> {
     let mut pids = tree(proc, supervisor_pid, MEASURED_PROCESSES).split_off(1);
     // A fork server is in the supervisor's group, and has the times of earlier programs.
     pids.retain(|pid| stat(proc, *pid).is_some_and(|stat| stat.group != supervisor_pid));
     // Parents come before their children, so a child that is reaped meanwhile does not count twice.
     let reaped_ticks = stat(proc, supervisor_pid)?.ended_children_ticks;
-    let stats = pids.iter().filter_map(|pid| stat(proc, *pid));
-    let ticks = stats.map(|stat| stat.own_ticks + stat.ended_children_ticks).sum();
+    let (mut ticks, mut older_ticks) = (0, 0);
+    let began_ticks = ticks_since_boot(began);
+    for stat in pids.iter().filter_map(|pid| stat(proc, *pid)) {
+        let used = stat.own_ticks + stat.ended_children_ticks;
+        ticks += used;
+        if stat.start_ticks + OLDER_TICKS < began_ticks {
+            older_ticks += used;
+        }
+    }
     let now = Moment::now();
     let (mut resident, mut process_peak_bytes) = (Vec::new(), 0);
     for process in pids.iter().map(|pid| proc.join(pid.to_string())) {
@@ -133,7 +147,13 @@ fn sample(proc: &Path, supervisor_pid: i32) -> Option<(Sample, Moment)> {
         memory_bytes =
             resident.iter().map(|(process, bytes)| proportional_bytes(process).unwrap_or(*bytes)).sum();
     }
-    Some((Sample { reaped_ticks, ticks, memory_bytes, process_peak_bytes }, now))
+    Some((Sample { reaped_ticks, ticks, older_ticks, memory_bytes, process_peak_bytes }, now))
+}
+
+/// A moment on the clock by which the kernel dates the start of a process.
+fn ticks_since_boot(moment: Moment) -> u64 {
+    let now = ClockId::CLOCK_BOOTTIME.now().map(Duration::from).unwrap_or_default();
+    now.saturating_sub(moment.elapsed()).as_millis() as u64 / TICK_MS
 }
 
 #[cfg(test)]

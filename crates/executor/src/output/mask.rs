@@ -5,15 +5,20 @@ use std::borrow::Cow;
 
 use serde::{Deserialize, Serialize};
 
+use super::secret_lines::LineSearch;
+
 const MASK: &[u8] = b"***";
 
-/// Masks one stream. Values that touch or overlap get one mask.
+/// Masks one stream. Values and their lines that touch or overlap get one mask.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(super) struct SecretMask {
+pub(crate) struct SecretMask {
     searches: Vec<Search>,
     /// The bytes that are held back, and whether each is part of a value. Shorter than the longest value.
     pending: Vec<(u8, bool)>,
     is_in_mask: bool,
+    /// Made for the first piece, and again after a handover, from the values and the bytes that are held back.
+    #[serde(skip)]
+    lines: Option<LineSearch>,
 }
 
 impl std::fmt::Debug for SecretMask {
@@ -55,13 +60,13 @@ impl Search {
 }
 
 impl SecretMask {
-    pub(super) fn new<'a>(values: impl Iterator<Item = &'a str>) -> Self {
+    pub(crate) fn new<'a>(values: impl Iterator<Item = &'a str>) -> Self {
         let searches = values.filter(|value| !value.is_empty()).map(|value| Search::new(value.as_bytes()));
         Self { searches: searches.collect(), ..Self::default() }
     }
 
     /// Returns what can be shown after this piece.
-    pub(super) fn push<'a>(&mut self, piece: &'a [u8]) -> Cow<'a, [u8]> {
+    pub(crate) fn push<'a>(&mut self, piece: &'a [u8]) -> Cow<'a, [u8]> {
         if self.searches.is_empty() {
             return Cow::Borrowed(piece);
         }
@@ -76,11 +81,16 @@ impl SecretMask {
                 }
             }
         }
-        Cow::Owned(self.release(self.searches.iter().map(|search| search.matched).max().unwrap_or(0)))
+        let unsearched = if self.lines.is_some() { before } else { 0 };
+        let values = self.searches.iter().map(|search| &search.value[..]);
+        let lines = self.lines.get_or_insert_with(|| LineSearch::new(values));
+        let of_line = lines.mark(&mut self.pending, unsearched);
+        let of_value = self.searches.iter().map(|search| search.matched).max().unwrap_or(0);
+        Cow::Owned(self.release(of_line.max(of_value)))
     }
 
     /// Returns what was held back, and forgets the values.
-    pub(super) fn end(&mut self) -> Vec<u8> {
+    pub(crate) fn end(&mut self) -> Vec<u8> {
         std::mem::take(self).release(0)
     }
 
@@ -108,6 +118,33 @@ mod tests {
             let mut mask = SecretMask::new(["aabaa", "abcd", "cdef", "abcdxy"].into_iter());
             let shown: Vec<u8> = text.chunks(size).flat_map(|piece| mask.push(piece).into_owned()).collect();
             assert_eq!((&shown[..], &mask.end()[..]), (&b"a***b, ***; *** *** "[..], &b"abc"[..]), "{size}");
+        }
+    }
+
+    #[test]
+    fn lines_of_a_value_are_masked_in_pieces_of_any_size_also_after_a_handover() {
+        let value = "{\r\n  first\tline\r\nsecond-line\nond-li\nline-three\nshort\n}";
+        for (printed, expected) in [
+            (value, "***"),
+            ("{\r first line\r second-line ond-li line-three short }", "{\r ***\r *** *** *** short }"),
+            ("> {\n>   first\tline\n> second-line\r\n> short\n", "> {\n>   ***\n> ***\r\n> short\n"),
+            ("second-line-three, second-lid, first lin", "***, sec***d, first lin"),
+            ("{\r\n  first\tline", "{\r\n  ***"),
+        ] {
+            for size in 1..=printed.len() {
+                for hands_over in [false, true] {
+                    let mut mask = SecretMask::new([value].into_iter());
+                    let mut shown = Vec::new();
+                    for piece in printed.as_bytes().chunks(size) {
+                        shown.extend_from_slice(&mask.push(piece));
+                        if hands_over {
+                            mask = protocol::codec::decode(&protocol::codec::encode(&mask)).unwrap();
+                        }
+                    }
+                    shown.extend(mask.end());
+                    assert_eq!(String::from_utf8(shown).unwrap(), expected, "{size} {hands_over}");
+                }
+            }
         }
     }
 }

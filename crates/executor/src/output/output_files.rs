@@ -21,13 +21,16 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use crate::attempt::running::{CANCELLED, RunningAttempt, StopLevel};
-use crate::attempt::warnings::files_discarded;
+use crate::attempt::warnings::{files_discarded, input_as_result};
 use crate::inputs::input_files::has_room;
 use crate::output::OutputCapture;
 use crate::output::output_names::{self, unreadable};
+use crate::output::step_outputs::MatchedInputs;
 
 /// The folder beside the program's one in which archives are made.
 pub(crate) const ARCHIVES: &str = "archives";
+/// The one output that may be missing: a Python call and a chunk write it only for a large result.
+const LARGE_RESULT: &str = chunk::OVERFLOW;
 /// Files of one attempt that are stored at once.
 const CONCURRENCY: usize = 4;
 /// Pause before the room for an archive is looked at again.
@@ -43,6 +46,9 @@ pub(crate) struct ExpectedFiles {
     pub(crate) names: Vec<String>,
     /// Names of the files that came with the job.
     pub(crate) given: Vec<String>,
+    /// A handover does not keep them.
+    #[serde(skip)]
+    pub(crate) matched_inputs: MatchedInputs,
     /// Existing folder that the job chose, without links. It is not removed.
     pub(crate) workdir: Option<PathBuf>,
     /// `None` until all nodes know stored files.
@@ -66,6 +72,8 @@ struct Collected {
     to_store: Vec<(String, Content)>,
     metadata: BTreeMap<String, FileMetadata>,
     left_behind: Vec<String>,
+    /// Inputs that a pattern has taken unchanged.
+    passed_on: Vec<PathBuf>,
     /// Why the attempt fails although its program has succeeded.
     error: Option<String>,
 }
@@ -80,9 +88,12 @@ impl ExpectedFiles {
         running: &RunningAttempt,
         capture: &OutputCapture,
     ) -> Outcome {
-        let Self { names, given, workdir, store } = self;
+        let Self { mut names, given, matched_inputs, workdir, store } = self;
         let (is_own, has_succeeded) = (workdir.is_none(), outcome.end == AttemptEnd::Success);
         let has_left_files = is_own && !is_clean;
+        if is_own && is_clean {
+            names.retain(|name| name != LARGE_RESULT);
+        }
         let is_wanted = match has_succeeded {
             true => has_left_files || !names.is_empty(),
             false => has_left_files && !names.is_empty() && !running.is_stopped(),
@@ -95,10 +106,14 @@ impl ExpectedFiles {
         let (folder, can_store) = (workdir.map_or_else(|| Tree::from(&work), Tree::guarded), store.is_some());
         let own = folder.clone();
         let has_no_result = names.is_empty() && outcome.output.is_empty();
-        let collected =
-            CancelFlag::run(move |_| Ok(collect(&own, &names, is_own.then_some(&given), can_store))).await;
-        let Collected { inline, to_store, metadata, left_behind, mut error } =
-            collected.unwrap_or_else(|error| Collected {
+        let look = move |_: &CancelFlag| {
+            names.retain(|name| name != LARGE_RESULT || own.entry(name.into()).is_ok());
+            let collected = collect(&own, &names, is_own.then_some(&given), can_store);
+            Ok(Collected { passed_on: matched_inputs.unchanged(&own), ..collected })
+        };
+        let collected = CancelFlag::run(look).await;
+        let Collected { inline, to_store, metadata, left_behind, passed_on, mut error } = collected
+            .unwrap_or_else(|error| Collected {
                 error: Some(format!("its output files cannot be read: {error}")),
                 ..Collected::default()
             });
@@ -119,6 +134,7 @@ impl ExpectedFiles {
                 Outcome { end: AttemptEnd::Failure(FailureReason::Exit), error: Some(error), ..outcome }
             }
             None => {
+                outcome.warnings.extend(input_as_result(&passed_on));
                 if has_no_result {
                     outcome.warnings.extend(files_discarded(&left_behind));
                 }

@@ -10,7 +10,7 @@ use file_store::{Tree, search};
 use protocol::submit::is_file_name;
 
 /// Characters that can make a name a pattern.
-const SPECIAL: [char; 5] = ['*', '?', '[', '{', '\\'];
+pub(crate) const SPECIAL: [char; 5] = ['*', '?', '[', '{', '\\'];
 /// Most files named in a result as left behind, and in an error as being there.
 const MAX_NAMED: usize = 10;
 
@@ -81,7 +81,7 @@ fn exact(folder: &Tree, name: &str) -> io::Result<Entry> {
 }
 
 /// Fails with `NotFound` if nothing matches.
-fn matching(folder: &Tree, pattern: &str) -> io::Result<Vec<Entry>> {
+pub(crate) fn matching(folder: &Tree, pattern: &str) -> io::Result<Vec<Entry>> {
     let child = |found: io::Result<fs::DirEntry>| {
         found.and_then(|found| Ok((found.file_name(), found.file_type()?.is_dir())))
     };

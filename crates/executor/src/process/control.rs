@@ -72,6 +72,10 @@ pub(crate) struct StartOptions {
     pub(crate) sandbox: Option<Sandbox>,
     /// True if an exit with 0 does not count when the supervisor gets a signal to stop at about the same time.
     pub(crate) is_ephemeral: bool,
+    /// Running time after which a program that has got TERM gets KILL, whatever is left of its grace period.
+    pub(crate) kill_after_ms: Option<u64>,
+    /// True if the server for `preload` runs the program in its own process.
+    pub(crate) is_reused: bool,
 }
 
 /// Name of the program's folder within the attempt's folder.

@@ -14,6 +14,9 @@ const LEFTOVER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Most scratch folders that can be set aside because they cannot be removed. With more, the node refuses to start.
 const MAX_SET_ASIDE: u32 = 1_000;
 
+/// Name of the folder in which the runner of `sbatch` keeps links to the node's program from one job to the next.
+pub(crate) const LINKS_FOLDER: &str = "commands";
+
 /// Folders of the executor.
 #[derive(Debug)]
 pub(crate) struct ScratchFolders {
@@ -44,6 +47,8 @@ impl ScratchFolders {
         for folder in [&self.attempts, &self.records] {
             recreate_folder(folder)?;
         }
+        // The runner corrects links that remain.
+        let _ = folders::remove(&self.attempts.with_file_name(LINKS_FOLDER));
         self.cgroups = attempt_cgroup::prepare(Path::new("/"));
         self.cgroups.iter().for_each(|jobs| attempt_cgroup::remove_all(jobs));
         Ok(self)

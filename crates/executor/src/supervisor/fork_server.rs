@@ -10,6 +10,9 @@
 //! The words of a request are separated by NUL. An answer is four numbers of 8 bytes. In place of STARTED the server may exit, for
 //! example because a package was installed. The server reaps the program: a second fork, after which the supervisor
 //! would, costs as much as the rest of a short call. Whenever a server cannot serve, the program gets an interpreter of its own.
+//!
+//! A *reused* server leads its own group and is the program itself. With STARTED it sends its processor time so far. It says EXITED
+//! only after a success that has left nothing behind; otherwise it exits as any program does.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Result};
@@ -50,7 +53,7 @@ const READY_PAUSE_MS: u16 = 20;
 /// A message of the server or its child.
 enum Answer {
     Ready,
-    Started(Pid),
+    Started { pid: Pid, earlier_cpu_us: u64 },
     Exited(ExitStatus, ProcessUsage),
 }
 
@@ -67,6 +70,8 @@ struct ServerProcess {
     pid: Option<Pid>,
     /// `None` once it has closed its end.
     socket: Option<OwnedFd>,
+    /// Processor time of a reused server before its current program.
+    earlier_cpu_us: u64,
 }
 
 impl ForkServer {
@@ -95,7 +100,7 @@ impl ForkServer {
         let forked = self.process.as_mut().and_then(|server| server.fork(&request, streams).ok());
         forked.or_else(|| {
             self.process = None;
-            let mut server = ServerProcess::start(&start.request, folder, streams).ok()?;
+            let mut server = ServerProcess::start(start, folder, streams).ok()?;
             if let Err(error) = server.wait_until_ready(start.request.memory_bytes, node) {
                 // The end of this attempt says nothing about the next.
                 self.key = key.filter(|_| error.kind() != ErrorKind::Interrupted);
@@ -122,6 +127,11 @@ impl ForkServer {
     /// Notes that this process is reaped. Returns true if it is the server, whose program then is a child of the supervisor.
     pub(super) fn note_reaped(&mut self, pid: Pid) -> bool {
         self.process.as_mut().and_then(|server| server.pid.take_if(|own| *own == pid)).is_some()
+    }
+
+    /// The part of a reused server's processor time that is not that of its last program.
+    pub(super) fn earlier_cpu_us(&self) -> u64 {
+        self.process.as_ref().map_or(0, |server| server.earlier_cpu_us)
     }
 
     /// Becomes readable when the program has exited.
@@ -153,17 +163,19 @@ fn request(start: &ProgramStart, cgroup: Option<&AttemptCgroup>) -> Option<Vec<u
 
 impl ServerProcess {
     /// What the imports print belongs to this attempt.
-    fn start(request: &StartRequest, folder: &AttemptFolder, streams: &Streams) -> Result<Self> {
+    fn start(start: &ProgramStart, folder: &AttemptFolder, streams: &Streams) -> Result<Self> {
+        let request = &start.request;
         let (ours, theirs) =
             socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
         // The node removes it with the folder, after this attempt.
         let path = folder.path().join("fork_server.py");
         fs::write(&path, SERVER)?;
         let mut command = Command::new(&request.program);
-        configure(command.arg(path).arg(folder.script()), request, folder, streams.try_clone()?)?;
+        command.arg(path).arg(folder.script()).arg(if start.options.is_reused { "reuse" } else { "fork" });
+        configure(&mut command, request, folder, streams.try_clone()?)?;
         // No program is in the supervisor's group. By that, measurements tell the server from them.
         let pid = spawn(command.stdin(theirs).process_group(getpid().as_raw()))?;
-        Ok(Self { pid: Some(pid), socket: Some(ours) })
+        Ok(Self { pid: Some(pid), socket: Some(ours), earlier_cpu_us: 0 })
     }
 
     fn wait_until_ready(&mut self, memory_bytes: u64, node: BorrowedFd<'_>) -> Result<()> {
@@ -194,7 +206,10 @@ impl ServerProcess {
         };
         descriptors::send(socket.as_fd(), request, &[input.as_fd(), stdout.as_fd(), stderr.as_fd()])?;
         match self.receive(FORK_TIMEOUT_MS.into())? {
-            Answer::Started(pid) => Ok(pid),
+            Answer::Started { pid, earlier_cpu_us } => {
+                self.earlier_cpu_us = earlier_cpu_us;
+                Ok(pid)
+            }
             _ => Err(ErrorKind::InvalidData.into()),
         }
     }
@@ -223,7 +238,7 @@ fn parse([kind, first, cpu_us, memory_peak_bytes]: [u64; 4]) -> Option<Answer> {
     Some(match kind {
         0 => Answer::Ready,
         // Signals to 0 or 1 would reach other processes.
-        1 if first > 1 => Answer::Started(Pid::from_raw(first)),
+        1 if first > 1 => Answer::Started { pid: Pid::from_raw(first), earlier_cpu_us: cpu_us },
         2 => Answer::Exited(ExitStatus::from_raw(first), ProcessUsage { cpu_us, memory_peak_bytes }),
         _ => return None,
     })

@@ -21,14 +21,14 @@ use crate::launcher::Launch;
 use crate::process::control::{KilledProcesses, MemoryKill};
 
 /// Pause between two passes that kill remaining processes.
-const SWEEP_PAUSE_MS: u16 = 10;
+pub(super) const SWEEP_PAUSE_MS: u16 = 10;
 /// Most processes that one such pass handles.
-const SWEEP_PROCESSES: usize = 100_000;
+pub(super) const SWEEP_PROCESSES: usize = 100_000;
 
 /// Time for the processes that a program has left to end by themselves, as helpers do when their pipe is closed.
-const HELPER_WAIT: Duration = Duration::from_millis(50);
+pub(super) const HELPER_WAIT: Duration = Duration::from_millis(50);
 /// The same while one of them is busy: it may be on its way out, on a slow machine.
-const BUSY_HELPER_WAIT: Duration = Duration::from_millis(500);
+pub(super) const BUSY_HELPER_WAIT: Duration = Duration::from_millis(500);
 /// How long the success of a program that catches TERM waits for that signal to reach the supervisor too.
 const SIGNAL_WAIT: Duration = Duration::from_millis(500);
 /// The longest such wait, for a program that has run long.
@@ -46,12 +46,14 @@ pub(super) enum WatchEnd {
 /// A running program, and what is known of it.
 pub(super) struct WatchedProgram<'a> {
     pid: Pid,
-    /// If it has a process, that is the program's parent.
+    /// If it has a process, that is the program's parent, or the program itself if it is reused.
     server: &'a mut ForkServer,
     /// Number of this start, by which the node names it.
     start_number: u32,
     /// The grace period, if the job has named one.
     kill_grace: Option<Duration>,
+    /// The running time at which the grace period ends in any case.
+    pub(super) kill_after: Option<Duration>,
     kill_at: Option<Instant>,
     began: Instant,
     /// The program and all its processes are reaped.
@@ -81,6 +83,7 @@ impl<'a> WatchedProgram<'a> {
             server,
             start_number,
             kill_grace,
+            kill_after: None,
             kill_at: None,
             began: Instant::now(),
             is_gone: false,
@@ -228,7 +231,11 @@ impl<'a> WatchedProgram<'a> {
 
     fn terminate(&mut self) {
         if !std::mem::replace(&mut self.term_sent, true) {
-            self.kill_at = Some(Instant::now() + self.kill_grace.unwrap_or(GRACE_PERIOD));
+            let mut grace = self.kill_grace.unwrap_or(GRACE_PERIOD);
+            if let Some(kill_after) = self.kill_after {
+                grace = grace.min(kill_after.saturating_sub(self.began.elapsed()));
+            }
+            self.kill_at = Some(Instant::now() + grace);
             if self.launch.is_some() {
                 return self.terminate_isolated();
             }
@@ -310,7 +317,14 @@ impl<'a> WatchedProgram<'a> {
         loop {
             self.take_server_report();
             match reap(None) {
-                Reaped::Process(pid, ..) if self.server.note_reaped(pid) => {}
+                Reaped::Process(pid, status, usage) if self.server.note_reaped(pid) => {
+                    // A reused server has ended with its program.
+                    if pid == self.pid && self.status.is_none() {
+                        let cpu_us = usage.cpu_us.saturating_sub(self.server.earlier_cpu_us());
+                        self.usage.add(ProcessUsage { cpu_us, ..usage });
+                        self.status = Some(status);
+                    }
+                }
                 Reaped::Process(pid, status, usage) => {
                     self.usage.add(usage);
                     if pid == self.pid {

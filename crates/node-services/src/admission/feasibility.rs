@@ -18,7 +18,8 @@ pub fn kind(spec: &JobSpec) -> impl Ord {
     let evaluation = spec.extensions.recodex.as_ref().map(|recodex| &recodex.headers);
     let protection = (spec.extensions.isolated, &spec.extensions.image);
     let more = (&spec.extensions.resources, &spec.extensions.workdir, evaluation);
-    (&spec.class, &spec.requires, spec.cpu_milli, spec.memory_bytes, more, protection)
+    let names = (&spec.extensions.nodes, &spec.extensions.exclude_nodes);
+    (&spec.class, &spec.requires, spec.cpu_milli, spec.memory_bytes, more, protection, names)
 }
 
 /// Returns why no present node could ever run this job. `None` if one could, or if the nodes are unknown.
@@ -40,6 +41,8 @@ pub async fn of_one(client: &NodeClient, spec: &JobSpec) -> Option<String> {
             workdir: spec.extensions.workdir.clone(),
             isolated: spec.extensions.isolated,
             image: spec.extensions.image.clone(),
+            nodes: spec.extensions.nodes.clone(),
+            exclude_nodes: spec.extensions.exclude_nodes.clone(),
             ..JobExtensions::default()
         },
         ..submit::defaults(&spec.class)

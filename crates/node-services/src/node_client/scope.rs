@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use http_service::Caller;
 use master::Ledger;
-use protocol::{BUILT_IN_CLASSES, BatchRecord, JobId, JobSpec, Schedule};
+use protocol::{BatchRecord, JobId, JobSpec, Schedule};
 
 use crate::NodeClient;
 
@@ -55,21 +55,23 @@ impl NodeClient {
         }
     }
 
-    /// Gives new jobs what their submitter cannot choose: the role `own` has isolated programs and its own limit keys, and the
-    /// secrets of a name go only to isolated programs.
+    /// Gives new jobs what their submitter cannot choose. The programs of the role `own` are isolated, whoever submits them, and so
+    /// are those that get the secrets of a name. What that role submits itself has its own limit keys.
     pub fn confine(&self, jobs: &mut [Arc<JobSpec>]) {
-        let has_tokens = self.node.settings.security.tokens.is_some();
-        let has_secrets =
-            |job: &JobSpec| has_tokens && !job.extensions.secrets.is_empty() && !job.submitter.is_empty();
-        for job in jobs.iter_mut().filter(|job| self.scope.is_some() || has_secrets(job)).map(Arc::make_mut) {
-            job.extensions.limits.iter_mut().for_each(|limits| limits.key = self.prefixed(&limits.key));
-            if !job.extensions.isolated && !BUILT_IN_CLASSES.contains(&job.class.as_str()) {
-                job.extensions.isolated = true;
-                if let Some(mut rule) = job.extensions.cache.take() {
-                    rule.key = job.cache_key();
-                    job.extensions.cache = Some(rule);
-                }
+        let security = &self.node.settings.security;
+        if security.tokens.is_none() {
+            return;
+        }
+        for job in jobs.iter_mut().filter(|job| !job.submitter.is_empty()) {
+            let is_own = self.scope.is_some() || security.has_role_own(&job.submitter);
+            if !is_own && job.extensions.secrets.is_empty() {
+                continue;
             }
+            let job = Arc::make_mut(job);
+            if let Some(limits) = &mut job.extensions.limits {
+                limits.key = self.prefixed(&limits.key);
+            }
+            job.isolate();
         }
     }
 }

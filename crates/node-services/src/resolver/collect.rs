@@ -10,9 +10,10 @@ use file_store::manifest::ManifestWriter;
 use file_store::{CancelFlag, Hasher};
 use protocol::inputs::Section;
 use protocol::limits::FILE_NAME_BYTES;
+use protocol::step::{self, ListedItem};
 use protocol::stored_file::overlap;
 use protocol::submit::is_file_name;
-use protocol::{CacheKey, CacheRule, FileSum, Job, JobId, JobSpec, Resolution, codec};
+use protocol::{CacheKey, CacheRule, FileSum, Job, JobId, JobSpec, Resolution, codec, item};
 
 use super::sources::{Source, Sources};
 use crate::limits::RESOLVED_ENTRIES;
@@ -92,13 +93,17 @@ impl Collector<'_> {
         if let Some(step) = &job.extensions.step {
             let source = |position| (step.run, Some(position));
             if let Some(each) = step.unexpanded() {
-                return self.items(job, source(each.position), each.pattern.as_deref().unwrap_or_default());
+                let items = match &each.pattern {
+                    Some(pattern) => self.matching_items(source(each.position), pattern)?,
+                    None => job.extensions.items.iter().map(ListedItem::text).collect(),
+                };
+                let error = self.sources.view.ledger.expansion_error(job, &items);
+                return Ok(error.map_or(Resolution::Items(items), Resolution::Failed));
             }
-            wanted.extend(
-                step.each
-                    .iter()
-                    .map(|each| (source(each.position), Wanted::Item(step.item.clone().unwrap_or_default()))),
-            );
+            if let Some(each) = step.item_source() {
+                let name = item::file_of(step.item.as_deref().unwrap_or_default());
+                wanted.push((source(each.position), Wanted::Item(name.to_string())));
+            }
             wanted.extend(
                 step.needs.iter().map(|need| (source(need.position), files(need.pattern.as_deref()))),
             );
@@ -150,19 +155,19 @@ impl Collector<'_> {
         Ok(())
     }
 
-    fn items(&mut self, job: &JobSpec, source: Source, pattern: &str) -> Result<Resolution, ResolveError> {
-        let paths = self.sources.with(source, &mut self.entries, |files| files.find(pattern))?;
-        let items = paths.iter().map(|path| {
-            let unfit = || ResolveError::Permanent(format!("the item {path:?} must be UTF-8 of at most {FILE_NAME_BYTES} bytes, without control characters"));
-            path.to_str().filter(|name| is_file_name(name)).map(String::from).ok_or_else(unfit)
-        });
-        let items = items.collect::<Result<Vec<String>, _>>()?;
-        Ok(self
-            .sources
-            .view
-            .ledger
-            .expansion_error(job, &items)
-            .map_or(Resolution::Items(items), Resolution::Failed))
+    fn matching_items(&mut self, source: Source, pattern: &str) -> Result<Vec<String>, ResolveError> {
+        // An older leader would not find the file of an item that begins with `./`.
+        let marks_dashes = self.sources.view.ledger.level() >= step::LISTED_LEVEL;
+        let mut items = Vec::new();
+        for path in self.sources.with(source, &mut self.entries, |files| files.find(pattern))? {
+            let Some(name) = path.to_str().filter(|name| is_file_name(name)) else {
+                return Err(ResolveError::Permanent(format!(
+                    "the item {path:?} must be UTF-8 of at most {FILE_NAME_BYTES} bytes, without control characters"
+                )));
+            };
+            items.push(if marks_dashes { item::of_file(name) } else { name.to_string() });
+        }
+        Ok(items)
     }
 
     fn select(&mut self, key: (Source, Wanted)) -> Result<Arc<Selection>, ResolveError> {

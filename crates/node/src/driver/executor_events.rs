@@ -2,6 +2,7 @@
 
 use executor::{ExecutorEvent, MIN_FREE_BYTES};
 use node_core::{Input, MissingResources, NodeCore};
+use protocol::placement_hints::PlacementHints;
 use protocol::{Load, LossCause};
 
 use super::Driver;
@@ -50,6 +51,12 @@ impl Driver {
             self.executor.disk_is_full();
         }
         inputs.push(Input::Load(load));
+        if let Some(files) = self.stored_files.store.large_files() {
+            inputs.push(Input::Hints(PlacementHints {
+                lifetime: crate::lifetime::left(&self.settings),
+                files,
+            }));
+        }
         if level >= protocol::level::CERTIFICATE_LEVEL {
             inputs.push(Input::CertificateExpiry(self.settings.security.near_expiry_ms()));
         }

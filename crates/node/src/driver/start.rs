@@ -138,6 +138,9 @@ pub(crate) fn offer(settings: &Settings) -> Offer {
     if settings.chaos {
         headers.insert(CHAOS_HEADER.to_string(), ["on".to_string()].into());
     }
+    if settings.keeps_logs {
+        headers.insert(crate::settings::LOG_STORE_HEADER.to_string(), ["on".to_string()].into());
+    }
     let mut offer = Offer {
         slots: settings.slots,
         classes,
@@ -148,6 +151,9 @@ pub(crate) fn offer(settings: &Settings) -> Offer {
         pools: BTreeMap::new(),
     };
     offer.set_protection(settings.isolation.enabled, settings.isolation.find_images().into_keys().collect());
+    offer.set_name(settings.name.clone());
+    offer.set_shared_settings(&settings.shared_words());
+    offer.set_machine(system::machine::host_name(), system::machine::identity());
     offer
 }
 
@@ -197,13 +203,14 @@ pub(crate) fn open_executor(
 
 /// Measures the load on its own thread until this run is over. Also reports a disk error if the data folder disappears.
 /// Returns the switch that says whether the node is an idle worker.
-pub(crate) fn watch_load(senders: &EventSenders, data: &Path) -> Result<Arc<AtomicBool>, NodeError> {
+pub(crate) fn watch_load(senders: &EventSenders, settings: &Settings) -> Result<Arc<AtomicBool>, NodeError> {
     let switch = Arc::<AtomicBool>::default();
     let is_idle = Arc::clone(&switch);
-    let (load, disk, data) = (senders.load.clone(), senders.disk.clone(), data.to_path_buf());
+    let (load, disk, data) = (senders.load.clone(), senders.disk.clone(), settings.data.clone());
+    let allocation = settings.allocation;
     let opened = folder_id(&data);
     let measure = move || {
-        let mut meter = LoadMeter::new(Path::new("/"), &data);
+        let mut meter = LoadMeter::new(Path::new("/"), &data).within(allocation);
         while load.send(meter.load()).is_ok() {
             // Writes to open files succeed even after the folder is deleted, so only this check notices it.
             if folder_id(&data) != opened && disk.borrow().failed.is_none() {
@@ -258,6 +265,7 @@ pub(crate) fn core_settings(
             policy: settings.policy,
             lost_after: settings.lost_after,
             quotas: settings.quotas.clone(),
+            own_names: settings.security.tokens.as_ref().map(|all| all.now().own_names()).unwrap_or_default(),
             max_offers: settings.lab.max_offers,
             disk: settings.disk.thresholds(),
             calendar: crate::slots::CALENDAR,

@@ -8,6 +8,7 @@
 
 mod check;
 pub mod local;
+pub mod memory_keys;
 mod record;
 
 use std::os::unix::net::UnixStream;
@@ -110,6 +111,7 @@ impl Restarts {
         let Some(work) = self.take_work().filter(|_| self.is_wanted()) else { return Ok(()) };
         let waiting = self.waiting.lock().drain(..).map(Descriptor::new).collect();
         let (program, open_files) = (self.program().to_path_buf(), open_files::limit_at_start());
+        memory_keys::hand_over()?;
         Err(HandoverRecord { program, open_files, waiting, work }.execute())
     }
 }

@@ -7,6 +7,7 @@
 //! | a name with loopback, private or other special addresses | the name, and the network of the address |
 //! | an IP address | its network |
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use reqwest::Url;
@@ -49,6 +50,17 @@ impl AllowList {
             }
         }
         Ok(list)
+    }
+
+    /// The entries, each in one spelling.
+    pub(crate) fn entries(&self) -> BTreeSet<String> {
+        let names = self.names.iter().map(|pattern| match pattern {
+            NamePattern::Any => "*".to_string(),
+            NamePattern::Exact(name) => name.clone(),
+            NamePattern::Below(end) => format!("*{end}"),
+        });
+        let networks = self.networks.iter().map(|network| format!("{}/{}", network.address, network.prefix));
+        names.chain(networks).collect()
     }
 
     /// Whether nothing is allowed.

@@ -1,5 +1,7 @@
 //! Commands that change the cluster itself. The rules of compatibility in [`crate::command`] hold here too.
 
+use alloc::collections::BTreeSet;
+use alloc::string::String;
 use alloc::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -37,6 +39,8 @@ pub enum ClusterChange {
     Ephemeral(Member),
     /// Replaces the limits of all submitters. Jobs that were accepted before stay as they are.
     Quotas(Arc<Quotas>),
+    /// Replaces the names that have the role `own` in the leader's token file. The limit of that file bounds their number.
+    OwnNames(Arc<BTreeSet<String>>),
 }
 
 impl ClusterChange {
@@ -47,6 +51,7 @@ impl ClusterChange {
             Self::Lead { .. } => 1,
             Self::Ephemeral(_) => crate::level::EPHEMERAL_LEVEL,
             Self::Quotas(_) => crate::quota::LEVEL,
+            Self::OwnNames(_) => crate::people::OWN_LEVEL,
         }
     }
 }

@@ -414,8 +414,8 @@ impl Command {
             | Self::Release { .. }
             | Self::Forget { .. }
             | Self::Recover { .. }
-            | Self::AssignWithReason { .. }
             | Self::Recodex { .. } => 0,
+            Self::AssignWithReason { reason, .. } => reason.level(),
             Self::Schedule { order: ScheduleOrder::Put { schedule, .. }, .. } => {
                 schedule.job.extensions.level().max(1)
             }

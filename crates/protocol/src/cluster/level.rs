@@ -36,6 +36,12 @@
 //! | 3 | [`RESTART_LEVEL`]: [`crate::Command::Restart`], [`crate::Command::Adopt`], their requests, [`crate::FactKind::Continued`] |
 //! | 3 | [`EPHEMERAL_LEVEL`]: [`crate::ClusterChange::Ephemeral`], [`crate::Request::JoinEphemeral`] |
 //! | 4 | [`crate::warning`]: the warnings of jobs and results; [`FINAL_AGAIN_LEVEL`] |
+//! | 4 | [`crate::node_names`]: `nodes` and `exclude_nodes` of a job, and the headers with a node's name and machine |
+//! | 4 | [`crate::step::LISTED_LEVEL`]: steps that list their items, `create_folders`, and `./` before an item with a leading dash |
+//! | 4 | [`crate::shared_settings`]: the headers with them; the leader uses the longest retention |
+//! | 4 | [`crate::people::OWN_LEVEL`]: [`crate::ClusterChange::OwnNames`]; the schedules of the role `own` become `isolated` |
+//! | 4 | [`crate::quota::GRACE_LEVEL`]: `kill_after` of a job; [`crate::schedule::OWNER_LEVEL`]: shares, and whose retry counts |
+//! | 4 | [`crate::placement_hints`]: the headers with a node's time left and large files; three reasons of a placement |
 //! | 4 | the leader lets a job wait for the processes of a cancelled parent |
 //!
 //! The ledger holds the level of its cluster. The leader raises it when all members know the next one. **Whatever is new is
@@ -49,6 +55,19 @@
 
 /// The newest level that this program knows.
 pub const LEVEL: u16 = if cfg!(feature = "next-level") { 5 } else { 4 };
+
+/// The version that brought a level. Messages name it, because users know versions and no levels.
+#[must_use]
+pub fn version(level: u16) -> &'static str {
+    match level {
+        0 => "0.1",
+        1 => "0.2",
+        2 => "0.3",
+        3 => "0.4",
+        4 => "0.5",
+        _ => "unknown",
+    }
+}
 
 /// From this level on, batches have a record.
 pub const BATCH_LEVEL: u16 = 1;
@@ -94,9 +113,7 @@ pub const FINAL_AGAIN_LEVEL: u16 = 4;
 
 /// The data or the cluster has a higher level than a program knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "a newer program is needed: the level is {needed} here, and this program knows only levels up to {known}"
-)]
+#[error("a newer program is needed: the cluster was updated to a version after {}", version(*.known))]
 pub struct ProgramTooOld {
     /// The level of the data or the cluster.
     pub needed: u16,
@@ -110,4 +127,15 @@ pub struct ProgramTooOld {
 /// [`ProgramTooOld`].
 pub fn check(needed: u16, known: u16) -> Result<(), ProgramTooOld> {
     if needed <= known { Ok(()) } else { Err(ProgramTooOld { needed, known }) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_newest_level_names_the_version_of_the_program() {
+        let released = LEVEL - u16::from(cfg!(feature = "next-level"));
+        assert!(env!("CARGO_PKG_VERSION").starts_with(version(released)));
+    }
 }

@@ -7,6 +7,10 @@ use serde::{Deserialize, Serialize};
 
 /// The level of a cluster from which on it stores people and invitations.
 pub const LEVEL: u16 = 3;
+/// From this level on, the ledger knows who has the role `own`, and isolates their schedules.
+pub const OWN_LEVEL: u16 = 4;
+/// The word of the only role that the ledger interprets.
+pub const OWN: &str = "own";
 /// Most people in a cluster.
 pub const PEOPLE: usize = 1_000;
 /// Most tokens of one person. A further one replaces the oldest.
@@ -20,7 +24,7 @@ pub type SecretHash = [u8; 32];
 /// Somebody who has tokens.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Person {
-    /// The word of the role. The ledger does not interpret it.
+    /// The word of the role.
     pub role: String,
     /// One for each login, oldest first.
     pub tokens: Vec<SecretHash>,

@@ -3,7 +3,7 @@
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 
-use crate::{JobSpec, Offer};
+use crate::{BUILT_IN_CLASSES, JobSpec, Offer};
 
 /// The level from which on nodes report these headers.
 pub const LEVEL: u16 = 3;
@@ -28,6 +28,24 @@ impl JobSpec {
     #[must_use]
     pub fn needs_protection(&self) -> bool {
         self.extensions.isolated || self.extensions.image.is_some()
+    }
+
+    /// Whether the job starts a program, and lets that run on a node without isolation.
+    #[must_use]
+    pub fn lacks_isolation(&self) -> bool {
+        !self.extensions.isolated && !BUILT_IN_CLASSES.contains(&self.class.as_str())
+    }
+
+    /// Sets `isolated` if the job starts a program.
+    pub fn isolate(&mut self) {
+        if !self.lacks_isolation() {
+            return;
+        }
+        self.extensions.isolated = true;
+        if let Some(mut rule) = self.extensions.cache.take() {
+            rule.key = self.cache_key();
+            self.extensions.cache = Some(rule);
+        }
     }
 }
 

@@ -16,6 +16,12 @@ use crate::limits::DEFAULT_PRIORITY;
 /// The level of the cluster from which on submitters have limits, and their usage is counted.
 pub const LEVEL: u16 = 3;
 
+/// From this level on, the `kill_grace` of a job ends at most [`GRACE_PAST_LIMIT_MS`] after its submitter's time limit.
+pub const GRACE_LEVEL: u16 = 4;
+
+/// How long a program may use its `kill_grace` beyond its submitter's time limit.
+pub const GRACE_PAST_LIMIT_MS: u64 = 30_000;
+
 /// Header with the [checksum](Quotas::checksum) of the limits in a node's settings.
 pub const HEADER: &str = "submitter-limits";
 
@@ -78,6 +84,14 @@ impl Quotas {
     pub fn priority_excess(&self, submitter: &str, priority: u8) -> Option<String> {
         let most = self.of(submitter).priority.map(u64::from);
         excess(submitter, "priority", priority.into(), most, |number| number.to_string())
+    }
+
+    /// The running time at which the program of a [fitted](Self::fit) job is killed. `None` if its `kill_grace` ends before.
+    #[must_use]
+    pub fn kill_after_ms(&self, job: &JobSpec) -> Option<u64> {
+        let latest_ms = self.of(job.turn()).timeout_ms?.saturating_add(GRACE_PAST_LIMIT_MS);
+        let asked_ms = job.timeout_ms?.saturating_add(job.extensions.kill_grace_ms?);
+        (asked_ms > latest_ms).then_some(latest_ms)
     }
 
     /// Gives a job the limits where it names no value, or a higher one: its schedule may be older than they are.

@@ -51,9 +51,35 @@ pub enum PlacementReason {
         /// Number of nodes that could take the attempt.
         candidates: u32,
     },
+    /// Large jobs were waiting, and the node had the fewest free cores.
+    Fullest {
+        /// Number of nodes that could take the attempt.
+        candidates: u32,
+    },
+    /// The node had large input files of the job.
+    HasInputs {
+        /// Number of nodes that could take the attempt.
+        candidates: u32,
+    },
+    /// The job may outlast every node, and this one had the most time left.
+    MostTime {
+        /// Number of nodes that could take the attempt.
+        candidates: u32,
+    },
 }
 
 impl PlacementReason {
+    /// The lowest level of a cluster that may record it.
+    #[must_use]
+    pub fn level(self) -> u16 {
+        match self {
+            Self::Only | Self::LeastLoaded { .. } | Self::Prefetched { .. } | Self::RoundRobin { .. } => 0,
+            Self::Fullest { .. } | Self::HasInputs { .. } | Self::MostTime { .. } => {
+                crate::placement_hints::LEVEL
+            }
+        }
+    }
+
     /// The name in the public interfaces.
     #[must_use]
     pub fn name(self) -> &'static str {
@@ -62,6 +88,9 @@ impl PlacementReason {
             Self::LeastLoaded { .. } => "least-loaded",
             Self::Prefetched { .. } => "ahead",
             Self::RoundRobin { .. } => "turn",
+            Self::Fullest { .. } => "fullest",
+            Self::HasInputs { .. } => "has-inputs",
+            Self::MostTime { .. } => "most-time",
         }
     }
 
@@ -76,6 +105,15 @@ impl PlacementReason {
             Self::Prefetched { .. } => "no slot was free: it was sent ahead of the next one here".to_string(),
             Self::RoundRobin { candidates } => {
                 format!("its turn had come, among {candidates} nodes that could take it")
+            }
+            Self::Fullest { candidates } => {
+                format!("the fullest of {candidates} nodes that could take it, to leave room for large jobs")
+            }
+            Self::HasInputs { candidates } => {
+                format!("one of {candidates} nodes that could take it, and it had its large input files")
+            }
+            Self::MostTime { candidates } => {
+                format!("the one with the most time left of {candidates} nodes that could take it")
             }
         }
     }
@@ -174,6 +212,17 @@ mod tests {
     use crate::ids::{Boot, NodeId};
     use crate::job::Attempt;
     use crate::job::states::{AttemptState, FailureReason};
+
+    #[test]
+    fn the_reasons_of_level_4_stay_as_they_are() {
+        let candidates = 3;
+        let reasons = [
+            PlacementReason::Fullest { candidates },
+            PlacementReason::HasInputs { candidates },
+            PlacementReason::MostTime { candidates },
+        ];
+        assert_eq!(reasons.map(|reason| codec::encode(&reason)), [[4, 3], [5, 3], [6, 3]]);
+    }
 
     #[test]
     fn an_attempt_without_notes_is_written_as_the_first_version_did() {

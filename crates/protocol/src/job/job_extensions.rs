@@ -38,7 +38,7 @@ use crate::job::states::{FailureReason, JobState};
 use crate::level::{CLIENT_FIELDS_LEVEL, CORRECTION_LEVEL};
 use crate::parents::{Parent, ParentsVerdict, WantedEnd};
 use crate::start_time::StartTime;
-use crate::step::Step;
+use crate::step::{ListedItem, Step};
 use crate::stored_file::{FileKind, StoredFile};
 use crate::warning::{self, Warning};
 use crate::webhook::Webhook;
@@ -138,6 +138,16 @@ extensions! {
     Overlays overlays: Vec<String>, level 3, cached false, as "files";
     /// What admission has noticed about the result that the job will have.
     Warnings warnings: Vec<Warning>, level warning::LEVEL, cached false;
+    /// The names of the nodes on which the job may run, sorted. Empty: any.
+    Nodes nodes: Vec<String>, level crate::node_names::LEVEL, cached true;
+    /// The names of the nodes on which the job must not run, sorted.
+    ExcludeNodes exclude_nodes: Vec<String>, level crate::node_names::LEVEL, cached false;
+    /// The items of a step that lists them, until it has a job for each.
+    Items items: Vec<ListedItem>, level crate::step::LISTED_LEVEL, cached false, as "each";
+    /// Whether the folders above `outputs` exist when the program starts.
+    CreateFolders create_folders: bool, level crate::step::LISTED_LEVEL, cached false;
+    /// The running time at which the program is killed, whatever is left of its `kill_grace`. Set by the ledger.
+    KillAfter kill_after_ms: Option<u64>, level crate::quota::GRACE_LEVEL, cached false, as "kill_after";
     /// Any text.
     [feature "next-level"]
     Note note: Option<String>, level crate::LEVEL, cached false;
@@ -148,8 +158,14 @@ impl JobExtensions {
     pub fn newer_fields(&self) -> impl Iterator<Item = (&'static str, u16)> + use<> {
         let is_at = matches!(self.start, Some(StartTime::At(_)));
         let is_newer = self.after.iter().any(|parent| parent.on == WantedEnd::Unsuccessful);
-        let newer = self.levels().into_iter().chain(is_newer.then_some(("after", 3)));
-        newer.map(move |(name, level)| (if is_at && name == "delay" { "run_at" } else { name }, level))
+        let mut newer = self.levels();
+        newer.extend(is_newer.then_some(("after", 3)));
+        for step in &self.steps {
+            newer.extend(step.extensions.levels().into_iter().filter(|(_, level)| *level > inputs::LEVEL));
+        }
+        newer
+            .into_iter()
+            .map(move |(name, level)| (if is_at && name == "delay" { "run_at" } else { name }, level))
     }
 
     /// The lowest level of a cluster that may have such a job.
@@ -242,6 +258,7 @@ impl JobExtensions {
             + warning::weight_bytes(&self.warnings)
             + file_metadata::weight_bytes(&self.file_metadata)
             + self.pipeline_bytes()
+            + self.nodes.iter().chain(&self.exclude_nodes).map(|name| name.len() + 24).sum::<usize>()
             + self.image.iter().chain(&self.secrets).map(|name| name.len() + 24).sum::<usize>()
     }
 
@@ -255,7 +272,8 @@ impl JobExtensions {
             .as_ref()
             .map_or(0, |step| 160 + step.name.len() + text(&step.item) + 8 * step.after.len());
         let steps: u64 = self.steps.iter().map(|job| job.weight_bytes()).sum();
-        sources + step + 24 * self.sections.len() + text(&self.start_error) + steps as usize
+        let items: usize = self.items.iter().map(|item| item.name.len() + 32).sum();
+        sources + step + items + 24 * self.sections.len() + text(&self.start_error) + steps as usize
     }
 }
 

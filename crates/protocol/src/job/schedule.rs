@@ -28,6 +28,10 @@ pub const RETRY_LEVEL: u16 = 2;
 /// The level of the cluster from which on a pause can have an end ([`ScheduleOrder::PauseUntil`]).
 pub const PAUSE_END_LEVEL: u16 = 2;
 
+/// From this level on, a submitter with limits or the role `own` gets only a share of all schedules, and only a retry of the same
+/// submitter takes the place of a schedule's job.
+pub const OWNER_LEVEL: u16 = 4;
+
 /// A schedule as a user defines it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScheduleSpec {
@@ -239,7 +243,13 @@ impl ScheduleSpec {
         }
     }
 
-    /// The same, for changes.
+    /// Whose [limits](crate::quota) count for it.
+    #[must_use]
+    pub fn turn(&self) -> &str {
+        self.jobs().first().map_or("", |job| job.turn())
+    }
+
+    /// The same jobs as [`Self::jobs`], for changes.
     pub fn jobs_mut(&mut self) -> &mut [Arc<JobSpec>] {
         if self.job.extensions.steps.is_empty() {
             core::slice::from_mut(&mut self.job)

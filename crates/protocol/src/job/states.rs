@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum JobState {
-    /// Waits for a point in time, `not_before`: the job's own, or the end of the pause after a failure.
+    /// Waits until `not_before`: the job's start time, or the end of the pause before its next attempt.
     Scheduled,
-    /// Waits for other jobs, its parents.
+    /// Waits for other jobs, which it names in `after` or `input_from`.
     Blocked,
     /// Waits for a worker. No attempt is active.
     Queued,
@@ -16,7 +16,7 @@ pub enum JobState {
     Running,
     /// Ended successfully, with exactly one result.
     Succeeded,
-    /// Ended by a failure. `reason` says why.
+    /// Ended by a failure. `reason` and `result.error` say why.
     Failed,
     /// Ended by a user's request.
     Cancelled,
@@ -59,7 +59,7 @@ impl JobState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum FailureReason {
-    /// The program ended with a code other than 0, or could not be started.
+    /// The program ended with a code other than 0, could not be started, or left out a file of `outputs`.
     Exit,
     /// The program was ended by a signal that Understudy did not send.
     Signal,
@@ -67,17 +67,18 @@ pub enum FailureReason {
     Timeout,
     /// The program printed nothing for longer than `quiet_limit`.
     Quiet,
-    /// The program was killed because it used too much memory.
+    /// The program was killed because it used more than `memory`.
     Memory,
-    /// Too many workers were lost while they ran the job.
+    /// `max_lost` attempts were lost, as when their nodes fail.
     Lost,
-    /// The latest time to start has passed.
+    /// The job did not start by the time of `expires`.
     Expired,
     /// A job that it depends on did not end as required.
     Dependency,
-    /// No node could ever run the job, and it was submitted to fail in that case.
+    /// No present node could run the job, and `if_unsatisfiable` is `fail`.
     Unsatisfiable,
-    /// The results of other jobs that it needs are missing, deleted, in conflict or too many.
+    /// The results of other jobs that it needs are missing, deleted, in conflict or too many, or one of its
+    /// secrets was removed.
     Input,
 }
 
@@ -120,9 +121,9 @@ impl FailureReason {
 pub enum AttemptState {
     /// Assigned to a worker, without a result so far.
     Running,
-    /// Successful: ended the job.
+    /// Succeeded, and gave the job its result.
     Succeeded,
-    /// Failed.
+    /// Failed. `reason` says why.
     Failed,
     /// Its worker was silent for too long or restarted.
     Lost,

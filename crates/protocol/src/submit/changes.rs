@@ -106,7 +106,10 @@ impl JobChanges {
         extensions.after.clone_from(&kept.after);
         extensions.input_from.clone_from(&kept.input_from);
         extensions.step.clone_from(&kept.step);
-        let has_needs = kept.step.as_ref().is_some_and(|step| step.each.is_some() || !step.needs.is_empty());
+        extensions.items.clone_from(&kept.items);
+        extensions.create_folders = kept.create_folders;
+        let has_needs =
+            kept.step.as_ref().is_some_and(|step| step.item_source().is_some() || !step.needs.is_empty());
         if extensions.workdir.is_some() && (has_needs || !kept.input_from.is_empty()) {
             return Err(alloc::vec![FieldError::new(
                 "workdir",

@@ -10,6 +10,7 @@ use serde_json::{Map, Value, json};
 
 use super::batch::find_cycle;
 use super::input_from::{NOT_WITH_WORKDIR, pattern};
+use super::listed_items;
 use super::reader::FieldReader;
 use super::{
     FieldError, check_batch_name, defaults, field_names, fields_of, parse, parse_webhooks, shown_webhooks,
@@ -24,7 +25,7 @@ use crate::step::Step;
 use crate::webhook::template::BATCH_NAMES;
 
 const FIELDS: [&str; 3] = ["name", "steps", "webhook"];
-const STEP_FIELDS: [&str; 4] = ["name", "needs", "after", "each"];
+const STEP_FIELDS: [&str; 5] = ["name", "needs", "after", "each", "create_folders"];
 /// Fields of a job that a step does not have, and what it has instead.
 const REPLACED: [(&str, &str); 3] = [("ref", "name"), ("input_from", "needs"), ("run_at", "delay")];
 /// Labels that a step may have beside `name`, `step`, `item` and `schedule`.
@@ -62,6 +63,8 @@ pub fn parse_pipeline(fields: &Map<String, Value>, now_ms: u64) -> Result<Pipeli
         let mut reader = FieldReader { fields, now_ms, batch: None, errors: Vec::new() };
         let mut job = reader.job_of_step();
         job.extensions.step = Some(Box::new(reader.step(position, all)));
+        job.extensions.items = reader.listed_items(&job);
+        job.extensions.create_folders = reader.flag("create_folders");
         if errors.is_empty()
             && reader.errors.is_empty()
             && steps.first().is_some_and(|first| first.submitter != job.submitter)
@@ -140,11 +143,13 @@ impl FieldReader<'_> {
                 Err(detail) => self.add_error(&format!("needs[{index}]"), detail, None),
             }
         }
-        match self.text("each").map(|text| source(&text, all)) {
+        let is_listed = self.get("each").is_some_and(Value::is_array);
+        let each = if is_listed { None } else { self.text("each") };
+        match each.map(|text| source(&text, all)) {
             Some(Ok(source)) if source.pattern.is_some() => step.each = Some(source),
             Some(Ok(_)) => self.add_error(
                 "each",
-                "must be a step and a pattern, such as split:parts/*".to_string(),
+                "must be a step and a pattern, such as split:parts/*, or a list".to_string(),
                 None,
             ),
             Some(Err(detail)) => self.add_error("each", detail, None),
@@ -153,6 +158,9 @@ impl FieldReader<'_> {
         if self.get("workdir").is_some() && (step.each.is_some() || !step.needs.is_empty()) {
             let field = if step.each.is_some() { "each" } else { "needs" };
             self.add_error(field, format!("{NOT_WITH_WORKDIR}; after only waits for a step"), None);
+        }
+        if is_listed {
+            step.each = Some(InputSource { position, pattern: None });
         }
         step
     }
@@ -215,7 +223,9 @@ pub fn pipeline_fields(pipeline: &Pipeline) -> Map<String, Value> {
             json!(step.name),
             step.needs.iter().map(source).collect(),
             after,
-            json!(step.each.as_ref().map(source)),
+            step.item_source()
+                .map_or_else(|| listed_items::written(&job.extensions.items), |each| json!(source(each))),
+            json!(job.extensions.create_folders.then_some(true)),
         ];
         fields_of(job)
             .into_iter()
@@ -257,6 +267,14 @@ mod tests {
         let pipeline = with(&json!({"each": "split:parts/*", "cache": true, "memory": "2G"})).unwrap();
         assert_eq!(steps_of(&pipeline.steps)[2].after, [1], "fit has no outputs");
         assert_eq!(parse_pipeline(&pipeline_fields(&pipeline), 0), Ok(pipeline));
+        let files = json!({"a": {"file": format!("sha256:{}", "0".repeat(64))}});
+        let listed =
+            with(&json!({"each": [{"file": "a"}, "0.10"], "files": files, "create_folders": true})).unwrap();
+        assert_eq!(
+            (steps_of(&listed.steps)[1].parents().count(), listed.steps[1].extensions.level()),
+            (0, 4)
+        );
+        assert_eq!(parse_pipeline(&pipeline_fields(&listed), 0), Ok(listed));
     }
 
     #[test]
@@ -269,6 +287,11 @@ mod tests {
             (json!({"each": "mail:*"}), ".each", "has no outputs"),
             (json!({"each": "split:../*"}), ".each", "below its folder"),
             (json!({"needs": ["split"], "workdir": "/srv"}), ".needs", "workdir"),
+            (json!({"each": []}), ".each", "1 to 10000 items"),
+            (json!({"each": ["a", "a"]}), ".each[1]", "twice"),
+            (json!({"each": ["a\n"]}), ".each[0]", "control characters"),
+            (json!({"each": [{"file": "a"}]}), ".each[0]", "stored file"),
+            (json!({"each": ["../a"], "outputs": ["{}.out"]}), ".each[0]", "outside the job's folder"),
             (json!({"name": "split"}), ".name", "earlier step"),
             (json!({"submitter": "other"}), ".submitter", "the same"),
             (json!({"memory": "much"}), ".memory", "a size"),

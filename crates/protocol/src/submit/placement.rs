@@ -3,6 +3,7 @@
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
+use alloc::vec::Vec;
 
 use serde_json::Value;
 
@@ -19,6 +20,23 @@ impl FieldReader<'_> {
             }
         }
         requirements
+    }
+
+    /// Reads a list of names of nodes.
+    pub(super) fn node_names(&mut self, field: &str) -> Vec<String> {
+        let mut names = self.list(field);
+        for (position, name) in names.iter().enumerate() {
+            let is_word = name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
+            if !is_word || name.is_empty() || name.len() > limits::NODE_NAME_BYTES {
+                let most = limits::NODE_NAME_BYTES;
+                let detail =
+                    format!("must be the name of a node: 1 to {most} letters, digits, '-', '_' or '.'");
+                self.add_error(&format!("{field}[{position}]"), detail, None);
+            }
+        }
+        names.sort();
+        names.dedup();
+        names
     }
 
     /// Reads `resources` in thousandths. Leaves out amounts of 0.

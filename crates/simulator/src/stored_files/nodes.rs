@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use file_policy::{CopyState, Evidence, Holdings, Placement, PlacementQuestion, PlacementStep};
+use file_policy::{CopyState, Evidence, Holders, Holdings, Placement, PlacementQuestion, PlacementStep};
 use protocol::{FileSum, Mutant};
 
 use super::{BYTES, Event, FileWorld, Operation, Reason, Run, Step, TIMES, host_of, id_of};
@@ -88,7 +88,9 @@ impl FileWorld<'_> {
         let Some(run) = &self.hosts[host].run else { return };
         let origin =
             (run.offered.contains(&sum) || run.holdings.size(sum).is_some()).then_some((id_of(host), BYTES));
-        let placement = Placement::new(sum, &self.nodes, origin);
+        let holders =
+            if matches!(reason, Reason::Comparison { .. }) { Holders::Ranked } else { Holders::Any };
+        let placement = Placement::new(sum, &self.nodes, origin, holders);
         self.sequence += 1;
         self.operations.insert(
             self.sequence,

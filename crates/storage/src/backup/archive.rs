@@ -188,7 +188,8 @@ impl BackupReader {
         let bytes = self.offset + self.buffer.len() as u64;
         match (self.head, self.totals, self.checked_bytes) {
             (Some(head), Some(totals), Some(checked)) if bytes >= checked + END_BYTES as u64 => {
-                Ok(BackupSummary { head, totals, bytes, prevented: None })
+                let (people, invitations) = Default::default();
+                Ok(BackupSummary { head, totals, bytes, prevented: None, people, invitations })
             }
             _ if bytes == 0 => Err(BackupError::Empty),
             _ if self.offset == 0 => Err(foreign(&self.buffer).unwrap_or(BackupError::Incomplete(bytes))),

@@ -88,7 +88,9 @@ pub fn restore(backup: impl Read, beside: Option<&Path>, data: &Path) -> Result<
     replace::write(&folder.draft(), &state)?;
     folder.publish()?;
     files.keep();
-    Ok(BackupSummary { prevented: Some(prevented), ..summary })
+    let people = ledger.people().persons.clone();
+    let invitations = ledger.people().invitations.clone();
+    Ok(BackupSummary { prevented: Some(prevented), people, invitations, ..summary })
 }
 
 /// The commands that begin the new cluster. Every level has them.

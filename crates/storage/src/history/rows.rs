@@ -83,7 +83,11 @@ pub(crate) struct JobRow {
 impl JobRow {
     pub(crate) fn of(job: &Job) -> Self {
         // Lossless: no job has a level above that of this program.
-        let level = job.spec.extensions.level().max(job.result.as_ref().map_or(0, |result| result.level()));
+        let mut level =
+            job.spec.extensions.level().max(job.result.as_ref().map_or(0, |result| result.level()));
+        for attempt in &job.attempts {
+            level = level.max(attempt.details.placement.map_or(0, protocol::PlacementReason::level));
+        }
         let format = LEVEL_0_FORMAT + level as u8;
         let (files, private_env) = (files_of(job), &job.spec.extensions.private_env);
         let body = body_of(job, files.is_some());

@@ -162,6 +162,7 @@ impl SegmentFiles {
         let began = std::time::Instant::now();
         open.file.sync_data().map_err(DiskError::system("syncing", &path))?;
         super::LOG_SYNCS.observe(began.elapsed());
+        file_store::on_log_synced();
         self.syncs += 1;
         open.dirty = false;
         if open.unnamed {

@@ -4,7 +4,7 @@ use std::sync::Mutex;
 
 use broker::SessionKey;
 use bytes::BytesMut;
-use snow::{Builder, StatelessTransportState};
+use snow::{Builder, HandshakeState};
 use tokio::net::{TcpListener as Listener, TcpStream};
 use tokio::time::timeout;
 
@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const MARK: &[u8] = b"the payload that nobody may see";
 
 /// Both ends of a completed handshake, without a connection.
-fn handshaken() -> (StatelessTransportState, StatelessTransportState) {
+fn handshaken() -> (HandshakeState, HandshakeState) {
     let key = [5; 32];
     let end = || Builder::new("Noise_NNpsk0_25519_ChaChaPoly_BLAKE2s".parse().unwrap()).psk(0, &key).unwrap();
     let (mut one, mut other) = (end().build_initiator().unwrap(), end().build_responder().unwrap());
@@ -25,18 +25,43 @@ fn handshaken() -> (StatelessTransportState, StatelessTransportState) {
     other.read_message(&wire[..bytes], &mut []).unwrap();
     let bytes = other.write_message(&[], &mut wire).unwrap();
     one.read_message(&wire[..bytes], &mut []).unwrap();
-    (one.into_stateless_transport_mode().unwrap(), other.into_stateless_transport_mode().unwrap())
+    (one, other)
 }
 
 fn one_direction() -> (Encryptor, Decryptor) {
     let (one, other) = handshaken();
-    (split(one).0, split(other).1)
+    (split(one).unwrap().0, split(other).unwrap().1)
 }
 
 fn decrypted(decryptor: &mut Decryptor, wire: &[u8]) -> Result<Vec<u8>, DecryptError> {
     let mut plain = BytesMut::new();
     decryptor.encrypted.extend_from_slice(wire);
     decryptor.decrypt(&mut plain).map(|()| plain.to_vec())
+}
+
+/// Releases up to 0.4.0 encrypt with the transport mode of `snow`.
+#[test]
+fn pieces_are_the_transport_messages_of_noise_at_both_ends() {
+    let ((initiator, responder), (other_initiator, other_responder)) = (handshaken(), handshaken());
+    for (ours, theirs) in [(initiator, responder), (other_responder, other_initiator)] {
+        let (mut encryptor, mut decryptor) = split(ours).unwrap();
+        let mut theirs = theirs.into_transport_mode().unwrap();
+        let mut buffer = vec![0; PIECE_BYTES];
+        // More than 256 pieces, so that the number has a second byte.
+        for bytes in (1..300).chain([PIECE_BYTES - TAG_BYTES]) {
+            let plain: Vec<u8> = (0..bytes).map(|n| u8::try_from(n % 251).unwrap()).collect();
+            let length = u16::try_from(bytes + TAG_BYTES).unwrap().to_be_bytes();
+            let mut wire = Vec::new();
+            encryptor.encrypt(&plain, &mut wire).unwrap();
+            assert_eq!(wire[..2], length);
+            let count = theirs.read_message(&wire[2..], &mut buffer).unwrap();
+            assert!(buffer[..count] == plain, "{bytes} bytes are sent");
+
+            let count = theirs.write_message(&plain, &mut buffer).unwrap();
+            let wire = [&length, &buffer[..count]].concat();
+            assert!(decrypted(&mut decryptor, &wire) == Ok(plain), "{bytes} bytes are received");
+        }
+    }
 }
 
 #[test]

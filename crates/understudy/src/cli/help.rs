@@ -8,7 +8,7 @@ use super::examples::EXAMPLES;
 use crate::settings::ACCESS_TITLE;
 
 /// The commands as the help of the program lists them, everyday ones first.
-const COMMANDS: [(&str, &[&str]); 5] = [
+pub(super) const COMMANDS: [(&str, &[&str]); 5] = [
     (
         "Jobs",
         &[

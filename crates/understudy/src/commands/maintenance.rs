@@ -10,4 +10,5 @@ pub(crate) mod recover;
 pub(crate) mod repair;
 pub(crate) mod restart;
 pub(crate) mod restore;
+pub(crate) mod secrets_key;
 pub(crate) mod simulate;

@@ -6,6 +6,7 @@
 pub(crate) mod first_start;
 pub(crate) mod init;
 pub(crate) mod join;
+pub(crate) mod machine;
 mod node_files;
 mod service;
 mod takeover;

@@ -44,12 +44,15 @@ pub(crate) struct UpFlags {
     /// Number of workers beside the master, 0 to 200
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u16).range(0..=i64::from(MAX_WORKERS)))]
     pub(crate) workers: u16,
-    /// Folder for the data of all nodes [default: a temporary one]
+    /// Folder for the data of all nodes [default: a temporary one, removed at the end]
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: Option<PathBuf>,
     /// Begin with the jobs and schedules of this backup; --dir must be new
     #[arg(long, value_name = "FILE")]
     pub(crate) restore: Option<PathBuf>,
+    /// Do not ask before the jobs and schedules of the backup go on
+    #[arg(long, requires = "restore")]
+    pub(crate) yes: bool,
     /// Port of the web pages; the nodes use the ports after it
     #[arg(long, value_name = "PORT", default_value_t = plan::PORT)]
     pub(crate) port: u16,
@@ -85,6 +88,7 @@ impl UpFlags {
         let of = |port| Self {
             dir: None,
             restore: None,
+            yes: false,
             workers: 3,
             chaos: true,
             no_chaos: false,
@@ -134,7 +138,9 @@ impl ClusterDir {
 
 /// Starts the cluster, runs the first job and waits for a signal.
 pub(crate) async fn run(flags: &UpFlags, json: bool) -> Outcome {
-    with_cluster(flags, async |cluster| {
+    // The reader of JSON is a program, which answers no question.
+    let flags = UpFlags { yes: flags.yes || json, ..flags.clone() };
+    with_cluster(&flags, async |cluster| {
         cluster.run_first_job(json).await?;
         if let Some(Login { name, .. }) = Login::default() {
             let server = cluster.plan.user_url();
@@ -170,12 +176,15 @@ pub(crate) async fn with_cluster(
     // A restore has a runtime of its own, which cannot run inside this one.
     let prepare = || restore::prepare(flags.restore.as_deref(), cluster_dir.path(), &plan);
     let prepared = std::thread::scope(|scope| scope.spawn(prepare).join());
-    prepared.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+    let restored_work = prepared.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+    let mut stop_signals = StopSignals::listen()?;
+    if let Some(work) = restored_work {
+        work.confirm(!flags.yes, &mut stop_signals).await?;
+    }
     for key in plan::key_files(cluster_dir.path()) {
         ClusterKey::create_file(&key)
             .map_err(|error| Failure::error(format!("creating the key {}: {error}", key.display())))?;
     }
-    let mut stop_signals = StopSignals::listen()?;
     let program = std::env::current_exe()
         .map_err(|cause| Failure::error(format!("finding this program's own file: {cause}")))?;
     let mut children = Vec::new();

@@ -22,7 +22,7 @@ const SCRIPTS: [&str; 2] = ["sh", "python"];
 /// Most jobs that a node may run at once.
 const MAX_SLOTS: u32 = 10_000;
 /// Longest name of a node in bytes.
-const NAME_BYTES: usize = 100;
+const NAME_BYTES: usize = protocol::limits::NODE_NAME_BYTES;
 
 /// A number in this range.
 pub(super) fn within<N: PartialOrd + Display>(range: RangeInclusive<N>) -> impl Fn(N) -> Result<N, String> {
@@ -134,10 +134,15 @@ pub(super) fn voters(voters: usize) -> Result<usize, String> {
     if [1, 3, 5].contains(&voters) { Ok(voters) } else { Err(format!("must be 1, 3 or 5, this is {voters}")) }
 }
 
-/// Jobs that the node runs at once. Default: twice the number of cores, but at least 4.
+/// Twice the number of cores, but at least 4.
+pub(super) fn default_slots(cores: u32) -> u32 {
+    cores.saturating_mul(2).clamp(4, MAX_SLOTS)
+}
+
+/// Jobs that the node runs at once.
 pub(super) fn slots(value: Option<u32>) -> Result<u32, String> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let slots = value.unwrap_or_else(|| u32::try_from(cores * 2).unwrap_or(MAX_SLOTS).clamp(4, MAX_SLOTS));
+    let slots = value.unwrap_or_else(|| default_slots(u32::try_from(cores).unwrap_or(MAX_SLOTS)));
     if slots <= MAX_SLOTS { Ok(slots) } else { Err(format!("must be at most {MAX_SLOTS}, this is {slots}")) }
 }
 
@@ -157,6 +162,14 @@ pub(super) fn headers(
         }
         if protocol::protection::HEADERS.contains(&name.as_str()) {
             return Err(format!("{name:?} is reserved; see isolation.enabled and worker.images"));
+        }
+        if protocol::node_names::HEADERS.contains(&name.as_str()) {
+            return Err(format!("{name:?} is reserved; see node.name"));
+        }
+        if protocol::shared_settings::HEADERS.contains(&name.as_str())
+            || protocol::placement_hints::HEADERS.contains(&name.as_str())
+        {
+            return Err(format!("{name:?} is reserved"));
         }
         if name.is_empty() || bytes > limits::HEADERS_BYTES {
             return Err(format!(

@@ -7,6 +7,7 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use client_cli::exit::Failure;
 use node::lifecycle::restart::CHECK_FLAG;
 
+use super::origin::Origin;
 use super::row::{FlagValue as _, Given, HIDDEN, Heading, OPTIONS, Table, flag};
 use super::values::{Layer, Values};
 
@@ -39,6 +40,17 @@ impl<T: Table> Flags<T> {
     /// The value of [`SET_UP_FLAG`].
     pub(crate) fn set_up(&self) -> Option<String> {
         self.given.one(SET_UP_FLAG)
+    }
+
+    /// The flags and variables that give settings.
+    pub(crate) fn origins(&self) -> Vec<Origin> {
+        let mut origins = Vec::new();
+        for row in T::rows() {
+            if !matches!((row.from_flags)(&self.given), Ok(None)) {
+                origins.push(Origin::of_given(row, &self.given));
+            }
+        }
+        origins
     }
 
     /// The values of all sources. `defaults` overrides the defaults of the rows.

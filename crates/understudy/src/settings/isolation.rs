@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use client_cli::exit::Failure;
 use client_cli::logins;
 use executor::IsolationSettings;
+use node::lifecycle::restart::memory_keys;
 use node::settings::Settings;
 
 use super::row::invalid;
@@ -25,6 +26,8 @@ const HIDDEN: [&str; 8] = [
 
 pub(super) fn build(values: &Values) -> Result<IsolationSettings, Failure> {
     let named = HIDDEN.iter().filter_map(|key| values.text(key)).map(Path::new);
+    // A sandbox has a `/proc` of its own, in which the same path may lead to another file.
+    let named = named.filter(|path| !memory_keys::is_key(path));
     // A broker's file has a password, even if this node does not use it.
     let files = named.chain(values.files()).chain(Path::new(recodex::DEFAULT_FILE).parent());
     let settings = IsolationSettings {

@@ -1,14 +1,16 @@
 //! The settings of `master` and `worker`, one row each.
 //!
 //! ```text
-//!   /// The help of the flag
+//!   /// The help of the flag [default: as the help and the manual name it]
+//!   ///
+//!   /// What only the manual says, such as the range.
 //!   NAME: type that the node gets = setting::<type in the file>("table.key")
 //!       .flag(HEADING, "flag", "VALUE")                 also the variable UNDERSTUDY_FLAG
 //!       .check_if_set(…).default(…);                    or .default(…).check(…): the steps apply in their order
 //! ```
 //!
-//! A new row stands beside the others of its table. `build` in `node_settings.rs` reads it with `values.get(&NAME)`, and
-//! `docs/configuration.md` needs a line for it.
+//! A new row stands beside the others of its table. `build` in `node_settings.rs` reads it with `values.get(&NAME)`.
+//! `docs/reference/settings.md` is generated from the rows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -36,9 +38,13 @@ rows! {
     table NodeRows;
 
     /// Name, unique in the cluster [default: the host name]
+    ///
+    /// 1 to 100 letters, digits, `-`, `_` or `.`, but not `self`.
     NAME: String = setting::<String>("node.name").flag(NODE, "name", "NAME")
         .check(|name| name.map_or_else(check::host_name, Ok).and_then(check::name));
     /// Data folder [default: /var/lib/understudy]
+    ///
+    /// A node with an empty one is a new node.
     DATA: PathBuf = setting::<PathBuf>("node.data").flag(NODE, "data", "DIR")
         .shown_default("/var/lib/understudy".into());
     // The role gives the default.
@@ -46,13 +52,21 @@ rows! {
     LISTEN: (String, u16) = setting::<String>("node.listen").flag(NODE, "listen", "HOST:PORT")
         .check(|address| check::host_and_port(&address.unwrap_or_default()));
     /// Host name that other nodes use for this one [default: that of --listen]
+    ///
+    /// If the node listens on `0.0.0.0`, the default is the host name.
     ADVERTISE: Option<String> = setting::<String>("node.advertise").flag(NODE, "advertise", "HOST");
     /// Only run jobs: never vote or keep data, and be forgotten after leaving
+    ///
+    /// Only for `worker`.
     EPHEMERAL: bool = setting("node.ephemeral").flag(NODE, "ephemeral", "true|false").default(false);
     /// With --ephemeral: leave after this long without a job, such as 10m
+    ///
+    /// At least `1s`.
     IDLE_TIMEOUT: Option<u64> = setting("node.idle_timeout").flag(NODE, "idle-timeout", "DURATION")
         .check_if_set(duration(1_000..=u64::MAX, "at least 1s"));
     /// With --ephemeral: leave this long after the start, such as 8h
+    ///
+    /// At least `1s`.
     TIME_LIMIT: Option<u64> = setting("node.time_limit").flag(NODE, "time-limit", "DURATION")
         .check_if_set(duration(1_000..=u64::MAX, "at least 1s"));
     /// Port for messages between nodes [default: 9990]
@@ -70,17 +84,27 @@ rows! {
     JOIN: Vec<String> = setting::<Vec<String>>("cluster.join").flag(CLUSTER, "join", "HOST:PORT,…")
         .shown_default(Vec::new()).check(check::addresses);
     /// Begin a cluster only as the first node of --join, once all of them answer that they have none
+    ///
+    /// Name each node in `cluster.join` once, this one too.
     WAIT_FOR_ALL: bool = setting("cluster.wait_for_all").flag(CLUSTER, "wait-for-all", "true|false").default(false);
     /// Voters that must be up to date before any job [default: 1]
+    ///
+    /// 1 to `cluster.voters`.
     EXPECT: usize = setting("cluster.expect").flag(CLUSTER, "expect", "N").shown_default(1);
     /// Number of nodes that vote for the leader: 1, 3 or 5 [default: 3]
     VOTERS: usize = setting("cluster.voters").flag(CLUSTER, "voters", "N").shown_default(3).check(check::voters);
     /// Number of nodes that keep all jobs; further nodes only run jobs [default: 5]
+    ///
+    /// Voters count too: `cluster.voters` to 256.
     REPLICAS: usize = setting("cluster.replicas").flag(CLUSTER, "replicas", "N").shown_default(protocol::limits::REPLICAS);
     // Check and default depend on `raft.election_ms`.
     /// Replace a voter or replica that is unreachable for this long [default: 10s]
+    ///
+    /// An ephemeral node is forgotten after the same time. At least twice `raft.election_ms`.
     REPLACE_AFTER: Option<String> = setting("cluster.replace_after").flag(CLUSTER, "replace-after", "DURATION");
     /// File with the cluster key, which encrypts the links between nodes
+    ///
+    /// 32 bytes in hexadecimal or base64; two lines while the key is being changed.
     CLUSTER_KEY: Option<ClusterKey> = setting::<PathBuf>("cluster.key_file")
         .flag(ACCESS, "cluster-key-file", "FILE")
         .check_if_set(|file| ClusterKey::read(&file).map_err(|error| format!("{}: {error}", file.display())));
@@ -89,23 +113,34 @@ rows! {
         .flag(ACCESS, "secrets-key-file", "FILE")
         .check_if_set(|file| node::SecretsKey::read(Some(&file)).map(|_| file));
 
+    /// Milliseconds between the leader's heartbeats, 10 to 10,000 [default: 100]
     HEARTBEAT_MS: u64 = setting("raft.heartbeat_ms").shown_default(100).check(within(10..=10_000));
     /// Milliseconds without a leader before an election [default: 500]
+    ///
+    /// A node waits between this time and twice as long. From three heartbeats to 100,000.
     ELECTION_MS: u64 = setting("raft.election_ms").flag(CLUSTER, "election-ms", "MS").shown_default(500);
 
+    /// A write that takes longer counts as hanging: `100ms` to `1m` [default: 1s]
     DISK_HANGS: u64 = setting("disk.hangs")
         .check_if_set(duration(100..=60_000, "from 100ms to 1m")).default(limits::DISK_HANGS_MS);
+    /// A disk is nearly full if it has less free space than both this and `disk.low_percent` [default:
+    /// 512MiB]
     DISK_LOW: u64 = setting("disk.low").check_if_set(check::free_bytes).default(limits::DISK_LOW_BYTES);
+    /// The same as a share of the disk, 0 to 90 [default: 10]
     DISK_LOW_PERCENT: u8 = setting("disk.low_percent").default(limits::DISK_LOW_PERCENT).check(within(0..=90));
 
     /// Further host names that requests may address, such as that of a load balancer
+    ///
+    /// The names of the nodes, `localhost` and IP addresses are always allowed.
     ALLOWED_HOSTS: Vec<String> = setting("http.allowed_hosts").flag(ACCESS, "allowed-hosts", "HOST,…").place(1)
         .default(Vec::new());
     /// Let other machines connect without cluster key or token
     INSECURE: bool = setting("http.insecure").flag(ACCESS, "insecure", "true|false").default(false);
     // `--token-file` and `--ca-file` are flags of every subcommand.
+    /// File with the token that clients must send, or with names, roles and tokens
     TOKEN: Option<Reloaded<TokenList>> = setting::<PathBuf>("http.token_file").global_flag("token_file")
         .check_if_set(|file| TokenList::of_server(&file));
+    /// Authorities that the certificates of other processes are checked with [default: those of the machine]
     TLS_CA: Option<Authorities> = setting::<PathBuf>("http.tls_ca").global_flag("ca_file")
         .check_if_set(|file| Authorities::read(&file));
     /// Certificate chain in PEM; with it, other machines must use https
@@ -120,10 +155,16 @@ rows! {
     TLS_OPTIONAL: bool = setting("http.tls_optional").flag(ACCESS, "tls-optional", "true|false").default(false);
 
     /// Jobs that run at once [default: 2 for each core, at least 4]
+    ///
+    /// 0 to 10,000.
     SLOTS: u32 = setting("worker.slots").flag(JOBS, "slots", "N").check(check::slots);
+    /// Time that running jobs get when the node shuts down, up to `24h` [default: 7s]
     DRAIN_DEADLINE: u64 = setting("worker.drain_deadline")
         .check_if_set(duration(0..=24 * HOUR_MS, "at most 24h")).default(limits::DRAIN_DEADLINE_MS);
     /// Header that jobs can require, such as env=python (repeatable)
+    ///
+    /// In the file: `{ env = ["c", "python"] }`. 16 KiB in all. The name `lab` is reserved, as is
+    /// `understudy.` followed by `isolates`, `images`, `node`, `host`, `machine`, `settings` or `retention`.
     HEADERS: BTreeMap<String, BTreeSet<String>> = setting("worker.headers").shown_as(Shown::unless_empty)
         .flags(JOBS, [pairs("header", "NAME=VALUE")], headers).place(2)
         .default(BTreeMap::new()).check(check::headers);
@@ -134,6 +175,8 @@ rows! {
     INHERIT_ENV: Vec<String> = setting("worker.inherit_env").flag(JOBS, "inherit-env", "NAME,…").place(4)
         .default(Vec::new()).check(check::variable_names);
     /// Resource that jobs can reserve, such as gpu=2 (repeatable)
+    ///
+    /// In the file: `{ gpu = 2 }`. Amounts have up to three decimals.
     RESOURCES: BTreeMap<String, u64> = setting("worker.resources").shown_as(Shown::unless_empty)
         .flags(JOBS, [pairs("resource", "NAME=N")], resources).place(3)
         .default(BTreeMap::new()).check(check::resources);
@@ -153,48 +196,85 @@ rows! {
         .default(true);
 
     /// Program that runs the jobs of --class, with the payload as its input
+    ///
+    /// In the file, each class is a table `[class.NAME]`. `command` is the list of the program and its
+    /// arguments. `env` has variables, which override those of the job. `timeout` and `memory` are limits for
+    /// jobs that name none. The last three also work for `sh` and `python`.
     CLASSES: BTreeMap<String, ProgramClass> = setting("class").shown_as(Shown::classes)
         .flags(JOBS, script_flags(), script_class).place(5)
         .default(BTreeMap::new()).check(|classes| classes.into_iter().map(check::class).collect());
 
+    /// Whether the leader runs jobs: `always`, `never`, or `auto` for jobs that no other node could run and,
+    /// unless `queue.policy` is `multi`, programs that have waited 5 s [default: auto]
     RUNS_JOBS: RunsJobs = setting("master.runs_jobs").shown_default("auto".into()).check(check::runs_jobs);
+    /// `single` for one queue, or `multi` for a queue for each worker. ReCodEx workers follow their own
+    /// node's value [default: single]
     POLICY: Policy = setting("queue.policy").shown_default("single".into()).check(check::policy);
+    /// How long an attempt on a silent node is waited for, if its job has no `lost_after`: a duration or
+    /// `auto` [default: 2.5 s]
     LOST_AFTER: Option<LostAfter> = setting::<String>("queue.lost_after")
         .check_if_set(|text| text.parse().map_err(|why| format!("{why}, this is {text:?}")));
 
+    /// Table with the limits of each submitter: `running` for the jobs that run at once, `open` for those
+    /// that have not ended, and the highest `timeout`, `memory` and `priority` of a job
     DEFAULT_LIMITS: QuotaTable = setting("limits.default").default(QuotaTable::default());
+    /// A table `[limits.submitter.NAME]` with the same keys for one submitter. The value `"none"` lifts a
+    /// limit of `limits.default`
     SUBMITTER_LIMITS: BTreeMap<String, QuotaTable> = setting("limits.submitter").default(BTreeMap::new());
 
+    /// Time that a ZeroMQ worker has before its job is also offered to another: `1ms` to `1h`, or a table by
+    /// class such as `{ default = "2s", B = "5s" }` [default: 2s]
     LAB_ANSWER_TIMEOUT: AnswerTimeouts = setting::<TimeoutSetting>("lab.answer_timeout")
         .check_if_set(check::by_class(duration(1..=HOUR_MS, "from 1ms to 1h"))).default(AnswerTimeouts::default());
+    /// ZeroMQ workers that may hold one job at once, 1 to 100 [default: 3]
     LAB_MAX_OFFERS: u32 = setting("lab.max_offers").default(limits::MAX_OFFERS).check(within(1..=100));
+    /// Further classes that ZeroMQ clients may use
     LAB_ALLOW: BTreeSet<String> = setting("lab.allow").default(BTreeSet::new());
 
     // The keys and defaults of the original broker's file, with `_` for `-`, and durations and sizes as in all other tables.
     /// Settings file of a ReCodEx broker (YAML), whose ports this node opens
     /// [default: /etc/recodex/broker/config.yml if it exists]
+    ///
+    /// `none` closes the ports.
     RECODEX_CONFIG: Option<PathBuf> = setting("recodex.config").flag(PORTS, "recodex-config", "FILE|none");
+    /// Address at which front ends connect [default: *]
     RECODEX_CLIENTS_HOST: Option<String> = setting("recodex.clients.address").check(check::host_or_any);
+    /// Port at which front ends connect [default: 9658]
     RECODEX_CLIENTS_PORT: u16 = setting("recodex.clients.port").check(check::port_or(9658));
+    /// Address at which workers connect [default: *]
     RECODEX_WORKERS_HOST: Option<String> = setting("recodex.workers.address").check(check::host_or_any);
+    /// Port at which workers connect [default: 9657]
     RECODEX_WORKERS_PORT: u16 = setting("recodex.workers.port").check(check::port_or(9657));
+    /// Pings that a worker may miss, 1 to 1,000,000 [default: 4]
     RECODEX_LIVENESS: u32 = setting("recodex.workers.max_liveness").default(4).check(within(1..=1_000_000));
+    /// Time between the pings of a worker, `10ms` to `1h` [default: 1s]
     RECODEX_PING_INTERVAL: u64 = setting("recodex.workers.ping_interval")
         .check_if_set(duration(10..=HOUR_MS, "from 10ms to 1h")).default(1_000);
+    /// Failures after which an evaluation is given up, 0 to 1,000 [default: 3]
     RECODEX_FAILURES: u32 = setting("recodex.workers.max_request_failures")
         .default(3).check(within(0..=limits::MAX_ATTEMPTS));
-    // An empty address switches the monitor off.
+    /// Address of the monitor; an empty one switches it off [default: 127.0.0.1]
     RECODEX_MONITOR_HOST: Option<String> = setting::<String>("recodex.monitor.address")
         .default("127.0.0.1".into()).check(|host| (!host.is_empty()).then(|| check::host(host)).transpose());
+    /// Port of the monitor [default: 7894]
     RECODEX_MONITOR_PORT: u16 = setting("recodex.monitor.port").check(check::port_or(7894));
+    /// HTTP or HTTPS address of the front end, which is told how its jobs end
     RECODEX_NOTIFIER_ADDRESS: String = setting("recodex.notifier.address").default(String::new());
+    /// Port of the front end [default: 80 or 443]
     RECODEX_NOTIFIER_PORT: u16 = setting("recodex.notifier.port").default(0);
+    /// User name for the front end
     RECODEX_USERNAME: String = setting("recodex.notifier.username").default(String::new());
+    /// Password for the front end
     RECODEX_PASSWORD: String = setting("recodex.notifier.password").shown_as(Shown::password).default(String::new());
+    /// Log file without its suffix, written only if there is a table `[recodex.logger]` [default:
+    /// /var/log/recodex/broker]
     RECODEX_LOG_FILE: PathBuf = setting("recodex.logger.file")
         .default("/var/log/recodex/broker".into()).check(check::file);
+    /// `off`, `emerg`, `alert`, `critical`, `err`, `warn`, `notice`, `info` or `debug` [default: debug]
     RECODEX_LOG_LEVEL: String = setting("recodex.logger.level").default("debug".into());
+    /// Size of one log file [default: 1MiB]
     RECODEX_LOG_BYTES: u64 = setting("recodex.logger.max_size").check_if_set(bytes(1, "1MiB")).default(1 << 20);
+    /// Older log files that are kept, 0 to 1,000 [default: 3]
     RECODEX_LOG_ROTATIONS: u32 = setting("recodex.logger.rotations").default(3).check(within(0..=1_000));
 
     /// Information that the node publishes [default: common,static,dynamic,state]
@@ -204,26 +284,38 @@ rows! {
     /// Log store in which this node searches
     LOG_STORE: Option<String> = setting("logs.store").flag(LOGS, "logdb", "http://HOST:PORT").place(1)
         .check_if_set(check::http_address);
+    /// Run the cluster's log store in this node, unless `logs.store` is set. Set it on one node, as `init`
+    /// does [default: false]
+    KEEP_LOGS: bool = setting("logs.keep").default(false);
     /// Log store that receives the log lines of this node [default: $LOGGER_URL]
     LOGGER: Option<String> = setting("logs.logger").flags(LOGS, [flag("logger", "tcp://HOST:PORT")], logger_url)
         .other_variable(LOGGER_URL).check_if_set(check::tcp_address);
 
+    /// Days for which finished jobs are kept, at least 1 [default: 30]
     RETENTION_DAYS: u64 = setting("retention.days")
         .check_if_set(|days| check::positive(days).map(|days| days.saturating_mul(24 * HOUR_MS)))
         .default(limits::KEEP_MS);
+    /// Finished jobs that are kept, at least 1 [default: 10000000]
     RETENTION_COUNT: u64 = setting("retention.count").default(limits::KEEP_JOBS).check(check::positive);
+    /// Size of the finished jobs that are kept [default: 16GiB]
     RETENTION_BYTES: u64 = setting("retention.bytes").check_if_set(bytes(0, "16GiB")).default(limits::KEEP_BYTES);
+    /// Days for which finished jobs keep their stored files, at least 1 [default: 7]
     RETENTION_FILES_DAYS: u64 = setting("retention.files_days")
         .check_if_set(|days| check::positive(days).map(|days| days.saturating_mul(24 * HOUR_MS)))
         .default(limits::KEEP_FILES_MS);
 
+    /// Stored files go into a folder with the node's name below this one. To change it, stop the node and
+    /// move them [default: `files/` in the data folder]
     FILES_FOLDER: Option<PathBuf> = setting("files.folder");
+    /// Most disk space for stored files, such as `200GiB`. Uploads get nine tenths of it [default: no limit]
     FILES_DISK: Option<u64> = setting("files.disk").check_if_set(bytes(1, "200GiB"));
 
     /// Hosts and networks that webhooks may call [default: none]
     WEBHOOK_ALLOW: AllowList = setting("webhooks.allow").flag(WEBHOOKS, "webhook-allow", "HOST,…")
         .default(Vec::new()).check(webhooks::allow_list);
     /// File with the key that signs calls to webhooks
+    ///
+    /// At least 16 characters; two lines while the key is being changed.
     WEBHOOK_SECRETS: Vec<Secret> = setting("webhooks.secret_file").flag(WEBHOOKS, "webhook-secret-file", "FILE")
         .check_if_set(webhooks::secrets).default(Vec::new());
     /// Address of the web pages, for links in messages

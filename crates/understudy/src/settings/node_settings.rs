@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use client_cli::exit::Failure;
+use executor::Allocation;
 use node::settings::{
     DiskSettings, LabSettings, RecodexSettings, Retention, Settings, StoreSettings, Times, WebhookSettings,
 };
@@ -108,7 +109,6 @@ fn build(values: &Values, role: Role) -> Result<Settings, Failure> {
     let (listen_host, http_port) = values.get(&row::LISTEN)?;
     let advertise = advertised(values, &listen_host)?;
     let voters = values.get(&row::VOTERS)?;
-    let expect = expect(values, voters)?;
     let heartbeat_ms = values.get(&row::HEARTBEAT_MS)?;
     let election_ms = election_ms(values, heartbeat_ms)?;
     let (hosts, join) = ([advertise.clone(), values.get(&row::NAME)?], values.get(&row::JOIN)?);
@@ -125,11 +125,12 @@ fn build(values: &Values, role: Role) -> Result<Settings, Failure> {
         advertise,
         founds: role == Role::Master,
         ephemeral: values.get(&row::EPHEMERAL)?,
+        allocation: allocation(values)?,
         idle_timeout_ms: values.get(&row::IDLE_TIMEOUT)?,
         time_limit_ms: values.get(&row::TIME_LIMIT)?,
         join,
         waits_for_all: values.get(&row::WAIT_FOR_ALL)?,
-        expect,
+        expect: expect(values, voters)?,
         voters,
         replicas: replicas(values, voters)?,
         broker_port: values.get(&row::BROKER_PORT)?,
@@ -142,7 +143,7 @@ fn build(values: &Values, role: Role) -> Result<Settings, Failure> {
         heartbeat_ms,
         election_ms,
         disk: disk(values)?,
-        slots: values.get(&row::SLOTS)?,
+        slots: slots(values)?,
         drain_deadline_ms: values.get(&row::DRAIN_DEADLINE)?,
         headers: values.get(&row::HEADERS)?,
         resources: values.get(&row::RESOURCES)?,
@@ -161,6 +162,7 @@ fn build(values: &Values, role: Role) -> Result<Settings, Failure> {
         allowed_hosts: values.get(&row::ALLOWED_HOSTS)?,
         logger: values.get(&row::LOGGER)?,
         logdb: values.get(&row::LOG_STORE)?,
+        keeps_logs: values.get(&row::KEEP_LOGS)? && values.get(&row::LOG_STORE)?.is_none(),
         retention: retention(values)?,
         files: files(values)?,
         webhooks: WebhookSettings {
@@ -172,6 +174,20 @@ fn build(values: &Values, role: Role) -> Result<Settings, Failure> {
         snapshot_bytes: values.get(&row::SNAPSHOT_BYTES)?,
         hold_dispatch: values.get(&row::HOLD_DISPATCH)?,
     })?)
+}
+
+fn allocation(values: &Values) -> Result<Allocation, Failure> {
+    Ok(if values.get(&row::EPHEMERAL)? { Allocation::of_process() } else { Allocation::default() })
+}
+
+/// By default, a node in an allocation has slots for the cores of that, not of its machine.
+fn slots(values: &Values) -> Result<u32, Failure> {
+    let slots = values.get(&row::SLOTS)?;
+    let is_given = values.given().any(|(key, _)| key == "worker.slots");
+    match allocation(values)?.cores {
+        Some(cores) if !is_given => Ok(slots.min(super::check::default_slots(cores))),
+        _ => Ok(slots),
+    }
 }
 
 /// Refuses what an ephemeral node cannot do, and what only such a node may: a voter that ends by itself could take the majority

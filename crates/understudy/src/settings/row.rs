@@ -19,13 +19,14 @@ pub(crate) trait Table {
     fn rows() -> Vec<&'static Row>;
 }
 
-/// Defines a [`Table`], and a static [`Setting`] for each of its rows. The comment of a row is the help of its flag. A row that
-/// is only a name is one that another table defines.
+/// Defines a [`Table`], and a static [`Setting`] for each of its rows. The first paragraph of a row's comment is
+/// the help of its flag, and the manual has the whole comment. A row that is only a name is one that another
+/// table defines.
 macro_rules! rows {
     (@row [] $name:ident) => {};
     (@row [$($help:literal)*] $name:ident: $type:ty = $setting:expr) => {
         pub(super) static $name: std::sync::LazyLock<$crate::settings::row::Setting<$type>> =
-            std::sync::LazyLock::new(|| $setting.help(concat!($($help),*)));
+            std::sync::LazyLock::new(|| $setting.help(concat!($($help, "\n"),*)));
     };
     (table $table:ident; $($(#[doc = $help:literal])* $name:ident $(: $type:ty = $setting:expr)?;)*) => {
         $(rows!(@row [$($help)*] $name $(: $type = $setting)?);)*
@@ -86,6 +87,8 @@ type Check<T> = dyn Fn(Option<&Value>) -> Result<T, Failure> + Send + Sync;
 pub(crate) struct Row {
     /// The key in the file, with its tables: `worker.slots`.
     pub(super) key: &'static str,
+    /// The lines of the row's comment.
+    pub(super) comment: &'static str,
     pub(super) flags: Vec<Arg>,
     /// A flag of every subcommand that gives the value.
     pub(super) global_flag: Option<&'static str>,
@@ -101,6 +104,14 @@ pub(crate) struct Row {
     pub(super) show: fn(&Value) -> Option<Shown>,
 }
 
+impl Row {
+    /// The paragraphs of the comment, each in one line.
+    pub(super) fn paragraphs(&self) -> impl Iterator<Item = String> {
+        let paragraphs = self.comment.split("\n\n");
+        paragraphs.map(|paragraph| paragraph.split_whitespace().collect::<Vec<_>>().join(" "))
+    }
+}
+
 /// A setting whose checked value is a `T`.
 pub(super) struct Setting<T> {
     pub(super) row: Row,
@@ -112,6 +123,7 @@ pub(super) struct Setting<T> {
 pub(super) fn setting<T: DeserializeOwned + 'static>(key: &'static str) -> Setting<Option<T>> {
     let row = Row {
         key,
+        comment: "",
         flags: Vec::new(),
         global_flag: None,
         other_variable: None,
@@ -220,10 +232,12 @@ impl<T: 'static> Setting<T> {
         self
     }
 
-    /// The help of the first flag.
-    pub(super) fn help(mut self, help: &'static str) -> Self {
+    /// Takes the row's comment, whose first paragraph is the help of the first flag.
+    pub(super) fn help(mut self, comment: &'static str) -> Self {
+        self.row.comment = comment;
+        let help = self.row.paragraphs().next().unwrap_or_default();
         if let Some(flag) = self.row.flags.first_mut() {
-            *flag = std::mem::take(flag).help(help.trim());
+            *flag = std::mem::take(flag).help(help);
         }
         self
     }

@@ -30,9 +30,13 @@ rows! {
         .check(|address| check::host_and_port(&address.unwrap_or_default()));
     // The default is the nodes that `up` starts.
     /// Nodes that receive the requests [default: ports 3002, 3004, 3005 and 3006 of 127.0.0.1]
+    ///
+    /// 1 to 64, asked in turn until one answers.
     WEB_SERVERS: Vec<String> = setting("client-web.servers").flag(OPTIONS, "servers", "URL,…")
         .default([3002, 3004, 3005, 3006].map(|port| format!("http://127.0.0.1:{port}")).into());
     /// Folder for its own log lines [default: none, they are kept in memory]
+    ///
+    /// With it, the log store can fetch the lines of earlier runs.
     WEB_DATA: Option<PathBuf> = setting("client-web.data").flag(OPTIONS, "data", "DIR").place(1);
     ALLOWED_HOSTS;
     /// Let other machines connect without a token
@@ -61,17 +65,25 @@ rows! {
     NAME;
     LISTEN;
     /// Address that receives log lines (ZeroMQ PULL) [default: tcp://127.0.0.1:9995]
+    ///
+    /// An address beyond loopback needs `--insecure`.
     PULL: String = setting("logdb.pull").flag(OPTIONS, "pull", "tcp://HOST:PORT")
         .default("tcp://127.0.0.1:9995".into());
     /// Database of the lines [default: sqlite:/var/lib/understudy/logs.sqlite]
+    ///
+    /// A private socket is beside it, in `logs.sqlite.port/`.
     DATABASE: PathBuf = setting("logdb.database").flag(OPTIONS, "database", "sqlite:PATH")
         .default("sqlite:/var/lib/understudy/logs.sqlite".into()).check(database);
     /// Text file that receives each line too [default: $LOGGER_DIR/logs if that is set]
+    ///
+    /// It is rotated to `FILE.1` at 256 MiB.
     FILE: Option<PathBuf> = setting("logdb.file").flags(OPTIONS, [PathBuf::parsed(flag("file", "FILE"))], text_file);
     /// Any node, such as http://127.0.0.1:3002; all nodes of its cluster are asked for missing lines
     SERVERS: Vec<String> = setting("logdb.servers").flag(OPTIONS, "servers", "URL,…")
         .default(Vec::new()).check(sources);
     /// Other processes to ask for missing lines, such as client-web
+    ///
+    /// Up to 256. A node counts as in `logdb.servers`.
     SOURCES: Vec<String> = setting("logdb.sources").flag(OPTIONS, "sources", "URL,…")
         .default(Vec::new()).check(sources);
     ALLOWED_HOSTS;

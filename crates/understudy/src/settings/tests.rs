@@ -22,14 +22,14 @@ pub(super) fn flags<F: clap::Args>(args: &[&str]) -> F {
     Line::<F>::parse_from(["one"].iter().chain(args)).flags
 }
 
-fn file(text: &str) -> tempfile::NamedTempFile {
+pub(super) fn file(text: &str) -> tempfile::NamedTempFile {
     let mut file = tempfile::NamedTempFile::new().unwrap();
     file.write_all(text.as_bytes()).unwrap();
     file
 }
 
 /// The error text for an invalid settings file.
-fn refusal(text: &str) -> String {
+pub(super) fn refusal(text: &str) -> String {
     let file = file(text);
     let failure = read(&flags(&["-c", file.path().to_str().unwrap()]), Role::Master).unwrap_err();
     assert_eq!(failure.exit, client_cli::exit::Exit::Usage);
@@ -278,27 +278,6 @@ fn the_rows_of_a_table_are_adjacent_and_no_key_has_two() {
             assert_eq!(different, if depth == 3 { rows.len() } else { names.len() }, "{names:?}");
         }
     }
-}
-
-#[test]
-fn the_configuration_page_lists_each_key_of_the_settings_files_and_no_other() {
-    let rows =
-        [node_rows::NodeRows::rows(), services::ClientWebRows::rows(), services::LogdbRows::rows()].concat();
-    // Only tests use `[test]`. The keys of a class are those that the refusal of another one names.
-    let keys = rows.iter().map(|row| row.key).filter(|key| !key.starts_with("test.") && *key != "class");
-    let refusal = refusal("[class.a]\nno_such_key = 1\n");
-    let of_class =
-        refusal.split_once("choose from ").unwrap().1.split(", ").map(|key| format!("class.NAME.{key}"));
-    let known: Vec<String> = keys.map(String::from).chain(of_class).collect();
-    let page = include_str!("../../../../docs/configuration.md");
-    let lines = page.split("\n\n").filter(|block| block.starts_with("| Key")).flat_map(str::lines);
-    let cells = lines.filter_map(|line| line.split('|').nth(1));
-    let listed: Vec<String> =
-        cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).map(String::from).collect();
-    let absent: Vec<_> = known.iter().filter(|key| !listed.contains(key)).collect();
-    assert!(absent.is_empty(), "these keys are in no table of docs/configuration.md: {absent:?}");
-    let unknown: Vec<_> = listed.iter().filter(|key| !known.contains(key)).collect();
-    assert!(unknown.is_empty(), "docs/configuration.md lists keys that no settings file has: {unknown:?}");
 }
 
 #[test]

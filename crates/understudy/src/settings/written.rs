@@ -133,8 +133,13 @@ pub(super) fn shared(values: &Values) -> Result<SettingsFile, Failure> {
 
 /// Reads and checks the settings of a node from this file alone.
 pub(crate) fn read_file(file: &Path, role: Role) -> Result<Settings, Failure> {
+    read(&flags_of_file(file)?, role)
+}
+
+/// Flags that name this file and nothing else.
+pub(crate) fn flags_of_file(file: &Path) -> Result<NodeFlags, Failure> {
     let command = NodeFlags::augment_args(Command::new("node")).mut_args(|flag| flag.env(None));
     let matches = command.try_get_matches_from(["node".as_ref(), "--config".as_ref(), file.as_os_str()]);
     let flags = matches.and_then(|matches| NodeFlags::from_arg_matches(&matches));
-    read(&flags.map_err(|error| Failure::error(error.to_string()))?, role)
+    flags.map_err(|error| Failure::error(error.to_string()))
 }

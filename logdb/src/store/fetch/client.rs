@@ -13,18 +13,18 @@ use crate::{block, limits};
 
 /// Head and lines of one answer.
 #[derive(Default)]
-pub(super) struct Page {
-    pub(super) head: LogHead,
-    pub(super) source: Arc<str>,
-    pub(super) lines: Vec<Line>,
+pub(crate) struct Page {
+    pub(crate) head: LogHead,
+    pub(crate) source: Arc<str>,
+    pub(crate) lines: Vec<Line>,
 }
 
 #[derive(Clone)]
-pub(super) struct SourceClient(pub(super) http_service::ClusterClient);
+pub(crate) struct SourceClient(pub(crate) http_service::ClusterClient);
 
 impl SourceClient {
     /// Reads a page of `/logging`, which is empty if the container has no such lines. `None`: it gives none now.
-    pub(super) async fn page(&self, base: &str, query: &str) -> Option<Page> {
+    pub(crate) async fn page(&self, base: &str, query: &str) -> Option<Page> {
         let get = async |format: &str| self.get(&format!("{base}/logging?format={format}&{query}")).await;
         match get("block").await? {
             (StatusCode::NOT_FOUND, _) => Some(Page::default()),
@@ -49,7 +49,7 @@ impl SourceClient {
 }
 
 /// Returns scheme, host and port of an address, or `None` if it is none.
-pub(super) fn base(address: &str) -> Option<String> {
+pub(crate) fn base(address: &str) -> Option<String> {
     let url = Url::parse(address.trim()).ok().filter(|url| matches!(url.scheme(), "http" | "https"))?;
     Some(format!("{}://{}:{}", url.scheme(), url.host_str()?, url.port_or_known_default()?))
 }

@@ -24,6 +24,8 @@ pub(crate) struct Directory {
 struct DirectoryState {
     /// All addresses that are asked.
     bases: BTreeSet<String>,
+    /// Those of them that have not answered when they were asked last.
+    silent: BTreeSet<String>,
     /// The address of each source that has answered.
     found: HashMap<Arc<str>, String>,
     /// Sources that have sent lines about facts and have not answered yet, with the time of the first.
@@ -58,7 +60,17 @@ impl Directory {
     }
 
     pub(super) fn set_bases(&self, bases: BTreeSet<String>) {
-        self.state.lock().bases = bases;
+        let mut state = self.state.lock();
+        state.silent.retain(|base| bases.contains(base));
+        state.bases = bases;
+    }
+
+    pub(super) fn add_silent(&self, base: &str) {
+        self.state.lock().silent.insert(base.to_string());
+    }
+
+    pub(crate) fn is_silent(&self, base: &str) -> bool {
+        self.state.lock().silent.contains(base)
     }
 
     pub(super) fn bases(&self) -> BTreeSet<String> {
@@ -69,6 +81,7 @@ impl Directory {
     pub(super) fn add_found(&self, source: &Arc<str>, base: &str) {
         let mut state = self.state.lock();
         insert(&mut state.found, source, base.to_string());
+        state.silent.remove(base);
         if state.sought.remove(source).is_some() {
             self.has_new_facts.notify_one();
         }

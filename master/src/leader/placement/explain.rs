@@ -7,11 +7,11 @@ use alloc::string::{String, ToString};
 use alloc::vec;
 use alloc::vec::Vec;
 
-use super::explain_text;
 use super::{
-    Candidate, Obstacle, Policy, RunsJobs, choose, find_obstacles, may_overflow, others_could, reservations,
-    score,
+    Candidate, Obstacle, Policy, Preferences, RunsJobs, TimeNeeded, choose, could_ever, find_obstacles,
+    may_overflow, others_could, reservations, score,
 };
+use super::{explain_lifetime, explain_text};
 use crate::leader::feasibility::excluded_nodes;
 use crate::leader::reserved::ReservedResources;
 use crate::leader::roster::{attached_free, pools_free};
@@ -92,6 +92,10 @@ pub fn explain(job: &Job, ledger: &Ledger, cluster: &ClusterView<'_>, wall_ms: u
     let spec = &job.spec;
     let excluded = excluded_nodes(ledger, job);
     let is_open = |node: &&NodeLoad| !excluded.contains(&node.id);
+    let needed = time_needed(job, ledger, cluster, wall_ms);
+    let open = cluster.roster.iter().filter(is_open);
+    let has_lasting = needed.has_lasting_node(spec, open, cluster.leader, cluster.runs_jobs);
+    let is_avoided = |node: &NodeLoad| has_lasting && needed.outlasts(node) && could_ever(spec, node);
     let held: Vec<HeldResources> =
         cluster.roster.iter().map(|node| HeldResources::on(node, ledger, job)).collect();
     let candidates: Vec<Candidate<'_>> =
@@ -99,13 +103,17 @@ pub fn explain(job: &Job, ledger: &Ledger, cluster: &ClusterView<'_>, wall_ms: u
     let assess = |others: bool| -> Vec<NodeAssessment<'_>> {
         let assessed = candidates.iter().map(|candidate| {
             let mut found = Vec::from_iter((!is_open(&candidate.node)).then_some(Obstacle::NoCommand));
+            if is_avoided(candidate.node) {
+                found.push(Obstacle::Ends(candidate.node.offer.lifetime()));
+            }
             find_obstacles(spec, candidate, cluster.runs_jobs, others, |obstacle| found.push(obstacle));
             found.extend(kept_out(job, candidate.node, ledger).filter(|_| found.is_empty()));
             NodeAssessment { node: candidate.node, obstacles: found, score: score(candidate) }
         });
         assessed.collect()
     };
-    let mut others = others_could(spec, cluster.roster.iter().filter(is_open), cluster.leader);
+    let accepted = cluster.roster.iter().filter(|node| is_open(node) && !is_avoided(node));
+    let mut others = others_could(spec, accepted, cluster.leader);
     let mut assessments = assess(others);
     let overflows = job.state == JobState::Queued && may_overflow(spec, (cluster.runs_jobs, cluster.policy));
     let since_ms = job.not_before_wall_ms.unwrap_or(job.submitted_wall_ms);
@@ -122,14 +130,20 @@ pub fn explain(job: &Job, ledger: &Ledger, cluster: &ClusterView<'_>, wall_ms: u
         JobState::Queued if cluster.leader.is_some() => {
             let rules = (cluster.runs_jobs, cluster.policy);
             let open = candidates.iter().zip(&assessments).filter(|(_, one)| one.obstacles.is_empty());
-            choose(spec, open.map(|(candidate, _)| *candidate), rules, others, NodeId(0))
-                .map(|(node, _)| node)
+            let open = open.map(|(candidate, _)| *candidate);
+            choose(spec, open, rules, others, NodeId(0), Preferences::default()).map(|(node, _)| node)
         }
         _ => None,
     };
     let text = match held_back.filter(|_| job.state == JobState::Queued && !spec.extensions.held) {
         Some(text) => text,
         None => state_text(job, ledger, cluster, (chosen, &assessments), wall_ms),
+    };
+    let text = match job.state {
+        JobState::Queued | JobState::Running => {
+            text + &explain_lifetime::remark(needed, chosen, &assessments, cluster)
+        }
+        _ => text,
     };
     let text = match excluded.as_slice() {
         [_, ..] if !job.state.is_terminal() => explain_text::with_excluded(text, &excluded, cluster),
@@ -142,6 +156,17 @@ pub fn explain(job: &Job, ledger: &Ledger, cluster: &ClusterView<'_>, wall_ms: u
     let runs_on = chosen.filter(|_| job.state == JobState::Running);
     let nodes = assessments.iter().map(|assessment| verdict(assessment, runs_on)).collect();
     PlacementReport { state: job.state, text, chosen, nodes }
+}
+
+/// The time that the job still needs.
+fn time_needed(job: &Job, ledger: &Ledger, cluster: &ClusterView<'_>, wall_ms: u64) -> TimeNeeded {
+    let node = |id: NodeId| cluster.roster.iter().find(|node| node.id == id);
+    let mut needed = TimeNeeded::of(&job.spec, Some(job), ledger, node);
+    if let Some(attempt) = job.current().filter(|_| job.state == JobState::Running) {
+        let used_ms = wall_ms.saturating_sub(attempt.started_wall_ms);
+        needed.timeout_ms = needed.timeout_ms.map(|timeout_ms| timeout_ms.saturating_sub(used_ms));
+    }
+    needed
 }
 
 fn state_text(
@@ -287,6 +312,7 @@ impl Obstacle<'_> {
             Self::Draining => ("draining", "takes no new jobs".to_string()),
             Self::Unknown => ("unknown", "has not said yet what it has".to_string()),
             Self::Class(class) => ("class", format!("does not serve class {class}")),
+            Self::Name => ("nodes", "is not among the nodes that the job allows".to_string()),
             Self::Requires { name, wanted: "*" } => ("requires", format!("does not carry any header {name}")),
             Self::Requires { name, wanted } => {
                 ("requires", format!("does not carry the header {name}={wanted}"))
@@ -320,6 +346,9 @@ impl Obstacle<'_> {
                 ),
             ),
             Self::NoCommand => ("command", "could not run its command, and is not tried again".to_string()),
+            Self::Ends(lifetime) => {
+                ("ends", format!("{}, and the job may take longer", explain_lifetime::of(*lifetime)))
+            }
         };
         ReasonLine { code, text }
     }

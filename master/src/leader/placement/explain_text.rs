@@ -13,6 +13,7 @@ use protocol::{
 use text::{text_of_milli, text_of_time};
 
 use super::explain::{ClusterView, NodeAssessment};
+use super::explain_lifetime::is_avoided;
 use super::{
     Obstacle, Policy, Resource, RunsJobs, Shortage, could_ever, has_header, reservations, suits_offer,
 };
@@ -36,7 +37,7 @@ pub(super) fn running_text(
     let able: Vec<&NodeAssessment<'_>> = assessments
         .iter()
         .filter(|one| one.node.id == node || (one.node.alive && could_ever(&job.spec, one.node)))
-        .filter(|one| one.node.id == node || !(leader_is_excluded(one) || is_without_command(one)))
+        .filter(|one| one.node.id == node || !is_ruled_out(one))
         .collect();
     let others: Vec<String> = able
         .iter()
@@ -74,12 +75,21 @@ fn placement_reason(job: &Job) -> String {
             "none had room, and here it would begin the soonest".to_string()
         }
         Some(PlacementReason::RoundRobin { .. }) => "its turn had come".to_string(),
+        Some(PlacementReason::Fullest { candidates }) => {
+            format!("large jobs needed empty nodes, and it was the fullest of {candidates} with room")
+        }
+        Some(PlacementReason::HasInputs { .. }) => "it had the job's large input files".to_string(),
+        Some(PlacementReason::MostTime { candidates }) => {
+            format!("it had the most time left of {candidates} with room")
+        }
     }
 }
 
-/// Returns true if the leader leaves the job to other nodes, whatever slots are free.
-fn leader_is_excluded(assessment: &NodeAssessment<'_>) -> bool {
+/// Returns true if the node does not get the job, whatever slots are free.
+fn is_ruled_out(assessment: &NodeAssessment<'_>) -> bool {
     assessment.obstacles.contains(&Obstacle::Leads)
+        || is_without_command(assessment)
+        || is_avoided(assessment)
 }
 
 /// Returns true if the job is not tried on the node again.
@@ -129,7 +139,7 @@ pub(super) fn queued_text(
     let able: Vec<&NodeAssessment<'_>> = assessments
         .iter()
         .filter(|one| one.node.alive && !one.node.offer.draining && could_ever(spec, one.node))
-        .filter(|one| !leader_is_excluded(one) && !is_without_command(one))
+        .filter(|one| !is_ruled_out(one))
         .collect();
     let name = |one: &&NodeAssessment<'_>| (cluster.name)(one.node.id);
     if able.is_empty() && assessments.iter().any(is_without_command) {
@@ -218,7 +228,6 @@ pub(super) fn unservable_text(spec: &JobSpec, cluster: &ClusterView<'_>) -> Opti
 
 /// The requirement that no present node meets.
 fn unmet_requirement(spec: &JobSpec, present: &[&NodeLoad]) -> String {
-    let class = &spec.class;
     if present.is_empty() {
         return "no node that runs jobs is present".to_string();
     }
@@ -228,6 +237,24 @@ fn unmet_requirement(spec: &JobSpec, present: &[&NodeLoad]) -> String {
             false => "no worker of ReCodEx is there".to_string(),
         };
     }
+    let allowed: Vec<&NodeLoad> =
+        present.iter().copied().filter(|node| spec.allows_node(&node.offer)).collect();
+    let names = &spec.extensions.nodes;
+    if allowed.is_empty() {
+        return match names.iter().all(|name| spec.extensions.exclude_nodes.contains(name)) {
+            true => "it excludes every node that it could run on".to_string(),
+            false => {
+                format!("no present node is named {}; `understudy nodes` lists them", names.join(" or "))
+            }
+        };
+    }
+    let text = unmet_among(spec, &allowed);
+    if allowed.len() < present.len() { format!("of the nodes that it allows, {text}") } else { text }
+}
+
+/// The requirement that none of these nodes meets, all of which the job allows.
+fn unmet_among(spec: &JobSpec, present: &[&NodeLoad]) -> String {
+    let class = &spec.class;
     let serving: Vec<&NodeLoad> = present.iter().copied().filter(|node| node.offer.serves(class)).collect();
     if serving.is_empty() {
         let is_recodex = class == CLASS && present.iter().any(|node| !node.offer.pools.is_empty());
@@ -364,7 +391,7 @@ pub(super) fn blocked_text(job: &Job, ledger: &Ledger) -> String {
 }
 
 /// Joins names to a readable list and shortens long ones.
-fn listed(names: &[String]) -> String {
+pub(super) fn listed(names: &[String]) -> String {
     joined(names, ", ", " and ")
 }
 

@@ -18,6 +18,10 @@ impl PositionSet {
         self.chunks.front()?.front().copied()
     }
 
+    pub(super) fn iter(&self) -> impl Iterator<Item = QueuePosition> {
+        self.chunks.iter().flatten().copied()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.chunks.is_empty()
     }

@@ -2,12 +2,13 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use core::ops::Bound;
 
 use super::positions::PositionSet;
 use super::shares::Shares;
 use super::{QueuePosition, QueueScan};
-use crate::limits::IDLE_SUBMITTERS;
+use crate::limits::{IDLE_SUBMITTERS, REQUIREMENTS_TRIED};
 
 /// The jobs of one priority.
 #[derive(Clone, Debug, Default)]
@@ -241,6 +242,21 @@ impl PriorityLevel {
             }
         }
         None
+    }
+
+    /// The first `most` jobs with these requirements: the oldest of each submitter by rank, then the second oldest, and so on.
+    pub(super) fn first_with(&self, requirements_id: u64, most: usize) -> Vec<(Arc<str>, QueuePosition)> {
+        let mut found = Vec::new();
+        for rank in self.ranks.iter().take(REQUIREMENTS_TRIED) {
+            let group = self.queues.get(&rank.submitter).and_then(|queue| queue.groups.get(&requirements_id));
+            let Some(group) = group.filter(|group| !group.held_back) else { continue };
+            for (round, position) in group.jobs.iter().take(most).enumerate() {
+                found.push((round, &rank.submitter, position));
+            }
+        }
+        found.sort_by_key(|(round, ..)| *round);
+        found.truncate(most);
+        found.into_iter().map(|(_, submitter, position)| (Arc::clone(submitter), position)).collect()
     }
 
     /// Changes a submitter's jobs and updates its rank. Removes a submitter without jobs.

@@ -5,8 +5,10 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::starts_at_once;
+use crate::leader::feasibility::nodes_without_command;
+use crate::leader::placement::nodes_that_lost;
 use protocol::secret::SecretName;
-use protocol::{JobSpec, KeyLimits, NodeId};
+use protocol::{Job, JobSpec, KeyLimits, NodeId};
 
 /// Everything that decides on which nodes a job may run, and whether it may start.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,6 +25,8 @@ pub(super) struct Requirements {
     workdir: Option<String>,
     isolated: bool,
     image: Option<String>,
+    nodes: Vec<String>,
+    exclude_nodes: Vec<String>,
     /// Stored inputs, which a node may lack.
     files: Vec<u64>,
     /// Secrets, which a node may be unable to decrypt.
@@ -30,12 +34,24 @@ pub(super) struct Requirements {
     pub(super) key_limits: Option<KeyLimits>,
     /// Headers that an evaluation requires of its worker, sorted.
     evaluation: Option<Vec<(String, String)>>,
-    /// Nodes that could not run the job's command.
-    failed_on: Vec<NodeId>,
+    tried_on: TriedNodes,
+}
+
+/// Where earlier attempts of a job went wrong.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct TriedNodes {
+    without_command: Vec<NodeId>,
+    lost: Vec<NodeId>,
+}
+
+impl TriedNodes {
+    pub(super) fn of(job: &Job) -> Self {
+        Self { without_command: nodes_without_command(job), lost: nodes_that_lost(job) }
+    }
 }
 
 impl Requirements {
-    pub(super) fn of(spec: &JobSpec, failed_on: Vec<NodeId>) -> Self {
+    pub(super) fn of(spec: &JobSpec, tried_on: TriedNodes) -> Self {
         Self {
             class: spec.class.clone(),
             requires: spec.requires.clone(),
@@ -47,6 +63,8 @@ impl Requirements {
             workdir: spec.extensions.workdir.clone(),
             isolated: spec.extensions.isolated,
             image: spec.extensions.image.clone(),
+            nodes: spec.extensions.nodes.clone(),
+            exclude_nodes: spec.extensions.exclude_nodes.clone(),
             files: spec.extensions.stored_files.iter().map(|file| file.sum.short()).collect(),
             key_limits: spec.extensions.limits.clone(),
             secrets: secrets_of(spec).collect(),
@@ -55,12 +73,12 @@ impl Requirements {
                 headers.sort();
                 headers
             }),
-            failed_on,
+            tried_on,
         }
     }
 
     /// Returns true if these are the requirements of the job. Always false for evaluations.
-    pub(super) fn is_of(&self, spec: &JobSpec, nodes: &[NodeId]) -> bool {
+    pub(super) fn is_of(&self, spec: &JobSpec, nodes: &TriedNodes) -> bool {
         // Destructured by name, so that the compiler reports a new field that is missing here.
         let Self {
             class,
@@ -73,11 +91,13 @@ impl Requirements {
             workdir,
             isolated,
             image,
+            nodes: wanted_nodes,
+            exclude_nodes,
             files,
             secrets,
             key_limits,
             evaluation,
-            failed_on,
+            tried_on,
         } = self;
         (evaluation.is_none() && spec.extensions.recodex.is_none())
             && *class == spec.class
@@ -88,18 +108,18 @@ impl Requirements {
             && *timeout == timeout_class(spec)
             && *workdir == spec.extensions.workdir
             && (*isolated, image) == (spec.extensions.isolated, &spec.extensions.image)
+            && (wanted_nodes, exclude_nodes) == (&spec.extensions.nodes, &spec.extensions.exclude_nodes)
             && files.iter().copied().eq(spec.extensions.stored_files.iter().map(|file| file.sum.short()))
             && *key_limits == spec.extensions.limits
             && secrets.iter().cloned().eq(secrets_of(spec))
-            && failed_on == nodes
+            && tried_on == nodes
     }
 }
 
-/// The time limit decides on backfill if the job reserves something. It counts by powers of two, so that jobs with many different
-/// limits form few groups.
+/// The time limit decides on backfill, and on ephemeral nodes. It counts by powers of two, so that jobs with many different limits
+/// form few groups.
 fn timeout_class(spec: &JobSpec) -> Option<u32> {
-    let reserves = spec.cpu_milli > 0 || spec.memory_bytes > 0 || !spec.extensions.resources.is_empty();
-    spec.timeout_ms.filter(|_| reserves)?.checked_ilog2()
+    spec.timeout_ms?.checked_ilog2()
 }
 
 fn secrets_of(spec: &JobSpec) -> impl Iterator<Item = SecretName> {

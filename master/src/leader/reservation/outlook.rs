@@ -112,5 +112,6 @@ fn end_ms(slot: &BusySlot) -> u64 {
 
 fn latest_end_ms(spec: &JobSpec, start_ms: u64) -> u64 {
     let grace_ms = spec.extensions.kill_grace_ms.unwrap_or(DEFAULT_KILL_GRACE_MS);
-    spec.timeout_ms.map_or(NEVER, |timeout_ms| start_ms.saturating_add(timeout_ms).saturating_add(grace_ms))
+    let Some(timeout_ms) = spec.timeout_ms else { return NEVER };
+    start_ms.saturating_add(spec.extensions.kill_after_ms.unwrap_or(timeout_ms.saturating_add(grace_ms)))
 }

@@ -45,8 +45,13 @@ impl EntryApplier<'_> {
                 }
                 self.ledger.level = *level;
                 self.add_fact(FactKind::Upgraded { level: *level });
+                self.isolate_schedules();
             }
             ClusterChange::Quotas(quotas) => self.ledger.set_quotas(quotas.clone()),
+            ClusterChange::OwnNames(names) => {
+                self.ledger.own_names = names.clone();
+                self.isolate_schedules();
+            }
             ClusterChange::Lead { node, silent_ms } => self.lead(*node, *silent_ms)?,
         }
         Some(())

@@ -25,6 +25,7 @@ impl EntryApplier<'_> {
                 return Answer::Refused(Refusal::Impossible(why));
             }
             people.version = this.ledger.applied;
+            this.isolate_schedules();
             Answer::Done
         });
     }

@@ -3,6 +3,7 @@
 use alloc::string::String;
 use alloc::sync::Arc;
 
+use protocol::item::ItemJobs;
 use protocol::{Answer, FactKind, FailureReason, ForwardId, JobId, JobSpec, Mutant, NodeId, Resolution};
 
 use super::{EntryApplier, end_job};
@@ -59,10 +60,11 @@ impl EntryApplier<'_> {
             record.change_counts(Some(step.position), |counts| counts.open += added);
             next
         })?;
-        self.ledger.replace_spec(id, Arc::new(spec.for_item(first)));
+        let jobs = ItemJobs::of(spec);
+        self.ledger.replace_spec(id, Arc::new(jobs.job(first)));
         for (id, item) in next.following(others.len()).zip(others) {
             let item = if self.ledger.breaks(Mutant::RepeatsItem) { first } else { item };
-            let mut job = spec.for_item(item);
+            let mut job = jobs.job(item);
             (job.extensions.retry_of, job.extensions.original_number) = (None, None);
             self.accept(id, &Arc::new(job), None, &[0; 32], gateway);
         }

@@ -4,6 +4,7 @@
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use protocol::level::CORRECTION_LEVEL;
 use protocol::limits::{SCHEDULES, SCHEDULES_BYTES, WAITING_SLOTS};
@@ -59,6 +60,9 @@ impl EntryApplier<'_> {
         is_new: bool,
         request: Option<[u8; 32]>,
     ) -> Result<(), Refusal> {
+        // The gateway may not have heard of a new role yet.
+        let isolated = self.ledger.with_isolation(spec);
+        let spec = isolated.as_ref().unwrap_or(spec);
         let schedules = &self.ledger.schedules;
         let known = schedules.get(&spec.name).cloned();
         if let Some(known) = known.as_ref().filter(|_| is_new) {
@@ -69,6 +73,9 @@ impl EntryApplier<'_> {
             return Ok(());
         }
         if let Some(why) = self.ledger.quota_excess(spec.jobs()) {
+            return Err(Refusal::Impossible(why));
+        }
+        if let Some(why) = self.ledger.share_excess(spec) {
             return Err(Refusal::Impossible(why));
         }
         let bytes_before = known.as_ref().map_or(0, |known| known.spec.weight_bytes());
@@ -98,6 +105,20 @@ impl EntryApplier<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Isolates the schedules of all who have the role `own` now. Unlike a user's change, this loses no slot.
+    pub(super) fn isolate_schedules(&mut self) {
+        let mut changed = Vec::new();
+        for schedule in self.ledger.schedules() {
+            if let Some(spec) = self.ledger.with_isolation(&schedule.spec) {
+                changed.push(Schedule { spec, ..Schedule::clone(schedule) });
+            }
+        }
+        for schedule in changed {
+            self.schedule_changed(&schedule.spec.name, ScheduleChange::Changed);
+            self.ledger.schedules.insert(schedule);
+        }
     }
 
     /// Begins or ends a pause. Slots within it are settled without a job and do not count as missed.
@@ -189,10 +210,15 @@ impl EntryApplier<'_> {
         if spec.extensions.retry_of.is_none() || self.ledger.level() < schedule::RETRY_LEVEL {
             return;
         }
-        if let Some(schedule) = spec.schedule().and_then(|name| self.ledger.schedule(name)).cloned() {
-            let run = spec.extensions.batch.filter(|_| spec.extensions.step.is_some());
-            self.add_run(&schedule, run.map_or(id, |run| JobId(run.0.wrapping_add(1))));
+        let Some(schedule) = spec.schedule().and_then(|name| self.ledger.schedule(name)).cloned() else {
+            return;
+        };
+        // Anybody can give a job the label and the variable, and would then hold up the schedule of somebody else.
+        if self.ledger.level() >= schedule::OWNER_LEVEL && spec.submitter != schedule.spec.job.submitter {
+            return;
         }
+        let run = spec.extensions.batch.filter(|_| spec.extensions.step.is_some());
+        self.add_run(&schedule, run.map_or(id, |run| JobId(run.0.wrapping_add(1))));
     }
 
     /// Settles a span of time, gives the first waiting slot its job, or ends a pause.

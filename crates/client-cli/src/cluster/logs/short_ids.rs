@@ -9,17 +9,17 @@ use crate::lookup::JobRef;
 /// Lengths of a word that may be a part of an id. The pages show five characters.
 const PART_CHARS: Range<usize> = 5..26;
 
-/// Returns the text with the whole id for `job:PART`, and for a word that is the beginning or end of one job's id.
+/// Returns the text with the whole id for `job:PART` and `%42`, and for a word that is the beginning or end of one job's id.
 pub(super) async fn expand(client: &Client, query: &str) -> Result<String, Failure> {
     let mut pieces = Vec::new();
     for (index, piece) in query.split('"').enumerate() {
         let is_quoted = index % 2 == 1;
         let mut words = Vec::new();
         for word in piece.split(' ') {
-            let named = word.strip_prefix("job:");
+            let named = word.strip_prefix("job:").or(Some(word).filter(|word| is_number(word)));
             let part = named.or(Some(word).filter(|word| may_be_part(word))).filter(|_| !is_quoted);
             let id = match part.and_then(|part| part.parse::<JobRef>().ok()) {
-                Some(job) if named.is_some() => Some(job.resolve_job(client).await?),
+                Some(job) if word.starts_with("job:") => Some(job.resolve_job(client).await?),
                 // If no job has it, it is a word like any other.
                 Some(job) => job.resolve_job(client).await.ok(),
                 None => None,
@@ -29,6 +29,10 @@ pub(super) async fn expand(client: &Client, query: &str) -> Result<String, Failu
         pieces.push(words.join(" "));
     }
     Ok(pieces.join("\""))
+}
+
+fn is_number(word: &str) -> bool {
+    word.strip_prefix('%').is_some_and(|digits| digits.parse::<u64>().is_ok())
 }
 
 /// Returns true for characters of an id that are neither a number nor a word in small letters: those may end an id by chance.

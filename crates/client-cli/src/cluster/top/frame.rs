@@ -127,8 +127,8 @@ impl View<'_> {
         let row_of = |node: &Node| {
             let state = nodes::state(node);
             let style = if state == "alive" { Style::Plain } else { Style::Problem };
-            // What a silent node last reported is not its load now.
-            let now = |text: String| cell(node.alive.then_some(text));
+            // What a node that does not answer last reported is not its load now.
+            let now = |text: String| cell(node.answers().then_some(text));
             let slots = now(format!("{} {}/{}", bar(node.running, node.slots), node.running, node.slots));
             let cpu = now(node.cpu_percent.to_string());
             let memory =
@@ -305,6 +305,18 @@ mod tests {
         Q3GE9ZV5  sh   b     0s   exit code 3: no such table
         q: quit   answered by a, cluster c1
         ");
+    }
+
+    #[test]
+    fn a_node_that_the_new_leader_has_not_heard_is_not_counted_and_has_no_figures() {
+        let mut snapshot = snapshot();
+        snapshot.status.value.nodes[1].unconfirmed = true;
+        let lines = lines(&snapshot, None);
+        assert_eq!(lines[0], "leader a in term 2, 1 of 3 voters alive (1 not heard from since the election)");
+        assert_eq!(
+            Vec::from_iter(lines[4].split_whitespace()),
+            ["b", "worker", "-", "-", "-", "unconfirmed"]
+        );
     }
 
     #[test]

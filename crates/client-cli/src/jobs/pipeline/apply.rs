@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use api_types::{Answer, Identity, Schedule, to_json};
+use api_types::{Answer, INPUTS_COPIED_VARIABLE, Identity, Schedule, to_json};
 use calendar::Zone;
 use clap::Args;
 use http_service::ApiRequest;
@@ -49,7 +49,10 @@ pub(super) async fn run(client: &Client, flags: &ApplyFlags) -> Outcome {
     let mut uploads = Uploads::new((!flags.dry_run).then_some(client));
     file.add_inputs(&mut uploads).await?;
     definition["pipeline"] = file.as_stored()?.into();
-    confine(&mut definition, &client.get("/api/v1/self").await?);
+    let caller: Identity = client.get("/api/v1/self").await?;
+    if client.token_file.is_some() {
+        confine(&mut definition, &caller, stored.as_deref());
+    }
     let changes = stored.as_ref().map(|stored| changes(&to_json(stored), &definition));
     let result = changes
         .as_ref()
@@ -60,10 +63,20 @@ pub(super) async fn run(client: &Client, flags: &ApplyFlags) -> Outcome {
         .chain([&definition["pipeline"]])
         .any(|part| !part["webhook"][0].is_null());
     uploads.finish().await?;
+    if flags.dry_run && result != "unchanged" {
+        let checked = file.check(client).await?;
+        warnings::print(&checked.warnings);
+    }
     if !flags.dry_run && (result != "unchanged" || has_webhook) {
+        let earlier =
+            stored.as_deref().and_then(Schedule::inputs_copied_at).filter(|_| result == "unchanged");
+        note_copy_time(&mut file, &earlier.map_or_else(|| text::text_of_time(wall_ms()), String::from));
         definition["pipeline"] = file.submission().into_iter().filter(|(key, _)| key != "name").collect();
         let sent = client_fields::send_as(client, || ApiRequest::put(&path), definition).await;
-        stored = Some(sent.map_err(|error| file.refusal(error))?);
+        match sent {
+            Ok(schedule) => stored = Some(schedule),
+            Err(error) => return Err(file.refusal(client, error).await),
+        }
     }
     let (changes, stored) = (changes.unwrap_or_default(), stored.filter(|_| !flags.dry_run));
     if client.json {
@@ -78,12 +91,22 @@ pub(super) async fn run(client: &Client, flags: &ApplyFlags) -> Outcome {
             if flags.dry_run { " (dry run)" } else { "" }
         )))?;
         changes.iter().try_for_each(|change| output::line(&format!("  {}", safe(change))))?;
-        stored.as_deref().map(schedule::print_times).transpose()?;
+        if let Some(stored) = stored.as_deref() {
+            schedule::print_times(stored)?;
+            stored.inputs_note().map(|note| output::line(&format!("  {}", safe(&note)))).transpose()?;
+        }
     }
     if let Some(stored) = &stored {
         warnings::print_with_older(&stored.warnings, stored.warning.as_ref());
     }
     Ok(Exit::Ok)
+}
+
+/// Stores with each step that has inputs when they were read. `client_env` does not count for the cache.
+fn note_copy_time(file: &mut PipelineFile, time: &str) {
+    for step in file.steps_mut().iter_mut().filter(|step| step.fields.contains_key("files")) {
+        step.fields.entry("client_env").or_insert(json!({}))[INPUTS_COPIED_VARIABLE] = json!(time);
+    }
 }
 
 /// The name, if the file has all that a schedule needs.
@@ -119,10 +142,14 @@ fn times(file: &PipelineFile, stored: Option<&Schedule>) -> Result<Value, Failur
     Ok(json!({"cron": file.text("cron"), "timezone": zone, "overlap": overlap, "catch_up": catch_up}))
 }
 
-/// Adds what the cluster adds to the steps of this caller, so that it does not look like a change.
-fn confine(schedule: &mut Value, caller: &Identity) {
-    let Some(name) = &caller.name else { return };
-    let (is_own, prefix) = (caller.role == "own", format!("{name}:"));
+/// Adds what a cluster with tokens adds to the steps, so that it does not look like a change.
+fn confine(schedule: &mut Value, caller: &Identity, stored: Option<&Schedule>) {
+    let Some(stored) = stored.filter(|stored| !stored.submitter.is_empty()) else { return };
+    let is_caller_own = caller.role == "own";
+    let is_own = is_caller_own || stored.submitter_is_isolated;
+    let prefix = format!("{}:", stored.submitter);
+    let old = to_json(stored);
+    let had_key = |key: &str| steps(&old).values().any(|step| step["limits"]["key"] == key);
     for step in schedule["pipeline"]["steps"].as_array_mut().into_iter().flatten() {
         if (is_own || step["secrets"].is_array())
             && protocol::BUILT_IN_CLASSES.iter().all(|class| step["class"] != *class)
@@ -130,7 +157,10 @@ fn confine(schedule: &mut Value, caller: &Identity) {
             step["isolated"] = json!(true);
         }
         if let Some(key) = step["limits"]["key"].as_str().filter(|key| is_own && !key.starts_with(&prefix)) {
-            step["limits"]["key"] = json!(format!("{prefix}{key}"));
+            let prefixed = format!("{prefix}{key}");
+            if is_caller_own || (had_key(&prefixed) && !had_key(key)) {
+                step["limits"]["key"] = json!(prefixed);
+            }
         }
     }
 }
@@ -172,6 +202,11 @@ fn changed_keys(old: &Value, new: &Value) -> Vec<String> {
             // A fresh checkout by another user is no change, and the token may have set the submitter.
             "user" | "file_metadata" => {}
             "submitter" if new[key].is_null() => {}
+            "client_env" => {
+                let is_other =
+                    differing(&old[key], &new[key]).iter().any(|name| *name != INPUTS_COPIED_VARIABLE);
+                keys.extend(is_other.then(|| "environment".to_string()));
+            }
             "payload" => keys.push("run".to_string()),
             "files" => {
                 let names = differing(&old[key], &new[key])

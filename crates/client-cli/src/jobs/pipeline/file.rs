@@ -1,40 +1,39 @@
-//! Turns the file of a pipeline into the fields of the API, and errors about those fields into errors about its lines.
+//! Turns the file of a pipeline into the fields of the API.
+
+mod errors;
+mod values;
 
 use std::collections::BTreeMap;
+use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 
-use api_types::{JobFields, to_json};
 use calendar::{Cron, Zone, split_zone};
-use http_service::ApiError;
 use protocol::WarningCode;
-use protocol::limits::JSON_BODY_BYTES;
-use protocol::submit::{self, FieldKind, field_kind, suggestion};
+use protocol::limits::{JSON_BODY_BYTES, PIPELINE_STEPS};
+use protocol::submit::{self, suggestion};
 use protocol::{CatchUp, Overlap};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use system::clock::wall_ms;
 
-use crate::client;
-use crate::exit::Failure;
+use self::errors::syntax_failure;
+use super::environment::Environment;
+use super::local_items;
+use super::mistakes::{self, Mistake};
+use super::step::{Fields, Step};
+use crate::exit::{Exit, Failure};
 use crate::output::safe;
+use crate::submission::client_fields;
+use crate::submission::each::{self, StepShell};
 use crate::submission::files::inputs::{self, Input, Uploads};
-use crate::submission::{client_fields, each};
 use crate::warnings;
-use crate::yaml::{self, Content, Entry, Extras, Node, SyntaxError};
+use crate::yaml::{self, Content, Entry, Extras, Node};
 
 /// Keys of the file that only its schedule has.
 pub(super) const SCHEDULE_KEYS: [&str; 4] = ["cron", "timezone", "overlap", "catch_up"];
 const OTHER_KEYS: [&str; 3] = ["name", "steps", "webhook"];
 /// Keys of a step beside the fields of a job.
-const STEP_KEYS: [&str; 5] = ["run", "inputs", "exclude", "needs", "each"];
-/// Keys of a step that are no fields of a job, and take a single value for a list of one.
-const LISTS: [&str; 6] = ["inputs", "exclude", "needs", "retry.on", "retry.not_exit_codes", "webhook.on"];
-/// Members of fields whose values are numbers.
-const NUMBERS: [&str; 2] = ["limits.concurrency", "retry.not_exit_codes"];
+const STEP_KEYS: [&str; 6] = ["run", "shell", "inputs", "exclude", "needs", "each"];
 const COMMA_HINT: &str = "; between braces, a value with a comma needs quotes";
-/// Most errors in one message.
-const SHOWN_ERRORS: usize = 20;
-
-pub(super) type Fields = Map<String, Value>;
 
 /// A valid file.
 #[derive(Default)]
@@ -47,14 +46,17 @@ pub(super) struct PipelineFile {
     lines: BTreeMap<String, usize>,
     /// Found while it is read: field and detail.
     errors: Vec<(String, String)>,
-    warnings: Vec<(String, String)>,
+    warnings: Vec<FieldWarning>,
+    /// That of the file.
+    shell: StepShell,
+    /// The file has `shell`, or `each` with local files or values. Files of 0.4.0 have neither, and keep their meaning.
+    is_new_form: bool,
 }
 
-struct Step {
-    name: String,
-    fields: Fields,
-    inputs: Vec<Input>,
-    exclude: Vec<String>,
+struct FieldWarning {
+    code: WarningCode,
+    field: String,
+    detail: String,
 }
 
 impl PipelineFile {
@@ -64,8 +66,11 @@ impl PipelineFile {
             path,
             &text.map_err(|cause| Failure::usage(safe(&format!("{}: {cause}", path.display()))))?,
         )?;
-        for (field, detail) in &file.warnings {
-            warnings::warn(WarningCode::Placeholder, file.error(field, detail).message);
+        for FieldWarning { code, field, detail } in &file.warnings {
+            // Most pipes of older files work, and cron would mail this every night.
+            if *code != WarningCode::StepShell || std::io::stderr().is_terminal() {
+                warnings::warn(*code, file.error(field, detail).message);
+            }
         }
         Ok(file)
     }
@@ -75,12 +80,20 @@ impl PipelineFile {
         let mut file = Self { path: path.to_path_buf(), ..Self::default() };
         let entries =
             if let Some(Node { content: Content::Map(entries), .. }) = root { entries } else { Vec::new() };
-        let keys = || OTHER_KEYS.into_iter().chain(SCHEDULE_KEYS);
-        for entry @ Entry { key, value, .. } in &entries {
-            file.note_key(key, entry, &entries);
+        let keys = || OTHER_KEYS.into_iter().chain(SCHEDULE_KEYS).chain(["shell"]);
+        file.note_keys(&entries, |_, key| key.to_string());
+        file.shell = file.read_shell("shell", &entries).unwrap_or_default();
+        for Entry { key, value, .. } in &entries {
             match (key.as_str(), &value.content) {
-                ("steps", Content::Map(steps)) => steps.iter().for_each(|step| file.add_step(step, steps)),
-                ("steps", _) => {}
+                ("steps", Content::Map(steps)) if steps.len() > PIPELINE_STEPS => {
+                    let detail = format!("has {} steps, the limit is {PIPELINE_STEPS}", steps.len());
+                    return Err(file.error(key, &detail));
+                }
+                ("steps", Content::Map(steps)) if file.steps.is_empty() => {
+                    file.note_keys(steps, |index, _| format!("steps[{index}]"));
+                    steps.iter().for_each(|step| file.add_step(step, steps));
+                }
+                ("steps" | "shell", _) => {}
                 _ if keys().all(|known| known != key) => {
                     file.add_error(key, format!("is not a key of a pipeline{}", suggestion(key, keys())))
                 }
@@ -93,6 +106,7 @@ impl PipelineFile {
             }
         }
         file.check_schedule();
+        file.finish_steps();
         if file.steps.is_empty() {
             file.add_error("steps", "must have steps by their names, such as `build: {run: make}`");
         } else if let Err(errors) = submit::parse_pipeline(&file.submission(), wall_ms()) {
@@ -105,63 +119,43 @@ impl PipelineFile {
         self.errors.push((field.to_string(), detail.to_string()));
     }
 
-    /// Notes the line of a key, which must be the only one of its name in its map.
-    fn note_key(&mut self, field: &str, entry: &Entry, map: &[Entry]) {
-        self.lines.insert(field.to_string(), entry.line);
-        if let Some(first) =
-            map.iter().find(|other| other.key == entry.key).filter(|first| !std::ptr::eq(*first, entry))
-        {
-            self.add_error(field, format!("is given twice, first in line {}", first.line));
+    fn add_mistake(&mut self, step: &str, mistake: Option<Mistake>) {
+        if let Some(Mistake { code, key, detail }) = mistake {
+            self.warnings.push(FieldWarning { code, field: format!("{step}.{key}"), detail });
         }
     }
 
-    /// The value of a field. `key` is its path within a step, without indexes, and decides its type.
-    fn value(&mut self, node: &Node, field: &str, key: &str) -> Value {
-        let is_item = field.ends_with(']');
-        let is_list =
-            LISTS.contains(&key) || matches!(field_kind(key), Some(FieldKind::List | FieldKind::Words));
-        let outer = field_kind(key.split('.').next().unwrap_or(key));
-        match &node.content {
-            Content::Map(entries) => {
-                for (before, entry) in entries.iter().zip(entries.iter().skip(1)) {
-                    if entry.line == before.line && entry.value.is_empty() {
-                        self.add_error(
-                            &format!("{field}.{}", entry.key),
-                            format!("has no value{COMMA_HINT}"),
-                        );
-                    }
-                }
-                let member = |entry: &Entry| {
-                    let field = format!("{field}.{}", entry.key);
-                    self.note_key(&field, entry, entries);
-                    (entry.key.clone(), self.value(&entry.value, &field, &format!("{key}.{}", entry.key)))
-                };
-                entries.iter().map(member).collect()
+    /// Notes the lines of a map's keys, each of which must be the only one of its name. `field` gets an index and a key.
+    fn note_keys(&mut self, map: &[Entry], field: impl Fn(usize, &str) -> String) {
+        let mut first_lines = BTreeMap::new();
+        for (index, Entry { key, line, .. }) in map.iter().enumerate() {
+            let field = field(index, key);
+            match first_lines.get(key) {
+                Some(first) => self.add_error(&field, format!("is given twice, first in line {first}")),
+                None => drop(first_lines.insert(key, line)),
             }
-            Content::List(items) => {
-                let item = |(index, item): (usize, &Node)| {
-                    let field = format!("{field}[{index}]");
-                    self.lines.insert(field.clone(), item.line);
-                    self.value(item, &field, key)
-                };
-                items.iter().enumerate().map(item).collect()
-            }
-            _ if node.is_null() && !matches!(outer, Some(FieldKind::Words | FieldKind::Pairs)) => Value::Null,
-            Content::Scalar { text, is_plain } if is_list && !is_item => {
-                json!([scalar(text, *is_plain, key)])
-            }
-            Content::Scalar { text, is_plain } => scalar(text, *is_plain, key),
+            self.lines.insert(field, *line);
         }
+    }
+
+    /// The key `shell` of the file or of a step, if it has one.
+    fn read_shell(&mut self, field: &str, map: &[Entry]) -> Option<StepShell> {
+        let shell = StepShell::named(text_of(map, "shell")?);
+        if shell.is_none() {
+            self.add_error(field, "must be bash or sh; the commands of a step go into run");
+        }
+        self.is_new_form = true;
+        shell
     }
 
     fn add_step(&mut self, step: &Entry, all: &[Entry]) {
         let at = format!("steps[{}]", self.steps.len());
-        self.note_key(&at, step, all);
         let entries = if let Content::Map(entries) = &step.value.content { entries.as_slice() } else { &[] };
         let (mut fields, keys) = (Fields::new(), || STEP_KEYS.into_iter().chain(submit::field_names()));
-        for entry @ Entry { key, value, .. } in entries {
+        self.note_keys(entries, |_, key| format!("{at}.{key}"));
+        let shell = self.read_shell(&format!("{at}.shell"), entries).unwrap_or(self.shell);
+        for entry @ Entry { key, value, .. } in entries.iter().filter(|entry| entry.key != "shell") {
             let field = format!("{at}.{key}");
-            self.note_key(&field, entry, entries);
             if keys().all(|known| known != key) {
                 let hint = match suggestion(key, keys()) {
                     _ if key == "name" => "; a step is named by its key".to_string(),
@@ -172,14 +166,25 @@ impl PipelineFile {
             } else if key == "run" && value.is_folded {
                 self.add_error(&field, "has several lines, which YAML joins into one; write `run: |` above several commands, or `run: >` above a long one");
             } else if !value.is_null() {
+                if let ("outputs", Content::Scalar { text, is_plain: true }) = (key.as_str(), &value.content)
+                {
+                    self.add_mistake(&at, mistakes::outputs_in_one(text));
+                }
                 fields.insert(key.clone(), self.value(value, &field, key));
             }
         }
         for found in each::unreplaced(&fields) {
-            let list = if found.is_error { &mut self.errors } else { &mut self.warnings };
-            list.push((format!("{at}.{}", found.key), found.detail));
+            let (field, detail) = (format!("{at}.{}", found.key), found.detail);
+            match found.is_error {
+                true => self.errors.push((field, detail)),
+                false => self.warnings.push(FieldWarning { code: WarningCode::Placeholder, field, detail }),
+            }
         }
-        if let Err(detail) = take_run(&mut fields) {
+        self.add_mistake(&at, mistakes::names_of_snakemake(&fields));
+        if shell == StepShell::Unset {
+            self.add_mistake(&at, mistakes::unfit_shell(&fields));
+        }
+        if let Err(detail) = take_run(&mut fields, shell) {
             self.add_error(&format!("{at}.run"), detail);
         }
         let (inputs, exclude) = self.take_paths(&at, &mut fields);
@@ -189,12 +194,82 @@ impl PipelineFile {
         fields.entry("class").or_insert(json!("sh"));
         fields.entry("user").or_insert(json!(client_fields::user()));
         fields.insert("name".into(), json!(step.key));
-        self.steps.push(Step { name: step.key.clone(), fields, inputs, exclude });
+        let mut step = Step { name: step.key.clone(), fields, inputs, exclude, item_files: Vec::new() };
+        self.add_mistake(&at, mistakes::memory_without_unit(&step));
+        self.find_items(&at, &mut step, all);
+        self.steps.push(step);
+    }
+
+    /// Turns an `each` that is a glob of local files into a list.
+    fn find_items(&mut self, at: &str, step: &mut Step, all: &[Entry]) {
+        let glob = match step.fields.get("each") {
+            Some(Value::String(text)) => text.clone(),
+            Some(Value::Array(_)) => {
+                self.is_new_form = true;
+                return self.add_mistake(at, mistakes::values_are_files(step, self.folder()));
+            }
+            _ => return,
+        };
+        let (source, files) =
+            glob.split_once(':').map_or((&*glob, None), |(step, files)| (step, Some(files)));
+        if all.iter().any(|other| other.key == source) {
+            return;
+        }
+        let exclusions = inputs::exclusions(&step.exclude).unwrap_or_default();
+        let field = format!("{at}.each");
+        match local_items::find(self.folder(), &with_home(&glob), &exclusions) {
+            Ok(_) if step.fields.contains_key("workdir") => {
+                self.add_error(
+                    &field,
+                    "sends files, which cannot be given together with workdir; list their names instead",
+                );
+            }
+            Ok(items) => {
+                self.is_new_form = true;
+                step.set_items(items);
+                self.add_mistake(at, mistakes::items_among_inputs(step));
+            }
+            // The name of a step is misspelt, which the check of all fields will say.
+            Err(_) if files.is_some() => {}
+            Err(detail) => self.add_error(&field, detail),
+        }
+    }
+
+    /// Does what depends on all steps.
+    fn finish_steps(&mut self) {
+        for index in 0..self.steps.len() {
+            let mistake = mistakes::result_as_item(&self.steps[index], &self.last_steps());
+            self.add_mistake(&format!("steps[{index}]"), mistake);
+        }
+        if !self.is_new_form {
+            return;
+        }
+        let environment = Environment::of(client_fields::environment());
+        for step in &mut self.steps {
+            let has_folders = step.texts("outputs").any(|output| output.contains(['/', '{']));
+            if has_folders && !step.fields.contains_key("workdir") {
+                step.fields.insert("create_folders".into(), json!(true));
+            }
+            environment.iter().for_each(|environment| environment.add_to(&mut step.fields));
+        }
+    }
+
+    /// The folder to which the paths in the file are relative.
+    pub(super) fn folder(&self) -> &Path {
+        self.path.parent().unwrap_or(Path::new(""))
+    }
+
+    pub(super) fn steps(&self) -> &[Step] {
+        &self.steps
+    }
+
+    pub(super) fn steps_mut(&mut self) -> &mut [Step] {
+        &mut self.steps
     }
 
     /// Takes `inputs` and `exclude` out of a step, and writes its other paths as the API wants them.
     fn take_paths(&mut self, at: &str, fields: &mut Fields) -> (Vec<Input>, Vec<String>) {
-        let folder = self.path.parent().unwrap_or(Path::new("")).to_path_buf();
+        let folder = self.folder().to_path_buf();
         let [paths, exclude] = ["inputs", "exclude"].map(|key| {
             serde_json::from_value::<Vec<String>>(fields.remove(key).unwrap_or(json!([]))).unwrap_or_else(
                 |_| {
@@ -206,12 +281,14 @@ impl PipelineFile {
         let mut inputs = Vec::new();
         for (index, path) in paths.iter().enumerate() {
             let hint = match path {
-                _ if path.contains(['*', '{']) => "; inputs take no patterns or placeholders: name a folder",
+                _ if path.contains(['*', '{']) => {
+                    "; inputs take no patterns or placeholders: name a folder, or use each"
+                }
                 _ if path.contains(", ") => "; write several as [a, b]",
                 _ if path.contains('\\') => "; write / between folders",
                 _ => "",
             };
-            match Input::below(&folder, path) {
+            match Input::below(&folder, &with_home(path)) {
                 Ok(input) => inputs.push(input),
                 Err(failure) => {
                     self.add_error(&format!("{at}.inputs[{index}]"), without_flags(&failure) + hint)
@@ -227,7 +304,7 @@ impl PipelineFile {
             self.add_error(&format!("{at}.inputs"), format!("cannot be given together with {other}"));
         }
         if let Some(Value::String(workdir)) = fields.get_mut("workdir")
-            && let Ok(absolute) = std::path::absolute(folder.join(&*workdir))
+            && let Ok(absolute) = std::path::absolute(folder.join(with_home(workdir)))
         {
             *workdir = absolute.to_string_lossy().into_owned();
         }
@@ -274,21 +351,14 @@ impl PipelineFile {
         self.top.get(key)?.as_str()
     }
 
-    /// Names the inputs in their steps, as stored files: the job of a step is copied for each item.
+    /// Names the inputs in their steps.
     pub(super) async fn add_inputs(&mut self, uploads: &mut Uploads<'_>) -> Result<(), Failure> {
         for index in 0..self.steps.len() {
-            let step = &mut self.steps[index];
-            let mut job = JobFields {
-                outputs: texts(&step.fields, "outputs").map(String::from).collect(),
-                ..JobFields::default()
-            };
-            if let Err(failure) = uploads.add(std::mem::take(&mut step.inputs), &step.exclude, &mut job).await
-            {
-                return Err(self.error(&format!("steps[{index}].inputs"), &without_flags(&failure)));
-            }
-            if !job.files.is_empty() {
-                step.fields.insert("files".into(), to_json(&job.files));
-                step.fields.insert("file_metadata".into(), to_json(&job.file_metadata));
+            match self.steps[index].add_files(uploads).await {
+                Err(failure) if failure.exit == Exit::Usage => {
+                    return Err(self.error(&format!("steps[{index}].inputs"), &without_flags(&failure)));
+                }
+                added => added?,
             }
             uploads.send_if_many().await?;
         }
@@ -312,100 +382,48 @@ impl PipelineFile {
         }
     }
 
-    /// The steps whose outputs no other step gets.
+    /// The names of the steps whose outputs no other step gets.
     pub(super) fn final_steps(&self) -> Vec<&str> {
-        let sources = self.steps.iter().flat_map(|step| {
-            texts(&step.fields, "needs").chain(step.fields.get("each").and_then(Value::as_str))
-        });
-        let needed: Vec<&str> = sources.filter_map(|source| source.split(':').next()).collect();
-        let with_outputs = self.steps.iter().filter(|step| texts(&step.fields, "outputs").next().is_some());
-        with_outputs.map(|step| step.name.as_str()).filter(|name| !needed.contains(name)).collect()
+        self.last_steps().into_iter().map(|step| step.name.as_str()).collect()
     }
 
-    /// The refusal of a node, with the lines of the fields that it names.
-    pub(super) fn refusal(&self, error: ApiError) -> Failure {
-        let errors = if let ApiError::Refused(problem) = &error { problem.errors.as_slice() } else { &[] };
-        let errors = errors
+    fn last_steps(&self) -> Vec<&Step> {
+        let sources = self
+            .steps
             .iter()
-            .map(|error| (error.field.trim_start_matches("pipeline.").to_string(), error.detail.clone()));
-        match errors.clone().any(|(field, _)| self.line(&field).is_some()) {
-            true => self.failure(errors),
-            false => client::of_newer_route(error),
-        }
-    }
-
-    pub(super) fn error(&self, field: &str, detail: &str) -> Failure {
-        self.failure([(field.to_string(), detail.to_string())].into_iter())
-    }
-
-    /// A line for each error, in the order of the file: `report.yaml:5: steps.fit.memory: must be a size`.
-    fn failure(&self, errors: impl Iterator<Item = (String, String)>) -> Failure {
-        let mut errors: Vec<_> = errors.map(|(field, detail)| (self.place(&field), detail)).collect();
-        errors.sort_by(|(one, _), (other, _)| one.cmp(other));
-        errors.dedup_by(|(one, _), (other, _)| one == other);
-        let lines = errors.iter().take(SHOWN_ERRORS).map(|((line, key), detail)| {
-            let line = line.map(|line| format!(":{line}")).unwrap_or_default();
-            safe(&format!("{}{line}: {key}: {detail}", self.path.display()))
-        });
-        let count = (errors.len() > 1).then(|| format!("{} errors", errors.len()));
-        Failure::usage(count.into_iter().chain(lines).collect::<Vec<_>>().join("\n"))
-    }
-
-    /// The line of a field, and its key as the file has it.
-    fn place(&self, field: &str) -> (Option<usize>, String) {
-        let in_step = field.strip_prefix("steps[").and_then(|rest| rest.split_once(']'));
-        let in_step = in_step
-            .and_then(|(index, rest)| Some((index, self.steps.get(index.parse::<usize>().ok()?)?, rest)));
-        let Some((index, step, rest)) = in_step else { return (self.line(field), field.to_string()) };
-        let rest = match rest {
-            _ if self.lines.contains_key(field) => rest,
-            ".name" => "",
-            ".payload" => ".run",
-            _ if rest.starts_with(".file") => ".inputs",
-            _ => rest,
-        };
-        (self.line(&format!("steps[{index}]{rest}")), format!("steps.{}{rest}", step.name))
-    }
-
-    /// The line of a field, or else of the nearest one around it.
-    fn line(&self, field: &str) -> Option<usize> {
-        self.lines.get(field).copied().or_else(|| self.line(&field[..field.rfind(['.', '['])?]))
+            .flat_map(|step| step.texts("needs").chain(step.fields.get("each").and_then(Value::as_str)));
+        let needed: Vec<&str> = sources.filter_map(|source| source.split(':').next()).collect();
+        let with_outputs = self.steps.iter().filter(|step| step.texts("outputs").next().is_some());
+        with_outputs.filter(|step| !needed.contains(&step.name.as_str())).collect()
     }
 }
 
-fn texts<'a>(fields: &'a Fields, key: &str) -> impl Iterator<Item = &'a str> + use<'a> {
-    fields.get(key).and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str)
+/// The value of a key as text. Empty if it is a list or a map.
+fn text_of<'a>(map: &'a [Entry], key: &str) -> Option<&'a str> {
+    match &map.iter().find(|entry| entry.key == key)?.value.content {
+        Content::Scalar { text, .. } => Some(text),
+        _ => Some(""),
+    }
 }
 
-/// Text, unless the key needs another type and the text is one of that.
-fn scalar(text: &str, is_plain: bool, key: &str) -> Value {
-    let kind = field_kind(key);
-    let typed = match text.to_ascii_lowercase().as_str() {
-        "true" | "yes" | "on" if kind == Some(FieldKind::Boolean) => Some(json!(true)),
-        "false" | "no" | "off" if kind == Some(FieldKind::Boolean) => Some(json!(false)),
-        _ if kind == Some(FieldKind::Number) || NUMBERS.contains(&key) => {
-            text.parse::<i64>().ok().map(Value::from)
-        }
-        _ if is_plain
-            && (key.starts_with("webhook.body")
-                || key.starts_with("files.") && key.ends_with(".executable")) =>
-        {
-            text.parse().ok()
-        }
-        _ => None,
-    };
-    typed.unwrap_or_else(|| json!(text))
+/// A path with the home folder in place of a leading `~`, as a shell would have it.
+fn with_home(path: &str) -> String {
+    let below = path.strip_prefix('~').filter(|rest| rest.is_empty() || rest.starts_with('/'));
+    match below.zip(std::env::home_dir()) {
+        Some((below, home)) => format!("{}{below}", home.display()),
+        None => path.to_string(),
+    }
 }
 
 /// Turns `run` into the payload.
-fn take_run(fields: &mut Fields) -> Result<(), String> {
+fn take_run(fields: &mut Fields, shell: StepShell) -> Result<(), String> {
     let has_payload = fields.contains_key("payload") || fields.contains_key("payload_base64");
     let is_script = fields.get("class").is_none_or(|class| class == "sh" || class == "python");
     let payload = match fields.remove("run") {
         None if has_payload || !is_script => return Ok(()),
         None => return Err("is required: the commands of the step, such as `run: make`".to_string()),
         Some(_) if has_payload => return Err("cannot be given together with payload".to_string()),
-        Some(Value::String(run)) if !run.trim().is_empty() => each::script_of_step(&run, fields)?,
+        Some(Value::String(run)) if !run.trim().is_empty() => each::script_of_step(&run, fields, shell)?,
         Some(_) => {
             return Err(
                 "must be a command; for several, write `run: |` and one on each line below".to_string()
@@ -419,30 +437,6 @@ fn take_run(fields: &mut Fields) -> Result<(), String> {
 /// A message about inputs without the flags, which a file does not have.
 fn without_flags(failure: &Failure) -> String {
     failure.message.replace("--input ", "").replace("--exclude ", "")
-}
-
-/// The error with its line, and the usual cause if the line shows one.
-fn syntax_failure(path: &Path, text: &str, SyntaxError { line, detail }: &SyntaxError) -> Failure {
-    let is_tabbed = |written: &str| written.trim_start_matches(' ').starts_with('\t');
-    let mut rest = text.lines().zip(1..).skip(line.saturating_sub(1));
-    // For a tab, the parser may name the line of the value before it.
-    let tabbed = rest.clone().find(|(written, _)| detail.contains("tab") && is_tabbed(written));
-    let (written, line) = tabbed.or(rest.next()).unwrap_or(("", *line));
-    let hint = match written {
-        _ if is_tabbed(written) => "; indent with spaces, not tabs",
-        _ if written.contains('\u{a0}') => "; replace the no-break space by a plain one",
-        _ if written.contains(['“', '”', '‘', '’']) => "; write plain quotes, not typographic ones",
-        _ if ["{}", "{.}", "{/", "${", "*", "@"].iter().any(|part| written.contains(part))
-            || detail.contains("mapping values") =>
-        {
-            "; put a value in quotes if it has braces or `: `, or begins with * or @"
-        }
-        _ => "",
-    };
-    let message = safe(&format!("{}:{line}: {detail}{hint}", path.display()));
-    Failure::usage(
-        format!("{message}\n  {}", crate::terminal::table::cut(&safe(written.trim()), 200)).trim_end(),
-    )
 }
 
 #[cfg(test)]

@@ -9,14 +9,14 @@ use protocol::stored_file::overlap;
 use serde_json::Value;
 use text::counted;
 
-use super::file::Fields;
+use super::step::Fields;
 use crate::client::Client;
 use crate::exit::Failure;
 use crate::jobs::selection::Filters;
 use crate::jobs::{batch, results};
 use crate::lookup::parse_id;
 use crate::output::safe;
-use crate::submission::each;
+use crate::submission::each::{self, StepShell};
 use crate::warnings;
 
 /// Fields beside `files` whose change gives other results.
@@ -57,11 +57,19 @@ pub(crate) async fn prepare(client: &Client, jobs: &[Job], changes: &mut Fields)
     let changed = jobs.iter().filter(|job| all_follow || !follows(job));
     if let Some(Value::String(script)) = changes.get("payload") {
         let new_class = changes.get("class").and_then(Value::as_str);
-        let kind = |job: &Job| {
-            let is_shell = each::is_shell(new_class.unwrap_or(&job.class), script);
-            step_of(job).filter(|_| is_shell).map(|step| step.each)
-        };
-        if let Some(script) = script_for(script, changed.clone().map(kind).collect())? {
+        let (mut kinds, mut seen) = (BTreeSet::new(), BTreeSet::new());
+        for job in changed.clone() {
+            match step_of(job).filter(|_| each::is_shell(new_class.unwrap_or(&job.class), script)) {
+                Some(step) if seen.insert((&job.batch, &step.name)) => {
+                    let old: Value = client.get(&format!("/api/v1/jobs/{}/fields", job.id)).await?;
+                    let shell = StepShell::of_payload(old["payload"].as_str().unwrap_or_default());
+                    kinds.insert(Some(ShellStep { has_each: step.each, shell }));
+                }
+                Some(_) => {}
+                None => drop(kinds.insert(None)),
+            }
+        }
+        if let Some(script) = script_for(script, kinds)? {
             changes["payload"] = script.into();
         }
     }
@@ -76,15 +84,22 @@ pub(crate) async fn prepare(client: &Client, jobs: &[Job], changes: &mut Fields)
         );
     }
     for run in runs.values().filter(|run| run.state != "succeeded") {
-        warn(client, run, changes).await?;
+        warn(client, run, jobs, changes).await?;
     }
     Ok(())
 }
 
-/// The one payload for all jobs. A kind says whether a step that runs a shell has `each`, and is `None` for any other job.
-fn script_for(script: &str, kinds: BTreeSet<Option<bool>>) -> Result<Option<String>, Failure> {
-    let read = |kind: Option<bool>| match kind {
-        Some(has_each) => each::shell_script_of_step(script, has_each),
+/// What decides how a step reads a shell script.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ShellStep {
+    has_each: bool,
+    shell: StepShell,
+}
+
+/// The one payload for all jobs. `None` among the kinds stands for jobs that are no such steps.
+fn script_for(script: &str, kinds: BTreeSet<Option<ShellStep>>) -> Result<Option<String>, Failure> {
+    let read = |kind: Option<ShellStep>| match kind {
+        Some(ShellStep { has_each, shell }) => each::shell_script_of_step(script, has_each, shell),
         None => Ok(script.to_string()),
     };
     let scripts = kinds.into_iter().map(read).collect::<Result<BTreeSet<_>, _>>();
@@ -98,9 +113,12 @@ fn script_for(script: &str, kinds: BTreeSet<Option<bool>>) -> Result<Option<Stri
 }
 
 /// Names the steps that keep results from before the changes, and an input that replaces none.
-async fn warn(client: &Client, run: &Batch, changes: &Fields) -> Result<(), Failure> {
+async fn warn(client: &Client, run: &Batch, retried: &[Job], changes: &Fields) -> Result<(), Failure> {
     let new = input_names(changes);
     let (mut added, mut kept) = (new.clone(), Vec::new());
+    for item in retried.iter().filter_map(|job| job.labels.get(item::LABEL)) {
+        added.retain(|new| !overlap(item::file_of(item), new));
+    }
     for step in &run.steps {
         let old = if new.is_empty() { Vec::new() } else { inputs_of(client, run, &step.name).await? };
         let replaces = |new: &String| old.iter().any(|old| overlap(old, new));
@@ -139,7 +157,10 @@ async fn inputs_of(client: &Client, run: &Batch, step: &str) -> Result<Vec<Strin
     };
     client.scan(&path, 1, take).await?;
     let Some(id) = newest else { return Ok(Vec::new()) };
-    Ok(input_names(&client.get(&format!("/api/v1/jobs/{id}/fields")).await?))
+    let job: Fields = client.get(&format!("/api/v1/jobs/{id}/fields")).await?;
+    // Its item says nothing about the other jobs of the step.
+    let item = job.get("labels").and_then(|labels| labels[item::LABEL].as_str()).map(item::file_of);
+    Ok(input_names(&job).into_iter().filter(|name| Some(name.as_str()) != item).collect())
 }
 
 fn input_names(job: &Fields) -> Vec<String> {

@@ -3,16 +3,18 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use api_types::{AcceptedBatch, Answer, Batch, Job, PipelineStep, is_final};
+use api_types::{AcceptedBatch, Answer, Batch, PipelineStep, is_final};
 use clap::Args;
-use protocol::JobId;
+use protocol::{JobId, WarningCode};
 
 use super::file::PipelineFile;
+use super::step::Step;
+use super::{failures, old_results};
 use crate::client::{self, Client};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::jobs::results::target::Target;
 use crate::jobs::selection::Filters;
-use crate::jobs::{batch, job, results};
+use crate::jobs::{batch, results};
 use crate::lookup::parse_id;
 use crate::output::{self, quoted, safe};
 use crate::submission::client_fields;
@@ -21,9 +23,6 @@ use crate::terminal::{meter, table};
 use crate::warnings;
 use crate::{interrupt, notes};
 
-/// Failed jobs of a step that are shown, and lines of the standard error of each.
-const SHOWN_FAILURES: usize = 3;
-const SHOWN_LINES: usize = 10;
 /// Width of a terminal that does not tell its own.
 const COLUMNS: usize = 80;
 
@@ -38,15 +37,27 @@ pub struct RunFlags {
     /// Idempotency key: the same key creates no second run [default: a new key]
     #[arg(long, value_name = "TEXT")]
     key: Option<String>,
+    /// List the steps with their items and inputs, and submit nothing
+    #[arg(long, conflicts_with_all = ["detach", "key", "prune"])]
+    dry_run: bool,
+    /// Delete local results of earlier runs that this run has not made
+    #[arg(long, conflicts_with = "detach")]
+    prune: bool,
 }
 
 pub(super) async fn run(client: &Client, flags: RunFlags) -> Outcome {
     let (mut file, mut uploads) = (PipelineFile::read(&flags.file)?, Uploads::new(Some(client)));
+    if flags.dry_run {
+        return print_plan(&file, client.json);
+    }
     file.add_inputs(&mut uploads).await?;
     let mut target = Target::current_folder(uploads.finish().await?.into());
     let key = flags.key.map_or_else(client::new_key, Ok)?;
     let sent = client_fields::send(client, "/api/v1/pipelines", &key, file.submission().into()).await;
-    let accepted: Answer<AcceptedBatch> = sent.map_err(|error| file.refusal(error))?;
+    let accepted: Answer<AcceptedBatch> = match sent {
+        Ok(accepted) => accepted,
+        Err(error) => return Err(file.refusal(client, error).await),
+    };
     warnings::print_with_older(&accepted.warnings, accepted.warning.as_ref());
     let id = parse_id(accepted.batch.as_deref().unwrap_or_default())?;
     let (final_steps, connection) = (file.final_steps(), interrupt::connection_flags());
@@ -66,25 +77,26 @@ pub(super) async fn run(client: &Client, flags: RunFlags) -> Outcome {
     let ended = follow(client, id).await.map_err(with_advice)?;
     interrupt::has_ended(id);
     interrupt::add_advice(&fetch);
-    crate::jobs::batch::print_warnings(client, &ended).await;
+    print_warnings(client, &ended).await;
     if ended.state == "succeeded" {
         for step in final_steps {
             results::write_to(client, &Filters::of_step(id, step), &mut target).await.map_err(with_advice)?;
         }
         target.print_written();
+        old_results::handle(&flags.file, &target.made_files(), flags.prune)?;
         return client.print(&ended, |_| Ok(()));
     }
     notes::print_kept();
     let mut lacks_input = false;
     for step in ended.steps.iter().filter(|step| step.state == "failed") {
-        lacks_input |= print_failures(client, id, &step.name).await?;
+        lacks_input |= failures::print(client, id, &step.name, file.folder()).await?;
     }
     client.print(&ended, |_| Ok(()))?;
     let end = if ended.state == "failed" { "failed" } else { "was cancelled" };
     let shown = |path: &Path| safe(&quoted(&path.to_string_lossy()));
+    let path = shown(&flags.file);
     // A retry would get the same results of the steps before, and the same globs.
     let message = if lacks_input {
-        let path = shown(&flags.file);
         format!(
             "the run {end}\n  check outputs, needs and each in the file, then: understudy pipeline run {path}{connection}"
         )
@@ -92,10 +104,34 @@ pub(super) async fn run(client: &Client, flags: RunFlags) -> Outcome {
         let folder = flags.file.parent().filter(|folder| !["", "."].map(Path::new).contains(folder));
         let place = folder.map(|folder| format!(" (after cd {})", shown(folder))).unwrap_or_default();
         format!(
-            "the run {end}\n  to run the rest again, with --input FILE for a fixed file{place}: understudy batch retry {id}{connection}{fetch}"
+            "the run {end}\n  to run the rest again, with --input FILE for a fixed file{place}: understudy batch retry {id}{connection}{fetch}\n  \
+             after a change of the YAML file: understudy pipeline run {path}{connection}"
         )
     };
     Err(Failure { exit: Exit::JobFailed, message })
+}
+
+async fn print_warnings(client: &Client, run: &Batch) {
+    let mut all = batch::read_summary(client, run).await.warnings;
+    for warning in all.iter_mut().filter(|warning| warning.code == WarningCode::FilesDiscarded.name()) {
+        // A node advises the flags of a single job.
+        if let Some((what, _)) = warning.text.split_once("; --output") {
+            warning.text = format!("{what}; the key outputs keeps files");
+        }
+    }
+    warnings::print(&all);
+}
+
+fn print_plan(file: &PipelineFile, json: bool) -> Outcome {
+    if json {
+        let steps: Vec<_> = file.steps().iter().map(Step::plan).collect();
+        output::json(&serde_json::json!({"steps": steps}))?;
+        return Ok(Exit::Ok);
+    }
+    for line in file.steps().iter().flat_map(Step::plan_lines) {
+        output::line(&safe(&line))?;
+    }
+    Ok(Exit::Ok)
 }
 
 /// Waits for the end of the run. A terminal shows the open steps below the lines of those that have ended.
@@ -122,36 +158,4 @@ async fn follow(client: &Client, id: JobId) -> Result<Box<Answer<Batch>>, Failur
             meter::redraw(&table::cut(&text, if columns == 0 { COLUMNS } else { columns } - 1));
         }
     }
-}
-
-/// Says why jobs of a step have failed. Returns true if one could not get its inputs.
-async fn print_failures(client: &Client, run: JobId, step: &str) -> Result<bool, Failure> {
-    let mut failed = results::newest_jobs(client, &Filters::of_step(run, step)).await?;
-    failed.retain(|job| job.state == "failed");
-    for listed in failed.iter().take(SHOWN_FAILURES) {
-        if listed.reason.as_deref() == Some("dependency") {
-            output::print_notice(&safe(&format!(
-                "step {step} did not start, because a step before it did not succeed"
-            )));
-            return Ok(false);
-        }
-        let job: Job = client.get(&format!("/api/v1/jobs/{}", listed.id)).await?;
-        let item =
-            job.labels.get(protocol::item::LABEL).map(|item| format!(" for {item}")).unwrap_or_default();
-        let result = job.result.unwrap_or_default();
-        let error = result.error.or(job.text).or(job.reason).unwrap_or_default();
-        output::print_notice(&safe(&format!("step {step} failed{item}: {error} (job {})", job.id)));
-        let tail = text::plain_text(result.stderr_tail.as_deref().unwrap_or_default());
-        let advice =
-            job.suggested_memory_bytes.map(|bytes| format!("retry with {}", job::memory_flag(bytes)));
-        let lines = tail.lines().skip(tail.lines().count().saturating_sub(SHOWN_LINES));
-        lines.chain(advice.as_deref()).for_each(|line| output::print_notice(&format!("  {}", safe(line))));
-    }
-    if failed.len() > SHOWN_FAILURES {
-        let (more, connection) = (failed.len() - SHOWN_FAILURES, interrupt::connection_flags());
-        output::print_notice(&format!(
-            "and {more} more: understudy jobs --batch {run} --state failed{connection}"
-        ));
-    }
-    Ok(failed.iter().any(|job| job.reason.as_deref() == Some("input")))
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use api_types::Job;
+use api_types::{Job, Outcome as JobOutcome};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use protocol::JobId;
 use protocol::WarningCode;
@@ -11,10 +11,12 @@ use protocol::limits::BATCH_JOBS;
 use text::counted;
 use tokio::sync::{Mutex, watch};
 
+use super::items::{self, ChunkRun};
 use super::target::{ResultFiles, Target};
 use super::{CONCURRENCY, ResultFlags, Run, whole};
 use crate::client::Client;
 use crate::exit::{Exit, Failure, Outcome};
+use crate::jobs::chunks::{self, ItemFilter};
 use crate::output::{self, safe};
 use crate::warnings;
 
@@ -26,16 +28,32 @@ const STOP_POLL: Duration = Duration::from_millis(100);
 pub(super) async fn write(
     client: &Client,
     runs: Vec<Run>,
+    filter: &ItemFilter,
     path: &Path,
     flags: &ResultFlags,
     follow: bool,
 ) -> Outcome {
     let follow = follow && runs.iter().any(|run| !run.job.has_ended());
     // What a failed job has left is not mixed with the results of others.
-    let (names, takes_failed) = (names(&runs), flags.by_job || runs.len() == 1);
+    let is_single = |run: &Run| chunks::item_count(run.earlier.last().unwrap_or(&run.job)).unwrap_or(1) == 1;
+    let takes_failed = flags.by_job || matches!(&runs[..], [run] if is_single(run));
+    let names = names(&runs);
     let (target, turn) = (Mutex::new(Target::collection(path, flags.overwrite)), watch::Sender::new(0));
     let write = async |(index, (run, name)): (usize, (Run, String))| {
+        // In the order of submission, or while some are awaited in that of their ends. The sender lives as long as this.
+        let wait_for_turn = async || _ = turn.subscribe().wait_for(|turn| follow || *turn == index).await;
         let mut job = whole(client, run.job, follow).await?;
+        if chunks::is_chunk(&job) {
+            wait_for_turn().await;
+            // One chunk at a time, because the output of its items may be large.
+            let mut target = target.lock().await;
+            let prefix = if name == job.id { format!("{name}-") } else { String::new() };
+            let runs = items::read(client, Run { job, ..run }, filter, follow).await?;
+            let layout = Layout { prefix, by_job: flags.by_job, takes_failed };
+            let items = write_items(client, &mut target, runs, &layout).await?;
+            turn.send_modify(|turn| *turn += 1);
+            return Ok((index, items));
+        }
         if takes_failed {
             job = stopped(client, job).await?;
         }
@@ -45,18 +63,22 @@ pub(super) async fn write(
         } else {
             ResultFiles::default()
         };
-        // In the order of submission, or while some are awaited in that of their ends. The sender lives as long as this.
-        let _ = turn.subscribe().wait_for(|turn| follow || *turn == index).await;
+        wait_for_turn().await;
         target.lock().await.add(client, &job, files).await?;
         turn.send_modify(|turn| *turn += 1);
         job.result.iter_mut().for_each(|result| (result.output, result.output_base64) = (None, None));
-        Ok::<_, Failure>((index, job))
+        Ok::<_, Failure>((index, vec![job]))
     };
     let writes = stream::iter(runs.into_iter().zip(names).enumerate()).map(write);
-    let mut jobs: Vec<(usize, Job)> = writes.buffer_unordered(CONCURRENCY).try_collect().await?;
+    let mut jobs: Vec<(usize, Vec<Job>)> = writes.buffer_unordered(CONCURRENCY).try_collect().await?;
     jobs.sort_by_key(|(index, _)| *index);
     target.into_inner().print_summary(client.json)?;
-    let jobs = || jobs.iter().map(|(_, job)| job);
+    report(&jobs.into_iter().flat_map(|(_, jobs)| jobs).collect::<Vec<_>>(), takes_failed)
+}
+
+/// Says which files are missing.
+fn report(jobs: &[Job], takes_failed: bool) -> Outcome {
+    let jobs = || jobs.iter();
     if let Some(name) = jobs().find_map(|job| job.result.as_ref()?.left_behind.first()).map(|name| safe(name))
     {
         warnings::warn(
@@ -90,7 +112,7 @@ pub(super) async fn write(
 }
 
 /// A job is cancelled at once, and what its program has saved follows. Waits for that, unless it is long overdue.
-async fn stopped(client: &Client, mut job: Job) -> Result<Job, Failure> {
+pub(super) async fn stopped(client: &Client, mut job: Job) -> Result<Job, Failure> {
     let is_stopping = |job: &Job| {
         let is_open =
             |attempt: &api_types::Attempt| attempt.state == "cancelled" && attempt.finished_at.is_none();
@@ -130,19 +152,57 @@ fn names(runs: &[Run]) -> Vec<String> {
 async fn files_of(client: &Client, job: &Job, job_name: &str, by_job: bool) -> Result<ResultFiles, Failure> {
     let mut files = ResultFiles::of(client, job, if by_job { job_name } else { "" }).await?;
     if let Some(result) = job.result.as_ref().filter(|_| files.is_empty() && job.has_succeeded()) {
-        let name = if by_job { format!("{job_name}/stdout") } else { format!("{job_name}.out") };
-        if result.truncated {
-            let bytes = result.output_bytes;
-            warnings::warn(
-                WarningCode::ResultMissing,
-                format!("{}: the middle of {bytes} bytes of output is missing", safe(&name)),
-            );
-        }
-        files.add_small(
-            name.into(),
-            result.bytes().map_err(|cause| Failure::error(format!("reading the output: {cause}")))?,
-            None,
-        );
+        let bytes = result.bytes().map_err(|cause| Failure::error(format!("reading the output: {cause}")))?;
+        add_output(&mut files, result, bytes, job_name, by_job);
     }
     Ok(files)
+}
+
+fn add_output(files: &mut ResultFiles, result: &JobOutcome, bytes: Vec<u8>, job_name: &str, by_job: bool) {
+    let name = if by_job { format!("{job_name}/stdout") } else { format!("{job_name}.out") };
+    if result.truncated {
+        let bytes = result.output_bytes;
+        warnings::warn(
+            WarningCode::ResultMissing,
+            format!("{}: the middle of {bytes} bytes of output is missing", safe(&name)),
+        );
+    }
+    files.add_small(name.into(), bytes, None);
+}
+
+/// Where the files of a chunk's items go.
+struct Layout {
+    /// Stands before the number of an item.
+    prefix: String,
+    by_job: bool,
+    takes_failed: bool,
+}
+
+/// Writes the files of the items of a chunk as those of jobs. Returns the items.
+async fn write_items(
+    client: &Client,
+    target: &mut Target,
+    runs: Vec<ChunkRun>,
+    layout: &Layout,
+) -> Result<Vec<Job>, Failure> {
+    let mut written = Vec::new();
+    for run in runs {
+        let mut fetched = None;
+        for item in run.items {
+            let name = format!("{}{:04}", layout.prefix, item.number);
+            if item.record.has_files && (item.job.has_succeeded() || layout.takes_failed) {
+                let files = match &mut fetched {
+                    Some(files) => files,
+                    none => none.insert(target.fetch_chunk(client, &run.job).await?),
+                };
+                target.add_item(client, files, &item, if layout.by_job { &name } else { "" }).await?;
+            } else if let Some(result) = item.job.result.as_ref().filter(|_| item.job.has_succeeded()) {
+                let mut files = ResultFiles::default();
+                add_output(&mut files, result, item.record.stdout, &name, layout.by_job);
+                target.add(client, &item.job, files).await?;
+            }
+            written.push(item.job);
+        }
+    }
+    Ok(written)
 }

@@ -2,6 +2,7 @@
 
 mod attributes;
 mod disk;
+mod folders;
 mod result_files;
 
 use std::collections::BTreeMap;
@@ -21,7 +22,7 @@ use crate::client::Client;
 use crate::exit::Failure;
 use crate::notes;
 use crate::output::{self, safe, size};
-use crate::submission::files::guards::stays_inside;
+use crate::submission::files::download::remove_if_full;
 use crate::submission::files::version::{SentFiles, Version};
 use crate::warnings;
 use attributes::{Attributes, Change};
@@ -30,6 +31,12 @@ pub(crate) use result_files::ResultFiles;
 
 /// Of more files, `run` names only the first and the last.
 const NAMED_FILES: usize = 3;
+
+/// A file among the results.
+pub(crate) struct MadeFile<'a> {
+    pub(crate) path: &'a Path,
+    pub(crate) is_input: bool,
+}
 
 /// The folder that is written to.
 pub(crate) struct Target {
@@ -78,7 +85,7 @@ impl Target {
         // The clock by which files get their times.
         let now = nix::time::ClockId::CLOCK_REALTIME_COARSE.now().ok().filter(|_| job.answered_by.is_some());
         self.attributes.apply(now.map(|now| nix::sys::time::TimeValLike::num_nanoseconds(&now)));
-        if let Some(link) = self.single_links.drain(..).find(|link| !link.exists()) {
+        if let Some(link) = self.single_links.drain(..).find(|link| added.is_ok() && !link.exists()) {
             warnings::warn(
                 WarningCode::ResultMissing,
                 format!("{} is a link to a file that no --output has kept", link.display()),
@@ -121,7 +128,8 @@ impl Target {
                     } else {
                         fetch.draft(version.sum, version.bytes).await?
                     };
-                    disk::move_in(&draft, &path, mode).map_err(unwritten(&path))?;
+                    let moved = disk::move_in(&draft, &path, mode);
+                    moved.inspect_err(|cause| remove_if_full(&draft, cause)).map_err(unwritten(&path))?;
                 }
                 unneeded => {
                     let _ = is_needed.then(|| fs::remove_file(fetch.draft_path(version.sum)));
@@ -129,70 +137,6 @@ impl Target {
                 }
             }
         }
-        Ok(())
-    }
-
-    /// Unpacks an archive beside its place, and moves in what is new.
-    async fn add_archive(&mut self, fetch: &Fetch<'_>, to: &Path, folder: Version) -> Result<(), Failure> {
-        let ((unpacked, entries), is_top) =
-            (fetch.unpacked(folder.sum).await?, fetch.file.name == TOP_FOLDER);
-        if !is_top {
-            self.add_folder(to, folder).await.map_err(unwritten(to))?;
-        }
-        // A link may lead to another output, unless a local link has moved this folder away from them.
-        let is_moved = to.ancestors().take(fetch.file.name.split('/').count()).any(Path::is_symlink);
-        let below_top = Path::new(if is_top || is_moved { "" } else { &fetch.file.name });
-        for (name, version) in entries {
-            let (from, path) = (unpacked.path().join(&name), to.join(&name));
-            if version.kind == EntryKind::Folder {
-                self.add_folder(&path, version).await.map_err(unwritten(&path))?;
-                continue;
-            }
-            if version.kind == EntryKind::Link && !self.is_as_sent(&path, &version) {
-                let target = fs::read_link(&from).map_err(unwritten(&path))?;
-                // Later files would be written through it.
-                if !stays_inside(&below_top.join(&name), &target) {
-                    warnings::warn(
-                        WarningCode::LinkOutside,
-                        format!(
-                            "the link {} to {} is left out: it leads out of its folder",
-                            path.display(),
-                            target.display()
-                        ),
-                    );
-                    continue;
-                }
-                self.single_links.extend((is_top || !stays_inside(&name, &target)).then(|| path.clone()));
-            }
-            if let Some((path, mode)) = self.make_way(&path, fetch.job, version, false).await? {
-                disk::move_in(&from, &path, mode).map_err(unwritten(&path))?;
-            }
-        }
-        Ok(())
-    }
-
-    async fn add_folder(&mut self, path: &Path, result: Version) -> io::Result<()> {
-        let sent = self.as_sent(path);
-        match sent {
-            Some(sent) if sent.kind == EntryKind::Folder && !path.is_dir() => return Ok(()),
-            Some(sent) if sent.kind != EntryKind::Folder && sent.is_at(path).await? == Some(true) => {
-                fs::remove_file(path)?
-            }
-            _ => {}
-        }
-        let local_mode = path.metadata().ok().map(|found| metadata::of(&found).mode);
-        fs::create_dir_all(path)?;
-        let sent = sent.and_then(|sent| sent.metadata);
-        let change = Change {
-            path: disk::behind_links(path),
-            result,
-            sent,
-            local_mode,
-            is_written: local_mode.is_none(),
-        };
-        // Writable until its files are in. Whatever fails here fails again then.
-        let _ = attributes::set_mode(path, &path.metadata()?, self.attributes.mode_of(&change) | 0o700);
-        self.attributes.push(change);
         Ok(())
     }
 
@@ -292,6 +236,12 @@ impl Target {
         Ok(is_same != Some(true))
     }
 
+    /// Notes a file that nothing was in the way of.
+    fn note_written(&mut self, path: &Path, job: &str, bytes: u64) {
+        self.written.insert(path.to_path_buf(), bytes);
+        self.owners.entry(path.to_path_buf()).or_insert_with(|| job.to_string());
+    }
+
     /// What `output --files` says at its end.
     pub(super) fn print_summary(&self, json: bool) -> Result<(), Failure> {
         if json {
@@ -330,6 +280,11 @@ impl Target {
                 ),
             );
         }
+    }
+
+    /// The files of all jobs so far.
+    pub(crate) fn made_files(&self) -> Vec<MadeFile<'_>> {
+        self.owners.keys().map(|path| MadeFile { path, is_input: self.sent.contains_key(path) }).collect()
     }
 
     /// What `run` says at its end.

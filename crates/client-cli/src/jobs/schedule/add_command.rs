@@ -14,9 +14,11 @@ use crate::submission::webhook;
 const INLINE_BYTES: usize = 8 << 10;
 
 /// Fields of a job and their flags. Lists and objects repeat the flag.
-const FLAGS: [(&str, &str); 26] = [
+const FLAGS: [(&str, &str); 28] = [
     ("labels", "label"),
     ("outputs", "output"),
+    ("nodes", "node"),
+    ("exclude_nodes", "exclude-node"),
     ("requires", "require"),
     ("cpu", "cpu"),
     ("memory", "memory"),
@@ -65,8 +67,9 @@ pub(super) fn print(schedule: &Schedule) -> Result<(), Failure> {
     if let Some(steps) = schedule.pipeline.as_ref().and_then(|pipeline| pipeline.get("steps")?.as_array()) {
         let names =
             safe(&steps.iter().filter_map(|step| step["name"].as_str()).collect::<Vec<_>>().join(", "));
+        let inputs = schedule.inputs_note().map(|note| format!("\n# {}", safe(&note))).unwrap_or_default();
         return output::line(&format!(
-            "\n# A pipeline with the steps {names}. To change it: understudy pipeline apply FILE"
+            "\n# A pipeline with the steps {names}. To change it: understudy pipeline apply FILE{inputs}"
         ));
     }
     output::line(&format!("\n# The command that makes this schedule:\n{}", text(schedule)))

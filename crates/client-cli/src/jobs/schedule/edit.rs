@@ -215,6 +215,8 @@ fn unset(job: &mut Fields, typed: &str) -> Result<(), Failure> {
         Some(member) => {
             job.get_mut(&field).and_then(Value::as_object_mut).and_then(|members| members.remove(member))
         }
+        // Without the field, the cluster would keep the owner.
+        None if field == "submitter" => job.insert(field, Value::from("")),
         None => job.remove(&field),
     };
     removed.map(drop).ok_or_else(|| {
@@ -291,6 +293,8 @@ mod tests {
         for (words, field, value) in [
             (&["--env", "B=3"][..], "env", json!({"A": "1", "B": "3"})),
             (&["--unset", "env.A"], "env", json!({"B": "2"})),
+            (&["--node", "a,b"], "nodes", json!(["a", "b"])),
+            (&["--exclude-node", "c"], "exclude_nodes", json!(["c"])),
             (&["--timeout", "1h"], "timeout", json!("1h")),
             (
                 &["--limit-key=k", "--limit-rate=1/s"],

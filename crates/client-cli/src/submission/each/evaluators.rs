@@ -37,7 +37,7 @@ const EVALUATORS: [Evaluator; 9] = [
         ..PLAIN
     },
     Evaluator {
-        names: &["python", "python3", "pypy3"],
+        names: &["python", "python3", "pypy3", "pypy", "ipython"],
         code_options: "c",
         source_options: "m",
         value_options: "WX",
@@ -101,6 +101,23 @@ const EVALUATORS: [Evaluator; 9] = [
     },
 ];
 
+/// A program that a variable or a substitution names.
+const UNKNOWN: Evaluator = Evaluator { code_options: "ce", reads_input: false, ..PLAIN };
+
+/// Commands that bash has and a POSIX shell has not.
+const BASH_COMMANDS: [&str; 11] = [
+    "[[",
+    "source",
+    "function",
+    "declare",
+    "typeset",
+    "let",
+    "mapfile",
+    "readarray",
+    "shopt",
+    "pushd",
+    "popd",
+];
 /// Long options that are followed by code, whatever the program.
 const LONG_CODE_OPTIONS: [&str; 7] =
     ["--eval", "--exec", "--execute", "--expression", "--command", "--python-expr", "--print"];
@@ -167,6 +184,22 @@ impl SimpleCommand {
         Self { has_marked_input: is_marked, ..Self::default() }
     }
 
+    /// Whether it is `set -o pipefail`, also with other options.
+    pub(super) fn sets_pipefail(&self) -> bool {
+        let is_set = |pair: &[String]| pair[0].starts_with('-') && pair[1] == "pipefail";
+        self.words.first().is_some_and(|first| first == "set") && self.words.windows(2).any(is_set)
+    }
+
+    /// What only bash understands in it.
+    pub(super) fn of_bash(&self) -> Option<&'static str> {
+        let (name, arguments) = self.words.split_first()?;
+        match name.as_str() {
+            "[" | "test" => arguments.iter().any(|word| word == "==").then_some("== in a test"),
+            "echo" => arguments.first().is_some_and(|word| word == "-e").then_some("echo -e"),
+            _ => BASH_COMMANDS.into_iter().find(|command| command == name),
+        }
+    }
+
     /// The program that runs what it reads, if it is one.
     pub(super) fn reads_code(&self) -> Option<&str> {
         self.evaluators()
@@ -192,8 +225,11 @@ impl SimpleCommand {
             return Some(Refusal::Code(name.to_string()));
         }
         let name = self.words[0].as_str();
-        let names_variable =
-            NAMING.contains(&name) && self.words.iter().any(|word| word.starts_with(Self::MARK));
+        let is_name = |word: &String| {
+            let name = word.split('=').next().unwrap_or_default();
+            name.starts_with(['$', Self::MARK]) && name.contains(Self::MARK)
+        };
+        let names_variable = NAMING.contains(&name) && self.words.iter().any(is_name);
         let computes = matches!(name, "[[" | "test" | "[")
             && self.words.iter().any(|word| COMPUTING.contains(&word.as_str()));
         let is_integer = NAMING.contains(&name)
@@ -213,11 +249,48 @@ impl SimpleCommand {
         };
         let prefix = self.words.iter().take_while(|word| is_before_command(word)).count();
         self.words.iter().enumerate().filter_map(move |(at, word)| {
-            let name = name_of(word);
-            let evaluator = EVALUATORS.iter().find(|evaluator| evaluator.names.contains(&name))?;
-            (!evaluator.is_first || at <= prefix).then(|| (name, evaluator, &self.words[at + 1..]))
+            let (name, arguments, is_command) = (name_of(word), &self.words[at + 1..], at <= prefix);
+            let evaluator = match name.strip_prefix(['$', '?']) {
+                Some(variable) => of_variable(variable, arguments, is_command)?,
+                None => named(name).or_else(|| with_version(name, is_command))?,
+            };
+            (!evaluator.is_first || is_command).then_some((name, evaluator, arguments))
         })
     }
+}
+
+fn named(name: &str) -> Option<&'static Evaluator> {
+    EVALUATORS.iter().find(|evaluator| evaluator.names.contains(&name))
+}
+
+/// The program of a name such as `python3.11`, `python3.13t` or `bash-5.2`.
+fn with_version(name: &str, is_command: bool) -> Option<&'static Evaluator> {
+    let (base, version) = name.split_at(name.find(|c: char| c.is_ascii_digit())?);
+    let is_version =
+        version.trim_end_matches(['t', 'd', 'm']).chars().all(|c| c.is_ascii_digit() || c == '.');
+    // As arguments, `R1` and `node2` are a sample and a host.
+    let is_program = is_command || version.contains('.') || base == "python";
+    named(base.trim_end_matches('-')).filter(|_| is_version && is_program)
+}
+
+/// The program that a variable such as `$PYTHON` or `${AWK:-awk}` stands for. A substitution has no name.
+fn of_variable(variable: &str, arguments: &[String], is_command: bool) -> Option<&'static Evaluator> {
+    let name = variable.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').next()?.to_lowercase();
+    let program =
+        ["_bin", "_exe", "_cmd", "_path"].iter().fold(&*name, |name, end| name.trim_end_matches(end));
+    let known = match program {
+        "py" => named("python"),
+        "shell" => named("sh"),
+        // Jobs have variables with the names of nodes and batches.
+        "node" | "batch" if !is_command => None,
+        _ => named(program).or_else(|| with_version(program, is_command)),
+    };
+    // `$CC -c {}` compiles a file, so only text with more than a path in it counts as code.
+    let is_code = |argument: &Argument<'_>| match argument {
+        Argument::Code(code) => code.contains(SimpleCommand::MARK) && code.contains([' ', '(', ';', '\n']),
+        _ => false,
+    };
+    known.or_else(|| (is_command && UNKNOWN.read(arguments).iter().any(is_code)).then_some(&UNKNOWN))
 }
 
 /// The name of a program without its folder.

@@ -1,10 +1,8 @@
 //! Puts a line in the place of placeholders in a script. It never becomes part of the program.
 
-use serde_json::{Map, Value};
-
 use super::placeholders::Placeholders;
 use super::shell::Refusal;
-use super::{are_in, python, shell};
+use super::{python, shell};
 use crate::exit::Failure;
 use crate::output;
 use crate::submission::csv;
@@ -30,44 +28,6 @@ pub(super) fn fill(
         return Ok(placeholders.replaced(script, values));
     }
     as_text(language, script, placeholders, values)
-}
-
-/// The payload for `run` of a step with these other fields. The cluster sets the variables of an item, and never changes the payload.
-/// A shell script of several commands stops at the first that fails.
-pub(crate) fn script_of_step(run: &str, step: &Map<String, Value>) -> Result<String, String> {
-    let (class, placeholders) =
-        (step.get("class").and_then(Value::as_str).unwrap_or("sh"), Placeholders::of_step());
-    let used = placeholders.used_in(run).next().filter(|_| step.contains_key("each"));
-    if !is_shell(class, run) {
-        // If the program gets its item in another way, the braces are its own.
-        let has_item = run.contains("EACH")
-            || ["args", "env"]
-                .iter()
-                .filter_map(|key| step.get(*key))
-                .any(|value| are_in(&placeholders, value));
-        return match used.filter(|_| !has_item) {
-            Some(used) => Err(format!(
-                "{used} is replaced only in shell scripts; put it into args, or read the variable EACH"
-            )),
-            None => Ok(run.to_string()),
-        };
-    }
-    shell_script_of_step(run, step.contains_key("each"))
-}
-
-/// The same for a script for which [`is_shell`] holds.
-pub(crate) fn shell_script_of_step(run: &str, has_each: bool) -> Result<String, String> {
-    let placeholders = Placeholders::of_step();
-    let script = match placeholders.used_in(run).next().filter(|_| has_each) {
-        Some(used) => shell::with_references(run, &placeholders).map_err(|refusal| {
-            let (why, _) = refused(refusal);
-            format!(
-                "{used} {why}, and a file name could run as a command; let that code read the variable EACH"
-            )
-        })?,
-        None => run.to_string(),
-    };
-    Ok(if script.trim().contains(['\n', ';']) { with_prefix(&script, "set -e; ") } else { script })
 }
 
 pub(crate) fn is_shell(class: &str, script: &str) -> bool {
@@ -106,7 +66,7 @@ fn is_plain_cell(cell: &str, language: Language) -> bool {
 }
 
 /// Whether a character means nothing to a shell, in quotes or outside.
-fn is_plain(c: char) -> bool {
+pub(super) fn is_plain(c: char) -> bool {
     c.is_ascii_alphanumeric() || "_./:@%+=,-".contains(c)
 }
 
@@ -119,16 +79,21 @@ enum Language {
 
 /// The language of a script: that of its first line (`#!`), else that of its class.
 fn language(class: &str, script: &str) -> Language {
-    let Some(first) = script.strip_prefix("#!").and_then(|rest| rest.lines().next()) else {
+    let Some(name) = interpreter(script) else {
         return if class == "python" { Language::Python } else { Language::Shell };
     };
-    let names = first.split_whitespace().map(|word| word.rsplit('/').next().unwrap_or(word));
-    let name = names.into_iter().find(|name| *name != "env" && !name.starts_with('-')).unwrap_or_default();
     match name {
         "sh" | "bash" | "dash" | "ash" | "ksh" | "mksh" | "zsh" => Language::Shell,
         _ if name.starts_with("python") => Language::Python,
         _ => Language::Other,
     }
+}
+
+/// The name of the program in the first line (`#!`).
+pub(super) fn interpreter(script: &str) -> Option<&str> {
+    let first = script.strip_prefix("#!")?.lines().next()?;
+    let mut names = first.split_whitespace().map(|word| word.rsplit('/').next().unwrap_or(word));
+    Some(names.find(|name| *name != "env" && !name.starts_with('-')).unwrap_or_default())
 }
 
 /// The script with the variables that it refers to, on its first line, so that the numbers of its lines stay.
@@ -144,17 +109,20 @@ fn with_variables(script: &str, placeholders: &Placeholders, values: &[String]) 
 }
 
 /// The script with these commands before its first one, on the same line.
-fn with_prefix(script: &str, commands: &str) -> String {
+pub(super) fn with_prefix(script: &str, commands: &str) -> String {
     let begin =
         if script.starts_with("#!") { script.find('\n').map_or(script.len(), |at| at + 1) } else { 0 };
     format!("{}{commands}{}", &script[..begin], &script[begin..])
 }
 
 /// Why a placeholder cannot stand in a shell script, and what can.
-fn refused(refusal: Refusal) -> (String, &'static str) {
+pub(super) fn refused(refusal: Refusal) -> (String, &'static str) {
     match refusal {
         Refusal::Code(program) => (format!("would be code for {program}"), "an argument, \"$1\""),
         Refusal::Arithmetic => ("stands where the shell computes".to_string(), "\"$1\""),
+        Refusal::TooDeep => {
+            (format!("stands in a script with more than {} levels of nesting", shell::DEPTH), "\"$1\"")
+        }
         Refusal::QuotedDocument => {
             ("stands in a here-document with a quoted end".to_string(), "\"$1\" and an end without quotes")
         }

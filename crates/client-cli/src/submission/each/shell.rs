@@ -11,6 +11,9 @@
 use super::evaluators::SimpleCommand;
 use super::placeholders::Placeholders;
 
+/// Deepest nesting of substitutions and parentheses.
+pub(super) const DEPTH: usize = 100;
+
 /// Why a placeholder cannot be a reference.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Refusal {
@@ -20,6 +23,17 @@ pub(super) enum Refusal {
     Arithmetic,
     /// A here-document whose end is quoted.
     QuotedDocument,
+    /// The script has more than [`DEPTH`] levels.
+    TooDeep,
+}
+
+/// What in a script makes the choice of its shell matter.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Syntax {
+    pub(super) has_pipe: bool,
+    pub(super) sets_pipefail: bool,
+    /// The first thing that bash knows and a POSIX shell does not.
+    pub(super) of_bash: Option<&'static str>,
 }
 
 /// What ends a list of commands.
@@ -40,20 +54,13 @@ struct Document {
 
 /// The script with references in place of its placeholders.
 pub(super) fn with_references(script: &str, placeholders: &Placeholders) -> Result<String, Refusal> {
-    let mut filler = Filler {
-        rest: script,
-        filled: String::new(),
-        placeholders,
-        documents: Vec::new(),
-        reader: None,
-        refusal: None,
-    };
-    while !filler.rest.is_empty() {
-        filler.list(End::Script);
-        // A surplus parenthesis: the shell will report it.
-        filler.copy(1);
-    }
+    let filler = Filler::read(script, placeholders);
     filler.refusal.map_or(Ok(filler.filled), Err)
+}
+
+/// Reads the script of a pipeline's step.
+pub(super) fn syntax(script: &str) -> Syntax {
+    Filler::read(script, &Placeholders::of_step()).syntax
 }
 
 struct Filler<'a> {
@@ -64,9 +71,48 @@ struct Filler<'a> {
     /// A program on this line that runs what it reads, such as a here-document.
     reader: Option<String>,
     refusal: Option<Refusal>,
+    syntax: Syntax,
+    depth: usize,
 }
 
-impl Filler<'_> {
+impl<'a> Filler<'a> {
+    fn read(script: &'a str, placeholders: &'a Placeholders) -> Self {
+        let mut filler = Self {
+            rest: script,
+            filled: String::new(),
+            placeholders,
+            documents: Vec::new(),
+            reader: None,
+            refusal: None,
+            syntax: Syntax::default(),
+            depth: 0,
+        };
+        while !filler.rest.is_empty() {
+            filler.list(End::Script);
+            // A surplus parenthesis: the shell will report it.
+            filler.copy(1);
+        }
+        filler
+    }
+
+    /// Reads one level deeper, or gives up on the script before the stack overflows.
+    fn nested(&mut self, read: impl FnOnce(&mut Self)) {
+        if self.depth == DEPTH {
+            self.refuse(Refusal::TooDeep);
+            self.rest = "";
+            return;
+        }
+        self.depth += 1;
+        read(self);
+        self.depth -= 1;
+    }
+
+    /// Notes the one of these operators of bash that stands here.
+    fn note_bash(&mut self, operators: &[&'static str]) {
+        let found = operators.iter().copied().find(|operator| self.begins(operator));
+        self.syntax.of_bash = self.syntax.of_bash.or(found);
+    }
+
     /// Copies this number of characters.
     fn copy(&mut self, count: usize) {
         let length = self.rest.chars().take(count).map(char::len_utf8).sum();
@@ -95,12 +141,14 @@ impl Filler<'_> {
         let mut command = SimpleCommand::default();
         let mut open_cases = 0_usize;
         while let Some(c) = self.rest.chars().next() {
+            self.note_bash(&["&>", "|&", "<(", ">(", "<<<"]);
             match c {
                 '`' if end == End::Backquote => break,
                 ')' if end == End::Parenthesis && open_cases == 0 => break,
                 '\n' | ';' | '&' | ')' | '|' => {
                     self.check(&command);
                     let is_pipe = c == '|' && !self.begins("||");
+                    self.syntax.has_pipe |= is_pipe && !(open_cases > 0 && self.is_case_pattern());
                     command = if is_pipe { command.piped() } else { SimpleCommand::default() };
                     self.copy(if self.begins("||") || self.begins("&&") || self.begins("|&") {
                         2
@@ -112,8 +160,14 @@ impl Filler<'_> {
                     }
                 }
                 '#' => self.comment(end),
-                '(' if self.begins("((") && self.is_arithmetic() => self.arithmetic(2),
+                '(' if self.begins("((") && self.is_arithmetic() => {
+                    self.note_bash(&["(("]);
+                    self.arithmetic(2);
+                }
                 '(' => {
+                    if self.filled.ends_with('=') {
+                        self.syntax.of_bash.get_or_insert("=(");
+                    }
                     self.group(1);
                     // The name of a function stood before it, and its commands follow.
                     command = SimpleCommand::default();
@@ -140,10 +194,15 @@ impl Filler<'_> {
         self.check(&command);
     }
 
+    /// Whether the bar that stands here separates the patterns of a `case`.
+    fn is_case_pattern(&self) -> bool {
+        self.rest.chars().find(|c| "();\n".contains(*c)) == Some(')')
+    }
+
     /// The commands between parentheses, which open after `opening` characters.
     fn group(&mut self, opening: usize) {
         self.copy(opening);
-        self.list(End::Parenthesis);
+        self.nested(|this| this.list(End::Parenthesis));
         self.copy(1);
     }
 
@@ -152,6 +211,8 @@ impl Filler<'_> {
         if let Some(refusal) = command.refusal() {
             self.refuse(refusal);
         }
+        self.syntax.sets_pipefail |= command.sets_pipefail();
+        self.syntax.of_bash = self.syntax.of_bash.or(command.of_bash());
         if let Some(reader) = command.reads_code() {
             self.reader = Some(reader.to_string());
         }
@@ -180,10 +241,16 @@ impl Filler<'_> {
                     self.copy(2);
                 }
                 '\'' => self.single_quotes(&mut word, "'"),
-                '$' if self.begins("$'") => self.single_quotes(&mut word, "$'"),
+                '$' if self.begins("$'") => {
+                    self.note_bash(&["$'"]);
+                    self.single_quotes(&mut word, "$'");
+                }
                 '"' => self.quotes(&mut word, end),
                 '$' | '`' => self.expansion(&mut word, false, end),
                 _ => {
+                    if c == '{' && is_brace_expansion(self.rest) {
+                        self.syntax.of_bash.get_or_insert("{a,b} and {1..3}");
+                    }
                     word.push(c);
                     self.copy(1);
                 }
@@ -250,7 +317,7 @@ impl Filler<'_> {
         if self.begins("$(") || self.begins("`") {
             self.copy(opening);
             let documents = std::mem::take(&mut self.documents);
-            self.list(inner);
+            self.nested(|this| this.list(inner));
             self.documents = documents;
             self.copy(1);
             // Its output is unknown.
@@ -258,11 +325,11 @@ impl Filler<'_> {
         } else if self.begins("${") {
             self.copy(2);
             let is_end = |rest: &str| rest.starts_with('}');
-            if is_quoted {
-                self.double_quotes(word, is_end, end);
-            } else {
-                self.parameter(word, end);
-            }
+            word.push('$');
+            self.nested(|this| match is_quoted {
+                true => this.double_quotes(word, is_end, end),
+                false => this.parameter(word, end),
+            });
             self.copy(1);
         } else {
             word.push('$');
@@ -283,7 +350,10 @@ impl Filler<'_> {
                 '\'' => self.single_quotes(word, "'"),
                 '"' => self.quotes(word, end),
                 '$' | '`' => self.expansion(word, false, end),
-                _ => self.copy(1),
+                _ => {
+                    word.push(c);
+                    self.copy(1);
+                }
             }
         }
     }
@@ -370,4 +440,13 @@ impl Filler<'_> {
             }
         }
     }
+}
+
+/// Whether bash makes several words of the braces that this text begins with.
+fn is_brace_expansion(text: &str) -> bool {
+    let inside = &text[1..];
+    let Some(end) = inside.find(|c: char| c.is_ascii_whitespace() || "{}'\"".contains(c)) else {
+        return false;
+    };
+    inside[end..].starts_with('}') && (inside[..end].contains(',') || inside[..end].contains(".."))
 }

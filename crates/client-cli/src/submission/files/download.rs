@@ -48,8 +48,10 @@ pub async fn download(
     draft: &Path,
     name: &str,
 ) -> Result<File, DownloadError> {
-    let unwritten =
-        |cause: io::Error| DownloadError::Other(Failure::error(format!("writing {}: {cause}", safe(name))));
+    let unwritten = |cause: io::Error| {
+        remove_if_full(draft, &cause);
+        DownloadError::Other(Failure::error(format!("writing {}: {cause}", safe(name))))
+    };
     let (mut servers, mut wrong_sums) = (client.api.servers(), 0);
     let (mut out, mut hasher) = open(draft, bytes).await.map_err(unwritten)?;
     let (mut meter, mut moved_at) = (Meter::new(name, bytes, out.bytes()), Instant::now());
@@ -110,6 +112,15 @@ pub async fn download(
     }
 }
 
+/// A draft stays so that the next command can resume it. On a full disk it would only keep the disk full, unseen.
+pub(crate) fn remove_if_full(draft: &Path, cause: &io::Error) {
+    use io::ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
+    if matches!(cause.kind(), StorageFull | QuotaExceeded | FileTooLarge) {
+        // The caller reports the cause, which matters more.
+        let _ = fs::remove_file(draft);
+    }
+}
+
 async fn open(draft: &Path, bytes: u64) -> io::Result<(PacedWriter, Hasher)> {
     let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(draft)?;
     CancelFlag::run(move |cancel| {
@@ -157,4 +168,22 @@ async fn read_rest(
         offset += chunk.len() as u64;
     }
     Ok(Ok(()))
+}
+
+#[cfg(test)]
+mod tests {
+    use nix::errno::Errno;
+
+    use super::*;
+
+    #[test]
+    fn a_draft_is_kept_unless_it_fills_the_disk() {
+        let folder = tempfile::tempdir().unwrap();
+        let draft = folder.path().join("draft");
+        for (errno, stays) in [(Errno::ENOSPC, false), (Errno::EDQUOT, false), (Errno::EIO, true)] {
+            fs::write(&draft, "beginning").unwrap();
+            remove_if_full(&draft, &errno.into());
+            assert_eq!(draft.exists(), stays, "{errno}");
+        }
+    }
 }

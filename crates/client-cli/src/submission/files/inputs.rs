@@ -214,6 +214,28 @@ impl<'a> Uploads<'a> {
         Ok(())
     }
 
+    /// Adds the items of a pipeline's step, which may be more than can be open at once.
+    pub(crate) async fn add_items(
+        &mut self,
+        items: Vec<Input>,
+        excluded: &[String],
+        job: &mut JobFields,
+    ) -> Result<(), Failure> {
+        let exclusions = exclusions(excluded)?;
+        let mut free_names = STORED_FILES.saturating_sub(job.files.len() + items.len()).min(LARGE_FILES);
+        for item in items {
+            let Self { sources, lists, sent, .. } = self;
+            let mut added = Added { job, free_names, sources, lists, sent };
+            match item.found.is_dir() {
+                true => added.folder(&item, &exclusions).await?,
+                false => added.file(&item, false).await?,
+            }
+            free_names = added.free_names;
+            self.send_if_many().await?;
+        }
+        Ok(())
+    }
+
     pub(crate) async fn send_if_many(&mut self) -> Result<(), Failure> {
         if self.sources.len() + self.lists.len() < OPEN_FILES { Ok(()) } else { self.send().await }
     }

@@ -11,6 +11,9 @@ use protocol::{FileMetadata, FileSum};
 
 use super::sums;
 
+/// A file up to this size is read in less time than it takes to hand it to another thread and back.
+const SMALL_BYTES: u64 = 64 << 10;
+
 /// The inputs that a result can replace, as they were sent, by their paths below the current folder.
 pub(crate) type SentFiles = HashMap<PathBuf, Version>;
 
@@ -56,11 +59,13 @@ impl Version {
                 found.is_symlink()
                     && Hasher::digest(path.read_link()?.as_os_str().as_encoded_bytes()) == self.sum
             }
-            _ => {
-                found.is_file()
-                    && found.len() == self.bytes
-                    && sums::of(&File::open(path)?, &path.to_string_lossy()).await?.0 == self.sum
+            _ if !found.is_file() || found.len() != self.bytes => false,
+            _ if self.bytes <= SMALL_BYTES => {
+                let mut hasher = Hasher::default();
+                hasher.read(&File::open(path)?, self.bytes + 1, |_| Ok(()))?;
+                hasher.sum() == self.sum
             }
+            _ => sums::of(&File::open(path)?, &path.to_string_lossy()).await?.0 == self.sum,
         }))
     }
 }

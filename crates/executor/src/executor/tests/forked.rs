@@ -151,3 +151,47 @@ fn a_call_gets_an_interpreter_of_its_own_if_a_fork_would_differ() {
         fixture.assert_nothing_left();
     }
 }
+
+/// A call in a reused process. It prints its own pid first.
+fn reused(code: &str) -> JobSpec {
+    let mut spec = JobSpec { payload: SCRIPT.replace("getppid", "getpid").into(), ..call(code) };
+    spec.extensions.client_env.insert("_UNDERSTUDY_REUSE".into(), "client".into());
+    spec
+}
+
+#[test]
+fn a_reused_process_ends_after_a_call_that_fails_or_leaves_something() {
+    let folder = TempDir::new().unwrap();
+    let fixture = Fixture::new(folder.path());
+    let (mut pid, _, busy) = run(&fixture, 1, reused("sum(range(9000000))"));
+    let (same, _, last) = run(&fixture, 2, reused("os._exit(3)"));
+    assert_eq!((same, last.exit_code), (pid, Some(3)));
+    assert!(last.cpu_ms < busy.cpu_ms, "{last:?} {busy:?}");
+    for (code, printed) in [
+        ("1 / 0", ""),
+        ("import threading; threading.Timer(0.01, print, [1]).start()", "1\n"),
+        ("subprocess.Popen(['sleep', '600'])", ""),
+        ("json.kept = open('/dev/null')", ""),
+        ("signal.signal(15, signal.SIG_IGN)", ""),
+        ("open('own.py', 'w').close(); sys.path.append(os.getcwd()); import own", ""),
+        ("json.held = b'x' * (320 << 20)", ""),
+    ] {
+        let next = run(&fixture, 3, reused("")).0;
+        assert!(next > 0 && next != pid, "before {code}");
+        let (same, rest, _) = run(&fixture, 4, reused(code));
+        assert_eq!((same, rest.as_str()), (next, printed), "{code}");
+        pid = next;
+    }
+    assert_ne!(run(&fixture, 5, reused("")).0, pid);
+}
+
+#[test]
+fn a_call_with_a_memory_limit_or_nice_is_not_reused() {
+    let folder = TempDir::new().unwrap();
+    let fixture = Fixture::new(folder.path());
+    let mut nice = reused("");
+    nice.extensions.nice = 1;
+    for spec in [JobSpec { memory_bytes: 500 << 20, ..reused("") }, nice] {
+        assert_ne!(run(&fixture, 1, spec.clone()).0, run(&fixture, 2, spec).0);
+    }
+}

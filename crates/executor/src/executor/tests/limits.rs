@@ -143,3 +143,17 @@ fn a_command_of_a_script_gets_the_grace_period_of_its_job_and_no_more() {
         fixture.assert_nothing_left();
     }
 }
+
+#[test]
+fn the_grace_period_ends_where_the_ledger_has_bounded_it() {
+    let folder = TempDir::new().unwrap();
+    let fixture = Fixture::new(folder.path());
+    let mut spec = sh("trap '' TERM; echo $$; sleep 600");
+    spec.extensions.kill_grace_ms = Some(600_000);
+    spec.extensions.kill_after_ms = Some(300);
+    fixture.executor.run(&dispatch(1, spec));
+    fixture.printed_pids(attempt(1), 1);
+    fixture.executor.kill(attempt(1));
+    assert_eq!(fixture.wait_for_end(attempt(1)).signal, Some(9));
+    fixture.assert_nothing_left();
+}

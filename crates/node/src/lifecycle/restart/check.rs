@@ -72,8 +72,8 @@ impl StartPlan {
             return plan.map_err(|_| format!("{shown} is not a version that can take running jobs over"));
         }
         Err(match error.strip_prefix("understudy: ") {
-            Some(own) => own.to_owned(),
-            None => format!("{shown} failed ({}) {error}", output.status).trim_end().to_owned(),
+            Some(own) => one_line(own),
+            None => format!("{shown} failed ({}) {}", output.status, one_line(&error)).trim_end().to_owned(),
         })
     }
 
@@ -116,6 +116,12 @@ fn addresses(settings: &Settings, with_recodex: bool) -> Vec<(String, u16)> {
     let recodex = recodex.flat_map(|recodex| [recodex.clients.clone(), recodex.workers.clone()]);
     let all = own.into_iter().map(|port| (settings.listen_host.clone(), *port)).chain(recodex);
     all.filter(|(_, port)| *port != 0).collect()
+}
+
+/// Log lines and the errors of the API have one line. The marks below a line of TOML would point at nothing there.
+fn one_line(error: &str) -> String {
+    let has_words = |line: &&str| !line.trim_matches([' ', '|', '^']).is_empty();
+    error.lines().filter(has_words).collect::<Vec<_>>().join("; ")
 }
 
 #[cfg(test)]

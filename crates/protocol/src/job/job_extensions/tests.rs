@@ -274,3 +274,9 @@ fn what_a_retry_adds_keeps_its_bytes() {
         JobExtensions { original_number: Some(7), overlays: vec!["f".into()], ..JobExtensions::default() };
     assert_eq!((codec::encode(&job), job.level()), (vec![2, 2, 41, 7, 42, 1, 1, b'f'], 3));
 }
+
+#[test]
+fn the_end_of_the_grace_keeps_its_bytes() {
+    let job = JobExtensions { kill_after_ms: Some(7), ..JobExtensions::default() };
+    assert_eq!((codec::encode(&job), job.level()), (vec![2, 1, 48, 7], 4));
+}

@@ -13,7 +13,7 @@ use clap::Args;
 use client_cli::client::{self, Client, new_key};
 use client_cli::exit::{Exit, Failure, Outcome};
 use client_cli::output;
-use client_cli::terminal::meter;
+use client_cli::terminal::{meter, question};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use http_service::{ApiClient, ApiRequest, PATIENCE};
@@ -35,6 +35,9 @@ pub(crate) struct DemoFlags {
     /// First port of the new cluster [default: 3001, 13001 or 23001]
     #[arg(long, value_name = "PORT")]
     port: Option<u16>,
+    /// Do not ask before the leader of a running cluster is stopped
+    #[arg(short, long)]
+    yes: bool,
 }
 
 /// Runs the demo in a new cluster, or in that of `servers`.
@@ -45,7 +48,9 @@ pub(crate) async fn run(
     json: bool,
 ) -> Outcome {
     if let Some(servers) = servers {
-        return Demo::of(servers, token_file, json)?.run().await;
+        let demo = Demo::of(servers, token_file, json)?;
+        demo.confirm(flags.yes).await?;
+        return demo.run().await;
     }
     up::with_cluster(&UpFlags::for_demo(flags.port), async |cluster| {
         cluster.wait_until_ready().await?;
@@ -72,6 +77,22 @@ impl Demo {
 
     fn say(&self, text: &str) -> Result<(), Failure> {
         if self.client.json { Ok(()) } else { output::line(text) }
+    }
+
+    /// Names a cluster that the demo has not started, and asks on a terminal: a forgotten variable may have chosen it.
+    async fn confirm(&self, is_agreed: bool) -> Result<(), Failure> {
+        let status = self.status().await?;
+        output::print_notice(&output::safe(&format!(
+            "The demo crashes {}, the leader of the running cluster {} at {}. \
+             Without --server and UNDERSTUDY_SERVER it starts a cluster of its own.",
+            output::cell(status.leader.as_ref()),
+            status.cluster,
+            self.client.api.server()
+        )));
+        if is_agreed || !question::can_ask() || question::agrees("Crash that leader?").await {
+            return Ok(());
+        }
+        Err(Failure::error("nothing was done"))
     }
 
     async fn run(&self) -> Outcome {

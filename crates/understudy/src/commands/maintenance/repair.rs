@@ -8,6 +8,7 @@ use client_cli::output;
 use storage::{set_aside, would_set_aside};
 
 use super::folder_owner::FolderOwner;
+use crate::commands::setup::machine;
 
 /// The data folder.
 #[derive(Clone, Debug, Args)]
@@ -36,9 +37,15 @@ pub(crate) fn run(flags: &RepairFlags) -> Outcome {
     let (moved, restored) = (set_aside(&flags.data), owner.restore_after_writing());
     let moved = moved.map_err(failed)?;
     output::line(&format!("moved {} to {}", moved.names.join(", "), moved.to.display()))?;
-    output::print_notice(
-        "start the node with --join, as before: it joins as a new one. Delete the folder that was set aside when `understudy \
-         status --verify` succeeds",
-    );
+    let start = match machine::file_of_data(&flags.data) {
+        Some(file) => {
+            format!("with `{}`, which names another machine", machine::command(&file, "join HOST:PORT"))
+        }
+        None => "with --join, as before".to_string(),
+    };
+    output::print_notice(&format!(
+        "start the node {start}: it joins as a new one. Delete the folder that was set aside when `understudy status \
+         --verify` succeeds"
+    ));
     restored.map(|()| Exit::Ok)
 }

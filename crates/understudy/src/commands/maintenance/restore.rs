@@ -7,12 +7,15 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use client_cli::exit::{Exit, Failure, Outcome};
 use client_cli::output::{self, quoted};
+use http_service::invitation::invitation_id;
+use protocol::people::Grant;
 use storage::{BackupError, BackupSummary, DiskError, PreventedRepeats, RecoveryError, RecoveryPlan};
 use text::counted;
 
 use super::folder_owner::FolderOwner;
+use crate::commands::setup::machine;
 
-/// Most jobs or schedules that a message lists.
+/// Most jobs, schedules, people or invitations that a message lists.
 const LISTED: usize = 20;
 
 /// The backup, and where it goes.
@@ -60,7 +63,8 @@ fn check(backup: &Path, may_be_partial: bool, json: bool) -> Outcome {
     if !json && io::stderr().is_terminal() {
         output::print_notice(&format!(
             "nothing was changed. To restore it for a node: understudy restore {0} --data DIR\n\
-             To start a cluster on this machine from it: understudy up --restore {0} --dir DIR",
+             To start a cluster on this machine from it: understudy up --restore {0} --dir DIR\n\
+             To set up the first of several machines from it: understudy init --from {0}",
             word(backup)
         ));
     }
@@ -85,12 +89,45 @@ fn gaps(backup: &Path, summary: &BackupSummary) -> Vec<String> {
     gaps
 }
 
+fn listed(names: &[String]) -> String {
+    let lines: String = names.iter().take(LISTED).map(|name| format!("\n  {}", output::safe(name))).collect();
+    if names.len() > LISTED { format!("{lines}\n  and {} more", names.len() - LISTED) } else { lines }
+}
+
+/// Lists who has access after a restore, because some may have lost it since the backup.
+fn report_access(summary: &BackupSummary) {
+    let people: Vec<String> =
+        summary.people.iter().map(|(name, person)| format!("{name} ({})", person.role)).collect();
+    if !people.is_empty() {
+        output::print_notice(&format!(
+            "warning: the people of the backup have access again, also those who were removed since:{}\n\
+             to see all: understudy people list; to remove one: understudy people remove NAME",
+            listed(&people)
+        ));
+    }
+    let mut invitations = Vec::new();
+    for (hash, invitation) in &summary.invitations {
+        if invitation.expires_ms <= system::clock::wall_ms() {
+            continue;
+        }
+        let invited = match &invitation.grant {
+            Grant::Nodes => "machines".to_string(),
+            Grant::EphemeralNodes => "ephemeral nodes".to_string(),
+            Grant::Login { name, role } => format!("{name} ({role})"),
+        };
+        let until = output::local_time(Some(&text::text_of_time(invitation.expires_ms)));
+        invitations.push(format!("{} for {invited}, until {until}", invitation_id(hash)));
+    }
+    if !invitations.is_empty() {
+        output::print_notice(&format!(
+            "warning: the invitations of the backup are open again, also those that were used or withdrawn since:{}\n\
+             to see all: understudy invite --list; to withdraw one: understudy invite --withdraw ID",
+            listed(&invitations)
+        ));
+    }
+}
+
 fn report_prevented(prevented: &PreventedRepeats) {
-    let listed = |names: &[String]| {
-        let lines: String =
-            names.iter().take(LISTED).map(|name| format!("\n  {}", output::safe(name))).collect();
-        if names.len() > LISTED { format!("{lines}\n  and {} more", names.len() - LISTED) } else { lines }
-    };
     for (jobs, done, undo) in
         [(&prevented.held_jobs, "held", "release"), (&prevented.cancelled_jobs, "cancelled", "retry")]
     {
@@ -136,6 +173,7 @@ pub(crate) fn into_folder(backup: &Path, data: &Path) -> Result<BackupSummary, F
         output::print_notice("open jobs that need a missing file wait until it is sent again");
     }
     restored.prevented.iter().for_each(report_prevented);
+    report_access(&restored);
     Ok(restored)
 }
 
@@ -195,28 +233,47 @@ fn holds_node(data: &Path, owner: &FolderOwner) -> String {
 
 fn next_steps(summary: &BackupSummary, data: &Path) -> String {
     let head = &summary.head;
-    let mut text = format!(
-        "start a node on it, with your usual settings: understudy master --data {}\n\
-         It is the only member of a new cluster. Other nodes join it with empty folders",
-        word(data)
-    );
-    let stopped =
-        summary.prevented.as_ref().map_or(0, |jobs| jobs.held_jobs.len() + jobs.cancelled_jobs.len());
-    let open_jobs = head.open_jobs.saturating_sub(stopped as u64);
-    if open_jobs + head.schedules > 0 {
-        text += &format!(
-            "\nwhen it starts, {} and {} go on; to look around only, start it with --slots 0 and without webhooks.allow",
-            counted(open_jobs, "open job"),
-            counted(head.schedules, "schedule")
-        );
+    let file = machine::file_of_data(data);
+    let mut text = match &file {
+        Some(file) => format!(
+            "start this machine's node: {}\n\
+             It is the only member of a new cluster. On each other machine, set the data aside with `understudy repair`, \
+             and run `understudy join HOST:PORT` with the address of this one",
+            machine::command(file, "join")
+        ),
+        None => format!(
+            "start a node on it, with your usual settings: understudy master --data {}\n\
+             It is the only member of a new cluster. Other nodes join it with empty folders",
+            word(data)
+        ),
+    };
+    if let Some(work) = continuing_work(summary) {
+        let how = match &file {
+            Some(file) => format!("set worker.slots = 0 and remove webhooks.allow in {}", file.display()),
+            None => "start it with --slots 0 and without webhooks.allow".to_string(),
+        };
+        text += &format!("\nwhen it starts, {work} go on; to look around only, {how}");
     }
     if head.level < protocol::LEVEL {
         text += &format!(
-            "\nthe folder has level {}. To go back to the version of that level, start that one: this program raises the level",
-            head.level
+            "\nthe data is that of version {}. To go back to that version, start its program on the folder: \
+             once this program has run there, the older one refuses the data",
+            protocol::level::version(head.level)
         );
     }
     text
+}
+
+/// The jobs and schedules that go on when the restored cluster starts, if there are any.
+pub(crate) fn continuing_work(summary: &BackupSummary) -> Option<String> {
+    let stopped =
+        summary.prevented.as_ref().map_or(0, |jobs| jobs.held_jobs.len() + jobs.cancelled_jobs.len());
+    let open_jobs = summary.head.open_jobs.saturating_sub(stopped as u64);
+    let schedules = summary.head.schedules;
+    if open_jobs + schedules == 0 {
+        return None;
+    }
+    Some(format!("{} and {}", counted(open_jobs, "open job"), counted(schedules, "schedule")))
 }
 
 /// What a backup holds, in one line.
@@ -232,13 +289,13 @@ pub(crate) fn describe(summary: &BackupSummary) -> String {
         (files, missing) => format!(", {} of {}", files - missing.min(files), counted(files, "stored file")),
     };
     format!(
-        "{}, {}{missing}{files} and {} of cluster {} at {}, level {}, {}",
+        "{}, {}{missing}{files} and {} of cluster {} at {}, version {}, {}",
         counted(head.open_jobs, "open job"),
         counted(totals.ended_jobs, "finished job"),
         counted(head.schedules, "schedule"),
         output::safe(&head.cluster),
         output::local_time(Some(&text::text_of_time(head.made_ms))),
-        head.level,
+        protocol::level::version(head.level),
         output::size(*bytes)
     )
 }

@@ -9,7 +9,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::getpid;
 use node_services::{NodeClient, resolver};
 
-use crate::commands::setup::first_start;
+use crate::commands::setup::{first_start, machine};
 use crate::local_disk;
 use crate::settings::{self, NodeFlags, Role};
 
@@ -18,13 +18,17 @@ const KILL_DELAY: Duration = Duration::from_secs(5);
 
 /// Runs the node.
 pub(crate) fn run(flags: &NodeFlags, role: Role) -> Outcome {
+    node::lifecycle::restart::memory_keys::adopt();
     if flags.checks_restart() {
         let settings = settings::read(flags, role)?;
         settings::probe_isolation(&settings)?;
         let plan = node::lifecycle::restart::StartPlan::new(&settings);
         return output::json(&plan.map_err(|error| Failure::usage(error.to_string()))?).map(|()| Exit::Ok);
     }
-    let settings = settings::read_to_start(flags, role)?;
+    let mut settings = settings::read_to_start(flags, role)?;
+    if let Some(file) = flags.file() {
+        machine::prevent_second_cluster(&file, &mut settings)?;
+    }
     settings::probe_isolation(&settings)?;
     for missing in settings.missing_beyond_loopback() {
         output::print_notice(&format!("understudy: --insecure: {missing}"));

@@ -1,6 +1,7 @@
 //! What `init` and `join` do when their node is ready: they say what was set up, and how to go on.
 
 use std::fmt::Write as _;
+use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -14,6 +15,7 @@ use http_service::{ApiClient, ApiRequest};
 use nix::unistd::{User, geteuid};
 use node::settings::Settings;
 
+use super::machine;
 use crate::settings::NodeFlags;
 
 /// Time limit for a service to be ready.
@@ -21,6 +23,8 @@ const START_PATIENCE: Duration = Duration::from_secs(120);
 /// Time after which a node says that it is not ready yet.
 const NOTICE_AFTER: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// What a terminal shows of the log beside warnings: the ends of what those report, and why the node restarts or ends.
+const SHOWN_EVENTS: [&str; 5] = ["quorum", "disk-low", "disk-well", "restart", "leaving"];
 
 /// How a node was set up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,6 +67,9 @@ pub(crate) fn begin(flags: &NodeFlags, settings: &Settings) -> Option<TemporaryF
     let set_up = [SetUp::Founded, SetUp::Joined, SetUp::Temporary, SetUp::Again]
         .into_iter()
         .find(|known| known.word() == word)?;
+    if std::io::stdout().is_terminal() {
+        logdb::shorten_console(&SHOWN_EVENTS);
+    }
     let is_own = |folder: &&Path| {
         folder.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"understudy-"))
     };
@@ -139,10 +146,12 @@ pub(super) async fn tell(
         );
         let _ = writeln!(text, "To add a person, run this here:\n  {sudo}understudy invite --user NAME");
     }
-    if service_user.is_none() {
-        text.push_str(
-            "\nThe node runs until Ctrl-C. The same command starts it again, also after a reboot.\n",
-        );
+    if set_up == SetUp::Temporary {
+        text.push_str("\nThe node runs until Ctrl-C. The same command starts another one.\n");
+    } else if service_user.is_none() {
+        let again = machine::command(file, "join");
+        let _ =
+            writeln!(text, "\nThe node runs until Ctrl-C. To start it again, also after a reboot: {again}");
     }
     output::line(&text).map(|()| Exit::Ok)
 }

@@ -12,6 +12,7 @@ use transport::ClusterKey;
 use super::first_start::SetUp;
 use super::node_files::{NodeFiles, Secrets, SetupFlags};
 use super::{host_of, takeover};
+use crate::commands::maintenance::secrets_key;
 use crate::settings::host_name;
 
 /// The first node.
@@ -45,14 +46,21 @@ pub(crate) fn run(flags: &InitFlags) -> Outcome {
     drop(node.listen()?);
     let host = node.given_host().map_or_else(own_host, Ok)?;
     node.settings.set("node.advertise", host);
+    node.settings.set_default("logs.keep", true);
+    let named_key = node.settings.text("secrets.key_file").map(PathBuf::from);
+    let mut old_key = None;
     if let Some(source) = &flags.from {
-        node.fill_data(|data| takeover::copy(source, data))?;
+        node.fill_data(|data| {
+            takeover::copy(source, data)?;
+            old_key = secrets_key::find(source, data, named_key.as_deref())?;
+            Ok(())
+        })?;
     }
     let authority = Authority::generate(system::clock::wall_ms()).map_err(Failure::error)?;
-    // The secrets in the data of `--from` need the key that they had.
-    let secrets_key = match node.settings.text("secrets.key_file") {
-        Some(file) => node::SecretsKey::read(Some(file.as_ref())).map(|key| key.text()),
-        None => secret::new_token().map(|key| key + "\n"),
+    let secrets_key = match (old_key, named_key) {
+        (Some(key), _) => Ok(key),
+        (None, Some(file)) => node::SecretsKey::read(Some(&file)).map(|key| key.text()),
+        (None, None) => secret::new_token().map(|key| key + "\n"),
     };
     let secrets = Secrets {
         cluster_key: ClusterKey::generate()

@@ -31,19 +31,22 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// A further node.
 #[derive(Debug, Args)]
 pub(crate) struct JoinFlags {
-    /// Any node of the cluster
+    /// Any node of the cluster; without it, start this machine's node again
     #[arg(value_name = "HOST:PORT")]
-    address: String,
+    address: Option<String>,
     /// What `understudy invite` has printed, or - to read it from standard input
     #[arg(env = "UNDERSTUDY_INVITATION")]
-    invitation: String,
+    invitation: Option<String>,
     #[command(flatten)]
     setup: SetupFlags,
 }
 
 /// Runs `join`.
 pub(crate) fn run(flags: &JoinFlags) -> Outcome {
-    let (address, code) = (parse_address(&flags.address)?, parse_invitation(&flags.invitation)?);
+    let (Some(address), Some(invitation)) = (&flags.address, &flags.invitation) else {
+        return run_without_invitation(flags);
+    };
+    let (address, code) = (parse_address(address)?, parse_invitation(invitation)?);
     if code.kind == InvitationKind::User {
         return Err(Failure::usage(
             "this invitation is for a person, and cannot join a node; use it with `understudy login`",
@@ -52,7 +55,7 @@ pub(crate) fn run(flags: &JoinFlags) -> Outcome {
     let mut node = NodeFiles::plan(&flags.setup, code.kind == InvitationKind::Ephemeral)?;
     if node.is_set_up()? {
         if Authority::fingerprint_in(&node.file("ca.pem")) == Some(code.authority) {
-            return node.start_again();
+            return node.join_again(Some(&address));
         }
         return Err(Failure::error(format!(
             "this machine is set up for another cluster ({}); name another folder with --dir, or remove that node's files",
@@ -83,6 +86,21 @@ pub(crate) fn run(flags: &JoinFlags) -> Outcome {
         &Secrets { cluster_key, secrets_key: admitted.secrets_key, token, authority, authority_key },
         SetUp::Joined,
     )
+}
+
+/// A machine that is set up has the keys of its cluster, and needs no invitation.
+fn run_without_invitation(flags: &JoinFlags) -> Outcome {
+    let address = flags.address.as_deref().map(parse_address).transpose()?;
+    let node = NodeFiles::plan(&flags.setup, false)?;
+    let file = node.file("node.toml");
+    if file.exists() && node.is_set_up()? {
+        return node.join_again(address.as_deref());
+    }
+    Err(Failure::usage(format!(
+        "no node is set up in {}. To set one up: understudy join HOST:PORT INVITATION, as `understudy invite` prints it. \
+         A node that was set up with --dir or --service needs that flag again",
+        file.parent().unwrap_or(&file).display()
+    )))
 }
 
 /// The host name, and for networks that do not know it the address from which this machine reaches the cluster.

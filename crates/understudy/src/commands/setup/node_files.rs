@@ -9,13 +9,15 @@ use std::process::Command;
 
 use clap::Args;
 use client_cli::exit::{Failure, Outcome};
-use client_cli::logins::{self, Login};
+use client_cli::logins::Login;
 use client_cli::people::typed::PORT;
 use client_cli::{client, output};
+use node::lifecycle::restart::memory_keys;
 use node::settings::Settings;
 use system::folders::{keep_private, write_private};
 
 use super::first_start::SetUp;
+use super::machine::{self, role_of};
 use super::service;
 use crate::settings::{self, NodeFlags, Role, SET_UP_FLAG, SettingsFile, host_and_port, host_name};
 
@@ -41,6 +43,10 @@ const RESERVED: [&str; 9] = [
     "http.tls_ca_key",
     "http.tls_optional",
 ];
+/// The files with secrets.
+const KEY_FILES: [&str; 5] = ["cluster.key", "secrets.key", "token", "ca.pem", "ca.key"];
+/// An empty file that exists while a node is being set up. The keys beside it are those of a command that was killed.
+const UNFINISHED: &str = "setup.part";
 const HEADER: &str = "# Settings of this machine's node. After a change: understudy restart NODE\n\n";
 
 /// What `init` and `join` both take.
@@ -105,10 +111,7 @@ impl NodeFiles {
                 settings.set_default("node.name", format!("{}-{:04x}", host_name()?, number as u16));
                 std::env::temp_dir().join(format!("understudy-{number:016x}"))
             }
-            // Machines may share the home folder.
-            None => logins::xdg_folder("XDG_STATE_HOME", ".local/state")
-                .ok_or_else(|| Failure::usage("there is no home folder; name a folder with --dir"))?
-                .join(host_name()?),
+            None => machine::default_folder()?,
         };
         let data = if flags.service { service::DATA.into() } else { folder.join("data") };
         settings.set_default("node.data", &*data.to_string_lossy());
@@ -138,8 +141,8 @@ impl NodeFiles {
         if file.exists() && SettingsFile::read(&file)?.is_on("http.tls_auto") {
             return Ok(true);
         }
-        let in_the_way =
-            ["cluster.key", "secrets.key", "token", "ca.pem", "ca.key"].map(|name| self.file(name));
+        let was_killed = self.file(UNFINISHED).exists();
+        let in_the_way = if was_killed { Vec::new() } else { KEY_FILES.map(|name| self.file(name)).into() };
         let data = Some(self.data()).filter(|data| data.join("identity").exists());
         match in_the_way.into_iter().filter(|file| file.exists()).chain(data).next() {
             None => Ok(false),
@@ -233,10 +236,43 @@ impl NodeFiles {
         Ok(file.to_string_lossy().into_owned())
     }
 
+    /// Marks the folder as unfinished. If it is so already, removes the keys in it, with the drafts of `write_private`.
+    fn begin_writing(&mut self) -> Result<(), Failure> {
+        let mark = self.file(UNFINISHED);
+        if mark.exists() {
+            for entry in fs::read_dir(&self.folder).map_err(failed(&self.folder))?.flatten() {
+                let name = entry.file_name().to_string_lossy().into_owned();
+                let draft = name.rsplit_once('.').filter(|(_, number)| number.len() == 16);
+                if KEY_FILES.contains(&draft.map_or(name.as_str(), |(file, _)| file)) {
+                    fs::remove_file(entry.path()).map_err(failed(&entry.path()))?;
+                }
+            }
+        }
+        fs::write(&mark, "").map_err(failed(&mark))?;
+        self.made.push(mark);
+        Ok(())
+    }
+
+    fn end_writing(&self) -> Result<(), Failure> {
+        let mark = self.file(UNFINISHED);
+        fs::remove_file(&mark).map_err(failed(&mark))
+    }
+
+    /// Returns the path of a key or token. A node that is killed leaves its temporary folder behind, so that gets none.
+    fn keep_secret(&mut self, name: &str, text: &str) -> Result<String, Failure> {
+        if !self.is_temporary {
+            return self.write_file(name, text);
+        }
+        let path = memory_keys::store(text)
+            .map_err(|error| Failure::error(format!("keeping {name} in memory: {error}")))?;
+        Ok(path.to_string_lossy().into_owned())
+    }
+
     /// Writes secrets and settings, checks them, and starts the node.
     pub(super) fn finish(mut self, secrets: &Secrets, set_up: SetUp) -> Outcome {
         self.make_folder(&self.folder.clone())?;
         self.make_folder(&self.data())?;
+        self.begin_writing()?;
         let files = [
             ("cluster.key_file", "cluster.key", Some(format!("{}\n", secrets.cluster_key))),
             ("http.token_file", "token", Some(format!("{}\n", secrets.token))),
@@ -245,7 +281,8 @@ impl NodeFiles {
             ("http.tls_ca_key", "ca.key", secrets.authority_key.clone()),
         ];
         for (key, name, text) in files.into_iter().filter_map(|(key, name, text)| Some((key, name, text?))) {
-            let file = self.write_file(name, &text)?;
+            let is_public = name == "ca.pem";
+            let file = if is_public { self.write_file(name, &text)? } else { self.keep_secret(name, &text)? };
             self.settings.set(key, file);
         }
         self.settings.set("http.tls_auto", true);
@@ -264,6 +301,7 @@ impl NodeFiles {
             service::install(role_of(&self.settings), &self.folder, &self.made, &settings)?;
         }
         self.log_in(&settings, true);
+        self.end_writing()?;
         (self.made, self.set_aside) = (Vec::new(), None);
         match self.is_service {
             true => service::wait_for_start(&settings, set_up),
@@ -290,16 +328,39 @@ impl NodeFiles {
         }
     }
 
+    /// Starts a node that was set up before. If it has no data, it looks for its cluster at `address` too.
+    pub(super) fn join_again(self, address: Option<&str>) -> Outcome {
+        let file = self.file("node.toml");
+        let data = PathBuf::from(SettingsFile::read(&file)?.text("node.data").unwrap_or_default());
+        if let Some(address) = address.filter(|_| !data.join("identity").exists()) {
+            machine::add_to_join(&file, address)?;
+        }
+        self.start_again()
+    }
+
     /// Starts a node that was set up before.
     pub(super) fn start_again(self) -> Outcome {
         let file = self.file("node.toml");
+        let has_flags = std::env::args_os().any(|word| word.as_encoded_bytes().starts_with(b"--"));
+        let ignored = if has_flags { ", so flags are ignored" } else { "" };
         output::print_notice(&format!(
-            "this machine is set up already, so flags are ignored; its settings are in {}",
+            "this machine is set up already{ignored}; its settings are in {}",
             file.display()
         ));
         let role = role_of(&SettingsFile::read(&file)?);
-        let settings = settings::read_file(&file, role)?;
-        self.log_in(&settings, false);
+        let mut settings = settings::read_file(&file, role)?;
+        machine::prevent_second_cluster(&file, &mut settings)?;
+        let was_killed = self.file(UNFINISHED).exists();
+        if was_killed && self.is_service {
+            let mut written = KEY_FILES.map(|name| self.file(name)).to_vec();
+            written.retain(|key| key.exists());
+            written.push(file.clone());
+            service::install(role, &self.folder, &written, &settings)?;
+        }
+        self.log_in(&settings, was_killed);
+        if was_killed {
+            self.end_writing()?;
+        }
         if self.is_service {
             return service::start().and_then(|_| service::wait_for_start(&settings, SetUp::Again));
         }
@@ -328,13 +389,9 @@ impl NodeFiles {
         {
             node.env_remove(name);
         }
+        memory_keys::hand_over().map_err(|error| Failure::error(format!("starting the node: {error}")))?;
         Err(Failure::error(format!("starting the node: {}", node.exec())))
     }
-}
-
-/// Only the first machine may ever found a cluster.
-fn role_of(settings: &SettingsFile) -> Role {
-    if settings.get("cluster.join").is_some() { Role::Worker } else { Role::Master }
 }
 
 impl Drop for NodeFiles {

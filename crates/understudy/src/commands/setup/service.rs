@@ -90,6 +90,13 @@ pub(super) fn install(
     start().map(drop)
 }
 
+/// The role in which the unit starts the node.
+pub(super) fn role() -> Role {
+    let defaults = fs::read_to_string(DEFAULTS).unwrap_or_default();
+    let last = defaults.lines().rfind(|line| line.starts_with("ROLE="));
+    if last.is_some_and(|line| line.contains(Role::Worker.word())) { Role::Worker } else { Role::Master }
+}
+
 /// Starts the service now and at each boot.
 pub(super) fn start() -> Outcome {
     call(Command::new("systemctl").args(["enable", "--now", "understudy.service"])).map(|()| Exit::Ok)

@@ -1,11 +1,24 @@
-//! Keeps the console file of a child process of `up` within its limit.
+//! The console file of a child process of `up`: keeps it within its limit, and finds lines in it.
 
 use std::fs::{self, File};
-use std::io::{self, Seek as _, SeekFrom};
+use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::path::Path;
 
 /// Size from which on the content moves to the older file, `console.1.log`.
 pub(super) const CONSOLE_BYTES: u64 = 32 << 20;
+/// Most bytes that are searched for a line.
+const SEARCHED_BYTES: u64 = 1 << 20;
+
+/// Finds the first complete line after `offset` that has `marker`. Returns it from the marker on.
+pub(super) fn find_line(path: &Path, offset: u64, marker: &str) -> Option<String> {
+    let mut file = File::open(path).ok()?;
+    file.seek(SeekFrom::Start(offset)).ok()?;
+    let mut bytes = Vec::new();
+    file.take(SEARCHED_BYTES).read_to_end(&mut bytes).ok()?;
+    let text = String::from_utf8_lossy(&bytes);
+    let (line, _) = text[text.find(marker)?..].split_once('\n')?;
+    Some(line.to_string())
+}
 
 /// Moves the last `max_bytes` of a file that is longer to the older file, and empties it. The child has the file open for appending
 /// and goes on at its beginning; what it writes between the copy and that moment is lost here, and is still in its own log.

@@ -9,6 +9,7 @@ use client_cli::exit::Failure;
 use client_cli::lookup::parse_id;
 use client_cli::output;
 use http_service::ApiRequest;
+use serde::Serialize;
 use serde_json::{Value, json};
 use text::counted;
 
@@ -26,7 +27,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The ZeroMQ ports of a node for other programs, and what they are called for people.
 const NODE_PORTS: [(&str, &str); 3] = [("clients", "clients"), ("workers", "workers"), ("pub", "events")];
 
-/// Waits until the cluster is ready, prints its addresses and runs one job.
+/// Waits until the cluster is ready, prints its addresses, and runs one job if there are slots.
 pub(super) async fn run_first_job(
     plan: &Plan,
     cluster_dir: &ClusterDir,
@@ -35,8 +36,41 @@ pub(super) async fn run_first_job(
 ) -> Result<(), Failure> {
     let client = wait_until_ready(plan, token_file, json).await?;
     if !json {
-        print_addresses(plan, cluster_dir)?;
+        let status = client.get::<Status>("/api/v1/status").await.ok();
+        print_addresses(plan, cluster_dir, status.as_ref().and_then(|status| status.leader.as_deref()))?;
     }
+    let first = if plan.has_slots { run_job(&client).await? } else { None };
+    if json {
+        let described = |node: &NodePlan| {
+            let zeromq: Value = NODE_PORTS.iter().map(|(link, word)| (*word, node.zeromq(link))).collect();
+            json!({"name": node.name, "url": node.url(), "zeromq": zeromq})
+        };
+        let nodes: Vec<Value> = plan.nodes.iter().map(described).collect();
+        return output::line(
+            &json!({"url": plan.user_url(), "dir": cluster_dir.path(), "nodes": nodes, "job": first})
+                .to_string(),
+        );
+    }
+    match first {
+        Some(FirstJob { id, node, output }) => {
+            output::line(&format!("First job {id} ran on {node}; its output:"))?;
+            output::line(output.trim_end())?;
+        }
+        None if plan.has_slots => output::line("The first job waits behind other jobs.")?,
+        None => output::line("The nodes have no slots, so no job runs.")?,
+    }
+    output::line("Ctrl-C ends everything.")
+}
+
+#[derive(Serialize)]
+struct FirstJob {
+    id: String,
+    node: String,
+    output: String,
+}
+
+/// Returns `None` if other jobs keep it waiting, as those of a backup or of an earlier start can.
+async fn run_job(client: &Client) -> Result<Option<FirstJob>, Failure> {
     let key = client::new_key()?;
     let hello = api_types::to_json(&JobFields::new("echo", api_types::UP_PAYLOAD));
     let submitted: Answer<Job> = client
@@ -45,27 +79,18 @@ pub(super) async fn run_first_job(
         .await?;
     let id = parse_id(&submitted.id)?;
     let ended = client.api.wait_for_end(id, Some(START_TIMEOUT)).await?.unwrap_or(submitted);
+    if !ended.has_ended() {
+        let status = client.get::<Status>("/api/v1/status").await?;
+        if status.jobs.get("running").is_some_and(|running| *running > 0) {
+            return Ok(None);
+        }
+    }
     if !ended.has_succeeded() {
         return Err(Failure::error(format!("the first job did not succeed: {}", output::safe(&ended.state))));
     }
     let output = String::from_utf8_lossy(&ended.output().unwrap_or_default()).into_owned();
     let node = output::cell(ended.attempts.first().map(|attempt| &attempt.node));
-    if json {
-        let described = |node: &NodePlan| {
-            let zeromq: Value = NODE_PORTS.iter().map(|(link, word)| (*word, node.zeromq(link))).collect();
-            json!({"name": node.name, "url": node.url(), "zeromq": zeromq})
-        };
-        let nodes: Vec<Value> = plan.nodes.iter().map(described).collect();
-        let job = json!({"id": id.to_string(), "node": node, "output": output});
-        output::line(
-            &json!({"url": plan.user_url(), "dir": cluster_dir.path(), "nodes": nodes, "job": job})
-                .to_string(),
-        )
-    } else {
-        output::line(&format!("First job {id} ran on {node}; its output:"))?;
-        output::line(output.trim_end())?;
-        output::line("Ctrl-C ends everything.")
-    }
+    Ok(Some(FirstJob { id: id.to_string(), node, output }))
 }
 
 /// Waits until the cluster accepts jobs. Returns a client that goes through client-web, as a user's requests would.
@@ -105,7 +130,7 @@ async fn wait_for_voters(client: &Client, plan: &Plan) -> Result<(), Failure> {
     loop {
         let (is_complete, why) = match client.get::<Status>("/api/v1/status").await {
             Ok(status) => {
-                let (voters, members) = (status.voters_alive().0, status.nodes.len());
+                let (voters, members) = (status.voters_answering(), status.nodes.len());
                 let why =
                     format!("{voters} of {} voters, {members} of {} nodes", plan.voters, plan.nodes.len());
                 (voters >= plan.voters && members >= plan.nodes.len(), why)
@@ -161,27 +186,36 @@ fn is_up(nodes: u64, voters: u64) -> String {
     format!("A cluster of {} is up, with {}.", counted(nodes, "node"), counted(voters, "voter"))
 }
 
-fn print_addresses(plan: &Plan, cluster_dir: &ClusterDir) -> Result<(), Failure> {
+fn print_addresses(plan: &Plan, cluster_dir: &ClusterDir, leader: Option<&str>) -> Result<(), Failure> {
     let lifetime = match cluster_dir {
         ClusterDir::Kept(_) => "kept",
         ClusterDir::Temporary(_) => "removed at the end; --dir DIR keeps the data",
     };
     output::line(&is_up(plan.nodes.len() as u64, plan.voters as u64))?;
-    output::line(&format!("Open {}", plan.user_url()))?;
+    let pages = plan.user_url();
+    output::line(&format!("Open {pages}"))?;
+    output::line(&format!(
+        "Submit a job:      there, or understudy --server {pages} run sh 'echo $((6*7))'"
+    ))?;
+    let master = &plan.nodes[0];
+    if plan.chaos {
+        let leader = plan.nodes.iter().find(|node| Some(node.name.as_str()) == leader).unwrap_or(master);
+        output::line(&format!("Crash the leader:  curl {}/stop  (again to resume it)", leader.url()))?;
+    }
+    output::line(&format!(
+        "Read the logs:     {}/logging  (of all; each address below has its own)",
+        plan.store().url()
+    ))?;
     for node in plan.all() {
         output::line(&format!("  {:<10} {}  log {}", node.name, node.url(), node.console().display()))?;
     }
-    output::line("ZeroMQ programs connect to any node:")?;
-    for node in plan.all() {
-        let ports = NODE_PORTS.iter().chain(&[("pull", "log lines")]);
-        let ports: Vec<String> =
-            ports.filter_map(|(link, word)| Some(format!("{word} {}", node.zeromq(link)?))).collect();
-        if !ports.is_empty() {
-            output::line(&format!("  {:<10} {}", node.name, ports.join("  ")))?;
-        }
+    let mut ports = Vec::new();
+    for (link, word) in NODE_PORTS {
+        ports.extend(master.zeromq(link).map(|address| format!("{word} {address}")));
     }
-    output::line(&format!("Folder {} ({lifetime})", cluster_dir.path().display()))?;
-    output::line(&format!("Try: understudy --server {} run sh 'echo $((6*7))'", plan.user_url()))
+    ports.extend(plan.store().zeromq("pull").map(|address| format!("log lines {address}")));
+    output::line(&format!("ZeroMQ: {}", ports.join("  ")))?;
+    output::line(&format!("Folder {} ({lifetime})", cluster_dir.path().display()))
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use client_cli::exit::Failure;
 
 use super::UpFlags;
+use crate::settings::SettingsFile;
 
 /// Default for the first port, which serves the pages.
 pub(super) const PORT: u16 = 3001;
@@ -43,6 +44,10 @@ pub(super) struct Plan {
     pub(super) services: Vec<NodePlan>,
     /// The number of voters.
     pub(super) voters: usize,
+    /// Whether the nodes run jobs.
+    pub(super) has_slots: bool,
+    /// Whether crashes may be simulated.
+    pub(super) chaos: bool,
 }
 
 /// One process: a node or another service.
@@ -96,7 +101,7 @@ impl Plan {
         web.add("--data", web.folder.join("data").display()).add_access(flags);
         store.add("--sources", format!("{},{}", urls(NAMED_NODES), web.url()));
         let services = vec![web, store];
-        Ok(Self { nodes, services, voters })
+        Ok(Self { nodes, services, voters, has_slots: has_slots(flags), chaos: !flags.no_chaos })
     }
 
     /// Checks that all ports are free before any process starts. An error names the port and the flag.
@@ -122,6 +127,11 @@ impl Plan {
     /// The address for users, served by client-web.
     pub(super) fn user_url(&self) -> String {
         self.services[0].url()
+    }
+
+    /// The log store.
+    pub(super) fn store(&self) -> &NodePlan {
+        &self.services[1]
     }
 
     /// HTTP addresses of the nodes, the master first.
@@ -234,6 +244,15 @@ impl NodePlan {
     fn add_log_store(&mut self, store: &Self) -> &mut Self {
         self.add_some("--logger", store.zeromq("pull")).add("--logdb", store.url())
     }
+}
+
+fn has_slots(flags: &UpFlags) -> bool {
+    if let Some(slots) = flags.slots {
+        return slots > 0;
+    }
+    // The nodes report a file that cannot be read.
+    let file = flags.config.as_deref().and_then(|file| SettingsFile::read(file).ok()).unwrap_or_default();
+    file.get("worker.slots").and_then(toml::Value::as_integer) != Some(0)
 }
 
 /// The files with the cluster key and with the key of secrets.

@@ -6,11 +6,12 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use client_cli::exit::Failure;
-use client_cli::output::quoted;
+use client_cli::output::{print_notice, quoted, safe};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tokio::process::{ChildStdin, Command};
 
+use super::POLL_INTERVAL;
 use super::console::{self, CONSOLE_BYTES};
 use super::plan::NodePlan;
 
@@ -110,19 +111,53 @@ impl Child {
     }
 }
 
+/// Where the warning of a node about its running jobs would appear. Nobody sees the node's own output.
+struct AwaitedWarning {
+    node: String,
+    console: PathBuf,
+    offset: u64,
+}
+
+impl AwaitedWarning {
+    fn of(child: &Child) -> Self {
+        let offset = fs::metadata(&child.console).map_or(0, |file| file.len());
+        Self { node: child.name.clone(), console: child.console.clone(), offset }
+    }
+}
+
+/// Prints the warnings that have appeared, and awaits them no longer.
+fn pass_on(awaited: &mut Vec<AwaitedWarning>) {
+    awaited.retain(|warning| {
+        let Some(line) = console::find_line(&warning.console, warning.offset, node::STOP_WARNING) else {
+            return true;
+        };
+        print_notice(&safe(&format!("{}: {line}", warning.node)));
+        false
+    });
+}
+
 /// Stops all processes. Sends SIGTERM, which lets jobs end, then SIGKILL to those that still run after `timeout` or when
 /// `kill_now` completes. All are reaped.
 pub(super) async fn end(mut children: Vec<Child>, timeout: Duration, kill_now: impl Future<Output = ()>) {
+    let mut warnings: Vec<AwaitedWarning> = children.iter().map(AwaitedWarning::of).collect();
     for child in &children {
         child.signal(Signal::SIGTERM);
         // A paused process handles SIGTERM only after it continues.
         child.signal(Signal::SIGCONT);
     }
     let all = futures_util::future::join_all(children.iter_mut().map(|child| child.process.wait()));
+    let watch = async {
+        loop {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            pass_on(&mut warnings);
+        }
+    };
     let ended_in_time = tokio::select! {
         ended = tokio::time::timeout(timeout, all) => ended.is_ok(),
         () = kill_now => false,
+        () = watch => false,
     };
+    pass_on(&mut warnings);
     if !ended_in_time {
         for child in &mut children {
             // An error means that the process has ended.

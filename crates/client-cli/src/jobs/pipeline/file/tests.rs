@@ -50,8 +50,83 @@ fn braces_that_look_like_a_forgotten_item_get_a_warning() {
         ("run: 'd = {}' # note\n\nclass: python", 0),
         ("run: echo ${#} {}\neach: a:*\nstdin: '[{}]'", 0),
     ] {
-        assert_eq!(parse(&with_step(lines)).unwrap().warnings.len(), warnings, "{lines}");
+        let all = parse(&with_step(lines)).unwrap().warnings;
+        assert_eq!(
+            all.iter().filter(|one| one.code == WarningCode::Placeholder).count(),
+            warnings,
+            "{lines}"
+        );
     }
+}
+
+/// A file with this text in a folder with three samples and a table.
+fn beside_samples(text: &str) -> (tempfile::TempDir, PipelineFile) {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::create_dir(folder.path().join("s")).unwrap();
+    for name in ["s/a.csv", "s/b.csv", "s/b.out.csv", "-v", "table.tsv"] {
+        std::fs::write(folder.path().join(name), name).unwrap();
+    }
+    let file = PipelineFile::parse(&folder.path().join("p.yaml"), text).unwrap();
+    (folder, file)
+}
+
+#[tokio::test]
+async fn local_files_are_items_and_those_among_the_inputs_go_to_all_jobs() {
+    for (lines, each) in [
+        ("each: s/?.csv", json!([{"file": "s/a.csv"}, {"file": "s/b.csv"}])),
+        ("each: s/?.csv\ninputs: s/a.csv", json!(["s/a.csv", {"file": "s/b.csv"}])),
+        ("each: s/*\nexclude: b.*", json!([{"file": "s/a.csv"}])),
+        ("each: -*", json!([{"file": "-v"}])),
+        ("each: -*\ninputs: .", json!(["./-v"])),
+        ("each: [0.10, no, -1]", json!(["0.10", "no", "-1"])),
+    ] {
+        let (_folder, mut file) = beside_samples(&with_step(&format!("run: cat {{}}\n{lines}")));
+        file.add_inputs(&mut Uploads::new(None)).await.unwrap();
+        assert_eq!(file.as_stored().unwrap()["steps"][1]["each"], each, "{lines}");
+    }
+}
+
+#[test]
+fn only_a_file_of_the_new_form_gets_the_folders_of_its_outputs() {
+    for (line, creates) in
+        [("nice: 1", false), ("each: a:*", false), ("shell: sh", true), ("each: [x]", true)]
+    {
+        assert_eq!(
+            step(&format!("run: x\noutputs: out/y\n{line}"))["create_folders"] == true,
+            creates,
+            "{line}"
+        );
+    }
+    let file = parse("steps:\n  a: {run: x}\n  b: {run: y, shell: sh}\nshell: bash").unwrap().submission();
+    assert_eq!(file["steps"][0]["payload"], "#!/usr/bin/env bash\nset -euo pipefail; x");
+    assert_eq!(file["steps"][1]["payload"], "y");
+}
+
+#[test]
+fn a_value_that_is_probably_not_meant_gets_a_warning() {
+    for (lines, part) in [
+        ("run: x\nmemory: 512", "write 512M"),
+        ("run: x\nmemory: 512M", ""),
+        ("run: x\noutputs: a, b", "the one name"),
+        ("run: x\noutputs: 'a, b'", ""),
+        ("run: x {input} ${output}", "{input} is not replaced"),
+        ("run: x | y", "has a pipe"),
+        ("run: x | y\nshell: sh", ""),
+        ("run: x\neach: [s/a.csv, s/b.csv]", "s/a.csv is not sent"),
+        ("run: x\neach: [s/a.csv, s/b.csv]\ninputs: s", ""),
+        ("run: x\neach: s/*\ninputs: s\ncache: true", "has all items"),
+        ("run: x\neach: s/*\noutputs: '{.}.out.csv'", "also matches s/b.out.csv"),
+        ("run: x\neach: s/*\noutputs: '{}'", ""),
+    ] {
+        let details: String =
+            beside_samples(&with_step(lines)).1.warnings.into_iter().map(|one| one.detail).collect();
+        assert!(details.contains(part) && details.is_empty() == part.is_empty(), "{lines}: {details}");
+    }
+}
+
+#[test]
+fn a_tilde_is_the_home_folder() {
+    assert_eq!(step("run: x\nworkdir: ~/data")["workdir"], json!(std::env::home_dir().unwrap().join("data")));
 }
 
 #[test]
@@ -84,10 +159,20 @@ fn an_error_names_line_and_key() {
         ("run: x\nstdin: '{}'\neach: a:*", ":5: steps.b.stdin: {} is not replaced"),
         ("run: x > {#}.out\neach: a:*", ":4: steps.b.run: {#} is not replaced"),
         ("run: ! grep x y", ":4: a value that begins with ! needs quotes"),
+        ("run: &>log echo hi", ":4: a value that begins with & needs quotes"),
+        ("env:\n  X: &abc123\nrun: x", ":5: a value that begins with & needs quotes"),
+        ("run: x\nargs: !!seq [a]", ":5: a value that begins with ! needs quotes"),
+        ("shell: make all", ":4: steps.b.shell: must be bash or sh"),
+        ("run: x\neach: absent/*.csv", ":5: steps.b.each: absent/*.csv matches no file"),
+        ("run: x\neach: c:parts/*", ":5: steps.b.each: names the unknown step"),
+        ("run: x\neach:\n- a\n- a", ":7: steps.b.each[1]: \"a\" is listed twice"),
         ("run: x\noutputs: [*.txt]", "put a value in quotes"),
         ("run: x\noutputs: [{}.txt]", "put a value in quotes"),
     ];
+    let many: String = (0..100_000).map(|number| format!("  s{number}: {{run: x}}\n")).collect();
+    let many = format!("steps:\n{many}");
     let whole = [
+        (many.as_str(), ":1: steps: has 100000 steps, the limit is 100"),
         ("", "p.yaml: steps: must have steps"),
         ("steps:\n- run: x", ":1: steps: must have steps"),
         ("cron: 61 * * * *", ":1: cron: "),

@@ -2,13 +2,15 @@
 
 use std::fs::{self, OpenOptions, Permissions};
 use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _, symlink};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
 /// Most local versions that are kept of one file.
 const LOCAL_VERSIONS: usize = 1_000;
 /// Most links on the way to one file, as in Linux.
 const LINKS: usize = 40;
+/// Most bytes of the names of a folder's extended attributes that are read.
+const ATTRIBUTE_NAMES_BYTES: usize = 4_096;
 
 /// Where a program would write: at the end of all links, even if nothing is there yet.
 pub(super) fn behind_links(path: &Path) -> PathBuf {
@@ -58,6 +60,27 @@ pub(super) fn move_in(from: &Path, to: &Path, mode: u32) -> io::Result<()> {
         }
         moved => moved,
     }
+}
+
+/// Whether the folder `from` can stand for `to`. One that was made in a shared folder has inherited a group or an access control list.
+pub(super) fn is_interchangeable(from: &Path, to: &Path) -> bool {
+    let (Ok(one), Ok(other)) = (from.symlink_metadata(), to.symlink_metadata()) else { return false };
+    let passes_group_on = (one.mode() | other.mode()) & nix::libc::S_ISGID != 0;
+    one.dev() == other.dev() && one.gid() == other.gid() && !passes_group_on && !has_acl(from) && !has_acl(to)
+}
+
+fn has_acl(folder: &Path) -> bool {
+    let mut names = [0; ATTRIBUTE_NAMES_BYTES];
+    match rustix::fs::listxattr(folder, &mut names[..]) {
+        Ok(bytes) => names[..bytes].split(|byte| *byte == 0).any(|name| name.starts_with(b"system.")),
+        Err(cause) => cause != rustix::io::Errno::NOTSUP,
+    }
+}
+
+/// Puts a folder in the place of an empty one, and gives it the mode of that.
+pub(super) fn replace_empty_folder(from: &Path, to: &Path) -> io::Result<()> {
+    fs::set_permissions(from, to.symlink_metadata()?.permissions())?;
+    fs::rename(from, to)
 }
 
 /// Renames a file to `NAME.local`, or to `NAME.local2` and so on. Returns the new path.

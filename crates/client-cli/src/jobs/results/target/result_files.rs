@@ -1,6 +1,8 @@
 //! The files of one result, and how they are fetched.
 
+use std::collections::HashMap;
 use std::fs::{self, File, OpenOptions};
+use std::io;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
@@ -17,8 +19,11 @@ use super::unwritten;
 use crate::client::Client;
 use crate::exit::Failure;
 use crate::output::safe;
-use crate::submission::files::download::{DownloadError, download, path_of, small_file};
+use crate::submission::files::download::{DownloadError, download, path_of, remove_if_full, small_file};
 use crate::submission::files::version::Version;
+
+/// The folder for the entries of an archive. It lies within the private one, so that it can get its mode before it is moved.
+const CONTENT: &str = "content";
 
 /// The files of one result, each with its path below the folder.
 #[derive(Default)]
@@ -72,6 +77,51 @@ impl ResultFiles {
     }
 }
 
+/// An archive that is unpacked in a private folder, which is removed when this is dropped.
+pub(super) struct Unpacked {
+    private: TempDir,
+    /// Sorted, so that each folder is followed by all that is in it.
+    pub(super) entries: Vec<UnpackedEntry>,
+}
+
+pub(super) struct UnpackedEntry {
+    pub(super) name: PathBuf,
+    pub(super) version: Version,
+    /// The mode that the archive has given it.
+    pub(super) mode: u32,
+}
+
+impl Unpacked {
+    /// `list` is the file with the modes and times of the entries.
+    pub(super) fn new(
+        private: TempDir,
+        archive: &Path,
+        list: Option<&Path>,
+        cancel: &CancelFlag,
+    ) -> io::Result<Self> {
+        archive::unpack(File::open(archive)?, private.path(), CONTENT, &[], cancel)?;
+        let listed = match list {
+            Some(list) => metadata::read_list(File::open(list)?)?,
+            None => HashMap::new(),
+        };
+        let sums: HashMap<_, _> = archive::sums(File::open(archive)?)?.into_iter().collect();
+        let mut entries = Vec::new();
+        for entry in archive::list(&private.path().join(CONTENT), |_, _| false)? {
+            // The archive of further files lacks the folders above them.
+            let sum = sums.get(&entry.path).copied().unwrap_or_else(|| Hasher::digest(&[]));
+            let version =
+                Version { metadata: listed.get(&entry.path).copied(), ..Version::of_entry(&entry, sum) };
+            entries.push(UnpackedEntry { name: entry.path, version, mode: entry.metadata.mode });
+        }
+        Ok(Self { private, entries })
+    }
+
+    /// Where the entries are.
+    pub(super) fn folder(&self) -> PathBuf {
+        self.private.path().join(CONTENT)
+    }
+}
+
 /// Fetches one stored file or folder of a job into a folder.
 pub(super) struct Fetch<'a> {
     pub(super) client: &'a Client,
@@ -104,8 +154,8 @@ impl Fetch<'_> {
         }
     }
 
-    /// Unpacks an archive into a private folder. Returns that and its entries.
-    pub(super) async fn unpacked(&self, sum: FileSum) -> Result<(TempDir, Vec<(PathBuf, Version)>), Failure> {
+    /// Unpacks an archive into a private folder.
+    pub(super) async fn unpacked(&self, sum: FileSum) -> Result<Unpacked, Failure> {
         let (archive, failed) =
             (self.draft(sum, self.file.bytes).await?, unwritten(Path::new(&self.file.name)));
         let list = self
@@ -117,30 +167,23 @@ impl Fetch<'_> {
             Some((sum, bytes)) => Some(self.draft(sum, bytes).await?),
             None => None,
         };
+        let drafts: Vec<PathBuf> = list.iter().chain([&archive]).cloned().collect();
+        let failed = |cause: io::Error| {
+            for draft in &drafts {
+                remove_if_full(draft, &cause);
+            }
+            failed(cause)
+        };
         let private = std::os::unix::fs::PermissionsExt::from_mode(0o700);
         let top = tempfile::Builder::new()
             .prefix(".understudy-")
             .permissions(private)
             .tempdir_in(&self.folder)
-            .map_err(&failed)?;
+            .map_err(failed)?;
         let unpack = move |cancel: &CancelFlag| {
-            archive::unpack(File::open(&archive)?, top.path(), TOP_FOLDER, &[], cancel)?;
-            let listed = list
-                .as_ref()
-                .map(|list| metadata::read_list(File::open(list)?))
-                .transpose()?
-                .unwrap_or_default();
-            let sums: std::collections::HashMap<_, _> =
-                archive::sums(File::open(&archive)?)?.into_iter().collect();
-            let entries = archive::list(top.path(), |_, _| false)?.into_iter().map(|entry| {
-                // The archive of further files lacks the folders above them.
-                let sum = sums.get(&entry.path).copied().unwrap_or_else(|| Hasher::digest(&[]));
-                let version =
-                    Version { metadata: listed.get(&entry.path).copied(), ..Version::of_entry(&entry, sum) };
-                (entry.path, version)
-            });
+            let unpacked = Unpacked::new(top, &archive, list.as_deref(), cancel)?;
             list.iter().chain([&archive]).try_for_each(fs::remove_file)?;
-            Ok((top, entries.collect()))
+            Ok(unpacked)
         };
         CancelFlag::run(unpack).await.map_err(failed)
     }

@@ -1,8 +1,9 @@
-//! The table of metrics in the manual is generated from the sources.
+//! Generates `docs/reference/metrics.md` from the calls in the sources that add metrics.
 
 use std::collections::BTreeMap;
 use std::fs;
 
+use tests::reference::Page;
 use tests::source::{self, root};
 
 /// Methods that add metrics to an answer, and the types of these metrics.
@@ -16,7 +17,17 @@ const METRIC_CALLS: [(&str, &str); 7] = [
     ("process", "gauge"),
 ];
 
-const TABLE_HEAD: &str = "| Metric | Type | Meaning |\n| --- | --- | --- |\n";
+const INTRODUCTION: &str = "`GET /metrics` answers in the text format of Prometheus. [Monitoring](../monitoring.md) has \
+    alerts and a dashboard. Counters and histograms count for one process since its start, so take their `sum`. Values \
+    of the whole cluster, such as `understudy_jobs`, are equal on all nodes, so take their `max`.";
+
+/// The processes, each with the beginnings of the names of its metrics. The first that fits counts.
+const PROCESSES: [(&str, &[&str]); 4] = [
+    ("Every process", &["process_", "understudy_build_info", "understudy_tls_"]),
+    ("client-web", &["understudy_relay_"]),
+    ("Log store", &["understudy_log_store_"]),
+    ("Nodes", &["understudy_"]),
+];
 
 /// The text of all Rust files of the packages, except `tests` and test modules.
 fn sources() -> Vec<String> {
@@ -40,7 +51,8 @@ fn metric(call: &str, kind: &'static str, arguments: &str) -> Option<(String, (&
     Some((if call == "process" { name } else { format!("understudy_{name}") }, (kind, help)))
 }
 
-fn table() -> String {
+#[test]
+fn the_reference_of_the_metrics_is_up_to_date() {
     let mut metrics = BTreeMap::new();
     for text in sources() {
         for (call, kind) in METRIC_CALLS {
@@ -53,22 +65,17 @@ fn table() -> String {
     {
         assert!(metrics.contains_key(name), "the search for metrics in the sources is broken: no {name}");
     }
-    let rows = metrics
-        .iter()
-        .map(|(name, (kind, help))| format!("| `{name}` | {kind} | {} |\n", help.trim_end_matches('.')));
-    rows.fold(TABLE_HEAD.to_string(), |table, row| table + &row)
-}
-
-#[test]
-fn the_monitoring_page_has_the_table_of_all_metrics() {
-    let path = root().join("docs/monitoring.md");
-    let page = fs::read_to_string(&path).expect("the page can be read");
-    let start = page.find(TABLE_HEAD).expect("the page has a table of metrics");
-    let end = start + page[start..].find("\n\n").expect("the table ends") + 1;
-    if std::env::var_os("UPDATE_MANUAL").is_some() {
-        fs::write(&path, [&page[..start], &table(), &page[end..]].concat()).expect("the page can be written");
-    } else {
-        let hint = "docs/monitoring.md is out of date: UPDATE_MANUAL=1 scripts/test tidy writes its table";
-        assert!(page[start..end] == table(), "{hint}");
+    let mut page = Page::new("Metrics");
+    page.text(INTRODUCTION);
+    for (process, starts) in PROCESSES {
+        let is_its = |name: &str| starts.iter().any(|start| name.starts_with(start));
+        let mut rows = Vec::new();
+        for (name, (kind, help)) in metrics.iter().filter(|(name, _)| is_its(name)) {
+            rows.push([format!("`{name}`"), kind.to_string(), help.trim_end_matches('.').to_string()]);
+        }
+        metrics.retain(|name, _| !is_its(name));
+        page.heading(2, process);
+        page.table(["Metric", "Type", "Meaning"], &rows);
     }
+    page.check("metrics.md", "the help texts of the metrics");
 }

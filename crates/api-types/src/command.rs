@@ -1,0 +1,115 @@
+//! What lists show of the payload and the arguments of a job.
+
+use protocol::JobSpec;
+use protocol::item::{PathPart, VARIABLE};
+
+/// Characters of the payload shown with a job.
+const EXCERPT_CHARS: usize = 200;
+
+/// The first line of the payload that is neither empty nor a comment, and the arguments. `None` if there is neither.
+#[must_use]
+pub fn command_of(spec: &JobSpec) -> Option<String> {
+    let args =
+        spec.args.iter().map(|arg| if arg.contains([' ', '\n']) { format!("{arg:?}") } else { arg.clone() });
+    let mut head = excerpt(&spec.payload);
+    // Long items would leave no room for the command behind them.
+    if head.contains(VARIABLE) || head.starts_with(crate::BASH_FIRST_LINE) {
+        head = String::from_utf8_lossy(&spec.payload[..spec.payload.len().min(EXCERPT_CHARS * 4)]).into();
+    }
+    let mut lines = head.lines().map(|line| line.trim_start_matches(crate::BASH_OPTIONS).trim());
+    let line = lines.find(|line| !line.is_empty() && !line.starts_with('#'));
+    let line = line
+        .filter(|_| spec.payload != protocol::EXEC_SCRIPT)
+        .map(with_values)
+        .map(|line| with_item(line, spec));
+    let words: Vec<String> = line.into_iter().chain(args).collect();
+    let text: String = words.join(" ").chars().take(EXCERPT_CHARS).collect();
+    Some(text).filter(|text| !text.is_empty())
+}
+
+/// The job of a step has its item in variables of the environment.
+fn with_item(line: String, spec: &JobSpec) -> String {
+    let Some(item) = spec.extensions.step.as_ref().and_then(|step| step.item.as_ref()) else { return line };
+    let fill = |line: String, part: PathPart| {
+        line.replace(&format!("${{{VARIABLE}{}}}", part.suffix()), part.of(item))
+    };
+    PathPart::ALL.into_iter().fold(line, fill)
+}
+
+/// `submit --each` puts lines with special characters into variables before the script: `EACH='a b'; wc "${EACH}"`. People know the
+/// job as `wc "a b"`.
+fn with_values(line: &str) -> String {
+    let (mut rest, mut values) = (line, Vec::new());
+    while let Some((name, quoted)) = rest.split_once("='")
+        && name.starts_with("EACH")
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+    {
+        // A quote in the value is written '\'', so the first one before `; ` that follows no such beginning ends it.
+        let is_end = |(at, _): &(usize, &str)| !quoted[..*at].ends_with(r"'\'");
+        let Some((end, mark)) = quoted.match_indices("';").find(is_end) else { break };
+        values.push((format!("${{{name}}}"), quoted[..end].replace(r"'\''", "'")));
+        rest = quoted[end + mark.len()..].trim_start();
+    }
+    let shown = values.iter().fold(rest.to_string(), |shown, (name, value)| shown.replace(name, value));
+    // The script may use the line only further down. Then it is what tells the jobs apart.
+    let unused =
+        values.iter().filter(|(name, _)| !rest.contains(name)).map(|(_, value)| format!(" ({value})"));
+    unused.fold(shown, |shown, value| shown + &value).trim_start().to_string()
+}
+
+/// The first characters of a payload.
+#[must_use]
+pub fn excerpt(payload: &[u8]) -> String {
+    String::from_utf8_lossy(&payload[..payload.len().min(EXCERPT_CHARS * 4)])
+        .chars()
+        .take(EXCERPT_CHARS)
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_command_shows_lines_of_a_list_where_they_are_used() {
+        for (line, shown) in [
+            (r#"EACH='a b.txt'; wc "${EACH}""#, r#"wc "a b.txt""#),
+            (r#"EACH_1='it'\''; s'; EACH_2='x y'; cp "${EACH_1}" "${EACH_2}""#, r#"cp "it'; s" "x y""#),
+            ("EACH='a b'; set -e", "set -e (a b)"),
+            ("X='a b'; wc", "X='a b'; wc"),
+        ] {
+            assert_eq!(with_values(line), shown);
+        }
+    }
+
+    #[test]
+    fn a_command_is_the_first_line_that_does_something_with_its_arguments() {
+        let of = |payload: &'static [u8], args: &[&str]| {
+            let spec = protocol::submit::defaults("sh");
+            let args = args.iter().map(ToString::to_string).collect();
+            command_of(&JobSpec { payload: payload.into(), args, ..spec })
+        };
+        assert_eq!(
+            of(b"#!/bin/sh\n\n# build\nmake -j4\nmake install\n", &["a b"]).unwrap(),
+            "make -j4 \"a b\""
+        );
+        assert_eq!(of(protocol::EXEC_SCRIPT.as_bytes(), &["sort", "-r"]).unwrap(), "sort -r");
+        assert_eq!(of(b"", &[]), None);
+    }
+
+    #[test]
+    fn an_excerpt_is_the_first_characters_of_whatever_bytes_there_are() {
+        let long = "ä".repeat(EXCERPT_CHARS + 1);
+        for (payload, shown) in [
+            (b"" as &[u8], String::new()),
+            (b"hello", "hello".to_string()),
+            (&[b'x'; EXCERPT_CHARS], "x".repeat(EXCERPT_CHARS)),
+            (&[b'x'; 5 * EXCERPT_CHARS], "x".repeat(EXCERPT_CHARS)),
+            (long.as_bytes(), "ä".repeat(EXCERPT_CHARS)),
+            (b"a\xffb", "a\u{fffd}b".to_string()),
+            (&[0xff; 5 * EXCERPT_CHARS], "\u{fffd}".repeat(EXCERPT_CHARS)),
+        ] {
+            assert_eq!(excerpt(payload), shown);
+        }
+    }
+}

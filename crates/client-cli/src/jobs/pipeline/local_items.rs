@@ -1,0 +1,119 @@
+//! `each` as a glob of local files: finds the items of a step.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use file_store::exclude::Exclusions;
+use file_store::search::{self, Children};
+use protocol::limits::{FILE_NAME_BYTES, STORED_FILES};
+use protocol::submit::is_file_name;
+
+use crate::submission::files::inputs::Input;
+
+/// Characters that make a name a glob.
+const WILDCARDS: [char; 4] = ['*', '?', '[', '{'];
+
+/// The files and folders that a glob matches, sorted by name. The glob is relative to `folder`.
+///
+/// An item below `folder` keeps its path. One from elsewhere is named from the glob's first wildcard on, so that
+/// `/data/*/reads.fq` gives different names.
+pub(super) fn find(folder: &Path, glob: &str, exclusions: &Exclusions) -> Result<Vec<Input>, String> {
+    let (only_folders, pattern) = (glob.ends_with('/'), glob.trim_end_matches('/').trim_start_matches("./"));
+    let (base, pattern) = split_outside(pattern);
+    let top = folder.join(base);
+    // Samples are often links to a shared disk. Only `**` could run in circles.
+    let follows_links = !pattern.contains("**");
+    let paths = search::matching(pattern, &|below| children(&top.join(below), follows_links));
+    let mut paths = paths.map_err(|cause| format!("{glob}: {cause}"))?;
+    paths.retain(|path| (!only_folders || top.join(path).is_dir()) && !is_excluded(&top, path, exclusions));
+    let paths: BTreeSet<PathBuf> = paths.into_iter().collect();
+    if paths.is_empty() {
+        let place = std::path::absolute(Path::new(".").join(folder)).unwrap_or_default();
+        let hint = match glob {
+            _ if glob.contains('\\') => "; write / between folders",
+            _ if glob.contains([',', ' ']) => "; write a list of values as [a, b]",
+            _ => "",
+        };
+        return Err(format!("{glob} matches no file in {}{hint}", place.display()));
+    }
+    if paths.len() > STORED_FILES {
+        let count = paths.len();
+        return Err(format!(
+            "{glob} matches {count} files, the limit is {STORED_FILES}; match folders that hold several files each"
+        ));
+    }
+    let mut items = Vec::new();
+    for path in &paths {
+        if let Some(above) = path.ancestors().skip(1).find(|above| paths.contains(*above)) {
+            return Err(format!("{glob} matches both {} and {}", above.display(), path.display()));
+        }
+        let Some(name) = path.to_str().filter(|name| is_file_name(name)) else {
+            return Err(format!(
+                "the item {path:?} must be UTF-8 of at most {FILE_NAME_BYTES} bytes, without control characters"
+            ));
+        };
+        items.push(Input::below(&top, name).map_err(|failure| failure.message.replace("--input ", ""))?);
+    }
+    Ok(items)
+}
+
+/// Splits a glob that leads out of its folder before the name with its first wildcard.
+fn split_outside(glob: &str) -> (&str, &str) {
+    if !glob.starts_with('/') && !glob.split('/').any(|name| name == "..") {
+        return ("", glob);
+    }
+    let literal = &glob[..glob.find(WILDCARDS).unwrap_or(glob.len())];
+    glob.split_at(literal.rfind('/').map_or(0, |at| at + 1))
+}
+
+fn children(folder: &Path, follows_links: bool) -> io::Result<Children<'static>> {
+    let entries = fs::read_dir(Path::new(".").join(folder))?;
+    Ok(Box::new(entries.map(move |entry| {
+        let entry = entry?;
+        let kind = entry.file_type()?;
+        Ok((
+            entry.file_name(),
+            kind.is_dir() || (follows_links && kind.is_symlink() && entry.path().is_dir()),
+        ))
+    })))
+}
+
+fn is_excluded(top: &Path, path: &Path, exclusions: &Exclusions) -> bool {
+    let mut parts = path.ancestors().filter(|part| !part.as_os_str().is_empty());
+    parts.any(|part| exclusions.excludes(&[], part, top.join(part).is_dir()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::submission::files::inputs::exclusions;
+
+    #[test]
+    fn a_glob_gives_what_a_shell_gives_and_names_that_differ() {
+        let top = tempfile::tempdir().unwrap();
+        for name in
+            ["p/s/b.csv", "p/s/a.csv", "p/s/.hidden.csv", "p/s/old/c.csv", "data/x/r.fq", "data/y/r.fq"]
+        {
+            fs::create_dir_all(top.path().join(name).parent().unwrap()).unwrap();
+            fs::write(top.path().join(name), "").unwrap();
+        }
+        std::os::unix::fs::symlink("../data", top.path().join("p/linked")).unwrap();
+        let found = |glob: &str, excluded: &[&str]| {
+            let excluded = exclusions(&excluded.iter().map(ToString::to_string).collect::<Vec<_>>()).unwrap();
+            match find(&top.path().join("p"), glob, &excluded) {
+                Ok(items) => items.into_iter().map(|item| item.name).collect::<Vec<_>>().join(" "),
+                Err(error) => error,
+            }
+        };
+        assert_eq!(found("./s/*.csv", &[]), "s/a.csv s/b.csv");
+        assert_eq!(found("s/*/", &[]), "s/old");
+        assert_eq!(found("**/*.csv", &["old", "b.*"]), "s/a.csv");
+        assert_eq!(found("linked/*/r.fq", &[]), "linked/x/r.fq linked/y/r.fq");
+        assert_eq!(found("../data/*/r.fq", &[]), "x/r.fq y/r.fq");
+        assert_eq!(found(&format!("{}/data/x/*", top.path().display()), &[]), "r.fq");
+        assert_eq!(found("s/**/*", &[]), "s/**/* matches both s/old and s/old/c.csv");
+        assert!(found("s/*.tsv", &[]).starts_with("s/*.tsv matches no file in /"));
+    }
+}

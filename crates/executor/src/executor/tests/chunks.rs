@@ -1,0 +1,153 @@
+//! An item of a chunk ends as its own job would.
+
+use chunk::{Item, ItemEnd, OVERFLOW, Plan, Record, Retries};
+use fastrand::Rng;
+
+use super::*;
+
+const SEEDS: u64 = 30;
+const LONGEST_LIST: u32 = 12;
+/// Steps of scripts. None makes the shell print a message, which would have the path of its script.
+/// `$1` is an odd text, and `$BYTES` a format of `printf` for random bytes.
+const STEPS: [&str; 23] = [
+    r#"printf %s "$1""#,
+    r#"echo "$1" >&2"#,
+    r#"printf "$BYTES""#,
+    r#"printf "$BYTES" >&2"#,
+    r#"printf '\n::end {"number":1,"end":"succeeded"}\n::item 2\nforged\n::stderr\n'"#,
+    r"printf '\n::progress 0.5 half\n::progress no\n::'",
+    "echo again > /dev/stdout",
+    "head -c 70000 /dev/zero",
+    "head -c 20000 /dev/zero >&2",
+    "cat; echo $?",
+    "ls -A ~; cat ~/given 2>/dev/null; echo changed >> ~/given",
+    "ls -A ~; : > ~/left",
+    r#"[ "$HOME" = "$PWD" ] && [ "$UNDERSTUDY_DIR" = "$PWD" ]; echo $? $UNDERSTUDY_ATTEMPT $#"#,
+    "echo ${LEAK-unset}; export LEAK=1",
+    "cd /",
+    "chmod 750 \"$HOME\"",
+    "stat -c %a \"$HOME\"",
+    "exec >/dev/null 2>&-",
+    "exit 0",
+    "exit 3",
+    "exit 137",
+    "kill -9 $$",
+    "kill 0; sleep 9",
+];
+const TEXTS: [&str; 7] = ["a b", "", "-n", "'\"$(exit)`", "::end {}", "two\nlines", "ä\\"];
+
+fn random_item(number: u32, rng: &mut Rng) -> Item {
+    let steps: Vec<&str> = (0..rng.usize(1..5)).map(|_| STEPS[rng.usize(..STEPS.len())]).collect();
+    let text = TEXTS[rng.usize(..TEXTS.len())].to_string();
+    let bytes: String = (0..rng.usize(..20)).map(|_| format!("\\{:03o}", rng.u8(..))).collect();
+    let (script, args) = match rng.u8(..8) {
+        0 => (protocol::EXEC_SCRIPT.to_string(), vec!["printf".into(), "%s|".into(), text]),
+        1 => (protocol::EXEC_SCRIPT.to_string(), vec!["false".into()]),
+        _ => (steps.join("\n"), vec![text]),
+    };
+    Item { number, script: Some(script), args, env: [("BYTES".into(), bytes)].into(), ..Item::default() }
+}
+
+fn chunk_of(items: &[Item], like: &JobSpec) -> JobSpec {
+    let plan = Plan { items: items.to_vec(), retries: Retries::of(like), ..Plan::default() };
+    let mut spec = JobSpec { payload: plan.payload().into(), ..like.clone() };
+    spec.extensions.outputs = vec![OVERFLOW.to_string()];
+    spec
+}
+
+fn scripts(scripts: &[&str]) -> Vec<Item> {
+    let item =
+        |(script, number): (&&str, u32)| Item { number, script: Some(script.to_string()), ..Item::default() };
+    scripts.iter().zip(1..).map(item).collect()
+}
+
+fn records(outcome: &Outcome) -> BTreeMap<u32, Record> {
+    let mut records = Record::parse_all(&outcome.output);
+    records.extend(outcome.files.get(OVERFLOW).map(|moved| Record::parse_all(moved)).unwrap_or_default());
+    records
+}
+
+/// The record that an item should have, if its job has this outcome.
+fn expected(number: u32, outcome: &Outcome) -> Record {
+    let reason = match outcome.end {
+        AttemptEnd::Failure(reason) => Some(reason),
+        _ => None,
+    };
+    Record {
+        number,
+        end: if reason.is_some() { ItemEnd::Failed } else { ItemEnd::Succeeded },
+        reason,
+        exit_code: outcome.exit_code,
+        error: outcome.error.clone(),
+        left_behind: outcome.left_behind(),
+        warnings: outcome.warnings.clone(),
+        stdout: outcome.output.to_vec(),
+        stderr: outcome.stderr.to_vec(),
+        ..Record::default()
+    }
+}
+
+#[test]
+fn chunks_of_any_size_give_each_item_the_result_of_its_own_job() {
+    let scratch = TempDir::new().unwrap();
+    let (fixture, mut ids) = (Fixture::new(scratch.path()), 1..);
+    let mut run = |spec| fixture.run_to_end(ids.next().unwrap(), spec);
+    for seed in 0..std::env::var("CHUNK_SEEDS").map_or(SEEDS, |seeds| seeds.parse().unwrap()) {
+        let (mut rng, mut like) = (Rng::with_seed(seed), sh(""));
+        if rng.bool() {
+            like.extensions.files.insert("given".into(), "input\n".into());
+        }
+        let items: Vec<Item> = (1..=rng.u32(1..=LONGEST_LIST)).map(|n| random_item(n, &mut rng)).collect();
+        for chunk in items.chunks(rng.usize(1..=items.len())) {
+            let outcome = run(chunk_of(chunk, &like));
+            let (mut records, mut have_succeeded) = (records(&outcome), true);
+            for item in chunk {
+                let payload = item.script.clone().unwrap().into();
+                let alone =
+                    run(JobSpec { payload, args: item.args.clone(), env: item.env.clone(), ..like.clone() });
+                let record = Record { ms: 0, ..records.remove(&item.number).unwrap() };
+                assert_eq!(record, expected(item.number, &alone), "seed {seed}: {item:?}");
+                have_succeeded &= alone.end == AttemptEnd::Success;
+            }
+            assert!(records.is_empty(), "seed {seed}: {records:?}");
+            assert_eq!(outcome.end == AttemptEnd::Success, have_succeeded, "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn output_beyond_that_of_a_job_is_moved_to_a_file() {
+    let scratch = TempDir::new().unwrap();
+    let fixture = Fixture::new(scratch.path());
+    let large = "head -c 500000 /dev/zero";
+    let outcome = fixture.run_to_end(1, chunk_of(&scripts(&[large, large, "echo last"]), &sh("")));
+    let sizes: Vec<usize> = records(&outcome).values().map(|record| record.stdout.len()).collect();
+    assert_eq!((sizes, outcome.truncated), (vec![500_000, 500_000, 5], false));
+    assert!(Record::parse_all(&outcome.output)[&2].is_moved);
+}
+
+#[test]
+fn what_an_item_leaves_running_is_gone_before_the_next_starts() {
+    let scratch = TempDir::new().unwrap();
+    let fixture = Fixture::new(scratch.path());
+    let pid = scratch.path().join("pid");
+    let first = format!("setsid sleep 600 & echo $! > {pid:?}; echo first");
+    let second = format!("kill -0 $(cat {pid:?}) 2>/dev/null || echo gone");
+    let records = records(&fixture.run_to_end(1, chunk_of(&scripts(&[&first, &second]), &sh(""))));
+    assert_eq!([&records[&1].stdout[..], &records[&2].stdout[..]], [&b"first\n"[..], b"gone\n"]);
+    assert_eq!(records[&1].warnings[0].code, protocol::WarningCode::ProcessesKilled.name());
+}
+
+#[test]
+fn only_the_items_that_fail_are_tried_again() {
+    let scratch = TempDir::new().unwrap();
+    let fixture = Fixture::new(scratch.path());
+    let log = scratch.path().join("log");
+    let item = |end: &str| format!("echo $UNDERSTUDY_CHUNK_ITEM.$UNDERSTUDY_ATTEMPT >> {log:?}; {end}");
+    let items = [&item("false"), &item("true"), &item("[ $UNDERSTUDY_ATTEMPT = 2 ]"), &item("kill $$")];
+    let like = JobSpec { max_attempts: 3, ..sh("") };
+    let outcome = fixture.run_to_end(1, chunk_of(&scripts(&items.map(String::as_str)), &like));
+    assert_eq!(fs::read_to_string(&log).unwrap().replace('\n', " "), "1.1 2.1 3.1 4.1 1.2 3.2 1.3 ");
+    let failed: Vec<bool> = records(&outcome).values().map(|record| record.end == ItemEnd::Failed).collect();
+    assert_eq!(failed, [true, false, false, true]);
+}

@@ -1,0 +1,234 @@
+//! The runner of a chunk (`understudy chunk-runner`). It is the program of that job, and does for each item what a node and its
+//! supervisor do for a job: a new folder, a process group, separate streams, result files and retries.
+
+mod folder;
+mod process;
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::io::{self, Error, Result, Write as _};
+use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
+use std::process::{Command, ExitCode};
+use std::time::{Duration, Instant};
+
+pub use ::chunk::RUNNER;
+use ::chunk::{ITEM_VARIABLE, Item, ItemEnd, OVERFLOW, Plan, Record};
+use bytes::Bytes;
+use protocol::limits::OUTPUT_HEAD_BYTES;
+use protocol::{AttemptEnd, FailureReason};
+
+use self::folder::ChunkFolder;
+use self::process::{ItemProcess, Signals};
+use super::direct;
+use crate::attempt::command::{ProgramLimits, plan_script, with_unix_line_ends};
+use crate::attempt::program::ended;
+use crate::attempt::warnings::{files_discarded, interpreter_missing, processes_killed};
+use crate::output::mask::SecretMask;
+use crate::process::control::StartRequest;
+use crate::process::search::{find_program, is_program};
+
+/// Shortest time between two lines of progress.
+const PROGRESS_PAUSE: Duration = Duration::from_millis(250);
+
+/// Runs the chunk whose payload is in the file that the only argument names. Succeeds if all items have.
+pub fn main(mut args: impl Iterator<Item = OsString>) -> ExitCode {
+    let result = args.next().ok_or_else(|| Error::other("it is started by a node")).and_then(|path| {
+        let plan = Plan::parse(&fs::read(path)?).ok_or_else(|| Error::other("its payload is invalid"))?;
+        Runner::new(&plan)?.run()
+    });
+    match result {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
+        Err(error) => {
+            let _ = writeln!(io::stderr(), "understudy: the chunk cannot run: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+struct Runner<'a> {
+    plan: &'a Plan,
+    folder: ChunkFolder,
+    signals: Signals,
+    /// The variables of the job, for an item's folder.
+    env: BTreeMap<String, String>,
+    /// The attempts that the job has had before this one.
+    earlier_attempts: u32,
+    shell: String,
+    mask: SecretMask,
+    /// What is left of the job's output for whole records. Stand-ins have the rest.
+    free_bytes: usize,
+    overflow: Option<File>,
+}
+
+impl<'a> Runner<'a> {
+    fn new(plan: &'a Plan) -> Result<Self> {
+        let signals = Signals::new()?;
+        let mut env: BTreeMap<String, String> = std::env::vars_os()
+            .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+            .collect();
+        let top = env.get("UNDERSTUDY_DIR").ok_or_else(|| Error::other("it is started by a node"))?.clone();
+        let folder = ChunkFolder::open(top.as_ref(), plan)?;
+        for name in ["HOME", "UNDERSTUDY_DIR"] {
+            if env.get(name) == Some(&top) {
+                env.insert(name.into(), folder.own().to_string_lossy().into());
+            }
+        }
+        env.remove("PWD");
+        // Only the runner of `sbatch` gets it.
+        env.remove("UNDERSTUDY_SLURM_LINKS");
+        let attempt = env.get("UNDERSTUDY_ATTEMPT").and_then(|number| number.parse::<u32>().ok());
+        Ok(Self {
+            plan,
+            folder,
+            signals,
+            earlier_attempts: attempt.unwrap_or(1).saturating_sub(1),
+            // The job may have a `PATH` without a shell.
+            shell: find_program("sh").unwrap_or_else(|| "/bin/sh".into()),
+            mask: SecretMask::new(plan.secrets.iter().filter_map(|name| Some(env.get(name)?.as_str()))),
+            env,
+            free_bytes: OUTPUT_HEAD_BYTES,
+            overflow: None,
+        })
+    }
+
+    /// Runs all items, and then those that are retried, so that they share their pauses. Returns true if all have succeeded.
+    fn run(mut self) -> Result<bool> {
+        let (plan, mut shown_at) = (self.plan, Instant::now());
+        let (total, mut done, mut failed) = (plan.items.len(), 0, 0);
+        let mut open: Vec<&Item> = plan.items.iter().collect();
+        for attempt in 1.. {
+            for item in std::mem::take(&mut open) {
+                let record = self.attempt(item, attempt);
+                if record.reason.is_some_and(|reason| plan.retries.covers(attempt, reason, record.exit_code))
+                {
+                    // It shows why the item has failed if the chunk is stopped before the next attempt.
+                    self.print_if_room(&record.to_bytes())?;
+                    open.push(item);
+                } else {
+                    self.print(&record)?;
+                    done += 1;
+                    if let Some(error) = &record.error {
+                        failed += 1;
+                        writeln!(io::stderr(), "item {}: {error}", item.number)?;
+                    }
+                }
+                self.signals.exit_if_stopped()?;
+                if shown_at.elapsed() >= PROGRESS_PAUSE {
+                    shown_at = Instant::now();
+                    print_progress(done, total)?;
+                }
+            }
+            if open.is_empty() {
+                break;
+            }
+            self.signals.pause(Duration::from_millis(plan.retries.pause_ms(attempt)))?;
+        }
+        self.folder.close();
+        if failed > 0 {
+            writeln!(io::stderr(), "{failed} of {} failed", text::counted(total as u64, "item"))?;
+        }
+        Ok(failed == 0)
+    }
+
+    fn attempt(&mut self, item: &Item, attempt: u32) -> Record {
+        let mut record = Record { number: item.number, ..Record::default() };
+        if let Err(error) = self.run_item(item, attempt, &mut record) {
+            fail(&mut record, FailureReason::Exit, format!("running it in its chunk: {error}"));
+        }
+        record
+    }
+
+    fn run_item(&mut self, item: &Item, attempt: u32, record: &mut Record) -> Result<()> {
+        self.folder.prepare(item, attempt)?;
+        let began = Instant::now();
+        let exit = self.start(item, attempt, record)?.wait(&mut self.signals)?;
+        record.ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+        record.exit_code = exit.status.code();
+        record.truncated_from = exit.stdout.truncated.then_some(exit.stdout.output_bytes);
+        record.stdout = exit.stdout.output.into();
+        record.stderr = exit.stderr.output.into();
+        record.warnings.extend(exit.killed.as_ref().map(processes_killed));
+        if !self.signals.is_stopped() {
+            let no_limits = ProgramLimits { timeout_ms: None, quiet_ms: None };
+            match ended(exit.status.code(), exit.status.signal(), None, no_limits) {
+                (AttemptEnd::Failure(reason), error) => fail(record, reason, error.unwrap_or_default()),
+                _ => record.end = ItemEnd::Succeeded,
+            }
+        }
+        if let Some(error) = self.folder.keep_results(item, record) {
+            fail(record, FailureReason::Exit, error);
+        }
+        if item.outputs.is_empty() && record.stdout.is_empty() {
+            record.warnings.extend(files_discarded(&record.left_behind));
+        }
+        Ok(())
+    }
+
+    /// Starts an item as the supervisor would start its job: a typed command without a shell if that makes no difference.
+    fn start(&self, item: &Item, attempt: u32, record: &mut Record) -> Result<ItemProcess> {
+        let text = with_unix_line_ends(&Bytes::copy_from_slice(self.plan.script_of(item).as_bytes()));
+        let script = plan_script(self.shell.clone(), &text, is_program);
+        let named = plan_script(self.shell.clone(), &text, |_| true).program;
+        record.warnings.extend(interpreter_missing(&named, &script.program, "sh"));
+        let mut env = self.env.clone();
+        env.extend(item.env.clone());
+        env.insert("UNDERSTUDY_ATTEMPT".into(), self.earlier_attempts.saturating_add(attempt).to_string());
+        env.insert(ITEM_VARIABLE.into(), item.number.to_string());
+        let request = StartRequest {
+            program: script.program,
+            args: item.args.clone(),
+            script: Some(script.text),
+            env,
+            ..StartRequest::default()
+        };
+        let command = |program: &str| {
+            let mut command = Command::new(program);
+            command.env_clear().envs(&request.env).current_dir(self.folder.current());
+            command
+        };
+        if let Some(path) = direct::program(&request) {
+            let mut direct = command(&path);
+            direct.arg0(&item.args[0]).args(&item.args[1..]).env("PWD", self.folder.current());
+            // After any error, the shell gives its own message and exit code.
+            if let Ok(process) = ItemProcess::start(direct, &self.mask) {
+                return Ok(process);
+            }
+        }
+        let mut interpreter = command(&request.program);
+        interpreter.args(script.first_arg).arg(self.folder.write_script(&text)?).args(&item.args);
+        ItemProcess::start(interpreter, &self.mask)
+    }
+
+    /// Prints the last record of an item, or moves it to the overflow file.
+    fn print(&mut self, record: &Record) -> Result<()> {
+        let bytes = record.to_bytes();
+        if self.print_if_room(&bytes)? {
+            return Ok(());
+        }
+        let file = match &mut self.overflow {
+            Some(file) => file,
+            none => none.insert(File::create_new(self.folder.top().join(OVERFLOW))?),
+        };
+        file.write_all(&bytes)?;
+        io::stdout().write_all(&record.stand_in().to_bytes())
+    }
+
+    fn print_if_room(&mut self, bytes: &[u8]) -> Result<bool> {
+        let Some(free_bytes) = self.free_bytes.checked_sub(bytes.len()) else { return Ok(false) };
+        self.free_bytes = free_bytes;
+        io::stdout().write_all(bytes).map(|()| true)
+    }
+}
+
+fn fail(record: &mut Record, reason: FailureReason, error: String) {
+    record.end = ItemEnd::Failed;
+    record.reason = Some(reason);
+    record.error = Some(error);
+}
+
+fn print_progress(done: usize, total: usize) -> Result<()> {
+    let share = text::text_of_milli((done * 1_000 / total) as u64);
+    io::stderr().write_all(format!("::progress {share} {done} of {total} items\n").as_bytes())
+}

@@ -1,0 +1,239 @@
+//! The processes of one item. None of them lives when the next item starts.
+
+use std::io::{self, PipeReader, Read as _, Result};
+use std::os::fd::AsFd as _;
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+use std::process::{Command, ExitStatus, Stdio};
+use std::time::{Duration, Instant};
+
+use nix::errno::Errno;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::prctl::set_child_subreaper;
+use nix::sys::signal::{SigSet, Signal, kill, killpg, raise};
+use nix::sys::signalfd::{SfdFlags, SignalFd};
+use nix::unistd::{Pid, getpid};
+use protocol::limits::{OUTPUT_HEAD_BYTES, OUTPUT_TAIL_BYTES, STDERR_TAIL_BYTES};
+use system::processes::{PROC, name, stat, tree};
+
+use crate::output::head_and_tail::{HeadAndTail, Output};
+use crate::output::mask::SecretMask;
+use crate::process::control::KilledProcesses;
+use crate::supervisor::SWEEP_TIMEOUT;
+use crate::supervisor::reaping::{Reaped, reap};
+use crate::supervisor::start::spawn;
+use crate::supervisor::watch::{BUSY_HELPER_WAIT, HELPER_WAIT, SWEEP_PAUSE_MS, SWEEP_PROCESSES};
+
+/// Most bytes read from a pipe at once.
+const PIECE_BYTES: usize = 16 << 10;
+/// Most reads after the end of all processes. They empty the largest pipe, but end although a process outside may hold it.
+const LAST_READS: usize = 128;
+
+/// The ends of child processes, and the request to stop.
+pub(super) struct Signals {
+    file: SignalFd,
+    is_stopped: bool,
+}
+
+impl Signals {
+    /// Also makes this process the parent of all orphans below it, so that it knows what an item leaves running.
+    pub(super) fn new() -> Result<Self> {
+        set_child_subreaper(true)?;
+        let signals: SigSet = [Signal::SIGCHLD, Signal::SIGTERM].into_iter().collect();
+        signals.thread_block()?;
+        let file = SignalFd::with_flags(&signals, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?;
+        Ok(Self { file, is_stopped: false })
+    }
+
+    pub(super) fn is_stopped(&self) -> bool {
+        self.is_stopped
+    }
+
+    fn read(&mut self) -> Result<()> {
+        while let Some(signal) = self.file.read_signal()? {
+            self.is_stopped |= signal.ssi_signo == Signal::SIGTERM as u32;
+        }
+        Ok(())
+    }
+
+    /// After SIGTERM, ends this process by that signal. The node tells by it that a job was stopped and has not failed.
+    pub(super) fn exit_if_stopped(&self) -> Result<()> {
+        if self.is_stopped {
+            SigSet::empty().thread_set_mask()?;
+            raise(Signal::SIGTERM)?;
+            return Err(io::Error::other("it was stopped"));
+        }
+        Ok(())
+    }
+
+    /// Sleeps while no item runs. SIGTERM ends the process at once.
+    pub(super) fn pause(&self, duration: Duration) -> Result<()> {
+        let term = SigSet::from(Signal::SIGTERM);
+        term.thread_unblock()?;
+        std::thread::sleep(duration);
+        Ok(term.thread_block()?)
+    }
+}
+
+/// One stream of an item, kept as a node keeps that of a job.
+struct Stream {
+    /// `None` after its end.
+    pipe: Option<PipeReader>,
+    mask: SecretMask,
+    kept: HeadAndTail,
+}
+
+impl Stream {
+    fn read(&mut self) -> Result<()> {
+        let Some(pipe) = &mut self.pipe else { return Ok(()) };
+        let mut piece = [0; PIECE_BYTES];
+        match pipe.read(&mut piece)? {
+            0 => self.pipe = None,
+            bytes => _ = self.kept.push(&self.mask.push(&piece[..bytes])),
+        }
+        Ok(())
+    }
+
+    fn end(mut self) -> Output {
+        self.kept.push(&self.mask.end());
+        self.kept.end();
+        self.kept.read()
+    }
+}
+
+/// How an item has ended.
+pub(super) struct ItemExit {
+    pub(super) status: ExitStatus,
+    pub(super) stdout: Output,
+    pub(super) stderr: Output,
+    pub(super) killed: Option<KilledProcesses>,
+}
+
+/// An item that has been started.
+pub(super) struct ItemProcess {
+    pid: Pid,
+    status: Option<ExitStatus>,
+    /// Standard output and standard error.
+    streams: [Stream; 2],
+}
+
+impl ItemProcess {
+    pub(super) fn start(mut command: Command, mask: &SecretMask) -> Result<Self> {
+        let (stdout, stdout_writer) = io::pipe()?;
+        let (stderr, stderr_writer) = io::pipe()?;
+        command.stdin(Stdio::null()).stdout(stdout_writer).stderr(stderr_writer).process_group(0);
+        let pid = spawn(&mut command)?;
+        let stream = |pipe, head_bytes, tail_bytes| Stream {
+            pipe: Some(pipe),
+            mask: mask.clone(),
+            kept: HeadAndTail::new(head_bytes, tail_bytes, false),
+        };
+        let streams =
+            [stream(stdout, OUTPUT_HEAD_BYTES, OUTPUT_TAIL_BYTES), stream(stderr, 0, STDERR_TAIL_BYTES)];
+        Ok(Self { pid, status: None, streams })
+    }
+
+    /// Reads the output until all processes of the item are gone.
+    pub(super) fn wait(mut self, signals: &mut Signals) -> Result<ItemExit> {
+        let mut has_processes = self.reap_all();
+        // After SIGTERM all processes may use the grace period. The supervisor ends it.
+        while has_processes && (self.status.is_none() || signals.is_stopped) {
+            self.poll(signals, PollTimeout::NONE)?;
+            has_processes = self.reap_all();
+        }
+        let status = self.status.ok_or_else(|| io::Error::other("its process is gone"))?;
+        let mut killed = None;
+        if has_processes {
+            if status.code().is_some() {
+                killed = self.left_running(signals)?;
+            }
+            self.kill_remaining(signals)?;
+        }
+        for _ in 0..LAST_READS {
+            let is_open = self.streams.iter().any(|stream| stream.pipe.is_some());
+            if !is_open || !self.poll(signals, PollTimeout::ZERO)? {
+                break;
+            }
+        }
+        let [stdout, stderr] = self.streams.map(Stream::end);
+        Ok(ItemExit { status, stdout, stderr, killed })
+    }
+
+    /// Waits for output or a signal, and handles it. Returns false if there was neither.
+    fn poll(&mut self, signals: &mut Signals, timeout: PollTimeout) -> Result<bool> {
+        let pipes = self.streams.iter().filter_map(|stream| Some(stream.pipe.as_ref()?.as_fd()));
+        let mut files: Vec<PollFd<'_>> =
+            pipes.chain([signals.file.as_fd()]).map(|file| PollFd::new(file, PollFlags::POLLIN)).collect();
+        match poll(&mut files, timeout) {
+            Ok(0) => return Ok(false),
+            Err(Errno::EINTR) => return Ok(true),
+            polled => polled?,
+        };
+        let ready: Vec<bool> = files.iter().map(|file| file.any().unwrap_or(true)).collect();
+        let open = self.streams.iter_mut().filter(|stream| stream.pipe.is_some());
+        for (stream, is_ready) in open.zip(&ready) {
+            if *is_ready {
+                stream.read()?;
+            }
+        }
+        if ready.last() == Some(&true) {
+            let was_stopped = signals.is_stopped;
+            signals.read()?;
+            if signals.is_stopped && !was_stopped && self.status.is_none() {
+                let _ = killpg(self.pid, Signal::SIGTERM);
+                let _ = killpg(self.pid, Signal::SIGCONT);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Reaps the processes that have exited. Returns true if others are left.
+    fn reap_all(&mut self) -> bool {
+        loop {
+            match reap(None) {
+                Reaped::Process(pid, status, _) if pid == self.pid => self.status = Some(status),
+                Reaped::Process(..) => {}
+                Reaped::NoneExited => return true,
+                Reaped::NoneLeft => return false,
+            }
+        }
+    }
+
+    /// Gives the remaining processes the time that those of a job get. Returns those that still run then.
+    fn left_running(&mut self, signals: &mut Signals) -> Result<Option<KilledProcesses>> {
+        let (began, proc) = (Instant::now(), Path::new(PROC));
+        while self.reap_all() {
+            let mut living = Vec::new();
+            let mut timeout = HELPER_WAIT;
+            for pid in descendants() {
+                let Some(stat) = stat(proc, pid).filter(|stat| !stat.zombie) else { continue };
+                if stat.is_busy {
+                    timeout = BUSY_HELPER_WAIT;
+                }
+                living.push(pid);
+            }
+            if began.elapsed() >= timeout {
+                let name = living.first().and_then(|first| name(proc, *first));
+                return Ok(name.map(|name| KilledProcesses { count: living.len() as u64, name }));
+            }
+            self.poll(signals, SWEEP_PAUSE_MS.into())?;
+        }
+        Ok(None)
+    }
+
+    /// What cannot be killed in time is left to the supervisor.
+    fn kill_remaining(&mut self, signals: &mut Signals) -> Result<()> {
+        let began = Instant::now();
+        while self.reap_all() && began.elapsed() < SWEEP_TIMEOUT {
+            for pid in descendants() {
+                let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
+            }
+            self.poll(signals, SWEEP_PAUSE_MS.into())?;
+        }
+        Ok(())
+    }
+}
+
+fn descendants() -> impl Iterator<Item = i32> {
+    tree(Path::new(PROC), getpid().as_raw(), SWEEP_PROCESSES).into_iter().skip(1)
+}

@@ -1,0 +1,162 @@
+//! The node that was set up on this machine, for the commands that come later: where its settings are, and how it starts again.
+
+use std::fs;
+use std::os::unix::fs::{MetadataExt as _, chown};
+use std::path::{Path, PathBuf};
+
+use client_cli::exit::Failure;
+use client_cli::logins;
+use client_cli::output::quoted;
+use node::settings::Settings;
+
+use super::service;
+use crate::settings::{Role, SettingsFile, host_name};
+
+const FILE: &str = "node.toml";
+
+/// The folder of `init` and `join` without `--dir` and `--service`.
+pub(super) fn default_folder() -> Result<PathBuf, Failure> {
+    let state = logins::xdg_folder("XDG_STATE_HOME", ".local/state")
+        .ok_or_else(|| Failure::usage("there is no home folder; name a folder with --dir"))?;
+    // Machines may share the home folder.
+    Ok(state.join(host_name()?))
+}
+
+fn service_file() -> PathBuf {
+    Path::new(service::SETTINGS).join(FILE)
+}
+
+/// The settings file of this account's node, or else that of the service.
+pub(crate) fn settings_file() -> Option<PathBuf> {
+    let own = default_folder().map(|folder| folder.join(FILE));
+    own.into_iter().chain([service_file()]).find(|file| file.exists())
+}
+
+/// The role in which the node of this file starts.
+pub(crate) fn role_in(file: &Path) -> Result<Role, Failure> {
+    if file == service_file() {
+        return Ok(service::role());
+    }
+    Ok(role_of(&SettingsFile::read(file)?))
+}
+
+/// Only the first machine may ever found a cluster.
+pub(super) fn role_of(settings: &SettingsFile) -> Role {
+    if settings.get("cluster.join").is_some() { Role::Worker } else { Role::Master }
+}
+
+/// The settings in this file, if `init` or `join` has written it.
+fn set_up_settings(file: &Path) -> Option<SettingsFile> {
+    if !file.ends_with(FILE) {
+        return None;
+    }
+    SettingsFile::read(file).ok().filter(|settings| settings.is_on("http.tls_auto"))
+}
+
+/// The settings file from `init` or `join` that names this data folder.
+pub(crate) fn file_of_data(data: &Path) -> Option<PathBuf> {
+    let data = data.canonicalize().ok()?;
+    let own = default_folder().map(|folder| folder.join(FILE));
+    for file in own.into_iter().chain([service_file(), data.with_file_name(FILE)]) {
+        let Some(settings) = set_up_settings(&file) else { continue };
+        let named = Path::new(settings.text("node.data").unwrap_or_default());
+        if named.canonicalize().is_ok_and(|named| named == data) {
+            return Some(file);
+        }
+    }
+    None
+}
+
+/// The command that starts the node of this file. `words` are `join` and its arguments.
+pub(crate) fn command(file: &Path, words: &str) -> String {
+    let folder = file.parent().unwrap_or(file);
+    if file == service_file() {
+        format!("sudo understudy {words} --service")
+    } else if default_folder().is_ok_and(|default| default == folder) {
+        format!("understudy {words}")
+    } else {
+        format!("understudy {words} --dir {}", quoted(&folder.to_string_lossy()))
+    }
+}
+
+/// After `repair`, the first machine would found a second, empty cluster with the keys of the first. It must join instead.
+pub(crate) fn prevent_second_cluster(file: &Path, settings: &mut Settings) -> Result<(), Failure> {
+    let may_found = settings.founds && !settings.waits_for_all;
+    if !may_found || !storage::is_set_aside(&settings.data) || set_up_settings(file).is_none() {
+        return Ok(());
+    }
+    settings.founds = false;
+    if !settings.join.is_empty() {
+        return Ok(());
+    }
+    let data = quoted(&settings.data.to_string_lossy());
+    Err(Failure::usage(format!(
+        "`repair` has set the data of this node aside, so it would begin a second, empty cluster\n\
+         To join the other machines, name one of them: {}\n\
+         To continue from a backup: understudy restore FILE --data {data}\n\
+         To begin an empty cluster, move the folders set-aside-N out of {data}",
+        command(file, "join HOST:PORT")
+    )))
+}
+
+/// Adds an address to `cluster.join`, and keeps the rest of the file as the admin has written it.
+pub(super) fn add_to_join(file: &Path, address: &str) -> Result<(), Failure> {
+    let failed = |error: std::io::Error| Failure::error(format!("changing {}: {error}", file.display()));
+    let text = fs::read_to_string(file).map_err(failed)?;
+    let Some(changed) = with_address(&text, address) else {
+        return Err(Failure::usage(format!(
+            "{} cannot be changed safely; add \"{address}\" to the list `join` below [cluster]",
+            file.display()
+        )));
+    };
+    if changed == text {
+        return Ok(());
+    }
+    let before = fs::metadata(file).map_err(failed)?;
+    system::folders::write_private(file, changed.as_bytes()).map_err(failed)?;
+    // The file of a service belongs to its user.
+    if nix::unistd::geteuid().is_root() {
+        chown(file, Some(before.uid()), Some(before.gid())).map_err(failed)?;
+    }
+    fs::set_permissions(file, before.permissions()).map_err(failed)
+}
+
+/// Returns `None` if the text has another layout than `init` and `join` write, so that more than the list would change.
+fn with_address(text: &str, address: &str) -> Option<String> {
+    let mut wanted: toml::Table = text.parse().ok()?;
+    let cluster = wanted.get_mut("cluster")?.as_table_mut()?;
+    let list = cluster.entry("join").or_insert(toml::Value::Array(Vec::new())).as_array_mut()?;
+    if list.contains(&address.into()) {
+        return Some(text.to_string());
+    }
+    list.insert(0, address.into());
+    let new_line = format!("join = {}\n", toml::Value::Array(list.clone()));
+    let mut changed = String::new();
+    for line in text.split_inclusive('\n') {
+        if !line.starts_with("join =") {
+            changed.push_str(line);
+        }
+        if line.trim() == "[cluster]" {
+            changed.push_str(&new_line);
+        }
+    }
+    let found: toml::Table = changed.parse().ok()?;
+    (found == wanted).then_some(changed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_is_added_and_nothing_else_changes() {
+        let first = "# mine\n[cluster]\nvoters = 5 # too\n";
+        let one = with_address(first, "b:1").unwrap();
+        assert_eq!(one, "# mine\n[cluster]\njoin = [\"b:1\"]\nvoters = 5 # too\n");
+        assert_eq!(with_address(&one, "b:1").unwrap(), one);
+        assert_eq!(with_address(&one, "c:1").unwrap(), one.replace("[\"b", "[\"c:1\", \"b"));
+        for other in ["[cluster]\njoin = [\n\"b:1\"]\n", "cluster.voters = 5\n"] {
+            assert_eq!(with_address(other, "c:1"), None, "{other}");
+        }
+    }
+}
