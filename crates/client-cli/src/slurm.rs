@@ -75,7 +75,9 @@ fn run(name: &str, words: &[String]) -> Outcome {
             with(slurm::sacct::SACCT, &|options| ask(async |client| queue::sacct(client, options).await))
         }
         "sinfo" => with(slurm::nodes::SINFO, &|options| {
-            ask(async |client| print(&slurm::nodes::sinfo(options, &queue::nodes(client).await?)?))
+            ask(async |client| {
+                print(&slurm::nodes::sinfo(options, &crate::cluster::nodes::reported(client).await?)?)
+            })
         }),
         "scancel" => with(slurm::selection::SCANCEL, &|options| {
             ask(async |client| control::scancel(client, options).await)

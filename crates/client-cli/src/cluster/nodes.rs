@@ -1,5 +1,7 @@
 //! Subcommands for nodes: `nodes`, `stop`, `resume`, `undrain`, `forget`, `transfer`, `health`.
 
+use std::time::{Duration, Instant};
+
 use api_types::{Answer, NewLeader, Node, NodeChange, Nodes, TransferFields};
 use clap::Args;
 use http_service::{ApiError, ApiRequest, FAILED_CHECK};
@@ -7,6 +9,10 @@ use http_service::{ApiError, ApiRequest, FAILED_CHECK};
 use crate::client::{self, Client, encoded};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output::{self, cell, row, safe};
+
+/// By then, a node that has not reported to the leader counts as silent.
+const REPORT_TIMEOUT: Duration = Duration::from_millis(2 * protocol::limits::LIVENESS_MS);
+const REPORT_POLL_PAUSE: Duration = Duration::from_millis(50);
 
 /// The next leader.
 #[derive(Debug, Args)]
@@ -19,6 +25,21 @@ pub struct TransferFlags {
 /// Runs `nodes`.
 pub(crate) async fn list(client: &Client) -> Outcome {
     client.print(&client.get("/api/v1/nodes").await?, |nodes: &Nodes| print(&nodes.items))
+}
+
+/// The nodes, once those that are alive have reported what they offer, or as they are after some seconds. For a moment after a
+/// start or an election, a node is listed without size, slots and classes.
+pub async fn reported(client: &Client) -> Result<Vec<Node>, ApiError> {
+    let deadline = Instant::now() + REPORT_TIMEOUT;
+    loop {
+        let request = ApiRequest::get("/api/v1/nodes").with_patience(client::PATIENCE);
+        let nodes: Nodes = client.api.json(request).await?;
+        let is_complete = nodes.items.iter().all(|node| !node.alive || node.cpu_total_milli > 0);
+        if is_complete || Instant::now() >= deadline {
+            return Ok(nodes.items);
+        }
+        tokio::time::sleep(REPORT_POLL_PAUSE).await;
+    }
 }
 
 /// Prints a table of nodes.

@@ -270,8 +270,8 @@ impl JobFlags {
         if !is_typed || STDIN_CLASSES.contains(&class) || protocol::BUILT_IN_CLASSES.contains(&class) {
             return Ok(());
         }
-        let nodes: api_types::Nodes = client.get("/api/v1/nodes").await?;
-        if nodes.items.iter().any(|node| node.classes.contains(class)) {
+        let nodes = crate::cluster::nodes::reported(client).await?;
+        if nodes.iter().any(|node| node.classes.contains(class)) {
             return Ok(());
         }
         Err(Failure::usage(format!(

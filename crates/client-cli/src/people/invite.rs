@@ -1,12 +1,13 @@
 //! `invite`: makes, lists and withdraws invitations.
 
-use api_types::{Answer, Invitation, InvitationFields, Invitations, Nodes};
+use api_types::{Answer, Invitation, InvitationFields, Invitations};
 use clap::Args;
 use http_service::ApiRequest;
 use http_service::invitation::{InvitationCode, invitation_id};
 use protocol::WarningCode;
 
 use crate::client::{self, Client, PATIENCE, encoded};
+use crate::cluster::nodes;
 use crate::cluster::status::unisolated;
 use crate::exit::{Failure, Outcome};
 use crate::output::{self, cell, local_time, quoted, row, safe};
@@ -65,7 +66,9 @@ pub(crate) async fn run(client: &Client, flags: InviteFlags) -> Outcome {
         "node"
     };
     let made = create(client, &InvitationFields { kind: kind.into(), user, role, expires }).await?;
-    warn_without_isolation(client, &made).await;
+    if let Some(text) = isolation_warning(client, &made).await {
+        warnings::warn(WarningCode::NoIsolation, text);
+    }
     client.print(&made, |made| {
         let until = local_time(Some(&made.expires_at));
         output::print_notice(&match (&made.user, &made.role) {
@@ -77,20 +80,22 @@ pub(crate) async fn run(client: &Client, flags: InviteFlags) -> Outcome {
 }
 
 /// Says what the jobs of an invited person can read. An admin may read it anyway.
-async fn warn_without_isolation(client: &Client, made: &Invitation) {
-    let (Some(user), Some(role @ ("submit" | "own"))) = (&made.user, made.role.as_deref()) else { return };
-    let Ok(nodes) = client.get::<Nodes>("/api/v1/nodes").await else { return };
-    let consequence = match unisolated(&nodes.items) {
-        Some(names) if role == "submit" => format!(
-            "are not isolated on {names}: they can read the admin token, the keys and the files of all other jobs"
-        ),
-        Some(_) if !nodes.items.iter().any(|node| node.isolates) => "wait until a node isolates them".into(),
-        _ => return,
+async fn isolation_warning(client: &Client, made: &Invitation) -> Option<String> {
+    let (Some(user), Some(role @ ("submit" | "own"))) = (&made.user, made.role.as_deref()) else {
+        return None;
     };
-    warnings::warn(
-        WarningCode::NoIsolation,
-        format!("jobs of {user} {consequence}; set isolation.enabled on all nodes"),
-    );
+    let nodes = nodes::reported(client).await.ok()?;
+    let names = unisolated(&nodes)?;
+    let consequence = if role == "submit" {
+        format!(
+            "are not isolated on {names}: they can read the admin token, the keys and the files of all other jobs"
+        )
+    } else if nodes.iter().any(|node| node.isolates) {
+        return None;
+    } else {
+        "wait until a node isolates them".into()
+    };
+    Some(format!("jobs of {user} {consequence}; set isolation.enabled on all nodes"))
 }
 
 pub async fn create(client: &Client, fields: &InvitationFields) -> Result<Answer<Invitation>, Failure> {
@@ -126,4 +131,36 @@ fn list(Invitations { items }: &Invitations) -> Result<(), Failure> {
         ]);
     }
     output::table(&rows)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use serde_json::json;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_warning_about_isolation_waits_for_the_first_report_of_a_node() {
+        for isolates in [false, true] {
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let client = Client::new(vec![listener.local_addr().unwrap().to_string()], None, false).unwrap();
+            let has_reported = Arc::new(AtomicBool::new(false));
+            let router = axum::Router::new().fallback(async move || {
+                let node = if has_reported.swap(true, Ordering::Relaxed) {
+                    json!({"name": "alpha", "alive": true, "cpu_total_milli": 1000,
+                        "slots": 2, "classes": ["sh"], "isolates": isolates})
+                } else {
+                    json!({"name": "alpha", "alive": true})
+                };
+                json!({"items": [node]}).to_string()
+            });
+            tokio::spawn(async move { axum::serve(listener, router).await });
+            let made = serde_json::from_value(json!({"user": "anna", "role": "submit"})).unwrap();
+            let warning = isolation_warning(&client, &made).await;
+            assert_eq!(warning.is_some(), !isolates, "{warning:?}");
+        }
+    }
 }

@@ -8,7 +8,7 @@ use futures_util::{StreamExt as _, stream};
 use serde_json::Value;
 use slurm::record::{Details, Record};
 
-use super::{queue, user};
+use super::user;
 use crate::client::{Client, with_query};
 use crate::exit::Failure;
 use crate::jobs::batch;
@@ -88,7 +88,9 @@ async fn lacks_folder(client: &Client, why: &Why) -> bool {
     if !why.nodes.iter().flat_map(|node| &node.reasons).any(|reason| reason.code == "workdir") {
         return false;
     }
-    queue::nodes(client).await.is_ok_and(|nodes| slurm::nodes::all_lack_folder(why, &nodes))
+    crate::cluster::nodes::reported(client)
+        .await
+        .is_ok_and(|nodes| slurm::nodes::all_lack_folder(why, &nodes))
 }
 
 /// Whether no node turns out to have the folder of the new job with this number. Only the first job in a folder waits for the

@@ -1,9 +1,8 @@
 //! Finds the jobs of a selection; `squeue` and `sacct`.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
 
-use api_types::{EndedJobs, Job, Node, Nodes, Page};
+use api_types::{EndedJobs, Job, Page};
 use http_service::ApiRequest;
 use jiff::ZonedDateTime;
 use serde_json::json;
@@ -21,25 +20,8 @@ const MAX_JOBS: usize = 200_000;
 pub(super) const NAMED_JOBS: usize = 200;
 /// How often a selection is read if nodes fail meanwhile.
 const READINGS: usize = 4;
-/// The size of a node is unknown until it has reported to the leader. Refusals and `--exclusive` depend on it.
-const SIZES_PATIENCE: Duration = Duration::from_secs(5);
-const SIZES_PAUSE: Duration = Duration::from_millis(200);
 /// Slurm's words, which tools look for.
 pub(super) const UNKNOWN_JOB: &str = "Invalid job id specified";
-
-pub(super) async fn nodes(client: &Client) -> Result<Vec<Node>, Failure> {
-    let began = Instant::now();
-    loop {
-        let Nodes { items, .. } =
-            client.api.json(ApiRequest::get("/api/v1/nodes").with_patience(PATIENCE)).await?;
-        if items.iter().all(|node| !node.alive || node.cpu_total_milli > 0)
-            || began.elapsed() > SIZES_PATIENCE
-        {
-            return Ok(items);
-        }
-        tokio::time::sleep(SIZES_PAUSE).await;
-    }
-}
 
 /// The selected jobs, by number.
 pub(super) async fn find(client: &Client, selection: &Selection) -> Result<Vec<Record>, Failure> {

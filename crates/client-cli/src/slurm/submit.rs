@@ -134,7 +134,11 @@ async fn submit(
     work: &Work,
 ) -> Result<Submitted, Failure> {
     let options = &with_host_files(options);
-    let nodes = if request::depends_on_nodes(options)? { queue::nodes(client).await? } else { Vec::new() };
+    let nodes = if request::depends_on_nodes(options)? {
+        crate::cluster::nodes::reported(client).await?
+    } else {
+        Vec::new()
+    };
     let request = Request::new(options, work, &origin(options)?, &nodes)?;
     warn(command, options, &request.ignored.all());
     warn(command, options, slurm::mpi::script_warning(&work.script).as_slice());

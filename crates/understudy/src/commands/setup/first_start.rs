@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use api_types::{InvitationFields, NodeChange, Nodes};
 use client_cli::client::{Client, PATIENCE};
-use client_cli::cluster::nodes::node_path;
+use client_cli::cluster::nodes::{self, node_path};
 use client_cli::exit::{Exit, Failure, Outcome};
 use client_cli::output;
 use client_cli::people::invite;
@@ -107,6 +107,8 @@ pub(super) async fn tell(
     let token = settings.security.tokens.as_ref().map(|tokens| tokens.now().own().bearer());
     let client = Client { api: api.with_authorization(token), json: false, token_file: None };
     until_ready(&client, service_user.is_some()).await?;
+    // The user's next command shall find this node with its slots. An error here does not make it less ready.
+    let _ = nodes::reported(&client).await;
     let done = match set_up {
         SetUp::Founded => "has begun a new cluster",
         SetUp::Joined | SetUp::Temporary => "has joined the cluster",

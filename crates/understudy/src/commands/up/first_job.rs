@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use api_types::{Answer, Job, JobFields, Status};
 use client_cli::client::{self, Client};
+use client_cli::cluster::nodes;
 use client_cli::exit::Failure;
 use client_cli::lookup::parse_id;
 use client_cli::output;
@@ -138,6 +139,8 @@ async fn wait_for_voters(client: &Client, plan: &Plan) -> Result<(), Failure> {
             Err(error) => (false, error.to_string()),
         };
         if is_complete && client.api.send(ApiRequest::get("/readyz")).await.is_ok() {
+            // The status may be from before the election, when no node counts as unconfirmed.
+            nodes::reported(client).await?;
             return Ok(());
         }
         let now = Instant::now();
