@@ -26,6 +26,8 @@ use crate::tree::FOLDER_FLAGS;
 const PERMISSION_BITS: u32 = 0o777;
 /// Bytes of a file that are written at a time.
 const WRITE_BYTES: usize = 128 << 10;
+/// Size of the fields for a name and for the target of a link in a tar header.
+const HEADER_NAME_BYTES: usize = 100;
 
 /// Unpacks an archive into the folder `name` below `top`. Nothing is written outside of it, whatever the archive holds. The paths
 /// `left_out`, which begin at `top`, are skipped with all that is in them.
@@ -219,11 +221,16 @@ fn leads_out() -> io::Error {
 /// The modification time of an entry, if it has one.
 ///
 /// # Errors
-/// It is a sparse file in pax format, which the `tar` crate would unpack with the wrong name and content.
+/// The `tar` crate would unpack it wrongly: in pax format, it is a sparse file, or has lost its name.
 fn checked_mtime(entry: &mut tar::Entry<'_, impl Read>) -> io::Result<Option<i64>> {
     let seconds = entry.header().mtime().ok().and_then(|seconds| i64::try_from(seconds).ok());
     let mut mtime_ns = seconds.map(|seconds| seconds.saturating_mul(SECOND_NS));
-    for extension in entry.pax_extensions()?.into_iter().flatten().flatten() {
+    let mut has_unreadable_record = false;
+    for extension in entry.pax_extensions()?.into_iter().flatten() {
+        let Ok(extension) = extension else {
+            has_unreadable_record = true;
+            continue;
+        };
         if extension.key_bytes().starts_with(b"GNU.sparse.") {
             let text = "sparse files in pax archives are not supported; pack it with tar --format=gnu, or without --sparse";
             return Err(io::Error::new(ErrorKind::InvalidData, text));
@@ -232,7 +239,21 @@ fn checked_mtime(entry: &mut tar::Entry<'_, impl Read>) -> io::Result<Option<i64
             mtime_ns = extension.value().ok().and_then(parse_mtime).or(mtime_ns);
         }
     }
+    // The crate skips each record with a line break. That does no harm if it was an extended attribute.
+    if has_unreadable_record {
+        let target = entry.link_name_bytes().unwrap_or_default();
+        if is_stand_in(&entry.path_bytes()) || is_stand_in(&target) {
+            let text =
+                "names with line breaks in pax archives are not supported; pack it with tar --format=gnu";
+            return Err(io::Error::new(ErrorKind::InvalidData, text));
+        }
+    }
     Ok(mtime_ns.filter(|mtime_ns| *mtime_ns != 0))
+}
+
+/// Whether a name looks like what the header has for that of a pax record: it is cut, or Python has put `?` for other letters.
+fn is_stand_in(name: &[u8]) -> bool {
+    name.len() == HEADER_NAME_BYTES || (name.contains(&b'\n') && name.contains(&b'?'))
 }
 
 #[cfg(test)]

@@ -216,3 +216,24 @@ fn archives_of_tar_are_unpacked_with_their_times_or_refused() {
         assert!(error.to_string().contains("--format=gnu"), "{version}: {error}");
     }
 }
+
+#[test]
+fn a_name_with_a_line_break_is_unpacked_whole_or_refused() {
+    let long = format!("{}\nend", "long".repeat(30));
+    for (name, pack, is_unpacked) in [
+        (&*long, "tar --format=gnu -cf", true),
+        (&*long, "tar --format=pax -cf", false),
+        ("ä\nb", "tar --format=pax -cf", true),
+        ("ä\nb", "python3 -m tarfile -c", false),
+    ] {
+        let top = tempfile::tempdir().unwrap();
+        shell(top.path(), &format!("mkdir in; touch 'in/{name}'; {pack} a.tar in"));
+        let archive = File::open(top.path().join("a.tar")).unwrap();
+        match unpack(archive, top.path(), "out", &[], &CancelFlag::default()) {
+            Ok(()) => assert!(top.path().join("out/in").join(name).exists(), "{pack}"),
+            Err(error) => {
+                assert!(!is_unpacked && error.to_string().contains("line breaks"), "{pack}: {error}")
+            }
+        }
+    }
+}
