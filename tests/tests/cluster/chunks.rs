@@ -43,20 +43,31 @@ const READ: &str = r#"read_batch() {
   find . -printf '%p %y %m %l\n' | sort > ../listing; mv ../listing .; cd ..
 }"#;
 
+/// Items for [`WORK`] that begin with these letters. Each ends with a null byte.
+fn random_items(rng: &mut Rng, kinds: &[u8]) -> Vec<String> {
+    let mut items = Vec::new();
+    for number in 0..rng.usize(6..14) {
+        let kind = char::from(kinds[rng.usize(..kinds.len())]);
+        let odd = ODD[rng.usize(..ODD.len())];
+        items.push(format!("{kind}{number}{odd}\0"));
+    }
+    items
+}
+
+fn seeds(default: usize) -> std::ops::Range<usize> {
+    0..std::env::var("CHUNK_SEEDS").map_or(default, |seeds| seeds.parse().expect("a number"))
+}
+
 #[tokio::test]
 async fn chunks_of_any_size_give_what_a_job_for_each_item_gives_and_gnu_parallel_agrees() {
     let shell = Shell::beside(Plan::of(1).slots(2)).await;
     shell.write("work", format!("item=$1\n{WORK}"));
     let has_parallel = needs::installed("parallel");
-    for seed in 0..std::env::var("CHUNK_SEEDS").map_or(4, |seeds| seeds.parse().expect("a number")) {
+    for seed in seeds(4) {
         let mut rng = Rng::with_seed(seed as u64);
         // Every fourth list has no failure, and more output than a job keeps.
         let (kinds, large) = if seed % 4 == 3 { (&b"bfp"[..], "l\0ll\0") } else { (&b"befkmp"[..], "") };
-        let mut list = large.to_string();
-        for number in 0..rng.usize(6..14) {
-            let (kind, odd) = (char::from(kinds[rng.usize(..kinds.len())]), ODD[rng.usize(..ODD.len())]);
-            list.push_str(&format!("{kind}{number}{odd}\0"));
-        }
+        let list = large.to_string() + &random_items(&mut rng, kinds).concat();
         shell.write("list", &list);
         let size = if seed % 4 == 0 { "auto".to_string() } else { rng.usize(2..16).to_string() };
         let (program, outputs) = (PROGRAMS[seed % PROGRAMS.len()], OUTPUTS[seed % OUTPUTS.len()]);
@@ -156,17 +167,29 @@ async fn the_chunk_of_a_killed_worker_runs_again_and_each_item_has_one_result() 
     let victim = if leader == 2 { 3 } else { 2 };
     let name =
         shell.cluster.status(victim).await.expect("a status")["node"].as_str().expect("a name").to_string();
-    let script = "if [ {} = 3 ] && mkdir flag 2>/dev/null; then sleep 600; fi; echo {}; [ {} != 5 ]";
-    shell.printed(&format!(
-        "u submit sh '{script}' --each <(seq 6) --here --max-attempts 1 --chunk 4 --node {name} --name lost"
-    ));
-    eventually("the third item runs", async || (shell.run("test -e flag").0 == Some(0)).then_some(())).await;
-    shell.cluster.kill(victim);
-    shell.cluster.restart(victim);
-    let (code, printed, _) = shell.run("u wait --batch lost");
-    assert!(
-        code == Some(3) && printed.ends_with("item 5 failed: exit code 1\n5 succeeded, 1 did not\n"),
-        "{printed}"
+    let hang = r#"if [ "$item" = hangs ] && rm "$TOP/armed" 2>/dev/null; then sleep 600; fi"#;
+    shell.write("work", format!("item=$1\n{hang}\n{WORK}"));
+    let submit = format!(
+        "u submit sh --script work --each list -0 --max-attempts 1 --output out --env TOP=$PWD --node {name} --name x"
     );
-    assert_eq!(shell.printed("u output --batch lost | xargs"), "1 2 3 4 5 6\n");
+    for seed in seeds(1) {
+        let mut rng = Rng::with_seed(seed as u64);
+        let mut items = random_items(&mut rng, b"befkmp");
+        let size = rng.usize(3..7);
+        // Items of the same chunk have ended when the worker is killed.
+        items.insert(rng.usize(1..size), "hangs\0".into());
+        shell.write("list", items.concat());
+        shell.printed(&format!(
+            "{READ}; {submit}; read_batch x; mv x jobs{seed}; touch armed; {submit} --chunk {size}"
+        ));
+        eventually("the item hangs", async || (shell.run("test -e armed").0 == Some(1)).then_some(())).await;
+        shell.cluster.kill(victim);
+        shell.cluster.restart(victim);
+        let differences = shell.printed(&format!(
+            "{READ}; read_batch x; mv x chunks{seed}
+             diff -ar --no-dereference jobs{seed} chunks{seed} | cut -c-300 | head -40 | cat -v"
+        ));
+        assert_eq!(differences, "", "seed {seed}, --chunk {size}, {items:?}");
+        assert_eq!(shell.printed(&format!("grep -ac hangs chunks{seed}/stdout")), "1\n");
+    }
 }
