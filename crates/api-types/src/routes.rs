@@ -212,7 +212,8 @@ operations! {
     RunJob: PUT "/run/{class}" "Run the body as a job and send its output; the transfer is cut unless it succeeds"
         [ARG, ENV, JOB_NAME, NEW_LABEL, WORKDIR, REQUIRE, RESOURCE, CPU, MEMORY, TIMEOUT, PRIORITY, MAX_ATTEMPTS, AT_MOST_ONCE, IF_UNSATISFIABLE] Bytes => 200: Bytes;
     /// Needs at least one filter. Acts on the newest matching jobs for about 8 s; while `next` is not null,
-    /// call again with `after`. Each job runs again once, however many calls match it. With the same
+    /// call again with `after`. Each job runs again once, however many calls match it. One that was
+    /// retried alone or with its batch is skipped, unless `id`, `number` or `retried=true` selects it. With the same
     /// `Idempotency-Key`, the answer has the jobs that the first call made.
     RetryJobs: POST "/api/v1/jobs/retry" "Run the failed and cancelled jobs again that match a filter"
         [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, NUMBER, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, BULK_LIMIT, AFTER] RetryChanges => 200: ChangedJobs;

@@ -48,6 +48,8 @@ codes! {
     CacheEnvironment "cache-environment",
     /// A retry starts although the job that it was to wait for has not succeeded.
     RetryWithoutParent "retry-without-parent",
+    /// A retry by filter leaves out jobs that had failed because of others, whose parents it does not retry.
+    RetrySkipped "retry-skipped",
     /// After a retry with changes, the results of a batch come from two versions.
     MixedResults "mixed-results",
     /// The final job of a batch has succeeded without the results that are retried.

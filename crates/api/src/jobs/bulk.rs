@@ -5,6 +5,7 @@
 //!
 //! Such calls retry each job only once, however many calls select it: the idempotency key of the new job is made from the old
 //! job's id. A call that is repeated under its `Idempotency-Key` finds the jobs that it created before, and does not retry those.
+//! Jobs that were retried by their id or with their batch have no such key, so the history is asked for them.
 
 mod selected;
 
@@ -64,6 +65,8 @@ pub(crate) struct JobSelection {
     node: Option<String>,
     below: Option<u64>,
     limit: usize,
+    /// The call names its jobs or asks for retried ones, so it also means those that have a retry.
+    includes_retried: bool,
     /// The filter as text. Tells different filters with the same idempotency key apart.
     text: String,
 }
@@ -91,10 +94,10 @@ pub(crate) async fn retry(context: ApiContext, call: Call, body: Body) -> Reply 
     let text = format!("{}{}", selection.text, options.text);
     let call = CallMark::new(&key.unwrap_or(context.generate_id()?.to_string()), &text);
     selection.filter.end.own_retries = call.0.first_chunk().copied();
-    let (jobs, mut next) = selection.jobs(&view, history, deadline).await?;
-    let jobs: Vec<ListedJob> =
-        jobs.into_iter().filter(|listed| !call.is_of(&view.ledger, &listed.job)).collect();
-    let selected = Selected::new(&selection, &view, &jobs, next.is_some())?;
+    let (mut jobs, mut next) = selection.jobs(&view, history, deadline).await?;
+    jobs.retain(|listed| !call.is_of(&view.ledger, &listed.job));
+    let selected = Selected::read(&context, &selection, &view, &jobs, next.is_some()).await?;
+    jobs.retain(|listed| selected.contains(&listed.job));
     // Such a job must not start before its parents, so it runs again only after them.
     let is_dependent = |listed: &ListedJob| {
         options.dependents != Dependents::StartAtOnce && listed.job.reason == Some(FailureReason::Dependency)
@@ -131,6 +134,10 @@ pub(crate) async fn retry(context: ApiContext, call: Call, body: Body) -> Reply 
     let dependents = if may_wait { 0 } else { pairs.len() - done.len() };
     let mut counts = api_types::WarningCounts::default();
     done.iter().for_each(|retried| counts.add(retried.warnings.iter().cloned()));
+    // Parents are older than their dependents, so a later call of the series may still reach them.
+    if options.dependents == Dependents::Follow && next.is_none() {
+        counts.add(selected.skipped_warning(&waiting, &pairs));
+    }
     let changed = applied(&context, pairs.into_iter().map(|(_, new)| new), next).await?;
     let response = response::json(&ChangedJobs { dependents, warnings: counts.finish(), ..changed });
     Ok(if done.is_empty() || is_new { response } else { response::created(response, true) })
@@ -187,7 +194,10 @@ impl JobSelection {
         let text = format!("{timeless:?} {times:?}{}", call.get("ended_from").unwrap_or_default());
         let node = call.get("node").map(str::to_string);
         let text = text + node.as_deref().unwrap_or_default();
-        Ok(Self { filter, node, below, limit, text })
+        let is_named =
+            ["id", "number"].iter().any(|name| call.get(name).is_some_and(|list| !list.is_empty()));
+        let includes_retried = is_named || filter.end.retried == Some(true);
+        Ok(Self { filter, node, below, limit, includes_retried, text })
     }
 
     /// Returns the selected jobs and where to continue, or `None` if no jobs are left. Reads page after page until `limit` jobs

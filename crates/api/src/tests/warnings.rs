@@ -93,6 +93,36 @@ async fn a_retry_of_all_failed_jobs_starts_none_whose_parent_is_cancelled() {
 }
 
 #[tokio::test]
+async fn a_retry_by_filter_skips_a_job_that_was_retried_by_its_id_unless_it_asks_for_it() {
+    for limit in [1, 100] {
+        let folder = tempfile::tempdir().unwrap();
+        let (app, node) = start_with_history(folder.path(), 100).await;
+        let [build, _] = failed_build(&app, &node, false).await;
+        let again = id(&post(&app, &format!("/jobs/{build}/retry"), json!({})).await["id"]);
+        let made = ids(&post(&app, &format!("/jobs/retry?state=failed&limit={limit}"), json!({})).await);
+        assert_eq!(made.len(), 1);
+        assert_eq!(parents(&node, made[0]), [again]);
+        assert_eq!(ids(&post(&app, "/jobs/resubmit?state=failed", json!({"timeout": "1m"})).await), []);
+        let query = if limit == 1 { format!("id={build}") } else { "state=failed&retried=true".into() };
+        assert_eq!(ids(&post(&app, &format!("/jobs/retry?{query}"), json!({})).await).len(), 1);
+    }
+}
+
+#[tokio::test]
+async fn a_change_by_filter_warns_of_the_dependents_that_it_skips() {
+    let (app, node) = start();
+    failed_build(&app, &node, false).await;
+    for (filter, made, expected) in [
+        ("reason=dependency", 0, vec!["retry-skipped"]),
+        ("state=failed", 2, vec![]),
+        ("reason=dependency", 0, vec![]),
+    ] {
+        let answer = post(&app, &format!("/jobs/resubmit?{filter}"), json!({"timeout": "1m"})).await;
+        assert_eq!((ids(&answer).len(), codes(&answer)), (made, expected), "{filter}");
+    }
+}
+
+#[tokio::test]
 async fn a_named_job_goes_without_its_parent_only_with_a_warning_or_on_request() {
     let (app, node) = start();
     let [build, publish] = failed_build(&app, &node, false).await;

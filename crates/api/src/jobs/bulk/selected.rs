@@ -1,13 +1,16 @@
-//! In a retry by filter without changes: the selected jobs that had failed because of others. One whose parent is selected too
-//! follows the new run of that parent, in whichever call of a series that is made. The others are retried here.
+//! The jobs that a retry by filter means, and those among them that had failed because of others. Without changes, one whose parent
+//! is selected too follows the new run of that parent, in whichever call of a series that is made. The others are retried here.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use futures_util::future::join_all;
 use http_service::Problem;
+use master::Ledger;
 use node::NodeView;
-use protocol::{Job, JobId};
-use storage::{JobFilter, ListedJob, retry_key};
+use node_services::problem;
+use protocol::{Job, JobId, Warning, WarningCode};
+use storage::{JobFilter, ListedJob, Retries, retry_key};
 
 use super::{CallMark, JobSelection, RetryResult, confirmed_view, retry_once};
 use crate::context::ApiContext;
@@ -21,10 +24,14 @@ pub(super) struct Selected {
     of_this_call: BTreeSet<JobId>,
     filter: JobFilter,
     has_other_calls: bool,
+    ledger: Ledger,
+    /// Empty if the selection includes retried jobs.
+    retries: Arc<Retries>,
 }
 
 impl Selected {
-    pub(super) fn new(
+    pub(super) async fn read(
+        context: &ApiContext,
         selection: &JobSelection,
         view: &NodeView,
         jobs: &[ListedJob],
@@ -34,11 +41,49 @@ impl Selected {
         complete_filter(&mut filter, selection.node.as_deref(), &view.ledger)?;
         filter.end.own_retries = None;
         let of_this_call = jobs.iter().map(|listed| listed.job.id).collect();
-        Ok(Self { of_this_call, filter, has_other_calls: has_next || selection.below.is_some() })
+        let mut retries = Arc::default();
+        if !selection.includes_retried
+            && let Some(history) = context.node.handle.history.now()
+            && let Some(oldest) = jobs.last()
+        {
+            // The parents of these jobs may be among those of later calls.
+            let lowest = if has_next { 0 } else { oldest.job.order };
+            retries =
+                history.retries(&view.ledger, lowest).await.map_err(|error| problem::history(&error))?;
+        }
+        let has_other_calls = has_next || selection.below.is_some();
+        Ok(Self { of_this_call, filter, has_other_calls, ledger: view.ledger.clone(), retries })
     }
 
     pub(super) fn contains(&self, job: &Job) -> bool {
+        // A job with a key stays, so that a repeated call gets the retry that it has made.
+        if self.retries.of(job.id).is_some() && !self.has_retry_key(job.id) {
+            return false;
+        }
         self.of_this_call.contains(&job.id) || (self.has_other_calls && self.filter.surely_matches(job))
+    }
+
+    fn has_retry_key(&self, id: JobId) -> bool {
+        self.ledger.job_of_key(&retry_key(id)).is_some()
+    }
+
+    /// Warns of selected `dependents` that have no retry. `retried` has the old and the new id of each job that the call has made.
+    pub(super) fn skipped_warning(
+        &self,
+        dependents: &[ListedJob],
+        retried: &[(JobId, JobId)],
+    ) -> Option<Warning> {
+        let mut skipped: BTreeSet<JobId> = dependents.iter().map(|listed| listed.job.id).collect();
+        for (old, _) in retried {
+            skipped.remove(old);
+        }
+        skipped.retain(|id| !self.has_retry_key(*id));
+        let first = skipped.first()?;
+        let jobs = text::counted(skipped.len() as u64, "job");
+        Some(WarningCode::RetrySkipped.with(format!(
+            "skipped {jobs} that had failed as dependency, such as {first}; retry the job that failed first with --dependents, \
+             or retry such a job by its id to change it"
+        )))
     }
 
     /// Retries those of the jobs that follow no selected parent.
