@@ -121,6 +121,22 @@ async fn a_retry_repeats_only_the_failed_items_and_the_results_are_those_of_all_
 }
 
 #[tokio::test]
+async fn the_output_of_a_retried_item_takes_the_place_of_the_failed_one() {
+    let shell = Shell::beside(Plan::of(1)).await;
+    let script = "printf {}; [ {} != 2 ] || [ -n \"$FIXED\" ] || exit 1; echo";
+    for chunk in ["", "--chunk 3"] {
+        shell.printed(&format!("seq 4 | u submit sh '{script}' --each - --max-attempts 1 {chunk} --name x"));
+        shell.fails("u wait --batch x || u output --batch x", 0, "1 of 4 did not succeed");
+        assert_eq!(shell.printed("u output --batch x --state succeeded 2>&1"), "1\n3\n4\n");
+        shell.printed("u batch retry x --env FIXED=1");
+        for flags in ["--follow", "", "--state succeeded"] {
+            let printed = shell.printed(&format!("u output --batch x {flags} 2>&1"));
+            assert_eq!(printed, "1\n2\n3\n4\n", "{chunk} {flags}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn each_item_gets_its_own_inputs_and_the_same_key_gives_the_same_chunks() {
     let shell = Shell::beside(Plan::of(1)).await;
     shell.printed("mkdir a b; echo A > a/in; echo B > b/in; echo C > all; ls -d $PWD/[ab]/in > list");

@@ -54,9 +54,9 @@ pub(crate) fn unsuccessful_items(job: &Job) -> usize {
     item_count(job).unwrap_or(0).saturating_sub(succeeded)
 }
 
-/// The number of items, if this is the id of a chunk.
-pub(crate) async fn items_of(client: &Client, id: JobId) -> Result<Option<usize>, Failure> {
-    Ok(newest(client, &format!("/api/v1/jobs?id={id}")).await?.as_ref().and_then(item_count))
+/// The job as a list shows it, if this is the id of a chunk.
+pub(crate) async fn find(client: &Client, id: JobId) -> Result<Option<Job>, Failure> {
+    Ok(newest(client, &format!("/api/v1/jobs?id={id}")).await?.filter(is_chunk))
 }
 
 /// Whether this is the id of a batch of chunks. The id of its first job follows its own.

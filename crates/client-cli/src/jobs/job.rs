@@ -9,10 +9,9 @@ use text::{plain_text, text_of_bytes};
 use crate::client::Client;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::jobs::batch::{self, JobOrBatch};
-use crate::jobs::follow;
-use crate::jobs::results::items::{Streams, print_output};
+use crate::jobs::results::plain::{self, Streams};
 use crate::jobs::results::{self, ResultFlags};
-use crate::jobs::selection::{OneJob, SelectedJob, SomeJobs};
+use crate::jobs::selection::{OneJob, SomeJobs};
 use crate::output::{self, cell, local_time, row, safe};
 use crate::warnings;
 
@@ -93,47 +92,14 @@ fn print_placements(job: &Job) -> Result<(), Failure> {
 
 /// Runs `output ID…`.
 pub(crate) async fn output(client: &Client, flags: &OutputFlags) -> Outcome {
-    let (jobs, filter) = flags.jobs.with_item_filter(client).await?;
     if flags.results.are_given() {
+        let (jobs, filter) = flags.jobs.with_item_filter(client).await?;
         return results::run(client, &flags.results, &jobs, &filter, flags.follow).await;
     }
-    let &OutputFlags { follow: follows, stderr: is_stderr, attempt, .. } = flags;
-    let counts = std::cell::RefCell::new(api_types::WarningCounts::default());
-    let print = async |SelectedJob { id: job, items }| {
-        if items.is_some() {
-            if attempt.is_some() {
-                return Err(Failure::usage("--attempt: a chunk keeps only the last attempt of each item"));
-            }
-            let printed = print_output(client, job, &filter, Streams { is_stderr, follows }).await?;
-            for item in printed.into_iter().filter(|_| follows) {
-                counts.borrow_mut().add(item.job.warnings);
-            }
-            return Ok(());
-        }
-        if follows && !is_stderr && attempt.is_none() {
-            follow::both_streams(client, job).await?;
-        } else {
-            follow::Stream { job, is_stderr, attempt, follows }.print(client, output::bytes).await?;
-        }
-        // The output is printed, so a node that fails now is no error.
-        if follows
-            && attempt.is_none()
-            && let Ok(Some(ended)) = client.api.wait_for_end(job, Some(END_TIMEOUT)).await
-            && ended.has_ended()
-        {
-            super::run::print_failure(&ended, &format!("job {job}"));
-            counts.borrow_mut().add(ended.warnings.iter().cloned());
-        }
-        Ok(())
-    };
-    jobs.for_each_job(client, follows, print).await?;
-    filter.check_matched()?;
-    warnings::print(&counts.into_inner().finish());
-    Ok(Exit::Ok)
+    let streams = Streams { is_stderr: flags.stderr, follows: flags.follow, attempt: flags.attempt };
+    plain::print(client, &flags.jobs, streams).await
 }
 
-/// How long the result of a job may take after the end of its output.
-const END_TIMEOUT: Duration = Duration::from_secs(5);
 /// A job with this priority does not show it.
 const DEFAULT_PRIORITY: u8 = 4;
 /// Number of output lines shown with a job.

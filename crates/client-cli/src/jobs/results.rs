@@ -1,7 +1,8 @@
-//! `output --csv` and `output --files`: the results of many jobs together, in the order of their submission.
+//! `output`: the results of many jobs together, in the order of their submission.
 
 mod folder;
 pub(crate) mod items;
+pub(crate) mod plain;
 mod table;
 pub(crate) mod target;
 
@@ -164,6 +165,13 @@ async fn newest_runs(client: &Client, filters: &Filters, follow: bool) -> Result
     }
     let jobs = all_jobs(client, filters).await?;
     filters.warn_of_batches(&jobs.iter().filter_map(|job| job.batch.clone()).collect());
+    let mut runs = merge_retries(client, jobs).await?;
+    filters.sort_by_step(client, &mut runs, |run| run.job.labels.get("step")).await?;
+    Ok(runs)
+}
+
+/// The newest run of each job, in the order of the first runs.
+async fn merge_retries(client: &Client, jobs: Vec<Job>) -> Result<Vec<Run>, Failure> {
     let earlier = jobs.iter().map(|job| (job.id.clone(), job.retry_of.clone())).collect();
     let mut runs: BTreeMap<String, Run> = BTreeMap::new();
     // The list begins with the newest job.
@@ -176,9 +184,7 @@ async fn newest_runs(client: &Client, filters: &Filters, follow: bool) -> Result
         }
     }
     // Ids grow with time, and within a batch by one.
-    let mut runs: Vec<Run> = runs.into_values().collect();
-    filters.sort_by_step(client, &mut runs, |run| run.job.labels.get("step")).await?;
-    Ok(runs)
+    Ok(runs.into_values().collect())
 }
 
 /// The id of the first run of a job, or of the oldest one that is still named. `earlier` has `retry_of` of jobs that are known.

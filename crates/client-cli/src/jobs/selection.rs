@@ -124,17 +124,13 @@ impl SomeJobs {
         Ok(ids)
     }
 
-    /// The selected jobs. `latest` is a job here, not its batch.
-    async fn jobs(&self, client: &Client) -> Result<Vec<SelectedJob>, Failure> {
-        if !self.are_named() {
-            return self.matching(client, MAX_ITEMS).await;
-        }
-        let mut jobs = Vec::new();
+    /// The ids of the named jobs. `latest` is a job here, not its batch.
+    pub(crate) async fn job_ids(&self, client: &Client) -> Result<Vec<JobId>, Failure> {
+        let mut ids = Vec::new();
         for id in &self.ids {
-            let id = id.resolve_job(client).await?;
-            jobs.push(SelectedJob { id, items: chunks::items_of(client, id).await? });
+            ids.push(id.resolve_job(client).await?);
         }
-        Ok(jobs)
+        Ok(ids)
     }
 
     /// Splits a selection into one of jobs, and the filters that must be applied to the items of chunks instead.
@@ -154,34 +150,6 @@ impl SomeJobs {
         let jobs = self.pinned(client).await?;
         jobs.filters.wait_for_items(client).await?;
         jobs.matching(client, MAX_WAITED_JOBS).await
-    }
-
-    /// Calls `visit` for each selected job. With `follows`, also for those that the run of a pipeline gets meanwhile.
-    pub(crate) async fn for_each_job(
-        &self,
-        client: &Client,
-        follows: bool,
-        visit: impl AsyncFn(SelectedJob) -> Result<(), Failure>,
-    ) -> Result<(), Failure> {
-        let jobs = self.pinned(client).await?;
-        let size = async || match jobs.filters.batch_id().filter(|_| follows) {
-            Some(id) => batch::pipeline_run(client, id).await.map(|run| run.map(|run| run.total)),
-            None => Ok(None),
-        };
-        let mut seen = BTreeSet::new();
-        'listing: loop {
-            let listed = size().await?;
-            let mut new = jobs.jobs(client).await?;
-            new.retain(|job| !seen.contains(&job.id));
-            for job in new {
-                visit(job).await?;
-                seen.insert(job.id);
-                if listed.is_some() && size().await? != listed {
-                    continue 'listing;
-                }
-            }
-            return Ok(());
-        }
     }
 
     /// At most `max` jobs that match the filters, the oldest first.
@@ -222,7 +190,7 @@ impl Filters {
     /// Takes out the filters that tell the items of a batch of chunks apart. Other selections stay as they are.
     async fn take_item_filter(&mut self, client: &Client) -> Result<ItemFilter, Failure> {
         let searches = self.node.is_some() || self.q.is_some() || !self.text.is_empty();
-        let is_by_result = searches || self.state.is_some() || self.reason.is_some();
+        let is_by_result = searches || self.is_by_result();
         let has_labels = self.name.is_some() || !self.label.is_empty();
         let Some(batch) = self.batch_id() else {
             if !is_by_result {
@@ -292,6 +260,17 @@ impl Filters {
     /// The batch, if it is given by its id.
     fn batch_id(&self) -> Option<JobId> {
         self.batch.as_ref()?.parse().ok()
+    }
+
+    /// Whether the filters ask how jobs have ended.
+    pub(crate) fn is_by_result(&self) -> bool {
+        self.state.is_some() || self.reason.is_some() || !self.text.is_empty()
+    }
+
+    /// The number of jobs that the batch has now, if it is the run of a pipeline.
+    pub(crate) async fn pipeline_size(&self, client: &Client) -> Result<Option<u32>, Failure> {
+        let Some(id) = self.batch_id() else { return Ok(None) };
+        Ok(batch::pipeline_run(client, id).await?.map(|run| run.total))
     }
 
     /// Waits until the run of a pipeline has all jobs that can match. A filter by state means the jobs of this moment.

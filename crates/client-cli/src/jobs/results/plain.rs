@@ -1,0 +1,194 @@
+//! `output` without `--csv` and `--files`: prints the output of jobs and items, one after another.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use api_types::{Job, WarningCounts};
+use protocol::WarningCode;
+use text::counted;
+
+use super::{Run, all_jobs, items, merge_retries};
+use crate::client::Client;
+use crate::exit::{Exit, Failure, Outcome};
+use crate::jobs::chunks::{self, ItemFilter};
+use crate::jobs::follow;
+use crate::jobs::run::print_failure;
+use crate::jobs::selection::SomeJobs;
+use crate::lookup::parse_id;
+use crate::{interrupt, output, warnings};
+
+/// How long the result of a job may take after the end of its output.
+const END_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What is printed of each job.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Streams {
+    pub(crate) is_stderr: bool,
+    pub(crate) follows: bool,
+    pub(crate) attempt: Option<u32>,
+}
+
+/// Prints the output of the selected jobs. With `follows`, also of those that the run of a pipeline gets meanwhile.
+pub(crate) async fn print(client: &Client, selection: &SomeJobs, streams: Streams) -> Outcome {
+    let (jobs, filter) = selection.with_item_filter(client).await?;
+    let mut printer = Printer { client, filter: &filter, streams, printed: Printed::default() };
+    let mut seen = BTreeSet::new();
+    'listing: loop {
+        let size = if streams.follows { jobs.filters.pipeline_size(client).await? } else { None };
+        let mut runs = selected(client, &jobs).await?;
+        runs.retain(|run| !seen.contains(&run.job.id));
+        for run in runs {
+            seen.insert(run.job.id.clone());
+            if chunks::is_chunk(&run.job) {
+                printer.chunk(run).await?;
+            } else {
+                printer.job(&run.job).await?;
+            }
+            if size.is_some() && jobs.filters.pipeline_size(client).await? != size {
+                continue 'listing;
+            }
+        }
+        break;
+    }
+    filter.check_matched()?;
+    let looks_at_failures =
+        streams.is_stderr || streams.attempt.is_some() || selection.filters.is_by_result();
+    if !streams.follows && !looks_at_failures && !selection.are_named() {
+        printer.printed.warn_of_gaps();
+    }
+    warnings::print(&printer.printed.warnings.finish());
+    Ok(Exit::Ok)
+}
+
+/// The jobs in the given order, or for filters the oldest first. In a batch, a retry takes the place of its first run.
+async fn selected(client: &Client, jobs: &SomeJobs) -> Result<Vec<Run>, Failure> {
+    let alone = |job: Job| Run { first_id: job.id.clone(), job, earlier: Vec::new() };
+    let mut runs = Vec::new();
+    if jobs.are_named() {
+        for id in jobs.job_ids(client).await? {
+            let chunk = chunks::find(client, id).await?;
+            runs.push(alone(chunk.unwrap_or_else(|| Job { id: id.to_string(), ..Job::default() })));
+        }
+        return Ok(runs);
+    }
+    let found = all_jobs(client, &jobs.filters).await?;
+    if found.is_empty() {
+        return Err(Failure::error("no job matches"));
+    }
+    jobs.filters.warn_of_batches(&found.iter().filter_map(|job| job.batch.clone()).collect());
+    if found.iter().any(|job| job.batch.is_some() && job.retry_of.is_some()) {
+        runs = merge_retries(client, found).await?;
+    } else {
+        runs.extend(found.into_iter().rev().map(alone));
+    }
+    jobs.filters.sort_by_step(client, &mut runs, |run| run.job.labels.get("step")).await?;
+    Ok(runs)
+}
+
+/// The warnings of the printed jobs and items, and the counts of those that belong to a batch.
+#[derive(Default)]
+struct Printed {
+    warnings: WarningCounts,
+    all: u64,
+    open: u64,
+    unsuccessful: u64,
+}
+
+impl Printed {
+    fn count(&mut self, job: &Job) {
+        if job.batch.is_none() {
+            return;
+        }
+        self.all += 1;
+        if !job.has_ended() {
+            self.open += 1;
+        } else if !job.has_succeeded() {
+            self.unsuccessful += 1;
+        }
+    }
+
+    /// Nothing in the joined output shows that a part of it is missing.
+    fn warn_of_gaps(&self) {
+        if self.all < 2 {
+            return;
+        }
+        if self.open > 0 {
+            let text = format!("no result yet of {}; --follow waits", counted(self.open, "job"));
+            warnings::warn(WarningCode::ResultMissing, text);
+        }
+        if self.unsuccessful > 0 {
+            let text = format!(
+                "{} of {} did not succeed, so the output may be incomplete; --state succeeded leaves them out",
+                self.unsuccessful, self.all
+            );
+            warnings::warn(WarningCode::FailedResults, text);
+        }
+    }
+}
+
+struct Printer<'a> {
+    client: &'a Client,
+    filter: &'a ItemFilter,
+    streams: Streams,
+    printed: Printed,
+}
+
+impl Printer<'_> {
+    async fn job(&mut self, listed: &Job) -> Result<(), Failure> {
+        let Streams { is_stderr, follows, attempt } = self.streams;
+        let job = parse_id(&listed.id)?;
+        if follows && !is_stderr && attempt.is_none() {
+            follow::both_streams(self.client, job).await?;
+        } else {
+            follow::Stream { job, is_stderr, attempt, follows }.print(self.client, output::bytes).await?;
+        }
+        self.printed.count(listed);
+        // The output is printed, so a node that fails now is no error.
+        if follows
+            && attempt.is_none()
+            && let Ok(Some(ended)) = self.client.api.wait_for_end(job, Some(END_TIMEOUT)).await
+            && ended.has_ended()
+        {
+            print_failure(&ended, &format!("job {job}"));
+            self.printed.warnings.add(ended.warnings.iter().cloned());
+        }
+        Ok(())
+    }
+
+    async fn chunk(&mut self, run: Run) -> Result<(), Failure> {
+        let Streams { is_stderr, follows, attempt } = self.streams;
+        if attempt.is_some() {
+            return Err(Failure::usage("--attempt: a chunk keeps only the last attempt of each item"));
+        }
+        self.filter.check_exact()?;
+        if follows {
+            interrupt::waits_for(&[parse_id(&run.job.id)?]);
+        }
+        let mut ended = Vec::new();
+        for run in items::read(self.client, run, self.filter, follows).await? {
+            if run.job.has_ended() {
+                ended.extend(run.items);
+            } else if !run.items.is_empty() {
+                let items = counted(run.items.len() as u64, "item");
+                let text = format!("no output yet of {items} of chunk {}; --follow waits", run.job.id);
+                warnings::warn(WarningCode::ResultMissing, text);
+            }
+        }
+        ended.sort_by_key(|item| item.number);
+        for item in ended {
+            if let Some(bytes) = item.record.truncated_from.filter(|_| !is_stderr) {
+                output::print_notice(&format!("the middle of {bytes} bytes of output is missing"));
+            }
+            output::bytes(if is_stderr { &item.record.stderr } else { &item.record.stdout })?;
+            self.printed.count(&item.job);
+            if follows && !is_stderr {
+                output::error_bytes(&item.record.stderr)?;
+            }
+            if follows {
+                print_failure(&item.job, &format!("job {}", item.name()));
+                self.printed.warnings.add(item.job.warnings);
+            }
+        }
+        Ok(())
+    }
+}
