@@ -20,6 +20,8 @@ use crate::{notes, output};
 pub(crate) const PAGE_ITEMS: usize = 500;
 /// Most jobs or batches that one command shows or looks through.
 pub(crate) const MAX_ITEMS: usize = 10_000;
+/// What helps if the only server that was named is stopped.
+const ONLY_SERVER: &str = "\nother nodes may still run: name several with --server URL,URL";
 /// What helps if nothing listens at the addresses of this machine.
 const NO_CLUSTER: &str = "\nif no cluster runs on this machine, start one: understudy up. --server URL names one elsewhere, and so does `understudy login`";
 /// What helps if the token is missing or wrong.
@@ -266,6 +268,7 @@ impl From<ApiError> for Failure {
                 OLDER_NODE
             }
             _ if error.is_absent_here() => NO_CLUSTER,
+            _ if error.is_only_server_stopped() => ONLY_SERVER,
             ApiError::NoAnswer { .. } if ignores_proxy() => UNUSED_PROXY,
             _ => "",
         };

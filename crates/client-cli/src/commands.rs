@@ -28,7 +28,7 @@ pub enum ClientCommand {
     Wait(wait::WaitFlags),
     /// Cancel jobs
     Cancel(jobs::ChangeFlags),
-    /// Run failed or cancelled jobs again, also with changes
+    /// Repeat failed or cancelled jobs as new jobs, also with changes
     Retry(Box<retry::RetryCommand>),
     /// Keep waiting jobs from starting
     Hold(jobs::ChangeFlags),

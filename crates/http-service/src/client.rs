@@ -385,9 +385,8 @@ impl ApiClient {
                     let at = server.as_str().trim_end_matches('/');
                     answers.first_refusal.get_or_init(|| format!("{at} answered: {}", sentence(&problem)));
                     match problem.kind() {
-                        Some(ProblemKind::Stopped) => {
-                            tried.push((server.clone(), format!("it is stopped: {}", safe(&problem.detail))))
-                        }
+                        Some(ProblemKind::Stopped) => tried
+                            .push((server.clone(), format!("{}{}", error::STOPPED, safe(&problem.detail)))),
                         Some(ProblemKind::NoQuorum | ProblemKind::Starting) => without_leader = Some(problem),
                         None if is_gateway_error(&problem) && !goes_by_node(request.path) => {
                             answers.gateway_error.store(true, Ordering::Relaxed);

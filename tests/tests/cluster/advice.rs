@@ -61,6 +61,18 @@ async fn without_a_cluster_on_this_machine_commands_name_up() {
 }
 
 #[tokio::test]
+async fn a_stopped_server_is_not_taken_for_the_whole_cluster() {
+    let cluster = Cluster::start(Plan::of(1)).await;
+    let type_in = |line: &str| typed(&cluster.urls(), cluster.folder(), line);
+    assert_eq!(type_in("understudy logs --cluster").err, "");
+    assert!(type_in("understudy stop self").status.success());
+    let told = type_in("understudy status");
+    assert!(told.err.contains("name several with --server"), "{told:?}");
+    let told = type_in("understudy logs --cluster");
+    assert!(told.status.success() && told.err.contains("newer events may be missing"), "{told:?}");
+}
+
+#[tokio::test]
 async fn health_names_the_check_that_failed_and_forget_how_long_to_wait() {
     let mut cluster = Cluster::start(Plan::of(3).flag("--replace-after=1h")).await;
     let leader = cluster.leader().await;

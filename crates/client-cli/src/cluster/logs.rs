@@ -12,7 +12,7 @@ use http_service::{ApiError, ApiRequest};
 use crate::client::Client;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::jobs::since::parse_since;
-use crate::{client, output};
+use crate::{client, output, warnings};
 
 /// Which lines are printed.
 #[derive(Clone, Debug, Args)]
@@ -62,8 +62,12 @@ pub(crate) async fn run(client: &Client, flags: &LogsFlags) -> Outcome {
     if flags.follow {
         path.push_str("&follow=1");
     }
+    let mut is_behind = false;
     if flags.cluster {
         path.push_str("&source=cluster");
+        // A stopped node still serves its log. This request makes the client go on to one that runs.
+        let status = client.get::<Status>("/api/v1/status").await;
+        is_behind = !status.is_ok_and(|status| super::status::has_leader(&status));
     }
     let node_api = match &flags.node {
         Some(name) => Some(client::create(vec![url_of(client, name).await?], client.token_file.as_deref())?),
@@ -80,6 +84,10 @@ pub(crate) async fn run(client: &Client, flags: &LogsFlags) -> Outcome {
         }
         (Err(error), _) => return Err(error.into()),
     };
+    if is_behind {
+        let text = "newer events may be missing, because this node has no contact with a leader; ask another with --server";
+        warnings::warn(protocol::WarningCode::ResultMissing, text);
+    }
     let mut chunks = response.bytes_stream();
     let mut lines = Lines { rest: Vec::new(), query: flags.query.as_deref() };
     while let Some(chunk) = chunks.next().await {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
-use api_types::{Answer, Batch, Job, WAITED_JOBS, WarningCounts};
+use api_types::{Answer, Batch, Job, Retries, WAITED_JOBS, WarningCounts};
 use clap::Args;
 use futures_util::{StreamExt as _, stream};
 use http_service::{ApiError, ApiRequest};
@@ -30,6 +30,8 @@ const WAIT_SLICE: Duration = Duration::from_secs(20);
 const WAIT_PAUSE: Duration = Duration::from_millis(50);
 /// Most jobs that are waited for at the same time, with a request for each.
 const CONCURRENCY: usize = 64;
+/// Most failed jobs whose retries are looked up.
+const NAMED_RETRIES: usize = 5;
 /// Width of the progress bar in characters.
 const BAR_WIDTH: usize = 30;
 
@@ -80,7 +82,23 @@ pub(crate) async fn run(client: &Client, flags: &WaitFlags) -> Outcome {
         print(client, &ended, &items, &mut counts).await?;
     }
     print_warnings(client, &ended, counts).await;
+    if flags.jobs.are_named() {
+        name_retries(client, &ended).await;
+    }
     Ok(exit)
+}
+
+/// Says which of the first failed jobs have been retried, because their ids keep the old result.
+async fn name_retries(client: &Client, ended: &[JobOrBatch]) {
+    for one in ended.iter().filter(|one| !has_succeeded(one)).take(NAMED_RETRIES) {
+        let JobOrBatch::Job(job) = one else { continue };
+        let Ok(retries) = client.get::<Retries>(&format!("/api/v1/jobs/{}/retries", job.id)).await else {
+            return;
+        };
+        if let Some(retry) = retries.ids.first() {
+            notes::print(&safe(&format!("{} was retried as a new job: understudy wait {retry}", job.id)));
+        }
+    }
 }
 
 fn as_chunk(ended: &JobOrBatch) -> Option<&Job> {

@@ -32,7 +32,17 @@ pub enum ApiError {
     },
 }
 
+/// Begins the reason of a server that is stopped.
+pub(super) const STOPPED: &str = "it is stopped: ";
+
 impl ApiError {
+    /// Returns true if the client knows only one server, and that is stopped.
+    #[must_use]
+    pub fn is_only_server_stopped(&self) -> bool {
+        let Self::NoAnswer { tried, .. } = self else { return false };
+        matches!(&tried[..], [(_, why)] if why.starts_with(STOPPED))
+    }
+
     /// The kind of the problem, if a node has refused the request.
     #[must_use]
     pub fn kind(&self) -> Option<ProblemKind> {

@@ -126,7 +126,11 @@ pub(super) const EXAMPLES: &[(&str, &[&str])] = &[
         &[
             "understudy worker --name b --data ./b --join 127.0.0.1:3002 \\",
             "  --broker-port 10090 --link-port 10091 --pub-port 10097 \\",
-            "  --clients-port 10098 --workers-port 10099",
+            "  --clients-port 10098 --workers-port 10099 --allow sh,python",
+            "understudy worker --name c --data ./c --join 127.0.0.1:3002 \\",
+            "  --cluster-key-file FOLDER-OF-UP/cluster.key --allow sh,python \\",
+            "  --listen 127.0.0.1:3020 --broker-port 12090 --link-port 12091 \\",
+            "  --pub-port 12097 --clients-port 12098 --workers-port 12099",
         ],
     ),
     ("client-web", &["understudy client-web --listen 127.0.0.1:3100"]),
