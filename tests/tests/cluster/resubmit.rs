@@ -38,6 +38,8 @@ async fn jobs_that_ran_out_of_time_get_more_and_keep_all_else() {
     let (code, _, errors) = typed(&cluster, &["wait", &old[1]]);
     let advice = format!("understudy wait {}", new.lines().next().expect("an id"));
     assert!(code == Some(3) && errors.ends_with(&advice), "{errors}");
+    let errors = typed(&cluster, &["output", "--follow", &old[1]]).2;
+    assert!(errors.ends_with(&advice.replace("wait", "output --follow")), "{errors}");
     let unlimited = printed(&cluster, &["retry", &old[0], "--timeout", "none"]);
     assert_eq!(fields(&cluster, &unlimited).await["timeout"], Value::Null);
     let (code, _, errors) =

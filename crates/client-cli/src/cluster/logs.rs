@@ -8,6 +8,8 @@ use api_types::Status;
 use clap::Args;
 use futures_util::StreamExt as _;
 use http_service::{ApiError, ApiRequest};
+use protocol::WarningCode;
+use reqwest::{Response, StatusCode};
 
 use crate::client::Client;
 use crate::exit::{Exit, Failure, Outcome};
@@ -62,32 +64,11 @@ pub(crate) async fn run(client: &Client, flags: &LogsFlags) -> Outcome {
     if flags.follow {
         path.push_str("&follow=1");
     }
-    let mut is_behind = false;
-    if flags.cluster {
-        path.push_str("&source=cluster");
-        // A stopped node still serves its log. This request makes the client go on to one that runs.
-        let status = client.get::<Status>("/api/v1/status").await;
-        is_behind = !status.is_ok_and(|status| super::status::has_leader(&status));
-    }
-    let node_api = match &flags.node {
-        Some(name) => Some(client::create(vec![url_of(client, name).await?], client.token_file.as_deref())?),
-        None => None,
+    let response = if flags.cluster {
+        open_events(client, &path).await?
+    } else {
+        open(client, &path, flags.node.as_deref()).await?
     };
-    let api = node_api.as_ref().unwrap_or(&client.api);
-    let response = match (api.send(ApiRequest::get(&path).without_timeout()).await, &flags.node) {
-        (Ok(response), _) => response,
-        (Err(ApiError::NoAnswer { .. }), Some(name)) => {
-            let search = format!("understudy logs --node {} --since 1h", output::quoted(name));
-            return Err(Failure::error(format!(
-                "{name} does not answer; a log store may have its lines: {search}"
-            )));
-        }
-        (Err(error), _) => return Err(error.into()),
-    };
-    if is_behind {
-        let text = "newer events may be missing, because this node has no contact with a leader; ask another with --server";
-        warnings::warn(protocol::WarningCode::ResultMissing, text);
-    }
     let mut chunks = response.bytes_stream();
     let mut lines = Lines { rest: Vec::new(), query: flags.query.as_deref() };
     while let Some(chunk) = chunks.next().await {
@@ -95,6 +76,40 @@ pub(crate) async fn run(client: &Client, flags: &LogsFlags) -> Outcome {
         output::bytes(&lines.add(&chunk))?;
     }
     Ok(Exit::Ok)
+}
+
+/// Asks for the log of the named node, or of the client's server.
+async fn open(client: &Client, path: &str, node: Option<&str>) -> Result<Response, Failure> {
+    let request = ApiRequest::get(path).without_timeout();
+    let Some(name) = node else { return Ok(client.api.send(request).await?) };
+    let api = client::create(vec![url_of(client, name).await?], client.token_file.as_deref())?;
+    match api.send(request).await {
+        Err(ApiError::NoAnswer { .. }) => {
+            let search = format!("understudy logs --node {} --since 1h", output::quoted(name));
+            Err(Failure::error(format!("{name} does not answer; a log store may have its lines: {search}")))
+        }
+        answered => Ok(answered?),
+    }
+}
+
+/// Asks for the events of the cluster.
+async fn open_events(client: &Client, path: &str) -> Result<Response, Failure> {
+    let path = format!("{path}&source=cluster");
+    // A stopped node still serves its log. This request makes the client go on to one that runs.
+    let status = client.get::<Status>("/api/v1/status").await.ok();
+    let answered = client.api.send(ApiRequest::get(&path).without_timeout()).await;
+    let response = match (answered, &status) {
+        // `client-web` serves only its own log.
+        (Err(ApiError::Refused(problem)), Some(status)) if problem.status == StatusCode::NOT_FOUND => {
+            open(client, &path, Some(&status.node)).await?
+        }
+        (answered, _) => answered?,
+    };
+    if !status.as_ref().is_some_and(super::status::has_leader) {
+        let text = "newer events may be missing, because this node has no contact with a leader; ask another with --server";
+        warnings::warn(WarningCode::ResultMissing, text);
+    }
+    Ok(response)
 }
 
 async fn url_of(client: &Client, name: &str) -> Result<String, Failure> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use api_types::{AcceptedBatch, Answer, Batch, Job, JobFields, text_or_base64, to_json};
+use api_types::{AcceptedBatch, Answer, Batch, Job, JobFields, Retries, text_or_base64, to_json};
 use clap::{Arg, Args};
 use http_service::{ApiError, ApiRequest};
 use protocol::JobId;
@@ -156,6 +156,16 @@ pub(crate) async fn run(client: &Client, flags: RetryCommand) -> Outcome {
         }
         sent => sent,
     }
+}
+
+/// Tells how to type `command` for the retry of a job that has ended, if a node knows of one.
+pub(super) async fn advice(client: &Client, job: &Job, command: &str) -> Option<String> {
+    if job.has_succeeded() {
+        return None;
+    }
+    let retries: Retries = client.get(&format!("/api/v1/jobs/{}/retries", job.id)).await.ok()?;
+    let retry = retries.ids.first()?;
+    Some(safe(&format!("{} was retried as a new job: understudy {command} {retry}", job.id)))
 }
 
 /// The jobs that run again. Of batches, only those of pipelines are read.

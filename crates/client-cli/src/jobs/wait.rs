@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
-use api_types::{Answer, Batch, Job, Retries, WAITED_JOBS, WarningCounts};
+use api_types::{Answer, Batch, Job, WAITED_JOBS, WarningCounts};
 use clap::Args;
 use futures_util::{StreamExt as _, stream};
 use http_service::{ApiError, ApiRequest};
@@ -92,11 +92,8 @@ pub(crate) async fn run(client: &Client, flags: &WaitFlags) -> Outcome {
 async fn name_retries(client: &Client, ended: &[JobOrBatch]) {
     for one in ended.iter().filter(|one| !has_succeeded(one)).take(NAMED_RETRIES) {
         let JobOrBatch::Job(job) = one else { continue };
-        let Ok(retries) = client.get::<Retries>(&format!("/api/v1/jobs/{}/retries", job.id)).await else {
-            return;
-        };
-        if let Some(retry) = retries.ids.first() {
-            notes::print(&safe(&format!("{} was retried as a new job: understudy wait {retry}", job.id)));
+        if let Some(advice) = super::retry::advice(client, job, "wait").await {
+            notes::print(&advice);
         }
     }
 }

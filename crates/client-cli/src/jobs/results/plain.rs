@@ -11,9 +11,9 @@ use super::{Run, all_jobs, items, merge_retries};
 use crate::client::Client;
 use crate::exit::{Exit, Failure, Outcome};
 use crate::jobs::chunks::{self, ItemFilter};
-use crate::jobs::follow;
 use crate::jobs::run::print_failure;
 use crate::jobs::selection::SomeJobs;
+use crate::jobs::{follow, retry};
 use crate::lookup::parse_id;
 use crate::{interrupt, output, warnings};
 
@@ -31,7 +31,13 @@ pub(crate) struct Streams {
 /// Prints the output of the selected jobs. With `follows`, also of those that the run of a pipeline gets meanwhile.
 pub(crate) async fn print(client: &Client, selection: &SomeJobs, streams: Streams) -> Outcome {
     let (jobs, filter) = selection.with_item_filter(client).await?;
-    let mut printer = Printer { client, filter: &filter, streams, printed: Printed::default() };
+    let mut printer = Printer {
+        client,
+        filter: &filter,
+        streams,
+        are_named: jobs.are_named(),
+        printed: Printed::default(),
+    };
     let mut seen = BTreeSet::new();
     'listing: loop {
         let size = if streams.follows { jobs.filters.pipeline_size(client).await? } else { None };
@@ -130,6 +136,7 @@ struct Printer<'a> {
     client: &'a Client,
     filter: &'a ItemFilter,
     streams: Streams,
+    are_named: bool,
     printed: Printed,
 }
 
@@ -150,6 +157,11 @@ impl Printer<'_> {
             && ended.has_ended()
         {
             print_failure(&ended, &format!("job {job}"));
+            if self.are_named
+                && let Some(advice) = retry::advice(self.client, &ended, "output --follow").await
+            {
+                output::print_notice(&advice);
+            }
             self.printed.warnings.add(ended.warnings.iter().cloned());
         }
         Ok(())
