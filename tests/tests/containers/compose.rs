@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use tests::client::{id, job};
 use tests::containers::{ALL, Containers, NODES, docker};
+use tests::manual::blocks;
+use tests::source::root;
 use tests::{Client, eventually};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -35,7 +37,28 @@ async fn docker_compose_up_gives_a_page_and_a_job_whose_walk_is_told_by_its_id()
     containers.whole(&ALL).await;
     nodes_run_programs_and_answer_to_bro(&containers).await;
     no_container_may_more_than_it_needs(&containers).await;
+    a_node_is_repaired_as_the_guide_says(&containers).await;
     three_more_workers_get_jobs(&containers).await;
+}
+
+async fn a_node_is_repaired_as_the_guide_says(containers: &Containers) {
+    let id_of_worker = async || {
+        let (_, node) = containers.get("server", "/api/v1/nodes/worker1").await?;
+        node["id"].as_str().map(String::from)
+    };
+    let old_id = eventually("worker1 is listed", id_of_worker).await;
+    let guide = std::fs::read_to_string(root().join("docs/containers.md")).expect("the guide");
+    let repair =
+        blocks(&guide).into_iter().find(|block| block.text.contains(" repair ")).expect("its commands");
+    for line in repair.text.lines() {
+        let words: Vec<&str> = line.split_whitespace().skip(1).collect();
+        containers.compose(&words);
+    }
+    eventually("worker1 has joined as a new node", async || id_of_worker().await.filter(|id| *id != old_id))
+        .await;
+    containers.whole(&ALL).await;
+    let status = containers.compose(&["exec", "-T", "worker1", "understudy", "status"]);
+    assert!(status.contains("answered by worker1"), "{status}");
 }
 
 async fn the_log_store_tells_its_walk(containers: &Containers, j: &str) {

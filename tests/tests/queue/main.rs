@@ -11,6 +11,7 @@ use lapin::types::{AMQPValue, FieldTable};
 use tests::rabbitmq::{self, RabbitMq};
 use tests::{Bridge, Cluster, Plan, until};
 
+mod guide;
 mod letters;
 mod patience;
 mod room;
