@@ -142,10 +142,13 @@ fn a_burning_child_is_seen_and_a_look_is_cheap() {
     let mut burner = Command::new("sh");
     let mut burner = burner.args(["-c", "while :; do :; done"]).stdin(Stdio::piped()).spawn().unwrap();
     let end = Instant::now() + Duration::from_secs(30);
-    let mut fastest = Duration::MAX;
     while meter.load().cpu_used_milli < 200 {
         assert!(Instant::now() < end, "the child was never seen");
         std::thread::sleep(Duration::from_millis(100));
+    }
+    // On a busy machine, any single call may have to wait for a processor.
+    let mut fastest = Duration::MAX;
+    for _ in 0..100 {
         let start = Instant::now();
         meter.load();
         fastest = fastest.min(start.elapsed());
