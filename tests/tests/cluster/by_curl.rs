@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::process::{Child, ChildStdout, Command, Stdio};
 
 use serde_json::{Value, json};
-use tests::client::{id, job};
+use tests::client::{answer, id, job};
 use tests::{Cluster, Plan, eventually, understudy};
 
 /// curl's exit status for an incomplete transfer.
@@ -108,7 +108,18 @@ async fn ten_thousand_jobs_are_waited_for_while_the_leader_is_killed() {
     let blocked = json!({"class": "echo", "after": [{"job": id(&gate), "on": "ended"}]});
     let jobs: Vec<Value> =
         (0..10_000).map(|at| if at < 5_000 { job("echo", "") } else { blocked.clone() }).collect();
-    let (_, batch) = cluster.post(leader, "/api/v1/jobs/batch", &json!(jobs)).await.expect("an answer");
+    // A busy machine may not decide so large a batch in time. Clients then repeat it with its key.
+    let batch = eventually("the batch is accepted", async || {
+        let request = cluster.request(reqwest::Method::POST, leader, "/api/v1/jobs/batch");
+        let request = request.header("idempotency-key", "many").json(&jobs);
+        let (status, body) = answer(request).await.expect("an answer");
+        if [429, 503, 504].contains(&status.as_u16()) {
+            return None;
+        }
+        assert!(status.is_success(), "{status}: {body}");
+        Some(body)
+    })
+    .await;
     let ids: Vec<&str> = batch["ids"].as_array().expect("ids").iter().filter_map(Value::as_str).collect();
     let wait = async |ids: &[&str]| {
         cluster.post(leader, "/api/v1/jobs/wait?wait=10ms", &json!({"ids": ids})).await.expect("an answer").1
