@@ -13,6 +13,13 @@ use crate::ports::{self, Ports};
 use crate::process::Node;
 use crate::wait::{PATIENCE, eventually};
 
+/// A key or token for a test cluster: 32 bytes in Base64.
+#[must_use]
+pub fn random_key() -> String {
+    let digits: String = std::iter::repeat_with(fastrand::alphanumeric).take(42).collect();
+    digits + "A="
+}
+
 /// The configuration of a test cluster.
 #[derive(Clone, Debug)]
 pub struct Plan {

@@ -7,6 +7,7 @@
 //!   tests/queue/         the same, fed by a queue of a real RabbitMQ
 //!   tests/recodex/       the same, between ReCodEx's front ends, workers, monitor and notifier
 //!   tests/manual/        the commands of README.md and of the manual, typed as a reader types them
+//!   tests/last_release/  nodes and clients of the last release beside those of this version
 //!   tests/containers/    the compose file as users start it: containers killed, paused, disconnected, moved
 //!        │ use
 //!        ▼
@@ -50,6 +51,7 @@ pub mod queue_compose;
 pub mod rabbitmq;
 pub mod recodex;
 pub mod reference;
+pub mod shell;
 pub mod source;
 pub mod store;
 pub mod tap;
@@ -58,7 +60,7 @@ pub mod wait;
 pub use bridge::Bridge;
 pub use client::{Client, ErrorResponse};
 pub use clock::Clocks;
-pub use cluster::{Cluster, Plan};
+pub use cluster::{Cluster, Plan, random_key};
 pub use containers::Containers;
 pub use lab::Lab;
 pub use load::Load;

@@ -4,6 +4,7 @@ mod batches;
 mod clock;
 mod holds;
 mod jobs;
+mod level_4;
 mod log_blocks;
 mod log_store;
 mod node;

@@ -19,6 +19,17 @@ pub async fn write(release: &Path) {
     let mut node = account.start("init", &ports, 1).await;
     let (address, token) = (node.address.clone(), account.read("node/token"));
     let admin = |line: &str| account.must(&format!("{line} --login=admin@{address}"));
+    let get = async |path: &str| -> Option<Value> {
+        let request = http().get(format!("http://{address}{path}")).bearer_auth(&token);
+        let (status, body) = answer(request).await.ok()?;
+        status.is_success().then_some(body)
+    };
+    // A new leader stores which names of its token file have the role `own`.
+    node.kill();
+    let tokens = format!("{token}\ncecil own {}\n", "c".repeat(32));
+    std::fs::write(account.path("node/token"), tokens).expect("the tokens can be written");
+    node.start();
+    eventually("the node is ready", async || get("/readyz").await).await;
     admin("people add ops --role=admin");
     account.must(&admin("invite --user=anna"));
     let codes = json!({
@@ -32,11 +43,6 @@ pub async fn write(release: &Path) {
     account.must("recover --yes --from n1");
     std::fs::remove_dir_all(account.path("n1/set-aside-1")).expect("the old state can be removed");
     node.start();
-    let get = async |path: &str| -> Option<Value> {
-        let request = http().get(format!("http://{address}{path}")).bearer_auth(&token);
-        let (status, body) = answer(request).await.ok()?;
-        status.is_success().then_some(body)
-    };
     eventually("the node is ready", async || get("/readyz").await).await;
     admin("people add grafana --role=read");
     admin("people remove ops");
@@ -44,14 +50,25 @@ pub async fn write(release: &Path) {
     account.must(&admin("invite --user=anna"));
 
     let api = async |path: &str| get(&format!("/api/v1{path}")).await.expect("an answer");
+    let job = account.must("submit echo zapsáno");
+    let lines = eventually("the node's log store has the end of a job", async || {
+        let lines = api("/logs?limit=500").await["items"].take();
+        let has_end = lines.as_array()?.iter().any(|line| line["job"] == job && line["event"] == "finished");
+        has_end.then_some(lines)
+    })
+    .await;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a time after 1970");
     let expected = json!({
         "recorded_s": now.as_secs(), "home": account.path(""), "address": address, "login": format!("anna@{address}"),
         "cluster": api("/status").await["cluster"], "people": api("/people").await["items"], "codes": codes,
         "invitations": api("/invitations").await["items"], "digest": api("/nodes/self/digest").await,
+        "log_store": lines,
     });
     node.kill();
-    let files =
-        ["config", "n1/boot", "n1/identity", "n1/archive", "n1/log", "n1/people.json", "n1/snap", "node"];
+    // Tests generate the keys and the admin's token. Without the node's own log, the store cannot fetch its lines again.
+    let login = format!("config/understudy/logins/anna@{address}");
+    let mut files = vec!["config/understudy/default-login", &login, "node/ca.pem", "node/node.toml"];
+    files.extend(["n1/boot", "n1/identity", "n1/archive", "n1/log", "n1/people.json", "n1/snap"]);
+    files.extend(["n1/logging/store.sqlite", "n1/logging/store.sqlite-wal"]);
     crate::keep(release, "setup", &account.path(""), &files, &expected);
 }

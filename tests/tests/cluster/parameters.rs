@@ -1,9 +1,8 @@
 //! A table of parameters goes in, and results come out as a table or as files.
 
-use std::process::Stdio;
-
 use tempfile::TempDir;
-use tests::process::{program, without_settings};
+use tests::process::program;
+use tests::shell::Bash;
 use tests::{Cluster, Plan};
 
 /// A shell in a folder of its own, beside a cluster.
@@ -25,20 +24,18 @@ impl Shell {
         std::fs::write(self.folder.path().join(name), bytes).expect("a file");
     }
 
+    fn bash(&self) -> Bash<'_> {
+        Bash { program: program(), server: self.cluster.node(1).url(), folder: self.folder.path() }
+    }
+
     /// Exit code, standard output and standard error of a script in which `u` is the program.
     pub(crate) fn run(&self, script: &str) -> (Option<i32>, String, String) {
-        let mut bash = without_settings("bash");
-        bash.args(["-ec", &format!("u() {{ \"$U\" \"$@\"; }}; {script}")]).current_dir(self.folder.path());
-        bash.env("U", program()).env("UNDERSTUDY_SERVER", self.cluster.node(1).url()).env("LC_ALL", "C");
-        let ran = bash.stdin(Stdio::null()).output().expect("bash runs");
-        let text = |bytes| String::from_utf8(bytes).expect("text");
-        (ran.status.code(), text(ran.stdout), text(ran.stderr))
+        let ended = self.bash().run(script);
+        (ended.status.code(), ended.out, ended.err)
     }
 
     pub(crate) fn printed(&self, script: &str) -> String {
-        let (code, out, err) = self.run(script);
-        assert_eq!(code, Some(0), "{script}: {err}");
-        out
+        self.bash().printed(script)
     }
 
     pub(crate) fn fails(&self, script: &str, code: i32, message: &str) {

@@ -1,6 +1,7 @@
 //! Data folders of released versions: this version opens them, finds all data in them, and continues.
 
 mod level_3;
+mod level_4;
 
 use fixtures::{Release, V0_1_0, V0_2_0, V0_3_0};
 use reqwest::Method;
@@ -329,6 +330,9 @@ async fn check_node(release: Release) {
     if has_level_3 {
         level_3::check(&cluster, &expected).await;
     }
+    if expected["level"].as_u64() >= Some(4) {
+        level_4::check(&cluster, &expected).await;
+    }
     if let Some(recorded_s) = recorded_s {
         check_times(&mut cluster, &clocks, recorded_s, jobs).await;
     }
@@ -382,8 +386,10 @@ async fn a_log_store_understands_the_lines_of_a_released_node() {
         let push = push_to(&ports);
         let expected = release.expected("logdb");
         for frame in items(&expected["frames"]) {
+            push.send(frame.as_str().expect("text"), 0).expect("a line can be sent");
+        }
+        for frame in items(&expected["frames"]) {
             let frame = frame.as_str().expect("text");
-            push.send(frame, 0).expect("a line can be sent");
             let mut sent: Value = serde_json::from_str(frame).expect("JSON");
             let number = sent.as_object_mut().expect("a line").remove("number");
             // This tells the store that it may drop the line if it has the fact. It is not kept.

@@ -55,7 +55,7 @@ fn private_env() -> Option<PrivateEnv> {
 }
 
 /// A job with every field set.
-fn full_spec_of_level_3() -> JobSpec {
+pub(crate) fn full_spec_of_level_3() -> JobSpec {
     let mut extensions = JobExtensions {
         file_metadata: BTreeMap::from([("scéna.blend".to_string(), METADATA)]),
         kill_grace_ms: Some(30_000),
@@ -83,7 +83,7 @@ fn full_spec_of_level_3() -> JobSpec {
 }
 
 /// An outcome with every field set.
-fn full_outcome_of_level_3() -> Outcome {
+pub(crate) fn full_outcome_of_level_3() -> Outcome {
     let mut outcome = full_outcome_of_level_2();
     outcome.file_metadata.insert("out.txt".to_string(), METADATA);
     outcome.stored_files.push(stored(".", FileKind::Metadata));

@@ -5,6 +5,7 @@ mod facts;
 mod level_1;
 mod level_2;
 mod level_3;
+mod level_4;
 mod links;
 
 use protocol::{Boot, JobId, NodeId};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fixtures::{Release, V0_1_0, V0_3_0, V0_4_0};
+use fixtures::{Release, V0_1_0, V0_3_0, V0_4_0, V0_5_0};
 use protocol::people::{Grant, PeopleChange};
 use protocol::secret::SecretName;
 use protocol::submit::fields_of;
@@ -227,7 +227,7 @@ async fn snapshot_and_history_of_a_released_version_have_what_level_2_added() {
         // The snapshot has the right time, which has not caught up with the wrong clock.
         assert!(retry.submitted_wall_ms + retry.spec.extensions.clock_lead_ms > ledger.wall_ms());
         assert!(ledger.jobs_with_files().any(|job| job.spec.extensions.held));
-        assert_eq!(ledger.schedules_with_files().count(), 1);
+        assert_eq!(ledger.schedules_with_files().count(), if ledger.level() < 4 { 1 } else { 2 });
 
         let history = History::open(data.path(), identity.cluster).await.unwrap();
         let kept = history.kept_files(ledger.files_floor()).await.unwrap();
@@ -324,6 +324,49 @@ fn snapshot_and_log_of_a_released_version_each_have_what_level_3_added() {
         let has = |is_it: fn(&FactKind) -> bool| facts.iter().any(|fact| is_it(&fact.kind));
         assert!(has(|kind| matches!(kind, FactKind::Continued { .. })));
         assert!(has(|kind| matches!(kind, FactKind::Requeued { cause: LossCause::Requested, .. })));
+    }
+}
+
+/// Checks the jobs for which level 4 has added a field. Returns false for others.
+fn check_job_of_level_4(job: &Job, name: &str) -> bool {
+    let extensions = &job.spec.extensions;
+    match name {
+        "has a warning" => assert_eq!(extensions.warnings[0].code, "files-ignored"),
+        "has a result with a warning" => {
+            assert_eq!(job.result.as_ref().unwrap().warnings[0].code, "files-discarded");
+        }
+        "has its grace bounded" => assert_eq!(extensions.kill_after_ms, Some(7_230_000)),
+        "avoided a node" => assert_eq!(extensions.exclude_nodes, ["worker2"]),
+        _ => return false,
+    }
+    true
+}
+
+#[tokio::test]
+async fn snapshot_log_and_history_of_a_released_version_each_have_what_level_4_added() {
+    for release in V0_5_0.and_later() {
+        let data = release.unpack("node");
+        let expected = release.expected("node");
+        let (snapshot, _) = snapshot_and_commands(data.path());
+        let (identity, ledger) = replayed(&mut lock(data.path()).unwrap(), &expected);
+        let history = History::open(data.path(), identity.cluster).await.unwrap();
+        let mut is_in_snapshot = Vec::new();
+        for recorded in items(&expected["jobs"]) {
+            let id = id_in(&recorded["job"]["id"]);
+            let name = recorded["name"].as_str().unwrap();
+            if check_job_of_level_4(&ledger.job(id).unwrap(), name) {
+                check_job_of_level_4(&history.job(id).await.unwrap().unwrap(), name);
+                is_in_snapshot.push(snapshot.holds(id));
+            }
+        }
+        history.close().await;
+        assert_eq!(is_in_snapshot, [[true; 4], [false; 4]].concat());
+        let step = &snapshot.schedule("brzy-listed").unwrap().spec.jobs()[0].extensions;
+        assert!(step.create_folders && step.items.len() == 2, "{step:?}");
+
+        // This name has the role `own` in the token file, and no other piece has it.
+        let (snapshot, _) = snapshot_and_commands(&release.unpack("setup").path().join("n1"));
+        assert!(snapshot.pieces().any(|piece| piece.ends_with(b"cecil")));
     }
 }
 

@@ -1,11 +1,14 @@
 //! What level 3 added to the data of released versions is still used: secrets, manifests, pipelines, logins and invitations.
 
 use std::fs;
+use std::path::Path;
 use std::process::Stdio;
 
 use fixtures::{Release, V0_4_0};
+use http_service::Authority;
+use http_service::invitation::InvitationCode;
 use serde_json::{Value, json};
-use tests::client::{id, job};
+use tests::client::{answer, http, id, job};
 use tests::ports::Ports;
 use tests::process::wait_for_exit;
 use tests::wait::PATIENCE;
@@ -20,7 +23,7 @@ fn text_of(value: &Value) -> &str {
     value.as_str().expect("text")
 }
 
-async fn post(cluster: &Cluster, path: &str) -> Value {
+pub(super) async fn post(cluster: &Cluster, path: &str) -> Value {
     let (status, answer) = cluster.post(1, &format!("/api/v1{path}"), &json!({})).await.expect("an answer");
     assert!(status.is_success(), "{path}: {answer}");
     answer
@@ -90,6 +93,36 @@ async fn a_node_with_the_files_of_a_released_init_takes_its_saved_login_and_its_
     }
 }
 
+/// Generates the keys that the recorded folder leaves out. Returns the new certificate authority.
+fn generate_keys(home: &Path, expected: &Value) -> Authority {
+    let write = |file: &str, text: &str| fs::write(home.join(file), text).expect("it is written");
+    let recorded_ms = 1_000 * expected["recorded_s"].as_u64().expect("a time");
+    let authority = Authority::generate(recorded_ms).expect("an authority");
+    write("node/ca.key", &authority.key_pem());
+    write("node/ca.pem", &authority.certificate_pem());
+    let login = text_of(&expected["login"]);
+    write(&format!("config/understudy/logins/{login}/ca.pem"), &authority.certificate_pem());
+    for file in ["node/cluster.key", "node/secrets.key", "node/token"] {
+        write(file, &tests::random_key());
+    }
+    authority
+}
+
+/// Checks that the log store in the node has its recorded lines, and takes those of a new job.
+async fn check_embedded_store(node: &Node, home: &Path, recorded: &[Value], new_job: &str) {
+    let token = fs::read_to_string(home.join("node/token")).expect("a token");
+    let page = eventually("the store has a line of the new job", async || {
+        let request = http().get(format!("{}/api/v1/logs?limit=500", node.url()));
+        let (_, page) = answer(request.bearer_auth(token.trim())).await.ok()?;
+        items(&page["items"]).iter().any(|line| line["job"] == new_job).then_some(page)
+    })
+    .await;
+    for line in recorded {
+        let is_same = |found: &&Value| holds(found, line) && found["text"] == line["text"];
+        assert_eq!(items(&page["items"]).iter().filter(is_same).count(), 1, "{line} in {page}");
+    }
+}
+
 async fn check_setup(release: Release) {
     let (home, expected, ports) = (release.unpack("setup"), release.expected("setup"), Ports::take());
     let (home, login) = (home.path(), text_of(&expected["login"]));
@@ -99,6 +132,10 @@ async fn check_setup(release: Release) {
         let text = text.replace(text_of(&expected["home"]), &format!("{}/", home.display()));
         fs::write(home.join(file), text.replace(text_of(&expected["address"]), &address))
             .expect("it is written");
+    }
+    let mut invitation: InvitationCode = text_of(&expected["codes"]["user"]).parse().expect("an invitation");
+    if release != V0_4_0 {
+        invitation.authority = generate_keys(home, &expected).fingerprint();
     }
     // Invitations expire. The commands get the clock of the node, whose certificate they check.
     let clocks = Clocks::new(1);
@@ -112,7 +149,7 @@ async fn check_setup(release: Release) {
     node.start();
     eventually("the node is ready", async || {
         assert!(node.runs(), "{}", node.last_lines(10));
-        let asked = tests::client::http().get(format!("{}/readyz", node.url())).send().await;
+        let asked = http().get(format!("{}/readyz", node.url())).send().await;
         asked.ok()?.status().is_success().then_some(())
     })
     .await;
@@ -126,6 +163,10 @@ async fn check_setup(release: Release) {
     };
     let submitted: Value = serde_json::from_str(&run(&["submit", "echo", "hi", "--json"])).expect("JSON");
     assert_eq!(submitted["submitter"], "anna", "{submitted}");
-    let said = run(&["login", &address, text_of(&expected["codes"]["user"])]);
+    if release != V0_4_0 {
+        let recorded = expected["log_store"].as_array().expect("lines");
+        check_embedded_store(&node, home, recorded, id(&submitted)).await;
+    }
+    let said = run(&["login", &address, &invitation.to_string()]);
     assert!(said.starts_with("logged in as bert, with the role own"), "{said}");
 }

@@ -1,12 +1,12 @@
 //! Checks that rows and messages of released versions can still be read: job rows, and answers to other nodes.
 
-use fixtures::{Release, V0_1_0, V0_2_0, V0_3_0, V0_4_0};
+use fixtures::{Release, V0_1_0, V0_2_0, V0_3_0, V0_4_0, V0_5_0};
 use protocol::inputs::{InputSource, Section};
-use protocol::step::Step;
+use protocol::step::{ListedItem, Step};
 use protocol::{
     Attempt, AttemptDetails, AttemptState, CacheRule, EarlierResult, EndRecord, FileKind, FileMetadata,
     FileSum, JobExtensions, LostAfter, Parent, PlacementReason, Revision, StartTime, StderrRun, StoredFile,
-    WantedEnd, Webhook, codec,
+    WantedEnd, WarningCode, Webhook, codec,
 };
 
 use super::*;
@@ -239,6 +239,25 @@ fn rows_of_jobs_with_fields_of_level_3_are_read() {
     check_row(V0_4_0, "a job with private variables", &job);
     add_files(&mut job);
     check_row(V0_4_0, "a job with private variables and files", &job);
+}
+
+#[test]
+fn rows_of_jobs_with_fields_of_level_4_are_read() {
+    let mut job = full_job_of_level_3();
+    let result = Arc::make_mut(job.result.as_mut().unwrap());
+    result.warnings = vec![WarningCode::FilesDiscarded.with("snímek.png was deleted")];
+    check_row(V0_5_0, "a job with a result of level 4", &job);
+    job.attempts[0].details.placement = Some(PlacementReason::HasInputs { candidates: 300 });
+    let extensions = &mut Arc::make_mut(&mut job.spec).extensions;
+    extensions.warnings = vec![WarningCode::FilesIgnored.with("echo does not read scéna.blend")];
+    extensions.nodes = vec!["master".to_owned(), "worker1".to_owned()];
+    extensions.exclude_nodes = vec!["worker2".to_owned()];
+    extensions.items = vec![ListedItem { name: "části/a".to_owned(), is_file: true }];
+    extensions.create_folders = true;
+    extensions.kill_after_ms = Some(7_230_000);
+    check_row(V0_5_0, "a job of level 4", &job);
+    add_files(&mut job);
+    check_row(V0_5_0, "a job of level 4 with files", &job);
 }
 
 #[test]
