@@ -273,9 +273,10 @@ pub(crate) fn level(config: ClusterConfig, node: &Node) -> u16 {
     if !is_old {
         return protocol::LEVEL;
     }
-    match config.seed % 16 {
+    match config.seed % 32 {
         2 => protocol::LEVEL - 1,
-        10 => 2,
+        18 => 3,
+        10 | 26 => 2,
         _ => 1,
     }
 }

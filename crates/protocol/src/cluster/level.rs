@@ -43,6 +43,7 @@
 //! | 4 | [`crate::quota::GRACE_LEVEL`]: `kill_after` of a job; [`crate::schedule::OWNER_LEVEL`]: shares, and whose retry counts |
 //! | 4 | [`crate::placement_hints`]: the headers with a node's time left and large files; three reasons of a placement |
 //! | 4 | the leader lets a job wait for the processes of a cancelled parent |
+//! | 5 | all that 0.6.0 adds |
 //!
 //! The ledger holds the level of its cluster. The leader raises it when all members know the next one. **Whatever is new is
 //! used only after that:** a command, a field of a job, a kind of fact, a piece of a snapshot, a message or a request. So
@@ -54,7 +55,7 @@
 //! [`crate::job_extensions`], and no change of anything that earlier levels write.
 
 /// The newest level that this program knows.
-pub const LEVEL: u16 = if cfg!(feature = "next-level") { 5 } else { 4 };
+pub const LEVEL: u16 = if cfg!(feature = "next-level") { 6 } else { 5 };
 
 /// The version that brought a level. Messages name it, because users know versions and no levels.
 #[must_use]
@@ -65,6 +66,7 @@ pub fn version(level: u16) -> &'static str {
         2 => "0.3",
         3 => "0.4",
         4 => "0.5",
+        5 => "0.6",
         _ => "unknown",
     }
 }
