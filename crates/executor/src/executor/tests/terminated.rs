@@ -18,6 +18,8 @@ fn an_exit_with_0_is_no_success_if_the_supervisor_gets_the_signal_too() {
         fixture.executor.run(&dispatch(job, sh(script)));
         let pids = fixture.printed_pids(attempt(job), 2);
         let (program, supervisor) = (Pid::from_raw(pids[0]), Pid::from_raw(pids[1]));
+        // The supervisor unblocks signals while it starts a program. A TERM would then kill it, and the attempt would be lost.
+        eventually(|| stat(Path::new(PROC), pids[1]).filter(|stat| !stat.is_busy));
         // The supervisor finds the exit and its own signal at once, however slow the machine is.
         kill(supervisor, Signal::SIGSTOP).unwrap();
         kill(program, Signal::SIGTERM).unwrap();
