@@ -2,6 +2,8 @@
 
 use protocol::submit::parse;
 use serde_json::json;
+use sqlx::Connection as _;
+use sqlx::sqlite::{SqliteConnectOptions, SqliteConnection};
 
 use super::*;
 
@@ -37,9 +39,14 @@ async fn the_newest_whole_success_answers_whether_it_is_written_or_not() {
         model.assign(job);
         model.finish(job, outcome);
     }
+    // This lock keeps the writer from emptying the backlog.
+    let options = SqliteConnectOptions::new().filename(folder.path().join("archive/history.sqlite"));
+    let mut lock = SqliteConnection::connect_with(&options).await.unwrap();
+    sqlx::query("BEGIN IMMEDIATE").execute(&mut lock).await.unwrap();
     push_all(&mut model, &history);
     let all = ["a", "b", "c"];
     assert_eq!(answers(&history, &all, 0).await, found(&[2, 0, 0]), "from the backlog");
+    lock.close().await.unwrap();
     wait_written(&history, model.ledger.applied()).await;
     assert_eq!(answers(&history, &all, ENOUGH_BYTES).await, found(&[2, 0, 0]));
     let key = cached("a").cache_key();
