@@ -7,9 +7,7 @@ use zmq::Socket;
 
 use super::{Frames, dealer, next, send};
 
-/// Time limit for `ack`. The real front end waits 100 ms, which is too short on a busy machine.
-const ACK_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time limit for the verdict. To compare with the real front end's limit, use [`Verdict::took`].
+/// Time limit for each answer. To compare with the real front end's limit, use [`Verdict::took`] in the stage `timing`.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The result of an `eval` request.
@@ -62,8 +60,8 @@ impl FrontEnd {
     /// If there is no `ack` or no verdict, or another answer.
     #[must_use]
     pub fn verdict(&self, id: &str, asked: Instant) -> Verdict {
-        let ack = self.receive(ACK_TIMEOUT);
-        assert_eq!(ack.as_deref(), Some(&["ack".to_string()][..]), "{id}: ack within {ACK_TIMEOUT:?}");
+        let ack = self.receive(REPLY_TIMEOUT);
+        assert_eq!(ack.as_deref(), Some(&["ack".to_string()][..]), "{id}: ack within {REPLY_TIMEOUT:?}");
         let reply = self.receive(REPLY_TIMEOUT);
         let frames = reply.unwrap_or_else(|| panic!("{id}: no verdict within {REPLY_TIMEOUT:?}"));
         let took = asked.elapsed();

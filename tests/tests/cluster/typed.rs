@@ -2,7 +2,6 @@
 
 use std::io::Write as _;
 use std::process::{Command, Output, Stdio};
-use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use tests::client::{id, job};
@@ -163,13 +162,11 @@ async fn a_slip_of_the_pen_is_told_what_was_meant() {
         .stderr(Stdio::piped());
     let mut alone = alone.stdout(Stdio::null()).spawn().expect("the program runs");
     let mut said = String::new();
-    let began = Instant::now();
     let mut reader = std::io::BufReader::new(alone.stderr.take().expect("its standard error"));
     std::io::BufRead::read_line(&mut reader, &mut said).expect("a line");
-    alone.kill().expect("it still tries");
-    alone.wait().expect("it has ended");
+    alone.kill().expect("it can be killed");
+    assert_eq!(alone.wait().expect("it has ended").code(), None, "it was still trying: {said}");
     assert!(said.contains(server) && said.contains("trying again for 30 s"), "{said}");
-    assert!(began.elapsed() < Duration::from_secs(20), "long before its patience is over");
 }
 
 #[tokio::test]
