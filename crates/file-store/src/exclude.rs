@@ -172,6 +172,6 @@ mod tests {
             prop_assert_eq!(left_out, String::from_utf8(ignored).unwrap());
             Ok(())
         };
-        TestRunner::deterministic().run(&patterns(), compare).unwrap();
+        TestRunner::default().run(&patterns(), compare).unwrap();
     }
 }

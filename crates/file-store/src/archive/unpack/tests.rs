@@ -8,7 +8,7 @@ use std::process::Command;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
-use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
+use proptest::test_runner::{Config, TestRunner};
 use tar::{EntryType, Header};
 
 use super::*;
@@ -54,7 +54,7 @@ fn archive_of(entries: &[Odd], outside: &Path) -> File {
 
 fn runner(cases: u32) -> TestRunner {
     let config = Config { cases, failure_persistence: None, ..Config::default() };
-    TestRunner::new_with_rng(config, TestRng::deterministic_rng(RngAlgorithm::ChaCha))
+    TestRunner::new(config)
 }
 
 /// All below a folder but `left_out`: each entry with its number of names, and its content or target.
