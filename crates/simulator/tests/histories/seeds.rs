@@ -9,7 +9,7 @@ use simulator::limits::{
 };
 use simulator::{Fault, Plan, Summary, Violation, run};
 
-/// Number of simulations by default. `UNDERSTUDY_SEEDS` overrides it, as `scripts/test all` does.
+/// Number of simulations by default. `UNDERSTUDY_SEEDS` overrides it, as `scripts/test simulation` does.
 const SEEDS: u64 = 60;
 /// For so many of these simulations there is another one in which jobs are held, one with workers, one with stored files, and one with
 /// handovers.
@@ -113,6 +113,13 @@ fn simulate_all(offset: u64, parts: u64) -> Result<(), String> {
         }
     });
     println!("{}", sum.report(began.elapsed(), cores));
+    if sum.seeds < seeds && !is_over.into_inner() {
+        // `scripts/test` repeats this number in its last line.
+        println!(
+            "{} of {seeds} histories left out: the limit of {minutes} min was reached",
+            seeds - sum.seeds
+        );
+    }
     sum.check(first % FIRST_SEED_WITH_HOLDS >= FIRST_SEED_WITH_HANDOVERS);
     assert!(
         offset != FIRST_SEED_WITH_PIPELINES || sum.all.items > 5 * sum.seeds,
