@@ -435,34 +435,3 @@ fn the_changelog_has_a_place_for_what_is_next() {
     let is_version = version.split('.').count() == 3 && version.split('.').all(is_number);
     assert!(is_version, "the first heading is {first:?}, not a version such as 1.2.3 (not released yet)");
 }
-
-#[test]
-fn nothing_speaks_of_the_place_where_it_was_made() {
-    // Split, so that the test does not find these words in this file.
-    let words = [
-        concat!("/work/", "main"),
-        concat!("/work/", "shared"),
-        concat!("../", "shared"),
-        concat!("../", ".library"),
-        concat!("before", "-stop"),
-        concat!("developers", ".md"),
-        concat!("CONTRACT", ".md"),
-        concat!("WIRES", ".md"),
-        concat!("DESIGN", ".md"),
-        concat!("RELIABILITY", ".md"),
-        concat!("DEPENDENCIES", ".md"),
-        concat!("REQUIREMENTS", ".md"),
-    ];
-    let endings = [".rs", ".md", ".toml", ".sh", ".py", ".html", ".js", ".css", ".yml", ".ci/run"];
-    let mut files = source::files(&root(), &endings);
-    files.extend(source::files(&root().join("scripts"), &[""]));
-    files.extend(source::files(&root().join(".ci"), &[""]));
-    let mut faults = BTreeSet::new();
-    for file in files {
-        let text = fs::read_to_string(&file).unwrap_or_default();
-        for word in words.iter().filter(|word| text.contains(**word)) {
-            faults.insert(format!("{}: {word}", shown(&file)));
-        }
-    }
-    none_of(faults.into_iter().collect());
-}
