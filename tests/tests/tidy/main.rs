@@ -3,3 +3,4 @@
 mod arrows;
 mod reference;
 mod rules;
+mod stages;

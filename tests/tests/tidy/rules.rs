@@ -300,14 +300,25 @@ fn tests_there_are() -> BTreeSet<String> {
 }
 
 #[test]
-fn the_lists_of_the_short_run_name_tests_that_exist() {
+fn the_lists_of_the_stages_name_tests_that_exist() {
     let there = tests_there_are();
     let mut faults = Vec::new();
-    for list in ["tests/smoke-tests.txt", "tests/long-unit-tests.txt"] {
+    for list in [
+        "tests/smoke-tests.txt",
+        "tests/long-unit-tests.txt",
+        "tests/slow-tests.txt",
+        "tests/timing-tests.txt",
+    ] {
         for line in read(&root().join(list)).lines() {
             let name = line.split('#').next().unwrap_or_default().trim();
             if !name.is_empty() && !there.contains(name) {
                 faults.push(format!("{list} names {name}, which is no test"));
+            }
+            // Test runners select by parts of names, so a new test could be left out by accident.
+            for other in &there {
+                if !name.is_empty() && other != name && other.contains(name) {
+                    faults.push(format!("{list} names {name}, which also selects {other}"));
+                }
             }
         }
     }
