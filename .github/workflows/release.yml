@@ -9,7 +9,7 @@ permissions:
 
 jobs:
   test:
-    uses: ./.github/workflows/test.yml
+    uses: ./.github/workflows/all.yml
 
   publish:
     needs: test
