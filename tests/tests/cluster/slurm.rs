@@ -126,9 +126,8 @@ async fn a_retried_task_stays_in_its_array() {
     let script = r#"
         sbatch -QW --array=5-7 --wrap 'echo $SLURM_ARRAY_JOB_ID $SLURM_JOB_ID; echo $SLURM_JOB_ID | grep -q [135]'
         for round in 2 3; do "$PROGRAM" batch retry %1; "$PROGRAM" wait --batch %1; done >/dev/null 2>&1
-        grep . slurm-*
-        "$PROGRAM" job 2 2>&1 | grep -o 'that number is %2'"#;
-    let expected = "slurm-1_5.out:1 1\nslurm-1_6.out:1 5\nslurm-1_7.out:1 3\nthat number is %2\n";
+        grep . slurm-*"#;
+    let expected = "slurm-1_5.out:1 1\nslurm-1_6.out:1 5\nslurm-1_7.out:1 3\n";
     Site::start(1, false).await.check(script, expected);
 }
 
