@@ -7,16 +7,16 @@ use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use bytes::Bytes;
-use file_policy::{CopyState, FileNode, Purpose, Question, Reply};
+use file_policy::{CopyState, FileNode, Purpose, Question};
 use protocol::{FileLack, FileSum};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use crate::content::CancelFlag;
-use crate::limits::{FIND_PATIENCE, POLL, RETRY_PAUSE, STALL};
+use crate::limits::{FIND_PATIENCE, POLL, RETRY_PAUSE};
 use crate::pacing;
 use crate::part::Part;
+use crate::pieces::Pieces;
 use crate::store::FileStore;
 
 impl FileStore {
@@ -53,6 +53,8 @@ impl FileStore {
     ) -> CopyState {
         let is_offered = self.0.offered.lock().iter().any(|(offered, _)| *offered == sum);
         from.retain(|node| node.id != self.0.me.id || is_offered);
+        // An upload has only one source.
+        let mut may_choose = purpose != Purpose::Upload;
         loop {
             // A client may be sending it here.
             if let Some(mut written) = self.arrival(sum) {
@@ -60,6 +62,15 @@ impl FileStore {
             }
             if let synced @ CopyState::Synced { .. } = self.have(sum).await {
                 return synced;
+            }
+            if std::mem::take(&mut may_choose)
+                && let Some(known) = from.first()
+            {
+                let _permit = self.0.whole_fetches.acquire().await;
+                if let Some(fastest) = self.fastest_holder(sum, bytes, known).await {
+                    from.retain(|node| node.id != fastest.id);
+                    from.insert(0, fastest);
+                }
             }
             let Some(source) = from.first().cloned() else { return CopyState::Failed };
             let kept_bytes = self.part_bytes(sum);
@@ -104,43 +115,15 @@ impl FileStore {
         sum: FileSum,
         end: u64,
     ) -> io::Result<Part> {
-        let mut piece = self.next_piece(source, sum, part.bytes(), end).await?;
+        let mut pieces = Pieces::new(self, source, sum, part.bytes()..end);
+        let mut piece = pieces.next().await?;
         while !piece.is_empty() {
-            let (offset, count) = (part.bytes(), piece.len() as u64);
-            let (written, next) =
-                tokio::join!(part.append(piece), self.next_piece(source, sum, offset + count, end));
+            let count = piece.len() as u64;
+            let (written, next) = tokio::join!(part.append(piece), pieces.next());
             self.0.fetched_bytes.fetch_add(count, Ordering::Relaxed);
             (part, piece) = (written?, next?);
         }
         Ok(part)
-    }
-
-    /// Empty at `end`.
-    pub(crate) async fn next_piece(
-        &self,
-        source: &FileNode,
-        sum: FileSum,
-        offset: u64,
-        end: u64,
-    ) -> io::Result<Bytes> {
-        if offset >= end {
-            return Ok(Bytes::new());
-        }
-        let began = Instant::now();
-        loop {
-            match self.ask(source, Question::Read { sum, offset }).await {
-                Some(Reply::Piece(piece)) if !piece.is_empty() => {
-                    return Ok(piece.slice(..(piece.len() as u64).min(end - offset) as usize));
-                }
-                Some(Reply::Piece(_)) if began.elapsed() < STALL => {}
-                _ => {
-                    return Err(io::Error::new(
-                        ErrorKind::NotConnected,
-                        format!("{} sends no more", source.name),
-                    ));
-                }
-            }
-        }
     }
 
     /// Opens a file for a job, after fetching it if this node lacks it. `on_progress` gets the bytes so far.

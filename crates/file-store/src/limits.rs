@@ -5,8 +5,12 @@ use std::time::Duration;
 
 /// Most files in the store of one node. Each takes about 100 bytes of memory.
 pub(crate) const FILES: usize = 2_000_000;
-/// Transfers of each kind at once: uploads, fetches, and fetches of files that still arrive. Each has two pieces in memory.
+/// Transfers of each kind at once: uploads, fetches, and fetches of files that still arrive.
 pub(crate) const TRANSFERS: usize = 8;
+/// Most pieces of one transfer that are on their way at once. One more is in memory while it is written.
+pub(crate) const PIECES_AHEAD: usize = 6;
+/// If a link takes longer for each piece, pieces are asked for one at a time.
+pub(crate) const QUICK_PIECE: Duration = Duration::from_millis(250);
 /// Downloads at once. Their speed is that of the client.
 pub(crate) const DOWNLOADS: usize = 32;
 /// Written bytes after which a file is synced. A sync of the log waits for about one step of each transfer.

@@ -12,12 +12,12 @@ use file_policy::{CopyState, FileNode, Question, Reply};
 use futures_util::stream::{self, FuturesUnordered};
 use futures_util::{Stream, StreamExt as _};
 use protocol::FileSum;
-use protocol::limits::FILE_PIECE_BYTES;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use crate::folder::FileFolder;
 use crate::limits::{FIND_PATIENCE, POLL, RETRY_PAUSE};
+use crate::pieces::{Pieces, piece_end};
 use crate::place::{PlaceError, missing};
 use crate::store::FileStore;
 
@@ -31,7 +31,7 @@ pub struct FoundFile {
 }
 
 impl FileStore {
-    /// Finds a whole copy: the own one, or that of the first file node that answers.
+    /// Finds a whole copy: the own one, or that of the first file node that answers and has not been slow.
     ///
     /// # Errors
     /// [`PlaceError::Missing`], or [`PlaceError::NoCluster`].
@@ -40,7 +40,13 @@ impl FileStore {
             return Ok(FoundFile { sum, bytes, source: self.0.me.clone() });
         }
         let nodes = self.0.cluster.nodes().await.ok_or(PlaceError::NoCluster)?;
-        let ask = async |node: FileNode| (self.ask_copy(&node, Question::Have(sum)).await, node);
+        let ask = async |node: FileNode| {
+            let state = self.ask_copy(&node, Question::Have(sum)).await;
+            if let CopyState::Synced { bytes } = state {
+                self.wait_for_faster(node.id, bytes).await;
+            }
+            (state, node)
+        };
         let mut asked: FuturesUnordered<_> = nodes.nodes.iter().cloned().map(ask).collect();
         let mut answers = Vec::new();
         while let Some((state, source)) = asked.next().await {
@@ -52,7 +58,7 @@ impl FileStore {
         Err(missing(&nodes, &answers))
     }
 
-    /// Reads a range of a file, one piece ahead. If its node is lost, another one goes on. An error ends the stream.
+    /// Reads a range of a file. If its node is lost, another one goes on. An error ends the stream.
     pub fn read(
         &self,
         found: FoundFile,
@@ -62,10 +68,12 @@ impl FileStore {
         let (store, left_bytes) = (self.clone(), range.end - range.start);
         self.spawn(async move {
             let _permit = Arc::clone(&store.0.downloads).acquire_owned().await;
-            let (mut found, mut offset) = (found, range.start);
+            let fastest = store.fastest_holder(found.sum, left_bytes, &found.source).await;
+            let mut reader = Pieces::new(&store, &fastest.unwrap_or(found.source), found.sum, range.clone());
+            let mut offset = range.start;
             while offset < range.end
                 && let Ok(place) = pieces.reserve().await
-                && let Some(piece) = store.piece_of_any(&mut found, offset, range.end).await
+                && let Some(piece) = store.piece_of_any(&mut reader, found.sum, offset..range.end).await
             {
                 offset += piece.len() as u64;
                 place.send(piece);
@@ -87,20 +95,23 @@ impl FileStore {
         )
     }
 
-    async fn piece_of_any(&self, found: &mut FoundFile, offset: u64, end: u64) -> Option<Bytes> {
-        let mut failed_at = None;
+    /// The first piece of `rest`. If `reader` fails, it is replaced.
+    async fn piece_of_any(&self, reader: &mut Pieces, sum: FileSum, rest: Range<u64>) -> Option<Bytes> {
+        if let Ok(piece) = reader.next().await {
+            return Some(piece);
+        }
+        let failed_at = Instant::now();
         loop {
-            if let Ok(piece) = self.next_piece(&found.source, found.sum, offset, end).await {
-                return Some(piece);
+            if let Ok(other) = self.find(sum).await {
+                *reader = Pieces::new(self, &other.source, sum, rest.clone());
+                if let Ok(piece) = reader.next().await {
+                    return Some(piece);
+                }
             }
-            match failed_at {
-                None => failed_at = Some(Instant::now()),
-                Some(at) if at.elapsed() < FIND_PATIENCE => sleep(RETRY_PAUSE).await,
-                Some(_) => return None,
+            if failed_at.elapsed() >= FIND_PATIENCE {
+                return None;
             }
-            if let Ok(other) = self.find(found.sum).await {
-                *found = other;
-            }
+            sleep(RETRY_PAUSE).await;
         }
     }
 
@@ -120,7 +131,7 @@ impl FileStore {
             .map(|(_, file)| Arc::clone(file));
         let read = move |folder: &FileFolder| match offered {
             Some(file) => {
-                let mut piece = vec![0; FILE_PIECE_BYTES];
+                let mut piece = vec![0; (piece_end(offset) - offset) as usize];
                 let count = file.read_at(&mut piece, offset).ok()?;
                 piece.truncate(count);
                 Some(piece)
@@ -140,10 +151,10 @@ fn read_stored(folder: &FileFolder, sum: FileSum, offset: u64) -> io::Result<Vec
     let mut file = whole().or_else(|_| File::open(folder.part_path(sum))).or_else(|_| whole())?;
     // A long download keeps its file.
     folder.holdings.lock().promise(sum, folder.now_ms());
-    let mut piece = Vec::with_capacity(
-        file.metadata()?.len().saturating_sub(offset).min(FILE_PIECE_BYTES as u64) as usize,
-    );
+    let most_bytes = piece_end(offset) - offset;
+    let mut piece =
+        Vec::with_capacity(file.metadata()?.len().saturating_sub(offset).min(most_bytes) as usize);
     file.seek(SeekFrom::Start(offset))?;
-    file.take(FILE_PIECE_BYTES as u64).read_to_end(&mut piece)?;
+    file.take(most_bytes).read_to_end(&mut piece)?;
     Ok(piece)
 }

@@ -82,6 +82,7 @@ pub(crate) struct StoreState {
     pub(crate) fetches: Mutex<BTreeMap<FileSum, watch::Receiver<Option<CopyState>>>>,
     /// Results that can be read here although they are not in the store.
     pub(crate) offered: Mutex<Vec<(FileSum, Arc<File>)>>,
+    pub(crate) speeds: Mutex<crate::source::Speeds>,
     pub(crate) comparison: ComparisonState,
     pub(crate) uploads: Semaphore,
     pub(crate) whole_fetches: Semaphore,
@@ -118,6 +119,7 @@ impl FileStore {
             is_enabled: AtomicBool::new(false),
             fetches: Mutex::default(),
             offered: Mutex::default(),
+            speeds: Mutex::default(),
             comparison: ComparisonState::default(),
             uploads: Semaphore::new(TRANSFERS),
             whole_fetches: Semaphore::new(TRANSFERS),
