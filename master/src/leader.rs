@@ -13,12 +13,14 @@ mod applied;
 mod assign;
 mod calendar;
 mod calls;
+mod command_size;
 mod delayed_jobs;
 mod digest_check;
 pub(crate) mod disk_shortage;
 pub(crate) mod due_slots;
 mod ephemeral;
 mod feasibility;
+mod flow;
 mod key_limiter;
 mod level;
 mod losses;
@@ -56,6 +58,7 @@ use crate::ledger::Ledger;
 use crate::limits::{REPEAT_MS, WAITING_PER_ENTRY};
 use calendar::CalendarClock;
 use calls::CallState;
+use command_size::{jobs_of, weight_bytes};
 use delayed_jobs::DelayedJobs;
 use digest_check::DigestComparison;
 use due_slots::DueSlots;
@@ -162,6 +165,10 @@ pub struct Master {
     /// `Requeue` commands in flight.
     pub(crate) requeueing: BTreeSet<AttemptRef>,
     pub(crate) submits: BTreeSet<RequestOrigin>,
+    /// Those of them that are answered directly, because their gateway would repeat them while their entry is on its way to it.
+    pub(crate) large_submits: BTreeSet<RequestOrigin>,
+    /// Cluster time until which a large entry counts as on its way to a follower.
+    pub(crate) log_transfer_until_ms: u64,
     /// Attempts whose move to another node is in flight. They are not requeued meanwhile.
     pub(crate) adopting: BTreeMap<RequestOrigin, AttemptRef>,
     pub(crate) cancels: BTreeMap<JobId, Vec<RequestOrigin>>,
@@ -241,6 +248,8 @@ impl Master {
             results: BTreeMap::new(),
             requeueing: BTreeSet::new(),
             submits: BTreeSet::new(),
+            large_submits: BTreeSet::new(),
+            log_transfer_until_ms: 0,
             adopting: BTreeMap::new(),
             cancels: BTreeMap::new(),
             joins: BTreeMap::new(),
@@ -406,6 +415,12 @@ impl Master {
         self.waiting_bytes >= self.settings.entry_full_bytes
     }
 
+    /// Approximate size of the commands that wait for an entry.
+    #[must_use]
+    pub fn waiting_bytes(&self) -> usize {
+        self.waiting_bytes
+    }
+
     /// Number of commands that wait for the next entry.
     #[must_use]
     pub fn waiting_commands(&self) -> usize {
@@ -458,39 +473,5 @@ impl Master {
             self.opening = true;
             self.push(Command::Configure(ClusterChange::Open));
         }
-    }
-}
-
-/// Approximate size of a command in the log.
-fn weight_bytes(command: &Command) -> usize {
-    let fixed = 64;
-    fixed
-        + match command {
-            Command::Submit { spec, .. } => spec.weight_bytes() as usize + protocol::limits::KEY_BYTES,
-            Command::SubmitAll { batch, .. } => batch.weight_bytes() as usize,
-            Command::SubmitBatch { round, .. } => round.weight_bytes() as usize,
-            Command::Schedule { order, .. } => order.weight_bytes() as usize,
-            Command::Secret { .. } => protocol::secret::VALUE_BYTES,
-            Command::Resolve { jobs, .. } => {
-                jobs.iter().map(|(_, resolution)| resolution.weight_bytes()).sum()
-            }
-            Command::Configure(ClusterChange::Quotas(quotas)) => {
-                quotas.named.keys().map(|name| name.len() + fixed).sum()
-            }
-            Command::Configure(ClusterChange::OwnNames(names)) => names.len() * fixed,
-            Command::Fire(fire) => fire.name.len() + fire.slots.len() * 8,
-            Command::SettleCalls { delivered, lost } => 8 * delivered.len() + 9 * lost.len(),
-            Command::Finish { outcome, .. }
-            | Command::FinishByRule { outcome, .. }
-            | Command::FinishFinal { outcome, .. } => outcome.weight_bytes(),
-            _ => 0,
-        }
-}
-
-/// Number of jobs that a command adds or changes: the work of applying it.
-fn jobs_of(command: &Command) -> usize {
-    match command {
-        Command::Resolve { jobs, .. } => jobs.iter().map(|(_, resolution)| resolution.jobs()).sum(),
-        _ => command.batch().map_or(1, |batch| batch.specs.len()),
     }
 }

@@ -16,14 +16,15 @@ mod attached;
 mod draining;
 mod handover;
 mod lacks;
+mod results;
 mod terminated;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::ToString;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use protocol::limits::{IDLE_REPORT_MS, PROGRESS_SHOWN, REPORT_MS, RESEND_MS};
+use protocol::flow::{LARGE_BYTES, SendWindow};
+use protocol::limits::{IDLE_REPORT_MS, PROGRESS_SHOWN, REPORT_MS};
 use protocol::placement_hints::PlacementHints;
 use protocol::recodex::CLASS;
 use protocol::{
@@ -36,6 +37,10 @@ use crate::attached::{AttachedWorkers, WorkerId};
 use crate::waiting::WaitingAttempts;
 pub use handover::HandedAttempts;
 pub use lacks::MissingResources;
+use results::{KeptSlot, UnsettledResult};
+
+/// An attempt of this size is reported with the next tick, which makes room in the leader's window for further ones.
+const PROMPT_REPORT_BYTES: u64 = 16 * LARGE_BYTES as u64;
 
 /// An output of the worker, for its driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,21 +88,6 @@ struct ReturnedAttempt {
     report_before: u64,
 }
 
-/// A result that the leader has not confirmed yet.
-#[derive(Clone, Debug)]
-struct UnsettledResult {
-    outcome: Arc<Outcome>,
-    since_sent_ms: u64,
-    /// The result was never sent, and is not before [`RESEND_MS`] have passed ([`terminated`]).
-    is_held_back: bool,
-}
-
-impl UnsettledResult {
-    fn new(outcome: Arc<Outcome>) -> Self {
-        Self { outcome, since_sent_ms: 0, is_held_back: false }
-    }
-}
-
 /// State machine of a worker: holds the attempts of this node and reports to the leader.
 #[derive(Clone, Debug, Default)]
 pub struct Worker {
@@ -128,6 +118,9 @@ pub struct Worker {
     /// Attempts that the leader must assign again.
     returned: BTreeMap<AttemptRef, ReturnedAttempt>,
     unsettled: BTreeMap<AttemptRef, UnsettledResult>,
+    window: SendWindow<AttemptRef>,
+    /// The slots of results that have not had room in the window yet.
+    kept_slots: BTreeMap<AttemptRef, KeptSlot>,
     has_leader: bool,
     last_report: u64,
     echo: u64,
@@ -163,11 +156,8 @@ impl Worker {
         }
         if has_leader {
             self.report();
-            let unsettled: Vec<AttemptRef> = self.unsettled.keys().copied().collect();
-            for attempt in unsettled {
-                self.send_result(attempt);
-            }
         }
+        self.resend_results();
     }
 
     /// Processes a message of the leader. Messages for the gateway or the whole node are ignored.
@@ -177,15 +167,14 @@ impl Worker {
             ToNode::Expected(expected) | ToNode::ExpectedWithSummary(expected, _) => {
                 self.on_expected(&expected)
             }
-            ToNode::Settled { attempt, .. } => {
-                self.unsettled.remove(&attempt);
-            }
+            ToNode::Settled { attempt, .. } => self.on_settled(attempt),
+            ToNode::Pending { results, .. } => self.on_pending(&results),
             ToNode::Recall { attempts } => self.on_recall(&attempts),
-            ToNode::Forwarded { .. } | ToNode::Diverged { .. } => {}
+            ToNode::Forwarded { .. } | ToNode::Diverged { .. } | ToNode::Transferring => {}
         }
     }
 
-    /// Handles the end of an attempt in the runner. Its slot is free, and its result is kept until the leader confirms it.
+    /// Handles the end of an attempt in the runner. Its result is kept until the leader confirms it.
     pub fn on_end(&mut self, attempt: AttemptRef, outcome: Outcome) {
         let Some(was) = self.held.remove(&attempt) else { return };
         if was == HeldAttempt::GivenUp && outcome.end != AttemptEnd::Success {
@@ -200,7 +189,7 @@ impl Worker {
             Some(other) if Mutant::SwapsResults.is(self.mutant) => other.remove_entry().0,
             _ => attempt,
         };
-        self.keep_result(attempt, outcome);
+        self.keep_result(attempt, outcome, KeptSlot::Own);
         self.fill_slots();
     }
 
@@ -242,17 +231,7 @@ impl Worker {
         if self.report_due_in_ms() == 0 {
             self.report();
         }
-        let mut due = Vec::new();
-        for (attempt, unsettled) in &mut self.unsettled {
-            unsettled.since_sent_ms = unsettled.since_sent_ms.saturating_add(elapsed_ms);
-            if unsettled.since_sent_ms >= RESEND_MS {
-                unsettled.is_held_back = false;
-                due.push(*attempt);
-            }
-        }
-        for attempt in due {
-            self.send_result(attempt);
-        }
+        self.tick_results(elapsed_ms);
     }
 
     /// Sets whether the node needs the leader only for attempts: it is no replica, and does not ask to become one.
@@ -320,6 +299,9 @@ impl Worker {
     /// Accepts an attempt. A known one is ignored, because the leader repeats a dispatch if it may have been lost.
     fn on_dispatch(&mut self, dispatch: Dispatch) {
         let attempt = dispatch.attempt;
+        if dispatch.spec.weight_bytes() >= PROMPT_REPORT_BYTES {
+            self.since_report_ms = IDLE_REPORT_MS;
+        }
         let known = self.held.contains_key(&attempt)
             || self.attached.holds(attempt)
             || self.waiting.contains(attempt)
@@ -353,7 +335,8 @@ impl Worker {
     }
 
     fn has_free_slot(&self) -> bool {
-        self.held.len() < self.offer.slots as usize
+        let kept = self.kept_slots.values().filter(|slot| **slot == KeptSlot::Own).count();
+        self.held.len() + kept < self.offer.slots as usize
     }
 
     /// Starts waiting attempts in the free slots of this node.
@@ -423,22 +406,7 @@ impl Worker {
                 self.outputs.push(Action::Kill(*attempt));
             }
         }
-    }
-
-    fn keep_result(&mut self, attempt: AttemptRef, outcome: Outcome) {
-        self.unsettled.insert(attempt, UnsettledResult::new(Arc::new(outcome)));
-        self.send_result(attempt);
-    }
-
-    fn send_result(&mut self, attempt: AttemptRef) {
-        let Some(unsettled) = self.unsettled.get_mut(&attempt).filter(|result| !result.is_held_back) else {
-            return;
-        };
-        unsettled.since_sent_ms = 0;
-        if self.has_leader && !self.adopting.contains(&attempt) {
-            let outcome = Arc::clone(&unsettled.outcome);
-            self.outputs.push(Action::Send(ToMaster::Result { attempt, outcome }));
-        }
+        self.resend_lost_results(expected.report);
     }
 
     fn report(&mut self) {
@@ -450,7 +418,7 @@ impl Worker {
         let report = WorkerReport {
             number: self.last_report,
             last_answer: self.echo,
-            held: self.held().collect(),
+            held: self.held().chain(self.kept_slots.keys().copied()).collect(),
             waiting: self.waiting.attempts().collect(),
             unsettled: self.unsettled.keys().copied().collect(),
             returned: self.returned.iter().map(|(attempt, returned)| (*attempt, returned.cause)).collect(),

@@ -1,7 +1,7 @@
 //! Forwards users' requests to the leader. A change of the leader delays a request but does not fail it.
 //!
 //! A request keeps its number until it is answered. It is sent again under this number to a new leader, or to the same
-//! one after an answer `not leader` or none at all. The ledger recognises repeated requests by their number.
+//! one after an answer `not leader` or a loss ([`crate::resend`]). The ledger recognises repeated requests by their number.
 //!
 //! The request to transfer leadership to any node is an exception. Once a leader has received it, it is done as soon as
 //! another node leads. It is not sent to the new leader, which would give leadership away again.
@@ -9,11 +9,12 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use protocol::limits::{
-    OPEN_FORWARD_BYTES, OPEN_FORWARDS, RECODEX_MESSAGE_BYTES, RESEND_MS, WRITE_TIMEOUT_MS,
-};
+use protocol::flow::{LARGE_BYTES, RequestTimer, SendWindow};
+use protocol::limits::{OPEN_FORWARD_BYTES, OPEN_FORWARDS, RECODEX_MESSAGE_BYTES};
 use protocol::recodex::RecodexCommand;
 use protocol::{Answer, Forward, JobId, Mutant, NodeId, Refusal, Request, ToMaster};
+
+use crate::resend::{Resend, is_cheap};
 
 /// The outcome of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,9 +54,8 @@ struct OpenRequest {
     request_id: u64,
     request: Request,
     bytes: usize,
-    waited_ms: u64,
-    /// Time until the request is sent again. `None` while there is no leader.
-    resend_in_ms: Option<u64>,
+    timer: RequestTimer,
+    resend: Resend,
     handed_over: bool,
     /// The last leader that got the request. `None` if it has answered that it no longer leads.
     sent_to: Option<NodeId>,
@@ -76,6 +76,10 @@ pub struct Gateway {
     open_bytes: usize,
     last_number: u64,
     leader: Option<NodeId>,
+    window: SendWindow<u64>,
+    /// Number of this node's last report in this session.
+    last_report: u64,
+    is_transferring: bool,
     outputs: Vec<GatewayAction>,
     mutant: Option<Mutant>,
 }
@@ -98,7 +102,7 @@ impl Gateway {
     /// # Errors
     /// [`GatewayFull`] if a limit of this gateway is reached. The request is dropped.
     pub fn forward(&mut self, request_id: u64, request: Request) -> Result<(), GatewayFull> {
-        let bytes = weight_bytes(&request);
+        let bytes = request_bytes(&request);
         if self.open.len() >= OPEN_FORWARDS || self.open_bytes + bytes > OPEN_FORWARD_BYTES {
             return Err(GatewayFull);
         }
@@ -108,8 +112,8 @@ impl Gateway {
             request_id,
             request,
             bytes,
-            waited_ms: 0,
-            resend_in_ms: None,
+            timer: RequestTimer::default(),
+            resend: Resend::Unsent,
             handed_over: false,
             sent_to: None,
         };
@@ -130,8 +134,8 @@ impl Gateway {
             request_id,
             Request::Recodex(RecodexCommand::Withdraw { number: number.unwrap_or(0), job }),
         )?;
-        if let Some(open) = number.and_then(|number| self.open.remove(&number)) {
-            self.open_bytes -= open.bytes;
+        if let Some(number) = number {
+            self.remove(number);
         }
         Ok(())
     }
@@ -139,6 +143,11 @@ impl Gateway {
     /// Sets the leader after a new session has begun, and sends it all open requests. `None` means that there is no leader.
     pub fn set_leader(&mut self, leader: Option<NodeId>) {
         self.leader = leader;
+        self.window = SendWindow::default();
+        self.last_report = 0;
+        if Mutant::SendsBeforeAnswer.is(self.mutant) {
+            self.window.open();
+        }
         let numbers: Vec<u64> = self.open.keys().copied().collect();
         for number in numbers {
             self.send(number);
@@ -149,26 +158,56 @@ impl Gateway {
     pub fn on_answer(&mut self, number: u64, answer: Answer) {
         let Some(open) = self.open.get_mut(&number) else { return };
         if answer == Answer::Refused(Refusal::NotLeader) {
-            // The node has not finished taking over, or no longer leads. The next tick sends the request again.
-            open.resend_in_ms = Some(0);
+            // The node has not finished taking over, or no longer leads. A large request waits until it answers reports.
+            open.resend =
+                if open.bytes < LARGE_BYTES { Resend::NextTick } else { Resend::Timer { left_ms: 0 } };
             open.sent_to = None;
             return;
         }
         self.close(number, RequestOutcome::Answer(answer));
+        self.send_admitted();
+    }
+
+    /// Notes that this node has sent a report.
+    pub fn on_report_sent(&mut self, report: u64) {
+        self.last_report = report;
+    }
+
+    /// Notes that the leader has these requests.
+    pub fn on_pending(&mut self, numbers: &[u64]) {
+        for number in numbers {
+            if let Some(open) = self.open.get_mut(number) {
+                open.resend = Resend::SENT;
+            }
+        }
+    }
+
+    /// Repeats the requests that the leader did not have when it answered this report.
+    pub fn on_report_answered(&mut self, report: u64) {
+        let lost = self.open.iter().filter(|(_, open)| open.resend.is_lost(report));
+        let lost: Vec<u64> = lost.map(|(number, _)| *number).collect();
+        for number in lost {
+            self.send(number);
+        }
+        self.window.open();
+        self.send_admitted();
+    }
+
+    /// Sets whether data travels between the nodes. Requests wait longer meanwhile.
+    pub fn set_transferring(&mut self, is_transferring: bool) {
+        self.is_transferring = is_transferring;
     }
 
     /// Advances the time. Sends requests again, and fails those that have waited too long.
     pub fn tick(&mut self, elapsed_ms: u64) {
         let (mut due, mut expired) = (Vec::new(), Vec::new());
-        for (number, open) in &mut self.open {
-            open.waited_ms = open.waited_ms.saturating_add(elapsed_ms);
-            if open.waited_ms >= WRITE_TIMEOUT_MS {
+        for (position, (number, open)) in self.open.iter_mut().enumerate() {
+            open.timer.advance(elapsed_ms, self.is_transferring);
+            let is_cheap = is_cheap(position, open.bytes, self.mutant);
+            if open.timer.is_over() {
                 expired.push(*number);
-            } else if let Some(left_ms) = &mut open.resend_in_ms {
-                *left_ms = left_ms.saturating_sub(elapsed_ms);
-                if *left_ms == 0 {
-                    due.push(*number);
-                }
+            } else if open.resend.tick(elapsed_ms, is_cheap, self.last_report) {
+                due.push(*number);
             }
         }
         for number in due {
@@ -191,9 +230,21 @@ impl Gateway {
         core::mem::take(&mut self.outputs)
     }
 
+    fn remove(&mut self, number: u64) -> Option<OpenRequest> {
+        let open = self.open.remove(&number)?;
+        self.open_bytes -= open.bytes;
+        self.window.remove(number);
+        Some(open)
+    }
+
+    fn send_admitted(&mut self) {
+        while let Some(number) = self.window.next_admitted() {
+            self.send(number);
+        }
+    }
+
     fn close(&mut self, number: u64, outcome: RequestOutcome) {
-        if let Some(open) = self.open.remove(&number) {
-            self.open_bytes -= open.bytes;
+        if let Some(open) = self.remove(number) {
             self.outputs.push(GatewayAction::Reply { request_id: open.request_id, outcome });
         }
     }
@@ -203,15 +254,16 @@ impl Gateway {
         let floor = if Mutant::FloorTooHigh.is(self.mutant) { self.last_number } else { floor };
         let current = self.leader;
         let Some(open) = self.open.get_mut(&number) else { return };
-        let Some(leader) = current else {
-            open.resend_in_ms = None;
-            return;
-        };
+        open.resend = Resend::Unsent;
+        let Some(leader) = current else { return };
         if open.is_done_under(leader) {
             self.close(number, RequestOutcome::Answer(Answer::Done));
             return;
         }
-        open.resend_in_ms = Some(RESEND_MS);
+        if !Mutant::NoRequestWindow.is(self.mutant) && !self.window.admit(number, open.bytes) {
+            return;
+        }
+        open.resend = Resend::SENT;
         open.handed_over = true;
         open.sent_to = Some(leader);
         let forward = Forward { number, floor, request: open.request.clone() };
@@ -219,7 +271,9 @@ impl Gateway {
     }
 }
 
-fn weight_bytes(request: &Request) -> usize {
+/// Approximate size of a request.
+#[must_use]
+pub fn request_bytes(request: &Request) -> usize {
     match request {
         Request::Submit { spec, key, .. } => {
             usize::try_from(spec.weight_bytes()).unwrap_or(usize::MAX) + key.as_ref().map_or(0, |k| k.len())

@@ -22,8 +22,9 @@ extern crate alloc;
 mod attached;
 mod attempts;
 mod gateway;
+mod resend;
 mod waiting;
 
 pub use attached::{AnswerTimeouts, ClaimedJob, WorkerId};
 pub use attempts::{Action, AttachedAction, HandedAttempts, MissingResources, Worker};
-pub use gateway::{Gateway, GatewayAction, GatewayFull, RequestOutcome};
+pub use gateway::{Gateway, GatewayAction, GatewayFull, RequestOutcome, request_bytes};

@@ -216,6 +216,12 @@ objects! {
         pub node: String,
     }
 
+    /// Whether requests have a reason to take long.
+    pub struct TransferProgress {
+        /// In the last 10 s, a large request was arriving at this node, or jobs or results were on their way between the nodes.
+        pub transferring: bool,
+    }
+
     /// The leader after a transfer.
     pub struct NewLeader {
         pub leader: Option<String>,

@@ -395,6 +395,9 @@ operations! {
         [] => 200: NodeChange, or [ChaosOff];
     ResumeNode: POST "/api/v1/nodes/{name}/resume" "End a simulated crash"
         [] => 200: NodeChange, or [ChaosOff];
+    /// On slow links, a request can take minutes. A client whose timeout is over asks here, and goes on waiting if the answer is true.
+    GetProgress: GET "/api/v1/progress" "Ask whether requests are waiting for a transfer"
+        [] => 200: TransferProgress;
     /// Gets 404 if the index is too old or not reached yet.
     GetDigest: GET "/api/v1/nodes/{name}/digest" "Read the digest of a node's ledger"
         [INDEX] => 200: Digest;

@@ -118,7 +118,11 @@ async fn caught_up(context: &ApiContext, since: Option<Revision>) -> Result<Node
     if since.is_none_or(|since| since <= view.ledger.rev()) {
         return Ok(view);
     }
-    context.newest_view(CATCH_UP_PATIENCE).await
+    // A stream catches up by itself, so it does not wait for a transfer.
+    match tokio::time::timeout(CATCH_UP_PATIENCE, context.confirmed_view(CATCH_UP_PATIENCE)).await {
+        Ok(Some(view)) => Ok(view),
+        _ => context.view().await,
+    }
 }
 
 /// The event stream of one client.

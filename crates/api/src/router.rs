@@ -118,6 +118,7 @@ fn handler(operation: Operation) -> Option<Handler> {
         DrainNode | UndrainNode => |context, call, _| nodes::set_draining(context, call).boxed(),
         RestartNode => |context, call, _| crate::cluster::restart::restart(context, call).boxed(),
         StopNode | ResumeNode => |context, call, _| nodes::set_stopped(context, call).boxed(),
+        GetProgress => |context, _, _| nodes::progress(context).boxed(),
         GetDigest => |context, call, _| digest::digest(context, call).boxed(),
         ListDisks => |context, _, _| disk::list(context).boxed(),
         CleanDisks => |context, call, _| disk::clean(context, call).boxed(),

@@ -16,13 +16,14 @@
 //! **Leaves out:** who gets a key (the consensus link), and whether a message has the right term (the node core).
 
 mod mailbox;
+mod parts;
 pub(crate) mod session_key;
 mod sessions;
 mod thread;
 
 use std::net::ToSocketAddrs;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 
 use protocol::limits::MESSAGE_BYTES;
@@ -63,6 +64,13 @@ pub enum LinkMessage {
         /// Content.
         envelope: Envelope<ToNode>,
     },
+    /// Much data is arriving, in either direction. Other messages may wait behind it.
+    Arriving {
+        /// The sender.
+        from: NodeId,
+        /// The session.
+        session: u64,
+    },
 }
 
 /// The queue for this peer was full, and all its messages were dropped. Later messages can be queued again.
@@ -86,6 +94,9 @@ pub struct BrokerLink {
     address: String,
     mailbox: Arc<LinkMailbox>,
     thread: Option<JoinHandle<()>>,
+    /// Whether all nodes can join [`parts`].
+    may_split: AtomicBool,
+    split_messages: AtomicU64,
 }
 
 impl BrokerLink {
@@ -113,7 +124,13 @@ impl BrokerLink {
         let link_thread = LinkThread::new(context, router, Arc::clone(&mailbox), on_messages, stats);
         let thread = threads::spawn("broker-link", move || link_thread.run());
         let thread = thread.map_err(|error| failed(error.to_string()))?;
-        Ok(BrokerLink { address, mailbox, thread: Some(thread) })
+        Ok(BrokerLink {
+            address,
+            mailbox,
+            thread: Some(thread),
+            may_split: AtomicBool::new(false),
+            split_messages: AtomicU64::new(0),
+        })
     }
 
     /// Returns the bound address (`tcp://HOST:PORT`), with the actual port if the system chose it.
@@ -126,6 +143,11 @@ impl BrokerLink {
     #[must_use]
     pub fn keys(&self) -> Arc<dyn SessionKeySink> {
         Arc::clone(&self.mailbox) as Arc<dyn SessionKeySink>
+    }
+
+    /// Says which level the cluster has.
+    pub fn set_level(&self, level: u16) {
+        self.may_split.store(level >= protocol::flow::LEVEL, Ordering::Relaxed);
     }
 
     /// Connects to a leader with a new session, or to none. Drops messages that wait for the previous leader.
@@ -161,7 +183,14 @@ impl BrokerLink {
             );
             return Ok(());
         }
-        self.mailbox.put(to, envelope)
+        if envelope.len() <= parts::PART_BYTES || !self.may_split.load(Ordering::Relaxed) {
+            return self.mailbox.put(to, envelope);
+        }
+        let number = self.split_messages.fetch_add(1, Ordering::Relaxed);
+        for part in parts::split(number, &envelope) {
+            self.mailbox.put(to, part)?;
+        }
+        Ok(())
     }
 
     /// Closes the sockets and ends the thread. When this returns, the port is free.
@@ -199,7 +228,7 @@ fn bind_router(context: &Context, bind: &str) -> Result<zmq::Socket, String> {
 /// Why a message was dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DropReason {
-    /// Its session has ended or never existed.
+    /// Its session has ended or never existed, or an earlier part of it was lost with a connection.
     Ended,
     /// Its number is not higher than that of an accepted message: it was repeated or overtaken.
     Repeated,

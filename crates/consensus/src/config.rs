@@ -33,6 +33,10 @@ pub enum Mutant {
     IgnoresHigherTerm,
     /// The clocks of a node outside the configuration stand still.
     LeaseStays,
+    /// A leader sends a slow follower all entries at once.
+    NoLogWindow,
+    /// A leader sends large entries before it knows where a follower's log ends.
+    ProbesWithEntries,
 }
 
 /// The state on disk. A new node has only the founder's id.

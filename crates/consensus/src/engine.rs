@@ -1,7 +1,9 @@
 //! Adapter of the `raft` engine: converts events to inputs, and its results to outputs.
 
+mod keep_alive;
 mod outside;
 mod status;
+mod window;
 
 use bytes::Bytes;
 use raft::eraftpb::{self, ConfChangeV2, ConfState, EntryType, MessageType};
@@ -40,6 +42,9 @@ pub struct Consensus {
     outside_ticks: Option<u64>,
     /// The last term in which this node sent heartbeats to nodes outside.
     outside_term: u64,
+    windows: window::AppendWindows,
+    /// Index of the newest entry with [`limits::LARGE_ENTRY_BYTES`].
+    last_large_index: u64,
 }
 
 struct DeferredCommit {
@@ -52,6 +57,8 @@ struct DeferredCommit {
 struct ReportedRole {
     leading: Option<u64>,
     following: Option<(u64, Option<PeerId>)>,
+    /// The last other leader, with its term.
+    last_leader: Option<(u64, PeerId)>,
 }
 
 impl Consensus {
@@ -92,6 +99,8 @@ impl Consensus {
             election_countdown: None,
             outside_ticks: None,
             outside_term: 0,
+            windows: window::AppendWindows::new(),
+            last_large_index: 0,
         };
         this.fix_timeout();
         Ok(this)
@@ -104,6 +113,7 @@ impl Consensus {
         }
         self.note_outside(&message);
         self.update_commit(&message);
+        self.end_empty_probe(&message);
         match message.kind() {
             MessageKind::Snapshot => return self.hold_snapshot(message),
             MessageKind::TimeoutNow if !self.may_start_election() => return Ok(()),
@@ -260,6 +270,7 @@ impl Consensus {
 
     /// Processes one round. The engine must not be used between `ready` and `advance_append_async`.
     fn round(&mut self, batch: &mut ReadyBatch) {
+        self.limit_appends();
         let mut ready = self.raw.ready();
         let number = ready.number();
         self.last_round = number;
@@ -320,6 +331,9 @@ impl Consensus {
         let voted = hard.map_or(self.voted, |hard| (hard.term, hard.vote));
         self.outbox.wrote(number, voted != self.voted);
         self.voted = voted;
+        if let Some(large) = entries.iter().rfind(|entry| entry.data.len() >= limits::LARGE_ENTRY_BYTES) {
+            self.last_large_index = large.index;
+        }
         let entries = entries.iter().cloned().map(Entry::from_engine).collect();
         writes.push(LogWrite { number, base, hard, entries });
     }
@@ -384,6 +398,9 @@ impl Consensus {
         let current = (raft.term, if leads { None } else { PeerId::some(raft.leader_id) });
         if self.reported.leading.take().is_some() || self.reported.following != Some(current) {
             self.reported.following = Some(current);
+            if let Some(leader) = current.1 {
+                self.reported.last_leader = Some((raft.term, leader));
+            }
             actions.push(ReadyAction::Following { term: current.0, leader: current.1 });
         }
         #[cfg(feature = "mutants")]

@@ -9,6 +9,15 @@ pub const APPEND_BYTES_MAX: u64 = 512 * 1024;
 /// Append messages to one follower that it has not answered yet.
 pub const APPENDS_IN_FLIGHT_MAX: usize = 64;
 
+/// No entries follow while a follower has not confirmed so many bytes.
+pub const APPEND_WINDOW_BYTES: usize = 4 * 1024 * 1024;
+
+/// Most bytes of entries in a message to a follower of which the leader does not know where its log ends.
+pub const PROBE_BYTES_MAX: usize = 4 * 1024;
+
+/// From this size on, writing or applying an entry may take as long as a heartbeat interval.
+pub const LARGE_ENTRY_BYTES: usize = 128 * 1024;
+
 /// Bytes of commands that are proposed and not yet committed. Above this, `propose` returns `Busy`.
 pub const UNCOMMITTED_BYTES_MAX: u64 = 64 * 1024 * 1024;
 

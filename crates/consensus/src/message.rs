@@ -84,6 +84,25 @@ impl MessageRead<'_> {
 }
 
 impl Message {
+    /// A message that says nothing about the log.
+    pub(crate) fn empty(kind: MessageKind, from: PeerId, to: PeerId, term: u64) -> Self {
+        Self {
+            kind,
+            from,
+            to,
+            term,
+            log_term: 0,
+            index: 0,
+            commit: 0,
+            commit_term: 0,
+            reject: false,
+            reject_hint: 0,
+            context: Bytes::new(),
+            entries: Vec::new(),
+            base: None,
+        }
+    }
+
     /// The sender.
     pub fn from(&self) -> PeerId {
         self.from

@@ -30,6 +30,11 @@ impl Outbox {
         self.synced == self.written
     }
 
+    /// Whether the last write of a term or vote is synced.
+    pub(crate) fn is_term_synced(&self) -> bool {
+        self.synced >= self.term_written
+    }
+
     /// Number of the last write.
     pub(crate) fn last_written(&self) -> u64 {
         self.written

@@ -16,13 +16,14 @@ use error::sentence;
 pub use forward_proxy::ForwardProxy;
 use refusal::{PROXY_LOGIN, READINESS, is_gateway_error, problem_of};
 
+use crate::progress;
 use crate::proxy::goes_by_node;
 use crate::text::safe;
 use crate::tls::{self, Authorities};
 
 /// Time limit for connecting to a node, after which the next one is tried.
 const CONNECT_PATIENCE: Duration = Duration::from_secs(2);
-/// Time limit for an answer, in addition to the wait that the request asks for. A write may wait 10 s for a leader.
+/// Time limit for an answer, in addition to the wait that the request asks for. A write may wait 10 s for a leader. See also [`progress`].
 const ANSWER_PATIENCE: Duration = Duration::from_secs(15);
 /// Time without an answer after which the notice is sent.
 const NOTICE_AFTER: Duration = Duration::from_millis(800);
@@ -34,6 +35,7 @@ const WAIT_SLICE: Duration = Duration::from_secs(20);
 const WAIT_PAUSE: Duration = Duration::from_millis(100);
 /// How long a request without a patience of its own is retried while a proxy answers in place of the nodes.
 const GATEWAY_PATIENCE: Duration = Duration::from_secs(10);
+const TIMED_OUT: &str = "no answer in time";
 /// Beginning of the line of a failed check in the answer of `/readyz?verbose`.
 pub const FAILED_CHECK: &str = "[-] ";
 /// How long writes (with the same key) and waiting reads are retried while no node can answer.
@@ -317,13 +319,14 @@ impl ApiClient {
             let result = match tokio::time::timeout(NOTICE_AFTER, &mut round).await {
                 Ok(result) => result,
                 Err(_) => {
-                    self.notify(
-                        &mut notices,
-                        answers.first_refusal.get(),
-                        request.patience_after(&answers),
-                        "",
-                    );
-                    round.await
+                    let explain = async {
+                        self.explain_delay(&request, &answers, &mut notices).await;
+                        std::future::pending().await
+                    };
+                    tokio::select! {
+                        result = round => result,
+                        never = explain => never,
+                    }
                 }
             };
             let failure = match result {
@@ -347,6 +350,18 @@ impl ApiClient {
             }
             tokio::time::sleep(ROUND_PAUSE).await;
         }
+    }
+
+    /// Says why a request is still open. A node that transfers data must not be called silent.
+    async fn explain_delay(&self, request: &ApiRequest<'_>, answers: &Answers, notices: &mut Notices) {
+        if let Some(notice) = notices.of_silence
+            && answers.first_refusal.get().is_none()
+            && tokio::time::timeout(NOTICE_AFTER / 2, self.has_progress(self.server())).await == Ok(true)
+        {
+            notices.of_silence = None;
+            return notice("the cluster is transferring data; waiting for it");
+        }
+        self.notify(notices, answers.first_refusal.get(), request.patience_after(answers), "");
     }
 
     /// Says why the request takes long: what a server has answered, or else that none has.
@@ -395,32 +410,40 @@ impl ApiClient {
                         _ => return Err(ApiError::Refused(problem)),
                     }
                 }
-                Err(cause) => {
-                    let why =
-                        self.proxy.as_ref().map_or_else(|| root_cause(&cause), |proxy| proxy.explain(&cause));
-                    tried.push((server.clone(), why));
-                }
+                Err(why) => tried.push((server.clone(), why)),
             }
         }
         Err(without_leader.map_or(ApiError::NoAnswer { tried }, ApiError::Refused))
     }
 
-    async fn send_to(&self, request: &ApiRequest<'_>, server: &Url, path: &str) -> reqwest::Result<Response> {
-        let url = format!("{}{path}", server.as_str().trim_end_matches('/'));
-        let mut builder = self.http.request(request.method.clone(), url);
-        if let Some(token) = &self.token {
-            builder = builder.header(header::AUTHORIZATION, token.clone());
-        }
+    /// Sends a request to one server. The error says why there is no answer.
+    async fn send_to(&self, request: &ApiRequest<'_>, server: &Url, path: &str) -> Result<Response, String> {
+        let mut builder = self.request_to(server, request.method.clone(), path);
         if let Some(key) = request.key {
             builder = builder.header("idempotency-key", key);
         }
         if let Some(body) = request.body {
             builder = builder.json(body);
         }
-        if !request.without_timeout {
-            builder = builder.timeout(request.wait + ANSWER_PATIENCE);
+        builder = builder.header(header::ACCEPT, "application/json, text/plain;q=0.9, */*;q=0.1");
+        let explain =
+            |cause| self.proxy.as_ref().map_or_else(|| root_cause(&cause), |proxy| proxy.explain(&cause));
+        if request.without_timeout {
+            return builder.send().await.map_err(explain);
         }
-        builder.header(header::ACCEPT, "application/json, text/plain;q=0.9, */*;q=0.1").send().await
+        let timeout = request.wait + ANSWER_PATIENCE;
+        let built = builder.build().map_err(explain)?;
+        let body_bytes = built.body().and_then(reqwest::Body::as_bytes).map_or(0, <[u8]>::len);
+        let answer = progress::wait_for_answer(self.http.execute(built), body_bytes, timeout, || {
+            self.has_progress(server)
+        });
+        let answer = answer.await.ok_or(TIMED_OUT)?;
+        Ok(progress::with_idle_timeout(answer.map_err(explain)?, timeout))
+    }
+
+    /// Asks a server whether data is on its way that requests wait for.
+    async fn has_progress(&self, server: &Url) -> bool {
+        Box::pin(progress::is_reported(self.request_to(server, Method::GET, progress::PATH).send())).await
     }
 }
 
@@ -438,7 +461,7 @@ pub(crate) fn root_cause(error: &reqwest::Error) -> String {
     while let Some(inner) = cause.source() {
         cause = inner;
     }
-    if error.is_timeout() { "no answer in time".to_string() } else { tls::explained(&cause.to_string()) }
+    if error.is_timeout() { TIMED_OUT.to_string() } else { tls::explained(&cause.to_string()) }
 }
 
 mod direct;

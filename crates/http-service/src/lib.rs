@@ -22,6 +22,7 @@ mod neighbour;
 mod page;
 mod people;
 mod problem;
+pub mod progress;
 pub mod proxy;
 mod reloaded;
 mod removed_token;

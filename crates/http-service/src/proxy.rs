@@ -20,7 +20,7 @@ use std::sync::Arc;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 pub use answer::CallResult;
 pub use limits::{CONNECT_PATIENCE, READ_PATIENCE};
@@ -28,7 +28,7 @@ pub use request::ProxiedCall;
 pub(crate) use request::goes_by_node;
 pub use upload::is_upload;
 
-use crate::{ClusterClient, Problem, ProblemKind, StopSwitch};
+use crate::{ClusterClient, Problem, ProblemKind, StopSwitch, progress};
 use limits::{BODY_UNITS, CALL_PATIENCE, CALLS};
 
 /// Sends requests on, and limits how many are open.
@@ -97,10 +97,15 @@ impl Forwarder {
             .request(call.method.clone(), format!("{base}{}", call.path))
             .headers(call.headers.clone());
         let request = if call.is_write() { request.body(call.body.clone()) } else { request };
-        match timeout(call.patience(), request.send()).await {
-            Ok(Ok(answer)) => answer::evaluate(answer, call, self.stop_switch.watch()).await,
-            Ok(Err(error)) if error.is_connect() || error.is_builder() => CallResult::Unreachable,
-            Ok(Err(_)) | Err(_) => call.unanswered(),
+        let has_progress = || {
+            let question = self.client.request(reqwest::Method::GET, format!("{base}{}", progress::PATH));
+            progress::is_reported(question.headers(call.headers.clone()).send())
+        };
+        match progress::wait_for_answer(request.send(), call.body.len(), call.patience(), has_progress).await
+        {
+            Some(Ok(answer)) => answer::evaluate(answer, call, self.stop_switch.watch()).await,
+            Some(Err(error)) if error.is_connect() || error.is_builder() => CallResult::Unreachable,
+            Some(Err(_)) | None => call.unanswered(),
         }
     }
 }

@@ -109,7 +109,8 @@ const OWN_OPERATIONS: &[Operation] = {
         ListBatches, GetBatch, GetBatchSummary, GetBatchFiles, GetBatchTable, CancelBatch, RetryBatch, ResubmitBatch,
         CreateSchedule, ListSchedules, GetSchedule, PutSchedule, RemoveSchedule, RunSchedule, PauseSchedule, ResumeSchedule,
         ListScheduleRuns, PreviewSchedule, PostFile, PutFile, UploadFile, GetStoredFile, GetFileRoom, TestWebhook,
-        ListSecrets, SetSecret, RemoveSecret, GetCaller, GetStatus, ListNodes, GetNode, GetSeries, GetUsage, FollowEvents, GetDescription,
+        ListSecrets, SetSecret, RemoveSecret, GetCaller, GetProgress,
+        GetStatus, ListNodes, GetNode, GetSeries, GetUsage, FollowEvents, GetDescription,
     ]
 };
 

@@ -19,6 +19,7 @@ use crate::payloads::SharedPayloads;
 use crate::replica::ReplicaState;
 use crate::requests::PendingReads;
 use crate::restart::RestartState;
+use crate::transfers::Transfers;
 use crate::{CoreSettings, Input, Output, SessionOrder};
 
 /// Maximum number of rounds of one iteration. A message of the node to itself is delivered in the next round. What is
@@ -60,8 +61,9 @@ pub struct NodeCore {
     pub(crate) roster: Arc<[NodeLoad]>,
     pub(crate) replica: ReplicaState,
     pub(crate) links: Links,
+    pub(crate) transfers: Transfers,
     pub(crate) leaderless_ms: u64,
-    /// Time since the leader's last answer. A leader without a majority answers nobody.
+    /// Time since the leader's last answer, or data that answers wait behind. A leader without a majority answers nobody.
     pub(crate) leader_silent_ms: u64,
     /// Time since the last message of any other leader. `None`: this run has heard none.
     pub(crate) unled_ms: Option<u64>,
@@ -164,6 +166,7 @@ impl NodeCore {
             roster: Arc::default(),
             replica: ReplicaState::new(settings.is_ephemeral),
             links: Links::default(),
+            transfers: Transfers::default(),
             leaderless_ms: 0,
             leader_silent_ms: 0,
             unled_ms: None,
@@ -203,6 +206,8 @@ impl NodeCore {
         match input {
             Input::Tick => self.tick(),
             Input::Peer(message) => self.on_peer_message(message),
+            Input::PeerArriving(peer) => self.on_peer_arriving(peer),
+            Input::BrokerArriving { from, session } => self.on_broker_arriving(from, session),
             Input::LinkClosed { peer, process_ended } => self.link_closed(peer, process_ended),
             Input::ToMaster(envelope) => self.on_message_to_leader(envelope),
             Input::ToNode(envelope) => self.on_message_from_leader(envelope),
@@ -366,6 +371,7 @@ impl NodeCore {
         if self.level() >= protocol::quota::LEVEL {
             self.worker.announce_quotas(&self.settings.master.quotas);
         }
+        self.tick_transfers(tick_ms);
         self.worker.tick(tick_ms);
         self.gateway.tick(tick_ms);
         self.leader_silent_ms = self.leader_silent_ms.saturating_add(tick_ms);
@@ -376,7 +382,7 @@ impl NodeCore {
             0 if self.following.is_some() => self.leader_silent_ms,
             passed_ms => passed_ms.saturating_add(tick_ms),
         };
-        let due = self.reads.tick(tick_ms);
+        let due = self.reads.tick(tick_ms, self.is_transferring(), self.settings.mutant);
         for request_id in due.timed_out {
             match request_id {
                 LEADERSHIP_CHECK_ID => self.on_leadership_unconfirmed(),
@@ -424,6 +430,7 @@ impl NodeCore {
             self.unled_ms = Some(0);
         }
         self.links.on_message(NodeId(message.from().0));
+        self.exchange_keep_alives(&message);
         // Other invalid or late messages are dropped. They do not change the engine, and peers repeat their messages.
         if let Err(error @ consensus::Error::BeyondLog { .. }) = self.consensus.step(message) {
             self.outputs.push(Output::Fatal(error.to_string()));
@@ -459,6 +466,8 @@ fn consensus_mutant(mutant: Mutant) -> Option<consensus::Mutant> {
         Mutant::OutsiderStands => Some(consensus::Mutant::OutsiderStands),
         Mutant::IgnoresHigherTerm => Some(consensus::Mutant::IgnoresHigherTerm),
         Mutant::LeaseStays => Some(consensus::Mutant::LeaseStays),
+        Mutant::NoLogWindow => Some(consensus::Mutant::NoLogWindow),
+        Mutant::ProbesWithEntries => Some(consensus::Mutant::ProbesWithEntries),
         _ => None,
     }
 }

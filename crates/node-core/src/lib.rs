@@ -36,6 +36,7 @@ mod restart;
 mod snapshots;
 #[cfg(test)]
 mod tests;
+mod transfers;
 
 pub use attached::AttachedEvent;
 pub use core::NodeCore;
@@ -87,6 +88,15 @@ pub enum Input {
     Tick,
     /// A consensus message from a peer.
     Peer(consensus::Message),
+    /// Bytes of a long consensus message from this peer have arrived.
+    PeerArriving(NodeId),
+    /// Much data is arriving on the broker link, with reports or their answers behind it.
+    BrokerArriving {
+        /// The sender.
+        from: NodeId,
+        /// The session, which belongs to one term.
+        session: u64,
+    },
     /// The link to a peer ended.
     LinkClosed {
         /// The peer.

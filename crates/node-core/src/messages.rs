@@ -5,6 +5,7 @@ use protocol::{
 };
 
 use crate::core::{LeaderSession, LocalMessage, NodeCore};
+use crate::transfers::Transfers;
 use crate::{LeaderAddress, Output};
 
 /// With so many sessions, the leader drops those of nodes that are not members.
@@ -23,6 +24,7 @@ impl NodeCore {
         self.roster_is_new = false;
         self.links.mark_changed();
         self.leader_silent_ms = 0;
+        self.transfers = Transfers::default();
         self.announce_leader();
         self.begin_worker_session();
         self.gateway.set_leader(self.following.map(|following| following.node));
@@ -145,6 +147,8 @@ impl NodeCore {
         self.leader_silent_ms = 0;
         self.set_summary(summary);
         self.outputs.push(Output::Roster);
+        self.transfers.answered_report = answered.report;
+        self.gateway.on_report_answered(answered.report);
         self.worker.on_message(ToNode::Expected(answered));
     }
 
@@ -162,6 +166,14 @@ impl NodeCore {
             ToNode::Expected(answered) => self.on_report_answer(answered, None),
             ToNode::ExpectedWithSummary(answered, summary) => self.on_report_answer(answered, Some(*summary)),
             ToNode::Diverged { index } => self.stop_diverged(index),
+            ToNode::Transferring => {
+                self.leader_silent_ms = 0;
+                self.note_transfer();
+            }
+            ToNode::Pending { ref requests, .. } => {
+                self.gateway.on_pending(requests);
+                self.worker.on_message(envelope.body);
+            }
             body @ (ToNode::Dispatch(_) | ToNode::Settled { .. } | ToNode::Recall { .. }) => {
                 self.worker.on_message(body)
             }

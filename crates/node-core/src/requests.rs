@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use protocol::limits::WRITE_TIMEOUT_MS;
+use protocol::flow::RequestTimer;
 use protocol::{Answer, JobId, Mutant, Refusal, Request, ToMaster};
 use worker::{Action as WorkerAction, GatewayAction, RequestOutcome};
 
@@ -92,6 +92,7 @@ impl NodeCore {
                     } else {
                         self.settings.master.retention.add_to(&mut report.offer);
                     }
+                    self.before_report(report.number);
                     self.send_to_leader(match self.ledger_status() {
                         Some(status) => ToMaster::ReportWithLedger(report, status),
                         None => ToMaster::Report(report),
@@ -132,13 +133,14 @@ impl NodeCore {
     }
 }
 
-/// A read without an answer in this time is repeated under a new context.
+/// A read without an answer in this time is repeated under a new context. The earlier ones stay valid, because their answers
+/// may only be waiting behind data.
 const READ_RETRY_MS: u64 = 200;
 
 #[derive(Clone, Debug)]
 struct PendingRead {
     request_id: u64,
-    waited_ms: u64,
+    timer: RequestTimer,
     since_request_ms: u64,
     /// Consensus accepted the read, because a leader was known.
     accepted: bool,
@@ -148,7 +150,10 @@ struct PendingRead {
 #[derive(Clone, Debug)]
 pub(crate) struct PendingReads {
     next_context: u64,
+    /// Reads by their first context.
     pending: BTreeMap<u64, PendingRead>,
+    /// The first context for each later one.
+    repeats: BTreeMap<u64, u64>,
 }
 
 /// Results of a tick.
@@ -163,7 +168,7 @@ pub(crate) struct DueReads {
 impl PendingReads {
     /// `salt` makes contexts of different nodes and runs differ: the leader distinguishes reads by context only.
     pub(crate) fn new(salt: u64) -> Self {
-        Self { next_context: salt, pending: BTreeMap::new() }
+        Self { next_context: salt, pending: BTreeMap::new(), repeats: BTreeMap::new() }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -173,21 +178,24 @@ impl PendingReads {
     /// Adds a read and returns its context.
     pub(crate) fn add(&mut self, request_id: u64) -> u64 {
         self.next_context = self.next_context.wrapping_add(1);
-        let read = PendingRead { request_id, waited_ms: 0, since_request_ms: 0, accepted: true };
+        let read =
+            PendingRead { request_id, timer: RequestTimer::default(), since_request_ms: 0, accepted: true };
         self.pending.insert(self.next_context, read);
         self.next_context
     }
 
     /// No leader was known for this context. The next tick asks again.
     pub(crate) fn on_refused(&mut self, context: u64) {
-        if let Some(read) = self.pending.get_mut(&context) {
+        let first = self.repeats.remove(&context).unwrap_or(context);
+        if let Some(read) = self.pending.get_mut(&first) {
             read.accepted = false;
         }
     }
 
     /// The context is confirmed. Returns its request id, or `None` if the read is no longer pending.
     pub(crate) fn on_confirmed(&mut self, context: u64) -> Option<u64> {
-        self.pending.remove(&context).map(|read| read.request_id)
+        let first = self.repeats.remove(&context).unwrap_or(context);
+        self.pending.remove(&first).map(|read| read.request_id)
     }
 
     /// Drops the reads with this request id.
@@ -195,28 +203,35 @@ impl PendingReads {
         self.pending.retain(|_, read| read.request_id != request_id);
     }
 
-    pub(crate) fn tick(&mut self, elapsed_ms: u64) -> DueReads {
+    pub(crate) fn tick(
+        &mut self,
+        elapsed_ms: u64,
+        is_transferring: bool,
+        mutant: Option<Mutant>,
+    ) -> DueReads {
         let mut due = DueReads::default();
-        let mut due_contexts = Vec::new();
-        for (context, read) in &mut self.pending {
-            read.waited_ms += elapsed_ms;
+        for (mut first, mut read) in std::mem::take(&mut self.pending) {
+            read.timer.advance(elapsed_ms, is_transferring);
             read.since_request_ms += elapsed_ms;
-            if read.waited_ms >= WRITE_TIMEOUT_MS || !read.accepted || read.since_request_ms >= READ_RETRY_MS
-            {
-                due_contexts.push(*context);
-            }
-        }
-        for context in due_contexts {
-            let Some(read) = self.pending.remove(&context) else { continue };
-            if read.waited_ms >= WRITE_TIMEOUT_MS {
+            if read.timer.is_over() {
                 due.timed_out.push(read.request_id);
-            } else {
+                continue;
+            }
+            // The leader keeps a limited number of reads, so they are repeated ever less often during a transfer.
+            let pause_ms = if is_transferring { read.timer.transfer_ms() / 2 } else { 0 };
+            if !read.accepted || read.since_request_ms >= READ_RETRY_MS + pause_ms {
                 self.next_context = self.next_context.wrapping_add(1);
-                self.pending
-                    .insert(self.next_context, PendingRead { since_request_ms: 0, accepted: true, ..read });
+                if Mutant::DropsEarlierRead.is(mutant) {
+                    first = self.next_context;
+                }
+                self.repeats.insert(self.next_context, first);
+                read.since_request_ms = 0;
+                read.accepted = true;
                 due.retry.push(self.next_context);
             }
+            self.pending.insert(first, read);
         }
+        self.repeats.retain(|_, first| self.pending.contains_key(first));
         due
     }
 }

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use axum::http::{HeaderName, HeaderValue};
+use http_service::progress::{self, MAX_EXTENSION};
 use http_service::{Problem, ProblemKind};
 use node::{
     JobSnapshot, LedgerDigest, NodeContext, NodeEvent, NodeRequest, NodeView, RequestOutcome, RequestReply,
@@ -91,11 +92,12 @@ impl NodeClient {
         self.request_view(false, VIEW_PATIENCE).await.ok_or_else(|| self.no_view())
     }
 
-    /// Returns this node's state after a majority confirmed it as the newest. `None` after `patience`, or if the node is stopped.
+    /// Returns this node's state after a majority confirmed it as the newest. `None` after `patience` without a transfer, or if the node
+    /// is stopped.
     pub async fn confirmed_view(&self, patience: Duration) -> Option<NodeView> {
         let request = async {
             loop {
-                if let Some(view) = self.request_view(true, patience).await {
+                if let Some(view) = self.request_view(true, patience + MAX_EXTENSION).await {
                     return view;
                 }
                 // Without a leader nothing can be confirmed. A new leader may be elected soon.
@@ -104,8 +106,14 @@ impl NodeClient {
         };
         tokio::select! {
             () = self.until_stopped() => None,
-            view = timeout(patience, request) => view.ok(),
+            view = self.wait_with_transfers(patience, request) => view,
         }
+    }
+
+    /// Waits for `work` until no data has travelled between the nodes for the time `limit`.
+    async fn wait_with_transfers<T>(&self, limit: Duration, work: impl Future<Output = T>) -> Option<T> {
+        let has_progress = || std::future::ready(self.node.handle.transfers.is_within(limit));
+        progress::wait(work, limit, MAX_EXTENSION, has_progress).await
     }
 
     /// Like [`Self::confirmed_view`], but fails with `detail` if no majority confirms a state.
@@ -277,11 +285,20 @@ impl NodeClient {
                 Ok(Ok(())) => {}
             }
         }
-        let Ok(Ok(RequestReply { outcome, snapshot })) = timeout(patience + WRITE_GRACE, receiver).await
-        else {
-            return Err(problem::outcome_unknown(id));
+        let began = tokio::time::Instant::now();
+        let reply = self.wait_with_transfers(patience + WRITE_GRACE, receiver).await;
+        let was_too_slow = || began.elapsed() >= Duration::from_millis(limits::TRANSFER_WAIT_MS);
+        let Some(Ok(RequestReply { outcome, snapshot })) = reply else {
+            return Err(if was_too_slow() {
+                problem::too_slow(id, true)
+            } else {
+                problem::outcome_unknown(id)
+            });
         };
         match outcome {
+            RequestOutcome::NoQuorum { handed_over } if was_too_slow() => {
+                Err(problem::too_slow(id, handed_over))
+            }
             RequestOutcome::NoQuorum { handed_over: true } => Err(problem::outcome_unknown(id)),
             RequestOutcome::NoQuorum { handed_over: false } if requests.is_closed() => {
                 Err(self.no_view().not_accepted())

@@ -23,6 +23,18 @@ pub fn outcome_unknown(id: Option<JobId>) -> Problem {
     Problem::new(ProblemKind::OutcomeUnknown, detail).about(id)
 }
 
+/// A request has waited for transfers between the nodes as long as it may. `was_sent`: the leader may have it.
+pub(crate) fn too_slow(id: Option<JobId>, was_sent: bool) -> Problem {
+    let minutes = protocol::limits::TRANSFER_WAIT_MS / 60_000;
+    let reason =
+        format!("the links between the nodes are too slow: data was still on its way after {minutes} min");
+    if !was_sent {
+        return Problem::new(ProblemKind::Full, format!("{reason}; repeating is safe")).not_accepted();
+    }
+    let advice = "the request may still take effect: check that, or repeat it with the same Idempotency-Key";
+    Problem::new(ProblemKind::OutcomeUnknown, format!("{reason}; {advice}")).about(id)
+}
+
 /// The node was stopped by `/stop`.
 pub fn stopped() -> Problem {
     Problem::stopped("node")

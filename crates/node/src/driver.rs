@@ -57,7 +57,7 @@ pub(crate) struct Driver {
     identity: Identity,
     me: Member,
     log: logdb::Log,
-    link: ConsensusLink,
+    pub(crate) link: ConsensusLink,
     broker: BrokerLink,
     pub(crate) executor: Executor,
     stored_files: StoredFiles,
@@ -74,6 +74,8 @@ pub(crate) struct Driver {
     last_retry: Instant,
     replies: PendingReplies,
     last_request_id: u64,
+    /// The last term in which this node was the leader.
+    led_term: u64,
     /// The disk is nearly full, and a log line has said so.
     disk_low: bool,
     /// Addresses that peers announced themselves. They replace the ledger's, unless the ledger knows a later run of the peer.
@@ -166,6 +168,7 @@ impl Driver {
             last_retry: Instant::now(),
             replies: PendingReplies::default(),
             last_request_id: 0,
+            led_term: 0,
             disk_low: false,
             announced,
             route: RouteState::new(context.handle.routing.clone(), is_worker),
@@ -221,6 +224,7 @@ impl Driver {
     pub(crate) fn on_link_event(&mut self, event: LinkEvent, inputs: &mut Vec<Input>) {
         match event {
             LinkEvent::Message { message, .. } => inputs.push(Input::Peer(message)),
+            LinkEvent::Arriving { from } => inputs.push(Input::PeerArriving(from)),
             LinkEvent::Up { .. } => {}
             LinkEvent::Closed { peer, refused } => {
                 inputs.push(Input::LinkClosed { peer, process_ended: refused })
@@ -304,6 +308,7 @@ impl Driver {
     /// Executes the outputs of one iteration in order. Messages are batched for each recipient; log writes come last.
     pub(crate) fn execute(&mut self, core: &mut NodeCore, outputs: Vec<Output>) -> Result<(), NodeError> {
         self.numbering.follow(core.ledger());
+        self.broker.set_level(core.level());
         let mut messages: BTreeMap<PeerId, Vec<consensus::Message>> = BTreeMap::new();
         let mut outbox = Outbox::default();
         let mut writes = Vec::new();
@@ -381,7 +386,17 @@ impl Driver {
                     self.replies.on_job_changed(job, self.observer.members());
                 }
             }
-            Output::Promoted { .. } | Output::Demoted => self.webhooks.clear(),
+            Output::Promoted { term } => {
+                self.led_term = *term;
+                self.webhooks.clear();
+            }
+            Output::Demoted => {
+                self.webhooks.clear();
+                // This node has lost its majority. While the rest of its entry arrives, the followers would elect nobody.
+                if core.term() == self.led_term && core.has_large_unapplied() {
+                    self.link.reconnect();
+                }
+            }
             Output::Roster => {
                 self.lab.set_closed_classes(match core.summary() {
                     Some(summary) => summary.cluster.closed_classes.clone(),

@@ -1,6 +1,7 @@
 //! One run of a node: everything that `/stop` closes and drops, and the event loop that drives the node core.
 
 mod batching;
+mod long_iteration;
 mod restart;
 
 use std::time::Duration;
@@ -169,21 +170,22 @@ impl EventLoop {
                 self.driver.answer_accepted();
                 return Ok((self.close().await, StopReason::Exit));
             }
-            if let Err(error) = self.run_once(signals, &mut inputs).await {
+            let mut result = self.wait(signals, &mut inputs).await;
+            if result.is_ok() {
+                let keep_alives = self.core.keep_alives_during(&inputs);
+                if keep_alives.is_empty() {
+                    result = self.process(&mut inputs);
+                } else {
+                    (self, result) =
+                        Box::pin(self.process_aside(std::mem::take(&mut inputs), keep_alives)).await;
+                }
+            }
+            if let Err(error) = result {
                 let Some(why) = error.disk_failure() else { return Err(error) };
                 // After a disk error memory proves nothing, so nothing more is sent. Peers see closed links, as after a crash.
                 return Ok((self.close().await, StopReason::DiskFailed(why)));
             }
         }
-    }
-
-    async fn run_once(
-        &mut self,
-        signals: &mut NodeSignals,
-        inputs: &mut Vec<Input>,
-    ) -> Result<(), NodeError> {
-        self.wait(signals, inputs).await?;
-        self.process(inputs)
     }
 
     /// Waits for the first event, then takes all waiting events: those of peers first, each kind up to its limit.
@@ -302,6 +304,9 @@ impl EventLoop {
                 self.core.handle(Input::OwnNames(tokens.now().own_names()), wall_ms);
             }
             self.core.handle(Input::Tick, wall_ms);
+            if self.core.is_transferring() {
+                self.context.handle.transfers.note();
+            }
             self.driver.retry_requests(&mut self.core, wall_ms);
         }
         self.core.watch(self.driver.begin_iteration());
@@ -419,6 +424,7 @@ fn on_broker_messages(batch: Vec<LinkMessage>, inputs: &mut Vec<Input>) {
         inputs.push(match message {
             LinkMessage::ToMaster { envelope } => Input::ToMaster(envelope),
             LinkMessage::ToNode { envelope } => Input::ToNode(envelope),
+            LinkMessage::Arriving { from, session } => Input::BrokerArriving { from, session },
         });
     }
 }

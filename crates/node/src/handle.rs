@@ -32,6 +32,8 @@ pub struct NodeHandle {
     pub lab: zmq_ports::LabStats,
     /// Counts the messages that the broker link dropped.
     pub broker: broker::BrokerLinkStats,
+    /// When data has last travelled between the nodes that requests may wait behind.
+    pub transfers: Arc<http_service::progress::LastProgress>,
     /// Output of the running attempts.
     pub outputs: executor::AttemptOutputs,
     /// Job history, for jobs that have ended.
@@ -81,6 +83,7 @@ impl NodeHandle {
             search: crate::membership::Search::default(),
             numbering: CurrentNumbering::default(),
             unresolved: Arc::default(),
+            transfers: Arc::default(),
             metrics: Arc::default(),
             activity: crate::lifetime::Activity::default(),
             restarts: Arc::default(),

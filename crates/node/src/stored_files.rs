@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use file_policy::{FileNode, FileNodes, FileOwner, Question, Reply};
 use file_store::{Cluster, FileStore};
 use futures_util::future::BoxFuture;
+use http_service::progress::MAX_EXTENSION;
 use parking_lot::Mutex;
 use protocol::{FileSum, Member, NodeId, codec};
 use tokio::runtime::Handle;
@@ -152,8 +153,10 @@ impl Cluster for ClusterAccess {
             if self.silent.lock().get(&node.id).is_some_and(|until| began < *until) {
                 return None;
             }
-            let answer =
-                timeout(patience, client.request(node.id, &node.link, &codec::encode(&question))).await;
+            // A piece may take long on a slow link, as long as its bytes keep coming.
+            let limit = if matches!(question, Question::Read { .. }) { MAX_EXTENSION } else { patience };
+            let request = codec::encode(&question);
+            let answer = timeout(limit, client.request(node.id, &node.link, &request, patience)).await;
             if let Ok(Ok(bytes)) = answer {
                 return codec::decode(&bytes).ok();
             }

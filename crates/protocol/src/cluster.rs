@@ -4,6 +4,7 @@ pub mod absence;
 pub(crate) mod cluster_change;
 pub mod command;
 pub mod fact;
+pub mod flow;
 pub mod level;
 pub mod member;
 pub mod message;

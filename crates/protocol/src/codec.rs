@@ -111,7 +111,7 @@ pub(crate) fn check_size(bytes: &[u8]) -> Result<(), DecodeError> {
 ///
 /// # Errors
 /// [`DecodeError`] if the message is truncated or of another type.
-pub(crate) fn decode_first<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<(T, &'a [u8]), DecodeError> {
+pub fn decode_first<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<(T, &'a [u8]), DecodeError> {
     postcard::take_from_bytes(bytes).map_err(|_| DecodeError::Malformed("not in our form"))
 }
 

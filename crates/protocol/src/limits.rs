@@ -86,6 +86,10 @@ pub const BATCH_BODY_BYTES: usize = 8 << 20;
 pub const BATCH_SHARED_BYTES: usize = 512 << 20;
 /// How long a write request waits for a leader with a majority before it is answered with 503.
 pub const WRITE_TIMEOUT_MS: u64 = 10_000;
+/// How much longer a request waits while data travels between the nodes.
+pub const TRANSFER_WAIT_MS: u64 = 5 * 60 * 1000;
+/// The slowest link that is supported, in Mbit/s.
+pub const SLOWEST_LINK_MBIT: u64 = 5;
 /// Maximum number of open jobs.
 pub const QUEUE_JOBS: u64 = 2_000_000;
 /// Maximum total size of the jobs in the ledger.
@@ -183,7 +187,7 @@ pub const DRAIN_DEADLINE_MS: u64 = 7_000;
 pub const DEFAULT_KILL_GRACE_MS: u64 = 2_000;
 /// Maximum of `kill_grace`.
 pub const KILL_GRACE_MS: u64 = 3_600_000;
-/// Interval at which a result or a forwarded request without an answer is repeated.
+/// Least time before a result or a forwarded request without an answer is repeated.
 pub const RESEND_MS: u64 = 1_000;
 /// After this time without a known leader, a node asks to join again: it may have been replaced by another node with its name.
 pub const REJOIN_MS: u64 = 5_000;

@@ -91,6 +91,42 @@ mutants! {
     SwapsResults,
     /// A gateway reports an open request number as closed.
     FloorTooHigh,
+    /// A follower does not count the bytes of an entry as a sign of its leader.
+    IgnoresArrivingEntry,
+    /// A follower answers no heartbeat while it writes a large entry.
+    SilentWhileWriting,
+    /// A node gives no sign of life while it builds or applies a large entry.
+    SilentWhileBusy,
+    /// A leader does not count the bytes of a node's message as a sign of life.
+    IgnoresArrivingData,
+    /// A node does not say that it hears the leader.
+    NeverSaysHearing,
+    /// Requests and reads time out although data is on its way.
+    TimesOutInTransfer,
+    /// A read that is repeated ignores the answer to its earlier request.
+    DropsEarlierRead,
+    /// The data of a node that cannot hear counts as a sign of life.
+    TrustsDeafNode,
+    /// All requests and results are repeated each second.
+    ResendsByTimer,
+    /// A leader does not say which requests and results wait for their commit.
+    NeverSaysPending,
+    /// A leader leaves the answer to a large request to the gateway's own ledger.
+    LeavesLargeUnanswered,
+    /// Large requests go to a leader that may not act yet.
+    SendsBeforeAnswer,
+    /// A gateway sends all requests at once.
+    NoRequestWindow,
+    /// A worker sends all results at once.
+    NoResultWindow,
+    /// A leader sends all attempts at once.
+    NoDispatchWindow,
+    /// A leader sends a slow follower all entries at once.
+    NoLogWindow,
+    /// A leader sends large entries before it knows where a follower's log ends.
+    ProbesWithEntries,
+    /// A result that waits for the link frees its slot.
+    FreesSlotBeforeSend,
     /// A node outside the configuration answers a read from its old ledger.
     ReadsOldLedger,
     /// A leader removes a replica although the history of another one has gaps.

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use protocol::limits::REPORT_MS;
 use protocol::{AttemptRef, FailureReason, JobSpec, Outcome, submit};
 
-use crate::limits::{MS, PREFETCH_WAIT_US, SPEED_WINDOWS_US};
+use crate::limits::{FIRST_JOB_WITH_LARGE_OUTPUT, LARGE_JOB_BYTES, MS, PREFETCH_WAIT_US, SPEED_WINDOWS_US};
 use crate::node::{CLASS, RESOURCE, RESOURCE_EVERY, RESOURCE_MILLI};
 
 /// The behaviour of a simulated job, which its payload describes completely.
@@ -50,7 +50,11 @@ impl SimProgram {
             let error = format!("attempt {attempt} of job {} fails", self.number);
             Outcome { exit_code, ..Outcome::failure(FailureReason::Exit, error) }
         } else {
-            Outcome::success(format!("job {} by attempt {attempt}", self.number).into())
+            let mut output = format!("job {} by attempt {attempt}", self.number);
+            if self.number >= FIRST_JOB_WITH_LARGE_OUTPUT {
+                output.push_str(&" ".repeat(LARGE_JOB_BYTES));
+            }
+            Outcome::success(output.into())
         }
     }
 }

@@ -2,13 +2,16 @@
 //! served.
 
 use crate::invariants::{CheckResult, must};
-use crate::limits::{CHECK_US, CONVERGE_US, SERVE_US};
+use crate::limits::{CHECK_US, CONVERGE_US, SERVE_US, has_slow_links};
 use crate::node;
 use crate::world::World;
 
 impl World<'_> {
     /// Runs the whole simulation.
     pub(crate) fn simulate(&mut self) -> CheckResult {
+        if has_slow_links(self.config.seed) {
+            self.load_slow_links()?;
+        }
         self.run(self.faults_until_us)?;
         self.end_all_faults();
         self.run(self.clients_until_us)?;

@@ -18,6 +18,7 @@
 //! Reading order: `world` (events), `node_step` (one node), `invariants`, `history` and `contact_times` (the checks),
 //! `process_faults`, `network_faults` and `disk_faults`, `clients`, `lab_workers`, `recodex_workers`.
 
+mod bandwidth;
 mod batches;
 mod cached;
 mod clients;
@@ -48,6 +49,7 @@ mod recodex_workers;
 mod replicas;
 mod rng;
 mod schedules;
+mod slow_links;
 mod snapshots;
 mod stored_files;
 mod timed_faults;
@@ -155,7 +157,7 @@ pub struct Violation {
 }
 
 /// All invariants, by the names that code, tests and documents use.
-pub const INVARIANTS: [&str; 33] = [
+pub const INVARIANTS: [&str; 36] = [
     "acked_survives",
     "one_result",
     "result_is_of_its_payload",
@@ -186,6 +188,9 @@ pub const INVARIANTS: [&str; 33] = [
     "worker_is_empty",
     "leader_is_followed",
     "leader_returns",
+    "load_is_harmless",
+    "sent_once",
+    "loss_is_noticed",
     "files_survive",
     "named_stays",
     "files_heal",

@@ -144,3 +144,22 @@ pub(crate) const TIMED_FAULT_PERCENT: u64 = 40;
 pub(crate) const ISOLATION_US: u64 = REPLACE_AFTER_MS * MS + HISTORY_FILL_US + SECOND;
 /// From this seed on, the stored files of a cluster are simulated in place of its consensus.
 pub const FIRST_SEED_WITH_FILES: u64 = 3_000_000;
+/// From this seed on, and as far after the first seed with workers, 100,000 histories begin with much data on slow links.
+pub const FIRST_SEED_WITH_SLOW_LINKS: u64 = 300_000;
+/// Bytes that a connection sends before the next one has its turn.
+pub(crate) const SEGMENT_ON_LINK_BYTES: u64 = 16 << 10;
+/// The speed of disks while links are slow: the largest entry takes longer than an election timeout.
+pub(crate) const SLOW_DISK_BYTES_A_US: u64 = 12;
+/// Size of a large job, and of a large output.
+pub(crate) const LARGE_JOB_BYTES: usize = 1_000_000;
+/// From this number on, jobs have a large output.
+pub(crate) const FIRST_JOB_WITH_LARGE_OUTPUT: u64 = 1 << 40;
+/// Takes the place of [`SNAPSHOT_BYTES`] in histories with such jobs.
+pub(crate) const LARGE_SNAPSHOT_BYTES: u64 = 28 << 20;
+
+/// Whether the history of this seed has slow links.
+#[must_use]
+pub fn has_slow_links(seed: u64) -> bool {
+    (FIRST_SEED_WITH_SLOW_LINKS..FIRST_SEED_WITH_SLOW_LINKS + 100_000)
+        .contains(&(seed % FIRST_SEED_WITH_WORKERS))
+}

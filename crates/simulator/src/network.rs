@@ -24,6 +24,8 @@ pub(crate) struct NetworkConditions {
 
 impl NetworkConditions {
     pub(crate) const FAIR: Self = Self { lost_permille: 0, doubled_permille: 2, delay_us: 3 * MS };
+    /// All messages have the least delay, so they keep their order as on a real connection.
+    pub(crate) const ORDERED: Self = Self { lost_permille: 0, doubled_permille: 0, delay_us: 100 };
 }
 
 /// Connections between all nodes, and broker messages in order.
@@ -34,6 +36,8 @@ pub(crate) struct Network {
     /// Current session of the consensus link between two nodes, stored for both directions.
     links: Vec<u64>,
     pub(crate) conditions: NetworkConditions,
+    /// A further delay that all messages have.
+    pub(crate) distance_us: u64,
     /// Broker messages in transit, in the order of each session, each with the time at which it is due.
     in_flight: BTreeMap<SessionDirection, VecDeque<(u64, Input)>>,
 }
@@ -54,6 +58,7 @@ impl Network {
             cuts: vec![0; nodes * nodes],
             links: vec![0; nodes * nodes],
             conditions: NetworkConditions::FAIR,
+            distance_us: 0,
             in_flight: BTreeMap::new(),
         }
     }
@@ -80,7 +85,7 @@ impl Network {
     }
 
     pub(crate) fn delay(&self, rng: &mut Rng) -> u64 {
-        rng.between(100, self.conditions.delay_us)
+        self.distance_us + rng.between(100, self.conditions.delay_us)
     }
 
     /// Returns the delays of the copies of a consensus message: none if it is lost, one, or two if it is duplicated.

@@ -145,6 +145,8 @@ pub(crate) struct RunningNode {
     pub(crate) inbox: NodeInbox,
     /// Whether a step is already scheduled.
     pub(crate) woken: bool,
+    /// The end of a step that takes long.
+    pub(crate) busy_until_us: u64,
     /// Whether the process is paused.
     pub(crate) paused: bool,
     /// Node to which the broker link leads, and whether its address is known.
@@ -174,6 +176,7 @@ impl RunningNode {
             lab_workers,
             inbox,
             woken: false,
+            busy_until_us: 0,
             paused: false,
             broker_link: None,
             links: BTreeSet::new(),
@@ -198,9 +201,9 @@ impl NodeInbox {
     /// Adds an input. Peer messages come first, then the disk, the broker link and everything else.
     pub(crate) fn put(&mut self, input: Input) {
         let kind = match &input {
-            Input::Peer(_) | Input::LinkClosed { .. } => 0,
+            Input::Peer(_) | Input::PeerArriving(_) | Input::LinkClosed { .. } => 0,
             Input::Synced(_) => 1,
-            Input::ToMaster(_) | Input::ToNode(_) | Input::SessionLost => 2,
+            Input::ToMaster(_) | Input::ToNode(_) | Input::BrokerArriving { .. } | Input::SessionLost => 2,
             _ => 3,
         };
         self.kinds[kind].push(input);
@@ -255,7 +258,7 @@ pub(crate) struct ClusterConfig {
 
 impl ClusterConfig {
     pub(crate) fn has_old_programs(self) -> bool {
-        self.seed % 4 == 2
+        self.seed % 4 == 2 && !crate::limits::has_slow_links(self.seed)
     }
 
     /// Six ordinary nodes remain, so that five replicas outlast the loss of one.

@@ -6,10 +6,13 @@ use node_core::{AttachedAction, Input, Output, WorkerId};
 use protocol::limits::DISK_HANGS_MS;
 use protocol::{Boot, Command, CommandBatch, Dispatch, Envelope, Fact, Job, NodeId, ToMaster, ToNode, codec};
 
+use crate::bandwidth::Connection;
 use crate::disk::DiskFault;
 use crate::executor::SimProgram;
 use crate::invariants::{CheckResult, must};
-use crate::limits::{BATCH_WAIT_US, LEDGER_CHECK_ENTRIES, MS, NODES_WITHOUT_WORKERS, SPEED_WINDOWS_US};
+use crate::limits::{
+    BATCH_WAIT_US, LEDGER_CHECK_ENTRIES, MS, NODES_WITHOUT_WORKERS, SLOW_DISK_BYTES_A_US, SPEED_WINDOWS_US,
+};
 use crate::network::SessionDirection;
 use crate::node::{self, RESOURCE_EVERY, RESOURCE_MILLI};
 use crate::world::{Event, World};
@@ -24,6 +27,8 @@ impl World<'_> {
         };
         running.woken = false;
         let inputs = running.inbox.take();
+        let keep_alives = running.core.keep_alives_during(&inputs);
+        let applied_bytes = running.core.bytes_after_snapshot();
         let more = !running.inbox.is_empty();
         let leads = running.core.is_master().then(|| running.core.term());
         let (mut dispatched, index_before) = (false, running.core.ledger().applied());
@@ -41,12 +46,14 @@ impl World<'_> {
             running.core.handle(input, wall_ms);
         }
         let outputs = running.core.process(wall_ms);
+        let applied_bytes = running.core.bytes_after_snapshot().saturating_sub(applied_bytes);
         let batching = running.core.is_batching();
         let begun = batching.filter(|_| std::mem::replace(&mut running.batching, batching) != batching);
         if let Some(wait) = begun {
             let delay_us = self.rng.between(MS, BATCH_WAIT_US);
             self.after(delay_us, Event::BatchTimeout(host, boot, wait));
         }
+        self.take_time_to_apply(host, applied_bytes, &keep_alives);
         if more {
             self.wake(host);
         }
@@ -76,7 +83,7 @@ impl World<'_> {
 
     fn execute(&mut self, host: usize, output: Output) -> CheckResult {
         match output {
-            Output::Peer(message) => self.send_peer(host, message),
+            Output::Peer(message) => return self.send_peer(host, message),
             Output::Write(write) => return self.write(host, write),
             Output::Follow(leader) => {
                 // A real node without a current ledger has the address from the leader's hello.
@@ -87,8 +94,8 @@ impl World<'_> {
                         leader.map(|leader| (leader.node, is_announced || leader.address.is_some()));
                 }
             }
-            Output::ToMaster(envelope) => self.send_to_master(host, envelope),
-            Output::ToNode { to, envelope } => self.send_to_node(host, to, envelope),
+            Output::ToMaster(envelope) => return self.send_to_master(host, envelope),
+            Output::ToNode { to, envelope } => return self.send_to_node(host, to, envelope),
             Output::Run(dispatch) => return self.run_attempt(host, &dispatch),
             Output::Kill(attempt) => {
                 let boot = self.nodes[host].boot;
@@ -216,7 +223,8 @@ impl World<'_> {
             self.digest.bytes(piece);
         }
         let (boot, sync_us, disk_fault) = (node.boot, node.sync_us, node.disk.fault);
-        let time_us = self.rng.between(200, sync_us) + bytes as u64 / 100;
+        let bytes_a_us = if self.sent_data.is_some() { SLOW_DISK_BYTES_A_US } else { 100 };
+        let time_us = self.rng.between(200, sync_us) + bytes as u64 / bytes_a_us;
         let fails = matches!(disk_fault, Some(DiskFault::Full | DiskFault::FailsOnce));
         let ended = if fails { Event::DiskFailed(host, boot) } else { Event::Synced(host, boot) };
         self.after(time_us, ended);
@@ -283,6 +291,10 @@ impl World<'_> {
         if held <= node.slots as usize || self.config.policy == master::Policy::Multi {
             return Ok(());
         }
+        if crate::limits::has_slow_links(self.config.seed) && self.checker.calm_since(self.now_us).is_none() {
+            // The leader measures the speed by the arrival of results, which may have waited for any time.
+            return Ok(());
+        }
         let [calm_us, late_us] = SPEED_WINDOWS_US;
         let within_us = if self.checker.calm_since(self.now_us).is_some() { calm_us } else { late_us };
         // Members that have lost their disks count too.
@@ -318,29 +330,23 @@ impl World<'_> {
         Ok(())
     }
 
-    fn send_peer(&mut self, from: usize, message: consensus::Message) {
+    pub(crate) fn send_peer(&mut self, from: usize, message: consensus::Message) -> CheckResult {
         self.digest.add(&message);
         let id = NodeId(message.to().0);
         let to = node::host_of(id);
         // The handshake of a real link detects that another node is there.
         if self.nodes[to].id != id {
-            return;
+            return Ok(());
         }
         let is_dialled = self.nodes[from].running.as_ref().is_some_and(|running| running.links.contains(&id));
         if self.has_workers() && !is_dialled {
-            return;
+            return Ok(());
         }
-        let link = self.network.link(from, to);
-        let [first, second] = self.network.copies(&mut self.rng);
-        if let Some(delay_us) = second {
-            self.after(delay_us, Event::Peer(from, to, link, Box::new(message.clone())));
-        }
-        if let Some(delay_us) = first {
-            self.after(delay_us, Event::Peer(from, to, link, Box::new(message)));
-        }
+        let session = self.network.link(from, to);
+        self.transmit(Connection::Consensus { from, to, session }, Input::Peer(message))
     }
 
-    fn send_to_master(&mut self, from: usize, envelope: Envelope<ToMaster>) {
+    fn send_to_master(&mut self, from: usize, envelope: Envelope<ToMaster>) -> CheckResult {
         self.digest.add(&envelope);
         let broker_link = self.nodes[from].running.as_ref().and_then(|running| running.broker_link);
         if let Some((id, true)) = broker_link
@@ -348,24 +354,19 @@ impl World<'_> {
         {
             let to = node::host_of(id);
             let direction = SessionDirection { from, to, session: envelope.session, to_leader: true };
-            self.send_broker_message(direction, Input::ToMaster(envelope));
+            self.transmit(Connection::Broker(direction), Input::ToMaster(envelope))?;
         }
+        Ok(())
     }
 
-    fn send_to_node(&mut self, from: usize, id: NodeId, envelope: Envelope<ToNode>) {
+    fn send_to_node(&mut self, from: usize, id: NodeId, envelope: Envelope<ToNode>) -> CheckResult {
         self.digest.add(&envelope);
         let to = node::host_of(id);
         if self.nodes[to].id != id {
-            return;
+            return Ok(());
         }
         let direction = SessionDirection { from, to, session: envelope.session, to_leader: false };
-        self.send_broker_message(direction, Input::ToNode(envelope));
-    }
-
-    fn send_broker_message(&mut self, direction: SessionDirection, message: Input) {
-        if let Some(at_us) = self.network.send(direction, message, self.now_us, &mut self.rng) {
-            self.at(at_us, Event::BrokerMessage(direction));
-        }
+        self.transmit(Connection::Broker(direction), Input::ToNode(envelope))
     }
 
     pub(crate) fn deliver_broker_message(&mut self, direction: SessionDirection) {

@@ -19,7 +19,9 @@ const IGNORED_REQUEST: u64 = 1 << 60;
 
 /// Returns true if the simulation with this seed has ReCodEx programs.
 pub(crate) fn is_enabled(seed: u64) -> bool {
-    seed.is_multiple_of(5) && seed < crate::limits::FIRST_SEED_WITH_WORKERS
+    seed.is_multiple_of(5)
+        && seed < crate::limits::FIRST_SEED_WITH_WORKERS
+        && !crate::limits::has_slow_links(seed)
 }
 
 /// The next event of a ReCodEx program.

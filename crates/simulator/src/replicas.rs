@@ -36,7 +36,7 @@ impl World<'_> {
         self.nodes.len() > NODES_WITHOUT_WORKERS
     }
 
-    fn core(&self, host: usize) -> Option<&NodeCore> {
+    pub(crate) fn core(&self, host: usize) -> Option<&NodeCore> {
         self.nodes[host].running.as_ref().map(|running| &running.core)
     }
 

@@ -8,7 +8,7 @@ use protocol::{Boot, NodeId};
 
 use crate::disk::CLUSTER;
 use crate::invariants::{CheckResult, must};
-use crate::limits::{MS, SNAPSHOT_BYTES, SNAPSHOT_MARGIN_BYTES};
+use crate::limits::{LARGE_SNAPSHOT_BYTES, MS, SNAPSHOT_BYTES, SNAPSHOT_MARGIN_BYTES, has_slow_links};
 use crate::node;
 use crate::world::{Event, World};
 
@@ -61,7 +61,8 @@ impl World<'_> {
         let (boot, id) = (node.boot, node.id);
         let Some(running) = node.running.as_mut() else { return };
         running.snapshot_wanted |= running.core.newer_snapshot_wanted();
-        let due = running.snapshot_wanted || running.core.bytes_after_snapshot() > SNAPSHOT_BYTES;
+        let due_bytes = if has_slow_links(self.config.seed) { LARGE_SNAPSHOT_BYTES } else { SNAPSHOT_BYTES };
+        let due = running.snapshot_wanted || running.core.bytes_after_snapshot() > due_bytes;
         if running.snapshotting || !due {
             return;
         }

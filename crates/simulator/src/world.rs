@@ -6,6 +6,7 @@ use node_core::{Input, NodeCore, WorkerId};
 use protocol::{AttemptRef, Boot, Load, NodeId, Request};
 
 use crate::Plan;
+use crate::bandwidth::{Bandwidth, Connection};
 use crate::clients::{ClientOperation, Clients};
 use crate::contact_times::ContactTimes;
 use crate::disk::DiskFault;
@@ -14,7 +15,7 @@ use crate::invariants::{CheckResult, InvariantChecker, InvariantViolation, must}
 use crate::lab_workers::LabWorkerStep;
 use crate::limits::{
     CHECK_US, CLIENTS, EVENTS_MAX, FOUNDER_AHEAD_MS, FOUNDERS_AHEAD, JOIN_US, KEEP_JOBS, MS,
-    NODES_WITHOUT_WORKERS, PROBE_US, RETRY_US, SECOND, TICK_MS,
+    NODES_WITHOUT_WORKERS, PROBE_US, RETRY_US, SECOND, TICK_MS, has_slow_links,
 };
 use crate::network::{Network, SessionDirection};
 use crate::node::{self, ClusterConfig, Node, RunningNode};
@@ -49,6 +50,10 @@ pub(crate) enum Event {
     Resolve(usize, Boot, protocol::JobId, u64),
     /// A consensus message from one node to another, in this session of their link.
     Peer(usize, usize, u64, Box<consensus::Message>),
+    /// A node in a long step gives a sign of life.
+    KeepAlive(usize, Box<consensus::Message>),
+    /// So many bytes of a connection have passed the links.
+    Segment(Connection, u64),
     /// The first message of a broker session is due.
     BrokerMessage(SessionDirection),
     /// The first node notices that its link to the second one is closed.
@@ -70,6 +75,9 @@ pub(crate) struct World<'a> {
     events: BTreeMap<(u64, u64), Event>,
     pub(crate) nodes: Vec<Node>,
     pub(crate) network: Network,
+    pub(crate) bandwidth: Bandwidth,
+    /// Set while `sent_once` is checked.
+    pub(crate) sent_data: Option<crate::slow_links::SentData>,
     pub(crate) clients: Clients,
     pub(crate) recodex: SimRecodexWorkers,
     pub(crate) checker: InvariantChecker,
@@ -128,7 +136,8 @@ impl<'a> World<'a> {
             answer_timeout_ms,
             mutant: plan.mutant,
         };
-        let length_us = plan.minutes * 60 * SECOND;
+        // On slow links, the usual clients and faults begin later.
+        let length_us = if has_slow_links(plan.seed) { 0 } else { plan.minutes * 60 * SECOND };
         let mut this = Self {
             config,
             rng,
@@ -138,6 +147,8 @@ impl<'a> World<'a> {
             events: BTreeMap::new(),
             network: Network::new(nodes.len()),
             nodes,
+            bandwidth: Bandwidth::default(),
+            sent_data: None,
             clients: Clients::default(),
             recodex: SimRecodexWorkers::default(),
             checker: InvariantChecker::default(),
@@ -160,7 +171,7 @@ impl<'a> World<'a> {
     fn begin(&mut self) {
         self.after(0, Event::Start(0));
         for host in 1..self.nodes.len() {
-            let late = host >= node::FIRST_NODES && self.rng.percent(50);
+            let late = host >= node::FIRST_NODES && self.faults_until_us > 0 && self.rng.percent(50);
             let latest_us = if late { self.faults_until_us * 2 / 3 } else { 2 * SECOND };
             let after_us = self.rng.below(latest_us);
             self.after(after_us, Event::Start(host));
@@ -219,6 +230,8 @@ impl<'a> World<'a> {
                     self.push_input(to, Input::Peer(*message));
                 }
             }
+            Event::KeepAlive(host, message) => return self.send_peer(host, *message),
+            Event::Segment(connection, bytes) => self.end_segment(connection, bytes),
             Event::BrokerMessage(direction) => self.deliver_broker_message(direction),
             Event::LinkClosed(at, peer, id, gone) => self.link_closed(at, peer, id, gone),
             Event::Client(client) => self.send_client_request(client),
@@ -402,11 +415,12 @@ impl<'a> World<'a> {
 
     /// Schedules a step after a short delay, so that it can process several inputs.
     pub(crate) fn wake(&mut self, host: usize) {
-        let delay_us = self.rng.below(200 + self.nodes[host].lag_us);
+        let mut delay_us = self.rng.below(200 + self.nodes[host].lag_us);
         let boot = self.nodes[host].boot;
         let Some(running) = self.nodes[host].running.as_mut() else { return };
         if !running.woken && !running.paused {
             running.woken = true;
+            delay_us += running.busy_until_us.saturating_sub(self.now_us);
             self.after(delay_us, Event::Step(host, boot));
         }
     }

@@ -35,20 +35,33 @@ pub struct FilesClient {
 }
 
 impl FilesClient {
-    /// Sends a request to the peer at `HOST:PORT`. The caller limits the time; dropping the future cancels the request.
+    /// Sends a request to the peer at `HOST:PORT`. Fails if no byte of the answer arrives for `idle_timeout`. Dropping the future cancels
+    /// the request.
     ///
     /// # Errors
     /// [`BulkError`].
-    pub async fn request(&self, peer: NodeId, address: &str, request: &[u8]) -> Result<Bytes, BulkError> {
+    pub async fn request(
+        &self,
+        peer: NodeId,
+        address: &str,
+        request: &[u8],
+        idle_timeout: Duration,
+    ) -> Result<Bytes, BulkError> {
         let mut closed = self.table.bulk_connections.closed.subscribe();
         tokio::select! {
             biased;
             _ = closed.wait_for(|closed| *closed) => Err(BulkError::Closed),
-            response = self.exchange(peer, address, request) => response,
+            response = self.exchange(peer, address, request, idle_timeout) => response,
         }
     }
 
-    async fn exchange(&self, peer: NodeId, address: &str, request: &[u8]) -> Result<Bytes, BulkError> {
+    async fn exchange(
+        &self,
+        peer: NodeId,
+        address: &str,
+        request: &[u8],
+        idle_timeout: Duration,
+    ) -> Result<Bytes, BulkError> {
         let mut kept = self.take_idle(peer);
         loop {
             let is_kept = kept.is_some();
@@ -61,7 +74,8 @@ impl FilesClient {
                 }
             };
             (connection.reader.max_bytes, connection.reader.read_timeout) =
-                (1 + FILE_MESSAGE_BYTES, FILE_TIMEOUT);
+                (1 + FILE_MESSAGE_BYTES, idle_timeout);
+            let began = Instant::now();
             match exchange(&mut connection, request).await {
                 Ok(response) => {
                     let mut idle = self.table.bulk_connections.for_files.lock();
@@ -71,7 +85,7 @@ impl FilesClient {
                     idle.push((peer, Instant::now(), connection));
                     return response.map_err(|text| BulkError::Refused { peer, text });
                 }
-                Err(_) if is_kept => {}
+                Err(_) if is_kept && began.elapsed() < idle_timeout => {}
                 Err(ConnectionEnd::Gone) => {
                     return Err(BulkError::Broken { peer, text: "the peer closed it".to_owned() });
                 }

@@ -8,12 +8,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use bytes::{Buf, BytesMut};
+use protocol::flow::ARRIVING_MS;
 use protocol::limits::MESSAGE_BYTES;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::encryption::{DecryptError, Decryptor, Encryptor};
 
@@ -142,6 +143,15 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 
     /// The bytes of the next frame. Skips heartbeats.
     pub(super) async fn next_bytes(&mut self) -> Result<BytesMut, ConnectionEnd> {
+        self.next_bytes_with(|| {}).await
+    }
+
+    /// The same. Calls `on_arriving` from time to time while the bytes of a long frame arrive.
+    pub(super) async fn next_bytes_with(
+        &mut self,
+        mut on_arriving: impl FnMut(),
+    ) -> Result<BytesMut, ConnectionEnd> {
+        let mut reported_at = None;
         loop {
             while let Some(length) = self.whole_frame()? {
                 self.largest_recent = length.max(self.largest_recent - self.largest_recent / 4);
@@ -152,6 +162,15 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
                     let is_small = self.allocated_bytes > READ_BYTES && length < self.allocated_bytes / 4;
                     return Ok(if is_small { BytesMut::from(&frame[..]) } else { frame });
                 }
+            }
+            let has_begun =
+                !self.buffer.is_empty() || self.decryptor.as_ref().is_some_and(|of| !of.encrypted.is_empty());
+            if has_begun
+                && reported_at.get_or_insert_with(Instant::now).elapsed()
+                    >= Duration::from_millis(ARRIVING_MS)
+            {
+                reported_at = Some(Instant::now());
+                on_arriving();
             }
             self.fill().await?;
         }

@@ -76,6 +76,11 @@ pub enum LinkEvent {
         /// The message. Not checked yet: `Consensus::step` does that.
         message: Message,
     },
+    /// Further bytes of a long message arrived.
+    Arriving {
+        /// The sender.
+        from: NodeId,
+    },
     /// Messages to the peer can be sent from now on.
     Up {
         /// The peer.
@@ -217,8 +222,22 @@ impl ConsensusLink {
     /// full, which also closes the connection. The caller must then report the peer to the engine as `unreachable`.
     #[must_use]
     pub fn send(&self, to: NodeId, messages: Vec<Message>) -> bool {
-        let queue = self.table.peers.lock().get(&to).and_then(|peer| peer.outgoing.clone());
-        queue.is_some_and(|queue| queue.put(messages))
+        self.table.send(to, messages)
+    }
+
+    /// Returns a function that sends messages whose loss does not matter, while another thread has the link.
+    pub fn sender(&self) -> impl Fn(Message) + use<> {
+        let table = Arc::clone(&self.table);
+        move |message| {
+            table.send(NodeId(message.to().0), vec![message]);
+        }
+    }
+
+    /// Closes the connections that this node has dialled, with all that is still on its way. They are opened again.
+    pub fn reconnect(&self) {
+        for queue in self.table.peers.lock().values().filter_map(|peer| peer.outgoing.as_ref()) {
+            queue.abandon();
+        }
     }
 
     /// Sets the wanted session of the broker link. Its key is sent to that peer now, and a new one over each new connection.

@@ -221,7 +221,7 @@ async fn receive_messages(
 ) -> ConnectionEnd {
     let mut _received_key: Option<ReceivedKey<'_>> = None;
     loop {
-        let frame = match reader.next_bytes().await {
+        let frame = match reader.next_bytes_with(|| table.notify_arriving(from)).await {
             Ok(frame) => frame.freeze(),
             Err(end) => return end,
         };

@@ -145,6 +145,21 @@ impl PeerTable {
         let _ = self.events.send(event).await;
     }
 
+    /// Reports that a long message is arriving, if this node can answer. A leader that hears no answers steps down, and the rest of
+    /// its message must not delay the election.
+    pub(super) fn notify_arriving(&self, from: NodeId) {
+        if self.peers.lock().get(&from).is_some_and(|peer| peer.outgoing.is_some()) {
+            // With a full queue, the next report is soon enough.
+            let _ = self.events.try_send(LinkEvent::Arriving { from });
+        }
+    }
+
+    /// See [`crate::ConsensusLink::send`].
+    pub(super) fn send(&self, to: NodeId, messages: Vec<Message>) -> bool {
+        let queue = self.peers.lock().get(&to).and_then(|peer| peer.outgoing.clone());
+        queue.is_some_and(|queue| queue.put(messages))
+    }
+
     /// Stores what a hello says about its sender. Returns an event if something is new.
     pub(super) fn record_hello(&self, hello: &Hello) -> Option<LinkEvent> {
         let mut peers = self.peers.lock();
@@ -313,9 +328,8 @@ impl SendQueue {
         let mut state = self.state.lock();
         let bytes: u64 = messages.iter().map(Message::bytes).sum();
         if state.has_overflowed || (state.bytes > 0 && state.bytes + bytes > QUEUE_BYTES) {
-            *state = SendQueueState { has_overflowed: true, ..SendQueueState::default() };
             drop(state);
-            self.overflow.notify_one();
+            self.abandon();
             return false;
         }
         state.bytes += bytes;
@@ -323,6 +337,12 @@ impl SendQueue {
         drop(state);
         self.changed.notify_one();
         true
+    }
+
+    /// Drops all messages and ends the connection, as an overflow does.
+    pub(super) fn abandon(&self) {
+        *self.state.lock() = SendQueueState { has_overflowed: true, ..SendQueueState::default() };
+        self.overflow.notify_one();
     }
 
     /// Queues a session key. It is sent before the waiting messages.

@@ -31,7 +31,8 @@ impl Master {
                     let requester =
                         RequestOrigin { gateway: origin.gateway, boot: origin.boot, number: origin.number };
                     self.adopting.remove(&requester);
-                    if self.submits.remove(&requester) && !self.applies_soon(origin.gateway) {
+                    let is_large = self.large_submits.remove(&requester);
+                    if self.submits.remove(&requester) && (is_large || !self.applies_soon(origin.gateway)) {
                         self.answer(requester, answer.clone());
                     }
                     for job in job.following(*jobs) {

@@ -7,14 +7,14 @@ use alloc::vec::Vec;
 
 use crate::leader::membership::Applicant;
 use crate::leader::roster::{BusySlot, ReportEffect, RosterNode};
-use crate::leader::{Master, RequestOrigin};
+use crate::leader::{Master, RequestOrigin, weight_bytes};
 use crate::ledger::{Ledger, is_recorded};
 use crate::limits::{PEERS, WAITING_BYTES};
 use protocol::recodex::RecodexCommand;
 use protocol::{
-    Adjustment, Answer, Attempt, AttemptEnd, AttemptRef, AttemptState, Boot, Command, Dispatch,
-    ExpectedAttempts, Forward, ForwardId, JobId, JobState, LedgerStatus, LossCause, NodeId, Outcome, Refusal,
-    Request, ResultVerdict, ScheduleOrder, ToMaster, ToNode, WorkerReport,
+    Adjustment, Answer, Attempt, AttemptEnd, AttemptRef, AttemptState, Boot, Command, ExpectedAttempts,
+    Forward, ForwardId, JobId, JobState, LedgerStatus, LossCause, Mutant, NodeId, Outcome, Refusal, Request,
+    ResultVerdict, ScheduleOrder, ToMaster, ToNode, WorkerReport,
 };
 
 impl Master {
@@ -30,6 +30,7 @@ impl Master {
         if restarted {
             let first_of_run = RequestOrigin { gateway: from, boot, number: 0 };
             self.submits.retain(|requester| requester.gateway != from || *requester >= first_of_run);
+            self.large_submits.retain(|requester| self.submits.contains(requester));
             self.adopting.retain(|requester, _| requester.gateway != from || *requester >= first_of_run);
             self.requeue_lost(ledger, from);
             self.queue.release_all();
@@ -41,7 +42,13 @@ impl Master {
             ToMaster::Report(report) => self.on_report(ledger, from, &report, LedgerStatus::default()),
             ToMaster::ReportWithLedger(report, status) => self.on_report(ledger, from, &report, status),
             ToMaster::Result { attempt, outcome } => self.on_result(ledger, from, attempt, outcome),
+            ToMaster::Hearing => {
+                if let Some(peer) = self.peers.get_mut(&from) {
+                    peer.contact.says_hearing = true;
+                }
+            }
         }
+        self.dispatch_admitted(ledger, from);
     }
 
     fn forward(&mut self, ledger: &Ledger, gateway: NodeId, boot: Boot, forward: Forward) {
@@ -132,6 +139,11 @@ impl Master {
             self.adopting.insert(requester, *attempt);
         }
         self.submits.insert(requester);
+        if weight_bytes(&command) >= protocol::flow::LARGE_BYTES
+            && !self.breaks(Mutant::LeavesLargeUnanswered)
+        {
+            self.large_submits.insert(requester);
+        }
         self.push(command);
     }
 
@@ -213,6 +225,7 @@ impl Master {
             self.requeue_returned(ledger, from, *attempt, *cause);
         }
         self.recall_prefetched(ledger, from, report);
+        self.send_pending(ledger, from, report);
         let Some(peer) = self.peers.get_mut(&from) else { return };
         let number = peer.register_answer(now_ms);
         let answer = ExpectedAttempts { number, report: report.number, expected, roster: Vec::new() };
@@ -267,6 +280,9 @@ impl Master {
                 true
             });
         });
+        for attempt in &held {
+            peer.dispatches.remove(*attempt);
+        }
         if slot_freed {
             self.queue.wake();
         }
@@ -308,28 +324,6 @@ impl Master {
         if is_current && !has_result && !too_many && self.requeueing.insert(attempt) {
             self.push(Command::Requeue { job: attempt.job, attempt: attempt.attempt, cause });
         }
-    }
-
-    /// Sends a committed attempt to its worker.
-    pub(crate) fn dispatch(&mut self, ledger: &Ledger, to: NodeId, attempt: AttemptRef) {
-        let Some(job) = ledger.changed_job(attempt.job) else { return };
-        let Some(current) = job.current().filter(|current| current.number == attempt.attempt) else { return };
-        if self.settings.hold_dispatch {
-            return;
-        }
-        let mut spec = ledger.with_secrets(&job.spec);
-        // Built-in classes have no variables, and a copy of the job would slow them down.
-        if let Some(number) = ledger.numbering().number(job.order)
-            && !protocol::BUILT_IN_CLASSES.contains(&spec.class.as_str())
-        {
-            let (original, env) = (job.spec.extensions.original_number, &mut Arc::make_mut(&mut spec).env);
-            env.insert(protocol::numbering::VARIABLE.into(), number.to_string());
-            env.extend(
-                original.map(|number| (protocol::numbering::ORIGINAL_VARIABLE.into(), number.to_string())),
-            );
-        }
-        let dispatch = Dispatch { attempt, term: current.term, spec };
-        self.send(to, ToNode::Dispatch(dispatch));
     }
 
     fn on_result(&mut self, ledger: &Ledger, from: NodeId, attempt: AttemptRef, outcome: Arc<Outcome>) {

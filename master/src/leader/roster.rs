@@ -1,12 +1,15 @@
 //! The leader's view of each node: its run and session, its offer and load, and the slots in use. *A slot stays in use
 //! until its worker reports that the attempt is gone.*
 
+mod contact;
+
 use alloc::borrow::Cow;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use protocol::limits::{LIVENESS_MS, PROGRESS_SHOWN};
+use protocol::flow::SendWindow;
+use protocol::limits::PROGRESS_SHOWN;
 use protocol::placement_hints::{Lifetime, PlacementHints};
 use protocol::recodex::{CLASS, Evaluation, pool_class, pool_number};
 use protocol::{AttemptRef, Boot, JobSpec, KeyLimits, LedgerStatus, NodeId, NodeLoad, Offer, WorkerReport};
@@ -14,6 +17,7 @@ use protocol::{AttemptRef, Boot, JobSpec, KeyLimits, LedgerStatus, NodeId, NodeL
 use crate::leader::placement::Candidate;
 use crate::leader::slot_usage::{ClassThroughput, SlotChanges, SlotUsage};
 use crate::limits::PREFETCHED;
+use contact::{Contact, Proof};
 
 /// A node that has sent a message or is known from the ledger.
 #[derive(Clone, Debug)]
@@ -42,14 +46,13 @@ pub(crate) struct RosterNode {
     pub(crate) longest_run_ms: u64,
     /// Cluster time of the last valid sign of life.
     last_seen_ms: u64,
-    /// Cluster time at which the session began.
-    session_ms: u64,
     /// Number of the last report in this session.
     last_report: u64,
     /// Number of the leader's last answer in this session.
     pub(crate) last_answer: u64,
-    /// Recent answers with their times. A report that echoes one of them is a sign of life.
-    answers: VecDeque<(u64, u64)>,
+    pub(crate) contact: Contact,
+    /// Large attempts of which the node has not shown in this session that it has them.
+    pub(crate) dispatches: SendWindow<AttemptRef>,
     slots: BTreeMap<AttemptRef, BusySlot>,
     /// The slots are those of an earlier run. The first report shows which attempts this one has taken over.
     has_earlier_slots: bool,
@@ -136,7 +139,7 @@ pub(crate) enum ReportEffect {
 }
 
 impl RosterNode {
-    /// Creates a node without messages so far. It has the full [`LIVENESS_MS`] to send one.
+    /// Creates a node without messages so far. It has the full [`protocol::limits::LIVENESS_MS`] to send one.
     pub(crate) fn new(id: NodeId, now_ms: u64) -> Self {
         let (offer, load) = Default::default();
         Self {
@@ -153,10 +156,10 @@ impl RosterNode {
             endless_until_ms: None,
             longest_run_ms: 0,
             last_seen_ms: now_ms,
-            session_ms: now_ms,
             last_report: 0,
             last_answer: 0,
-            answers: VecDeque::new(),
+            contact: Contact::new(now_ms),
+            dispatches: SendWindow::default(),
             slots: BTreeMap::new(),
             has_earlier_slots: false,
             usage: SlotUsage::default(),
@@ -173,9 +176,10 @@ impl RosterNode {
         }
         let restarted = boot > self.boot;
         if (boot, session) > (self.boot, self.session) {
-            (self.boot, self.session, self.session_ms) = (boot, session, now_ms);
+            (self.boot, self.session) = (boot, session);
             (self.last_report, self.last_answer) = (0, 0);
-            self.answers.clear();
+            self.contact = Contact::new(now_ms);
+            self.dispatches = SendWindow::default();
             // Dispatches of the ended session may never arrive.
             self.slots.values_mut().for_each(|slot| slot.sent_after = 0);
         }
@@ -205,18 +209,14 @@ impl RosterNode {
         }
         let wall_ms = i64::try_from(report.wall_ms).unwrap_or(i64::MAX);
         self.clock_offset_ms = Some(wall_ms.saturating_sub_unsigned(now_ms));
-        let old = |at_ms: u64| now_ms.saturating_sub(at_ms) >= LIVENESS_MS;
-        while self.answers.front().is_some_and(|(_, at_ms)| old(*at_ms)) {
-            self.answers.pop_front();
-        }
-        let echoed = self.answers.iter().any(|(number, _)| *number == report.last_answer);
-        let too_early_to_echo = report.last_answer == 0 && !old(self.session_ms);
+        let proof = self.contact.on_report(report.last_answer, now_ms);
         let was_alive = self.status.alive && self.reported;
-        if echoed || too_early_to_echo {
+        if proof == Proof::Fresh || (proof == Proof::Delayed && self.status.alive) {
             self.last_seen_ms = now_ms;
             self.status.alive = true;
         }
         self.reported = true;
+        self.dispatches.open();
         let totals = |load: &protocol::Load| (load.cpu_total_milli, load.memory_total_bytes);
         let mut offer = Cow::Borrowed(&report.offer);
         if self.drained && !offer.draining {
@@ -257,7 +257,7 @@ impl RosterNode {
     /// Registers an answer that is sent now. Returns its number.
     pub(crate) fn register_answer(&mut self, now_ms: u64) -> u64 {
         self.last_answer += 1;
-        self.answers.push_back((self.last_answer, now_ms));
+        self.contact.on_answer(self.last_answer, now_ms);
         self.last_answer
     }
 
@@ -371,7 +371,19 @@ impl RosterNode {
             self.slot_changes.record(before.remove(attempt).as_ref(), slot.spec.as_ref());
         }
         self.slot_changes.freed.extend(before.into_values());
+        for attempt in self.dispatches.keys() {
+            if !self.slots.contains_key(&attempt) {
+                self.dispatches.remove(attempt);
+            }
+        }
         self.recount();
+    }
+
+    /// Notes that an attempt which has waited for the window is sent now.
+    pub(crate) fn mark_sent(&mut self, attempt: AttemptRef) {
+        if let Some(slot) = self.slots.get_mut(&attempt) {
+            slot.sent_after = self.last_answer;
+        }
     }
 
     pub(crate) fn occupy(&mut self, attempt: AttemptRef, slot: BusySlot) {
@@ -388,6 +400,7 @@ impl RosterNode {
     /// Frees the slot of an attempt. Returns false if it was not in use.
     pub(crate) fn free(&mut self, attempt: AttemptRef) -> bool {
         let Some(slot) = self.slots.remove(&attempt) else { return false };
+        self.dispatches.remove(attempt);
         self.usage.remove(&self.status.offer, &slot);
         self.slot_changes.freed.extend(slot.spec);
         self.status.running = self.usage.running(&self.status.offer);

@@ -194,6 +194,7 @@ impl Worker {
                 self.unsettled.remove(&attempt);
                 self.settled.push((attempt, verdict));
             }
+            ToNode::Pending { .. } | ToNode::Transferring => {}
             ToNode::Diverged { index } => self.diverged = Some(index),
             ToNode::Forwarded { number, answer } => {
                 self.answers.insert(number, answer);

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use protocol::recodex::{CLASS, Headers};
 use protocol::{AttemptEnd, AttemptRef, Dispatch, FailureReason, JobId, LossCause, Outcome};
 
-use super::{Action, AttachedAction, Worker};
+use super::{Action, AttachedAction, KeptSlot, Worker};
 use crate::attached::{AnswerTimeouts, ClaimedJob, Overdue, WorkerId};
 
 impl Worker {
@@ -170,7 +170,7 @@ impl Worker {
     /// Keeps a result in place of the return of its attempt.
     fn keep_attached_result(&mut self, attempt: AttemptRef, outcome: Outcome) {
         self.returned.remove(&attempt);
-        self.keep_result(attempt, outcome);
+        self.keep_result(attempt, outcome, KeptSlot::Attached);
     }
 
     /// Handles workers that are late or lost, and jobs that exceed their timeout.

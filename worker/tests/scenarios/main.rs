@@ -4,4 +4,5 @@ mod attached;
 mod guests;
 mod handover;
 mod minds;
+mod slow_links;
 mod terminated;

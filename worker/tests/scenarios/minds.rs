@@ -13,19 +13,19 @@ const ANNA: NodeId = NodeId(1);
 const BERT: NodeId = NodeId(2);
 const CARL: NodeId = NodeId(3);
 
-fn attempt(job: u128, attempt: u32) -> AttemptRef {
+pub(crate) fn attempt(job: u128, attempt: u32) -> AttemptRef {
     AttemptRef { job: JobId(job), attempt }
 }
 
-fn dispatch(attempt_ref: AttemptRef) -> ToNode {
+pub(crate) fn dispatch(attempt_ref: AttemptRef) -> ToNode {
     ToNode::Dispatch(Dispatch { attempt: attempt_ref, term: 1, spec: Arc::new(submit::defaults("echo")) })
 }
 
-fn answered(number: u64, expected: &[AttemptRef]) -> ToNode {
+pub(crate) fn answered(number: u64, expected: &[AttemptRef]) -> ToNode {
     ToNode::Expected(ExpectedAttempts { number, report: number, expected: expected.to_vec(), roster: vec![] })
 }
 
-fn worker(slots: u32) -> Worker {
+pub(crate) fn worker(slots: u32) -> Worker {
     let mut worker = Worker::new(Offer { slots, classes: ["echo".to_string()].into(), ..Offer::default() });
     worker.on_session(true);
     worker.drain();
@@ -36,7 +36,7 @@ fn done() -> Outcome {
     Outcome::success("ok".into())
 }
 
-fn results(outputs: &[Action]) -> Vec<AttemptRef> {
+pub(crate) fn results(outputs: &[Action]) -> Vec<AttemptRef> {
     let result = |output: &Action| match output {
         Action::Send(ToMaster::Result { attempt, .. }) => Some(*attempt),
         _ => None,
@@ -44,7 +44,7 @@ fn results(outputs: &[Action]) -> Vec<AttemptRef> {
     outputs.iter().filter_map(result).collect()
 }
 
-fn runs(outputs: &[Action]) -> Vec<AttemptRef> {
+pub(crate) fn runs(outputs: &[Action]) -> Vec<AttemptRef> {
     let run = |output: &Action| match output {
         Action::Run(dispatch) => Some(dispatch.attempt),
         _ => None,
@@ -142,7 +142,7 @@ fn submit(job: u128) -> Request {
     }
 }
 
-fn sent(outputs: &[GatewayAction]) -> Vec<(u64, u64)> {
+pub(crate) fn sent(outputs: &[GatewayAction]) -> Vec<(u64, u64)> {
     let forward = |output: &GatewayAction| match output {
         GatewayAction::Send(ToMaster::Forward(forward)) => Some((forward.number, forward.floor)),
         _ => None,

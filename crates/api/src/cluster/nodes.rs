@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use api_types::{Leader, Node, NodeChange, Nodes, Status};
+use http_service::progress::{BODY_PROGRESS, REPORTED_FOR};
 use http_service::{Problem, ProblemKind};
 use master::{PlacementReport, Shortage};
 use node::{NodeView, json};
@@ -173,6 +174,13 @@ pub(crate) async fn set_stopped(context: ApiContext, call: Call) -> Reply {
     peers::refuse_loop(call.headers())?;
     let member = member_named(&context.view().await?, call.name())?;
     peers::forward(&context, &member.http, &call).await
+}
+
+/// `GET /progress`.
+pub(crate) async fn progress(context: ApiContext) -> Reply {
+    let transferring =
+        context.node.handle.transfers.is_within(REPORTED_FOR) || BODY_PROGRESS.is_within(REPORTED_FOR);
+    Ok(response::json(&api_types::TransferProgress { transferring }))
 }
 
 /// At least 1 without a leader. The node counts only from its next tick, and 0 would read as a lost majority instead of an election.

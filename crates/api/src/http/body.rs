@@ -9,11 +9,11 @@ use std::task::Poll;
 use axum::body::{Body, BodyDataStream, Bytes};
 use axum::http::{HeaderMap, header};
 use flate2::read::{MultiGzDecoder, ZlibDecoder};
-use futures_util::StreamExt as _;
+use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
+use http_service::progress::BodyProgress;
 use http_service::{Problem, ProblemKind};
 use serde_json::Value;
 use text::file as text_file;
-use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
 use crate::limits::{BODY_PATIENCE, DRAIN_BYTES, DRAIN_PATIENCE, JSON_DEPTH};
@@ -96,14 +96,16 @@ async fn read_raw(headers: &HeaderMap, body: Body, field: &str, limit: usize) ->
     }
     // At most `limit` here, so the conversion loses nothing.
     let content_length = content_length.unwrap_or_default() as usize;
-    match with_timeout(collect_body(&mut stream, content_length, limit)).await {
-        Ok(Ok(Some(bytes))) => Ok(bytes),
-        Ok(Ok(None)) => {
+    let progress = BodyProgress::default();
+    let counted = (&mut stream).inspect_ok(|chunk| progress.add(chunk.len()));
+    match with_timeout(collect_body(counted, content_length, limit), &progress).await {
+        Some(Ok(Some(bytes))) => Ok(bytes),
+        Some(Ok(None)) => {
             drain(&mut stream).await;
             Err(too_large())
         }
-        Ok(Err(error)) => Err(Problem::new(ProblemKind::Malformed, format!("reading the body: {error}"))),
-        Err(_) => {
+        Some(Err(error)) => Err(Problem::new(ProblemKind::Malformed, format!("reading the body: {error}"))),
+        None => {
             let patience_s = BODY_PATIENCE.as_secs();
             Err(Problem::new(
                 ProblemKind::Malformed,
@@ -113,9 +115,9 @@ async fn read_raw(headers: &HeaderMap, body: Body, field: &str, limit: usize) ->
     }
 }
 
-/// Reads with the time limit [`BODY_PATIENCE`]. Most bodies arrive together with their headers and are complete at the second
-/// poll, so the timer is set only after that.
-async fn with_timeout<T>(reading: impl Future<Output = T>) -> Result<T, Elapsed> {
+/// Reads with the time limit [`BODY_PATIENCE`], or longer while the body grows. Most bodies arrive together with their headers and are
+/// complete at the second poll, so the timer is set only after that.
+async fn with_timeout<T>(reading: impl Future<Output = T>, progress: &BodyProgress) -> Option<T> {
     let mut reading = pin!(reading);
     let mut polls = 0;
     let soon = poll_fn(|context| match reading.as_mut().poll(context) {
@@ -128,14 +130,14 @@ async fn with_timeout<T>(reading: impl Future<Output = T>) -> Result<T, Elapsed>
         Poll::Pending => Poll::Ready(None),
     });
     match soon.await {
-        Some(read) => Ok(read),
-        None => timeout(BODY_PATIENCE, reading).await,
+        Some(read) => Some(read),
+        None => Box::pin(progress.wait(reading, BODY_PATIENCE)).await,
     }
 }
 
 /// Reads the whole body, whose `Content-Length` is `content_length`. Returns `None` if it has more than `limit` bytes.
 async fn collect_body(
-    stream: &mut BodyDataStream,
+    mut stream: impl Stream<Item = Result<Bytes, axum::Error>> + Unpin,
     content_length: usize,
     limit: usize,
 ) -> Result<Option<Bytes>, axum::Error> {

@@ -9,6 +9,7 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
+use http_service::progress::{BODY_PROGRESS, REPORTED_FOR};
 use http_service::proxy::ProxiedCall;
 use http_service::{Problem, ProblemKind};
 use node::{LedgerGuard, Route};
@@ -44,6 +45,7 @@ pub(crate) fn need_of(context: &ApiContext, operation: Operation, headers: &Head
             Need::Nothing
         }
         PostFile | PutFile | UploadFile | GetStoredFile | GetFileRoom => Need::Nothing,
+        GetProgress if BODY_PROGRESS.is_within(REPORTED_FOR) => Need::Nothing,
         SearchLogs if context.state.log_store.is_some() || context.node.settings.keeps_logs => Need::Nothing,
         StopNode | ResumeNode | RestartNode | GetDigest | GetDisk | ShrinkDisk | GetView
             if nodes::is_self(context, name) =>

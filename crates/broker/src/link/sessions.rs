@@ -17,6 +17,7 @@ use chacha20poly1305::{ChaCha20Poly1305, Nonce, Tag};
 use protocol::NodeId;
 
 use super::DropReason;
+use super::parts::Reassembly;
 use crate::link::session_key::{KEY_BYTES, SessionKey};
 
 /// Sessions by node: one for each node that is connected on the consensus link.
@@ -29,6 +30,7 @@ pub(super) struct PeerSessions {
 pub(super) struct PeerSession {
     number: u64,
     pub(super) cipher: SessionCipher,
+    pub(super) reassembly: Reassembly,
     /// Routing id. Empty until a valid message has arrived.
     pub(super) route: Vec<u8>,
 }
@@ -41,6 +43,7 @@ impl PeerSessions {
             self.by_node.entry(*node).or_insert_with(|| PeerSession {
                 number: key.session,
                 cipher: SessionCipher::new(key.tag, key.key.as_ref(), Direction::ToNode),
+                reassembly: Reassembly::default(),
                 route: Vec::new(),
             });
         }

@@ -66,6 +66,7 @@ impl TestNode {
     fn next_within(&mut self, timeout: Duration) -> Option<LinkMessage> {
         while self.ready.is_empty() {
             self.ready.extend(self.batches.recv_timeout(timeout).ok()?);
+            self.ready.retain(|message| !matches!(message, LinkMessage::Arriving { .. }));
         }
         self.ready.pop_front()
     }
@@ -360,11 +361,12 @@ fn a_full_inbox_loses_nothing_and_blocks_nothing() {
     let mut numbers = Vec::new();
     while numbers.len() < 5_000 {
         for message in batches.recv_timeout(TIMEOUT).expect("the backlog comes") {
-            let LinkMessage::ToMaster { envelope: Envelope { body: ToMaster::Report(report), .. } } = message
-            else {
-                panic!("a report was sent")
-            };
-            numbers.push(report.number);
+            match message {
+                LinkMessage::ToMaster { envelope: Envelope { body: ToMaster::Report(report), .. } } => {
+                    numbers.push(report.number)
+                }
+                other => assert_eq!(other, LinkMessage::Arriving { from: NodeId(2), session: 1 }),
+            }
         }
     }
     assert!(numbers.iter().copied().eq(1..=5_000), "in order, none missing, none twice");
@@ -395,4 +397,27 @@ async fn a_link_whose_thread_ends_by_a_panic_is_reported() {
     transfer_key(&node.broker, &leader, 1, Some(KEY));
     node.broker.send_to_master(report(1, 1)).unwrap();
     tokio::time::timeout(TIMEOUT, system::threads::failed_is("broker-link")).await.unwrap();
+}
+
+#[test]
+fn a_long_message_travels_in_parts_only_when_all_nodes_can_join_them() {
+    let long: Vec<u8> = (1..=2_000).flat_map(|number| report(1, number)).collect();
+    let router = Context::new().socket(zmq::ROUTER).unwrap();
+    router.set_rcvtimeo(TIMEOUT.as_millis() as i32).unwrap();
+    router.bind("tcp://127.0.0.1:*").unwrap();
+    let address = router.get_last_endpoint().unwrap().unwrap().replace("tcp://", "");
+    let (node, mut leader) = (TestNode::new(), TestNode::new());
+    node.broker.follow(Some(LeaderEndpoint { node: NodeId(1), address, session: 1 }));
+    transfer_key(&node.broker, &leader.broker, 1, None);
+    for level in [protocol::flow::LEVEL - 1, protocol::flow::LEVEL] {
+        node.broker.set_level(level);
+        node.broker.send_to_master(long.clone()).unwrap();
+        assert_eq!(router.recv_multipart(0).unwrap()[2] == long, level < protocol::flow::LEVEL);
+    }
+
+    node.follow(&leader, 2);
+    node.broker.send_to_master((1..=2_000).flat_map(|number| report(2, number)).collect()).unwrap();
+    for number in 1..=2_000 {
+        assert_eq!(leader.report(), (2, number));
+    }
 }

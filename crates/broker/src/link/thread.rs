@@ -10,6 +10,7 @@ use system::threads::ThreadEnd;
 use zmq::{DONTWAIT, Message, PollItem, SNDMORE, Socket};
 
 use super::mailbox::{LinkMailbox, Recipient, ThreadCommand, ValidKeys};
+use super::parts::Reassembly;
 use super::sessions::PeerSessions;
 use super::{BrokerLinkStats, DropReason, LeaderEndpoint, LinkMessage};
 use crate::DialingContext;
@@ -18,8 +19,8 @@ use crate::link::sessions::{AUTH_TAG_BYTES, Direction, SessionCipher};
 
 /// Most messages read from one socket, or sent to one peer, in one iteration.
 const ITERATION_MESSAGES: usize = 256;
-/// Approximate limit of bytes read from one socket in one iteration.
-const ITERATION_BYTES: usize = 16 << 20;
+/// The same in bytes, approximately. While a slow processor encrypts or decrypts them, no sign of life is passed on.
+const ITERATION_BYTES: usize = 256 << 10;
 /// Most messages that libzmq holds for one peer in each direction.
 const HIGH_WATER: i32 = 128;
 /// Pause before a message is tried again for a peer that accepts none at the moment.
@@ -63,12 +64,13 @@ struct OpenedSession {
     peer: NodeId,
     session: u64,
     cipher: SessionCipher,
+    reassembly: Reassembly,
 }
 
 impl OpenedSession {
     fn new(key: &SessionKey) -> Self {
         let cipher = SessionCipher::new(key.tag, key.key.as_ref(), Direction::ToMaster);
-        Self { peer: key.peer, session: key.session, cipher }
+        Self { peer: key.peer, session: key.session, cipher, reassembly: Reassembly::default() }
     }
 }
 
@@ -149,14 +151,14 @@ impl<Inbox: Fn(Vec<LinkMessage>) -> Result<(), Vec<LinkMessage>>> LinkThread<Inb
         true
     }
 
-    /// Returns the socket to the current leader and the cipher for it. Returns `None` until that leader has this node's key.
-    fn leader_socket(&mut self) -> Option<(&DealerSocket, &mut SessionCipher)> {
+    /// Returns the socket to the current leader and the session with it. Returns `None` until that leader has this node's key.
+    fn leader_socket(&mut self) -> Option<(&DealerSocket, &mut OpenedSession)> {
         let dealer = self.dealer.as_ref()?;
         let fits = |session: &&mut OpenedSession| {
             session.peer == dealer.leader.node && session.session == dealer.leader.session
         };
         let session = self.session.as_mut().filter(fits)?;
-        Some((dealer, &mut session.cipher))
+        Some((dealer, session))
     }
 
     /// Waits until there is work to do. Returns `None` if polling fails, which ends the link.
@@ -221,7 +223,9 @@ impl<Inbox: Fn(Vec<LinkMessage>) -> Result<(), Vec<LinkMessage>>> LinkThread<Inb
                 continue;
             }
             let mut remaining = ITERATION_MESSAGES;
+            let mut bytes = 0;
             while let Some(message) = self.mailbox.next(to) {
+                bytes += message.len();
                 match self.send(to, message) {
                     SendResult::Sent => remaining -= 1,
                     SendResult::Later(message) => {
@@ -237,7 +241,7 @@ impl<Inbox: Fn(Vec<LinkMessage>) -> Result<(), Vec<LinkMessage>>> LinkThread<Inb
                         break;
                     }
                 }
-                if remaining == 0 {
+                if remaining == 0 || bytes > ITERATION_BYTES {
                     unsent.more = true;
                     break;
                 }
@@ -254,7 +258,7 @@ impl<Inbox: Fn(Vec<LinkMessage>) -> Result<(), Vec<LinkMessage>>> LinkThread<Inb
     }
 
     fn send_to_master(&mut self, message: Vec<u8>) -> SendResult {
-        let Some((DealerSocket { socket, .. }, cipher)) = self.leader_socket() else {
+        let Some((DealerSocket { socket, .. }, OpenedSession { cipher, .. })) = self.leader_socket() else {
             return SendResult::Undeliverable;
         };
         match socket.send(cipher.header().as_slice(), DONTWAIT | SNDMORE) {
@@ -326,7 +330,12 @@ impl<Inbox: Fn(Vec<LinkMessage>) -> Result<(), Vec<LinkMessage>>> LinkThread<Inb
     ) -> Result<(), DropReason> {
         *bytes += body.len();
         let (node, session, body) = self.sessions.decrypt(&id, &header, &mut body)?;
-        let envelopes = decode::<ToMaster>(body)?;
+        let reassembly = &mut self.sessions.active(node, session).ok_or(DropReason::Ended)?.reassembly;
+        let body = reassembly.add(body);
+        if reassembly.take_arriving() {
+            self.backlog.push(LinkMessage::Arriving { from: node, session });
+        }
+        let envelopes = decode::<ToMaster>(&body?)?;
         if envelopes.iter().any(|envelope| envelope.from != node || envelope.session != session) {
             return Err(DropReason::Unreadable);
         }
@@ -341,9 +350,14 @@ impl<Inbox: Fn(Vec<LinkMessage>) -> Result<(), Vec<LinkMessage>>> LinkThread<Inb
         bytes: &mut usize,
     ) -> Result<(), DropReason> {
         *bytes += body.len();
-        let (dealer, cipher) = self.leader_socket().ok_or(DropReason::Ended)?;
-        let envelopes = decode::<ToNode>(cipher.decrypt(&header, &mut body)?)?;
-        if envelopes.iter().any(|envelope| envelope.session != dealer.leader.session) {
+        let (_, opened) = self.leader_socket().ok_or(DropReason::Ended)?;
+        let OpenedSession { peer: from, session, .. } = *opened;
+        let body = opened.reassembly.add(opened.cipher.decrypt(&header, &mut body)?);
+        if opened.reassembly.take_arriving() {
+            self.backlog.push(LinkMessage::Arriving { from, session });
+        }
+        let envelopes = decode::<ToNode>(&body?)?;
+        if envelopes.iter().any(|envelope| envelope.session != session) {
             return Err(DropReason::Unreadable);
         }
         self.backlog.extend(envelopes.into_iter().map(|envelope| LinkMessage::ToNode { envelope }));

@@ -21,21 +21,8 @@ impl Consensus {
             return;
         }
         self.outside_term = raft.term;
-        let heartbeat = Message {
-            kind: MessageKind::Heartbeat,
-            from: self.config.id,
-            to,
-            term: raft.term,
-            log_term: 0,
-            index: 0,
-            commit: 0,
-            commit_term: 0,
-            reject: false,
-            reject_hint: 0,
-            context: Bytes::from_static(CONTEXT),
-            entries: Vec::new(),
-            base: None,
-        };
+        let mut heartbeat = Message::empty(MessageKind::Heartbeat, self.config.id, to, raft.term);
+        heartbeat.context = Bytes::from_static(CONTEXT);
         self.outbox.put(heartbeat, true);
     }
 
@@ -100,7 +87,7 @@ impl Consensus {
         is_ahead
     }
 
-    fn breaks(&self, rule: Mutant) -> bool {
+    pub(super) fn breaks(&self, rule: Mutant) -> bool {
         cfg!(feature = "mutants") && self.config.mutant == Some(rule)
     }
 }

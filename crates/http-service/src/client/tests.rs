@@ -22,7 +22,8 @@ async fn server(answers: &'static [(u16, &'static str)]) -> (String, Keys) {
     };
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let at = format!("http://{}", listener.local_addr().unwrap());
-    tokio::spawn(async move { axum::serve(listener, Router::new().fallback(any(answer))).await });
+    let router = Router::new().route(progress::PATH, any(Status::NOT_FOUND)).fallback(any(answer));
+    tokio::spawn(async move { axum::serve(listener, router).await });
     (at, keys)
 }
 

@@ -6,15 +6,15 @@ use std::time::Duration;
 use axum::body::{Bytes, to_bytes};
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, header};
-
+use futures_util::TryStreamExt as _;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::timeout;
 
 use super::answer::BodyMode;
 use super::limits::{
     ANSWER_SILENCE, BODY_BYTES, BODY_PATIENCE, BODY_UNIT, BODY_UNITS, EVENT_SILENCE, READ_PATIENCE,
     RUN_SILENCE, WRITE_PATIENCE,
 };
+use crate::progress::BodyProgress;
 use crate::role::is_run;
 use crate::{CLIENT_PORT_HEADER, Problem, ProblemKind};
 
@@ -154,20 +154,25 @@ async fn read_body(
         return Err(too_large().not_accepted());
     }
     let units = u32::try_from((bytes / BODY_UNIT + 1).min(BODY_UNITS)).unwrap_or(u32::MAX);
+    let progress = Arc::new(BodyProgress::default());
+    let counter = Arc::clone(&progress);
+    let body = axum::body::Body::from_stream(
+        body.into_data_stream().inspect_ok(move |chunk| counter.add(chunk.len())),
+    );
     let read = async {
         let permit = Arc::clone(memory).acquire_many_owned(units).await.ok();
         // Reads at most the announced length, or the maximum if none is announced.
         (permit, to_bytes(body, bytes).await)
     };
-    match timeout(BODY_PATIENCE, read).await {
-        Ok((permit, Ok(body))) => Ok((permit, body)),
-        Ok((_, Err(error))) if content_length.is_none() && is_over_limit(&error) => {
+    match progress.wait(read, BODY_PATIENCE).await {
+        Some((permit, Ok(body))) => Ok((permit, body)),
+        Some((_, Err(error))) if content_length.is_none() && is_over_limit(&error) => {
             Err(too_large().not_accepted())
         }
-        Ok((_, Err(error))) => {
+        Some((_, Err(error))) => {
             Err(Problem::new(ProblemKind::Malformed, format!("reading the body: {error}")).not_accepted())
         }
-        Err(_) => {
+        None => {
             let patience_s = BODY_PATIENCE.as_secs();
             Err(Problem::new(
                 ProblemKind::Malformed,

@@ -51,6 +51,8 @@ pub enum ToMaster {
     },
     /// Takes the place of [`ToMaster::Report`] from [`crate::level::WORKERS_LEVEL`] on.
     ReportWithLedger(Box<WorkerReport>, LedgerStatus),
+    /// Comes before a report if the node hears the leader. The report's echo cannot prove that if either has waited behind data.
+    Hearing,
 }
 
 /// A user's request that is forwarded to the leader. After a change of the leader, it is sent again with the same number.
@@ -138,6 +140,15 @@ pub enum ToNode {
     },
     /// Takes the place of [`ToNode::Expected`] for a node that is to forward requests. The roster has only the node's own line.
     ExpectedWithSummary(ExpectedAttempts, Box<WorkerSummary>),
+    /// Comes before the answer to a report: all that the leader has from this node and has yet to commit. It need not be repeated.
+    Pending {
+        /// Numbers of requests.
+        requests: Vec<u64>,
+        /// Attempts with a result.
+        results: Vec<AttemptRef>,
+    },
+    /// Data is on its way from this node to the leader, or from the leader to a replica. Requests may wait behind it.
+    Transferring,
 }
 
 /// All attempts that a worker should hold, according to the leader.

@@ -195,3 +195,12 @@ fn messages_to_a_node_are_read() {
     V0_1_0.check("to node: recall", &envelope(ToNode::Recall { attempts: vec![ATTEMPT, OTHER_ATTEMPT] }));
     V0_1_0.check("to node: diverged", &envelope(ToNode::Diverged { index: 4_096 }));
 }
+
+#[test]
+fn the_messages_of_flow_control_keep_their_bytes() {
+    use protocol::codec::encode;
+    assert_eq!(encode(&ToMaster::Hearing), [4]);
+    let pending = ToNode::Pending { requests: vec![5, 300], results: vec![ATTEMPT] };
+    assert_eq!(encode(&pending), [vec![7, 2, 5, 0xac, 0x02, 1], encode(&ATTEMPT)].concat());
+    assert_eq!(encode(&ToNode::Transferring), [8]);
+}

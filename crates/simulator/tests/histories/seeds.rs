@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use simulator::limits::{
     FIRST_SEED_WITH_EPHEMERAL, FIRST_SEED_WITH_FILES, FIRST_SEED_WITH_HANDOVERS, FIRST_SEED_WITH_HOLDS,
-    FIRST_SEED_WITH_PIPELINES, FIRST_SEED_WITH_WORKERS,
+    FIRST_SEED_WITH_PIPELINES, FIRST_SEED_WITH_SLOW_LINKS, FIRST_SEED_WITH_WORKERS,
 };
 use simulator::{Fault, Plan, Summary, Violation, run};
 
@@ -53,6 +53,13 @@ fn every_history_with_ephemeral_nodes_keeps_every_promise() {
 fn every_history_with_handovers_keeps_every_promise() {
     for offset in [0, FIRST_SEED_WITH_WORKERS] {
         simulate_all(offset + FIRST_SEED_WITH_HANDOVERS, 2 * SEEDS_PER_OTHER_SEED).expect("numbers");
+    }
+}
+
+#[test]
+fn every_history_with_slow_links_keeps_every_promise() {
+    for offset in [0, FIRST_SEED_WITH_WORKERS] {
+        simulate_all(offset + FIRST_SEED_WITH_SLOW_LINKS, 2 * SEEDS_PER_OTHER_SEED).expect("numbers");
     }
 }
 

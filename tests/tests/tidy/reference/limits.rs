@@ -123,6 +123,7 @@ const SECTIONS: &[(&str, &[Limit])] = &[
     ("Cluster and queue", &[
         Limit("Nodes", PROTOCOL, "MEMBERS", ""),
         Limit("Replicas, voters included", PROTOCOL, "REPLICAS_MAX", ""),
+        Limit("Time for which a request waits behind data on [slow links](../operations.md#use-slow-links)", PROTOCOL, "TRANSFER_WAIT_MS", "503 `outcome-unknown`, or 429 `full` if it has not left its node"),
         Limit("Open jobs", PROTOCOL, "QUEUE_JOBS", "New jobs get 429 `full`; running ones continue"),
         Limit("Their size, which is also limited to a quarter of the smallest voter's memory", PROTOCOL, "QUEUE_BYTES", "The same, as when most voters' disks are nearly full"),
         Limit("History that waits to be written on the leader", "crates/storage/src/history/limits.rs", "BACKLOG_BYTES", "The same"),
@@ -159,7 +160,7 @@ const SECTIONS: &[(&str, &[Limit])] = &[
         Limit("HTTP/2: requests at once from one address", SERVER, "REQUESTS_ADDRESS", "429 `full`"),
         Limit("Time from a connection to its first request", SERVER, "HEAD_PATIENCE", "It is closed"),
         Limit("HTTP/1.1: time from an answer to the next request", SERVER, "IDLE_PATIENCE", "The connection is closed"),
-        Limit("Time for a body, except a stored file", API, "BODY_PATIENCE", "400 `malformed`"),
+        Limit("Time for a body, except a stored file", API, "BODY_PATIENCE", "400 `malformed`, but up to 5 min later while it keeps arriving"),
     ]),
     ("ZeroMQ and ReCodEx", &[
         Limit("ZeroMQ workers of a node", PROTOCOL, "LAB_WORKERS", ""),

@@ -1,0 +1,92 @@
+//! The leader's side of [`protocol::flow`]: sends attempts as a node's window allows, and tells nodes what is still on its way.
+
+use alloc::string::ToString;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use protocol::flow::{self, TRANSFER_PAUSE_MS};
+use protocol::{AttemptRef, Dispatch, Mutant, NodeId, ToNode, WorkerReport};
+
+use crate::leader::{Master, RequestOrigin};
+use crate::ledger::Ledger;
+
+impl Master {
+    /// Sends a committed attempt to its worker, as soon as the window has room for it.
+    pub(crate) fn dispatch(&mut self, ledger: &Ledger, to: NodeId, attempt: AttemptRef) {
+        let Some(job) = ledger.changed_job(attempt.job) else { return };
+        let Some(current) = job.current().filter(|current| current.number == attempt.attempt) else { return };
+        if self.settings.hold_dispatch {
+            return;
+        }
+        let has_window = !self.breaks(Mutant::NoDispatchWindow);
+        let Some(peer) = self.peers.get_mut(&to) else { return };
+        if has_window && !peer.dispatches.admit(attempt, job.spec.weight_bytes() as usize) {
+            return;
+        }
+        let mut spec = ledger.with_secrets(&job.spec);
+        // Built-in classes have no variables, and a copy of the job would slow them down.
+        if let Some(number) = ledger.numbering().number(job.order)
+            && !protocol::BUILT_IN_CLASSES.contains(&spec.class.as_str())
+        {
+            let (original, env) = (job.spec.extensions.original_number, &mut Arc::make_mut(&mut spec).env);
+            env.insert(protocol::numbering::VARIABLE.into(), number.to_string());
+            env.extend(
+                original.map(|number| (protocol::numbering::ORIGINAL_VARIABLE.into(), number.to_string())),
+            );
+        }
+        let dispatch = Dispatch { attempt, term: current.term, spec };
+        self.send(to, ToNode::Dispatch(dispatch));
+    }
+
+    /// Sends the attempts for which a node's window has room now.
+    pub(crate) fn dispatch_admitted(&mut self, ledger: &Ledger, to: NodeId) {
+        while let Some(peer) = self.peers.get_mut(&to)
+            && let Some(attempt) = peer.dispatches.next_admitted()
+        {
+            // The job may have been cancelled or taken from the node while it waited.
+            let current = ledger.changed_job(attempt.job).and_then(|job| job.current());
+            let is_wanted = current.is_some_and(|current| {
+                (current.number, current.node) == (attempt.attempt, to) && !current.details.is_requeued
+            });
+            if is_wanted && !self.requeueing.contains(&attempt) {
+                peer.mark_sent(attempt);
+                self.dispatch(ledger, to, attempt);
+            } else {
+                peer.dispatches.remove(attempt);
+            }
+        }
+    }
+
+    /// Handles data of a node that arrives in this session, with the node's reports behind it.
+    pub fn on_arriving(&mut self, ledger: &Ledger, from: NodeId, session: u64) {
+        let trusts_all = self.breaks(Mutant::TrustsDeafNode);
+        let Some(peer) = self.peers.get_mut(&from).filter(|peer| peer.session == session) else { return };
+        if peer.contact.hears_leader() || trusts_all {
+            peer.reset_silence(self.now_ms);
+        }
+        if ledger.level() >= flow::LEVEL && peer.contact.take_overdue_answer(self.now_ms) {
+            self.send(from, ToNode::Transferring);
+        }
+    }
+
+    /// Notes that a follower is receiving a large entry.
+    pub fn on_log_transfer(&mut self) {
+        self.log_transfer_until_ms = self.now_ms + TRANSFER_PAUSE_MS;
+    }
+
+    /// Tells a node what it need not repeat, and whether there is a reason to wait. The answer to its report follows.
+    pub(crate) fn send_pending(&mut self, ledger: &Ledger, to: NodeId, report: &WorkerReport) {
+        let Some(peer) = self.peers.get(&to).filter(|_| ledger.level() >= flow::LEVEL) else { return };
+        let origin = |number| RequestOrigin { gateway: to, boot: peer.boot, number };
+        let requests: Vec<u64> =
+            self.submits.range(origin(0)..=origin(u64::MAX)).map(|of| of.number).collect();
+        let mut results = report.unsettled.clone();
+        results.retain(|attempt| self.results.get(attempt) == Some(&to));
+        if requests.len() + results.len() > 0 && !self.breaks(Mutant::NeverSaysPending) {
+            self.send(to, ToNode::Pending { requests, results });
+        }
+        if self.now_ms < self.log_transfer_until_ms {
+            self.send(to, ToNode::Transferring);
+        }
+    }
+}
