@@ -27,6 +27,10 @@ LOCAL_SERVERS = tuple(f"http://127.0.0.1:{port}" for port in (3002, 3004, 3005, 
 CONNECT_PATIENCE_S = 2.0
 #: A write may wait 10 s for a leader.
 ANSWER_PATIENCE_S = 20.0
+#: How long a node lets a request wait for transfers between the nodes.
+TRANSFER_WAIT_S = 300.0
+PROGRESS_PATH = "/api/v1/progress"
+PROGRESS_TIMEOUT_S = 5.0
 ROUND_PAUSE_S = 0.2
 IDLE_CONNECTIONS = 8
 CHUNK_BYTES = 256 << 10
@@ -179,7 +183,10 @@ class Nodes:
             data, headers["Content-Type"] = encode(body), "application/json"
 
         def send(server: str) -> Answer:
-            return self.send(server, method, path, data, headers, wait_s=wait_s, interrupt=interrupt)
+            began = time.monotonic()
+            answer = self.send(server, method, path, data, headers, wait_s=wait_s, interrupt=interrupt)
+            # A repetition would only add to the load of links that are too slow.
+            return answer.checked() if time.monotonic() - began >= TRANSFER_WAIT_S + wait_s else answer
 
         if value := self.ask(send).json():
             return value
@@ -236,12 +243,17 @@ class Nodes:
     ) -> Answer:
         """Sends a request once."""
         headers = {**self._headers, **(headers or {})}
+        is_check = path == PROGRESS_PATH
+        if isinstance(body, bytes) and len(body) > CHUNK_BYTES:
+            # The socket's timeout holds for a whole write, however well that advances.
+            headers["Content-Length"] = str(len(body))
+            body = _chunks(body)
         if self._proxy and server.startswith("http:"):
             path, headers = server + path, {**headers, **self._proxy.headers}
         connection = self._connection(server)
         try:
             assert connection.sock is not None
-            connection.sock.settimeout(ANSWER_PATIENCE_S + wait_s)
+            connection.sock.settimeout(PROGRESS_TIMEOUT_S if is_check else ANSWER_PATIENCE_S + wait_s)
             with (interrupt or Interrupt()).watching(connection.sock):
                 try:
                     connection.request(method, path, body, headers)
@@ -251,7 +263,7 @@ class Nodes:
                         if early.status == 413:
                             return Answer(early.status, early.headers, _read(early, None))
                     raise
-                response = connection.getresponse()
+                response = connection.getresponse() if is_check else self._response(server, connection)
                 answer = Answer(response.status, response.headers, _read(response, sink))
         except BaseException:
             connection.close()
@@ -262,6 +274,19 @@ class Nodes:
                 return answer
         connection.close()
         return answer
+
+    def _response(self, server: str, connection: http.client.HTTPConnection) -> http.client.HTTPResponse:
+        """Waits for the answer, and beyond the timeout while the node reports that data is on its way."""
+        deadline = None
+        while True:
+            try:
+                return connection.getresponse()
+            except TimeoutError:
+                deadline = deadline or time.monotonic() + 2 * TRANSFER_WAIT_S
+                if time.monotonic() >= deadline:
+                    raise
+                if not self.send(server, "GET", PROGRESS_PATH).json().get("transferring"):
+                    raise
 
     def _connection(self, server: str) -> http.client.HTTPConnection:
         with self._lock:
@@ -294,6 +319,11 @@ class Nodes:
 
 def encode(value: object) -> bytes:
     return json.dumps(value, separators=(",", ":"), allow_nan=False).encode()
+
+
+def _chunks(body: bytes) -> Iterator[bytes]:
+    for start in range(0, len(body), CHUNK_BYTES):
+        yield body[start : start + CHUNK_BYTES]
 
 
 def _certificates(file: str) -> str:
