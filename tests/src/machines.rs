@@ -30,12 +30,12 @@ pub fn can_run() -> bool {
     if !loop_disk::can_run() {
         return false;
     }
-    let script = "ip link add switch type bridge && ip link add one type veth peer name two && command -v nsenter setpriv curl";
+    let script = "ip link add switch type bridge && ip link add one type veth peer name two && command -v nsenter setpriv curl tc";
     let tried = Command::new("unshare").args(["--net", "--mount", "--uts", "sh", "-c", script]).output();
     let works = tried.is_ok_and(|tried| tried.status.success());
     if !works {
         crate::needs::not_run(
-            "no network namespaces, or one of unshare, nsenter, setpriv, ip, curl is missing",
+            "no network namespaces, or one of unshare, nsenter, setpriv, ip, tc, curl is missing",
         );
     }
     works
@@ -92,6 +92,9 @@ pub struct Machine {
     pub disk: LoopDisk,
     /// Folder of the program, the settings, the secrets and `hosts`.
     etc: PathBuf,
+    /// User and group of [`Machine::as_user`] and [`Machine::set_up`], and their home folder.
+    account: u32,
+    home: PathBuf,
 }
 
 impl Machine {
@@ -120,7 +123,7 @@ impl Machine {
         let words = namespaces.entry().into_iter().chain(own.split(' ').map(String::from)).collect();
         let mut node = Node::new(name, &format!("{name}:3002"), folder, words);
         node.program = "nsenter".into();
-        Self { node, namespaces, disk, etc }
+        Self { node, namespaces, disk, account: USER, home: etc.clone(), etc }
     }
 
     /// Runs commands as root. `understudy` has the token, and `$DATA` is the data folder.
@@ -141,8 +144,29 @@ impl Machine {
 
     /// The words before a command of the user without rights, who has a home folder and no settings.
     fn user(&self) -> String {
-        let (etc, ids) = (self.etc.display(), format!("--reuid={USER} --regid={USER} --clear-groups"));
-        format!("setpriv {ids} env -i HOME={etc} PATH={etc}:/usr/bin:/bin")
+        let (etc, home, id) = (self.etc.display(), self.home.display(), self.account);
+        format!(
+            "setpriv --reuid={id} --regid={id} --clear-groups env -i HOME={home} PATH={etc}:/usr/bin:/bin"
+        )
+    }
+
+    /// Gives that user an empty home folder that no other machine sees. Its path is the same on all machines that have one.
+    pub fn give_own_home(&mut self) {
+        self.home = self.etc.with_file_name("home");
+        let (home, id) = (self.home.display(), self.account);
+        self.namespaces
+            .must(&format!("mkdir -p {home}\nmount -t tmpfs -o uid={id},gid={id},mode=750 home {home}"));
+    }
+
+    /// Makes that user another account, with a home folder of its own.
+    pub fn set_account(&mut self, id: u32) {
+        self.account = id;
+        self.give_own_home();
+    }
+
+    /// Replaces the machine's address in 192.0.2.0/24, as DHCP may. No `/etc/hosts` changes.
+    pub fn set_address(&self, address: &str) {
+        self.namespaces.must(&format!("ip address flush dev eth0\nip address add {address}/24 dev eth0"));
     }
 
     /// Runs commands as that user.
@@ -232,7 +256,7 @@ impl Machine {
 #[derive(Debug)]
 pub struct Machines {
     machines: Vec<Machine>,
-    _switch: Namespaces,
+    switch: Namespaces,
     folder: TempDir,
 }
 
@@ -256,7 +280,7 @@ impl Machines {
                 .namespaces
                 .must(&format!("ip address add {}/24 dev eth0\nip link set eth0 up", address(k)));
         }
-        Self { machines, _switch: switch, folder }
+        Self { machines, switch, folder }
     }
 
     /// Starts the nodes of the first `count` machines that do not run yet, and waits until all of them are in the cluster.
@@ -275,6 +299,21 @@ impl Machines {
             .await;
             machine.up_to_date().await;
         }
+    }
+
+    /// Limits the link of a machine in both directions.
+    pub fn set_link_mbit(&self, k: usize, mbit: u32) {
+        let limit = format!("root tbf rate {mbit}mbit burst 32kb latency 50ms");
+        self.switch.must(&format!("tc qdisc replace dev port{k} {limit}"));
+        self.machines[k].namespaces.must(&format!("tc qdisc replace dev eth0 {limit}"));
+    }
+
+    /// The bytes that a machine has sent so far.
+    #[must_use]
+    pub fn sent_bytes(&self, k: usize) -> u64 {
+        let printed = self.machines[k].must("ip -json -stats link show eth0");
+        let links: Value = serde_json::from_str(&printed).expect("JSON");
+        links[0]["stats64"]["tx"]["bytes"].as_u64().expect("a count")
     }
 
     /// A folder that all machines see.

@@ -236,3 +236,47 @@ async fn a_node_ends_while_the_names_of_lost_machines_are_being_looked_up() {
     metric_is(&machines[2], "has_leader", 0).await;
     machines[2].stop();
 }
+
+#[tokio::test]
+async fn a_large_batch_on_slow_links_is_sent_once_and_costs_no_attempt() {
+    const BYTES: u64 = 3_000_000;
+    if !can_run() {
+        return;
+    }
+    let mut machines = Machines::new(3);
+    machines.start(3).await;
+    let before = machines[0].status();
+    let follower = machines.iter().position(|machine| before["leader"] != *machine.node.name).unwrap();
+    let machine = &machines[follower];
+    let long = machine.must(&format!("understudy submit --node {} sleep 600000", machine.node.name));
+    let attempts = || {
+        let job: Value =
+            serde_json::from_str(&machine.get(&format!("/api/v1/jobs/{}", long.trim()))).unwrap();
+        job["attempts"].as_array().unwrap().iter().map(|attempt| attempt["state"].clone()).collect::<Vec<_>>()
+    };
+    eventually("the long job runs", async || (attempts() == ["running"]).then_some(())).await;
+    (0..3).for_each(|k| machines.set_link_mbit(k, 5));
+
+    let lines = format!("base64 -w 9999 /dev/urandom | head -c {BYTES}");
+    let ids = machine.must(&format!("{lines} | understudy submit --each - --in 1h echo {{}}"));
+    assert_eq!(ids.lines().count(), 300);
+    assert_eq!(machine.get("/api/v1/progress").trim(), r#"{"transferring":true}"#);
+    assert_eq!(attempts(), ["running"]);
+    assert_eq!(machine.status()["term"], before["term"]);
+    let sent = machines.sent_bytes(follower);
+    assert!((BYTES..2 * BYTES).contains(&sent), "{sent}");
+}
+
+#[test]
+fn a_machine_can_have_its_own_home_account_and_address() {
+    if !can_run() {
+        return;
+    }
+    let mut machines = Machines::new(2);
+    machines[0].give_own_home();
+    machines[1].set_account(4_321);
+    machines[1].set_address("192.0.2.77");
+    let home = machines[0].as_user("cd; touch first; pwd").out;
+    assert_eq!(machines[1].as_user("cd; touch second; pwd; ls; id -u").out, format!("{home}second\n4321\n"));
+    assert_eq!(machines[1].must("ip -4 -brief address show eth0 | grep -o '192.*/24'"), "192.0.2.77/24\n");
+}
