@@ -421,6 +421,12 @@ impl Master {
         self.waiting_bytes
     }
 
+    /// Whether a waiting command concerns several jobs.
+    #[must_use]
+    pub fn has_waiting_batch(&self) -> bool {
+        self.waiting.iter().any(|command| jobs_of(command) > 1)
+    }
+
     /// Number of commands that wait for the next entry.
     #[must_use]
     pub fn waiting_commands(&self) -> usize {

@@ -62,6 +62,8 @@ pub struct NodeCore {
     pub(crate) replica: ReplicaState,
     pub(crate) links: Links,
     pub(crate) transfers: Transfers,
+    /// Index of the newest entry that may take long to apply.
+    pub(crate) last_heavy_index: u64,
     pub(crate) leaderless_ms: u64,
     /// Time since the leader's last answer, or data that answers wait behind. A leader without a majority answers nobody.
     pub(crate) leader_silent_ms: u64,
@@ -167,6 +169,7 @@ impl NodeCore {
             replica: ReplicaState::new(settings.is_ephemeral),
             links: Links::default(),
             transfers: Transfers::default(),
+            last_heavy_index: 0,
             leaderless_ms: 0,
             leader_silent_ms: 0,
             unled_ms: None,
@@ -275,6 +278,7 @@ impl NodeCore {
             }
             // Sends entries to the followers before this node's own sync begins.
             self.outputs.extend(ready.messages.into_iter().map(Output::Peer));
+            self.note_heavy_entries(&ready.writes);
             self.outputs.extend(ready.writes.into_iter().map(Output::Write));
             for action in ready.actions {
                 self.execute(action);

@@ -247,6 +247,29 @@ fn a_whole_entry_is_not_held_back() {
 }
 
 #[test]
+fn a_large_batch_counts_as_heavy_and_single_jobs_of_the_same_size_do_not() {
+    let mut core = settled_leader();
+    let spec = protocol::JobSpec { payload: vec![7; 10_000].into(), ..protocol::submit::defaults("echo") };
+    let spec = std::sync::Arc::new(spec);
+    for job in 1..=50 {
+        let request =
+            Request::Submit { job: JobId(job), spec: spec.clone(), key: None, fingerprint: [0; 32] };
+        core.handle(Input::Request { request_id: job as u64, request }, WALL_MS);
+    }
+    let number = write(&mut core).expect("an entry");
+    assert!(core.has_large_unapplied());
+    assert_eq!(core.last_heavy_index, 0);
+    core.handle(Input::Synced(number), WALL_MS);
+    process(&mut core);
+
+    let batch =
+        protocol::Batch { first: JobId(100), specs: vec![spec; 200], key: None, fingerprint: [0; 32] };
+    core.handle(Input::Request { request_id: 100, request: Request::SubmitAll(batch) }, WALL_MS);
+    write(&mut core).expect("an entry");
+    assert!(core.last_heavy_index > core.ledger.applied());
+}
+
+#[test]
 fn one_who_asks_alone_never_waits() {
     let mut core = settled_leader();
     for job in 1..10 {

@@ -1,13 +1,16 @@
 //! Large messages and entries: they count as signs of life, and requests wait for them (`docs/adr/0026-slow-links.md`).
 
 use consensus::limits::LARGE_ENTRY_BYTES;
-use consensus::{Message, MessageKind, PeerId};
+use consensus::{LogWrite, Message, MessageKind, PeerId};
 use protocol::flow::{self, TRANSFER_PAUSE_MS};
 use protocol::limits::LIVENESS_MS;
-use protocol::{Envelope, Mutant, NodeId, Request, ToMaster};
+use protocol::{Envelope, Mutant, NodeId, Request, ToMaster, codec};
 
 use crate::Input;
 use crate::core::NodeCore;
+
+/// So many bytes may take long, even if they are few jobs.
+const HEAVY_BYTES: usize = 4 << 20;
 
 #[derive(Debug, Default)]
 pub(crate) struct Transfers {
@@ -29,13 +32,29 @@ impl NodeCore {
     /// that iteration, so that no election begins. Otherwise none.
     #[must_use]
     pub fn keep_alives_during(&self, inputs: &[Input]) -> Vec<Message> {
-        let may_take_long = self.consensus.has_large_unapplied()
-            || self.master.as_ref().is_some_and(|master| master.waiting_bytes() >= LARGE_ENTRY_BYTES)
-            || inputs.iter().any(is_large);
+        let may_take_long = self.last_heavy_index > self.ledger.applied()
+            || self.has_heavy_commands()
+            || inputs.iter().any(is_heavy);
         if !may_take_long || Mutant::SilentWhileBusy.is(self.settings.mutant) {
             return Vec::new();
         }
         self.consensus.keep_alives()
+    }
+
+    fn has_heavy_commands(&self) -> bool {
+        let Some(master) = &self.master else { return false };
+        let bytes = master.waiting_bytes();
+        bytes >= HEAVY_BYTES || (bytes >= LARGE_ENTRY_BYTES && master.has_waiting_batch())
+    }
+
+    /// A stream of single jobs makes large entries too, and would lose a tenth of its rate to the driver's changes of thread. An entry
+    /// that begins with such a job is not heavy, because only a first command can exceed the leader's limits for one entry.
+    pub(crate) fn note_heavy_entries(&mut self, writes: &[LogWrite]) {
+        for entry in writes.iter().flat_map(|write| &write.entries) {
+            if entry.data.len() >= LARGE_ENTRY_BYTES && !begins_with_single_job(&entry.data) {
+                self.last_heavy_index = entry.index;
+            }
+        }
     }
 
     /// Whether the log has a large entry that is not applied yet.
@@ -104,9 +123,15 @@ impl NodeCore {
     }
 }
 
-fn is_large(input: &Input) -> bool {
+/// Reads the head of a [`protocol::CommandBatch`]: two times, the term, the number of commands, and the variant of the first.
+fn begins_with_single_job(entry: &[u8]) -> bool {
+    const SUBMIT: u32 = 0;
+    matches!(codec::decode_first::<([u64; 4], u32)>(entry), Ok(((_, SUBMIT), _)))
+}
+
+fn is_heavy(input: &Input) -> bool {
     let request = match input {
-        Input::Peer(message) => return message.bytes() >= LARGE_ENTRY_BYTES as u64,
+        Input::Peer(message) => return message.bytes() >= HEAVY_BYTES as u64,
         Input::Request { request, .. } => request,
         Input::ToMaster(Envelope { body: ToMaster::Forward(forward), .. }) => &forward.request,
         _ => return false,

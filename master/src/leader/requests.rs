@@ -140,6 +140,7 @@ impl Master {
         }
         self.submits.insert(requester);
         if weight_bytes(&command) >= protocol::flow::LARGE_BYTES
+            && requester.gateway != self.settings.me
             && !self.breaks(Mutant::LeavesLargeUnanswered)
         {
             self.large_submits.insert(requester);
