@@ -59,6 +59,9 @@ impl World<'_> {
         }
         self.digest.word(outputs.len() as u64);
         let members_changed = outputs.iter().any(|output| matches!(output, Output::Members));
+        if members_changed {
+            self.note_replicas(host);
+        }
         if members_changed || leads.is_none() {
             self.check_configuration(host, index_before)?;
         }

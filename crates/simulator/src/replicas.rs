@@ -118,6 +118,13 @@ impl World<'_> {
         })
     }
 
+    /// Notes the replicas that a node knows of. Once it is elected, it sends them entries before it can act as the leader.
+    pub(crate) fn note_replicas(&mut self, host: usize) {
+        let Some(status) = self.core(host).map(NodeCore::status) else { return };
+        let replicas = status.voters.iter().chain(&status.learners);
+        self.checker.replicas.named.extend(replicas.map(|peer| NodeId(peer.0)));
+    }
+
     /// `worker_is_empty`: a node that no configuration has named writes no entry.
     pub(crate) fn check_receiver(&self, host: usize, write: &consensus::LogWrite) -> CheckResult {
         let is_named = host == 0 || self.checker.replicas.named.contains(&self.nodes[host].id);

@@ -98,6 +98,8 @@ fn find(mutant: Mutant) -> Option<Violation> {
         Mutant::RepeatsItem => simulator::limits::FIRST_SEED_WITH_PIPELINES,
         // In every third history the first leader's clock is ahead. In others, a late schedule may show the fault first.
         Mutant::OwnClock => 3,
+        // In the first history, the attempt that has lost its result starts again before the wrong result is recorded.
+        Mutant::SwapsResults => 2,
         _ if mutant >= Mutant::HaveBeforeSync => FIRST_SEED_WITH_FILES,
         _ if mutant >= Mutant::ReadsOldLedger => FIRST_SEED_WITH_WORKERS,
         _ if mutant >= Mutant::IgnoresArrivingEntry => simulator::limits::FIRST_SEED_WITH_SLOW_LINKS,

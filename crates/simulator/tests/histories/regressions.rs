@@ -72,6 +72,12 @@ const ONCE_BROKEN: &[(u64, usize, &str)] = &[
         7,
         "handover_keeps: a follower applied its adoption and reported before the leader had applied it",
     ),
+    (300_053, 5, "sent_once: a second probe kept its entries when the answer to the first had arrived"),
+    (
+        2_500_044,
+        6,
+        "worker_is_empty: a new leader sent a snapshot before it could act (a fault of the check)",
+    ),
 ];
 
 #[test]
