@@ -238,6 +238,16 @@ async fn silence_closes_and_is_no_sign_of_death_but_a_refused_redial_is() {
     assert_eq!(one.closed().await, (NodeId(2), true));
 }
 
+#[tokio::test]
+async fn reconnecting_drops_what_has_not_been_sent() {
+    let (mut one, mut two) = pair().await;
+    assert!(one.link.send(NodeId(2), vec![message(1, vec![0; 1 << 20])]));
+    one.link.reconnect();
+    one.up(2).await;
+    assert!(one.link.send(NodeId(2), vec![message(2, Vec::new())]));
+    assert_eq!(two.message().await.term(), 2);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_queue_closes_the_connection() {
     let listener = Listener::bind("127.0.0.1:0").await.unwrap();
