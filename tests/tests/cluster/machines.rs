@@ -257,8 +257,8 @@ async fn a_large_batch_on_slow_links_is_sent_once_and_costs_no_attempt() {
     eventually("the long job runs", async || (attempts() == ["running"]).then_some(())).await;
     (0..3).for_each(|k| machines.set_link_mbit(k, 5));
 
-    let lines = format!("base64 -w 9999 /dev/urandom | head -c {BYTES}");
-    let ids = machine.must(&format!("{lines} | understudy submit --each - --in 1h echo {{}}"));
+    machine.must(&format!("base64 -w 9999 /dev/urandom | head -c {BYTES} >$DATA.lines"));
+    let ids = machine.must("understudy submit --each $DATA.lines --in 1h echo {}");
     assert_eq!(ids.lines().count(), 300);
     assert_eq!(machine.get("/api/v1/progress").trim(), r#"{"transferring":true}"#);
     assert_eq!(attempts(), ["running"]);
