@@ -84,6 +84,8 @@ impl Api {
             .bearer()
             .into_iter()
             .fold(request, |request, token| request.header(header::AUTHORIZATION, token));
+        // A page must not wait for a slow link.
+        let request = request.header("prefer", "list=stale");
         let Ok(request) = request.extension(caller).body(body) else {
             return Answer { status: StatusCode::BAD_REQUEST, node: String::new(), body: Bytes::new() };
         };

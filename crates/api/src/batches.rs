@@ -21,13 +21,14 @@ use super::jobs::{cursor, read_cursor};
 use super::limits::{APPLY_PATIENCE, CONFIRM_PATIENCE, PAGE_JOBS_DEFAULT};
 use crate::context::ApiContext;
 use crate::http::call::Call;
+use crate::http::lists::list_view;
 use crate::http::response;
 use crate::http::response::{Reply, with_age};
 
 /// The states of batches.
 const STATES: [JobState; 4] = [JobState::Running, JobState::Succeeded, JobState::Failed, JobState::Cancelled];
 
-/// `GET /batches`: from this node's own state in pages, newest first.
+/// `GET /batches`: in pages, newest first.
 pub(super) async fn list(context: ApiContext, call: Call) -> Reply {
     let limit = call.number("limit")?.map_or(PAGE_JOBS_DEFAULT, |limit| limit as usize);
     let below = call.get("after").map(read_cursor).transpose()?;
@@ -36,7 +37,7 @@ pub(super) async fn list(context: ApiContext, call: Call) -> Reply {
         state.ok_or_else(|| Problem::invalid("state", "must be running, succeeded, failed or cancelled"))
     };
     let wanted = call.get("state").map(state).transpose()?;
-    let view = context.view().await?;
+    let view = list_view(&context, &call).await?;
     let ledger = view.ledger.clone();
     let scan = move || {
         let (mut page, mut counts) = (Vec::new(), BTreeMap::from(STATES.map(|state| (state, 0))));

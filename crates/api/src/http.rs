@@ -4,6 +4,7 @@ pub(crate) mod access;
 pub(crate) mod body;
 pub(crate) mod call;
 pub(crate) mod forwarding;
+pub(crate) mod lists;
 pub(crate) mod owners;
 pub(crate) mod peers;
 pub(crate) mod response;

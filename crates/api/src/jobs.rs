@@ -1,4 +1,4 @@
-//! `GET /jobs`: lists jobs from this node's own state in pages, newest acceptance first.
+//! `GET /jobs`: lists jobs in pages, newest acceptance first.
 
 pub(crate) mod adjust;
 pub(crate) mod bulk;
@@ -27,6 +27,7 @@ use storage::{DetailFilter, EndFilter, History, JobFilter};
 use super::limits::{PAGE_JOBS_DEFAULT, SEARCH_TEXT_BYTES, SEARCH_TEXTS};
 use crate::context::ApiContext;
 use crate::http::call::Call;
+use crate::http::lists::list_view;
 use crate::http::response;
 use crate::http::response::{Reply, with_age};
 
@@ -34,7 +35,7 @@ pub(super) async fn list(context: ApiContext, call: Call) -> Reply {
     let mut filter = read_filter(&call)?;
     let limit = call.number("limit")?.map_or(PAGE_JOBS_DEFAULT, |limit| limit as usize);
     let below = call.get("after").map(read_cursor).transpose()?;
-    let mut view = context.view().await?;
+    let mut view = list_view(&context, &call).await?;
     let next_number = view.ledger.numbering().number(view.ledger.last_order() + 1);
     if filter.numbers.last().is_some_and(|last| Some(*last) >= next_number) {
         // Another node may have accepted that job a moment ago. As for an id, only a majority can tell that it does not exist.

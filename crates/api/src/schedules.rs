@@ -28,6 +28,7 @@ use super::limits::APPLY_PATIENCE;
 use super::submit::{self, ReplyMode};
 use crate::context::ApiContext;
 use crate::http::call::Call;
+use crate::http::lists::list_view;
 use crate::http::response::Reply;
 use crate::http::{body, owners, response};
 use crate::submit::webhooks;
@@ -38,7 +39,7 @@ const LEVEL: u16 = 1;
 /// `GET /schedules`: sorted by name, in pages.
 pub(super) async fn list(context: ApiContext, call: Call) -> Reply {
     let limit = call.number("limit")?.unwrap_or(PAGE_SCHEDULES) as usize;
-    let view = context.view().await?;
+    let view = list_view(&context, &call).await?;
     let after = call.get("after").unwrap_or_default();
     let rest = view.ledger.schedules().into_iter().filter(|schedule| schedule.spec.name.as_str() > after);
     let rest = rest.filter(|schedule| context.sees_schedule(schedule));

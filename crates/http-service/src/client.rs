@@ -51,6 +51,7 @@ pub struct ApiRequest<'a> {
     wait: Duration,
     patience: Duration,
     without_timeout: bool,
+    may_be_stale: bool,
 }
 
 impl<'a> ApiRequest<'a> {
@@ -65,6 +66,7 @@ impl<'a> ApiRequest<'a> {
             wait: Duration::ZERO,
             patience: Duration::ZERO,
             without_timeout: false,
+            may_be_stale: false,
         }
     }
 
@@ -108,6 +110,12 @@ impl<'a> ApiRequest<'a> {
     #[must_use]
     pub fn without_timeout(self) -> Self {
         Self { without_timeout: true, ..self }
+    }
+
+    /// Takes a list at once, even if the node is behind the others.
+    #[must_use]
+    pub fn stale(self) -> Self {
+        Self { may_be_stale: true, ..self }
     }
 
     /// How long the request is retried after these answers.
@@ -421,6 +429,9 @@ impl ApiClient {
         let mut builder = self.request_to(server, request.method.clone(), path);
         if let Some(key) = request.key {
             builder = builder.header("idempotency-key", key);
+        }
+        if request.may_be_stale {
+            builder = builder.header("prefer", "list=stale");
         }
         if let Some(body) = request.body {
             builder = builder.json(body);

@@ -267,6 +267,26 @@ async fn a_large_batch_on_slow_links_is_sent_once_and_costs_no_attempt() {
     assert!((BYTES..2 * BYTES).contains(&sent), "{sent}");
 }
 
+#[tokio::test]
+async fn a_follower_behind_a_slow_link_lists_what_the_leader_has_acknowledged() {
+    if !can_run() {
+        return;
+    }
+    let mut machines = Machines::new(3);
+    machines.start(3).await;
+    let status = machines[0].status();
+    let leader = machines.iter().position(|machine| status["leader"] == *machine.node.name).unwrap();
+    let follower = (leader + 1) % 3;
+    machines.set_link_mbit(follower, 5);
+    machines[leader].must("base64 -w 9999 /dev/urandom | head -c 2000000 >$DATA.lines");
+    for list in ["batches", "jobs"] {
+        let batch =
+            machines[leader].must("understudy submit --each $DATA.lines --print-batch --in 1h echo {}");
+        let page = machines[follower].get(&format!("/api/v1/{list}?limit=1"));
+        assert!(page.contains(batch.trim()), "{list}: {page:.500}");
+    }
+}
+
 #[test]
 fn a_machine_can_have_its_own_home_account_and_address() {
     if !can_run() {

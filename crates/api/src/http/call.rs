@@ -181,6 +181,11 @@ pub(crate) fn prefer_minimal(headers: &HeaderMap) -> bool {
     preferred(headers, "return").any(|value| value.eq_ignore_ascii_case("minimal"))
 }
 
+/// `Prefer: list=stale`: a list need not be confirmed. It is no parameter, because nodes of earlier releases would refuse that.
+pub(crate) fn prefer_stale_list(headers: &HeaderMap) -> bool {
+    preferred(headers, "list").any(|value| value.eq_ignore_ascii_case("stale"))
+}
+
 /// `Prefer: wait=SECONDS`, at most [`limits::WAIT_MS`].
 fn prefer_wait(headers: &HeaderMap) -> Option<Duration> {
     let most_s = limits::WAIT_MS / 1000;

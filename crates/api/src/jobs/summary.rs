@@ -11,6 +11,7 @@ use super::usage;
 use super::{complete_filter, cursor, read_filter};
 use crate::context::ApiContext;
 use crate::http::call::Call;
+use crate::http::lists::list_view;
 use crate::http::response;
 use crate::http::response::{Reply, with_age};
 use crate::limits::PAGE_JOBS_DEFAULT;
@@ -19,7 +20,7 @@ pub(crate) async fn get(context: ApiContext, call: Call) -> Reply {
     let mut filter = read_filter(&call)?;
     let limit = call.number("limit")?.map_or(PAGE_JOBS_DEFAULT, |limit| limit as usize);
     let below = call.get("after").map(read_place).transpose()?;
-    let view = context.view().await?;
+    let view = list_view(&context, &call).await?;
     complete_filter(&mut filter, call.get("node"), &view.ledger)?;
     let history = context.node.handle.history.now();
     let is_complete = history.as_ref().is_none_or(History::is_complete);

@@ -41,7 +41,7 @@ impl Snapshot {
                 return Ok(Vec::new());
             }
             let path = format!("/api/v1/jobs?state={}&limit={LISTED_JOBS}", states.join(","));
-            api.json::<Page<Answer<Job>>>(ApiRequest::get(&path)).await.map(|page| page.items)
+            api.json::<Page<Answer<Job>>>(ApiRequest::get(&path).stale()).await.map(|page| page.items)
         };
         let (running, mut waiting, mut failed) =
             tokio::try_join!(list(&["running"]), list(&WAITING_STATES), list(&["failed"]))?;
