@@ -47,13 +47,16 @@ pub struct WaitFlags {
 
 /// Waits for all selected jobs.
 pub(crate) async fn run(client: &Client, flags: &WaitFlags) -> Outcome {
-    let mut ids = if flags.jobs.are_named() { flags.jobs.ids(client).await? } else { Vec::new() };
-    flags.jobs.warn_of_arrays(client).await;
-    match flags.jobs.are_named() {
-        true => interrupt::waits_for(&ids),
-        false => interrupt::waits_for_matching(),
-    }
+    let mut ids = Vec::new();
     let waiting = async {
+        if flags.jobs.are_named() {
+            ids = flags.jobs.ids(client).await?;
+        }
+        flags.jobs.warn_of_arrays(client).await;
+        match flags.jobs.are_named() {
+            true => interrupt::waits_for(&ids),
+            false => interrupt::waits_for_matching(),
+        }
         let mut sizes = BTreeMap::new();
         if !flags.jobs.are_named() {
             let jobs = flags.jobs.awaited(client).await?;
