@@ -24,7 +24,7 @@ use protocol::{JobId, Refusal, Request, Schedule, ScheduleOrder, ScheduleSpec, l
 use serde_json::{Map, Value, json};
 use system::clock::wall_ms;
 
-use super::limits::APPLY_PATIENCE;
+use super::limits::{APPLY_PATIENCE, CONFIRM_PATIENCE};
 use super::submit::{self, ReplyMode};
 use crate::context::ApiContext;
 use crate::http::call::Call;
@@ -50,7 +50,8 @@ pub(super) async fn list(context: ApiContext, call: Call) -> Reply {
     for schedule in &page {
         items.push(schedule_json::listed(&context, &view, schedule).await);
     }
-    Ok(response::sorted_json(&Page { items, next, rev: view.ledger.rev().to_string() }))
+    let page = response::sorted_json(&Page { items, next, rev: view.ledger.rev().to_string() });
+    Ok(response::with_age(page, Some(view.leaderless_ms).filter(|age_ms| *age_ms > 0)))
 }
 
 /// `POST /schedules`: makes a schedule, whose name must be free.
@@ -184,7 +185,7 @@ pub(super) async fn run(context: ApiContext, call: Call) -> Reply {
     let name = call.name().to_string();
     let mode = ReplyMode::of(&call)?;
     let key = call.key()?;
-    let view = context.view().await?;
+    let view = context.newest_view(CONFIRM_PATIENCE).await?;
     check_level(&view)?;
     let schedule = view.ledger.schedule(&name).ok_or_else(|| unknown(&context, &view.ledger, &name))?;
     // The schedule may have a pipeline when the order arrives.

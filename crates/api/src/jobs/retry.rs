@@ -68,7 +68,9 @@ pub(crate) async fn one(context: ApiContext, call: Call, body: Body) -> Reply {
     }
     let mut spec = options.changed(&job)?;
     if options.dependents != Dependents::StartAtOnce && job.reason == Some(FailureReason::Dependency) {
-        let runs = NewestRuns::read(context.view().await?).await;
+        // A parent may have been retried through another node.
+        let view = super::bulk::confirmed_view(&context, crate::limits::APPLY_PATIENCE).await?;
+        let runs = NewestRuns::read(view).await;
         Box::pin(runs.parents_of(&context, &job, |_| false)).await?.add_to(&mut spec);
     }
     if !is_retry {
