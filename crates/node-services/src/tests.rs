@@ -322,6 +322,7 @@ pub fn settings(chaos: bool, logdb: Option<String>) -> Settings {
         listen_host: "127.0.0.1".into(),
         http_port: 1,
         advertise: "n1.test".into(),
+        advertise_is_guessed: false,
         founds: true,
         waits_for_all: false,
         ephemeral: false,

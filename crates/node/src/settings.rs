@@ -33,6 +33,8 @@ pub struct Settings {
     pub http_port: u16,
     /// Host at which other nodes reach this one.
     pub advertise: String,
+    /// Whether `init` or `join` has guessed that host, so that the node may replace it. One from the operator never is.
+    pub advertise_is_guessed: bool,
     /// Whether the node may found a cluster (`master`) or only join one (`worker`).
     pub founds: bool,
     /// Whether the node only runs jobs: it is never a replica, and is removed from the members when it leaves or is lost.

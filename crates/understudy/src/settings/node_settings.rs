@@ -123,6 +123,7 @@ fn build(values: &Values, role: Role) -> Result<Settings, Failure> {
         listen_host,
         http_port,
         advertise,
+        advertise_is_guessed: false,
         founds: role == Role::Master,
         ephemeral: values.get(&row::EPHEMERAL)?,
         allocation: allocation(values)?,
