@@ -9,7 +9,7 @@ use protocol::{
 };
 
 use crate::leader::placement::{
-    Policy, Preferences, RunsJobs, choose, could_ever, may_overflow, others_could,
+    Policy, Preferences, RunsJobs, choose, could_ever, others_could, overflow_after_ms,
 };
 use crate::leader::roster::{BusySlot, PrefetchLimit, RosterNode};
 use crate::leader::stopping::unsuccessful_parents;
@@ -17,8 +17,7 @@ use crate::leader::waiting_job::WaitingJob;
 use crate::leader::{Action, Master, PendingAssign};
 use crate::ledger::Ledger;
 use crate::limits::{
-    LOADS_REPORTED, OVERFLOW_AFTER_MS, REPEAT_MS, REQUIREMENTS_TRIED, SCAN_STEPS, SCAN_STEPS_A_NODE,
-    SCAN_STEPS_MOST,
+    LOADS_REPORTED, REPEAT_MS, REQUIREMENTS_TRIED, SCAN_STEPS, SCAN_STEPS_A_NODE, SCAN_STEPS_MOST,
 };
 
 /// A node for a job, with the reason.
@@ -173,8 +172,7 @@ impl Master {
             };
             open.prefetching.retain(|id| !could_run(id));
         }
-        let overflow_ms = waiting.since_ms.saturating_add(OVERFLOW_AFTER_MS);
-        if overflow_ms > self.now_ms && self.may_overflow(&waiting.spec) {
+        if let Some(overflow_ms) = self.overflow_at_ms(&waiting).filter(|at_ms| *at_ms > self.now_ms) {
             self.queue.wake_at(overflow_ms);
         }
         self.reservations.skip(waiting);
@@ -237,20 +235,20 @@ impl Master {
     pub(crate) fn leader_may_run(&self, waiting: &WaitingJob) -> bool {
         match self.settings.runs_jobs {
             RunsJobs::Always => true,
-            RunsJobs::Auto => self.overflows(waiting) || !self.others_could(waiting),
+            RunsJobs::Auto | RunsJobs::WhenFull => self.overflows(waiting) || !self.others_could(waiting),
             RunsJobs::Never => false,
         }
     }
 
-    fn may_overflow(&self, spec: &JobSpec) -> bool {
-        may_overflow(spec, (self.settings.runs_jobs, self.settings.policy))
+    /// Cluster time from which the leader takes the job unless another node has room. `None`: never.
+    fn overflow_at_ms(&self, waiting: &WaitingJob) -> Option<u64> {
+        let wait_ms = overflow_after_ms(&waiting.spec, (self.settings.runs_jobs, self.settings.policy))?;
+        Some(waiting.since_ms.saturating_add(wait_ms))
     }
 
     /// Returns true if the job has waited so long that the leader takes it unless another node has room.
     fn overflows(&self, waiting: &WaitingJob) -> bool {
-        self.now_ms.saturating_sub(waiting.since_ms) >= OVERFLOW_AFTER_MS
-            && self.may_overflow(&waiting.spec)
-            && !self.awaits_report(waiting)
+        self.overflow_at_ms(waiting).is_some_and(|at_ms| at_ms <= self.now_ms) && !self.awaits_report(waiting)
     }
 
     /// Returns true if a member that has not reported to this leader yet might fit.

@@ -10,7 +10,7 @@
 //!    this class quickly may get the job in advance (prefetching);
 //! 6. has enough processor time, memory and resources that its other attempts have not reserved;
 //! 7. is not the leader, unless the leader runs jobs: always, never, or (auto) if no other node could ever run this one,
-//!    or none has had room for this program during [`crate::limits::OVERFLOW_AFTER_MS`]. Workers attached to the leader get
+//!    or none has had room for this program during [`overflow_after_ms`]. Workers attached to the leader get
 //!    jobs like any other, because they do not load it;
 //! 8. is not reserved for another job that this one could delay;
 //! 9. does not end before the job may, unless all nodes do ([`lifetime`]).
@@ -38,7 +38,9 @@ mod preference;
 use alloc::vec::Vec;
 
 use crate::leader::reserved::ReservedResources;
-use crate::limits::{CPU_PRESSURE_PERMILLE, MEMORY_PRESSURE_PERMILLE, SENT_CPU_MILLI, SLOTS_PERMILLE};
+use crate::limits::{
+    CPU_PRESSURE_PERMILLE, MEMORY_PRESSURE_PERMILLE, OVERFLOW_AFTER_MS, SENT_CPU_MILLI, SLOTS_PERMILLE,
+};
 use protocol::placement_hints::Lifetime;
 use protocol::recodex::pool_class;
 use protocol::requires::satisfies;
@@ -54,6 +56,8 @@ pub enum RunsJobs {
     /// Jobs that no other node could ever run, and programs that have waited for another node.
     #[default]
     Auto,
+    /// As `Auto`, but programs do not wait: the leader takes them as soon as the other nodes are full.
+    WhenFull,
     /// Like any other node.
     Always,
     /// Never.
@@ -191,7 +195,7 @@ pub(crate) fn find_obstacles<'a>(
     }
     let is_excluded = match runs_jobs {
         RunsJobs::Always => false,
-        RunsJobs::Auto => others_could,
+        RunsJobs::Auto | RunsJobs::WhenFull => others_could,
         RunsJobs::Never => true,
     };
     if candidate.leads && is_excluded && !candidate.attached_free {
@@ -298,12 +302,17 @@ pub(crate) fn others_could<'a>(
     nodes.any(|n| Some(n.id) != leader && n.alive && !n.offer.draining && could_ever(spec, n))
 }
 
-/// Returns true if the leader takes the job when it has waited long for another node. Built-in classes and jobs of the lab's
-/// clients stay away from it, because the course's exercises expect an idle leader.
-pub(crate) fn may_overflow(spec: &JobSpec, rules: (RunsJobs, Policy)) -> bool {
-    rules == (RunsJobs::Auto, Policy::Single)
-        && !BUILT_IN_CLASSES.contains(&spec.class.as_str())
-        && !spec.requires.contains_key(LAB_HEADER)
+/// How long a job waits for another node before the leader takes it. `None`: never. Built-in classes and jobs of the lab's
+/// clients stay away from the leader, because the course's exercises expect it to be idle.
+pub(crate) fn overflow_after_ms(spec: &JobSpec, rules: (RunsJobs, Policy)) -> Option<u64> {
+    if BUILT_IN_CLASSES.contains(&spec.class.as_str()) || spec.requires.contains_key(LAB_HEADER) {
+        return None;
+    }
+    match rules {
+        (RunsJobs::Auto, Policy::Single) => Some(OVERFLOW_AFTER_MS),
+        (RunsJobs::WhenFull, Policy::Single) => Some(0),
+        _ => None,
+    }
 }
 
 /// The load of a candidate: the sum of all kinds, each per mille of its capacity. The lowest score gets the job.

@@ -259,6 +259,20 @@ fn the_leader_takes_programs_that_have_waited_for_a_full_cluster() {
 }
 
 #[test]
+fn a_leader_that_does_not_wait_takes_programs_as_soon_as_the_others_are_full() {
+    for (class, taken) in [("sh", 2), ("echo", 0)] {
+        let mut scene = cluster(2);
+        (scene.settings.me, scene.settings.runs_jobs) = (ANNA, RunsJobs::WhenFull);
+        scene.promote();
+        scene.advance(2 * REPORT_MS);
+        for _ in 0..10 {
+            scene.submit(spec(class));
+        }
+        assert_eq!(scene.held(), [taken, 8], "{class}");
+    }
+}
+
+#[test]
 fn a_new_leader_takes_no_old_job_before_the_others_have_reported() {
     let mut scene = cluster(2);
     scene.master.pause_assignments(true);

@@ -15,7 +15,7 @@ impl Settings {
     /// One word for each of [`OTHER_KEYS`]. Other versions compare them, so their form must stay.
     pub(crate) fn shared_words(&self) -> [String; OTHER_KEYS.len()] {
         let runs_jobs = match self.runs_jobs {
-            RunsJobs::Auto => "auto",
+            RunsJobs::Auto | RunsJobs::WhenFull => "auto",
             RunsJobs::Always => "always",
             RunsJobs::Never => "never",
         };

@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 
 use super::{
     Candidate, Obstacle, Policy, Preferences, RunsJobs, TimeNeeded, choose, could_ever, find_obstacles,
-    may_overflow, others_could, reservations, score,
+    others_could, overflow_after_ms, reservations, score,
 };
 use super::{explain_lifetime, explain_text};
 use crate::leader::feasibility::excluded_nodes;
@@ -18,7 +18,6 @@ use crate::leader::roster::{attached_free, pools_free};
 use crate::leader::stopping::unsuccessful_parents;
 use crate::ledger::Ledger;
 use crate::ledger::key_usage::held_back_text;
-use crate::limits::OVERFLOW_AFTER_MS;
 use protocol::{Job, JobId, JobSpec, JobState, NodeId, NodeLoad, RESERVED_FOR_HEADER, Unprotected};
 use text::text_of_time;
 
@@ -115,10 +114,8 @@ pub fn explain(job: &Job, ledger: &Ledger, cluster: &ClusterView<'_>, wall_ms: u
     let accepted = cluster.roster.iter().filter(|node| is_open(node) && !is_avoided(node));
     let mut others = others_could(spec, accepted, cluster.leader);
     let mut assessments = assess(others);
-    let overflows = job.state == JobState::Queued && may_overflow(spec, (cluster.runs_jobs, cluster.policy));
-    let since_ms = job.not_before_wall_ms.unwrap_or(job.submitted_wall_ms);
     let is_full = assessments.iter().all(|one| !one.obstacles.is_empty());
-    if overflows && is_full && wall_ms.saturating_sub(since_ms) >= OVERFLOW_AFTER_MS {
+    if is_full && overflows(job, cluster, wall_ms) {
         others = false;
         assessments = assess(others);
     }
@@ -156,6 +153,13 @@ pub fn explain(job: &Job, ledger: &Ledger, cluster: &ClusterView<'_>, wall_ms: u
     let runs_on = chosen.filter(|_| job.state == JobState::Running);
     let nodes = assessments.iter().map(|assessment| verdict(assessment, runs_on)).collect();
     PlacementReport { state: job.state, text, chosen, nodes }
+}
+
+/// Returns true if the job has waited so long that the leader takes it unless another node has room.
+fn overflows(job: &Job, cluster: &ClusterView<'_>, wall_ms: u64) -> bool {
+    let waited_ms = wall_ms.saturating_sub(job.submitted_wall_ms);
+    let wait_ms = overflow_after_ms(&job.spec, (cluster.runs_jobs, cluster.policy));
+    job.state == JobState::Queued && wait_ms.is_some_and(|wait_ms| waited_ms >= wait_ms)
 }
 
 /// The time that the job still needs.
@@ -216,10 +220,9 @@ fn prospect(job: &Job, assessments: &[NodeAssessment<'_>], cluster: &ClusterView
         return Some(format!("; {} is reserved for it", (cluster.name)(node.id)));
     }
     let leader = assessments.iter().find(|one| one.obstacles == [Obstacle::Leads])?;
-    may_overflow(&job.spec, (cluster.runs_jobs, cluster.policy)).then(|| {
-        let (name, seconds) = ((cluster.name)(leader.node.id), OVERFLOW_AFTER_MS / 1_000);
-        format!("; the leader {name} takes it after it has waited {seconds} s")
-    })
+    let seconds = overflow_after_ms(&job.spec, (cluster.runs_jobs, cluster.policy))? / 1_000;
+    let name = (cluster.name)(leader.node.id);
+    Some(format!("; the leader {name} takes it after it has waited {seconds} s"))
 }
 
 fn reserved_for(node: &NodeLoad) -> Option<JobId> {
