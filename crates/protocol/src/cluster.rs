@@ -5,6 +5,7 @@ pub(crate) mod cluster_change;
 pub mod command;
 pub mod fact;
 pub mod flow;
+pub mod hung_folders;
 pub mod level;
 pub mod member;
 pub mod message;

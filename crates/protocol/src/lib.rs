@@ -34,8 +34,8 @@ pub use batch::{Batch, BatchRecord, BatchRound, FinalJob, RoundStart};
 pub use cluster::cluster_change::ClusterChange;
 pub use cluster::protection::{self, Unprotected};
 pub use cluster::{
-    absence, command, fact, flow, level, member, message, node_names, numbering, people, placement_hints,
-    quota, replica, request, secret, shared_settings,
+    absence, command, fact, flow, hung_folders, level, member, message, node_names, numbering, people,
+    placement_hints, quota, replica, request, secret, shared_settings,
 };
 pub use command::{Command, CommandBatch, Fire, ForwardId, LossCause};
 pub use fact::{Fact, FactKind};

@@ -112,7 +112,9 @@ impl StaticInfo {
 /// The headers without those that only carry the node's name, machine and settings to the leader.
 fn published_headers(offer: &Offer) -> impl Iterator<Item = (&String, &BTreeSet<String>)> {
     let is_internal = |name: &str| {
-        protocol::node_names::HEADERS.contains(&name) || protocol::shared_settings::HEADERS.contains(&name)
+        protocol::node_names::HEADERS.contains(&name)
+            || protocol::shared_settings::HEADERS.contains(&name)
+            || name == protocol::hung_folders::HEADER
     };
     offer.headers.iter().filter(move |(name, _)| !is_internal(name))
 }

@@ -68,6 +68,7 @@ pub(crate) fn node(context: &ApiContext, member: &Member, view: &NodeView) -> No
                     && !protocol::placement_hints::HEADERS.contains(&name.as_str())
                     && !shared_settings::HEADERS.contains(&name.as_str())
                     && name != protocol::quota::HEADER
+                    && name != protocol::hung_folders::HEADER
                     && name != node::settings::LOG_STORE_HEADER
             })
             // The folders are those that jobs have asked for.

@@ -168,6 +168,7 @@ pub(super) fn headers(
         }
         if protocol::shared_settings::HEADERS.contains(&name.as_str())
             || protocol::placement_hints::HEADERS.contains(&name.as_str())
+            || name == protocol::hung_folders::HEADER
         {
             return Err(format!("{name:?} is reserved"));
         }
