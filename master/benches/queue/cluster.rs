@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use master::{Action, Ledger, Master, MasterSettings};
 use protocol::{
-    AttemptRef, Batch, Boot, ClusterChange, Command, CommandBatch, Forward, JobId, JobSpec, Load, Member,
-    NodeId, Offer, Outcome, Request, ToMaster, ToNode, WorkerReport,
+    AttemptRef, Batch, BatchRound, Boot, ClusterChange, Command, CommandBatch, Forward, JobId, JobSpec, Load,
+    Member, NodeId, Offer, Outcome, Request, RoundStart, ToMaster, ToNode, WorkerReport,
 };
 
 /// Virtual time between two ticks, and between two reports of a worker.
@@ -38,7 +38,9 @@ impl Cluster {
             let (name, address) = (format!("node{id}"), || format!("node{id}:1"));
             Member { id, number: 0, boot: Boot(1), name, http: address(), link: address(), broker: address() }
         };
-        let changes = ids().map(|id| ClusterChange::Member(member(id))).chain([ClusterChange::Open]);
+        let changes = ids()
+            .map(|id| ClusterChange::Member(member(id)))
+            .chain([ClusterChange::Open, ClusterChange::Level(protocol::LEVEL)]);
         let commands = changes.map(Command::Configure).collect();
         let mut ledger = Ledger::new();
         ledger.apply(1, &CommandBatch { clock_ms: 0, wall_ms: WALL_MS, term: 1, commands });
@@ -65,10 +67,27 @@ impl Cluster {
 
     /// Submits jobs whose ids count up from `first`.
     pub(crate) fn submit(&mut self, first: usize, specs: Vec<Arc<JobSpec>>) {
-        self.requests += 1;
         let batch = Batch { first: JobId(first as u128 + 1), specs, key: None, fingerprint: [0; 32] };
-        let forward =
-            Forward { number: self.requests, floor: self.requests, request: Request::SubmitAll(batch) };
+        self.request(Request::SubmitAll(batch));
+    }
+
+    /// Submits a batch of equal jobs, whose ids follow its own.
+    pub(crate) fn submit_batch(&mut self, id: usize, mut spec: JobSpec, jobs: usize) {
+        let batch = JobId(id as u128 + 1);
+        spec.extensions.batch = Some(batch);
+        let jobs = Batch {
+            first: JobId(batch.0 + 1),
+            specs: vec![Arc::new(spec); jobs],
+            key: None,
+            fingerprint: [0; 32],
+        };
+        let start = RoundStart::First { name: String::new(), webhooks: Vec::new() };
+        self.request(Request::SubmitBatch(BatchRound { batch, start, has_final: false, jobs }));
+    }
+
+    fn request(&mut self, request: Request) {
+        self.requests += 1;
+        let forward = Forward { number: self.requests, floor: self.requests, request };
         self.send(NodeId(1), ToMaster::Forward(forward));
     }
 

@@ -1,4 +1,4 @@
-//! Benchmarks of the leader's queue: `cargo bench -p master --bench queue -- [mixed [SEED] | backlog]`.
+//! Benchmarks of the leader's queue: `cargo bench -p master --bench queue -- [mixed [SEED] | backlog | batches]`.
 //!
 //! They use only the public interface, so the same files measure an earlier version.
 #![expect(clippy::print_stdout, clippy::float_arithmetic, reason = "a report of statistics")]
@@ -21,19 +21,26 @@ fn main() {
         mixed::run(seed, true);
     }
     if runs("backlog") {
-        backlog();
+        backlog("backlog", 500, false);
+    }
+    if runs("batches") {
+        backlog("5,000 batches", 200, true);
     }
 }
 
-/// How fast the leader works off a million queued jobs of ten users that end at once.
-fn backlog() {
+/// How fast the leader works off a million queued jobs of ten users that end at once. They are submitted `at_once` at a time,
+/// each time as a batch or not.
+fn backlog(name: &str, at_once: usize, as_batches: bool) {
     const JOBS: usize = 1_000_000;
-    const BATCH: usize = 500;
     let mut cluster = Cluster::new(8, 32);
-    for first in (0..JOBS).step_by(BATCH) {
-        let submitter = format!("user{}", first / BATCH % 10);
-        let spec = Arc::new(JobSpec { submitter, ..protocol::submit::defaults(CLASS) });
-        cluster.submit(first, vec![spec; BATCH]);
+    for (number, first) in (0..JOBS).step_by(at_once).enumerate() {
+        let spec = JobSpec { submitter: format!("user{}", number % 10), ..protocol::submit::defaults(CLASS) };
+        if as_batches {
+            // Each batch takes an id too.
+            cluster.submit_batch(first + number, spec, at_once);
+        } else {
+            cluster.submit(first, vec![Arc::new(spec); at_once]);
+        }
         cluster.commit();
     }
     let (began, mut ended) = (Instant::now(), 0);
@@ -46,5 +53,5 @@ fn backlog() {
         cluster.commit();
     }
     assert_eq!(ended, JOBS);
-    println!("backlog: {:.0} jobs a second", JOBS as f64 / began.elapsed().as_secs_f64());
+    println!("{name}: {:.0} jobs a second", JOBS as f64 / began.elapsed().as_secs_f64());
 }
