@@ -11,6 +11,7 @@
 
 mod applied;
 mod assign;
+pub(crate) mod batch_health;
 mod calendar;
 mod calls;
 mod command_size;
@@ -56,6 +57,7 @@ use protocol::{
 
 use crate::ledger::Ledger;
 use crate::limits::{REPEAT_MS, WAITING_PER_ENTRY};
+use batch_health::BatchHealth;
 use calendar::CalendarClock;
 use calls::CallState;
 use command_size::{jobs_of, weight_bytes};
@@ -147,6 +149,9 @@ pub struct Master {
     pub(crate) peers: BTreeMap<NodeId, RosterNode>,
     pub(crate) queue: JobQueue,
     pub(crate) reservations: Reservations,
+    pub(crate) batch_health: BatchHealth,
+    /// The queued jobs that have failed before, with the cluster time until which they wait for another node.
+    pub(crate) retry_waits: BTreeMap<JobId, u64>,
     pub(crate) calendar: CalendarClock,
     pub(crate) delayed_jobs: DelayedJobs,
     pub(crate) due_slots: DueSlots,
@@ -235,6 +240,8 @@ impl Master {
             peers: BTreeMap::new(),
             queue: JobQueue::default(),
             reservations: Reservations::default(),
+            batch_health: BatchHealth::default(),
+            retry_waits: BTreeMap::new(),
             calendar: CalendarClock::default(),
             delayed_jobs: DelayedJobs::default(),
             due_slots: DueSlots::default(),
@@ -351,6 +358,7 @@ impl Master {
             self.checked_ms = now_ms;
             self.check_losses(ledger);
             self.forget_lost_nodes(ledger);
+            self.review_batches();
             self.review_reservations(ledger);
             self.decide_unsatisfiable(ledger);
             self.transfer_from_full_disk();

@@ -32,6 +32,26 @@ pub const LOST_PAUSE_MS: u64 = 1_000;
 pub const AGEING_MS: u64 = 30_000;
 /// With `runs_jobs = auto`, the leader takes a program that no other node has had room for during this time.
 pub const OVERFLOW_AFTER_MS: u64 = 5_000;
+/// Longest wait of a queued retry for a node on which it has not failed.
+pub const RETRY_WAIT_MS: u64 = 30_000;
+/// Failures in a row after which a node is paused for a batch that has had no success there.
+pub const FAILURES_BEFORE_SUCCESS: u32 = 3;
+/// The same after a success, where a few bad inputs in a row are the more likely cause.
+pub const FAILURES_AFTER_SUCCESS: u32 = 10;
+/// The first pause of a node for a batch.
+pub const BATCH_PAUSE_MS: u64 = 10_000;
+/// Each failed trial makes the pause so many times as long. A trial can cost a job, so a batch of hours should have only a few.
+pub const BATCH_PAUSE_FACTOR: u64 = 4;
+/// The longest pause.
+pub const BATCH_PAUSE_MOST_MS: u64 = 3_600_000;
+/// An attempt that has run twice as long as the failed ones on its node, and this much longer, is taken not to fail like them.
+pub const OUTLAST_MARGIN_MS: u64 = 2_000;
+/// Most pairs of an open batch and a node whose failures the leader counts.
+pub const HEALTH_RECORDS: usize = 65_536;
+/// Most batches whose pauses the roster names.
+pub const PAUSES_SHOWN: usize = 64;
+/// Steps of a scan that moving one job to a subgroup counts as.
+pub const SUBGROUP_STEPS: usize = 10;
 /// A job that has waited for this long gets a reservation when another one would overtake it.
 pub const RESERVE_AFTER_MS: u64 = 10_000;
 /// Least time for which a reservation waits on one node for attempts whose end is not in sight.

@@ -6,6 +6,7 @@ pub mod command;
 pub mod fact;
 pub mod flow;
 pub mod hung_folders;
+pub mod leader_headers;
 pub mod level;
 pub mod member;
 pub mod message;

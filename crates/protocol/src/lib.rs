@@ -34,8 +34,8 @@ pub use batch::{Batch, BatchRecord, BatchRound, FinalJob, RoundStart};
 pub use cluster::cluster_change::ClusterChange;
 pub use cluster::protection::{self, Unprotected};
 pub use cluster::{
-    absence, command, fact, flow, hung_folders, level, member, message, node_names, numbering, people,
-    placement_hints, quota, replica, request, secret, shared_settings,
+    absence, command, fact, flow, hung_folders, leader_headers, level, member, message, node_names,
+    numbering, people, placement_hints, quota, replica, request, secret, shared_settings,
 };
 pub use command::{Command, CommandBatch, Fire, ForwardId, LossCause};
 pub use fact::{Fact, FactKind};
@@ -47,8 +47,8 @@ pub use job::outcome::{Outcome, StderrRun};
 pub use job::states::{AttemptEnd, AttemptState, BatchCounts, FailureReason, JobState};
 pub use job::{Attempt, BUILT_IN_CLASSES, EXEC_SCRIPT, EndRecord, IfUnsatisfiable, Job, JobSpec};
 pub use job::{
-    adjustment, attempt_details, batch, cache, file_metadata, job_extensions, lasting_failure, parents,
-    pipeline, recodex, requires, schedule, sharing, start_time, stored_file, webhook,
+    adjustment, attempt_details, batch, cache, failed_nodes, file_metadata, job_extensions, lasting_failure,
+    parents, pipeline, recodex, requires, schedule, sharing, start_time, stored_file, webhook,
 };
 pub use job_extensions::private_env::PrivateEnv;
 pub use job_extensions::{JobExtensions, KeyLimits, RetryRule};

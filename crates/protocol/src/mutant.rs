@@ -69,6 +69,8 @@ mutants! {
     IgnoresShares,
     /// A leader reserves no node for a job that smaller ones overtake.
     NeverReserves,
+    /// A node that keeps failing the jobs of a batch is not paused.
+    NeverPauses,
     /// A leader follows its own clock instead of the median of the voters' clocks.
     OwnClock,
     /// A new leader does not look for jobs that wait for their time to start.

@@ -63,6 +63,7 @@ impl Master {
                 let peer = self.peers.entry(*node).or_insert_with(|| RosterNode::new(*node, now_ms));
                 peer.member_boot = ledger.member(*node).map(|member| member.boot);
                 peer.drain(ledger.is_draining(*node));
+                self.shorten_pauses(*node);
                 self.queue.wake();
                 self.requeue_lost(ledger, *node);
                 self.retry_joins(ledger, Some(*node));
@@ -77,6 +78,7 @@ impl Master {
                 if let Some(peer) = self.peers.get_mut(node) {
                     peer.drain(*draining);
                 }
+                self.shorten_pauses(*node);
                 self.queue.wake();
                 self.retry_drains(ledger, Some(*node));
             }
@@ -102,9 +104,7 @@ impl Master {
             FactKind::ScheduleChanged { name, .. } | FactKind::Slot { schedule: name, .. } => {
                 self.due_slots.wake(name);
             }
-            FactKind::BatchEnded { batch, .. } if ledger.is_awaited(*batch) => {
-                self.delayed_jobs.add_ended_parent(*batch);
-            }
+            FactKind::BatchEnded { batch, .. } => self.on_batch_ended(ledger, *batch),
             FactKind::Upgraded { .. } => {
                 self.propose_quotas(ledger);
                 self.propose_own_names(ledger);
@@ -119,6 +119,13 @@ impl Master {
             self.sync_job(ledger, job);
             self.notify_waiters(ledger, job);
             self.wake_schedule_of(ledger, job);
+        }
+    }
+
+    fn on_batch_ended(&mut self, ledger: &Ledger, batch: JobId) {
+        self.batch_health.forget_batch(batch);
+        if ledger.is_awaited(batch) {
+            self.delayed_jobs.add_ended_parent(batch);
         }
     }
 
@@ -215,6 +222,7 @@ impl Master {
                 let waits = stored.is_some_and(|stored| self.waits_for_stop(ledger, id, stored.spec()));
                 if !waits && !self.planned.contains_key(&id) {
                     self.queue.insert(ledger, id);
+                    self.begin_retry_wait(stored, id);
                 }
             }
             None if self.queue.arriving(id).is_some() => {}
@@ -222,6 +230,7 @@ impl Master {
                 self.queue.remove(ledger, id);
                 self.end_reservation(id);
                 self.undecided.remove(&id);
+                self.retry_waits.remove(&id);
             }
         }
         let limits = freed.as_ref().or_else(|| stored?.spec().extensions.limits.as_ref());

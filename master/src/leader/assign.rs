@@ -18,6 +18,7 @@ use crate::leader::{Action, Master, PendingAssign};
 use crate::ledger::Ledger;
 use crate::limits::{
     LOADS_REPORTED, REPEAT_MS, REQUIREMENTS_TRIED, SCAN_STEPS, SCAN_STEPS_A_NODE, SCAN_STEPS_MOST,
+    SUBGROUP_STEPS,
 };
 
 /// A node for a job, with the reason.
@@ -125,7 +126,7 @@ impl Master {
                 continue;
             }
             let waiting = self.waiting_job(ledger, job, spec, entry.since_ms(), self.queue.rank_of(&entry));
-            let WaitingJob { spec, excluded, .. } = &waiting;
+            let (spec, excluded) = (&waiting.spec, &waiting.filter.excluded);
             if !excluded.is_empty() && self.could_run_elsewhere(ledger, spec, excluded) == Some(false) {
                 self.queue.remove_entry(&entry);
                 commands.push(Command::Expire { job, reason: FailureReason::Exit });
@@ -138,6 +139,10 @@ impl Master {
                 assigned += 1;
                 open.free
                     .retain(|id| *id != node || self.peers.get(id).is_some_and(RosterNode::has_free_slot));
+            } else if self.waits_by_choice(ledger, &waiting, &open)
+                && self.queue.move_to_subgroup(&entry, self.subgroup_of(&waiting))
+            {
+                scan.spend_steps(SUBGROUP_STEPS);
             } else {
                 self.skip(waiting, &mut open);
                 scan.rule_out(&entry);
@@ -162,6 +167,16 @@ impl Master {
         OpenNodes { free, prefetching, limit }
     }
 
+    /// Returns true if a job for which no node was found would have one, did it not wait for a better one.
+    fn waits_by_choice(&self, ledger: &Ledger, waiting: &WaitingJob, open: &OpenNodes) -> bool {
+        if !waiting.filter.avoids_any() {
+            return false;
+        }
+        let plain = waiting.without_avoidance();
+        self.choose_free_node(ledger, &plain, &open.free).is_some()
+            || self.choose_node(&plain, &open.prefetching, open.limit).is_some()
+    }
+
     /// Leaves a job in the queue that fits on no node now.
     fn skip(&mut self, waiting: WaitingJob, open: &mut OpenNodes) {
         if !self.may_prefetch(&waiting.spec) {
@@ -174,6 +189,9 @@ impl Master {
         }
         if let Some(overflow_ms) = self.overflow_at_ms(&waiting).filter(|at_ms| *at_ms > self.now_ms) {
             self.queue.wake_at(overflow_ms);
+        }
+        if waiting.filter.needs_untried {
+            self.queue.wake_at(self.retry_wait_end_ms(waiting.job));
         }
         self.reservations.skip(waiting);
     }
@@ -255,7 +273,7 @@ impl Master {
     fn awaits_report(&self, waiting: &WaitingJob) -> bool {
         let mut unknown = self.peers.values().filter(|peer| peer.member_boot.is_some() && !peer.reported);
         unknown.any(|RosterNode { status, .. }| {
-            status.alive && status.id != self.settings.me && !waiting.excluded.contains(&status.id)
+            status.alive && status.id != self.settings.me && !waiting.filter.excluded.contains(&status.id)
         })
     }
 
@@ -323,6 +341,7 @@ impl Master {
             BusySlot::new(Some(spec), true, 0, self.now_ms).with_pool(pool),
         );
         self.update_shares(node);
+        self.count_assignment(spec, node);
         self.end_reservation(job);
         self.last_chosen = node;
         self.planned.insert(job, PendingAssign { attempt, node, boot });

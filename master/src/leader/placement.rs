@@ -13,7 +13,9 @@
 //!    or none has had room for this program during [`overflow_after_ms`]. Workers attached to the leader get
 //!    jobs like any other, because they do not load it;
 //! 8. is not reserved for another job that this one could delay;
-//! 9. does not end before the job may, unless all nodes do ([`lifetime`]).
+//! 9. does not end before the job may, unless all nodes do ([`lifetime`]);
+//! 10. is not paused for the job's batch ([`crate::leader::batch_health`]), and has not failed the job, as long as that waits for
+//!     another node.
 //!
 //! **Score.** Of these nodes, the one with the lowest score gets the job. The score adds up, per mille of the node's
 //! capacity: processor use, half of the memory use, the slots in use (so that a burst spreads before any load shows),
@@ -26,13 +28,15 @@
 //! that worker is, and is never recalled. Queued jobs count with all they reserve, so jobs that do not fit still wait
 //! in the leader's queue: no node exceeds its capacity.
 //!
-//! Placement and its explanation share one function: [`find_obstacles`] lists what keeps a node from running a job, in the
-//! order above, and [`explain`] puts it into words.
+//! Placement and its explanation share their tests: [`find_obstacles`] lists what keeps a node from running a job, a [`NodeFilter`]
+//! adds what depends on the other nodes, and [`explain`] puts both into words.
 
 mod explain;
+mod explain_failures;
 mod explain_lifetime;
 mod explain_text;
 mod lifetime;
+mod node_filter;
 mod preference;
 
 use alloc::vec::Vec;
@@ -48,6 +52,7 @@ use protocol::{BUILT_IN_CLASSES, JobId, JobSpec, LAB_HEADER, NodeId, NodeLoad, O
 
 pub use explain::{ClusterView, NodeVerdict, PlacementReport, ReasonLine, explain, placement_warning};
 pub(crate) use lifetime::{TimeNeeded, nodes_that_lost};
+pub(crate) use node_filter::{ClusterFacts, FailingNodes, JobFacts, NodeFilter};
 pub(crate) use preference::{Preferences, large_inputs};
 
 /// Whether the leader runs jobs itself.
@@ -96,6 +101,8 @@ pub(crate) struct Candidate<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Obstacle<'a> {
     Silent,
+    /// The node reports from another run than the one in the ledger.
+    NotAdmitted,
     Draining,
     /// The node has not reported its offer yet.
     Unknown,
@@ -134,6 +141,10 @@ pub(crate) enum Obstacle<'a> {
     NoCommand,
     /// The node is ephemeral and may end before the job does.
     Ends(Lifetime),
+    /// The node keeps failing the jobs of the batch.
+    Paused,
+    /// The job has failed there, and waits for another node.
+    Failed,
 }
 
 /// A shortage of a resource, in thousandths or in bytes.

@@ -13,7 +13,7 @@
 //! **Requirements.** Jobs with equal requirements (class, headers, processor, memory, resources, time limit, key limits, and the nodes on
 //! which attempts went wrong) are treated alike: if the first one fits nowhere, none of them does. So a scan checks requirements instead of jobs, a
 //! limited number in each step, and the next step continues where the scan stopped. Jobs whose key limit is reached are
-//! held back: they are skipped until part of the limit is free again.
+//! held back: they are skipped until part of the limit is free again. Jobs that wait for a better node move to [`subgroups`].
 //!
 //! The queue can hold a million jobs. It stores only their positions; the ledger maps a position to its job.
 
@@ -21,6 +21,7 @@ mod positions;
 mod priority;
 mod requirements;
 mod shares;
+mod subgroups;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -32,6 +33,9 @@ use priority::{PriorityLevel, ScanProgress};
 use protocol::{JobId, JobSpec, KeyLimits};
 use requirements::{Requirements, TriedNodes};
 use shares::Shares;
+
+pub(crate) use requirements::timeout_class;
+pub(crate) use subgroups::Subgroup;
 
 /// Returns true if the job's own fields require that its attempts start as soon as they are assigned.
 pub(crate) fn starts_at_once(spec: &JobSpec) -> bool {
@@ -135,6 +139,8 @@ struct RequirementsEntry {
 pub(crate) struct JobQueue {
     requirements_ids: BTreeMap<Arc<Requirements>, u64>,
     requirements: BTreeMap<u64, RequirementsEntry>,
+    /// The number of the requirements of each job of the ledger that is in a subgroup, by its order.
+    in_subgroups: BTreeMap<u64, u64>,
     levels: [PriorityLevel; LEVELS],
     shares: Shares,
     /// Cluster time.
@@ -178,6 +184,7 @@ impl JobQueue {
                 self.remove_entry(&entry);
                 self.add(waiting, position);
             }
+            None if self.in_subgroups.contains_key(&position.order) => {}
             None => drop(self.add(waiting, position)),
         }
     }
@@ -266,6 +273,7 @@ impl JobQueue {
         {
             arrival.entry = None;
         }
+        self.leave_subgroup(entry);
         let JobGroup { level, submitter, requirements_id } = &entry.group;
         if self.levels[*level].remove(submitter, *requirements_id, entry.position, starts) {
             self.forget_group(&entry.group);
@@ -408,9 +416,18 @@ impl JobQueue {
 
     fn add(&mut self, waiting: QueuedJob<'_>, position: QueuePosition) -> QueueEntry {
         let spec = waiting.spec;
-        let (level, requirements_id) = (level_of(spec), self.requirements_id_of(waiting));
-        let (submitter, first) =
-            self.levels[level].insert(spec.turn(), requirements_id, position, &self.shares);
+        let requirements_id = self.requirements_id_of(waiting);
+        self.add_to(level_of(spec), spec.turn(), requirements_id, position)
+    }
+
+    fn add_to(
+        &mut self,
+        level: usize,
+        turn: &str,
+        requirements_id: u64,
+        position: QueuePosition,
+    ) -> QueueEntry {
+        let (submitter, first) = self.levels[level].insert(turn, requirements_id, position, &self.shares);
         if first && let Some(known) = self.requirements.get_mut(&requirements_id) {
             known.groups += 1;
         }
@@ -439,30 +456,11 @@ impl JobQueue {
     /// only in its priority ([`JobQueue::remove_from_priority`]).
     pub(crate) fn entry_of(&self, ledger: &Ledger, job: JobId) -> Option<QueueEntry> {
         let (QueuedJob { spec, tried_on }, position) = position_of(ledger, job)?;
-        let requirements_id = *self.requirements_ids.get(&Requirements::of(spec, tried_on))?;
+        let subgroup = self.in_subgroups.get(&position.order);
+        let requirements_id =
+            *subgroup.or_else(|| self.requirements_ids.get(&Requirements::of(spec, tried_on)))?;
         let submitter = Arc::from(spec.turn());
         Some(QueueEntry { group: JobGroup { level: level_of(spec), submitter, requirements_id }, position })
-    }
-
-    /// Returns the number of the job's requirements and registers new ones. The caller then adds the job to a group.
-    fn requirements_id_of(&mut self, QueuedJob { spec, tried_on }: QueuedJob<'_>) -> u64 {
-        // Most jobs have the newest requirements. Comparing with those first avoids building a copy.
-        if let Some((number, newest)) = self.requirements.last_key_value()
-            && newest.requirements.is_of(spec, &tried_on)
-        {
-            return *number;
-        }
-        let requirements = Arc::new(Requirements::of(spec, tried_on));
-        if let Some(number) = self.requirements_ids.get(&requirements) {
-            return *number;
-        }
-        self.last_requirements_id += 1;
-        self.requirements.insert(
-            self.last_requirements_id,
-            RequirementsEntry { requirements: Arc::clone(&requirements), groups: 0 },
-        );
-        self.requirements_ids.insert(requirements, self.last_requirements_id);
-        self.last_requirements_id
     }
 }
 

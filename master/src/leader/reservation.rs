@@ -123,6 +123,9 @@ impl Master {
             if self.must_wait(ledger, &spec) {
                 continue;
             }
+            // A node may have been paused since the reservation was reviewed.
+            let holder =
+                self.waiting_job(ledger, holder.job, Arc::clone(&spec), holder.since_ms, holder.rank_ms);
             if let Some(choice) = self.choose_free_node(ledger, &holder, free) {
                 self.queue.start_job(&entry);
                 commands.extend(self.assign(holder.job, attempt, &spec, choice));

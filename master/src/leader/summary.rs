@@ -21,15 +21,21 @@ impl Master {
     #[must_use]
     pub fn roster(&self, ledger: &Ledger) -> Vec<NodeLoad> {
         let members = self.peers.values().filter(|peer| ledger.member(peer.status.id).is_some());
+        let shows_reasons = ledger.level() >= protocol::leader_headers::LEVEL;
         let line = |peer: &RosterNode| {
             let mut line = peer.load();
             let holder = self.reservations.holder_of(line.id).filter(|_| ledger.level() >= RESERVATION_LEVEL);
             line.offer
                 .headers
                 .extend(holder.map(|job| (RESERVED_FOR_HEADER.into(), [job.to_string()].into())));
+            if shows_reasons && line.alive && line.has_reported() && !peer.is_available() {
+                line.offer.set_not_admitted();
+            }
             line
         };
-        members.map(line).collect()
+        let mut roster: Vec<NodeLoad> = members.map(line).collect();
+        self.batch_health.add_pauses(&mut roster);
+        roster
     }
 
     /// Completes the answer to a node's report.

@@ -16,6 +16,7 @@ mod electing;
 mod ended_jobs;
 mod ephemeral;
 mod explaining;
+mod failing_nodes;
 mod faults;
 mod holds;
 mod joining;

@@ -157,6 +157,17 @@ fn a_job_waits_for_a_node_that_outlasts_its_timeout_and_others_pass_it() {
 }
 
 #[test]
+fn a_job_that_a_node_outlasts_passes_one_with_a_slightly_longer_timeout() {
+    let mut scene = cluster(1);
+    scene.add_ephemeral(BERT, minutes(55));
+    for _ in 0..8 {
+        scene.submit(on(ANNA, spec("sleep")));
+    }
+    let jobs = [60, 56, 40, 60].map(|minutes| scene.submit(limited(0, minutes)));
+    assert_eq!(jobs.map(|job| scene.node_of(job)), [None, None, Some(BERT), None]);
+}
+
+#[test]
 fn without_a_lasting_node_a_long_job_gets_the_one_with_most_time_left() {
     let mut scene = cluster(1);
     scene.add_ephemeral(BERT, minutes(5));

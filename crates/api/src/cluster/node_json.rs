@@ -66,6 +66,7 @@ pub(crate) fn node(context: &ApiContext, member: &Member, view: &NodeView) -> No
                     && !protocol::protection::HEADERS.contains(&name.as_str())
                     && !protocol::node_names::HEADERS.contains(&name.as_str())
                     && !protocol::placement_hints::HEADERS.contains(&name.as_str())
+                    && !protocol::leader_headers::HEADERS.contains(&name.as_str())
                     && !shared_settings::HEADERS.contains(&name.as_str())
                     && name != protocol::quota::HEADER
                     && name != protocol::hung_folders::HEADER

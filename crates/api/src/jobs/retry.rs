@@ -12,7 +12,7 @@ use node_services::problem;
 use protocol::submit::{CLIENT_FIELDS, ClientFields, JobChanges, fingerprint};
 use protocol::{
     CacheRule, FailureReason, Job, JobExtensions, JobSpec, JobState, Parent, Request, StartTime, Warning,
-    WarningCode, limits,
+    WarningCode, failed_nodes, limits,
 };
 use serde_json::{Map, Value, json};
 use system::clock::wall_ms;
@@ -50,6 +50,8 @@ pub(crate) struct RetryOptions {
     pub(crate) dependents: Dependents,
     pub(crate) caller: Caller,
     numbering: node::handle::CurrentNumbering,
+    /// The level of the cluster.
+    level: u16,
 }
 
 pub(crate) async fn one(context: ApiContext, call: Call, body: Body) -> Reply {
@@ -111,7 +113,8 @@ impl RetryOptions {
         let client = ClientFields::parse(&client).map_err(invalid)?;
         let changes = JobChanges::parse(changes, wall_ms()).map_err(invalid)?;
         let numbering = context.node.handle.numbering.clone();
-        Ok(Self { client, changes, text, dependents, caller: call.caller().clone(), numbering })
+        let level = context.view().await.map_or(0, |view| view.ledger.level());
+        Ok(Self { client, changes, text, dependents, caller: call.caller().clone(), numbering, level })
     }
 
     /// The new job for one that the call names.
@@ -128,6 +131,8 @@ impl RetryOptions {
 
     fn with(&self, changes: &JobChanges, job: &Job) -> Result<JobSpec, Problem> {
         let mut spec = self.copy_with(changes, job)?;
+        let avoids_nodes = self.level >= failed_nodes::LEVEL && STATES.contains(&job.state);
+        spec.extensions.failed_on = if avoids_nodes { job.failed_nodes_for_retry() } else { Vec::new() };
         chunk::keep_unfinished(job, &mut spec).map_err(|error| {
             Problem::invalid(&error.field, &error.detail).about(Some(job.id)).not_accepted()
         })?;

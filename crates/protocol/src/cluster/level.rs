@@ -45,6 +45,7 @@
 //! | 4 | the leader lets a job wait for the processes of a cancelled parent |
 //! | 5 | [`crate::flow`]: messages in parts, [`crate::ToMaster::Hearing`], [`crate::ToNode::Pending`], [`crate::ToNode::Transferring`] |
 //! | 5 | [`crate::hung_folders`]: the header with the folders that do not answer on a node |
+//! | 5 | [`crate::failed_nodes`]: `failed_on` of a retry; [`crate::leader_headers`] |
 //!
 //! The ledger holds the level of its cluster. The leader raises it when all members know the next one. **Whatever is new is
 //! used only after that:** a command, a field of a job, a kind of fact, a piece of a snapshot, a message or a request. So

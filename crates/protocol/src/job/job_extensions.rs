@@ -29,7 +29,7 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use crate::absence::{self, LostAfter};
 use crate::file_metadata::{self, FileMetadata};
-use crate::ids::JobId;
+use crate::ids::{JobId, NodeId};
 use crate::inputs::{self, InputSource, Section};
 use crate::job::JobSpec;
 use crate::job::cache_rule::CacheRule;
@@ -148,6 +148,8 @@ extensions! {
     CreateFolders create_folders: bool, level crate::step::LISTED_LEVEL, cached false;
     /// The running time at which the program is killed, whatever is left of its `kill_grace`. Set by the ledger.
     KillAfter kill_after_ms: Option<u64>, level crate::quota::GRACE_LEVEL, cached false, as "kill_after";
+    /// In a retry: the nodes on which the jobs that it repeats have failed.
+    FailedOn failed_on: Vec<NodeId>, level crate::failed_nodes::LEVEL, cached false;
     /// Any text.
     [feature "next-level"]
     Note note: Option<String>, level crate::LEVEL, cached false;
@@ -258,6 +260,7 @@ impl JobExtensions {
             + warning::weight_bytes(&self.warnings)
             + file_metadata::weight_bytes(&self.file_metadata)
             + self.pipeline_bytes()
+            + self.failed_on.len() * 8
             + self.nodes.iter().chain(&self.exclude_nodes).map(|name| name.len() + 24).sum::<usize>()
             + self.image.iter().chain(&self.secrets).map(|name| name.len() + 24).sum::<usize>()
     }

@@ -324,6 +324,14 @@ pub(super) mod tests {
         assert_eq!((head[0], JobRow::read(&head, None)), (8, Some(job)));
     }
 
+    #[test]
+    fn a_row_of_a_retry_that_avoids_a_node_has_format_9() {
+        let mut job = ended(9, 4);
+        Arc::make_mut(&mut job.spec).extensions.failed_on.push(protocol::NodeId(7));
+        let head = JobRow::of(&job).head;
+        assert_eq!((head[0], JobRow::read(&head, None)), (9, Some(job)));
+    }
+
     fn bytes_of(hex: &str) -> Vec<u8> {
         let hex = hex.trim();
         (0..hex.len() / 2).map(|i| u8::from_str_radix(&hex[2 * i..2 * i + 2], 16).unwrap()).collect()

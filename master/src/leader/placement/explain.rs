@@ -8,11 +8,10 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use super::{
-    Candidate, Obstacle, Policy, Preferences, RunsJobs, TimeNeeded, choose, could_ever, find_obstacles,
-    others_could, overflow_after_ms, reservations, score,
+    Candidate, ClusterFacts, FailingNodes, JobFacts, NodeFilter, Obstacle, Policy, Preferences, RunsJobs,
+    choose, could_ever, find_obstacles, others_could, overflow_after_ms, reservations, score,
 };
-use super::{explain_lifetime, explain_text};
-use crate::leader::feasibility::excluded_nodes;
+use super::{explain_failures, explain_lifetime, explain_text};
 use crate::leader::reserved::ReservedResources;
 use crate::leader::roster::{attached_free, pools_free};
 use crate::leader::stopping::unsuccessful_parents;
@@ -89,29 +88,22 @@ pub(super) struct NodeAssessment<'a> {
 #[must_use]
 pub fn explain(job: &Job, ledger: &Ledger, cluster: &ClusterView<'_>, wall_ms: u64) -> PlacementReport {
     let spec = &job.spec;
-    let excluded = excluded_nodes(ledger, job);
-    let is_open = |node: &&NodeLoad| !excluded.contains(&node.id);
-    let needed = time_needed(job, ledger, cluster, wall_ms);
-    let open = cluster.roster.iter().filter(is_open);
-    let has_lasting = needed.has_lasting_node(spec, open, cluster.leader, cluster.runs_jobs);
-    let is_avoided = |node: &NodeLoad| has_lasting && needed.outlasts(node) && could_ever(spec, node);
+    let filter = node_filter(job, ledger, cluster, wall_ms);
     let held: Vec<HeldResources> =
         cluster.roster.iter().map(|node| HeldResources::on(node, ledger, job)).collect();
     let candidates: Vec<Candidate<'_>> =
         cluster.roster.iter().zip(&held).map(|(node, held)| held.candidate(node, cluster.leader)).collect();
     let assess = |others: bool| -> Vec<NodeAssessment<'_>> {
         let assessed = candidates.iter().map(|candidate| {
-            let mut found = Vec::from_iter((!is_open(&candidate.node)).then_some(Obstacle::NoCommand));
-            if is_avoided(candidate.node) {
-                found.push(Obstacle::Ends(candidate.node.offer.lifetime()));
-            }
+            let mut found = Vec::new();
             find_obstacles(spec, candidate, cluster.runs_jobs, others, |obstacle| found.push(obstacle));
+            add_passing_over(&mut found, &filter, job, candidate.node);
             found.extend(kept_out(job, candidate.node, ledger).filter(|_| found.is_empty()));
             NodeAssessment { node: candidate.node, obstacles: found, score: score(candidate) }
         });
         assessed.collect()
     };
-    let accepted = cluster.roster.iter().filter(|node| is_open(node) && !is_avoided(node));
+    let accepted = cluster.roster.iter().filter(|node| filter.accepts(node) && !node.offer.is_not_admitted());
     let mut others = others_could(spec, accepted, cluster.leader);
     let mut assessments = assess(others);
     let is_full = assessments.iter().all(|one| !one.obstacles.is_empty());
@@ -138,12 +130,13 @@ pub fn explain(job: &Job, ledger: &Ledger, cluster: &ClusterView<'_>, wall_ms: u
     };
     let text = match job.state {
         JobState::Queued | JobState::Running => {
-            text + &explain_lifetime::remark(needed, chosen, &assessments, cluster)
+            let failures = explain_failures::remark(&assessments, cluster);
+            text + &explain_lifetime::remark(filter.needed, chosen, &assessments, cluster) + &failures
         }
         _ => text,
     };
-    let text = match excluded.as_slice() {
-        [_, ..] if !job.state.is_terminal() => explain_text::with_excluded(text, &excluded, cluster),
+    let text = match filter.excluded.as_slice() {
+        [_, ..] if !job.state.is_terminal() => explain_text::with_excluded(text, &filter.excluded, cluster),
         _ => text,
     };
     let text = match job.expires_wall_ms().filter(|_| job.attempts.is_empty() && !job.state.is_terminal()) {
@@ -162,15 +155,30 @@ fn overflows(job: &Job, cluster: &ClusterView<'_>, wall_ms: u64) -> bool {
     job.state == JobState::Queued && wait_ms.is_some_and(|wait_ms| waited_ms >= wait_ms)
 }
 
-/// The time that the job still needs.
-fn time_needed(job: &Job, ledger: &Ledger, cluster: &ClusterView<'_>, wall_ms: u64) -> TimeNeeded {
-    let node = |id: NodeId| cluster.roster.iter().find(|node| node.id == id);
-    let mut needed = TimeNeeded::of(&job.spec, Some(job), ledger, node);
-    if let Some(attempt) = job.current().filter(|_| job.state == JobState::Running) {
-        let used_ms = wall_ms.saturating_sub(attempt.started_wall_ms);
-        needed.timeout_ms = needed.timeout_ms.map(|timeout_ms| timeout_ms.saturating_sub(used_ms));
+fn node_filter(job: &Job, ledger: &Ledger, cluster: &ClusterView<'_>, wall_ms: u64) -> NodeFilter {
+    let mut failing = FailingNodes::new();
+    for node in cluster.roster {
+        if let Some(pause) = job.spec.extensions.batch.and_then(|batch| node.offer.pause(batch)) {
+            failing.insert(node.id, Some(pause));
+        }
     }
-    needed
+    let used_ms = job.current().map_or(0, |attempt| wall_ms.saturating_sub(attempt.started_wall_ms));
+    let may_wait = job.state == JobState::Queued;
+    let facts = JobFacts { spec: &job.spec, tried: Some(job), used_ms, may_wait, failing: &failing };
+    let ClusterView { roster, leader, runs_jobs, policy, .. } = *cluster;
+    NodeFilter::of(facts, &ClusterFacts { ledger, nodes: roster.iter(), leader, runs_jobs, policy })
+}
+
+/// Adds why the leader passes over a node, before the obstacles that the node itself has.
+fn add_passing_over(found: &mut Vec<Obstacle<'_>>, filter: &NodeFilter, job: &Job, node: &NodeLoad) {
+    let reason = filter.obstacle(node).filter(|reason| match reason {
+        Obstacle::NoCommand => true,
+        // Only the leader knows when the wait ends. It has not while the job leaves a node free.
+        Obstacle::Failed => found.is_empty(),
+        _ => could_ever(&job.spec, node),
+    });
+    let not_admitted = node.offer.is_not_admitted().then_some(Obstacle::NotAdmitted);
+    found.splice(..0, not_admitted.into_iter().chain(reason));
 }
 
 fn state_text(
@@ -312,6 +320,11 @@ impl Obstacle<'_> {
     pub(super) fn line(&self) -> ReasonLine {
         let (code, text) = match self {
             Self::Silent => ("silent", "has not been heard within the liveness".to_string()),
+            Self::NotAdmitted => ("not-admitted", explain_failures::NOT_ADMITTED.to_string()),
+            Self::Paused => {
+                ("paused", "keeps failing the jobs of this batch, and is paused for it".to_string())
+            }
+            Self::Failed => ("failed", "has failed this job, which waits for another node".to_string()),
             Self::Draining => ("draining", "takes no new jobs".to_string()),
             Self::Unknown => ("unknown", "has not said yet what it has".to_string()),
             Self::Class(class) => ("class", format!("does not serve class {class}")),

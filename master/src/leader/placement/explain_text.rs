@@ -90,6 +90,7 @@ fn is_ruled_out(assessment: &NodeAssessment<'_>) -> bool {
     assessment.obstacles.contains(&Obstacle::Leads)
         || is_without_command(assessment)
         || is_avoided(assessment)
+        || assessment.obstacles.iter().any(|obstacle| matches!(obstacle, Obstacle::Paused | Obstacle::Failed))
 }
 
 /// Returns true if the job is not tried on the node again.

@@ -2,9 +2,10 @@
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::starts_at_once;
+use super::{JobQueue, QueuedJob, RequirementsEntry, Subgroup, starts_at_once};
 use crate::leader::feasibility::nodes_without_command;
 use crate::leader::placement::nodes_that_lost;
 use protocol::secret::SecretName;
@@ -35,6 +36,7 @@ pub(super) struct Requirements {
     /// Headers that an evaluation requires of its worker, sorted.
     evaluation: Option<Vec<(String, String)>>,
     tried_on: TriedNodes,
+    pub(super) subgroup: Subgroup,
 }
 
 /// Where earlier attempts of a job went wrong.
@@ -59,7 +61,7 @@ impl Requirements {
             memory_bytes: spec.memory_bytes,
             starts_at_once: starts_at_once(spec),
             resources: spec.extensions.resources.clone(),
-            timeout: timeout_class(spec),
+            timeout: timeout_class(spec.timeout_ms),
             workdir: spec.extensions.workdir.clone(),
             isolated: spec.extensions.isolated,
             image: spec.extensions.image.clone(),
@@ -74,6 +76,7 @@ impl Requirements {
                 headers
             }),
             tried_on,
+            subgroup: Subgroup::default(),
         }
     }
 
@@ -98,6 +101,7 @@ impl Requirements {
             key_limits,
             evaluation,
             tried_on,
+            subgroup,
         } = self;
         (evaluation.is_none() && spec.extensions.recodex.is_none())
             && *class == spec.class
@@ -105,7 +109,7 @@ impl Requirements {
             && *at_once == starts_at_once(spec)
             && *requires == spec.requires
             && *resources == spec.extensions.resources
-            && *timeout == timeout_class(spec)
+            && *timeout == timeout_class(spec.timeout_ms)
             && *workdir == spec.extensions.workdir
             && (*isolated, image) == (spec.extensions.isolated, &spec.extensions.image)
             && (wanted_nodes, exclude_nodes) == (&spec.extensions.nodes, &spec.extensions.exclude_nodes)
@@ -113,13 +117,41 @@ impl Requirements {
             && *key_limits == spec.extensions.limits
             && secrets.iter().cloned().eq(secrets_of(spec))
             && tried_on == nodes
+            && *subgroup == Subgroup::default()
+    }
+}
+
+impl JobQueue {
+    /// Returns the number of the job's requirements and registers new ones. The caller then adds the job to a group.
+    pub(super) fn requirements_id_of(&mut self, QueuedJob { spec, tried_on }: QueuedJob<'_>) -> u64 {
+        // Most jobs have the newest requirements. Comparing with those first avoids building a copy.
+        if let Some((number, newest)) = self.requirements.last_key_value()
+            && newest.requirements.is_of(spec, &tried_on)
+        {
+            return *number;
+        }
+        self.register(Requirements::of(spec, tried_on))
+    }
+
+    pub(super) fn register(&mut self, requirements: Requirements) -> u64 {
+        if let Some(number) = self.requirements_ids.get(&requirements) {
+            return *number;
+        }
+        let requirements = Arc::new(requirements);
+        self.last_requirements_id += 1;
+        self.requirements.insert(
+            self.last_requirements_id,
+            RequirementsEntry { requirements: Arc::clone(&requirements), groups: 0 },
+        );
+        self.requirements_ids.insert(requirements, self.last_requirements_id);
+        self.last_requirements_id
     }
 }
 
 /// The time limit decides on backfill, and on ephemeral nodes. It counts by powers of two, so that jobs with many different limits
 /// form few groups.
-fn timeout_class(spec: &JobSpec) -> Option<u32> {
-    spec.timeout_ms?.checked_ilog2()
+pub(crate) fn timeout_class(timeout_ms: Option<u64>) -> Option<u32> {
+    timeout_ms?.checked_ilog2()
 }
 
 fn secrets_of(spec: &JobSpec) -> impl Iterator<Item = SecretName> {

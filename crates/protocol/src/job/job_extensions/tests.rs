@@ -280,3 +280,9 @@ fn the_end_of_the_grace_keeps_its_bytes() {
     let job = JobExtensions { kill_after_ms: Some(7), ..JobExtensions::default() };
     assert_eq!((codec::encode(&job), job.level()), (vec![2, 1, 48, 7], 4));
 }
+
+#[test]
+fn the_nodes_that_a_retry_avoids_keep_their_bytes() {
+    let job = JobExtensions { failed_on: vec![NodeId(7), NodeId(300)], ..JobExtensions::default() };
+    assert_eq!((codec::encode(&job), job.level()), (vec![2, 1, 49, 2, 7, 172, 2], 5));
+}

@@ -1,0 +1,253 @@
+//! Pauses a node for a batch whose jobs keep failing there, while they do not on another node. A node that fails fast always has a
+//! free slot, and would get nearly all of them.
+//!
+//! After the pause the node gets one job as a trial. A success ends the pause, and so does an attempt that runs much longer than the
+//! failed ones did. After a failure the next pause is longer.
+//!
+//! The records live in the leader's memory, until the batch ends. The next leader starts without them.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use protocol::leader_headers::BatchPause;
+use protocol::{AttemptRef, AttemptState, JobId, JobSpec, Mutant, NodeId, NodeLoad, failed_nodes};
+
+use crate::leader::Master;
+use crate::leader::placement::FailingNodes;
+use crate::leader::requests::attempt_of;
+use crate::leader::roster::RosterNode;
+use crate::ledger::Ledger;
+use crate::limits::{
+    BATCH_PAUSE_FACTOR, BATCH_PAUSE_MOST_MS, BATCH_PAUSE_MS, FAILURES_AFTER_SUCCESS, FAILURES_BEFORE_SUCCESS,
+    HEALTH_RECORDS, OUTLAST_MARGIN_MS, PAUSES_SHOWN,
+};
+
+/// How the latest attempts of one batch have ended on one node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FailureStreak {
+    /// Any attempt has succeeded.
+    pub has_success: bool,
+    /// Failed attempts since the last success.
+    pub failures: u32,
+}
+
+impl FailureStreak {
+    /// Counts the attempt that has ended next.
+    pub fn add(&mut self, is_success: bool) {
+        self.has_success |= is_success;
+        self.failures = if is_success { 0 } else { self.failures.saturating_add(1) };
+    }
+
+    /// Whether the node keeps failing.
+    #[must_use]
+    pub fn is_failing(self) -> bool {
+        self.failures >= if self.has_success { FAILURES_AFTER_SUCCESS } else { FAILURES_BEFORE_SUCCESS }
+    }
+
+    /// Whether the node shows that the batch's jobs can succeed.
+    #[must_use]
+    pub fn is_succeeding(self) -> bool {
+        self.has_success && self.failures < FAILURES_BEFORE_SUCCESS
+    }
+}
+
+/// One batch on one node. Times are cluster time.
+#[derive(Clone, Copy, Debug, Default)]
+struct NodeRecord {
+    streak: FailureStreak,
+    /// When the first attempt of the streak failed.
+    failing_since_ms: u64,
+    /// How long the longest attempt of the streak ran.
+    longest_ms: u64,
+    failed_trials: u32,
+    paused_until_ms: u64,
+}
+
+impl NodeRecord {
+    /// Counts a failure. `is_paused` tells whether the node is paused for the batch.
+    fn add_failure(&mut self, started_ms: u64, now_ms: u64, is_paused: bool) {
+        if self.streak.failures == 0 {
+            self.failing_since_ms = now_ms;
+        }
+        self.streak.add(false);
+        self.longest_ms = self.longest_ms.max(now_ms.saturating_sub(started_ms));
+        if !self.streak.is_failing() || now_ms < self.paused_until_ms {
+            return;
+        }
+        if is_paused && started_ms >= self.paused_until_ms {
+            self.failed_trials = self.failed_trials.saturating_add(1);
+        }
+        let pause_ms = BATCH_PAUSE_MS.saturating_mul(BATCH_PAUSE_FACTOR.saturating_pow(self.failed_trials));
+        self.paused_until_ms = now_ms + pause_ms.min(BATCH_PAUSE_MOST_MS);
+    }
+
+    /// Returns true if an attempt that began within the streak has run twice as long as any failed one, and `margin_ms` more.
+    fn is_outlasted(&self, mut starts_ms: impl Iterator<Item = u64>, now_ms: u64, margin_ms: u64) -> bool {
+        let least_ms = 2 * self.longest_ms + margin_ms;
+        starts_ms
+            .any(|start_ms| start_ms >= self.failing_since_ms && now_ms.saturating_sub(start_ms) >= least_ms)
+    }
+
+    fn pause(&self, mut starts_ms: impl Iterator<Item = u64>, now_ms: u64) -> BatchPause {
+        let has_trial = starts_ms.any(|start_ms| start_ms >= self.paused_until_ms);
+        if now_ms < self.paused_until_ms || has_trial {
+            BatchPause::Paused
+        } else if now_ms < self.paused_until_ms + BATCH_PAUSE_MOST_MS {
+            BatchPause::TrialDue
+        } else {
+            BatchPause::TrialOverdue
+        }
+    }
+}
+
+/// When the attempts of a batch began that a node holds. None if the node is lost.
+fn starts_ms(peer: Option<&RosterNode>, batch: JobId) -> impl Iterator<Item = u64> {
+    let slots = peer.filter(|peer| peer.is_available()).into_iter().flat_map(|peer| peer.slots().values());
+    slots.filter_map(move |slot| {
+        (slot.spec.as_ref()?.extensions.batch == Some(batch)).then_some(slot.since_ms)
+    })
+}
+
+/// How the open batches fare on each node.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct BatchHealth {
+    /// By batch and node. At most [`HEALTH_RECORDS`]; those of the oldest batch are dropped.
+    records: BTreeMap<(JobId, NodeId), NodeRecord>,
+    /// The batches with a failing streak, and what follows from their records.
+    watched: BTreeMap<JobId, FailingNodes>,
+}
+
+impl BatchHealth {
+    /// The nodes that keep failing the jobs of this job's batch.
+    pub(crate) fn failing(&self, spec: &JobSpec) -> &FailingNodes {
+        const NONE: &FailingNodes = &BTreeMap::new();
+        spec.extensions.batch.and_then(|batch| self.watched.get(&batch)).unwrap_or(NONE)
+    }
+
+    pub(crate) fn forget_batch(&mut self, batch: JobId) {
+        let nodes: Vec<NodeId> = self.records_of(batch).map(|(node, _)| node).collect();
+        for node in nodes {
+            self.records.remove(&(batch, node));
+        }
+        self.watched.remove(&batch);
+    }
+
+    /// Adds the pauses to the nodes of a roster.
+    pub(crate) fn add_pauses(&self, roster: &mut [NodeLoad]) {
+        let with_pauses = self.watched.iter().filter(|(_, failing)| has_pauses(failing));
+        for (batch, failing) in with_pauses.take(PAUSES_SHOWN) {
+            for line in roster.iter_mut() {
+                if let Some(Some(pause)) = failing.get(&line.id) {
+                    line.offer.add_pause(*batch, *pause);
+                }
+            }
+        }
+    }
+
+    fn records_of(&self, batch: JobId) -> impl Iterator<Item = (NodeId, &NodeRecord)> {
+        let all = self.records.range((batch, NodeId(0))..=(batch, NodeId(u64::MAX)));
+        all.map(|((_, node), record)| (*node, record))
+    }
+}
+
+/// Either all failing nodes of a batch are paused, or none.
+fn has_pauses(failing: &FailingNodes) -> bool {
+    failing.values().next().is_some_and(Option::is_some)
+}
+
+impl Master {
+    /// Counts a result when it arrives, so that the assignments in the same log entry know of it.
+    pub(crate) fn count_result(&mut self, ledger: &Ledger, attempt: AttemptRef, is_success: bool) {
+        let Some(spec) = ledger.spec(attempt.job) else { return };
+        let Some(batch) = spec.extensions.batch else { return };
+        let Some(known) = attempt_of(ledger, attempt) else { return };
+        // An attempt that was cancelled or requeued fails because it is stopped.
+        let is_own_end = known.state == AttemptState::Running && !known.details.is_requeued;
+        if !is_own_end || ledger.level() < failed_nodes::LEVEL || !spec.avoids_failed_nodes() {
+            return;
+        }
+        let health = &mut self.batch_health;
+        if health.records.len() >= HEALTH_RECORDS
+            && let Some(((oldest, _), _)) = health.records.first_key_value()
+        {
+            health.forget_batch(*oldest);
+        }
+        let failing = health.watched.get(&batch);
+        let is_paused = failing.is_some_and(|failing| matches!(failing.get(&known.node), Some(Some(_))));
+        let record = health.records.entry((batch, known.node)).or_default();
+        let before = *record;
+        if is_success {
+            *record = NodeRecord::default();
+            record.streak.add(true);
+        } else {
+            record.add_failure(known.details.started_clock_ms.unwrap_or(self.now_ms), self.now_ms, is_paused);
+        }
+        // A review looks at all nodes, so it is left out where one more success or failure changes nothing.
+        let is_same = match is_success {
+            true => record.streak == before.streak,
+            false => before.streak.is_failing() && record.paused_until_ms == before.paused_until_ms,
+        };
+        if !is_same && (failing.is_some() || record.streak.is_failing()) {
+            self.review_batch(batch);
+        }
+    }
+
+    /// An assignment can be a trial, or the first job of the batch on a better node.
+    pub(crate) fn count_assignment(&mut self, spec: &JobSpec, node: NodeId) {
+        let failing = self.batch_health.failing(spec);
+        let is_trial = matches!(failing.get(&node), Some(Some(_)));
+        let may_begin_pauses = !failing.is_empty() && !has_pauses(failing) && !failing.contains_key(&node);
+        if let Some(batch) = spec.extensions.batch.filter(|_| is_trial || may_begin_pauses) {
+            self.review_batch(batch);
+        }
+    }
+
+    /// Follows the time and the nodes. Called each second.
+    pub(crate) fn review_batches(&mut self) {
+        let batches: Vec<JobId> = self.batch_health.watched.keys().copied().collect();
+        for batch in batches {
+            self.review_batch(batch);
+        }
+    }
+
+    /// Makes the trials of a node due, because it may have been repaired: it has restarted, or its drain has ended.
+    pub(crate) fn shorten_pauses(&mut self, node: NodeId) {
+        for batch in self.batch_health.watched.keys() {
+            if let Some(record) = self.batch_health.records.get_mut(&(*batch, node)) {
+                record.paused_until_ms = record.paused_until_ms.min(self.now_ms);
+                record.failed_trials = 0;
+            }
+        }
+    }
+
+    fn review_batch(&mut self, batch: JobId) {
+        let (health, now_ms) = (&self.batch_health, self.now_ms);
+        let mut failing = FailingNodes::new();
+        let mut has_streak = false;
+        for (node, record) in health.records_of(batch).filter(|(_, record)| record.streak.is_failing()) {
+            has_streak = true;
+            let peer = self.peers.get(&node);
+            if !record.is_outlasted(starts_ms(peer, batch), now_ms, OUTLAST_MARGIN_MS) {
+                failing.insert(node, Some(record.pause(starts_ms(peer, batch), now_ms)));
+            }
+        }
+        let does_better = |peer: &RosterNode| {
+            let record = health.records.get(&(batch, peer.status.id)).copied().unwrap_or_default();
+            let margin_ms =
+                if record.streak.failures < FAILURES_BEFORE_SUCCESS { 0 } else { OUTLAST_MARGIN_MS };
+            record.streak.is_succeeding()
+                || record.is_outlasted(starts_ms(Some(peer), batch), now_ms, margin_ms)
+        };
+        if self.breaks(Mutant::NeverPauses) || !self.peers.values().any(does_better) {
+            failing.values_mut().for_each(|pause| *pause = None);
+        }
+        if health.watched.get(&batch) != Some(&failing) {
+            self.queue.wake();
+        }
+        if has_streak {
+            self.batch_health.watched.insert(batch, failing);
+        } else {
+            self.batch_health.watched.remove(&batch);
+        }
+    }
+}

@@ -1,0 +1,32 @@
+//! Sentences about nodes that a job passes over because something is wrong with them.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::Obstacle;
+use super::explain::{ClusterView, NodeAssessment};
+use super::explain_text::listed;
+use crate::limits::RETRY_WAIT_MS;
+
+pub(super) const NOT_ADMITTED: &str =
+    "the cluster has admitted another start of this node than the one that runs; restart it if that lasts";
+
+/// The end of an open job's explanation: which nodes it avoids because of failures. Empty if there are none.
+pub(super) fn remark(assessments: &[NodeAssessment<'_>], cluster: &ClusterView<'_>) -> String {
+    let names = |obstacle: Obstacle<'_>| -> Vec<String> {
+        let avoided = assessments.iter().filter(|one| one.node.alive && one.obstacles.contains(&obstacle));
+        avoided.map(|one| (cluster.name)(one.node.id)).collect()
+    };
+    let mut text = String::new();
+    let paused = names(Obstacle::Paused);
+    if !paused.is_empty() {
+        text += &format!("; its batch is paused on {}, where its jobs keep failing", listed(&paused));
+    }
+    let failed = names(Obstacle::Failed);
+    if !failed.is_empty() {
+        let seconds = RETRY_WAIT_MS / 1_000;
+        text += &format!("; for up to {seconds} s it avoids {}, where it has failed", listed(&failed));
+    }
+    text
+}
