@@ -23,6 +23,7 @@ impl World<'_> {
             self.settle(CONVERGE_US)?;
         }
         self.contend()?;
+        self.check_failing_node()?;
         for host in 0..self.nodes.len() {
             self.submit_last_job(host);
         }

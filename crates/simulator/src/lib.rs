@@ -27,6 +27,7 @@ mod contention;
 mod disk;
 mod disk_faults;
 mod executor;
+mod failing_node;
 mod final_checks;
 mod graphs;
 mod handovers;
@@ -157,7 +158,7 @@ pub struct Violation {
 }
 
 /// All invariants, by the names that code, tests and documents use.
-pub const INVARIANTS: [&str; 36] = [
+pub const INVARIANTS: [&str; 37] = [
     "acked_survives",
     "one_result",
     "result_is_of_its_payload",
@@ -181,6 +182,7 @@ pub const INVARIANTS: [&str; 36] = [
     "item_is_one_job",
     "queue_moves",
     "nobody_starves",
+    "failing_node_is_avoided",
     "logs_complete",
     "told_once",
     "copies_kept",

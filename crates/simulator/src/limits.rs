@@ -114,6 +114,14 @@ pub(crate) const BURST_PERMILLE: u64 = 3;
 pub(crate) const BURST_JOBS: usize = 60;
 /// Maximum number of pending events. More indicate a message storm, which is a fault.
 pub(crate) const EVENTS_MAX: usize = 200_000;
+/// From this seed on, and as far after the first seed with workers, 50,000 histories have a node that fails every program.
+pub const FIRST_SEED_WITH_FAILING_NODE: u64 = 100_000;
+
+pub(crate) fn has_failing_node(seed: u64) -> bool {
+    (FIRST_SEED_WITH_FAILING_NODE..FIRST_SEED_WITH_FAILING_NODE + 50_000)
+        .contains(&(seed % FIRST_SEED_WITH_WORKERS))
+}
+
 /// From this seed on, and as far after each of the next two first seeds, nodes also restart with a handover, and jobs have `lost_after`.
 pub const FIRST_SEED_WITH_HANDOVERS: u64 = 500_000;
 /// From this seed on, clients also hold and release jobs and change their priority.

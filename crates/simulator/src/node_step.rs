@@ -324,6 +324,7 @@ impl World<'_> {
         };
         let runs_us = running.executor.start(dispatch.attempt, program);
         let count = running.executor.len();
+        let runs_us = self.run_time_us(host, runs_us);
         self.digest.add(&dispatch.attempt);
         must(count <= slots as usize, "never_over_capacity", || {
             format!("n{} runs {count} attempts in {slots} slots", host + 1)

@@ -45,9 +45,9 @@ impl World<'_> {
         };
         let single = self.config.policy == master::Policy::Single;
         let evaluations: Vec<_> = evaluations.into_iter().filter(can_run).collect();
-        let (lab, own): (Vec<_>, Vec<_>) = waiting.into_iter().partition(|id| is_lab(*id));
+        let (mut lab, mut own): (Vec<_>, Vec<_>) = waiting.into_iter().partition(|id| is_lab(*id));
         let always = self.config.runs_jobs == master::RunsJobs::Always;
-        let (mut own_free, mut lab_free) = (0, 0);
+        let (mut own_free, mut lab_free) = (Vec::new(), Vec::new());
         for (host, node) in self.nodes.iter().enumerate() {
             let Some(running) = node.running.as_ref().filter(|_| !ledger.is_draining(node.id)) else {
                 continue;
@@ -59,17 +59,19 @@ impl World<'_> {
             if host != leader || always {
                 let busy =
                     own_assigned.into_iter().chain(running.executor.running()).collect::<BTreeSet<_>>();
-                own_free += (node.slots as usize).saturating_sub(busy.len());
+                own_free.extend((busy.len() < node.slots as usize).then_some(node.id));
             }
             let busy: BTreeSet<_> = lab_assigned.into_iter().chain(running.lab_workers.busy_with()).collect();
-            lab_free += running.lab_workers.present().saturating_sub(busy.len());
+            lab_free.extend((busy.len() < running.lab_workers.present()).then_some(node.id));
         }
+        own.retain(|id| accepts_any(core, *id, &own_free));
+        lab.retain(|id| accepts_any(core, *id, &lab_free));
         let waiting = ledger.clock_ms().saturating_sub(crate::limits::STARVE_US / MS);
         let overdue = |id: &protocol::JobId| {
             ledger.changed_job(*id).and_then(|job| job.not_before_ms).is_some_and(|due_ms| due_ms < waiting)
         };
         let overdue: Vec<_> = ledger.scheduled().filter(overdue).collect();
-        let queues = [(&own, own_free), (&lab, lab_free), (&evaluations, usize::from(single)), (&overdue, 1)];
+        let queues = [(&own, 1), (&lab, 1), (&evaluations, usize::from(single)), (&overdue, 1)];
         self.checker.queue(self.now_us, queues)?;
         self.checker.slots_are_decided(self.now_us, ledger)?;
         self.checker.nobody_is_forgotten(self.now_us, ledger)?;
@@ -85,6 +87,18 @@ impl World<'_> {
             was_stopped || attempt.lacked_command()
         })
     }
+}
+
+/// Whether one of these nodes has not failed the job, and is not paused for its batch.
+fn accepts_any(core: &node_core::NodeCore, id: protocol::JobId, nodes: &[protocol::NodeId]) -> bool {
+    let Some(job) = core.ledger().job(id) else { return false };
+    let mut avoided = job.failed_nodes();
+    if let Some(batch) = job.spec.extensions.batch {
+        avoided.extend(
+            core.roster().iter().filter(|node| node.offer.pause(batch).is_some()).map(|node| node.id),
+        );
+    }
+    nodes.iter().any(|node| !avoided.contains(node))
 }
 
 /// Whether a new leader cannot know yet if an unsuccessful parent of the job still runs, because a member has not reported to it.

@@ -122,7 +122,11 @@ impl<'a> World<'a> {
         let has_workers = nodes.len() > NODES_WITHOUT_WORKERS;
         let replicas = if has_workers { rng.between(3, 5) as usize } else { NODES_WITHOUT_WORKERS };
         let voters = if replicas.min(nodes.len()) == 5 && rng.percent(50) { 5 } else { 3 };
-        let runs_jobs = if rng.percent(25) { master::RunsJobs::Always } else { master::RunsJobs::Auto };
+        let runs_jobs = match rng.percent(25) {
+            true => master::RunsJobs::Always,
+            false if plan.seed % 5 == 4 => master::RunsJobs::WhenFull,
+            false => master::RunsJobs::Auto,
+        };
         let keep_jobs = if rng.percent(25) { KEEP_JOBS } else { u64::MAX };
         let answer_timeout_ms = rng.between(500, 2_000);
         let policy = if rng.percent(20) { master::Policy::Multi } else { master::Policy::Single };
@@ -359,7 +363,8 @@ impl<'a> World<'a> {
         };
         let Some(outcome) = executor.end(attempt, by_itself) else { return };
         executor.ended(self.now_us);
-        match &mut node.handover {
+        let outcome = self.outcome_on(host, outcome);
+        match &mut self.nodes[host].handover {
             Some(handover) => handover.ends.push(Input::Ended { attempt, outcome }),
             None => self.push_input(host, Input::Ended { attempt, outcome }),
         }

@@ -41,6 +41,7 @@ const EXPECTED: &[(Mutant, &[&str])] = &[
     (Mutant::IgnoresLostAfter, &["waited_for"]),
     (Mutant::IgnoresShares, &["shares_hold"]),
     (Mutant::NeverReserves, &["nobody_starves"]),
+    (Mutant::NeverPauses, &["failing_node_is_avoided"]),
     (Mutant::OwnClock, &["not_too_early", "nobody_forgotten"]),
     (Mutant::ForgetsDelayed, &["nobody_forgotten"]),
     (Mutant::FiresAgain, &["fires_once"]),
@@ -95,6 +96,7 @@ fn find(mutant: Mutant) -> Option<Violation> {
     let first = match mutant {
         Mutant::RequeuesHanded | Mutant::IgnoresLostAfter => FIRST_SEED_WITH_HANDOVERS,
         Mutant::AssignsHeld => FIRST_SEED_WITH_HOLDS,
+        Mutant::NeverPauses => simulator::limits::FIRST_SEED_WITH_FAILING_NODE,
         Mutant::RepeatsItem => simulator::limits::FIRST_SEED_WITH_PIPELINES,
         // In every third history the first leader's clock is ahead. In others, a late schedule may show the fault first.
         Mutant::OwnClock => 3,

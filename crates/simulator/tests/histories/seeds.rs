@@ -40,6 +40,14 @@ fn every_history_with_pipelines_keeps_every_promise() {
 }
 
 #[test]
+fn every_history_with_a_failing_node_keeps_every_promise() {
+    for offset in [0, FIRST_SEED_WITH_WORKERS] {
+        let first = offset + simulator::limits::FIRST_SEED_WITH_FAILING_NODE;
+        simulate_all(first, 2 * SEEDS_PER_OTHER_SEED).expect("numbers");
+    }
+}
+
+#[test]
 fn every_history_with_workers_keeps_every_promise() {
     simulate_all(FIRST_SEED_WITH_WORKERS, SEEDS_PER_OTHER_SEED).expect("numbers");
 }
