@@ -1,6 +1,7 @@
 //! `/batches`: jobs that were submitted together, read, cancelled and retried as one.
 
 pub(super) mod batch_json;
+mod failing_nodes;
 pub(super) mod results;
 pub(super) mod retry;
 pub(super) mod summary;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use http_service::Problem;
 use node::NodeView;
-use protocol::{BatchRecord, FailureReason, Job, JobId, JobState, NodeId};
+use protocol::{AttemptState, BatchRecord, FailureReason, Job, JobId, JobState, NodeId};
 use storage::JobFilter;
 
 use crate::NodeClient;
@@ -26,9 +26,20 @@ pub struct Item {
     pub finished_ms: Option<u64>,
     /// The node of the last attempt, and when that began.
     pub attempt: Option<(NodeId, u64)>,
+    /// Its failed attempts.
+    pub failures: Vec<Failure>,
     pub memory_peak_bytes: Option<u64>,
     pub suggested_memory_bytes: Option<u64>,
     pub warnings: Vec<api_types::Warning>,
+}
+
+/// A failed attempt.
+#[derive(Clone, Copy, Debug)]
+pub struct Failure {
+    /// Where it ran.
+    pub node: NodeId,
+    /// When it ended.
+    pub at_ms: u64,
 }
 
 /// The items of a batch with its final job.
@@ -72,6 +83,13 @@ impl Items {
     }
 }
 
+fn failures(job: &Job) -> Vec<Failure> {
+    let failed = job.attempts.iter().filter(|attempt| attempt.state == AttemptState::Failed);
+    failed
+        .map(|attempt| Failure { node: attempt.node, at_ms: attempt.finished_wall_ms.unwrap_or(0) })
+        .collect()
+}
+
 /// Collects the jobs of a batch, which come newest first.
 #[derive(Default)]
 struct Scan {
@@ -91,6 +109,7 @@ impl Scan {
             has_not_started: job.reason == Some(FailureReason::Dependency),
             finished_ms: job.finished_wall_ms,
             attempt: job.attempts.last().map(|attempt| (attempt.node, attempt.started_wall_ms)),
+            failures: failures(job),
             memory_peak_bytes: job.attempts.last().and_then(|attempt| attempt.details.memory_peak_bytes),
             suggested_memory_bytes: node::memory_advice::suggested_bytes(job),
             warnings: node::json::warnings(job),

@@ -140,6 +140,8 @@ codes! {
     SettingsDiffer "settings-differ",
     /// The key of a node does not decrypt some stored secrets.
     SecretUnusable "secret-unusable",
+    /// A node keeps failing the jobs of a batch, and others do not.
+    FailingNode "failing-node",
 }
 
 impl WarningCode {

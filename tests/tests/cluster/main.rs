@@ -18,6 +18,7 @@ mod door;
 mod drain;
 mod ephemeral;
 mod everyday;
+mod failing_node;
 mod failover;
 mod failures;
 mod file_trees;

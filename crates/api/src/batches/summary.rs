@@ -11,7 +11,7 @@ use protocol::{BatchRecord, JobState, NodeId};
 use system::clock::wall_ms;
 use tokio::time::Instant;
 
-use super::{batch_json, find};
+use super::{batch_json, failing_nodes, find};
 use crate::context::ApiContext;
 use crate::files::pictures;
 use crate::http::call::Call;
@@ -68,7 +68,7 @@ pub(crate) async fn summary(context: ApiContext, call: Call) -> Reply {
         next_steps: (steps_end < listed.len()).then_some(steps_end as u32),
         memory_peak_bytes: alike().filter_map(|item| item.memory_peak_bytes).max(),
         suggested_memory_bytes: alike().filter_map(|item| item.suggested_memory_bytes).max(),
-        warnings: warnings(all, &record),
+        warnings: warnings(all, &record, &view),
     };
     let shown = body.running.iter_mut().chain(body.steps.iter_mut().map(|step| &mut step.job));
     crate::jobs::usage::add(&context, &view, shown.collect()).await;
@@ -89,12 +89,13 @@ fn listed<'a>(
     Ok(items.all.iter().zip(0..).filter(|(item, _)| wanted.is_none() || item.step == wanted).collect())
 }
 
-/// Those of the newest jobs, and one if a job was retried after the success of the final job.
-fn warnings(items: &[Item], record: &BatchRecord) -> Vec<api_types::Warning> {
+/// Those of the newest jobs, one about failing nodes, and one if a job was retried after the success of the final job.
+fn warnings(items: &[Item], record: &BatchRecord, view: &NodeView) -> Vec<api_types::Warning> {
     let mut counts = api_types::WarningCounts::default();
     for item in items {
         counts.add(item.warnings.iter().cloned());
     }
+    counts.add(failing_nodes::warning(items, record, view));
     let last = record.final_job.filter(|last| last.end == Some(JobState::Succeeded));
     if let Some(last) = last
         && items
@@ -194,12 +195,12 @@ fn last_line(output: &[u8]) -> String {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use protocol::JobId;
 
     use super::*;
 
-    fn item(state: JobState, times_ms: Option<(u64, u64)>) -> Item {
+    pub(crate) fn item(state: JobState, times_ms: Option<(u64, u64)>) -> Item {
         Item {
             warnings: Vec::new(),
             step: None,
@@ -209,6 +210,7 @@ mod tests {
             has_not_started: false,
             finished_ms: times_ms.map(|(_, finished_ms)| finished_ms),
             attempt: times_ms.map(|(began_ms, _)| (NodeId(1), began_ms)),
+            failures: Vec::new(),
             memory_peak_bytes: None,
             suggested_memory_bytes: None,
         }

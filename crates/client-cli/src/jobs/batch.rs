@@ -1,13 +1,14 @@
 //! `batch`: jobs that were submitted together, shown, retried and cancelled as one. Other commands that take the id of a job accept
 //! that of a batch too.
 
+use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use api_types::{AcceptedBatch, Answer, Batch, BatchSummary, Job, PipelineStep, ProblemKind};
 use clap::{Args, Subcommand};
 use http_service::{ApiError, ApiRequest};
-use protocol::{JobId, JobState};
+use protocol::{JobId, JobState, WarningCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use text::text_of_bytes;
@@ -28,6 +29,8 @@ use crate::warnings;
 /// Longest wait in one request. On a terminal it is shorter, so that the counts there are up to date.
 const SLICE: Duration = Duration::from_secs(20);
 pub(super) const SHOWN_SLICE: Duration = Duration::from_secs(1);
+/// Most batches of some jobs that are asked for failing nodes, the newest first.
+const CHECKED_BATCHES: usize = 5;
 
 /// Subcommands of `batch`.
 #[derive(Debug, Subcommand)]
@@ -239,19 +242,30 @@ pub(crate) fn retried(answer: &AcceptedBatch) -> String {
 }
 
 /// Older nodes have no summary, and commands can do without it.
-pub(super) async fn read_summary(client: &Client, batch: &Batch) -> BatchSummary {
-    let path = format!("{BATCHES}/{}/summary?parts=1&stale=1", batch.id);
+pub(super) async fn read_summary(client: &Client, id: &str) -> BatchSummary {
+    let path = format!("{BATCHES}/{id}/summary?parts=1&stale=1");
     client.api.json(ApiRequest::get(&path)).await.unwrap_or_default()
 }
 
 /// Prints the warnings of a batch's jobs, one for each code.
 pub(crate) async fn print_warnings(client: &Client, batch: &Batch) {
-    warnings::print(&read_summary(client, batch).await.warnings);
+    warnings::print(&read_summary(client, &batch.id).await.warnings);
+}
+
+/// Prints which nodes keep failing the batches of these jobs.
+pub(crate) async fn print_failing_nodes(client: &Client, jobs: impl Iterator<Item = &Job>) {
+    let failed = jobs.filter(|job| job.attempts.iter().any(|attempt| attempt.state == "failed"));
+    let batches: BTreeSet<&String> = failed.filter_map(|job| job.batch.as_ref()).collect();
+    for id in batches.into_iter().rev().take(CHECKED_BATCHES) {
+        let mut all = read_summary(client, id).await.warnings;
+        all.retain(|warning| warning.code == WarningCode::FailingNode.name());
+        warnings::print(&all);
+    }
 }
 
 /// Prints everything about a batch.
 pub(crate) async fn show(client: &Client, batch: &Batch) -> Result<(), Failure> {
-    let summary = read_summary(client, batch).await;
+    let summary = read_summary(client, &batch.id).await;
     let items = ItemEnds::of_batch(client, &batch.id).await?;
     let peak = |bytes| format!("peak {} in the largest job", text_of_bytes(bytes));
     output::details([

@@ -101,11 +101,15 @@ async fn name_retries(client: &Client, ended: &[JobOrBatch]) {
     }
 }
 
-fn as_chunk(ended: &JobOrBatch) -> Option<&Job> {
+fn as_job(ended: &JobOrBatch) -> Option<&Job> {
     match ended {
-        JobOrBatch::Job(job) if chunks::is_chunk(job) => Some(job),
-        _ => None,
+        JobOrBatch::Job(job) => Some(job),
+        JobOrBatch::Batch(_) => None,
     }
+}
+
+fn as_chunk(ended: &JobOrBatch) -> Option<&Job> {
+    as_job(ended).filter(|job| chunks::is_chunk(job))
 }
 
 /// Prints what did not succeed, and the counts. `counts` gets the warnings of items.
@@ -159,6 +163,7 @@ async fn print_warnings(client: &Client, ended: &[JobOrBatch], mut counts: Warni
         }
     }
     warnings::print(&counts.finish());
+    batch::print_failing_nodes(client, ended.iter().filter_map(as_job)).await;
     if let [JobOrBatch::Job(job)] = ended
         && job.files_kept_until.is_some()
     {

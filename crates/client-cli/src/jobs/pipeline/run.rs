@@ -112,7 +112,7 @@ pub(super) async fn run(client: &Client, flags: RunFlags) -> Outcome {
 }
 
 async fn print_warnings(client: &Client, run: &Batch) {
-    let mut all = batch::read_summary(client, run).await.warnings;
+    let mut all = batch::read_summary(client, &run.id).await.warnings;
     for warning in all.iter_mut().filter(|warning| warning.code == WarningCode::FilesDiscarded.name()) {
         // A node advises the flags of a single job.
         if let Some((what, _)) = warning.text.split_once("; --output") {

@@ -1,0 +1,108 @@
+//! Names the nodes that keep failing the jobs of a batch. The leader forgets its pauses when the batch ends, so the attempts are read.
+
+use std::collections::BTreeMap;
+
+use master::FailureStreak;
+use node::{NodeView, json};
+use node_services::batch_items::Item;
+use protocol::{BatchRecord, JobState, NodeId, Warning, WarningCode};
+
+/// Most nodes that the warning names.
+const NAMED: usize = 5;
+
+/// The end of one attempt.
+struct AttemptEnd {
+    at_ms: u64,
+    node: NodeId,
+    is_success: bool,
+}
+
+pub(super) fn warning(items: &[Item], record: &BatchRecord, view: &NodeView) -> Option<Warning> {
+    let is_paused = |id: NodeId| {
+        record.end().is_none()
+            && view.roster.iter().any(|node| node.id == id && node.offer.pause(record.id).is_some())
+    };
+    let failing = failing(items, record.started_wall_ms, is_paused);
+    let first = json::node_name(&view.ledger, *failing.keys().next()?);
+    let mut parts = Vec::new();
+    for (node, failures) in failing.iter().take(NAMED) {
+        let name = json::node_name(&view.ledger, *node);
+        let pause = if is_paused(*node) { " and is paused for the batch" } else { "" };
+        parts.push(format!("{name} failed {failures} attempts in a row{pause}"));
+    }
+    if failing.len() > NAMED {
+        parts.push(format!("so did {} more nodes", failing.len() - NAMED));
+    }
+    Some(WarningCode::FailingNode.with(format!(
+        "{}, unlike other nodes; if the machine is the cause, `understudy drain {first}` keeps all jobs away until it is repaired",
+        parts.join(", ")
+    )))
+}
+
+/// The nodes that keep failing since `from_ms` while another one does not, each with its failures in a row.
+fn failing(items: &[Item], from_ms: u64, is_paused: impl Fn(NodeId) -> bool) -> BTreeMap<NodeId, u32> {
+    let mut ends = Vec::new();
+    for item in items {
+        let is_success = item.state == JobState::Succeeded;
+        if is_success && let Some(((node, _), at_ms)) = item.attempt.zip(item.finished_ms) {
+            ends.push(AttemptEnd { at_ms, node, is_success });
+        }
+        // A job that has only failed, and on several nodes, is itself the more likely cause.
+        let fails_anywhere = item.failures.windows(2).any(|pair| pair[0].node != pair[1].node);
+        if is_success || !fails_anywhere {
+            let failures = item.failures.iter().filter(|failure| failure.at_ms >= from_ms);
+            ends.extend(failures.map(|failure| AttemptEnd {
+                at_ms: failure.at_ms,
+                node: failure.node,
+                is_success: false,
+            }));
+        }
+    }
+    ends.sort_by_key(|end| end.at_ms);
+    let mut streaks: BTreeMap<NodeId, FailureStreak> = BTreeMap::new();
+    for end in ends {
+        streaks.entry(end.node).or_default().add(end.is_success);
+    }
+    let has_better = streaks.values().any(|streak| streak.is_succeeding());
+    streaks.retain(|node, streak| streak.is_failing() && (has_better || is_paused(*node)));
+    streaks.into_iter().map(|(node, streak)| (node, streak.failures)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use node_services::batch_items::Failure;
+
+    use super::*;
+
+    /// A job that has failed on these nodes, and then perhaps succeeded on one.
+    fn job(failed_on: &[u64], succeeded_on: Option<u64>, at_ms: u64) -> Item {
+        let state = if succeeded_on.is_some() { JobState::Succeeded } else { JobState::Failed };
+        Item {
+            failures: failed_on.iter().map(|node| Failure { node: NodeId(*node), at_ms }).collect(),
+            attempt: succeeded_on.map(|node| (NodeId(node), 0)),
+            ..super::super::summary::tests::item(state, Some((0, at_ms)))
+        }
+    }
+
+    fn named(groups: &[(usize, Item)], from_ms: u64) -> Vec<(u64, u32)> {
+        let items: Vec<Item> = groups.iter().flat_map(|(jobs, item)| vec![item.clone(); *jobs]).collect();
+        failing(&items, from_ms, |_| false).into_iter().map(|(node, failures)| (node.0, failures)).collect()
+    }
+
+    #[test]
+    fn a_node_is_named_if_it_keeps_failing_while_another_succeeds() {
+        let (good, bad) = (job(&[], Some(2), 5), job(&[1], None, 5));
+        assert_eq!(named(&[(3, bad.clone()), (1, good.clone())], 0), [(1, 3)]);
+        assert_eq!(named(&[(4, job(&[1], Some(2), 5))], 0), [(1, 4)], "its jobs succeeded elsewhere");
+        assert_eq!(named(&[(10, bad.clone()), (1, good.clone()), (9, job(&[], Some(1), 4))], 0), [(1, 10)]);
+        assert_eq!(named(&[(2, bad.clone()), (1, good.clone())], 0), []);
+        assert_eq!(named(&[(30, bad.clone()), (3, job(&[2], None, 5))], 0), [], "it fails everywhere");
+        assert_eq!(named(&[(3, job(&[2, 3, 1], None, 4)), (1, good.clone())], 0), [], "three bad inputs");
+        assert_eq!(
+            named(&[(3, bad.clone()), (1, good.clone()), (1, job(&[], Some(1), 6))], 0),
+            [],
+            "it is repaired"
+        );
+        assert_eq!(named(&[(3, bad), (1, good)], 6), [], "an earlier round");
+    }
+}
