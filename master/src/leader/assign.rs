@@ -5,12 +5,13 @@ use alloc::vec::Vec;
 
 use protocol::{
     AttemptRef, Batch, Command, FailureReason, IfUnsatisfiable, JobId, JobSpec, JobState, NodeId,
-    PlacementReason,
+    PlacementReason, hung_folders,
 };
 
 use crate::leader::placement::{
     Policy, Preferences, RunsJobs, choose, could_ever, others_could, overflow_after_ms,
 };
+use crate::leader::queue::Subgroup;
 use crate::leader::roster::{BusySlot, PrefetchLimit, RosterNode};
 use crate::leader::stopping::unsuccessful_parents;
 use crate::leader::waiting_job::WaitingJob;
@@ -139,9 +140,7 @@ impl Master {
                 assigned += 1;
                 open.free
                     .retain(|id| *id != node || self.peers.get(id).is_some_and(RosterNode::has_free_slot));
-            } else if self.waits_by_choice(ledger, &waiting, &open)
-                && self.queue.move_to_subgroup(&entry, self.subgroup_of(&waiting))
-            {
+            } else if self.queue.move_to_subgroup(&entry, self.subgroup_of(ledger, &waiting, &open)) {
                 scan.spend_steps(SUBGROUP_STEPS);
             } else {
                 self.skip(waiting, &mut open);
@@ -165,6 +164,20 @@ impl Master {
             Policy::Multi => (Vec::new(), ids(RosterNode::is_available), PrefetchLimit::Queue),
         };
         OpenNodes { free, prefetching, limit }
+    }
+
+    /// The reasons for which no node was found for this job, as far as others with its requirements may not have them.
+    fn subgroup_of(&self, ledger: &Ledger, waiting: &WaitingJob, open: &OpenNodes) -> Subgroup {
+        let mut subgroup = Subgroup::default();
+        if self.waits_by_choice(ledger, waiting, open) {
+            subgroup = self.avoidance_of(waiting);
+        }
+        for peer in open.free.iter().chain(&open.prefetching).filter_map(|id| self.peers.get(id)) {
+            let hung = peer.status.offer.headers.get(hung_folders::HEADER).into_iter().flatten();
+            let used = hung.filter(|folder| hung_folders::needed_path(&waiting.spec, folder).is_some());
+            subgroup.hung_folders.extend(used.cloned());
+        }
+        subgroup
     }
 
     /// Returns true if a job for which no node was found would have one, did it not wait for a better one.

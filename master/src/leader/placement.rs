@@ -5,7 +5,7 @@
 //! 2. is not draining;
 //! 3. serves the job's class, itself or through an attached worker;
 //! 4. has a name that the job allows, the headers that it requires ([`protocol::requires`]), its isolation and its image, and does not
-//!    lack its working directory;
+//!    lack its working directory or wait for a share that it uses;
 //! 5. has a free slot, or a free attached worker of the class. If no node has one, a node that completes attempts of
 //!    this class quickly may get the job in advance (prefetching);
 //! 6. has enough processor time, memory and resources that its other attempts have not reserved;
@@ -117,6 +117,8 @@ pub(crate) enum Obstacle<'a> {
     Unprotected(protocol::Unprotected<'a>),
     /// The node does not have the job's working directory.
     Folder(&'a str),
+    /// This path of the job does not answer on the node.
+    Hung(&'a str),
     /// The node cannot decrypt this secret.
     Secret(&'a str),
     /// The node cannot get the stored input with this name.
@@ -257,6 +259,9 @@ fn check_offer<'a>(spec: &'a JobSpec, offer: &Offer, found: &mut impl FnMut(Obst
     }
     if let Some(folder) = spec.extensions.workdir.as_deref().filter(|folder| offer.lacks_folder(folder)) {
         found(Obstacle::Folder(folder));
+    }
+    if let Some(folder) = offer.hung_folder(spec) {
+        found(Obstacle::Hung(folder));
     }
     if let Some(name) = offer.lacking_secret(spec) {
         found(Obstacle::Secret(name));

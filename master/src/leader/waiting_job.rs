@@ -88,8 +88,8 @@ impl Master {
         self.retry_waits.get(&job).copied().unwrap_or(from_now_ms)
     }
 
-    /// The reasons for which this job avoids nodes that others with its requirements may not.
-    pub(crate) fn subgroup_of(&self, waiting: &WaitingJob) -> Subgroup {
+    /// The subgroup of the jobs that wait for a better node for the same reasons as this one.
+    pub(crate) fn avoidance_of(&self, waiting: &WaitingJob) -> Subgroup {
         let (spec, filter) = (&waiting.spec, &waiting.filter);
         let mut subgroup = Subgroup::default();
         let splits_class = |lifetime: Lifetime| match lifetime {

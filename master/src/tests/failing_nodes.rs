@@ -222,3 +222,23 @@ fn a_node_whose_run_is_not_the_admitted_one_is_not_said_to_be_free() {
     let job = scene.submit(attempts(1));
     assert!(text(&scene, job).contains("has admitted another start of this node"), "{}", text(&scene, job));
 }
+
+#[test]
+fn a_hung_share_holds_up_only_the_jobs_that_use_it_and_is_named() {
+    let mut scene = cluster(1, protocol::LEVEL);
+    let mut uses_share = attempts(1);
+    uses_share.env.insert("PATH".into(), "/share/bin".into());
+    let running = scene.submit(uses_share.clone());
+    let headers = &mut scene.workers.get_mut(&ANNA).unwrap().offer.headers;
+    headers.insert(protocol::hung_folders::HEADER.into(), ["/share".into()].into());
+    scene.advance(REPORT_MS);
+    let jobs = [uses_share, attempts(1)].map(|spec| scene.submit(spec));
+    assert_eq!(jobs.map(|job| scene.state(job)), [JobState::Queued, JobState::Running]);
+    for job in [running, jobs[0]] {
+        assert!(text(&scene, job).ends_with("; /share/bin does not answer on anna"), "{}", text(&scene, job));
+    }
+    scene.end(jobs[1]);
+    scene.workers.get_mut(&ANNA).unwrap().offer.headers.remove(protocol::hung_folders::HEADER);
+    scene.advance(REPORT_MS);
+    assert_eq!(scene.state(jobs[0]), JobState::Running);
+}

@@ -130,7 +130,7 @@ pub fn explain(job: &Job, ledger: &Ledger, cluster: &ClusterView<'_>, wall_ms: u
     };
     let text = match job.state {
         JobState::Queued | JobState::Running => {
-            let failures = explain_failures::remark(&assessments, cluster);
+            let failures = explain_failures::remark(job, &assessments, cluster);
             text + &explain_lifetime::remark(filter.needed, chosen, &assessments, cluster) + &failures
         }
         _ => text,
@@ -341,6 +341,7 @@ impl Obstacle<'_> {
                 ("isolated", "has only attached workers for it, which are not isolated".to_string())
             }
             Self::Folder(folder) => ("workdir", format!("has no folder {folder}")),
+            Self::Hung(folder) => ("hung", format!("{folder} does not answer")),
             Self::Secret(name) => ("secrets", format!("has no key for the secret {name}")),
             Self::File(name, protocol::FileLack::Missing) => {
                 ("files", format!("finds no node that has {name}"))

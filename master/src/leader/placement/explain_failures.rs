@@ -4,6 +4,8 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use protocol::{Job, NodeLoad};
+
 use super::Obstacle;
 use super::explain::{ClusterView, NodeAssessment};
 use super::explain_text::listed;
@@ -12,13 +14,20 @@ use crate::limits::RETRY_WAIT_MS;
 pub(super) const NOT_ADMITTED: &str =
     "the cluster has admitted another start of this node than the one that runs; restart it if that lasts";
 
-/// The end of an open job's explanation: which nodes it avoids because of failures. Empty if there are none.
-pub(super) fn remark(assessments: &[NodeAssessment<'_>], cluster: &ClusterView<'_>) -> String {
+/// The end of an open job's explanation: where its folder hangs, and which nodes it avoids because of failures. Empty if neither holds.
+pub(super) fn remark(job: &Job, assessments: &[NodeAssessment<'_>], cluster: &ClusterView<'_>) -> String {
     let names = |obstacle: Obstacle<'_>| -> Vec<String> {
         let avoided = assessments.iter().filter(|one| one.node.alive && one.obstacles.contains(&obstacle));
         avoided.map(|one| (cluster.name)(one.node.id)).collect()
     };
     let mut text = String::new();
+    // Of a running job, only its own node matters.
+    let is_relevant =
+        |node: &NodeLoad| node.alive && job.current().is_none_or(|attempt| attempt.node == node.id);
+    let mut relevant = assessments.iter().map(|one| one.node).filter(|node| is_relevant(node));
+    if let Some(folder) = relevant.find_map(|node| node.offer.hung_folder(&job.spec)) {
+        text += &format!("; {folder} does not answer on {}", listed(&names(Obstacle::Hung(folder))));
+    }
     let paused = names(Obstacle::Paused);
     if !paused.is_empty() {
         text += &format!("; its batch is paused on {}, where its jobs keep failing", listed(&paused));

@@ -279,6 +279,11 @@ fn unmet_among(spec: &JobSpec, present: &[&NodeLoad]) -> String {
     {
         return format!("no present node that serves class {class} has the folder {folder}");
     }
+    if let Some(folder) = serving.iter().find_map(|node| node.offer.hung_folder(spec))
+        && serving.iter().all(|node| !suits_offer(spec, node))
+    {
+        return format!("no present node that serves class {class} can use {folder} now");
+    }
     if serving.iter().all(|node| node.offer.lacking_secret(spec).is_some()) {
         return format!(
             "no present node that serves class {class} has the key of its secrets (secrets.key_file)"

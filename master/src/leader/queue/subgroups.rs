@@ -1,7 +1,9 @@
-//! Jobs with equal requirements can still avoid different nodes: by their batch, their failures or their exact time limit. Were these
+//! Jobs with equal requirements can still avoid different nodes: by their batch, their failures, their paths or their exact time limit. Were these
 //! part of all requirements, each scan would look at thousands of batches. So a job moves to a subgroup only when a scan finds that
 //! it waits for such a reason, and would hold up those behind it. It keeps its position.
 
+use alloc::collections::BTreeSet;
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use protocol::{JobId, NodeId};
@@ -15,6 +17,8 @@ pub(crate) struct Subgroup {
     pub(crate) batch: Option<JobId>,
     /// The nodes on which they have failed.
     pub(crate) failed: Vec<NodeId>,
+    /// The folders that they use, of those that hang on some node.
+    pub(crate) hung_folders: BTreeSet<String>,
     pub(crate) is_last_attempt: bool,
     /// Cluster time until which they wait for another node than those.
     pub(crate) waits_until_ms: Option<u64>,
