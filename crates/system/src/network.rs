@@ -1,19 +1,87 @@
 //! The addresses of this machine.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _, UdpSocket};
+
+use nix::sys::socket::SockaddrStorage;
+
+/// One address of a network interface.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Interface {
+    /// Such as `eth0`.
+    pub name: String,
+    /// The address.
+    pub address: IpAddr,
+    /// The leading bits that all addresses of its network share.
+    pub prefix_bits: u32,
+}
+
+impl Interface {
+    /// Returns false for loopback, and for an address that a machine gives itself when DHCP does not answer.
+    #[must_use]
+    pub fn is_external(&self) -> bool {
+        match self.address {
+            IpAddr::V4(address) => !address.is_loopback() && !address.is_link_local(),
+            IpAddr::V6(address) => !address.is_loopback(),
+        }
+    }
+
+    /// Returns true if the other address belongs to the network of this one.
+    #[must_use]
+    pub fn is_in_network(&self, other: IpAddr) -> bool {
+        let different = leading_bits(self.address) ^ leading_bits(other);
+        self.address.is_ipv4() == other.is_ipv4() && different.leading_zeros() >= self.prefix_bits
+    }
+}
+
+/// The bits of an address, beginning at the highest bit of the number.
+fn leading_bits(address: IpAddr) -> u128 {
+    match address {
+        IpAddr::V4(address) => u128::from(address.to_bits()) << 96,
+        IpAddr::V6(address) => address.to_bits(),
+    }
+}
+
+fn ip_of(address: Option<SockaddrStorage>) -> Option<IpAddr> {
+    let address = address?;
+    match address.as_sockaddr_in() {
+        Some(v4) => Some(v4.ip().into()),
+        None => Some(address.as_sockaddr_in6()?.ip().into()),
+    }
+}
 
 /// The addresses of all interfaces, IPv4 first. Link-local ones of IPv6 are left out, because they need a zone.
 #[must_use]
+pub fn interfaces() -> Vec<Interface> {
+    let mut all = Vec::new();
+    for found in nix::ifaddrs::getifaddrs().into_iter().flatten() {
+        let Some(address) = ip_of(found.address) else { continue };
+        if matches!(address, IpAddr::V6(v6) if v6.is_unicast_link_local()) {
+            continue;
+        }
+        let prefix_bits = ip_of(found.netmask).map_or(u128::BITS, |mask| leading_bits(mask).leading_ones());
+        all.push(Interface { name: found.interface_name, address, prefix_bits });
+    }
+    all.sort_by_key(|interface| interface.address.is_ipv6());
+    all
+}
+
+/// Only the addresses of [`interfaces`].
+#[must_use]
 pub fn own_addresses() -> Vec<IpAddr> {
-    let address_of = |interface: nix::ifaddrs::InterfaceAddress| {
-        let address = interface.address?;
-        let v6 = address.as_sockaddr_in6().map(|v6| v6.ip()).filter(|v6| !v6.is_unicast_link_local());
-        address.as_sockaddr_in().map(|v4| v4.ip().into()).or(v6.map(IpAddr::V6))
-    };
-    let mut addresses: Vec<IpAddr> =
-        nix::ifaddrs::getifaddrs().into_iter().flatten().filter_map(address_of).collect();
-    addresses.sort_by_key(IpAddr::is_ipv6);
-    addresses
+    interfaces().into_iter().map(|interface| interface.address).collect()
+}
+
+/// An address as the host of a URL.
+#[must_use]
+pub fn host_of(address: IpAddr) -> String {
+    if address.is_ipv6() { format!("[{address}]") } else { address.to_string() }
+}
+
+/// The addresses that a host stands for. Empty if it is a name that does not resolve.
+#[must_use]
+pub fn resolve(host: &str) -> Vec<IpAddr> {
+    let found = (host.trim_matches(['[', ']']), 0).to_socket_addrs();
+    found.into_iter().flatten().map(|address| address.ip()).collect()
 }
 
 /// The address from which this machine would reach `peer`. No packet is sent.
