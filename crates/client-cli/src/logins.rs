@@ -123,6 +123,16 @@ impl Login {
         self.make_default()
     }
 
+    /// Makes `HOST:PORT` the first address that commands try.
+    pub fn prefer(&self, address: &str) -> Result<(), Failure> {
+        let url = format!("https://{address}");
+        let known = self.servers();
+        if known.first() == Some(&url) {
+            return Ok(());
+        }
+        self.write_servers([url].into_iter().chain(known)).map_err(|error| self.failed(error))
+    }
+
     fn write_servers(&self, urls: impl Iterator<Item = String>) -> io::Result<()> {
         let mut lines = Vec::new();
         for line in urls.map(|url| url + "\n") {

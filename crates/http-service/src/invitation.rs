@@ -6,6 +6,7 @@
 //! The holder sends the secret only over TLS, to a server whose certificate that authority has signed.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -113,6 +114,19 @@ impl InvitationCode {
         hash(self.secret().as_bytes())
     }
 
+    /// Checks that a node of the invitation's cluster answers at `HOST:PORT`. Returns its name, if it tells it.
+    ///
+    /// # Errors
+    /// Why none does.
+    pub async fn node_at(&self, address: &str, token: &str) -> Result<Option<String>, String> {
+        let client = tls::pinned_client(self.authority).timeout(CONNECT_PATIENCE);
+        let client = client.build().map_err(|error| root_cause(&error))?;
+        let answer = client.get(format!("https://{address}/api/v1/self")).bearer_auth(token).send().await;
+        let answer = answer.map_err(|error| root_cause(&error))?;
+        let name = answer.headers().get("x-understudy-node");
+        Ok(name.map(|name| String::from_utf8_lossy(name.as_bytes()).into_owned()))
+    }
+
     /// Sends an application to the node at `HOST:PORT`, and repeats it while the cluster cannot decide.
     ///
     /// # Errors
@@ -212,7 +226,7 @@ pub enum Applicant {
 }
 
 /// A machine that is to become a node. It listens on its ports while it waits for the answer.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct NewNode {
     /// Its name as a node.
     pub name: String,
@@ -224,6 +238,9 @@ pub struct NewNode {
     pub ports: Vec<u16>,
     /// What it sends to each connection, which tells it from another program at that address.
     pub greeting: String,
+    /// Where it reaches the node that it asks, if it cannot at the address which that node advertises. 0.5.0 ignores this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub working_address: Option<IpAddr>,
 }
 
 /// The answer to an accepted application.
@@ -265,6 +282,9 @@ pub struct NodeAdmission {
     pub authority_key: Option<String>,
     /// The settings that all nodes should share, in TOML.
     pub settings: String,
+    /// The answering node is taking [`NewNode::working_address`], so the machine must apply again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_moving: bool,
 }
 
 #[cfg(test)]

@@ -58,6 +58,8 @@ pub struct NodeHandle {
     pub metrics: Arc<crate::WorkMetrics>,
     /// Whether the node has work, for its idle timeout.
     pub activity: crate::lifetime::Activity,
+    /// Whether the node advertises an address that does not lead to it.
+    pub address_warning: crate::own_address::AddressWarning,
     /// Whether the node is to restart, and what it hands over.
     pub restarts: Arc<crate::lifecycle::restart::Restarts>,
 }
@@ -86,6 +88,7 @@ impl NodeHandle {
             transfers: Arc::default(),
             metrics: Arc::default(),
             activity: crate::lifetime::Activity::default(),
+            address_warning: crate::own_address::AddressWarning::default(),
             restarts: Arc::default(),
         }
     }

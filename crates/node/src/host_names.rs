@@ -63,7 +63,7 @@ pub(crate) async fn watch(context: NodeContext) {
     }
 }
 
-async fn current_view(context: &NodeContext) -> Option<NodeView> {
+pub(crate) async fn current_view(context: &NodeContext) -> Option<NodeView> {
     let (reply, view) = oneshot::channel();
     context.handle.requests.try_send(NodeRequest::View { linearizable: false, reply }).ok()?;
     view.await.ok()

@@ -27,6 +27,7 @@ pub mod membership;
 pub mod memory_advice;
 mod metrics;
 mod observer;
+pub mod own_address;
 mod requests;
 mod routing;
 mod run;

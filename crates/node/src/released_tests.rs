@@ -128,6 +128,7 @@ fn check_json_of_setup<T: Serialize + DeserializeOwned>(name: &str, value: &T) {
 #[test]
 fn applications_with_an_invitation_and_their_answers_are_read() {
     let node = NewNode {
+        working_address: None,
         name: "worker1".to_owned(),
         is_ephemeral: true,
         hosts: vec!["node.example".to_owned(), "10.0.0.7".to_owned()],
@@ -143,6 +144,7 @@ fn applications_with_an_invitation_and_their_answers_are_read() {
         replicas: vec![Replica { name: "master".to_owned(), http: "node.example:3002".to_owned(), links }],
         person: Some(("zoë".to_owned(), "own".to_owned())),
         node: Some(NodeAdmission {
+            is_moving: false,
             host: "10.0.0.7".to_owned(),
             cluster_key: "key of the cluster".to_owned(),
             secrets_key: Some("key of the secrets".to_owned()),

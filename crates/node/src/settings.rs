@@ -162,6 +162,16 @@ impl Settings {
         }
     }
 
+    /// The host at which programs on this machine reach the node. It is loopback if possible, which no change of address affects.
+    #[must_use]
+    pub fn local_host(&self) -> &str {
+        match self.listen_host.as_str() {
+            "0.0.0.0" => "127.0.0.1",
+            "[::]" => "[::1]",
+            _ => &self.advertise,
+        }
+    }
+
     /// Length of a tick: half a heartbeat, so that random election timeouts differ enough.
     pub(crate) fn tick_ms(&self) -> u64 {
         (self.heartbeat_ms / 2).max(5)

@@ -142,6 +142,8 @@ codes! {
     SecretUnusable "secret-unusable",
     /// A node keeps failing the jobs of a batch, and others do not.
     FailingNode "failing-node",
+    /// A node without a leader advertises an address that its machine does not have.
+    AddressMissing "address-missing",
 }
 
 impl WarningCode {

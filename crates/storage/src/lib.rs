@@ -45,7 +45,7 @@ pub use history::{CurrentHistory, History, HistoryProgress};
 pub use recovery::{
     RecoveryError, RecoveryPlan, RecoveryResult, RecoverySource, read_ledger, recover, would_recover,
 };
-pub use replace::{is_set_aside, set_aside, would_set_aside};
+pub use replace::{ADDRESS_FILE, is_set_aside, set_aside, would_set_aside};
 pub use snapshot_files::{PendingSnapshot, SnapshotDir};
 pub use wal::closing::ClosingWal;
 pub use wal::{DiskEvent, LOG_SYNCS, WalWriter};

@@ -24,7 +24,7 @@ mod values;
 mod webhooks;
 mod written;
 
-pub(crate) use self::check::{host_and_port, host_name, tcp_host};
+pub(crate) use self::check::{host, host_and_port, host_name, name, tcp_host};
 pub(crate) use self::flags::SET_UP_FLAG;
 pub(crate) use self::isolation::probe_isolation;
 pub(crate) use self::node_settings::{NodeFlags, Role, read, read_to_start, shown, shown_with_origins};
@@ -32,7 +32,7 @@ pub(crate) use self::origin::{Origin, ValueWithOrigin};
 pub(crate) use self::replaced::replaced_by_flags;
 pub(crate) use self::row::{ACCESS_TITLE, invalid, is_service_link};
 pub(crate) use self::services::{ClientWebFlags, ClientWebSettings, LogdbFlags};
-pub(crate) use self::written::{SettingsFile, flags_of_file, read_file};
+pub(crate) use self::written::{HEADER, SettingsFile, flags_of_file, read_file};
 
 #[cfg(test)]
 mod reference_tests;

@@ -32,6 +32,7 @@ pub(crate) async fn status(context: ApiContext, call: Call) -> Reply {
     let outdated = protocol::outdated_nodes(view.roster.iter(), view.ledger.level());
     let stuck = skipped::all(&view.ledger, |schedule| context.sees_schedule(schedule));
     let unusable = unusable_secrets::find(&context, &view.ledger, call.caller().scope()).await;
+    let address = context.node.handle.address_warning.now().filter(|_| !view.has_quorum()).map(Into::into);
     let response = response::json(&Status {
         cluster: view.cluster.to_string(),
         node: call.asked_node().unwrap_or(&context.node.settings.name).to_owned(),
@@ -58,7 +59,7 @@ pub(crate) async fn status(context: ApiContext, call: Call) -> Reply {
         jobs: counts(&view),
         leaderless_ms: leaderless_ms(&view),
         other_limits: with_other_limits(&view),
-        warnings: skipped::for_status(stuck).into_iter().chain(unusable.warning).collect(),
+        warnings: skipped::for_status(stuck).into_iter().chain(unusable.warning).chain(address).collect(),
     });
     Ok(with_age(response, Some(view.leaderless_ms).filter(|age_ms| *age_ms > 0)))
 }

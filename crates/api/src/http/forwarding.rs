@@ -76,8 +76,12 @@ pub(crate) async fn wait_for_place(context: &ApiContext, need: Need) -> Result<P
     let is_known = |route: &Route| !route.forwards || !route.replicas.is_empty();
     // Whether the time ran out does not matter: the route is read again next.
     let _ = timeout(ROUTE_PATIENCE, context.node.handle.routing.until(is_known)).await;
-    let detail =
-        "this node is a worker, which keeps no jobs, and has no contact with a leader; ask another one";
+    let mut detail =
+        "this node is a worker, which keeps no jobs, and has no contact with a leader; ask another one"
+            .to_string();
+    if let Some(warning) = context.node.handle.address_warning.now() {
+        detail += &format!(". {}", warning.text);
+    }
     place_now(context, need).ok_or_else(|| Problem::new(ProblemKind::NoQuorum, detail).not_accepted())
 }
 

@@ -129,6 +129,13 @@ async fn admit_node(
         let advice = format!("let the other nodes reach the ports {ports}, or name another address with --advertise or --listen");
         Problem::new(ProblemKind::Invalid, format!("the node {own} cannot reach this machine at {tried}; {advice}"))
     })?;
+    // Another member would show that the present address works, and might not reach the new one.
+    let is_moving = match node.working_address {
+        Some(address) if view.members().count() == 1 => {
+            node::own_address::correct_guess(&context.node, address).await
+        }
+        _ => false,
+    };
     tracing::info!(name: "audit", "{name} at {} is admitted with the invitation {}", safe(host), invitation_id(&invitation));
     Ok(NodeAdmission {
         host: host.clone(),
@@ -137,6 +144,7 @@ async fn admit_node(
         token: tokens.now().own().text().into(),
         authority_key: (!node.is_ephemeral).then(|| authority.key_pem()),
         settings: settings.shared_toml.clone(),
+        is_moving,
     })
 }
 

@@ -86,9 +86,13 @@ pub(crate) fn lines(status: &Status) -> Vec<String> {
             .push(format!("leader {leader} in term {term}, {alive} of {voters} voters alive{unheard}{risk}"));
     } else {
         lines.push("no leader: writes wait for a majority of the voters".into());
-        lines.push(
-            "start the voters that are down; if they are lost for good: understudy recover --help".into(),
-        );
+        // That warning has the remedy, and a recovery would split a cluster that works.
+        if !status.warnings.iter().any(|warning| warning.code == protocol::WarningCode::AddressMissing.name())
+        {
+            lines.push(
+                "start the voters that are down; if they are lost for good: understudy recover --help".into(),
+            );
+        }
     }
     if !status.open {
         let (voters, expected) = (status.voters, cell(status.expected_voters));

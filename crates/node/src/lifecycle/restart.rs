@@ -132,12 +132,27 @@ pub async fn request(context: &NodeContext) -> Result<(), RestartError> {
     Ok(())
 }
 
+/// The same for a node that takes a new address. A worker that has not reached its cluster yet knows no level, and has no attempts
+/// that a restart could lose.
+pub(crate) async fn request_for_address(context: &NodeContext) -> Result<(), RestartError> {
+    match request(context).await {
+        Err(RestartError::Level) => check_program(context, RESTART_LEVEL).await?,
+        requested => return requested,
+    }
+    context.handle.restarts.want();
+    Ok(())
+}
+
 async fn check(context: &NodeContext) -> Result<(), RestartError> {
     let view = view(context).await.filter(|view| !view.leaving).ok_or(RestartError::NotRunning)?;
     let level = view.ledger.level().max(view.summary.as_ref().map_or(0, |summary| summary.cluster.level));
     if level < RESTART_LEVEL {
         return Err(RestartError::Level);
     }
+    check_program(context, level).await
+}
+
+async fn check_program(context: &NodeContext, level: u16) -> Result<(), RestartError> {
     let plan = StartPlan::ask(context.handle.restarts.program()).await;
     plan.and_then(|plan| plan.may_follow(&context.settings, level)).map_err(|why| {
         tracing::warn!(name: "restart", "is not restarted: {why}");

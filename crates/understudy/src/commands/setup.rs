@@ -7,13 +7,8 @@ pub(crate) mod first_start;
 pub(crate) mod init;
 pub(crate) mod join;
 pub(crate) mod machine;
+mod new_address;
 mod node_files;
+mod reach;
 mod service;
 mod takeover;
-
-use std::net::IpAddr;
-
-/// An address as the host of a URL.
-fn host_of(address: IpAddr) -> String {
-    if address.is_ipv6() { format!("[{address}]") } else { address.to_string() }
-}

@@ -92,7 +92,7 @@ pub(super) fn tcp_address(url: String) -> Result<String, String> {
 }
 
 /// A host, with the brackets that an IPv6 address needs.
-pub(super) fn host(text: String) -> Result<String, String> {
+pub(crate) fn host(text: String) -> Result<String, String> {
     if text.parse::<Ipv6Addr>().is_ok() {
         return Ok(format!("[{text}]"));
     }
@@ -122,7 +122,7 @@ pub(crate) fn host_name() -> Result<String, Failure> {
     if name.is_empty() { Err(invalid("node.name", "this host has no name: set one")) } else { Ok(name) }
 }
 
-pub(super) fn name(name: String) -> Result<String, Failure> {
+pub(crate) fn name(name: String) -> Result<String, Failure> {
     if !is_word(&name) || name.len() > NAME_BYTES || name == "self" {
         let rule = format!("must be 1 to {NAME_BYTES} letters, digits, '-', '_' or '.', and not self");
         return Err(invalid("node.name", format!("{rule}; this is {name:?}")));

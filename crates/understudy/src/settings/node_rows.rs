@@ -53,7 +53,8 @@ rows! {
         .check(|address| check::host_and_port(&address.unwrap_or_default()));
     /// Host name that other nodes use for this one [default: that of --listen]
     ///
-    /// If the node listens on `0.0.0.0`, the default is the host name.
+    /// If the node listens on `0.0.0.0`, the default is the host name. A value that `init` or `join` has guessed
+    /// follows the machine to a new address.
     ADVERTISE: Option<String> = setting::<String>("node.advertise").flag(NODE, "advertise", "HOST");
     /// Only run jobs: never vote or keep data, and be forgotten after leaving
     ///
@@ -206,6 +207,9 @@ rows! {
 
     /// Whether the leader runs jobs: `always`, `never`, or `auto` for jobs that no other node could run and,
     /// unless `queue.policy` is `multi`, programs that have waited 5 s [default: auto]
+    ///
+    /// If it is not set on a machine from `init` or `join`, programs do not wait: the leader takes them as
+    /// soon as the other nodes are full.
     RUNS_JOBS: RunsJobs = setting("master.runs_jobs").shown_default("auto".into()).check(check::runs_jobs);
     /// `single` for one queue, or `multi` for a queue for each worker. ReCodEx workers follow their own
     /// node's value [default: single]

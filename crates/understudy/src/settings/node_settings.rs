@@ -5,8 +5,10 @@ use std::path::Path;
 
 use client_cli::exit::Failure;
 use executor::Allocation;
+use node::own_address::Guess;
 use node::settings::{
-    DiskSettings, LabSettings, RecodexSettings, Retention, Settings, StoreSettings, Times, WebhookSettings,
+    DiskSettings, LabSettings, RecodexSettings, Retention, RunsJobs, Settings, StoreSettings, Times,
+    WebhookSettings,
 };
 use protocol::recodex::CLASS;
 
@@ -55,13 +57,25 @@ pub(crate) fn read_to_start(flags: &NodeFlags, role: Role) -> Result<Settings, F
 
 /// The checked settings for printing, without passwords.
 pub(crate) fn shown(flags: &NodeFlags, role: Role) -> Result<Shown, Failure> {
-    checked(flags, role, Path::new(recodex::DEFAULT_FILE), |_| Ok(())).map(|(_, values)| values.shown(""))
+    Ok(values_in_use(flags, role)?.shown(""))
 }
 
 /// The same values one by one, each with its source.
 pub(crate) fn shown_with_origins(flags: &NodeFlags, role: Role) -> Result<Vec<ValueWithOrigin>, Failure> {
-    checked(flags, role, Path::new(recodex::DEFAULT_FILE), |_| Ok(()))
-        .map(|(_, values)| values.with_origins())
+    Ok(values_in_use(flags, role)?.with_origins())
+}
+
+/// The checked values, with the address that a guessed one has become.
+fn values_in_use(flags: &NodeFlags, role: Role) -> Result<Values, Failure> {
+    let (settings, mut values) = checked(flags, role, Path::new(recodex::DEFAULT_FILE), |_| Ok(()))?;
+    if settings.advertise_is_guessed {
+        values.replace(
+            row::ADVERTISE.row.key,
+            &settings.advertise,
+            &settings.data.join(storage::ADDRESS_FILE),
+        );
+    }
+    Ok(values)
 }
 
 /// The settings and the values they were built from. If no setting mentions ReCodEx, a broker's file at `default_file` is used,
@@ -75,11 +89,12 @@ pub(super) fn checked(
     let listen = if role == Role::Master { "127.0.0.1:3002" } else { "127.0.0.1:3004" };
     let defaults: Layer = vec![(row::LISTEN.row.key.into(), listen.into())];
     let values = flags.values(defaults.clone())?;
+    let is_set_up = super::written::is_set_up(flags);
     let with_broker_file = |file: &Path, is_required: bool| {
         let broker_yaml = recodex::read(file)?;
         let mut values = flags.values([defaults, broker_yaml.values.clone()].concat())?;
         values.name_file_of(&broker_yaml.values, file);
-        let mut settings = build(&values, role)?;
+        let mut settings = build(&values, role, is_set_up)?;
         if let Some(recodex) = &mut settings.recodex {
             if !is_required {
                 may_serve(recodex)?;
@@ -93,7 +108,7 @@ pub(super) fn checked(
         return with_broker_file(&file, true);
     }
     if values.has("recodex") || !default_file.exists() {
-        return Ok((build(&values, role)?, values));
+        return Ok((build(&values, role, is_set_up)?, values));
     }
     with_broker_file(default_file, false).or_else(|Failure { message: why, .. }| {
         let unused_recodex_file = Some(format!(
@@ -101,13 +116,15 @@ pub(super) fn checked(
              or none",
             default_file.display()
         ));
-        Ok((Settings { unused_recodex_file, ..build(&values, role)? }, values))
+        Ok((Settings { unused_recodex_file, ..build(&values, role, is_set_up)? }, values))
     })
 }
 
-fn build(values: &Values, role: Role) -> Result<Settings, Failure> {
+/// `is_set_up`: `init` or `join` has written the settings.
+fn build(values: &Values, role: Role, is_set_up: bool) -> Result<Settings, Failure> {
     let (listen_host, http_port) = values.get(&row::LISTEN)?;
-    let advertise = advertised(values, &listen_host)?;
+    let guess = guess(values, &listen_host)?;
+    let advertise = advertised(values, &listen_host, guess.as_ref())?;
     let voters = values.get(&row::VOTERS)?;
     let heartbeat_ms = values.get(&row::HEARTBEAT_MS)?;
     let election_ms = election_ms(values, heartbeat_ms)?;
@@ -123,7 +140,7 @@ fn build(values: &Values, role: Role) -> Result<Settings, Failure> {
         listen_host,
         http_port,
         advertise,
-        advertise_is_guessed: false,
+        advertise_is_guessed: guess.is_some(),
         founds: role == Role::Master,
         ephemeral: values.get(&row::EPHEMERAL)?,
         allocation: allocation(values)?,
@@ -152,7 +169,7 @@ fn build(values: &Values, role: Role) -> Result<Settings, Failure> {
         inherit_env: values.get(&row::INHERIT_ENV)?,
         isolation: super::isolation::build(values)?,
         classes: values.get(&row::CLASSES)?,
-        runs_jobs: values.get(&row::RUNS_JOBS)?,
+        runs_jobs: runs_jobs(values, is_set_up)?,
         policy: values.get(&row::POLICY)?,
         lost_after: values.get(&row::LOST_AFTER)?,
         quotas: quotas::build(values.get(&row::DEFAULT_LIMITS)?, values.get(&row::SUBMITTER_LIMITS)?)?.into(),
@@ -175,6 +192,12 @@ fn build(values: &Values, role: Role) -> Result<Settings, Failure> {
         snapshot_bytes: values.get(&row::SNAPSHOT_BYTES)?,
         hold_dispatch: values.get(&row::HOLD_DISPATCH)?,
     })?)
+}
+
+/// A machine from `init` or `join` is there to run jobs, also while it leads. No file says so, because 0.5.0 would refuse the value.
+fn runs_jobs(values: &Values, is_set_up: bool) -> Result<RunsJobs, Failure> {
+    let is_given = values.given().any(|(key, _)| key == row::RUNS_JOBS.row.key);
+    if is_set_up && !is_given { Ok(RunsJobs::WhenFull) } else { values.get(&row::RUNS_JOBS) }
 }
 
 fn allocation(values: &Values) -> Result<Allocation, Failure> {
@@ -243,14 +266,29 @@ fn disk(values: &Values) -> Result<DiskSettings, Failure> {
 }
 
 /// The host that other nodes connect to: the listening host, or the host name if the node listens on all addresses.
-fn advertised(values: &Values, listen_host: &str) -> Result<String, Failure> {
+fn advertised(values: &Values, listen_host: &str, guess: Option<&Guess>) -> Result<String, Failure> {
+    if let Some(guess) = guess {
+        return Ok(guess.updated().host);
+    }
     match values.get(&row::ADVERTISE)? {
         Some(host) => Ok(host),
-        None if listen_host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()) => {
-            host_name()
-        }
+        None if is_any(listen_host) => host_name(),
         None => Ok(listen_host.to_string()),
     }
+}
+
+fn is_any(host: &str) -> bool {
+    host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_unspecified())
+}
+
+/// What `init` or `join` has guessed, unless the operator has chosen an address since.
+fn guess(values: &Values, listen_host: &str) -> Result<Option<Guess>, Failure> {
+    let key = row::ADVERTISE.row.key;
+    if values.is_overridden(key) || !is_any(listen_host) {
+        return Ok(None);
+    }
+    let recorded = Guess::read(&values.get(&row::DATA)?);
+    Ok(recorded.filter(|guess| values.text(key) == Some(&guess.setting)))
 }
 
 fn replicas(values: &Values, voters: usize) -> Result<usize, Failure> {

@@ -293,3 +293,38 @@ fn only_a_worker_is_ephemeral_and_only_then_it_ends_by_itself() {
         assert!(refusal(&format!("[node]\n{key} = '1h'")).contains("add --ephemeral"));
     }
 }
+
+#[test]
+fn an_address_counts_as_guessed_until_the_operator_gives_one() {
+    let data = tempfile::tempdir().unwrap();
+    let is_guessed = |advertise: &str, more: &[&str]| {
+        let file = file(&format!("[node]\nlisten = '0.0.0.0:3002'\nadvertise = '{advertise}'\n"));
+        let line =
+            ["-c", file.path().to_str().unwrap(), "--insecure", "--data", data.path().to_str().unwrap()];
+        read(&flags(&[&line, more].concat()), Role::Master).unwrap().advertise_is_guessed
+    };
+    assert!(!is_guessed("alpha", &[]), "earlier releases have no record");
+    let guess = node::own_address::Guess::new("alpha", [127, 0, 0, 1].into()).unwrap();
+    guess.write(data.path()).unwrap();
+    assert!(is_guessed("alpha", &[]));
+    assert!(!is_guessed("edited", &[]));
+    assert!(!is_guessed("alpha", &["--advertise=alpha"]));
+    assert!(!is_guessed("alpha", &["--listen=127.0.0.1:3002"]));
+}
+
+#[test]
+fn only_a_machine_from_init_or_join_without_the_setting_takes_programs_when_the_others_are_full() {
+    use node::settings::RunsJobs;
+
+    let runs_jobs = |text: &str, more: &[&str]| {
+        let file = file(text);
+        read(&flags(&[&["-c", file.path().to_str().unwrap()], more].concat()), Role::Master)
+            .unwrap()
+            .runs_jobs
+    };
+    let released = "# Settings of this machine's node. After a change: understudy restart NODE\n\n";
+    assert_eq!(runs_jobs(released, &[]), RunsJobs::WhenFull);
+    assert_eq!(runs_jobs("", &["--set-up=again"]), RunsJobs::WhenFull);
+    assert_eq!(runs_jobs(&format!("{released}[master]\nruns_jobs = 'auto'\n"), &[]), RunsJobs::Auto);
+    assert_eq!(runs_jobs(include_str!("../../../../packaging/node/node.toml"), &[]), RunsJobs::Auto);
+}

@@ -133,6 +133,25 @@ impl Values {
             .filter_map(|key| Some((key, self.tree.find_ref(key)?)))
     }
 
+    /// Returns true if a flag or a variable sets this key.
+    pub(super) fn is_overridden(&self, key: &str) -> bool {
+        let overrides = |source: &&Source| matches!(source.origin, Origin::Flag(_) | Origin::Variable(_));
+        self.sources.iter().filter(overrides).any(|source| source.key == key)
+    }
+
+    /// Gives a key a text that comes from another file than that of the settings.
+    pub(super) fn replace(&mut self, key: &str, text: &str, file: &Path) {
+        let merged = Figment::from(Serialized::defaults(&self.tree)).merge(Serialized::default(key, text));
+        if let Ok(tree) = merged.find_value("") {
+            self.tree = tree;
+            self.sources.push(Source {
+                key: key.into(),
+                value: text.into(),
+                origin: Origin::File(file.into()),
+            });
+        }
+    }
+
     /// Returns true if a source has this optional table.
     pub(super) fn has(&self, table: &str) -> bool {
         self.tree.find_ref(table).is_some()

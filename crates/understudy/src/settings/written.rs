@@ -10,6 +10,9 @@ use toml::{Table, Value};
 use super::node_settings::{NodeFlags, Role, read};
 use super::values::{Values, text_of};
 
+/// The first line of a file from `init` or `join`. It also tells such a file from a hand-written one, so it must stay.
+pub(crate) const HEADER: &str =
+    "# Settings of this machine's node. After a change: understudy restart NODE\n";
 /// Beginnings of the keys whose value should be the same on all nodes.
 const SHARED: [&str; 13] = [
     "cluster.voters",
@@ -124,6 +127,12 @@ impl SettingsFile {
 
 fn is_shared(key: &str) -> bool {
     SHARED.iter().any(|start| key.starts_with(start))
+}
+
+/// Returns true if `init` or `join` has started the node, or has written its settings file.
+pub(super) fn is_set_up(flags: &NodeFlags) -> bool {
+    let text = flags.file().and_then(|file| text_of(&file).ok()).unwrap_or_default();
+    flags.set_up().is_some() || text.lines().any(|line| line == HEADER.trim_end())
 }
 
 /// What a node hands on to those that join with an invitation.

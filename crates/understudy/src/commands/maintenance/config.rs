@@ -100,6 +100,12 @@ fn check(flags: &NodeFlags, role: Role) -> Result<(), Failure> {
     for warning in checked.map_err(|why| Failure::usage(format!("setting http.tls_cert: {why}")))? {
         output::print_notice(&format!("warning: {warning}"));
     }
+    let missing = client_cli::block_on(async { Ok(node::own_address::check(&settings).await) })?;
+    if let Some(text) = missing {
+        output::print_notice(&format!("warning: {text}"));
+        output::print_notice("the other settings are good");
+        return Ok(());
+    }
     output::print_notice("the settings are good");
     Ok(())
 }

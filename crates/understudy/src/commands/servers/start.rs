@@ -7,6 +7,8 @@ use client_cli::exit::{Exit, Failure, Outcome};
 use client_cli::output;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::getpid;
+use node::own_address::MissingAddress;
+use node::settings::Settings;
 use node_services::{NodeClient, resolver};
 
 use crate::commands::setup::{first_start, machine};
@@ -43,8 +45,18 @@ pub(crate) fn run(flags: &NodeFlags, role: Role) -> Outcome {
         resolver::start(client.clone());
         api::service(client, client_web::router)
     };
-    node::run(settings, serve).map_err(|error| Failure::error(error.to_string()))?;
+    let advice = listening_advice(&settings);
+    node::run(settings, serve).map_err(|error| Failure::error(format!("{error}{advice}")))?;
     Ok(Exit::Ok)
+}
+
+/// Explains why the node cannot listen, if the machine has lost the address. Otherwise empty.
+fn listening_advice(settings: &Settings) -> String {
+    if settings.listen_host != settings.advertise {
+        return String::new();
+    }
+    let missing = MissingAddress::find(&settings.listen_host);
+    missing.map(|missing| format!("\n{}", missing.describe(settings))).unwrap_or_default()
 }
 
 /// Ends this process when its parent ends. The parent holds the other end of standard input and never writes, so the end of the

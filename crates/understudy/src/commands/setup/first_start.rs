@@ -14,6 +14,7 @@ use client_cli::people::invite;
 use http_service::{ApiClient, ApiRequest};
 use nix::unistd::{User, geteuid};
 use node::settings::Settings;
+use system::network::{interfaces, resolve};
 
 use super::machine;
 use crate::settings::NodeFlags;
@@ -24,7 +25,7 @@ const START_PATIENCE: Duration = Duration::from_secs(120);
 const NOTICE_AFTER: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// What a terminal shows of the log beside warnings: the ends of what those report, and why the node restarts or ends.
-const SHOWN_EVENTS: [&str; 5] = ["quorum", "disk-low", "disk-well", "restart", "leaving"];
+const SHOWN_EVENTS: [&str; 6] = ["address", "quorum", "disk-low", "disk-well", "restart", "leaving"];
 
 /// How a node was set up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,16 +97,7 @@ pub(super) async fn tell(
     service_user: Option<&str>,
 ) -> Outcome {
     let pages = format!("https://{}:{}", settings.advertise, settings.http_port);
-    // Behind a router, a machine may not reach its own public address.
-    let local =
-        (settings.listen_host == "0.0.0.0").then(|| format!("https://127.0.0.1:{}", settings.http_port));
-    let api = ApiClient::trusting(
-        local.into_iter().chain([pages.clone()]).collect(),
-        &settings.security.authorities,
-        None,
-    )?;
-    let token = settings.security.tokens.as_ref().map(|tokens| tokens.now().own().bearer());
-    let client = Client { api: api.with_authorization(token), json: false, token_file: None };
+    let client = local_client(settings)?;
     until_ready(&client, service_user.is_some()).await?;
     // The user's next command shall find this node with its slots. An error here does not make it less ready.
     let _ = nodes::reported(&client).await;
@@ -146,6 +138,7 @@ pub(super) async fn tell(
             text,
             "\nTo add a machine, run this there before {until}. Three survive the loss of one.\n  {sudo}{line}{flag}"
         );
+        text.push_str(&other_addresses(settings));
         let _ = writeln!(text, "To add a person, run this here:\n  {sudo}understudy invite --user NAME");
     }
     if set_up == SetUp::Temporary {
@@ -156,6 +149,39 @@ pub(super) async fn tell(
             writeln!(text, "\nThe node runs until Ctrl-C. To start it again, also after a reboot: {again}");
     }
     output::line(&text).map(|()| Exit::Ok)
+}
+
+/// A client of this machine's node, with the admin token.
+pub(super) fn local_client(settings: &Settings) -> Result<Client, Failure> {
+    // Behind a router, a machine may not reach its own public address.
+    let mut hosts = vec![settings.local_host(), &settings.advertise];
+    hosts.dedup();
+    let urls = hosts.iter().map(|host| format!("https://{host}:{}", settings.http_port)).collect();
+    let api = ApiClient::trusting(urls, &settings.security.authorities, None)?;
+    let token = settings.security.tokens.as_ref().map(|tokens| tokens.now().own().bearer());
+    Ok(Client { api: api.with_authorization(token), json: false, token_file: None })
+}
+
+/// A line with the addresses that `init` could have guessed as well. Empty if there are none.
+fn other_addresses(settings: &Settings) -> String {
+    if !settings.advertise_is_guessed {
+        return String::new();
+    }
+    let guessed = resolve(&settings.advertise);
+    let mut others = Vec::new();
+    for interface in interfaces() {
+        if interface.is_external() && interface.address.is_ipv4() && !guessed.contains(&interface.address) {
+            others.push(format!("{} ({})", interface.address, interface.name));
+        }
+    }
+    if others.is_empty() {
+        return String::new();
+    }
+    format!(
+        "If the others cannot reach this machine at {}, put another of its addresses into that line: {}\n",
+        settings.advertise,
+        others.join(", ")
+    )
 }
 
 /// A command that only waits for a service gives up after a while.

@@ -1,17 +1,18 @@
 //! `init`: sets up the first machine of a cluster, and runs its node.
 
-use std::net::ToSocketAddrs as _;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 
 use clap::Args;
 use client_cli::exit::{Failure, Outcome};
 use http_service::{Authority, secret};
-use system::network::{main_address, own_addresses};
+use node::own_address::Guess;
+use system::network::{host_of, main_address, own_addresses, resolve};
 use transport::ClusterKey;
 
 use super::first_start::SetUp;
 use super::node_files::{NodeFiles, Secrets, SetupFlags};
-use super::{host_of, takeover};
+use super::takeover;
 use crate::commands::maintenance::secrets_key;
 use crate::settings::host_name;
 
@@ -44,7 +45,14 @@ pub(crate) fn run(flags: &InitFlags) -> Outcome {
         (false, _) => {}
     }
     drop(node.listen()?);
-    let host = node.given_host().map_or_else(own_host, Ok)?;
+    let host = match node.given_host() {
+        Some(host) => host,
+        None => {
+            let (host, address) = own_host()?;
+            node.guess = Guess::new(&host, address);
+            host
+        }
+    };
     node.settings.set("node.advertise", host);
     node.settings.set_default("logs.keep", true);
     let named_key = node.settings.text("secrets.key_file").map(PathBuf::from);
@@ -74,12 +82,13 @@ pub(crate) fn run(flags: &InitFlags) -> Outcome {
     node.finish(&secrets, SetUp::Founded)
 }
 
-/// The host name if it leads to this machine from outside, and otherwise its address.
-fn own_host() -> Result<String, Failure> {
+/// The host name if it leads to this machine from outside, and otherwise its address. The second value is that address.
+fn own_host() -> Result<(String, IpAddr), Failure> {
     let (name, own) = (host_name()?, own_addresses());
-    let mut resolved = (&*name, 0).to_socket_addrs().into_iter().flatten().map(|address| address.ip());
-    if resolved.any(|address| !address.is_loopback() && own.contains(&address)) {
-        return Ok(name);
+    let named = resolve(&name).into_iter().find(|address| !address.is_loopback() && own.contains(address));
+    if let Some(address) = named {
+        return Ok((name, address));
     }
-    Ok(main_address().map_or_else(|| "127.0.0.1".into(), host_of))
+    let address = main_address().unwrap_or(Ipv4Addr::LOCALHOST.into());
+    Ok((host_of(address), address))
 }

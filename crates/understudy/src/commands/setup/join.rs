@@ -1,31 +1,29 @@
 //! `join`: makes this machine a node of the cluster that has invited it. Nothing is written before both sides have reached each other.
 
-use std::net::{TcpListener, ToSocketAddrs as _};
+use std::net::{IpAddr, TcpListener, ToSocketAddrs as _};
 use std::time::Duration;
 
 use clap::Args;
 use client_cli::exit::{Failure, Outcome};
 use client_cli::people::typed::{parse_address, parse_invitation};
 use futures_util::future::join_all;
-use http_service::invitation::{
-    Admission, Applicant, Application, InvitationCode, InvitationKind, NewNode, Replica,
-};
+use http_service::invitation::{Admission, Applicant, Application, InvitationCode, InvitationKind, NewNode};
 use http_service::{Authority, safe};
-use system::network::{main_address, source_towards};
+use node::own_address::Guess;
+use system::network::{host_of, main_address, source_towards};
 use tokio::io::AsyncWriteExt as _;
-use tokio::net::TcpStream;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::first_start::SetUp;
-use super::host_of;
 use super::node_files::{NodeFiles, PEER_PORTS, Secrets, SetupFlags};
+use super::reach::{OwnPorts, Probe};
 use crate::settings::host_name;
 
-/// Time limit for reaching a port of a replica.
-const REACH_PATIENCE: Duration = Duration::from_secs(2);
 /// A replica that has just failed counts as alive for some seconds, so one that cannot be reached is an error only after this time.
 const LIVENESS_PATIENCE: Duration = Duration::from_millis(3 * protocol::limits::LIVENESS_MS);
+/// Time for the first machine to restart with another address.
+const RESTART_PATIENCE: Duration = Duration::from_secs(20);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// A further node.
@@ -63,23 +61,37 @@ pub(crate) fn run(flags: &JoinFlags) -> Outcome {
         )));
     }
     let listeners = node.listen()?;
+    refuse_own_address(&address, &OwnPorts::of(&listeners))?;
+    let own_address = own_address(&address);
+    let hosts = match node.given_host() {
+        Some(host) => vec![host],
+        None => [host_name()?].into_iter().chain(own_address.map(host_of)).collect(),
+    };
     let applicant = NewNode {
         name: node.settings.text("node.name").unwrap_or_default().into(),
         is_ephemeral: node.settings.is_on("node.ephemeral"),
-        hosts: node.given_host().map_or_else(|| own_hosts(&address), |host| Ok(vec![host]))?,
+        hosts,
         ports: listeners
             .iter()
             .take(PEER_PORTS)
             .filter_map(|open| Some(open.local_addr().ok()?.port()))
             .collect(),
         greeting: http_service::new_key()?,
+        working_address: None,
     };
     let Admission { authority, replicas, node: admitted, .. } =
         client_cli::block_on(apply(&address, &code, applicant, listeners))?;
     let admitted = admitted
         .ok_or_else(|| Failure::error(format!("{address} has not admitted this machine as a node")))?;
+    if node.given_host().is_none() {
+        node.guess = own_address.and_then(|own| Guess::new(&admitted.host, own));
+    }
     node.settings.set("node.advertise", admitted.host);
-    node.settings.set("cluster.join", replicas.into_iter().map(|replica| replica.http).collect::<Vec<_>>());
+    let mut known: Vec<String> = replicas.into_iter().map(|replica| replica.http).collect();
+    if !known.contains(&address) {
+        known.push(address);
+    }
+    node.settings.set("cluster.join", known);
     node.settings.add_shared(&admitted.settings);
     let (cluster_key, token, authority_key) = (admitted.cluster_key, admitted.token, admitted.authority_key);
     node.finish(
@@ -103,40 +115,85 @@ fn run_without_invitation(flags: &JoinFlags) -> Outcome {
     )))
 }
 
-/// The host name, and for networks that do not know it the address from which this machine reaches the cluster.
-fn own_hosts(cluster: &str) -> Result<Vec<String>, Failure> {
+/// The address from which this machine reaches the cluster. It serves in networks that do not know the host name.
+fn own_address(cluster: &str) -> Option<IpAddr> {
     let source = cluster.to_socket_addrs().into_iter().flatten().find_map(source_towards);
-    let address = source.filter(|source| !source.is_loopback()).or_else(main_address).or(source);
-    Ok([host_name()?].into_iter().chain(address.map(host_of)).collect())
+    source.filter(|source| !source.is_loopback()).or_else(main_address).or(source)
 }
 
+fn refuse_own_address(cluster: &str, own: &OwnPorts) -> Result<(), Failure> {
+    let first = cluster.to_socket_addrs().into_iter().flatten().next();
+    if first.is_some_and(|address| own.contains(address)) {
+        return Err(Failure::error(format!(
+            "{cluster} is an address of this machine, so it does not lead to the cluster; \
+             write another address of a node in its place, such as one that `understudy init` has named"
+        )));
+    }
+    Ok(())
+}
+
+/// Applies until this machine reaches all replicas. If the first machine has guessed an address that does not work from here, the
+/// application has it take the one that does.
 async fn apply(
     address: &str,
     code: &InvitationCode,
-    node: NewNode,
+    mut node: NewNode,
     listeners: Vec<TcpListener>,
 ) -> Result<Admission, Failure> {
+    let own = OwnPorts::of(&listeners);
     let mut greeters = JoinSet::new();
     for listener in listeners {
         greeters.spawn(greet(listener, node.greeting.clone()));
     }
-    let application = Application { secret: code.secret(), applicant: Applicant::Node(node) };
-    let deadline = Instant::now() + LIVENESS_PATIENCE;
+    let mut deadline = Instant::now() + LIVENESS_PATIENCE;
     loop {
-        let admission = code.apply(address, &application).await.map_err(Failure::error)?;
-        let faults: Vec<String> =
-            join_all(admission.replicas.iter().map(unreachable_ports)).await.into_iter().flatten().collect();
-        if faults.is_empty() {
+        let application = Application { secret: code.secret(), applicant: Applicant::Node(node.clone()) };
+        let admission = match code.apply(address, &application).await {
+            Ok(admission) => admission,
+            // The node does not answer while it restarts.
+            Err(_) if node.working_address.is_some() && Instant::now() < deadline => {
+                sleep(RETRY_PAUSE).await;
+                continue;
+            }
+            Err(why) => return Err(Failure::error(why)),
+        };
+        let Some(admitted) = &admission.node else { return Ok(admission) };
+        let probe = Probe { code, token: &admitted.token, own: &own };
+        let faults = join_all(admission.replicas.iter().map(|replica| probe.fault(replica))).await;
+        if faults.iter().all(Option::is_none) {
             greeters.shutdown().await;
             return Ok(admission);
-        } else if Instant::now() >= deadline {
-            return Err(Failure::error(format!(
-                "this machine cannot reach {}; open these ports for it",
-                faults.join("; ")
-            )));
+        }
+        // The first replica is the one that has answered.
+        let first = &admission.replicas[0];
+        if faults[0].is_none() {
+            node.working_address = None;
+        } else if node.working_address.is_none() {
+            node.working_address = probe.working_address(first, address).await;
+            if node.working_address.is_some() {
+                deadline = Instant::now() + RESTART_PATIENCE;
+                continue;
+            }
+        }
+        let is_final = node.working_address.is_some() && !admitted.is_moving;
+        if is_final || Instant::now() >= deadline {
+            return Err(unreachable_replicas(faults, &first.name, node.working_address));
         }
         sleep(RETRY_PAUSE).await;
     }
+}
+
+/// `working` is an address at which the node `first` does answer.
+fn unreachable_replicas(faults: Vec<Option<String>>, first: &str, working: Option<IpAddr>) -> Failure {
+    let faults: Vec<String> = faults.into_iter().flatten().collect();
+    let remedy = match working.map(host_of) {
+        Some(host) => format!(
+            "{} answers at {host}, so run `understudy join --advertise {host}` on its machine, and then this command again",
+            safe(first)
+        ),
+        None => "open these ports for it, or correct node.advertise there".to_string(),
+    };
+    Failure::error(format!("this machine cannot reach {}; {remedy}", faults.join("; ")))
 }
 
 async fn greet(listener: TcpListener, greeting: String) -> std::io::Result<()> {
@@ -146,22 +203,4 @@ async fn greet(listener: TcpListener, greeting: String) -> std::io::Result<()> {
         // If the node that asks does not hear it, its answer says so.
         let _ = listener.accept().await?.0.write_all(greeting.as_bytes()).await;
     }
-}
-
-async fn unreachable_ports(replica: &Replica) -> Option<String> {
-    let reach = async |address: &String| match timeout(REACH_PATIENCE, TcpStream::connect(address)).await {
-        Ok(Ok(mut stream)) => {
-            // The port is reached, whatever becomes of these bytes.
-            let _ = stream.write_all(transport::PORT_CHECK).await;
-            None
-        }
-        Ok(Err(error)) => Some(format!("{address} ({error})")),
-        Err(_) => Some(format!("{address} (no answer)")),
-    };
-    let faults: Vec<String> = join_all(replica.links.iter().chain([&replica.http]).map(reach))
-        .await
-        .into_iter()
-        .flatten()
-        .collect();
-    (!faults.is_empty()).then(|| safe(&format!("the node {} at {}", replica.name, faults.join(", "))))
 }

@@ -99,19 +99,32 @@ pub(crate) fn prevent_second_cluster(file: &Path, settings: &mut Settings) -> Re
     )))
 }
 
-/// Adds an address to `cluster.join`, and keeps the rest of the file as the admin has written it.
+/// Adds an address to `cluster.join`.
 pub(super) fn add_to_join(file: &Path, address: &str) -> Result<(), Failure> {
+    let settings = SettingsFile::read(file)?;
+    let mut list = settings.get("cluster.join").and_then(toml::Value::as_array).cloned().unwrap_or_default();
+    if list.contains(&address.into()) {
+        return Ok(());
+    }
+    list.insert(0, address.into());
+    change_setting(file, "cluster", "join", list.into())
+}
+
+/// Changes one setting, and keeps the rest of the file as the admin has written it.
+pub(super) fn change_setting(
+    file: &Path,
+    table: &str,
+    name: &str,
+    value: toml::Value,
+) -> Result<(), Failure> {
     let failed = |error: std::io::Error| Failure::error(format!("changing {}: {error}", file.display()));
     let text = fs::read_to_string(file).map_err(failed)?;
-    let Some(changed) = with_address(&text, address) else {
+    let Some(changed) = with_setting(&text, table, name, &value) else {
         return Err(Failure::usage(format!(
-            "{} cannot be changed safely; add \"{address}\" to the list `join` below [cluster]",
+            "{} cannot be changed safely; write {name} = {value} below [{table}]",
             file.display()
         )));
     };
-    if changed == text {
-        return Ok(());
-    }
     let before = fs::metadata(file).map_err(failed)?;
     system::folders::write_private(file, changed.as_bytes()).map_err(failed)?;
     // The file of a service belongs to its user.
@@ -121,23 +134,17 @@ pub(super) fn add_to_join(file: &Path, address: &str) -> Result<(), Failure> {
     fs::set_permissions(file, before.permissions()).map_err(failed)
 }
 
-/// Returns `None` if the text has another layout than `init` and `join` write, so that more than the list would change.
-fn with_address(text: &str, address: &str) -> Option<String> {
+/// Returns `None` if the text has another layout than `init` and `join` write, so that more than the setting would change.
+fn with_setting(text: &str, table: &str, name: &str, value: &toml::Value) -> Option<String> {
     let mut wanted: toml::Table = text.parse().ok()?;
-    let cluster = wanted.get_mut("cluster")?.as_table_mut()?;
-    let list = cluster.entry("join").or_insert(toml::Value::Array(Vec::new())).as_array_mut()?;
-    if list.contains(&address.into()) {
-        return Some(text.to_string());
-    }
-    list.insert(0, address.into());
-    let new_line = format!("join = {}\n", toml::Value::Array(list.clone()));
+    wanted.get_mut(table)?.as_table_mut()?.insert(name.to_string(), value.clone());
     let mut changed = String::new();
     for line in text.split_inclusive('\n') {
-        if !line.starts_with("join =") {
+        if line.split_once('=').is_none_or(|(key, _)| key.trim() != name) {
             changed.push_str(line);
         }
-        if line.trim() == "[cluster]" {
-            changed.push_str(&new_line);
+        if line.trim() == format!("[{table}]") {
+            changed.push_str(&format!("{name} = {value}\n"));
         }
     }
     let found: toml::Table = changed.parse().ok()?;
@@ -150,13 +157,19 @@ mod tests {
 
     #[test]
     fn an_address_is_added_and_nothing_else_changes() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let added = |text: &str, address: &str| {
+            fs::write(&file, text).unwrap();
+            add_to_join(file.path(), address).ok()?;
+            fs::read_to_string(&file).ok()
+        };
         let first = "# mine\n[cluster]\nvoters = 5 # too\n";
-        let one = with_address(first, "b:1").unwrap();
+        let one = added(first, "b:1").unwrap();
         assert_eq!(one, "# mine\n[cluster]\njoin = [\"b:1\"]\nvoters = 5 # too\n");
-        assert_eq!(with_address(&one, "b:1").unwrap(), one);
-        assert_eq!(with_address(&one, "c:1").unwrap(), one.replace("[\"b", "[\"c:1\", \"b"));
+        assert_eq!(added(&one, "b:1").unwrap(), one);
+        assert_eq!(added(&one, "c:1").unwrap(), one.replace("[\"b", "[\"c:1\", \"b"));
         for other in ["[cluster]\njoin = [\n\"b:1\"]\n", "cluster.voters = 5\n"] {
-            assert_eq!(with_address(other, "c:1"), None, "{other}");
+            assert_eq!(added(other, "c:1"), None, "{other}");
         }
     }
 }

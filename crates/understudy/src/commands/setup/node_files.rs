@@ -12,14 +12,16 @@ use client_cli::exit::{Failure, Outcome};
 use client_cli::logins::Login;
 use client_cli::people::typed::PORT;
 use client_cli::{client, output};
+use http_service::Authority;
 use node::lifecycle::restart::memory_keys;
+use node::own_address::Guess;
 use node::settings::Settings;
 use system::folders::{keep_private, write_private};
 
 use super::first_start::SetUp;
 use super::machine::{self, role_of};
-use super::service;
-use crate::settings::{self, NodeFlags, Role, SET_UP_FLAG, SettingsFile, host_and_port, host_name};
+use super::{new_address, service};
+use crate::settings::{self, HEADER, NodeFlags, Role, SET_UP_FLAG, SettingsFile, host_and_port, host_name};
 
 /// The ports beside HTTP, with their defaults. Other nodes need the first three.
 const PORTS: [(&str, u16); 5] = [
@@ -47,7 +49,8 @@ const RESERVED: [&str; 9] = [
 const KEY_FILES: [&str; 5] = ["cluster.key", "secrets.key", "token", "ca.pem", "ca.key"];
 /// An empty file that exists while a node is being set up. The keys beside it are those of a command that was killed.
 const UNFINISHED: &str = "setup.part";
-const HEADER: &str = "# Settings of this machine's node. After a change: understudy restart NODE\n\n";
+/// What the settings file says about an address that was guessed.
+const GUESS_NOTE: &str = "# Until you change node.advertise, the node follows this machine to a new address: understudy config show\n";
 
 /// What `init` and `join` both take.
 #[derive(Debug, Args)]
@@ -74,6 +77,10 @@ pub(super) struct Secrets {
 /// A node that is being set up.
 pub(super) struct NodeFiles {
     pub(super) settings: SettingsFile,
+    /// Set if the operator has not given `node.advertise`.
+    pub(super) guess: Option<Guess>,
+    /// The name that flags or variables give the node.
+    given_name: Option<String>,
     folder: PathBuf,
     is_service: bool,
     is_temporary: bool,
@@ -98,6 +105,7 @@ impl NodeFiles {
                 "cannot be given here; change it in the settings file afterwards",
             ));
         }
+        let given_name = settings.text("node.name").map(String::from);
         if is_ephemeral {
             settings.set("node.ephemeral", true);
         }
@@ -118,6 +126,8 @@ impl NodeFiles {
         settings.set_default("node.name", host_name()?);
         Ok(Self {
             settings,
+            guess: None,
+            given_name,
             folder,
             is_service: flags.service,
             is_temporary,
@@ -268,6 +278,15 @@ impl NodeFiles {
         Ok(path.to_string_lossy().into_owned())
     }
 
+    /// Records whether the address was guessed. Data that was copied may have the record of another node.
+    fn write_guess(&mut self) -> Result<(), Failure> {
+        let data = self.data();
+        let Some(guess) = &self.guess else { return Guess::remove(&data).map(drop).map_err(failed(&data)) };
+        guess.write(&data).map_err(failed(&data))?;
+        self.made.push(data.join(storage::ADDRESS_FILE));
+        Ok(())
+    }
+
     /// Writes secrets and settings, checks them, and starts the node.
     pub(super) fn finish(mut self, secrets: &Secrets, set_up: SetUp) -> Outcome {
         self.make_folder(&self.folder.clone())?;
@@ -294,7 +313,9 @@ impl NodeFiles {
             output::print_notice(&format!("the earlier settings are now in {}", earlier.display()));
             self.set_aside = Some((earlier, file.clone()));
         }
-        self.write_file("node.toml", &format!("{HEADER}{}", self.settings.to_toml()))?;
+        self.write_guess()?;
+        let note = if self.guess.is_some() { GUESS_NOTE } else { "" };
+        self.write_file("node.toml", &format!("{HEADER}{note}\n{}", self.settings.to_toml()))?;
         let settings = settings::read_file(&file, role_of(&self.settings))?;
         settings::probe_isolation(&settings)?;
         if self.is_service {
@@ -312,20 +333,35 @@ impl NodeFiles {
 
     /// Saves a login with the admin token. Unless the node `is_new`, only if the account has none.
     fn log_in(&self, settings: &Settings, is_new: bool) {
-        if settings.ephemeral || !(is_new || Login::all().is_empty()) {
+        if settings.ephemeral {
             return;
         }
+        let local = format!("{}:{}", settings.local_host(), settings.http_port);
         let save = || {
+            if !is_new && !Login::all().is_empty() {
+                return self.prefer_in_logins(&local);
+            }
             let own = format!("{}:{}", settings.advertise, settings.http_port);
             let token = client::token("the admin token", &self.file("token"))?;
             let authority = fs::read_to_string(self.file("ca.pem"))
                 .map_err(|error| Failure::error(format!("ca.pem: {error}")))?;
             let login = Login::named(&Login::name_for("admin", &own))?;
-            login.save(&[vec![own], settings.join.clone()].concat(), token.text(), &authority)
+            login.save(&[vec![local.clone(), own], settings.join.clone()].concat(), token.text(), &authority)
         };
         if let Err(Failure { message, .. }) = save() {
             output::print_notice(&format!("warning: commands on this machine are not logged in: {message}"));
         }
+    }
+
+    /// Has the logins of this cluster try this address first. Those that they know may be gone.
+    fn prefer_in_logins(&self, address: &str) -> Result<(), Failure> {
+        let authority = Authority::fingerprint_in(&self.file("ca.pem"));
+        for login in Login::all() {
+            if Authority::fingerprint_in(&login.file("ca.pem")) == authority {
+                login.prefer(address)?;
+            }
+        }
+        Ok(())
     }
 
     /// Starts a node that was set up before. If it has no data, it looks for its cluster at `address` too.
@@ -338,15 +374,35 @@ impl NodeFiles {
         self.start_again()
     }
 
-    /// Starts a node that was set up before.
-    pub(super) fn start_again(self) -> Outcome {
+    /// Writes what flags may change on a node that was set up before: its address, and its name while it has no data. Returns true if
+    /// the address has changed.
+    fn apply_flags(&self) -> Result<bool, Failure> {
         let file = self.file("node.toml");
+        let data = PathBuf::from(SettingsFile::read(&file)?.text("node.data").unwrap_or_default());
+        let name = self.given_name.clone().filter(|_| !data.join("identity").exists());
+        let host = self.settings.text("node.advertise");
         let has_flags = std::env::args_os().any(|word| word.as_encoded_bytes().starts_with(b"--"));
-        let ignored = if has_flags { ", so flags are ignored" } else { "" };
+        let ignored = match (&name, host) {
+            (Some(_), Some(_)) => ", so flags other than --name and --advertise are ignored",
+            (Some(_), None) => ", so flags other than --name are ignored",
+            (None, Some(_)) => ", so flags other than --advertise are ignored",
+            (None, None) if has_flags => ", so flags are ignored",
+            (None, None) => "",
+        };
         output::print_notice(&format!(
             "this machine is set up already{ignored}; its settings are in {}",
             file.display()
         ));
+        if let Some(name) = name {
+            machine::change_setting(&file, "node", "name", settings::name(name)?.into())?;
+        }
+        host.map_or(Ok(false), |host| new_address::set(&file, host))
+    }
+
+    /// Starts a node that was set up before.
+    pub(super) fn start_again(self) -> Outcome {
+        let file = self.file("node.toml");
+        let has_new_address = self.apply_flags()?;
         let role = role_of(&SettingsFile::read(&file)?);
         let mut settings = settings::read_file(&file, role)?;
         machine::prevent_second_cluster(&file, &mut settings)?;
@@ -361,11 +417,16 @@ impl NodeFiles {
         if was_killed {
             self.end_writing()?;
         }
+        let address = format!("{}:{}", settings.listen_host, settings.http_port);
+        let is_running =
+            TcpListener::bind(&address).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse);
+        if is_running && has_new_address {
+            return new_address::restart(&settings);
+        }
         if self.is_service {
             return service::start().and_then(|_| service::wait_for_start(&settings, SetUp::Again));
         }
-        let address = format!("{}:{}", settings.listen_host, settings.http_port);
-        if TcpListener::bind(&address).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse) {
+        if is_running {
             return Err(Failure::error(format!(
                 "its node runs already, or another program listens on {address}; `understudy status` shows the cluster, \
                  and `understudy invite` prints a line for further machines"
