@@ -99,15 +99,21 @@ impl CancelFlag {
     pub async fn run<T: Send + 'static>(
         work: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
+        let flag = Self::default();
+        let _guard = flag.set_on_drop();
+        tokio::task::spawn_blocking(move || work(&flag)).await?
+    }
+
+    /// Returns a guard that sets the flag when it is dropped.
+    #[must_use]
+    pub fn set_on_drop(&self) -> impl Send + use<> {
         struct SetOnDrop(CancelFlag);
         impl Drop for SetOnDrop {
             fn drop(&mut self) {
                 self.0.0.store(true, Ordering::Relaxed);
             }
         }
-        let guard = SetOnDrop(Self::default());
-        let flag = guard.0.clone();
-        tokio::task::spawn_blocking(move || work(&flag)).await?
+        SetOnDrop(self.clone())
     }
 
     /// Ends the work if the flag is set.

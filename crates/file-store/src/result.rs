@@ -47,7 +47,7 @@ impl FileStore {
         on_wait: &(dyn Fn(bool, String) + Sync),
     ) -> io::Result<(FileSum, u64)> {
         let file = Arc::new(result.file);
-        let found = file.metadata()?;
+        let found = metadata(&file).await?;
         let folder = &self.0.folder.settings.folder;
         let device = folder.ancestors().find_map(|folder| folder.metadata().ok()).map(|folder| folder.dev());
         // Through a second name, a program could change the store.
@@ -73,16 +73,22 @@ impl FileStore {
         loop {
             match self.place_from(sum, Some(bytes), Purpose::Accepted, Holders::Any, &on_copying).await {
                 Ok(_) => return Ok((sum, bytes)),
-                Err(_) if version(&file.metadata()?) != version(&found) => {
-                    return Err(io::Error::other("it has changed while it was copied"));
-                }
                 Err(error) => {
+                    if version(&metadata(&file).await?) != version(&found) {
+                        return Err(io::Error::other("it has changed while it was copied"));
+                    }
                     on_wait(matches!(error, PlaceError::TooFew { lacks_room: true, .. }), error.to_string())
                 }
             }
             sleep(RETRY_PAUSE).await;
         }
     }
+}
+
+/// Not on a thread of the runtime, because a file that has found no room here may lie on a share.
+async fn metadata(file: &Arc<File>) -> io::Result<Metadata> {
+    let file = Arc::clone(file);
+    CancelFlag::run(move |_| file.metadata()).await
 }
 
 fn version(file: &Metadata) -> (u64, i64, i64) {

@@ -53,7 +53,8 @@ impl Tree {
             return read(folder);
         }
         let open = self.open_folder(folder)?;
-        read(Path::new(&format!("/proc/self/fd/{}", open.as_raw_fd())))
+        // The thread may have a table of descriptors of its own.
+        read(Path::new(&format!("/proc/thread-self/fd/{}", open.as_raw_fd())))
     }
 
     fn open_folder(&self, folder: &Path) -> io::Result<OwnedFd> {
