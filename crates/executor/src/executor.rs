@@ -11,34 +11,35 @@
 mod handover;
 pub(crate) mod lacks;
 mod launchers;
+mod start;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 use protocol::{AttemptEnd, AttemptRef, Dispatch, FailureReason, JobSpec, LossCause, Outcome};
 use tokio::runtime::Handle;
 use worker::MissingResources;
 
-use crate::attempt::command::ProgramSpec;
-use crate::attempt::no_outcome::{DISK_SPACE, InputError, NoOutcome, NotStarted};
-use crate::attempt::program::{Held, StartedProgram};
+use crate::attempt::command;
+use crate::attempt::no_outcome::{DISK_SPACE, NoOutcome, NotStarted};
+use crate::attempt::program::StartedProgram;
 use crate::attempt::running::{RunningAttempt, StopLevel};
-use crate::inputs::input_files::{self, PreparedFolder};
 use crate::inputs::shared_inputs;
-use crate::launcher::{Launchers, NOT_LAUNCHED, Refusal};
+use crate::launcher::{Launchers, NOT_LAUNCHED};
 use crate::limits::resource_units::ResourceUnits;
 use crate::limits::usage;
-use crate::output::{AttemptOutputs, OutputCapture};
+use crate::output::AttemptOutputs;
 use crate::process::pool::SupervisorPool;
 use crate::process::scratch::ScratchFolders;
-use crate::process::search::{find_program, is_folder};
+use crate::process::search::find_program;
 use crate::settings::{ExecutorSettings, SCRIPTS};
+use crate::shares::Shares;
 pub use handover::ExecutorHandover;
 use handover::HandedAttempt;
 use lacks::LackState;
@@ -46,6 +47,8 @@ use launchers::ImageState;
 
 /// Pause before this node tries again to start an at-most-once attempt, which must not move to another node.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// How long such an attempt waits for a folder that does not answer, before it fails.
+const HUNG_PATIENCE: Duration = Duration::from_secs(30);
 /// Longest wait for running attempts when the executor stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -79,6 +82,7 @@ struct ExecutorShared {
     units: Arc<ResourceUnits>,
     on_event: Box<dyn Fn(ExecutorEvent) + Send + Sync>,
     lacks: Mutex<LackState>,
+    shares: Arc<Shares>,
     launchers: Launchers,
     images: Mutex<ImageState>,
     state: Mutex<ExecutorState>,
@@ -136,10 +140,13 @@ impl Executor {
             outputs,
             on_event: Box::new(on_event),
             lacks: Mutex::default(),
+            shares: Arc::default(),
             state: Mutex::default(),
             attempt_ended: Condvar::new(),
             next_serial: AtomicU64::new(0),
         });
+        command::remember_own_paths(&shared.settings);
+        shared.handle.spawn(lacks::report_hung_folders(Arc::downgrade(&shared), shared.shares.hung()));
         handover.into_iter().for_each(|handover| shared.adopt(handover));
         shared.handle.spawn(measure_programs(Arc::downgrade(&shared)));
         if shared.settings.isolation.images.is_some() {
@@ -322,114 +329,67 @@ impl ExecutorShared {
             }
             () = running.handover() => return Err(NoOutcome::HandedOver),
         }
+        // Also while the program runs, so that the node can say why it does not end.
+        let paths = self.shares.watch(self.settings.needed_paths(spec));
+        let mut hung_since = None;
         loop {
             let ended = match adopted.take() {
                 Some(program) => {
-                    Box::pin(program.run(&self.supervisors, running, || self.begin_storing(running))).await
+                    let begin_storing = || self.begin_storing(running);
+                    Box::pin(program.run(&self.supervisors, &self.shares, running, begin_storing)).await
                 }
-                None => self.program(dispatch, running).await,
+                None => self.program(dispatch, running, &paths).await,
             };
             let missing = match ended {
                 Err(NoOutcome::NotStarted(missing)) => missing,
                 Ok(outcome)
                     if outcome.error.as_ref().is_some_and(|error| error.starts_with(NOT_LAUNCHED)) =>
                 {
-                    let Some(missing) = self.launcher_lack(spec.extensions.image.clone()).await else {
-                        return Ok(outcome);
+                    let found = tokio::select! {
+                        found = self.launcher_lack(spec.extensions.image.clone()) => found,
+                        folder = paths.hung() => Some(NotStarted::hung(spec, folder)),
+                        _ = running.cancelled() => None,
                     };
+                    let Some(missing) = found else { return Ok(outcome) };
                     missing
                 }
                 ended => return ended,
             };
             running.set_storing(false);
             self.report_lack(missing.clone());
-            if !spec.extensions.at_most_once {
+            let stays = spec.extensions.at_most_once;
+            // A leader of an earlier version knows only of a `workdir`, and would send the job back at once.
+            if !stays && !matches!(missing, NotStarted::Hung { workdir: None, .. }) {
                 return Err(NoOutcome::NotStarted(missing));
             }
             // An at-most-once attempt must not move to another node. It fails, or waits until this node can start it.
-            if let NotStarted::Protection(what) = missing {
-                return Ok(Outcome::failure(FailureReason::Exit, format!("its node lacks {what}")));
-            }
-            if let NotStarted::Folder(folder) = missing {
-                return Ok(Outcome::failure(FailureReason::Exit, format!("its node has no folder {folder}")));
+            if stays && let Some(error) = final_error(&missing, &mut hung_since) {
+                return Ok(Outcome::failure(FailureReason::Exit, error));
             }
             tokio::select! {
                 ended = running.interrupted() => return ended,
                 () = tokio::time::sleep(RETRY_PAUSE) => {}
             }
-        }
-    }
-
-    async fn program(&self, dispatch: &Dispatch, running: &RunningAttempt) -> Result<Outcome, NoOutcome> {
-        let spec = match crate::inputs::secrets::decrypted(
-            &dispatch.spec,
-            self.settings.secrets_key_file.as_deref(),
-        ) {
-            Ok(spec) => spec,
-            Err(InputError::Lacks(what)) => return Err(NoOutcome::NotStarted(what)),
-            Err(InputError::Invalid(error)) => return Ok(Outcome::failure(FailureReason::Input, error)),
-        };
-        let (attempt, spec) = (dispatch.attempt, &*spec);
-        let units = tokio::select! {
-            units = self.units.take(&spec.extensions.resources) => units,
-            ended = running.interrupted() => return ended,
-        };
-        let sandbox = match self.launchers.sandbox(spec, units.variables()) {
-            Ok(sandbox) => sandbox,
-            Err(Refusal::Invalid(error)) => return Ok(Outcome::failure(FailureReason::Exit, error)),
-            Err(Refusal::Lacks(what)) => {
-                self.update_images(None);
-                return Err(NoOutcome::NotStarted(NotStarted::Protection(what)));
+            if !stays {
+                return Err(NoOutcome::NotStarted(missing));
             }
-        };
-        let Some(mut program) = self.settings.program_spec(attempt, spec, units.variables(), sandbox) else {
-            let text = format!("this node does not serve the class {:?}", spec.class);
-            return Ok(Outcome::failure(FailureReason::Exit, text));
-        };
-        if let Some(folder) = spec.extensions.workdir.clone().filter(|folder| !is_folder(folder)) {
-            return Err(NoOutcome::NotStarted(NotStarted::Folder(folder)));
         }
-        if let Some(jobs) = &self.scratch.cgroups {
-            // The serial number makes each name unique, even if an attempt is started again and its old cgroup could not be removed.
-            let serial = self.next_serial.fetch_add(1, Ordering::Relaxed);
-            program.request.cgroup =
-                Some((jobs.clone(), format!("{}.{}.{serial}", attempt.job, attempt.attempt)));
-        }
-        let whole = spec.extensions.whole_output.then(|| self.settings.scratch.clone());
-        let capture = self.outputs.open(attempt, whole);
-        capture.mask_secrets(spec);
-        let prepared = tokio::select! {
-            biased;
-            done = self.provide_inputs(spec, &mut program, &capture) => match done {
-                Ok(prepared) => prepared,
-                Err(InputError::Lacks(what)) => return Err(NoOutcome::NotStarted(what)),
-                Err(InputError::Invalid(error)) => return Ok(Outcome::failure(FailureReason::Exit, error)),
-            },
-            ended = running.interrupted() => return ended,
-        };
-        let held = Held { units, prepared, capture };
-        crate::attempt::program::run(&self.supervisors, program, running, held, || {
-            self.begin_storing(running)
-        })
-        .await
     }
+}
 
-    /// Returns the folder with the copies of the job's stored inputs, if it needs one.
-    async fn provide_inputs(
-        &self,
-        spec: &JobSpec,
-        program: &mut ProgramSpec,
-        capture: &OutputCapture,
-    ) -> Result<Option<PreparedFolder>, InputError> {
-        let store = self.settings.files.as_ref();
-        let copied = shared_inputs::provide(store, spec, program).await?;
-        if !input_files::needs_preparation(&copied) {
-            return Ok(None);
+/// The error of an at-most-once attempt that does not wait for what is missing. `hung_since` is when it first met a hung folder.
+fn final_error(missing: &NotStarted, hung_since: &mut Option<Instant>) -> Option<String> {
+    match missing {
+        NotStarted::Protection(what) => Some(format!("its node lacks {what}")),
+        NotStarted::Folder(folder) => Some(format!("its node has no folder {folder}")),
+        NotStarted::Hung { folder, .. } | NotStarted::OwnHung(folder) => {
+            if hung_since.get_or_insert_with(Instant::now).elapsed() < HUNG_PATIENCE {
+                return None;
+            }
+            Some(format!("{folder} does not answer on its node"))
         }
-        let serial = self.next_serial.fetch_add(1, Ordering::Relaxed);
-        let folder = PreparedFolder(self.scratch.attempts.join(format!("inputs-{serial}")));
-        input_files::prepare(store, &folder, &copied, program, capture).await?;
-        Ok(Some(folder))
+        NotStarted::Slow => Some("its folder or its program does not answer on its node".to_owned()),
+        NotStarted::Lacks(_) | NotStarted::File(_) | NotStarted::Secret(..) => None,
     }
 }
 

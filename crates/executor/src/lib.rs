@@ -15,6 +15,7 @@ mod moment;
 mod output;
 mod process;
 mod settings;
+mod shares;
 pub mod supervisor;
 
 pub use attempt::no_outcome::DISK_SPACE;
@@ -30,3 +31,4 @@ pub use output::{AttemptOutputs, OutputFollower};
 pub use process::descriptors::Descriptor;
 pub use process::search::{has_program, is_folder};
 pub use settings::{ExecutorSettings, ProgramClass};
+pub use shares::threads::on_own_thread;

@@ -12,6 +12,7 @@ mod secret_lines;
 pub(crate) mod step_outputs;
 pub(crate) mod stream_order;
 pub(crate) mod whole_stream;
+pub(crate) mod workdir;
 
 use std::collections::BTreeMap;
 use std::io;

@@ -8,3 +8,4 @@ pub(crate) mod pool;
 pub(crate) mod preload;
 pub(crate) mod scratch;
 pub(crate) mod search;
+pub(crate) mod stuck;

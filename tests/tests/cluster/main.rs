@@ -29,6 +29,7 @@ mod handover;
 mod history;
 mod holds;
 mod holes;
+mod hung_share;
 mod input_from;
 mod isolation;
 mod job_secrets;

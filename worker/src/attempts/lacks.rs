@@ -4,7 +4,9 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
 
 use protocol::placement_hints::PlacementHints;
-use protocol::{AttemptRef, FileLack, FileSum, LACKS_FOLDER_HEADER, LACKS_HEADER, LossCause, Offer};
+use protocol::{
+    AttemptRef, FileLack, FileSum, LACKS_FOLDER_HEADER, LACKS_HEADER, LossCause, Offer, hung_folders,
+};
 
 use super::Worker;
 
@@ -19,9 +21,24 @@ pub struct MissingResources {
     pub files: BTreeMap<FileSum, FileLack>,
     /// The digests of secrets that the node cannot decrypt. It accepts no jobs that need them.
     pub secrets: BTreeSet<String>,
+    /// Folders that do not answer. The node accepts no jobs that name a path in them.
+    pub hung: BTreeSet<String>,
+    /// The working directories in them that jobs have asked for.
+    pub hung_workdirs: BTreeSet<String>,
 }
 
 impl MissingResources {
+    /// What a cluster at this level understands. An earlier one is told that the hung working directories are missing.
+    #[must_use]
+    pub fn for_level(mut self, level: u16) -> Self {
+        let workdirs = core::mem::take(&mut self.hung_workdirs);
+        if level < hung_folders::LEVEL {
+            self.folders.extend(workdirs);
+            self.hung.clear();
+        }
+        self
+    }
+
     /// Adds the missing resources to the offer, which the leader uses for placement.
     pub(super) fn add_to(&self, offer: &mut Offer) {
         if let Some(lacks) = &self.for_all {
@@ -29,6 +46,9 @@ impl MissingResources {
         }
         if !self.folders.is_empty() {
             offer.headers.insert(LACKS_FOLDER_HEADER.to_string(), self.folders.clone());
+        }
+        if !self.hung.is_empty() {
+            offer.headers.insert(hung_folders::HEADER.to_string(), self.hung.clone());
         }
         if !self.secrets.is_empty() {
             offer.headers.insert(protocol::secret::LACKS_SECRET_HEADER.to_string(), self.secrets.clone());
@@ -69,5 +89,25 @@ impl Worker {
             self.report();
             self.fill_slots();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_earlier_level_hears_of_hung_workdirs_as_missing_ones() {
+        let headers = |level| {
+            let hung = ["/share".to_string()].into();
+            let hung_workdirs = ["/share/7".to_string()].into();
+            let lacks = MissingResources { hung, hung_workdirs, ..MissingResources::default() };
+            let mut offer = Offer::default();
+            lacks.for_level(level).add_to(&mut offer);
+            offer.headers
+        };
+        let only = |name: &str, value: &str| BTreeMap::from([(name.to_string(), [value.to_string()].into())]);
+        assert_eq!(headers(4), only("lacks-folder", "/share/7"));
+        assert_eq!(headers(5), only("understudy.hung-folders", "/share"));
     }
 }

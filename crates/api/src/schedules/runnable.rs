@@ -175,7 +175,7 @@ async fn look_up(context: &ApiContext, needs: Needs) -> Option<Found> {
     let Needs { submitter, folder, program, token_file } = needs;
     let isolation = context.node.settings.isolation.clone();
     let permit = LOOKUPS.acquire().await.ok()?;
-    let found = tokio::task::spawn_blocking(move || {
+    let found = node::on_own_thread(move || {
         let _permit = permit;
         match (folder, program) {
             (Some(folder), _) if !isolation.shares(&submitter, folder.as_ref()) => Found::NotShared,

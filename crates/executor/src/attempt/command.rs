@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use bytes::Bytes;
+use protocol::hung_folders::{ENVIRONMENTS, named_paths};
 use protocol::{AttemptRef, JobSpec, Warning};
 use serde::{Deserialize, Serialize};
 use system::open_files;
@@ -26,6 +27,9 @@ const SLURM_RUNNER: &str = "slurm-job";
 const LINKS_VARIABLE: &str = "UNDERSTUDY_SLURM_LINKS";
 /// The home folder of the user that the package creates. It is meant for the data of nodes alone.
 const SERVICE_HOME: &str = "/var/lib/understudy";
+
+/// Where the interpreter of each of [`SCRIPTS`] was found first.
+static INTERPRETERS: [OnceLock<String>; SCRIPTS.len()] = [const { OnceLock::new() }; SCRIPTS.len()];
 
 /// Program to run, with the settings of its class.
 #[derive(Debug)]
@@ -132,6 +136,24 @@ impl ExecutorSettings {
             store,
             warnings,
         })
+    }
+
+    /// The absolute paths that must answer for the job to start: those that it names, then those of this node. Touches none of them.
+    pub(crate) fn needed_paths(&self, spec: &JobSpec) -> Vec<String> {
+        let mut paths: Vec<String> = named_paths(spec).into_iter().map(String::from).collect();
+        let command = self.classes.get(&spec.class).and_then(|class| class.command.first());
+        let script = SCRIPTS.iter().position(|(class, _)| *class == spec.class);
+        if let Some(command) = command {
+            paths.push(command.clone());
+        } else if let Some(index) = script.filter(|_| spec.extensions.image.is_none()) {
+            for folder in client_programs(spec) {
+                paths.push(format!("{folder}/{}", SCRIPTS[index].1));
+            }
+            paths.extend(INTERPRETERS[index].get().cloned());
+        }
+        paths.extend(self.isolation.needed_paths(spec));
+        paths.retain(|path| path.starts_with('/'));
+        paths
     }
 
     /// The value of [`LINKS_VARIABLE`].
@@ -247,14 +269,23 @@ fn plan_isolated(sandbox: &mut Sandbox, name: &str, folders: &[String], text: &B
     plan_script(found.unwrap_or_else(|| name.into()), text, |path| sandbox.has_program(path))
 }
 
+/// Looks up once what the starts of all programs need, so that a share that hangs later in `PATH` or as `HOME` stops none of them.
+pub(crate) fn remember_own_paths(settings: &ExecutorSettings) {
+    real_home();
+    for (index, (class, _)) in SCRIPTS.iter().enumerate() {
+        if settings.allow.contains(*class) {
+            interpreter(index);
+        }
+    }
+}
+
 /// Returns the path of the interpreter of `SCRIPTS[index]`. Remembers it, because the search takes longer than the start of a program.
 fn interpreter(index: usize) -> Option<String> {
-    static FOUND: [OnceLock<String>; SCRIPTS.len()] = [const { OnceLock::new() }; SCRIPTS.len()];
-    if let Some(known) = FOUND[index].get().filter(|path| is_program(path)) {
+    if let Some(known) = INTERPRETERS[index].get().filter(|path| is_program(path)) {
         return Some(known.clone());
     }
     let path = find_program(SCRIPTS[index].1)?;
-    let _ = FOUND[index].set(path.clone());
+    let _ = INTERPRETERS[index].set(path.clone());
     Some(path)
 }
 
@@ -280,9 +311,6 @@ fn private_env(spec: &JobSpec) -> impl Iterator<Item = (String, String)> {
         .map(|(name, value)| (name.into(), value.into()))
 }
 
-/// Variables that name the folder of an active environment of Python.
-const ENVIRONMENTS: [&str; 2] = ["VIRTUAL_ENV", "CONDA_PREFIX"];
-
 /// Returns the folders with programs of the environments that were active where the user typed a command. None if the job sets
 /// its own `PATH`.
 fn client_programs(spec: &JobSpec) -> Vec<String> {
@@ -296,12 +324,20 @@ fn client_programs(spec: &JobSpec) -> Vec<String> {
 /// Returns the home folder of the user that the node runs as. `None` if that user has no real one.
 fn node_home(scratch: &Path) -> Option<String> {
     let home = std::env::home_dir()?;
-    let real_home = home.canonicalize().ok()?;
     let data = scratch.parent()?.canonicalize().ok()?;
-    if !is_real_home(&real_home, &data) {
+    if !is_real_home(real_home()?, &data) {
         return None;
     }
     home.into_os_string().into_string().ok()
+}
+
+/// That home folder without links. Remembered once it exists.
+fn real_home() -> Option<&'static Path> {
+    static FOUND: OnceLock<PathBuf> = OnceLock::new();
+    if FOUND.get().is_none() {
+        let _ = FOUND.set(std::env::home_dir()?.canonicalize().ok()?);
+    }
+    FOUND.get().map(PathBuf::as_path)
 }
 
 /// Whether programs may have this folder as `HOME`. The data folder may lie below it, as after `init`, but programs should not

@@ -4,10 +4,14 @@ use std::io::Error;
 
 use nix::libc;
 use protocol::secret::SecretName;
-use protocol::{FileLack, FileSum, LossCause};
+use protocol::{FileLack, FileSum, JobSpec, LossCause, hung_folders};
 
 /// What a node with a full disk lacks.
 pub const DISK_SPACE: &str = "room on its disk";
+/// What a node lacks that has no thread to look at the paths of a job.
+pub(crate) const FREE_THREAD: &str = "a free thread";
+/// What a node lacks on which too many processes have survived KILL.
+pub(crate) const STUCK_ROOM: &str = "room for more processes that cannot be killed";
 
 /// Why a program could not be started, for reasons that are not the job's fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,6 +26,23 @@ pub(crate) enum NotStarted {
     Secret(SecretName, String),
     /// The node lacks the isolation or the image that the job asks for. Its offer says so already.
     Protection(String),
+    /// A path that the job names lies in this folder, which does not answer. `workdir` is set if that is such a path.
+    Hung { folder: String, workdir: Option<String> },
+    /// The same for a path that the node's settings name, such as one that it shares with sandboxes.
+    OwnHung(String),
+    /// Something that the job needs does not answer, and no probe has found it.
+    Slow,
+}
+
+impl NotStarted {
+    /// For a job that needs `folder`, which does not answer.
+    pub(crate) fn hung(spec: &JobSpec, folder: String) -> Self {
+        if hung_folders::needed_path(spec, &folder).is_none() {
+            return Self::OwnHung(folder);
+        }
+        let workdir = spec.extensions.workdir.clone().filter(|path| hung_folders::is_within(path, &folder));
+        Self::Hung { folder, workdir }
+    }
 }
 
 /// A stored input that a node cannot get.

@@ -22,10 +22,12 @@ use crate::limits::usage::{UsageMeter, is_inherited_peak};
 use crate::moment::Moment;
 use crate::output::OutputCapture;
 use crate::output::captured::CapturedOutput;
-use crate::output::output_files::ExpectedFiles;
+use crate::output::output_files::{ARCHIVES, ExpectedFiles};
+use crate::output::workdir::{TimeLimit, WatchedWorkdir};
 use crate::process::control::{self, ExitReport, MemoryKill};
 use crate::process::pool::{OutputPipes, Supervisor, SupervisorPool};
 use crate::process::search::OWN_PROGRAM;
+use crate::shares::Shares;
 use crate::supervisor::{GRACE_PERIOD, SWEEP_TIMEOUT};
 pub(crate) use handover::HandedProgram;
 
@@ -74,6 +76,7 @@ pub(crate) enum KillReason {
 /// Runs a program to its end. When this returns, all its processes and files are gone, unless it was handed over.
 pub(crate) async fn run(
     supervisors: &Arc<SupervisorPool>,
+    shares: &Arc<Shares>,
     program: ProgramSpec,
     running: &RunningAttempt,
     held: Held,
@@ -97,7 +100,7 @@ pub(crate) async fn run(
     let times = ProgramTimes { began: Moment::now(), limits, grace, terminated: None };
     *held.capture.meter.lock() = Some(UsageMeter::new(supervisor.pid(), times.began));
     let started = StartedProgram { supervisor, pipes, times, files, held };
-    let mut outcome = started.run(supervisors, running, begin_storing).await?;
+    let mut outcome = started.run(supervisors, shares, running, begin_storing).await?;
     outcome.warnings.extend(warnings);
     Ok(outcome)
 }
@@ -111,19 +114,24 @@ impl StartedProgram {
     pub(crate) async fn run(
         mut self,
         supervisors: &Arc<SupervisorPool>,
+        shares: &Arc<Shares>,
         running: &RunningAttempt,
         begin_storing: impl FnOnce() -> bool,
     ) -> Result<Outcome, NoOutcome> {
-        let Self { supervisor, pipes, times, held: Held { capture, .. }, .. } = &mut self;
+        let workdir = self.watch_workdir(shares);
+        let Self { supervisor, pipes, times, files, held: Held { capture, .. } } = &mut self;
         running.set_supervisor(supervisor.stop_socket());
         let watched = async {
             watch(supervisor, times, capture, running).await;
+            if files.in_workdir().is_some() && supervisor.has_succeeded() {
+                workdir.wait_for_answer(running).await;
+            }
             // A report that has arrived goes with the handover.
             begin_storing().then_some(())?;
             let report = supervisor.take_report();
             let exit = report.as_ref().map(|report| &report.exit);
             if matches!(exit, None | Some(ExitReport::Ended { left: true, .. })) {
-                supervisor.kill_left_processes().await;
+                supervisor.kill_left_processes(&supervisors.stuck).await;
             }
             Some(report)
         };
@@ -159,18 +167,41 @@ impl StartedProgram {
                 let mut outcome =
                     outcome(exit, kill_reason, times.limits, &held.capture, usage.memory_peak_bytes);
                 outcome.warnings.extend(killed);
-                Ok(files.add_to(outcome, (supervisor.work(), is_folder_clean), running, &held.capture).await)
+                let work = (supervisor.work(), is_folder_clean);
+                Ok(files.add_to(outcome, work, &workdir, running, &held.capture).await)
             }
         };
-        // The archives of a result are made in the supervisor's folder.
-        let has_archives =
-            has_outputs && supervisor.work().with_file_name(crate::output::output_files::ARCHIVES).exists();
-        if is_reusable && ((is_folder_clean && !has_archives) || supervisor.remove_left_files().await) {
-            supervisors.give_back(supervisor).await;
+        if is_reusable {
+            reuse(supervisors, supervisor, is_folder_clean, has_outputs).await;
         } else {
             supervisor.end().await;
         }
         result
+    }
+
+    fn watch_workdir(&self, shares: &Arc<Shares>) -> WatchedWorkdir {
+        let folder = self.files.in_workdir().map(|folder| folder.to_string_lossy().into_owned());
+        let limit = self.times.limits.timeout_ms.map(|timeout_ms| TimeLimit {
+            timeout_ms,
+            ends_at: self.times.began.after(Duration::from_millis(timeout_ms)),
+        });
+        WatchedWorkdir { paths: shares.watch(Vec::from_iter(folder)), limit }
+    }
+}
+
+/// Gives a supervisor back to the pool, or ends it if its folder cannot be emptied.
+async fn reuse(
+    supervisors: &Arc<SupervisorPool>,
+    supervisor: Supervisor,
+    is_folder_clean: bool,
+    has_outputs: bool,
+) {
+    // The archives of a result are made in the supervisor's folder.
+    let has_archives = has_outputs && supervisor.work().with_file_name(ARCHIVES).exists();
+    if (is_folder_clean && !has_archives) || supervisor.remove_left_files().await {
+        supervisors.give_back(supervisor).await;
+    } else {
+        supervisor.end().await;
     }
 }
 

@@ -1,22 +1,27 @@
 //! Tracks what this node lacks to start programs. An attempt that cannot start reveals the lack, and the node checks until it is
 //! gone. The attempt goes to another node and does not count as a failure. Only an attempt that must run at most once stays here:
-//! it waits, or fails if its folder is missing.
+//! it waits, or fails if its folder is missing or does not answer.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use protocol::hung_folders::is_within;
 use protocol::{FileLack, FileSum};
 use system::{Backoff, free_space};
+use tokio::sync::watch;
 use worker::MissingResources;
 
-use crate::attempt::no_outcome::{DISK_SPACE, NeededFile, NotStarted, without_supervisor};
+use crate::attempt::no_outcome::{
+    DISK_SPACE, FREE_THREAD, NeededFile, NotStarted, STUCK_ROOM, without_supervisor,
+};
 use crate::executor::{ExecutorEvent, ExecutorShared};
 use crate::process::search::is_folder;
+use crate::shares::threads;
 
 /// Free disk space below which a node starts no programs. It starts programs again when twice as much is free.
 pub const MIN_FREE_BYTES: u64 = 4 << 20;
-/// Most missing folders that a node remembers. If it forgets one, the next attempt that needs the folder reveals it again.
+/// Most missing folders that a node remembers, and most hung ones that it reports. If it forgets one, the next attempt that needs the folder reveals it again.
 const MAX_FOLDERS: usize = 256;
 /// The same for stored files, and how long it remembers one: no job may need it any more.
 const MAX_FILES: usize = 256;
@@ -33,8 +38,23 @@ pub(super) struct LackState {
     files: BTreeMap<FileSum, (FileSum, u64, Instant)>,
     /// When each of its secrets was found lacking.
     secrets: BTreeMap<String, Instant>,
+    /// The hung folder that the node itself needs to start programs.
+    own_hung: Option<String>,
     is_checking: bool,
     backoff: Backoff,
+}
+
+impl LackState {
+    fn set_hung(&mut self, hung: &BTreeSet<String>) {
+        self.lacks.hung = hung.iter().take(MAX_FOLDERS).cloned().collect();
+        self.lacks.hung_workdirs.retain(|path| hung.iter().any(|folder| is_within(path, folder)));
+        self.own_hung.take_if(|folder| !hung.contains(folder));
+    }
+}
+
+/// What a node lacks that needs this hung folder.
+fn answer_from(folder: &str) -> String {
+    format!("an answer from {folder}")
 }
 
 impl ExecutorShared {
@@ -45,7 +65,18 @@ impl ExecutorShared {
         let before = state.lacks.clone();
         match missing {
             NotStarted::Lacks(what) => state.lacks.for_all = Some(what),
-            NotStarted::Protection(_) => return,
+            NotStarted::Protection(_) | NotStarted::Slow => return,
+            NotStarted::Hung { workdir, .. } => {
+                if state.lacks.hung_workdirs.len() >= MAX_FOLDERS {
+                    state.lacks.hung_workdirs.pop_first();
+                }
+                state.lacks.hung_workdirs.extend(workdir);
+            }
+            // The leader cannot tell which jobs need it.
+            NotStarted::OwnHung(folder) => {
+                state.lacks.for_all = Some(answer_from(&folder));
+                state.own_hung = Some(folder);
+            }
             NotStarted::Folder(folder) => {
                 if state.lacks.folders.len() >= MAX_FOLDERS {
                     state.lacks.folders.pop_first();
@@ -78,6 +109,7 @@ impl ExecutorShared {
                 }
             }
         }
+        state.set_hung(&self.shares.hung().borrow());
         if state.lacks != before {
             (self.on_event)(ExecutorEvent::Lacks(state.lacks.clone()));
         }
@@ -94,24 +126,33 @@ impl ExecutorShared {
             Some(_) => self.try_to_start().await.err(),
             None => None,
         };
-        let folders = known.folders.iter().filter(|folder| !is_folder(folder)).cloned().collect();
+        let mut folders = Vec::new();
+        for folder in &known.folders {
+            let path = folder.clone();
+            if self.shares.watch(vec![folder.clone()]).look(move || is_folder(&path)).await != Ok(true) {
+                folders.push(folder.clone());
+            }
+        }
         self.check_files().await;
         let mut state = self.lacks.lock();
         // Anything reported during this check stays until the next one.
-        let folders =
-            state.lacks.folders.difference(&known.folders).cloned().chain::<Vec<String>>(folders).collect();
+        let folders = state.lacks.folders.difference(&known.folders).cloned().chain(folders).collect();
         let for_all =
             if state.lacks.for_all == known.for_all { for_all } else { state.lacks.for_all.clone() };
         state.secrets.retain(|_, since| since.elapsed() < SECRET_REMEMBERED);
         let secrets = state.secrets.keys().cloned().collect();
         let files = state.lacks.files.iter().filter(|(sum, _)| state.files.contains_key(sum));
-        let now = MissingResources {
+        let mut now = MissingResources {
             for_all,
             folders,
             secrets,
             files: files.map(|(sum, lack)| (*sum, *lack)).collect(),
+            ..MissingResources::default()
         };
         let is_complete = now == MissingResources::default();
+        // Hung folders need no checks: a thread waits for each.
+        now.hung.clone_from(&state.lacks.hung);
+        now.hung_workdirs.clone_from(&state.lacks.hung_workdirs);
         if state.lacks != now {
             state.lacks = now.clone();
             (self.on_event)(ExecutorEvent::Lacks(now));
@@ -139,12 +180,37 @@ impl ExecutorShared {
         if free_space(&self.scratch.attempts).is_some_and(|space| space.free_bytes < 2 * MIN_FREE_BYTES) {
             return Err(DISK_SPACE.to_owned());
         }
+        if let Some(folder) = self.lacks.lock().own_hung.as_deref() {
+            return Err(answer_from(folder));
+        }
+        if !threads::has_free() {
+            return Err(FREE_THREAD.to_owned());
+        }
+        if self.supervisors.stuck.is_full() {
+            return Err(STUCK_ROOM.to_owned());
+        }
         if let Some(NotStarted::Lacks(what)) = self.launcher_lack(None).await {
             return Err(what);
         }
         let supervisor = self.supervisors.start_supervisor().await;
         self.supervisors.give_back(supervisor.map_err(|error| without_supervisor(&error))?).await;
         Ok(())
+    }
+}
+
+/// Tells the node of each change of the hung folders, until it has stopped.
+pub(super) async fn report_hung_folders(
+    shared: Weak<ExecutorShared>,
+    mut hung: watch::Receiver<BTreeSet<String>>,
+) {
+    while hung.changed().await.is_ok() {
+        let Some(shared) = shared.upgrade().filter(|shared| !shared.has_stopped()) else { return };
+        let mut state = shared.lacks.lock();
+        let before = state.lacks.clone();
+        state.set_hung(&hung.borrow_and_update());
+        if state.lacks != before {
+            (shared.on_event)(ExecutorEvent::Lacks(state.lacks.clone()));
+        }
     }
 }
 

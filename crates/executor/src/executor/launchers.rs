@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::{ExecutorEvent, ExecutorShared};
 use crate::attempt::no_outcome::NotStarted;
+use crate::shares::threads::on_own_thread;
 
 /// Time between two looks at the folder.
 const LIST_INTERVAL: Duration = Duration::from_secs(2);
@@ -47,14 +48,14 @@ impl ExecutorShared {
             executor.update_images(Some(&name));
             Some(NotStarted::Protection(format!("a working image {name}")))
         };
-        tokio::task::spawn_blocking(probe).await.ok().flatten()
+        on_own_thread(probe).await.ok().flatten()
     }
 }
 
 /// Notices added and removed images until the executor stops.
 pub(super) async fn watch_images(executor: Weak<ExecutorShared>) {
     while let Some(executor) = executor.upgrade().filter(|executor| !executor.has_stopped()) {
-        let _ = tokio::task::spawn_blocking(move || executor.update_images(None)).await;
+        let _ = on_own_thread(move || executor.update_images(None)).await;
         tokio::time::sleep(LIST_INTERVAL).await;
     }
 }

@@ -5,6 +5,7 @@ mod built_in;
 mod chunks;
 mod forked;
 mod handover;
+mod hung_shares;
 mod killed_node;
 mod lacking;
 mod limits;

@@ -2,6 +2,7 @@
 
 use std::path::{Component, Path, PathBuf};
 
+use protocol::JobSpec;
 use protocol::submit::is_file_name;
 use serde::{Deserialize, Serialize};
 
@@ -95,6 +96,21 @@ impl IsolationSettings {
             read.chain(self.write.iter().filter_map(|listed| mount(listed, true))).collect();
         all.sort();
         all
+    }
+
+    /// The paths of these settings that the job's sandbox is made of. Does not look at the file system.
+    pub(crate) fn needed_paths(&self, spec: &JobSpec) -> Vec<String> {
+        let has_image = spec.extensions.image.is_some();
+        let mut paths = Vec::new();
+        if self.enabled || has_image {
+            for listed in self.read.iter().chain(&self.write) {
+                paths.push(listed.replace(SUBMITTER, &spec.submitter));
+            }
+        }
+        if let Some(images) = self.images.as_ref().filter(|_| has_image) {
+            paths.push(images.to_string_lossy().into_owned());
+        }
+        paths
     }
 
     /// Whether the programs of this submitter can have the path as their `workdir`, if it exists.

@@ -26,6 +26,8 @@ use crate::inputs::input_files::has_room;
 use crate::output::OutputCapture;
 use crate::output::output_names::{self, unreadable};
 use crate::output::step_outputs::MatchedInputs;
+use crate::output::workdir::{WatchedWorkdir, copy_here, read_apart};
+use crate::shares::threads::on_own_thread;
 
 /// The folder beside the program's one in which archives are made.
 pub(crate) const ARCHIVES: &str = "archives";
@@ -79,12 +81,18 @@ struct Collected {
 }
 
 impl ExpectedFiles {
+    /// The `workdir`, if results are read from it.
+    pub(crate) fn in_workdir(&self) -> Option<&Path> {
+        self.workdir.as_deref().filter(|_| !self.names.is_empty())
+    }
+
     /// Adds the output files, and the names of unrequested files, to an outcome. A missing output file turns a success into a failure.
     /// After a failure or a cancel, what exists is kept. `work` is the program's folder, which is empty if `is_clean`.
     pub(crate) async fn add_to(
         self,
         outcome: Outcome,
         (work, is_clean): (PathBuf, bool),
+        watched: &WatchedWorkdir,
         running: &RunningAttempt,
         capture: &OutputCapture,
     ) -> Outcome {
@@ -111,7 +119,13 @@ impl ExpectedFiles {
             let collected = collect(&own, &names, is_own.then_some(&given), can_store);
             Ok(Collected { passed_on: matched_inputs.unchanged(&own), ..collected })
         };
-        let collected = CancelFlag::run(look).await;
+        let no_room = Notify::new();
+        let mut given_up = std::pin::pin!(given_up(running, watched, &no_room));
+        let collected = tokio::select! {
+            biased;
+            failure = &mut given_up => return Outcome { end: failure.end, error: failure.error, ..outcome },
+            collected = read_apart(is_own, look) => collected,
+        };
         let Collected { inline, to_store, metadata, left_behind, passed_on, mut error } = collected
             .unwrap_or_else(|error| Collected {
                 error: Some(format!("its output files cannot be read: {error}")),
@@ -119,13 +133,13 @@ impl ExpectedFiles {
             });
         let mut outcome = Outcome { files: inline, file_metadata: metadata, ..outcome };
         if let Some(store) = store.filter(|_| !to_store.is_empty()) {
-            let results = ResultStore { store, folder, is_own, archives, capture, no_room: Notify::new() };
+            let results = ResultStore { store, folder, is_own, archives, capture, no_room: &no_room };
             tokio::select! {
                 stored = results.keep_all(to_store) => match stored {
                     Ok(stored) => outcome.stored_files = stored,
                     Err(text) => error = Some(text),
                 },
-                cancelled = results.given_up(running) => return Outcome { end: cancelled.end, error: cancelled.error, ..outcome },
+                failure = given_up => return Outcome { end: failure.end, error: failure.error, ..outcome },
             }
         }
         match error {
@@ -234,21 +248,27 @@ struct ResultStore<'a> {
     archives: PathBuf,
     capture: &'a OutputCapture,
     /// Told each time that a file has found no room.
-    no_room: Notify,
+    no_room: &'a Notify,
 }
 
-impl ResultStore<'_> {
-    /// Completes when a cancelled attempt has to end without its stored files. It does not wait for room.
-    async fn given_up(&self, running: &RunningAttempt) -> Outcome {
+/// Completes when an attempt has to end without its stored files, and returns its failure. A cancelled one does not wait for room.
+async fn given_up(running: &RunningAttempt, workdir: &WatchedWorkdir, no_room: &Notify) -> Outcome {
+    let impatient = async {
         let cancelled = running.cancelled().await;
         tokio::select! {
-            () = self.no_room.notified() => {}
+            () = no_room.notified() => {}
             () = running.wait_for_stop(StopLevel::Stop) => {}
             () = tokio::time::sleep(CANCELLED_PATIENCE) => {}
         }
         Outcome { error: Some(format!("{CANCELLED} before its output files were stored")), ..cancelled }
+    };
+    tokio::select! {
+        failure = impatient => failure,
+        failure = workdir.given_up(running) => failure,
     }
+}
 
+impl ResultStore<'_> {
     async fn keep_all(&self, all: Vec<(String, Content)>) -> Result<Vec<StoredFile>, String> {
         let kept = stream::iter(all.into_iter().enumerate())
             .map(|(index, (name, content))| self.keep(index, name, content));
@@ -266,25 +286,26 @@ impl ResultStore<'_> {
             show(text);
         };
         let made = self.archives.join(index.to_string());
-        let (path, kind) = match &content {
-            Content::File(Entry { path, kind: EntryKind::File { is_executable: true }, .. }) => {
-                (self.folder.top().join(path), FileKind::Executable)
+        let kind = match &content {
+            Content::File(Entry { kind: EntryKind::File { is_executable: true }, .. }) => {
+                FileKind::Executable
             }
-            Content::File(entry) => (self.folder.top().join(&entry.path), FileKind::Plain),
-            Content::Archive(..) => (made, FileKind::Archive),
-            Content::Metadata(_) => (made, FileKind::Metadata),
+            Content::File(_) => FileKind::Plain,
+            Content::Archive(..) => FileKind::Archive,
+            Content::Metadata(_) => FileKind::Metadata,
         };
-        let (is_made, content) = (!matches!(content, Content::File(_)), Arc::new(content));
-        while is_made && !make(Arc::clone(&content), path.clone()).await.map_err(failed)? {
+        let content = Arc::new(content);
+        let result = loop {
+            let is_made = self.make(Arc::clone(&content), made.clone()).await.map_err(failed)?;
+            if is_made {
+                break ResultFile { file: archive::open_file(&made).map_err(failed)?, movable: Some(made) };
+            }
+            if let Content::File(entry) = &*content {
+                break self.in_place(entry.path.clone()).await.map_err(failed)?;
+            }
             wait_for_room(format!("waits for room on its node for the archive of {name}"));
             tokio::time::sleep(ROOM_PAUSE).await;
-        }
-        let file = match &*content {
-            Content::File(entry) => self.folder.open(&entry.path),
-            _ => archive::open_file(&path),
         };
-        let file = file.map_err(failed)?;
-        let result = ResultFile { file, movable: (self.is_own || is_made).then_some(path) };
         let on_wait = |lacks_room: bool, states: String| match lacks_room {
             true => wait_for_room(format!("waits for room for {name}: {states}")),
             false => show(format!("waits for copies of {name}: {states}")),
@@ -292,31 +313,48 @@ impl ResultStore<'_> {
         let (sum, bytes) = self.store.keep(result, &on_wait).await.map_err(failed)?;
         Ok(StoredFile { name, kind, sum, bytes })
     }
-}
 
-/// Writes an archive or its metadata. Returns false if there is no room for it now.
-async fn make(content: Arc<Content>, to: PathBuf) -> io::Result<bool> {
-    CancelFlag::run(move |cancel| {
-        let above = to.parent().unwrap_or(&to);
-        let written = std::fs::create_dir_all(above).and_then(|()| match &*content {
-            Content::Archive(folder, entries) => {
-                if !has_room(above, entries.iter().map(|entry| entry.bytes + ENTRY_BYTES).sum()) {
-                    return Err(ErrorKind::StorageFull.into());
-                }
-                archive::pack(folder.clone(), entries, PacedWriter::new(File::create(&to)?, 0), cancel)
-            }
-            Content::Metadata(entries) => metadata::write_list(entries, File::create(&to)?),
-            Content::File(_) => Ok(()),
-        });
-        match written {
+    /// Opens a result where the program has written it.
+    async fn in_place(&self, path: PathBuf) -> io::Result<ResultFile> {
+        let movable = self.is_own.then(|| self.folder.top().join(&path));
+        let folder = self.folder.clone();
+        let file = on_own_thread(move || folder.open(&path)).await??;
+        Ok(ResultFile { file, movable })
+    }
+
+    /// Writes an archive, its metadata, or the copy of a file on a share. Returns false if there is no room for it now, or if the file
+    /// needs no copy.
+    async fn make(&self, content: Arc<Content>, to: PathBuf) -> io::Result<bool> {
+        if self.is_own && matches!(*content, Content::File(_)) {
+            return Ok(false);
+        }
+        let top = self.folder.clone();
+        read_apart(self.is_own, move |cancel| match write(&top, &content, &to, cancel) {
             Err(error) if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {
                 let _ = std::fs::remove_file(&to);
                 Ok(false)
             }
-            written => written.map(|()| true),
+            written => written,
+        })
+        .await
+    }
+}
+
+/// The blocking part of [`ResultStore::make`]. `top` is the job's folder.
+fn write(top: &Tree, content: &Content, to: &Path, cancel: &CancelFlag) -> io::Result<bool> {
+    let above = to.parent().unwrap_or(to);
+    std::fs::create_dir_all(above)?;
+    match content {
+        Content::Archive(folder, entries) => {
+            if !has_room(above, entries.iter().map(|entry| entry.bytes + ENTRY_BYTES).sum()) {
+                return Ok(false);
+            }
+            archive::pack(folder.clone(), entries, PacedWriter::new(File::create(to)?, 0), cancel)?;
         }
-    })
-    .await
+        Content::Metadata(entries) => metadata::write_list(entries, File::create(to)?)?,
+        Content::File(entry) => return copy_here(top, &entry.path, to, cancel),
+    }
+    Ok(true)
 }
 
 #[cfg(test)]

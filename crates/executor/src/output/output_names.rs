@@ -51,11 +51,12 @@ pub(crate) fn find(folder: &Tree, names: &[String]) -> (Vec<Entry>, Option<Strin
 
 fn leads_to_output(folder: &Tree, link: &Path, outputs: &BTreeMap<PathBuf, Entry>) -> bool {
     let link = folder.top().join(link);
+    // Checked first, because an absolute link may lead to a share that hangs.
+    if !link.read_link().is_ok_and(|written| written.is_relative()) {
+        return false;
+    }
     let (Ok(top), Ok(target)) = (folder.top().canonicalize(), link.canonicalize()) else { return false };
-    link.read_link().is_ok_and(|written| written.is_relative())
-        && target
-            .strip_prefix(top)
-            .is_ok_and(|target| target.ancestors().any(|path| outputs.contains_key(path)))
+    target.strip_prefix(top).is_ok_and(|target| target.ancestors().any(|path| outputs.contains_key(path)))
 }
 
 /// The error of an attempt whose output exists, but cannot be kept.

@@ -16,6 +16,8 @@ use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::{Pid, getpgrp, getpid};
 use system::processes::{self, PROC, ProcStat};
 
+use super::stuck::Processes;
+
 /// Most bytes read of one process's environment.
 const ENVIRON_BYTES: u64 = 1 << 20;
 /// Pause between two checks whether all processes are gone.
@@ -53,22 +55,22 @@ pub(crate) fn read_records(folder: &Path) -> Result<OrphanSessions> {
 }
 
 /// Kills all processes of these sessions and all processes whose `UNDERSTUDY_DIR` is below `folder`. Repeats this until none is
-/// left or `timeout` has passed. Returns how many are left.
-pub(crate) fn kill_all(sessions: &OrphanSessions, folder: &Path, timeout: Duration) -> usize {
+/// left or `timeout` has passed. Returns those that are left.
+pub(crate) fn kill_all(sessions: &OrphanSessions, folder: &Path, timeout: Duration) -> Processes {
     let end = Instant::now() + timeout;
     loop {
         let left = kill_once(sessions, folder);
-        if left == 0 || Instant::now() >= end {
+        if left.is_empty() || Instant::now() >= end {
             return left;
         }
         std::thread::sleep(CHECK_PAUSE);
     }
 }
 
-fn kill_once(sessions: &OrphanSessions, folder: &Path) -> usize {
+fn kill_once(sessions: &OrphanSessions, folder: &Path) -> Processes {
     let proc = Path::new(PROC);
     let own_pid = getpid();
-    let mut found = 0;
+    let mut found = Processes::new();
     for pid in processes::all(proc) {
         let Some(stat) = processes::stat(proc, pid) else { continue };
         let ours = in_session(proc, sessions, &stat) || (!stat.zombie && works_in(proc, pid, folder));
@@ -83,7 +85,7 @@ fn kill_once(sessions: &OrphanSessions, folder: &Path) -> usize {
             }
             continue;
         }
-        found += 1;
+        found.insert(pid, stat.start_ticks);
         // Killing the whole group at once also stops a program that forks all the time. Errors mean that the process is gone.
         let _ = killpg(Pid::from_raw(stat.group), Signal::SIGKILL);
         let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);

@@ -32,10 +32,11 @@ use tokio::process::{Child, Command};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use crate::process::control::{self, AttemptReport, POOLED, WORK};
+use crate::process::control::{self, AttemptReport, ExitReport, POOLED, WORK};
 use crate::process::descriptors::{self, Descriptor};
 use crate::process::orphans::{self, OrphanSessions};
 use crate::process::preload::PreloadKey;
+use crate::process::stuck::StuckProcesses;
 use crate::supervisor::SWEEP_TIMEOUT;
 
 /// Longest time for a supervisor to accept a start request.
@@ -61,6 +62,7 @@ pub(crate) struct SupervisorPool {
     /// Contains one record for each supervisor.
     records: PathBuf,
     pub(crate) next_folder: AtomicU64,
+    pub(crate) stuck: StuckProcesses,
     state: Mutex<PoolState>,
 }
 
@@ -81,7 +83,14 @@ pub(crate) struct OutputPipes {
 
 impl SupervisorPool {
     pub(crate) fn new(executable: PathBuf, folders: PathBuf, records: PathBuf) -> Self {
-        Self { executable, folders, records, next_folder: AtomicU64::new(0), state: Mutex::default() }
+        Self {
+            executable,
+            folders,
+            records,
+            next_folder: AtomicU64::new(0),
+            stuck: StuckProcesses::default(),
+            state: Mutex::default(),
+        }
     }
 
     /// Starts a program under a supervisor. `message` is its encoded start request, and `key` its `preload`.
@@ -333,8 +342,19 @@ impl Supervisor {
 
     /// Returns the report, if it has arrived.
     pub(crate) fn take_report(&mut self) -> Option<AttemptReport> {
-        let received = std::mem::take(&mut self.received);
-        control::parse_report(control::framed(&received).ok()??).ok()
+        let report = self.report();
+        self.received = Vec::new();
+        report
+    }
+
+    fn report(&self) -> Option<AttemptReport> {
+        control::parse_report(control::framed(&self.received).ok()??).ok()
+    }
+
+    /// Whether the report has arrived, and tells of a success.
+    pub(crate) fn has_succeeded(&self) -> bool {
+        let exit = self.report().map(|report| report.exit);
+        matches!(exit, Some(ExitReport::Ended { exit_code: Some(0), term_sent: false, .. }))
     }
 
     /// Asks the supervisor to send TERM, and KILL after the grace period.
@@ -363,14 +383,20 @@ impl Supervisor {
         matches!(removed, Ok(Ok(())))
     }
 
-    /// Kills all processes of an attempt that the supervisor has left behind.
-    pub(crate) async fn kill_left_processes(&self) {
+    /// Kills all processes of an attempt that the supervisor has left behind. Adds those that survive to `stuck`.
+    pub(crate) async fn kill_left_processes(&self, stuck: &StuckProcesses) {
         // Must run before the supervisor is reaped: until then, its pid cannot name another session.
         let sessions = OrphanSessions::from([(self.pid, self.start_ticks)]);
         let folder = self.folder.clone();
         let killed = spawn_blocking(move || orphans::kill_all(&sessions, &folder, SWEEP_TIMEOUT)).await;
-        if !matches!(killed, Ok(0)) {
-            tracing::warn!(keeper = self.pid, ?killed, "processes of an attempt could not be killed");
+        let left = killed.unwrap_or_default();
+        if !left.is_empty() {
+            tracing::warn!(
+                keeper = self.pid,
+                left = left.len(),
+                "processes of an attempt could not be killed"
+            );
+            stuck.add(left);
         }
     }
 

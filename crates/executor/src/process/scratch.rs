@@ -40,7 +40,7 @@ impl ScratchFolders {
     /// Kills processes left by an earlier run and empties the folders.
     pub(crate) fn clear(mut self) -> io::Result<Self> {
         let sessions = orphans::read_records(&self.records)?;
-        let left = orphans::kill_all(&sessions, &self.attempts, LEFTOVER_TIMEOUT);
+        let left = orphans::kill_all(&sessions, &self.attempts, LEFTOVER_TIMEOUT).len();
         if left > 0 {
             tracing::warn!(left, "processes of an earlier start could not be killed");
         }

@@ -25,7 +25,7 @@ use std::time::{Duration, Instant};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{Signal, kill};
-use nix::sys::wait::waitpid;
+use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::{Pid, getpid};
 use rustix::net::{AddressFamily, RecvFlags, SocketFlags, SocketType, recv, socketpair};
 use system::processes::PROC;
@@ -49,6 +49,10 @@ const READY_TIMEOUT: Duration = Duration::from_secs(120);
 const FORK_TIMEOUT_MS: u16 = 10_000;
 /// Pause between two checks of the memory that the imports take.
 const READY_PAUSE_MS: u16 = 20;
+/// Longest wait for a killed server. One that is stuck on a share must not hold up the next job of the supervisor.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Pause between two checks whether it has ended.
+const EXIT_PAUSE: Duration = Duration::from_micros(500);
 
 /// A message of the server or its child.
 enum Answer {
@@ -251,9 +255,13 @@ fn is_readable(socket: BorrowedFd<'_>, timeout: PollTimeout) -> bool {
 impl Drop for ServerProcess {
     fn drop(&mut self) {
         // Reaped here, so that its time and memory count for no attempt.
-        if let Some(pid) = self.pid {
-            let _ = kill(pid, Signal::SIGKILL);
-            let _ = waitpid(pid, None);
+        let Some(pid) = self.pid else { return };
+        let _ = kill(pid, Signal::SIGKILL);
+        let began = Instant::now();
+        while waitpid(pid, Some(WaitPidFlag::WNOHANG)) == Ok(WaitStatus::StillAlive)
+            && began.elapsed() < EXIT_TIMEOUT
+        {
+            std::thread::sleep(EXIT_PAUSE);
         }
     }
 }

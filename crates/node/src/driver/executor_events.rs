@@ -27,7 +27,7 @@ impl Driver {
             ExecutorEvent::Images(images) => inputs.push(Input::Images(images)),
             ExecutorEvent::Lacks(lacks) => {
                 log_lacks(&lacks);
-                inputs.push(Input::Lacks(lacks));
+                inputs.push(Input::Lacks(lacks.for_level(core.level())));
             }
         }
     }
@@ -70,8 +70,8 @@ fn log_lacks(lacks: &MissingResources) {
             name: "lacks",
             "Cannot start programs: this node lacks {what}. Its jobs go to other nodes, and none come here"
         ),
-        // The executor has named the files and secrets.
-        None if folders.is_empty() && !(lacks.files.is_empty() && lacks.secrets.is_empty()) => {}
+        // The executor has named the files, secrets and hung folders.
+        None if folders.is_empty() && *lacks != MissingResources::default() => {}
         None if folders.is_empty() => {
             tracing::info!(name: "lacks", "Can start every program that it was given")
         }

@@ -132,6 +132,10 @@ const SECTIONS: &[(&str, &[Limit])] = &[
         Limit("Jobs that are searched for the retries or dependents of one", API, "SCANNED_JOBS", "Older ones are not found"),
         Limit("Images of a node", "crates/executor/src/launcher/images.rs", "MAX_IMAGES", ""),
         Limit("Paths in `isolation.read` or `isolation.write`", "crates/executor/src/launcher/paths.rs", "MAX_PATHS", ""),
+        Limit("Time after which a folder counts as [hung](../jobs.md#if-a-network-share-hangs)", "crates/executor/src/shares/probe.rs", "PATIENCE", "Its jobs go to other nodes"),
+        Limit("Time for which an `at_most_once` job waits for a hung folder", "crates/executor/src/executor.rs", "HUNG_PATIENCE", "It fails"),
+        Limit("Threads of a node that wait for the folders of jobs", "crates/executor/src/shares/threads.rs", "MAX_THREADS", "The node takes no jobs until one is free"),
+        Limit("Processes of ended jobs that a node cannot kill", "crates/executor/src/process/stuck.rs", "MAX_STUCK", "The node takes no jobs until one has ended"),
         Limit("Backups that a node makes at once", API, "BACKUPS", ""),
     ]),
     ("Log lines", &[

@@ -1,0 +1,133 @@
+//! The steps of an attempt before its program starts. All that looks at the job's paths runs on a thread of its own.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use protocol::{AttemptRef, Dispatch, FailureReason, JobSpec, Outcome};
+
+use super::ExecutorShared;
+use crate::attempt::command::ProgramSpec;
+use crate::attempt::no_outcome::{FREE_THREAD, InputError, NoOutcome, NotStarted, STUCK_ROOM};
+use crate::attempt::program::Held;
+use crate::attempt::running::RunningAttempt;
+use crate::inputs::input_files::{self, PreparedFolder};
+use crate::inputs::{secrets, shared_inputs};
+use crate::launcher::Refusal;
+use crate::output::OutputCapture;
+use crate::process::search::is_folder;
+use crate::shares::{Unanswered, WatchedPaths};
+
+impl ExecutorShared {
+    /// Starts the program of an attempt and runs it to its end. `paths` are those that it needs.
+    pub(super) async fn program(
+        self: &Arc<Self>,
+        dispatch: &Dispatch,
+        running: &RunningAttempt,
+        paths: &WatchedPaths,
+    ) -> Result<Outcome, NoOutcome> {
+        if self.supervisors.stuck.is_full() {
+            return Err(NoOutcome::NotStarted(NotStarted::Lacks(STUCK_ROOM.to_owned())));
+        }
+        let spec = match secrets::decrypted(&dispatch.spec, self.settings.secrets_key_file.as_deref()) {
+            Ok(Cow::Borrowed(_)) => Arc::clone(&dispatch.spec),
+            Ok(Cow::Owned(spec)) => Arc::new(spec),
+            Err(InputError::Lacks(what)) => return Err(NoOutcome::NotStarted(what)),
+            Err(InputError::Invalid(error)) => return Ok(Outcome::failure(FailureReason::Input, error)),
+        };
+        let attempt = dispatch.attempt;
+        let units = tokio::select! {
+            units = self.units.take(&spec.extensions.resources) => units,
+            ended = running.interrupted() => return ended,
+        };
+        let prepare = async {
+            let mut program = self.plan_apart(attempt, &spec, units.variables().collect(), paths).await?;
+            let whole = spec.extensions.whole_output.then(|| self.settings.scratch.clone());
+            let capture = self.outputs.open(attempt, whole);
+            capture.mask_secrets(&spec);
+            let prepared = self.provide_inputs(&spec, &mut program, &capture).await?;
+            Ok::<_, InputError>((program, capture, prepared))
+        };
+        let (program, capture, prepared) = tokio::select! {
+            biased;
+            done = prepare => match done {
+                Ok(done) => done,
+                Err(InputError::Lacks(what)) => return Err(NoOutcome::NotStarted(what)),
+                Err(InputError::Invalid(error)) => return Ok(Outcome::failure(FailureReason::Exit, error)),
+            },
+            ended = running.interrupted() => return ended,
+        };
+        let held = Held { units, prepared, capture };
+        let begin_storing = || self.begin_storing(running);
+        crate::attempt::program::run(&self.supervisors, &self.shares, program, running, held, begin_storing)
+            .await
+    }
+
+    /// Runs [`Self::plan`] on a thread of its own.
+    async fn plan_apart(
+        self: &Arc<Self>,
+        attempt: AttemptRef,
+        spec: &Arc<JobSpec>,
+        units: Vec<(String, String)>,
+        paths: &WatchedPaths,
+    ) -> Result<ProgramSpec, InputError> {
+        let executor = Arc::clone(self);
+        let own_spec = Arc::clone(spec);
+        let missing = match paths.look(move || executor.plan(attempt, &own_spec, units)).await {
+            Ok(planned) => return planned,
+            Err(Unanswered::Hung(folder)) => NotStarted::hung(spec, folder),
+            Err(Unanswered::Slow) => NotStarted::Slow,
+            Err(Unanswered::NoThread) => NotStarted::Lacks(FREE_THREAD.to_owned()),
+        };
+        Err(InputError::Lacks(missing))
+    }
+
+    /// Chooses the sandbox and the program. Blocks while a path of the job does not answer. `units` are the variables that name its
+    /// resources.
+    fn plan(
+        &self,
+        attempt: AttemptRef,
+        spec: &JobSpec,
+        units: Vec<(String, String)>,
+    ) -> Result<ProgramSpec, InputError> {
+        let sandbox = match self.launchers.sandbox(spec, units.iter().cloned()) {
+            Ok(sandbox) => sandbox,
+            Err(Refusal::Invalid(error)) => return Err(InputError::Invalid(error)),
+            Err(Refusal::Lacks(what)) => {
+                self.update_images(None);
+                return Err(InputError::Lacks(NotStarted::Protection(what)));
+            }
+        };
+        let Some(mut program) = self.settings.program_spec(attempt, spec, units.into_iter(), sandbox) else {
+            return Err(InputError::Invalid(format!("this node does not serve the class {:?}", spec.class)));
+        };
+        if let Some(folder) = spec.extensions.workdir.clone().filter(|folder| !is_folder(folder)) {
+            return Err(InputError::Lacks(NotStarted::Folder(folder)));
+        }
+        if let Some(jobs) = &self.scratch.cgroups {
+            // The serial number makes each name unique, even if an attempt is started again and its old cgroup could not be removed.
+            let serial = self.next_serial.fetch_add(1, Ordering::Relaxed);
+            program.request.cgroup =
+                Some((jobs.clone(), format!("{}.{}.{serial}", attempt.job, attempt.attempt)));
+        }
+        Ok(program)
+    }
+
+    /// Returns the folder with the copies of the job's stored inputs, if it needs one.
+    async fn provide_inputs(
+        &self,
+        spec: &JobSpec,
+        program: &mut ProgramSpec,
+        capture: &OutputCapture,
+    ) -> Result<Option<PreparedFolder>, InputError> {
+        let store = self.settings.files.as_ref();
+        let copied = shared_inputs::provide(store, spec, program).await?;
+        if !input_files::needs_preparation(&copied) {
+            return Ok(None);
+        }
+        let serial = self.next_serial.fetch_add(1, Ordering::Relaxed);
+        let folder = PreparedFolder(self.scratch.attempts.join(format!("inputs-{serial}")));
+        input_files::prepare(store, &folder, &copied, program, capture).await?;
+        Ok(Some(folder))
+    }
+}

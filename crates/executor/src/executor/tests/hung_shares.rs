@@ -1,0 +1,267 @@
+//! Tests with a share that hangs: a stopped `bindfs` stands for its server. They need root, and otherwise print `not run: …` and pass.
+
+use std::process::Child;
+
+use worker::MissingResources;
+
+use super::*;
+
+/// Set for a test that runs in a mount namespace of its own.
+const IS_APART: &str = "HAS_OWN_MOUNTS";
+const BINDFS: [&str; 3] = ["bindfs", "-f", "-oattr_timeout=600,entry_timeout=600"];
+
+/// Runs the calling test again with mounts of its own, so that nothing else meets its share. Returns true in that run.
+fn has_own_mounts() -> bool {
+    if std::env::var_os(IS_APART).is_some() {
+        return true;
+    }
+    let tried =
+        Command::new("unshare").args(["--mount", "sh", "-c", "command -v bindfs && : </dev/fuse"]).output();
+    if !tried.is_ok_and(|tried| tried.status.success()) {
+        println!("not run: no root, bindfs or /dev/fuse");
+        return false;
+    }
+    let mut again = Command::new("unshare");
+    again.arg("--mount").arg(std::env::current_exe().unwrap()).env(IS_APART, "1");
+    let ended = again.args(["--exact", std::thread::current().name().unwrap()]).output().unwrap();
+    let printed = String::from_utf8_lossy(&ended.stdout);
+    assert!(printed.contains("ok. 1 passed"), "{printed}{}", String::from_utf8_lossy(&ended.stderr));
+    false
+}
+
+/// A share whose entries the kernel keeps in its cache, as that of NFS does.
+struct Share {
+    server: Child,
+    path: String,
+    folder: TempDir,
+}
+
+fn mount(served: &Path, path: &str) -> Child {
+    fs::create_dir_all(path).unwrap();
+    let server = Command::new(BINDFS[0]).args(&BINDFS[1..]).arg(served).arg(path).spawn().unwrap();
+    eventually(|| Path::new(path).join("work").exists().then_some(()));
+    server
+}
+
+impl Share {
+    fn new() -> Self {
+        let folder = TempDir::new().unwrap();
+        let served = folder.path().join("served");
+        fs::create_dir_all(served.join("work")).unwrap();
+        let path = folder.path().join("share").to_str().unwrap().to_owned();
+        Self { server: mount(&served, &path), path, folder }
+    }
+
+    /// A share of this one. While this one hangs, its server accepts calls, which then survive KILL.
+    fn passed_on(&self) -> Self {
+        let folder = TempDir::new().unwrap();
+        let path = folder.path().join("share").to_str().unwrap().to_owned();
+        Self { server: mount(Path::new(&self.path), &path), path, folder }
+    }
+
+    fn signal(&self, signal: Signal) {
+        kill(Pid::from_raw(i32::try_from(self.server.id()).unwrap()), signal).unwrap();
+    }
+
+    fn hang(&self) {
+        self.signal(Signal::SIGSTOP);
+        let pid = Pid::from_raw(i32::try_from(self.server.id()).unwrap());
+        nix::sys::wait::waitpid(pid, Some(nix::sys::wait::WaitPidFlag::WUNTRACED)).unwrap();
+    }
+
+    fn job(&self, folder: &str, script: &str) -> JobSpec {
+        let mut spec = sh(script);
+        spec.extensions.workdir = Some(format!("{}/{folder}", self.path));
+        spec
+    }
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        let _ = self.server.kill();
+        // It is not awaited, because it may itself wait for a share.
+        let _ = Command::new("umount").args(["--lazy", "--no-canonicalize", &self.path]).status();
+    }
+}
+
+/// An executor whose runtime has few threads, and what it has reported.
+struct Node {
+    executor: Executor,
+    events: Receiver<ExecutorEvent>,
+    lacks: MissingResources,
+    /// `None` for an attempt that was given back.
+    ended: BTreeMap<u128, Option<Outcome>>,
+    runtime: Runtime,
+}
+
+impl Node {
+    fn new(settings: ExecutorSettings, handover: Option<crate::ExecutorHandover>) -> Self {
+        let mut builder = tokio::runtime::Builder::new_multi_thread();
+        let runtime = builder.worker_threads(1).max_blocking_threads(2).enable_all().build().unwrap();
+        let (sender, events) = channel();
+        let on_event = move |event| drop(sender.send(event));
+        let outputs = AttemptOutputs::default();
+        let executor =
+            Executor::start(runtime.handle().clone(), settings, outputs, handover, on_event).unwrap();
+        Self { executor, events, lacks: MissingResources::default(), ended: BTreeMap::new(), runtime }
+    }
+
+    fn wait_until(&mut self, holds: impl Fn(&Self) -> bool) {
+        while !holds(self) {
+            match self.events.recv_timeout(TIMEOUT).unwrap() {
+                ExecutorEvent::Lacks(lacks) => self.lacks = lacks,
+                ExecutorEvent::Ended(attempt, outcome) => _ = self.ended.insert(attempt.job.0, Some(outcome)),
+                ExecutorEvent::NotStarted(attempt) => _ = self.ended.insert(attempt.job.0, None),
+                other => panic!("{other:?}"),
+            }
+        }
+    }
+
+    fn end_of(&mut self, job: u128) -> Option<Outcome> {
+        self.wait_until(|node| node.ended.contains_key(&job));
+        self.ended.remove(&job).unwrap()
+    }
+
+    fn must_succeed(&mut self, spec: JobSpec) {
+        self.executor.run(&dispatch(0, spec));
+        assert_eq!(self.end_of(0).unwrap().end, AttemptEnd::Success);
+    }
+}
+
+fn thread_count() -> usize {
+    fs::read_dir("/proc/self/task").unwrap().count()
+}
+
+#[test]
+fn jobs_on_a_hung_share_are_given_back_while_others_run() {
+    if !has_own_mounts() {
+        return;
+    }
+    let (share, scratch) = (Share::new(), TempDir::new().unwrap());
+    let mut node = Node::new(settings(scratch.path(), BTreeMap::new()), None);
+    let mut healthy = sh("true");
+    healthy.extensions.workdir = Some(share.folder.path().join("served").to_str().unwrap().to_owned());
+    // The check of a missing folder goes on while the share hangs.
+    node.executor.run(&dispatch(1, share.job("missing", "true")));
+    assert_eq!(node.end_of(1), None);
+    share.hang();
+
+    let mut in_environment = sh("true");
+    in_environment.extensions.client_env.insert("VIRTUAL_ENV".into(), format!("{}/venv", share.path));
+    let mut specs =
+        vec![share.job("work", "true"), sh(&format!("#!{}/python\n", share.path)), in_environment];
+    specs.extend((0..200).map(|number| share.job(&number.to_string(), "true")));
+    for (job, spec) in (1..).zip(&specs) {
+        node.executor.run(&dispatch(job, spec.clone()));
+    }
+    node.must_succeed(healthy.clone());
+    node.wait_until(|node| node.ended.len() == specs.len());
+    assert!(std::mem::take(&mut node.ended).values().all(Option::is_none));
+    assert_eq!(node.lacks.hung, [share.path.clone()].into());
+    assert_eq!(node.lacks.for_all, None);
+
+    let before = thread_count();
+    for job in 1..=200 {
+        node.executor.run(&dispatch(job, share.job(&format!("more/{job}"), "true")));
+        assert_eq!(node.end_of(job), None);
+    }
+    assert!(thread_count() <= before, "no thread is sent to a folder that is known to hang");
+    node.must_succeed(healthy);
+
+    share.signal(Signal::SIGCONT);
+    node.wait_until(|node| node.lacks.hung.is_empty());
+    node.must_succeed(share.job("work", "true"));
+}
+
+#[test]
+fn results_on_a_hung_share_wait_through_a_restart_until_a_cancel_or_the_time_limit() {
+    if !has_own_mounts() {
+        return;
+    }
+    let (share, scratch) = (Share::new(), TempDir::new().unwrap());
+    let mut node = Node::new(settings(scratch.path(), BTreeMap::new()), None);
+    let marks = share.folder.path();
+    for job in 1..=3 {
+        let script = format!(
+            "echo kept >out{job}; cd '{}'; echo $$ >{job}; until [ -e end ]; do sleep 0.02; done",
+            marks.display()
+        );
+        let mut spec = share.job("work", &script);
+        spec.extensions.outputs = vec![format!("out{job}")];
+        spec.timeout_ms = (job == 3).then_some(5_000);
+        node.executor.run(&dispatch(job, spec));
+    }
+    let pid_of = |job| eventually(|| fs::read_to_string(marks.join(job)).ok()?.trim().parse().ok());
+    let pids = ["1", "2", "3"].map(pid_of);
+    share.hang();
+    fs::write(marks.join("end"), "").unwrap();
+    wait_until_gone(&pids);
+    node.executor.kill(attempt(2));
+    let cancelled = node.end_of(2).unwrap();
+    assert!(cancelled.error.unwrap().contains(&format!("{} does not answer", share.path)));
+    assert_eq!(node.end_of(3).unwrap().end, AttemptEnd::Failure(FailureReason::Timeout));
+
+    let handover = node.runtime.block_on(node.executor.hand_over()).unwrap();
+    let bytes = postcard::to_allocvec(&handover).unwrap();
+    // Its files stay open, as they do when another program is executed.
+    std::mem::forget(handover);
+    drop(node);
+    let mut node = Node::new(settings(scratch.path(), BTreeMap::new()), postcard::from_bytes(&bytes).ok());
+    node.must_succeed(sh("true"));
+    share.signal(Signal::SIGCONT);
+    assert_eq!(node.end_of(1).unwrap().files["out1"], "kept\n");
+}
+
+#[test]
+fn a_node_takes_no_programs_while_a_share_of_all_its_sandboxes_hangs() {
+    let isolates = Command::new("bwrap").args("--unshare-user --ro-bind / / true".split(' ')).output();
+    if !isolates.is_ok_and(|ended| ended.status.success()) || !has_own_mounts() {
+        return;
+    }
+    let (share, scratch) = (Share::new(), TempDir::new().unwrap());
+    let mut settings = settings(scratch.path(), BTreeMap::new());
+    settings.isolation.enabled = true;
+    settings.isolation.read = vec![format!("{}/work", share.path)];
+    let mut node = Node::new(settings, None);
+    share.hang();
+    node.executor.run(&dispatch(1, sh("true")));
+    assert_eq!(node.end_of(1), None);
+    assert_eq!(node.lacks.for_all, Some(format!("an answer from {}", share.path)));
+    share.signal(Signal::SIGCONT);
+    node.wait_until(|node| node.lacks == MissingResources::default());
+    node.must_succeed(sh("true"));
+}
+
+#[test]
+fn calls_that_survive_kill_keep_neither_a_slot_nor_a_thread_of_the_node() {
+    if !has_own_mounts() {
+        return;
+    }
+    let (inner, scratch) = (Share::new(), TempDir::new().unwrap());
+    let share = inner.passed_on();
+    let mut node = Node::new(settings(scratch.path(), BTreeMap::new()), None);
+    let pid_file = inner.folder.path().join("pid");
+    let script = format!("echo $$ >'{}'; while :; do echo >file; done", pid_file.display());
+    let mut writer = share.job("work", &script);
+    writer.extensions.kill_grace_ms = Some(1);
+    node.executor.run(&dispatch(1, writer));
+    let pid: i32 = eventually(|| fs::read_to_string(&pid_file).ok()?.trim().parse().ok());
+    inner.hang();
+    node.executor.run(&dispatch(2, share.job("work", "true")));
+    assert_eq!(node.end_of(2), None);
+    node.executor.kill(attempt(1));
+    assert_eq!(node.end_of(1).unwrap().error.as_deref(), Some("cancelled"));
+    assert!(is_running(pid), "the test needs a process that cannot be killed");
+    for thread in fs::read_dir("/proc/self/task").unwrap() {
+        let waits_in = fs::read_to_string(thread.unwrap().path().join("wchan")).unwrap_or_default();
+        assert!(!waits_in.contains("request_wait") && !waits_in.contains("fuse"), "{waits_in}");
+    }
+
+    // The calls still hang, but the path leads elsewhere now.
+    assert!(
+        Command::new("umount").args(["--lazy", "--no-canonicalize", &share.path]).status().unwrap().success()
+    );
+    node.wait_until(|node| node.lacks.hung.is_empty());
+    node.must_succeed(share.job(".", "true"));
+    inner.signal(Signal::SIGCONT);
+}
