@@ -8,6 +8,7 @@ use crate::clients::ClientOperation;
 use crate::executor::SimProgram;
 use crate::invariants::{CheckResult, must};
 use crate::limits::{CHECK_US, CONVERGE_US, MS, has_failing_node};
+use crate::node::RESOURCE_EVERY;
 use crate::world::World;
 
 /// How long a program runs on the failing node.
@@ -37,7 +38,7 @@ impl World<'_> {
         Outcome { exit_code: Some(1), ..Outcome::failure(FailureReason::Exit, "no such folder".to_string()) }
     }
 
-    /// `failing_node_is_avoided`: in calm, the failing node costs a batch no job with retries, and few without.
+    /// `failing_node_is_avoided`: in an idle cluster, the failing node costs a batch no job with retries, and few without.
     pub(crate) fn check_failing_node(&mut self) -> CheckResult {
         let Some(leader) = self.leader().filter(|_| has_failing_node(self.config.seed)) else {
             return Ok(());
@@ -73,9 +74,13 @@ impl World<'_> {
         let batch = JobId(first.0.wrapping_sub(1));
         let mut specs = Vec::new();
         for job in first.following(JOBS) {
-            let program = SimProgram { number: self.clients.new_job_number(), run_ms: RUN_MS, fails: 0 };
+            let mut number = self.clients.new_job_number();
+            // The resource would keep slots empty.
+            if number.is_multiple_of(RESOURCE_EVERY) {
+                number = self.clients.new_job_number();
+            }
+            let program = SimProgram { number, run_ms: RUN_MS, fails: 0 };
             let mut spec = JobSpec { max_attempts, ..program.spec() };
-            spec.extensions.resources.clear();
             spec.extensions.batch = Some(batch);
             self.expect(job, &spec);
             specs.push(Arc::new(spec));

@@ -22,8 +22,8 @@ impl World<'_> {
             self.settle_replicas()?;
             self.settle(CONVERGE_US)?;
         }
-        self.contend()?;
         self.check_failing_node()?;
+        self.contend()?;
         for host in 0..self.nodes.len() {
             self.submit_last_job(host);
         }

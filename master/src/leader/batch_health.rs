@@ -1,12 +1,15 @@
 //! Pauses a node for a batch whose jobs keep failing there, while they do not on another node. A node that fails fast always has a
 //! free slot, and would get nearly all of them.
 //!
+//! While the other nodes are busy with one batch, they show nothing about the next. So a node that is paused for a batch is also
+//! paused for others that it keeps failing, as long as some node has not failed those.
+//!
 //! After the pause the node gets one job as a trial. A success ends the pause, and so does an attempt that runs much longer than the
 //! failed ones did. After a failure the next pause is longer.
 //!
 //! The records live in the leader's memory, until the batch ends. The next leader starts without them.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use protocol::leader_headers::BatchPause;
@@ -115,6 +118,8 @@ pub(crate) struct BatchHealth {
     records: BTreeMap<(JobId, NodeId), NodeRecord>,
     /// The batches with a failing streak, and what follows from their records.
     watched: BTreeMap<JobId, FailingNodes>,
+    /// The paused nodes, each with a watched batch in which another node does better.
+    outdone: BTreeSet<(NodeId, JobId)>,
 }
 
 impl BatchHealth {
@@ -129,12 +134,28 @@ impl BatchHealth {
         for node in nodes {
             self.records.remove(&(batch, node));
         }
-        self.watched.remove(&batch);
+        self.unwatch(batch);
+    }
+
+    fn unwatch(&mut self, batch: JobId) -> Option<FailingNodes> {
+        let failing = self.watched.remove(&batch)?;
+        for node in failing.keys() {
+            self.outdone.remove(&(*node, batch));
+        }
+        Some(failing)
+    }
+
+    fn is_outdone(&self, node: NodeId) -> bool {
+        self.outdone.range((node, JobId(0))..=(node, JobId(u128::MAX))).next().is_some()
+    }
+
+    fn record(&self, batch: JobId, node: NodeId) -> NodeRecord {
+        self.records.get(&(batch, node)).copied().unwrap_or_default()
     }
 
     /// Adds the pauses to the nodes of a roster.
     pub(crate) fn add_pauses(&self, roster: &mut [NodeLoad]) {
-        let with_pauses = self.watched.iter().filter(|(_, failing)| has_pauses(failing));
+        let with_pauses = self.watched.iter().filter(|(_, failing)| failing.values().any(Option::is_some));
         for (batch, failing) in with_pauses.take(PAUSES_SHOWN) {
             for line in roster.iter_mut() {
                 if let Some(Some(pause)) = failing.get(&line.id) {
@@ -148,11 +169,6 @@ impl BatchHealth {
         let all = self.records.range((batch, NodeId(0))..=(batch, NodeId(u64::MAX)));
         all.map(|((_, node), record)| (*node, record))
     }
-}
-
-/// Either all failing nodes of a batch are paused, or none.
-fn has_pauses(failing: &FailingNodes) -> bool {
-    failing.values().next().is_some_and(Option::is_some)
 }
 
 impl Master {
@@ -196,7 +212,7 @@ impl Master {
     pub(crate) fn count_assignment(&mut self, spec: &JobSpec, node: NodeId) {
         let failing = self.batch_health.failing(spec);
         let is_trial = matches!(failing.get(&node), Some(Some(_)));
-        let may_begin_pauses = !failing.is_empty() && !has_pauses(failing) && !failing.contains_key(&node);
+        let may_begin_pauses = !failing.contains_key(&node) && failing.values().any(Option::is_none);
         if let Some(batch) = spec.extensions.batch.filter(|_| is_trial || may_begin_pauses) {
             self.review_batch(batch);
         }
@@ -221,33 +237,41 @@ impl Master {
     }
 
     fn review_batch(&mut self, batch: JobId) {
+        let before = self.batch_health.unwatch(batch);
         let (health, now_ms) = (&self.batch_health, self.now_ms);
+        let has_better = self.peers.values().any(|peer| self.does_better(peer, batch));
+        let is_untried = |peer: &RosterNode| {
+            peer.is_available() && health.record(batch, peer.status.id).streak.failures == 0
+        };
+        let has_untried = self.peers.values().any(is_untried);
         let mut failing = FailingNodes::new();
         let mut has_streak = false;
         for (node, record) in health.records_of(batch).filter(|(_, record)| record.streak.is_failing()) {
             has_streak = true;
             let peer = self.peers.get(&node);
-            if !record.is_outlasted(starts_ms(peer, batch), now_ms, OUTLAST_MARGIN_MS) {
-                failing.insert(node, Some(record.pause(starts_ms(peer, batch), now_ms)));
+            if record.is_outlasted(starts_ms(peer, batch), now_ms, OUTLAST_MARGIN_MS) {
+                continue;
             }
+            let is_paused = has_better || (has_untried && health.is_outdone(node));
+            let is_paused = is_paused && !self.breaks(Mutant::NeverPauses);
+            failing.insert(node, is_paused.then(|| record.pause(starts_ms(peer, batch), now_ms)));
         }
-        let does_better = |peer: &RosterNode| {
-            let record = health.records.get(&(batch, peer.status.id)).copied().unwrap_or_default();
-            let margin_ms =
-                if record.streak.failures < FAILURES_BEFORE_SUCCESS { 0 } else { OUTLAST_MARGIN_MS };
-            record.streak.is_succeeding()
-                || record.is_outlasted(starts_ms(Some(peer), batch), now_ms, margin_ms)
-        };
-        if self.breaks(Mutant::NeverPauses) || !self.peers.values().any(does_better) {
-            failing.values_mut().for_each(|pause| *pause = None);
-        }
-        if health.watched.get(&batch) != Some(&failing) {
+        if before.as_ref() != Some(&failing) {
             self.queue.wake();
+        }
+        if has_better {
+            self.batch_health.outdone.extend(failing.keys().map(|node| (*node, batch)));
         }
         if has_streak {
             self.batch_health.watched.insert(batch, failing);
-        } else {
-            self.batch_health.watched.remove(&batch);
         }
+    }
+
+    /// Returns true if the node succeeds in the batch, or runs a job of it that has outlasted its failures.
+    fn does_better(&self, peer: &RosterNode, batch: JobId) -> bool {
+        let record = self.batch_health.record(batch, peer.status.id);
+        let margin_ms = if record.streak.failures < FAILURES_BEFORE_SUCCESS { 0 } else { OUTLAST_MARGIN_MS };
+        record.streak.is_succeeding()
+            || record.is_outlasted(starts_ms(Some(peer), batch), self.now_ms, margin_ms)
     }
 }

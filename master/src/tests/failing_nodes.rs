@@ -141,6 +141,18 @@ fn a_pause_holds_up_no_other_job_and_is_explained() {
 }
 
 #[test]
+fn a_paused_node_does_not_take_the_next_batch_while_the_others_are_busy() {
+    let mut scene = paused(20, 1);
+    scene.submit_batch(OTHER_BATCH, 20, attempts(1));
+    assert_eq!(scene.fail_all(BERT), 4);
+
+    let mut scene = cluster(2, protocol::LEVEL);
+    scene.submit_batch(BATCH, 2, on(ANNA, attempts(1)));
+    scene.submit_batch(OTHER_BATCH, 20, attempts(1));
+    assert_eq!(scene.fail_all(BERT), 20, "nothing speaks against the node");
+}
+
+#[test]
 fn after_its_pause_a_node_is_tried_with_one_job_and_a_success_ends_the_pause() {
     let mut scene = paused(20, 1);
     scene.skip(BATCH_PAUSE_MS);
