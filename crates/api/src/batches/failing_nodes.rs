@@ -1,6 +1,6 @@
 //! Names the nodes that keep failing the jobs of a batch. The leader forgets its pauses when the batch ends, so the attempts are read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use master::FailureStreak;
 use node::{NodeView, json};
@@ -14,6 +14,7 @@ const NAMED: usize = 5;
 struct AttemptEnd {
     at_ms: u64,
     node: NodeId,
+    step: Option<usize>,
     is_success: bool,
 }
 
@@ -28,7 +29,7 @@ pub(super) fn warning(items: &[Item], record: &BatchRecord, view: &NodeView) -> 
     for (node, failures) in failing.iter().take(NAMED) {
         let name = json::node_name(&view.ledger, *node);
         let pause = if is_paused(*node) { " and is paused for the batch" } else { "" };
-        parts.push(format!("{name} failed {failures} attempts in a row{pause}"));
+        parts.push(format!("{name} failed {failures} jobs in a row{pause}"));
     }
     if failing.len() > NAMED {
         parts.push(format!("so did {} more nodes", failing.len() - NAMED));
@@ -39,33 +40,41 @@ pub(super) fn warning(items: &[Item], record: &BatchRecord, view: &NodeView) -> 
     )))
 }
 
-/// The nodes that keep failing since `from_ms` while another one does not, each with its failures in a row.
+/// The nodes that keep failing since `from_ms` while another one does not, each with the jobs that it has failed in a row.
 fn failing(items: &[Item], from_ms: u64, is_paused: impl Fn(NodeId) -> bool) -> BTreeMap<NodeId, u32> {
-    let mut ends = Vec::new();
-    for item in items {
-        let is_success = item.state == JobState::Succeeded;
-        if is_success && let Some(((node, _), at_ms)) = item.attempt.zip(item.finished_ms) {
-            ends.push(AttemptEnd { at_ms, node, is_success });
-        }
-        // A job that has only failed, and on several nodes, is itself the more likely cause.
-        let fails_anywhere = item.failures.windows(2).any(|pair| pair[0].node != pair[1].node);
-        if is_success || !fails_anywhere {
-            let failures = item.failures.iter().filter(|failure| failure.at_ms >= from_ms);
-            ends.extend(failures.map(|failure| AttemptEnd {
-                at_ms: failure.at_ms,
-                node: failure.node,
-                is_success: false,
-            }));
-        }
-    }
+    let mut ends: Vec<AttemptEnd> = items.iter().flat_map(|item| ends_of(item, from_ms)).collect();
     ends.sort_by_key(|end| end.at_ms);
     let mut streaks: BTreeMap<NodeId, FailureStreak> = BTreeMap::new();
-    for end in ends {
+    let mut last_steps = BTreeMap::new();
+    for end in &ends {
         streaks.entry(end.node).or_default().add(end.is_success);
+        last_steps.insert(end.node, end.step);
     }
-    let has_better = streaks.values().any(|streak| streak.is_succeeding());
-    streaks.retain(|node, streak| streak.is_failing() && (has_better || is_paused(*node)));
+    // A step that only one node can run fails only there.
+    let elsewhere = ends.iter().filter(|end| end.is_success && streaks[&end.node].is_succeeding());
+    let good_steps: BTreeSet<Option<usize>> = elsewhere.map(|end| end.step).collect();
+    streaks.retain(|node, streak| {
+        streak.is_failing() && (good_steps.contains(&last_steps[node]) || is_paused(*node))
+    });
     streaks.into_iter().map(|(node, streak)| (node, streak.failures)).collect()
+}
+
+/// The success of a job, and its last failure on each node since `from_ms`.
+fn ends_of(item: &Item, from_ms: u64) -> Vec<AttemptEnd> {
+    let failed: BTreeMap<NodeId, u64> =
+        item.failures.iter().map(|failure| (failure.node, failure.at_ms)).collect();
+    let has_succeeded = item.state == JobState::Succeeded;
+    let mut ends = Vec::new();
+    // A job that has only failed, and on several nodes, is itself the more likely cause.
+    if has_succeeded || failed.len() == 1 {
+        for (node, at_ms) in failed.into_iter().filter(|(_, at_ms)| *at_ms >= from_ms) {
+            ends.push(AttemptEnd { at_ms, node, step: item.step, is_success: false });
+        }
+    }
+    if has_succeeded && let Some(((node, _), at_ms)) = item.attempt.zip(item.finished_ms) {
+        ends.push(AttemptEnd { at_ms, node, step: item.step, is_success: true });
+    }
+    ends
 }
 
 #[cfg(test)]
@@ -102,6 +111,12 @@ mod tests {
             named(&[(3, bad.clone()), (1, good.clone()), (1, job(&[], Some(1), 6))], 0),
             [],
             "it is repaired"
+        );
+        assert_eq!(named(&[(1, job(&[1, 1, 1], None, 5)), (1, good.clone())], 0), [], "one bad input");
+        assert_eq!(
+            named(&[(3, Item { step: Some(1), ..bad.clone() }), (1, good.clone())], 0),
+            [],
+            "one bad step"
         );
         assert_eq!(named(&[(3, bad), (1, good)], 6), [], "an earlier round");
     }
