@@ -8,7 +8,7 @@ use protocol::{
 };
 
 use crate::leader::Master;
-use crate::leader::placement::{RunsJobs, could_ever};
+use crate::leader::placement::{RunsJobs, could_after_hangs};
 use crate::leader::roster::RosterNode;
 use crate::ledger::Ledger;
 use crate::limits::UNDECIDED_CHECKS;
@@ -77,7 +77,7 @@ impl Master {
             let present = present.filter(|peer| runs_jobs != RunsJobs::Never || peer.status.id != me);
             present.filter(|peer| counts(peer.status.id))
         };
-        if members().any(|peer| peer.reported && could_ever(spec, &peer.status)) {
+        if members().any(|peer| peer.reported && could_after_hangs(spec, &peer.status)) {
             return Some(true);
         }
         members().all(|peer| peer.reported).then_some(false)

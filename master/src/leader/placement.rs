@@ -302,6 +302,13 @@ pub(crate) fn could_ever(spec: &JobSpec, node: &NodeLoad) -> bool {
     suits_offer(spec, node) && reservations(spec, node).all(|(_, wanted, total)| wanted <= total)
 }
 
+/// As [`could_ever`], once the node's shares answer again. A hang may last only seconds, so no job must fail for it.
+pub(crate) fn could_after_hangs(spec: &JobSpec, node: &NodeLoad) -> bool {
+    let mut is_suitable = true;
+    check_offer(spec, &node.offer, &mut |obstacle| is_suitable &= matches!(obstacle, Obstacle::Hung(_)));
+    is_suitable && reservations(spec, node).all(|(_, wanted, total)| wanted <= total)
+}
+
 /// Returns true if [`check_offer`] finds no obstacle.
 fn suits_offer(spec: &JobSpec, node: &NodeLoad) -> bool {
     let mut is_suitable = true;
