@@ -48,6 +48,8 @@ pub const BATCH_PAUSE_MOST_MS: u64 = 3_600_000;
 pub const OUTLAST_MARGIN_MS: u64 = 2_000;
 /// Most pairs of an open batch and a node whose failures the leader counts.
 pub const HEALTH_RECORDS: usize = 65_536;
+/// Most batches with a failing node whose pauses are reviewed each second.
+pub const REVIEWED_BATCHES: usize = 256;
 /// Most batches whose pauses the roster names.
 pub const PAUSES_SHOWN: usize = 64;
 /// Steps of a scan that moving one job to a subgroup counts as.

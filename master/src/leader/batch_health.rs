@@ -22,7 +22,7 @@ use crate::leader::roster::RosterNode;
 use crate::ledger::Ledger;
 use crate::limits::{
     BATCH_PAUSE_FACTOR, BATCH_PAUSE_MOST_MS, BATCH_PAUSE_MS, FAILURES_AFTER_SUCCESS, FAILURES_BEFORE_SUCCESS,
-    HEALTH_RECORDS, OUTLAST_MARGIN_MS, PAUSES_SHOWN,
+    HEALTH_RECORDS, OUTLAST_MARGIN_MS, PAUSES_SHOWN, REVIEWED_BATCHES,
 };
 
 /// How the latest attempts of one batch have ended on one node.
@@ -64,6 +64,8 @@ struct NodeRecord {
     longest_ms: u64,
     failed_trials: u32,
     paused_until_ms: u64,
+    /// The node has restarted or was drained since the pause began.
+    may_be_repaired: bool,
 }
 
 impl NodeRecord {
@@ -81,6 +83,7 @@ impl NodeRecord {
             self.failed_trials = self.failed_trials.saturating_add(1);
         }
         let pause_ms = BATCH_PAUSE_MS.saturating_mul(BATCH_PAUSE_FACTOR.saturating_pow(self.failed_trials));
+        self.may_be_repaired = false;
         self.paused_until_ms = now_ms + pause_ms.min(BATCH_PAUSE_MOST_MS);
     }
 
@@ -95,7 +98,7 @@ impl NodeRecord {
         let has_trial = starts_ms.any(|start_ms| start_ms >= self.paused_until_ms);
         if now_ms < self.paused_until_ms || has_trial {
             BatchPause::Paused
-        } else if now_ms < self.paused_until_ms + BATCH_PAUSE_MOST_MS {
+        } else if now_ms < self.paused_until_ms + BATCH_PAUSE_MOST_MS && !self.may_be_repaired {
             BatchPause::TrialDue
         } else {
             BatchPause::TrialOverdue
@@ -120,6 +123,8 @@ pub(crate) struct BatchHealth {
     watched: BTreeMap<JobId, FailingNodes>,
     /// The paused nodes, each with a watched batch in which another node does better.
     outdone: BTreeSet<(NodeId, JobId)>,
+    /// The batch with which the next review begins, if the last one has not reached the end.
+    review_from: Option<JobId>,
 }
 
 impl BatchHealth {
@@ -220,7 +225,10 @@ impl Master {
 
     /// Follows the time and the nodes. Called each second.
     pub(crate) fn review_batches(&mut self) {
-        let batches: Vec<JobId> = self.batch_health.watched.keys().copied().collect();
+        let health = &mut self.batch_health;
+        let next = health.watched.range(health.review_from.unwrap_or(JobId(0))..);
+        let mut batches: Vec<JobId> = next.map(|(batch, _)| *batch).take(REVIEWED_BATCHES + 1).collect();
+        health.review_from = if batches.len() > REVIEWED_BATCHES { batches.pop() } else { None };
         for batch in batches {
             self.review_batch(batch);
         }
@@ -232,6 +240,7 @@ impl Master {
             if let Some(record) = self.batch_health.records.get_mut(&(*batch, node)) {
                 record.paused_until_ms = record.paused_until_ms.min(self.now_ms);
                 record.failed_trials = 0;
+                record.may_be_repaired = true;
             }
         }
     }

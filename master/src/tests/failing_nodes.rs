@@ -81,6 +81,13 @@ impl Scene {
         }
     }
 
+    fn drain_and_undrain(&mut self, node: NodeId) {
+        for draining in [true, false] {
+            self.call(ANNA, Request::Drain { node, draining });
+        }
+        self.advance(1_000);
+    }
+
     /// Lets time pass with few reports, which is quick.
     fn skip(&mut self, ms: u64) {
         self.master.now_ms += ms;
@@ -165,12 +172,9 @@ fn after_its_pause_a_node_is_tried_with_one_job_and_a_success_ends_the_pause() {
 }
 
 #[test]
-fn a_trial_that_outlasts_the_failures_ends_the_pause_and_a_restart_makes_it_due() {
+fn a_trial_that_outlasts_the_failures_ends_the_pause_and_a_drain_makes_it_due() {
     let mut scene = paused(20, 1);
-    for draining in [true, false] {
-        scene.call(ANNA, Request::Drain { node: BERT, draining });
-    }
-    scene.advance(1_000);
+    scene.drain_and_undrain(BERT);
     assert_eq!(scene.held(), [2, 1]);
     scene.advance(OUTLAST_MARGIN_MS + 1_000);
     assert_eq!(scene.held(), [2, 2]);
@@ -178,12 +182,38 @@ fn a_trial_that_outlasts_the_failures_ends_the_pause_and_a_restart_makes_it_due(
 
 #[test]
 fn a_trial_takes_the_last_attempt_of_a_job_that_failed_there_only_in_the_end() {
-    let mut scene = paused(6, 2);
-    scene.skip(2_000);
-    scene.skip(RETRY_WAIT_MS);
-    assert_eq!(scene.held(), [2, 0]);
-    scene.skip(BATCH_PAUSE_MOST_MS);
-    assert_eq!(scene.held(), [2, 1]);
+    for is_repaired in [false, true] {
+        let mut scene = paused(6, 2);
+        scene.skip(2_000);
+        scene.skip(RETRY_WAIT_MS);
+        assert_eq!(scene.held(), [2, 0]);
+        if is_repaired {
+            scene.drain_and_undrain(BERT);
+        } else {
+            scene.skip(BATCH_PAUSE_MOST_MS);
+        }
+        assert_eq!(scene.held(), [2, 1]);
+    }
+}
+
+#[test]
+fn a_job_that_fails_on_several_nodes_waits_only_once_for_a_busy_one() {
+    let mut scene = cluster(3, protocol::LEVEL);
+    for _ in 0..2 {
+        scene.submit(on(ANNA, attempts(1)));
+    }
+    let job = scene.submit(JobSpec { retry_base_ms: 0, ..attempts(6) });
+    let mut waits = 0;
+    while scene.state(job) != JobState::Failed {
+        scene.advance(REPORT_MS);
+        if scene.state(job) == JobState::Queued {
+            waits += 1;
+            scene.skip(RETRY_WAIT_MS);
+        }
+        let (node, attempt) = scene.holder(job).unwrap();
+        scene.finish(node, attempt, failure());
+    }
+    assert_eq!(waits, 1);
 }
 
 #[test]
@@ -240,6 +270,7 @@ fn a_hung_share_holds_up_only_the_jobs_that_use_it_and_is_named() {
     let mut scene = cluster(1, protocol::LEVEL);
     let mut uses_share = attempts(1);
     uses_share.env.insert("PATH".into(), "/share/bin".into());
+    uses_share.if_unsatisfiable = protocol::IfUnsatisfiable::Fail;
     let running = scene.submit(uses_share.clone());
     let headers = &mut scene.workers.get_mut(&ANNA).unwrap().offer.headers;
     headers.insert(protocol::hung_folders::HEADER.into(), ["/share".into()].into());

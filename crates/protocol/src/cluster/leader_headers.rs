@@ -21,7 +21,7 @@ pub enum BatchPause {
     Paused,
     /// It gets one job as a trial, but not the last attempt of a job that has failed there.
     TrialDue,
-    /// It gets any one job, because no other has been found for a long time.
+    /// It gets any one job, because no other has been found for a long time, or it may have been repaired.
     TrialOverdue,
 }
 

@@ -151,7 +151,10 @@ impl NodeFilter {
             paused.clear();
         }
         let is_untried = |node: &NodeLoad| !failed.contains(&node.id) && is_better(node);
-        let needs_untried = job.may_wait && !failed.is_empty() && cluster.nodes.clone().any(is_untried);
+        // A job that has failed on several nodes, and again after waiting in vain, is itself the likely cause.
+        let is_hopeless = failed.len() > 1 && failures as usize > failed.len();
+        let may_wait = job.may_wait && !failed.is_empty() && !is_hopeless;
+        let needs_untried = may_wait && cluster.nodes.clone().any(is_untried);
         self.needs_untried = needs_untried;
         self.paused = paused;
         self.failed = failed;
