@@ -24,6 +24,8 @@ use tokio::time::sleep;
 const PROBE_PAUSE: Duration = Duration::from_secs(1);
 /// Longest wait for work whose paths all answer to probes. It may hang on a single file.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(30);
+/// Folders without which nothing runs on a machine.
+const SYSTEM_PROGRAMS: [&str; 2] = ["/bin", "/usr/bin"];
 
 /// The paths that attempts use now, and the folders that do not answer.
 #[derive(Debug, Default)]
@@ -115,6 +117,12 @@ impl Shares {
 impl WatchedPaths {
     fn find_in(&self, hung: &BTreeSet<String>) -> Option<String> {
         hung.iter().find(|folder| self.paths.iter().any(|path| is_within(path, folder))).cloned()
+    }
+
+    /// Whether there are paths, and all lie in [`SYSTEM_PROGRAMS`].
+    pub(crate) fn are_system_programs(&self) -> bool {
+        let is_of_system = |path: &String| SYSTEM_PROGRAMS.iter().any(|folder| is_within(path, folder));
+        !self.paths.is_empty() && self.paths.iter().all(is_of_system)
     }
 
     /// The folder that does not answer, if one of the paths lies in such a folder.

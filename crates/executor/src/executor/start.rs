@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use protocol::hung_folders::named_paths;
 use protocol::{AttemptRef, Dispatch, FailureReason, JobSpec, Outcome};
 
 use super::ExecutorShared;
@@ -63,7 +64,7 @@ impl ExecutorShared {
             .await
     }
 
-    /// Runs [`Self::plan`] on a thread of its own.
+    /// Runs [`Self::plan`] on a thread of its own, unless the job needs only an interpreter of the system.
     async fn plan_apart(
         self: &Arc<Self>,
         attempt: AttemptRef,
@@ -71,6 +72,11 @@ impl ExecutorShared {
         units: Vec<(String, String)>,
         paths: &WatchedPaths,
     ) -> Result<ProgramSpec, InputError> {
+        // That saves most short jobs two switches between threads.
+        let is_isolated = self.settings.isolation.enabled || spec.extensions.image.is_some();
+        if !is_isolated && named_paths(spec).is_empty() && paths.are_system_programs() {
+            return self.plan(attempt, spec, units);
+        }
         let executor = Arc::clone(self);
         let own_spec = Arc::clone(spec);
         let missing = match paths.look(move || executor.plan(attempt, &own_spec, units)).await {

@@ -13,7 +13,7 @@ use nix::sys::statfs::statfs;
 use nix::sys::wait::{WaitPidFlag, waitpid};
 
 const STACK_BYTES: usize = 64 << 10;
-/// Paths in these folders need no child, so most jobs do without.
+/// Paths in these folders lie on no FUSE share, and need no child.
 const SYSTEM_FOLDERS: [&str; 2] = ["/usr", "/bin"];
 
 /// Returns when these paths and their file systems have answered. `statfs` reaches the server even while the kernel has a path in its
