@@ -21,7 +21,6 @@ pub mod batch;
 pub mod cache;
 pub(crate) mod cache_rule;
 pub(crate) mod evaluation;
-pub mod failed_nodes;
 pub mod file_metadata;
 pub mod job_extensions;
 pub mod lasting_failure;

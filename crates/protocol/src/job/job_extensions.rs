@@ -16,6 +16,7 @@
 
 #[macro_use]
 mod encoding;
+pub mod failed_nodes;
 pub(crate) mod private_env;
 
 use alloc::boxed::Box;
