@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use consensus::{Config, Consensus, InitialState, PeerId, SnapshotMeta};
 use master::{Ledger, Master, MemberRetentions};
+use protocol::copies::Reach;
 use protocol::limits::{LIVENESS_MS, REJOIN_MS};
 use protocol::{CommandBatch, Envelope, Mutant, NodeId, NodeLoad, ToMaster, ToNode};
 use worker::{Gateway, Worker};
@@ -61,6 +62,8 @@ pub struct NodeCore {
     pub(crate) roster: Arc<[NodeLoad]>,
     pub(crate) replica: ReplicaState,
     pub(crate) links: Links,
+    /// See [`NodeCore::set_reaches`].
+    pub(crate) reaches: Option<BTreeMap<NodeId, Reach>>,
     pub(crate) transfers: Transfers,
     /// Index of the newest entry that may take long to apply.
     pub(crate) last_heavy_index: u64,
@@ -168,6 +171,7 @@ impl NodeCore {
             roster: Arc::default(),
             replica: ReplicaState::new(settings.is_ephemeral),
             links: Links::default(),
+            reaches: None,
             transfers: Transfers::default(),
             last_heavy_index: 0,
             leaderless_ms: 0,

@@ -20,6 +20,7 @@
 //! [`NodeCore::process`]; after a write is on disk, [`Input::Synced`].
 //! **Leaves out:** all I/O, and texts for people.
 
+mod announcements;
 mod apply;
 mod attached;
 mod batching;

@@ -102,6 +102,9 @@ impl NodeCore {
             }
             self.sessions.insert(from, (boot, session));
         }
+        if self.refuse_unproven_run(&envelope) {
+            return;
+        }
         self.acknowledge_early(&envelope);
         if let Some(master) = &mut self.master {
             master.on_message(&self.ledger, from, boot, session, envelope.body);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
-use broker::BrokerLink;
+use broker::{BrokerLink, LeaderEndpoint};
 use consensus::{LogEncoder, PeerId};
 use executor::{Executor, ExecutorHandover};
 use node_core::{Input, NodeCore, Output};
@@ -16,13 +16,14 @@ use recodex::callbacks::CallbackFeed;
 use storage::{ClosingWal, DataDir, DiskEvent, History, Identity, SnapshotDir, WalWriter};
 use system::clock::wall_ms;
 use tokio::runtime::Handle;
-use transport::{ConsensusLink, LinkEvent, LinkServices};
+use transport::{ConsensusLink, LinkServices};
 use zmq_ports::LabPorts;
 
 use crate::bulk::BulkSources;
 use crate::error::NodeError;
 use crate::handle::NodeContext;
 use crate::inbox::{DiskSignals, EventSenders};
+use crate::link_notes::LinkNotes;
 use crate::log_lines::EventLogger;
 use crate::membership;
 use crate::observer::Observer;
@@ -44,6 +45,7 @@ mod executor_events;
 mod history_feed;
 mod joining;
 mod ledger_use;
+mod one_way;
 mod outbox;
 mod ports;
 mod replies;
@@ -59,6 +61,9 @@ pub(crate) struct Driver {
     log: logdb::Log,
     pub(crate) link: ConsensusLink,
     broker: BrokerLink,
+    /// Where the broker link leads.
+    broker_leader: Option<LeaderEndpoint>,
+    link_notes: LinkNotes,
     pub(crate) executor: Executor,
     stored_files: StoredFiles,
     pubsub: PubSub,
@@ -78,12 +83,14 @@ pub(crate) struct Driver {
     led_term: u64,
     /// The disk is nearly full, and a log line has said so.
     disk_low: bool,
-    /// Addresses that peers announced themselves. They replace the ledger's, unless the ledger knows a later run of the peer.
+    /// Addresses that peers announced themselves. They replace the ledger's, unless the ledger knows this run of the peer or a later one.
     announced: BTreeMap<NodeId, Announced>,
     route: RouteState,
     /// This node is a worker without attempts, so its load is measured less often.
     is_idle: Arc<AtomicBool>,
     joining: Option<tokio::task::JoinHandle<()>>,
+    /// The ledger has had this run.
+    was_admitted: bool,
     history_feed: HistoryFeed,
     /// `None` without a front end to tell.
     callbacks: Option<CallbackFeed>,
@@ -154,6 +161,8 @@ impl Driver {
             log: context.log.clone(),
             link,
             broker,
+            broker_leader: None,
+            link_notes: context.handle.links.clone(),
             executor,
             stored_files,
             pubsub,
@@ -174,6 +183,7 @@ impl Driver {
             route: RouteState::new(context.handle.routing.clone(), is_worker),
             is_idle,
             joining: None,
+            was_admitted: false,
             history_feed,
             callbacks: ports::open_callbacks(context, handle),
             webhooks: WebhookFeed::new(handle, context),
@@ -219,45 +229,6 @@ impl Driver {
     /// Returns the number of the oldest write that is not durable yet. `None` if there is none, or after a disk error.
     pub(crate) fn disk_waits_for(&self) -> Option<u64> {
         self.disk.as_ref().and_then(WalWriter::pending_write)
-    }
-
-    pub(crate) fn on_link_event(&mut self, event: LinkEvent, inputs: &mut Vec<Input>) {
-        match event {
-            LinkEvent::Message { message, .. } => inputs.push(Input::Peer(message)),
-            LinkEvent::Arriving { from } => inputs.push(Input::PeerArriving(from)),
-            LinkEvent::Up { .. } => {}
-            LinkEvent::Closed { peer, refused } => {
-                inputs.push(Input::LinkClosed { peer, process_ended: refused })
-            }
-            LinkEvent::Address { peer, boot, link, broker, pubsub, .. } => {
-                self.pubsub.on_address(peer, boot, pubsub);
-                if self.announced.get(&peer).is_none_or(|known| known.boot <= boot) {
-                    self.add_announced(peer, Announced { boot, link, broker });
-                    self.observer.peers_changed();
-                }
-            }
-            LinkEvent::Refused { peer, text } => {
-                tracing::warn!(name: "link-refused", "no consensus link with node {peer} {text}");
-                self.check_recovered(peer);
-            }
-            LinkEvent::ConnectionRefused { text } => {
-                tracing::warn!(name: "link-refused", "refused on the consensus link: {text}");
-            }
-        }
-    }
-
-    /// Asks a peer that refused the link whether the cluster was recovered without this node. If so, this node ends.
-    fn check_recovered(&self, peer: NodeId) {
-        let member = self.observer.members().iter().find(|member| member.id == peer);
-        let Some(address) = member.map(|member| member.http.clone()) else { return };
-        let (identity, settings) = (self.identity, Arc::clone(&self.settings));
-        let results = self.senders.joined.clone();
-        drop(self.handle.spawn(async move {
-            if let Some(recovered) = membership::recovered_at(identity, &settings, &address).await {
-                // An error means that the event loop has ended.
-                let _ = results.send(Err(recovered)).await;
-            }
-        }));
     }
 
     /// Handles an event of a snapshot thread or task.
@@ -439,6 +410,9 @@ impl Driver {
             core.handle(Input::Overloaded(overloaded), wall_ms());
         }
         self.lab.take_retries().into_iter().for_each(|input| core.handle(input, wall_ms()));
+        if self.observer.redial_wanted() {
+            self.dial_peers(core);
+        }
         let core = &*core;
         self.observer.on_iteration_end(core);
         self.callbacks.iter_mut().for_each(|feed| feed.on_iteration_end(core.ledger(), core.is_master()));
@@ -447,17 +421,7 @@ impl Driver {
         let wanted = self.observer.views_wanted();
         self.replies.send_views(wanted, || self.observer.view(core, self.identity));
         self.replies.on_iteration_end(core);
-        if self.observer.redial_wanted() {
-            self.dial_peers(core);
-        }
-        if let Some(member) = core.own_member()
-            && member.boot == self.me.boot
-            && !core.may_be_removed()
-            && let Some(joining) = self.joining.take()
-        {
-            joining.abort();
-            self.log.set_number(member.number);
-        }
+        self.note_admission(core);
     }
 
     /// Closes everything, the links to other nodes first. Returns the log writer, which gives the data folder back.

@@ -54,6 +54,8 @@ pub struct NodeHandle {
     pub routing: crate::Routing,
     /// Whether the node is looking for its first cluster.
     pub search: crate::membership::Search,
+    /// Links that work in one direction only, and members that have moved.
+    pub links: crate::LinkNotes,
     /// Counts attempts, waiting times and elections.
     pub metrics: Arc<crate::WorkMetrics>,
     /// Whether the node has work, for its idle timeout.
@@ -83,6 +85,7 @@ impl NodeHandle {
             pubsub: pubsub::PubSubState::default(),
             routing: crate::Routing::default(),
             search: crate::membership::Search::default(),
+            links: crate::LinkNotes::default(),
             numbering: CurrentNumbering::default(),
             unresolved: Arc::default(),
             transfers: Arc::default(),

@@ -2,12 +2,13 @@
 
 use broker::{LinkMessage, PORT_BATCHES};
 use executor::ExecutorEvent;
-use protocol::{Load, Member};
+use protocol::Load;
 use recodex::RecodexBatch;
 use tokio::sync::{mpsc, watch};
 use transport::LinkEvent;
 use zmq_ports::LabBatch;
 
+use crate::membership::JoinNews;
 use crate::snapshots::SnapshotEvent;
 
 /// Limit of messages from peers.
@@ -32,7 +33,7 @@ pub(crate) struct EventReceivers {
     pub(crate) executor: mpsc::Receiver<ExecutorEvent>,
     pub(crate) load: watch::Receiver<Load>,
     pub(crate) snapshots: mpsc::Receiver<SnapshotEvent>,
-    pub(crate) joined: mpsc::Receiver<Result<Vec<Member>, system::StepError>>,
+    pub(crate) joined: mpsc::Receiver<Result<JoinNews, system::StepError>>,
 }
 
 /// Sending ends, for the threads and tasks that report events.
@@ -45,7 +46,7 @@ pub(crate) struct EventSenders {
     pub(crate) executor: mpsc::Sender<ExecutorEvent>,
     pub(crate) load: watch::Sender<Load>,
     pub(crate) snapshots: mpsc::Sender<SnapshotEvent>,
-    pub(crate) joined: mpsc::Sender<Result<Vec<Member>, system::StepError>>,
+    pub(crate) joined: mpsc::Sender<Result<JoinNews, system::StepError>>,
 }
 
 /// Creates both ends, for a node with `slots` job slots.

@@ -17,11 +17,13 @@ mod driver;
 mod error;
 mod event_loop;
 pub mod handle;
+mod home;
 mod host_names;
 mod inbox;
 pub mod json;
 pub mod lifecycle;
 mod lifetime;
+mod link_notes;
 pub mod log_lines;
 pub mod membership;
 pub mod memory_advice;
@@ -49,6 +51,7 @@ pub use executor::{
     on_own_thread,
 };
 pub use handle::{NodeContext, NodeHandle};
+pub use link_notes::LinkNotes;
 pub use metrics::WorkMetrics;
 pub use pubsub;
 pub use recodex::callbacks;

@@ -2,20 +2,28 @@
 
 mod founding;
 mod join_order;
+mod refusals;
 
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::header::CONTENT_TYPE;
 use http_service::ClusterClient;
+use protocol::copies::IS_COPY;
 use protocol::level::EPHEMERAL_TOO_EARLY;
 use protocol::{ClusterId, Member, NodeId};
 use serde::{Deserialize, Serialize};
 use storage::Identity;
 use system::{StepError, random_u64, random_u128};
+use tokio::sync::mpsc;
+use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 use transport::RefusalLog;
 
 pub use self::founding::{NEW_NODE, Search};
+use self::refusals::Refusals;
+use crate::home;
 use crate::settings::Settings;
 
 /// A founder that was given addresses waits this long for an existing cluster before it founds one.
@@ -24,10 +32,10 @@ const FOUND_AFTER: Duration = Duration::from_secs(3);
 const SILENT_START: Duration = Duration::from_secs(10);
 /// Pause between two rounds of requests.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
-/// A refusal because of a taken name counts only after this time: a node that was killed still counts as alive for a moment.
-const NAME_TIMEOUT: Duration = Duration::from_secs(5);
 /// Header with the proof that a joining node has the cluster key. The proof covers the request's body.
 pub const PROOF: &str = "x-understudy-proof";
+/// Header with the IP address from which a joining node calls. Only shown to people.
+pub const SOURCE: &str = "x-understudy-source";
 /// Path for joining as an ephemeral node. It is not a field of the request, because older programs would ignore that.
 pub const JOIN_EPHEMERAL_PATH: &str = "/internal/v1/join-ephemeral";
 /// Limit of attempts to ask an address whether the cluster was recovered without this node.
@@ -47,6 +55,9 @@ pub struct ClusterInfo {
     /// Ids that the cluster had before it was recovered by hand.
     #[serde(default)]
     pub former: Vec<String>,
+    /// See [`crate::LinkNotes::moved`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub moved: Vec<MemberInfo>,
 }
 
 /// A member, as JSON.
@@ -224,7 +235,7 @@ pub(crate) struct ReturningMember<'a> {
     pub(crate) identity: Identity,
     /// Ids that its cluster had before it was recovered by hand.
     pub(crate) former: Vec<ClusterId>,
-    pub(crate) settings: &'a Settings,
+    pub(crate) settings: &'a Arc<Settings>,
 }
 
 impl ReturningMember<'_> {
@@ -235,6 +246,18 @@ impl ReturningMember<'_> {
             return None;
         }
         Some(other_cluster(self.identity.cluster, self.settings, address, info))
+    }
+
+    /// The error with which a refused node ends. A copy is marked, and told how to go on.
+    async fn refusal(&self, address: &str, why: &str) -> StepError {
+        let what = format!("joining through {address}");
+        if !why.ends_with(IS_COPY) {
+            return StepError::new(what, why);
+        }
+        let (settings, identity, told_by) = (Arc::clone(self.settings), self.identity, address.to_owned());
+        // The node ends in any case.
+        let _ = spawn_blocking(move || home::remember_refusal(&settings, identity, &told_by)).await;
+        StepError::new(what, format!("{why}. {}", home::remedy(self.settings, address)))
     }
 }
 
@@ -288,13 +311,22 @@ async fn recovered_anywhere(
         .map(|(address, info)| other_cluster(ours, returning.settings, address, &info))
 }
 
+/// What the driver learns from the announcements of its node.
+pub(crate) enum JoinNews {
+    /// The leader knows this run, and these members.
+    Joined(Vec<Member>),
+    /// Another node says that these members have new addresses.
+    Moved(Vec<Member>),
+}
+
 /// Announces this run through the given addresses, until the leader knows it. Returns the members.
 ///
 /// # Errors
-/// The cluster is another one, or it refuses this node's name.
+/// The cluster is another one, or it refuses this node's name or its folder.
 pub(crate) async fn join(
     returning: ReturningMember<'_>,
     addresses: &[String],
+    news: &mpsc::Sender<Result<JoinNews, StepError>>,
 ) -> Result<Vec<Member>, StepError> {
     let settings = returning.settings;
     let client = client(settings);
@@ -307,7 +339,7 @@ pub(crate) async fn join(
             tracing::warn!(name: "join-refused", "{line}");
         }
     };
-    let mut taken_since: Option<Instant> = None;
+    let mut refused = Refusals::default();
     loop {
         for address in addresses {
             let Ok(info) = fetch_info(&client, address).await else { continue };
@@ -322,22 +354,23 @@ pub(crate) async fn join(
                 ));
                 continue;
             }
-            let result = ask_to_join(&client, address, &returning.member, settings).await;
-            let result = match result {
-                Ok(result) => result,
-                Err(refused) => {
-                    if taken_since.get_or_insert_with(Instant::now).elapsed() >= NAME_TIMEOUT {
-                        return Err(refused);
+            if !info.moved.is_empty() {
+                let moved = info.moved.iter().filter_map(MemberInfo::member).collect();
+                // An error means that the event loop has ended.
+                let _ = news.send(Ok(JoinNews::Moved(moved))).await;
+            }
+            match ask_to_join(&client, address, &returning.member, settings).await {
+                JoinResult::Joined(members) => return Ok(members),
+                JoinResult::Refused(why) => {
+                    if refused.is_final(address, Instant::now()) {
+                        return Err(returning.refusal(address, &why).await);
                     }
                     continue;
                 }
-            };
-            taken_since = None;
-            match result {
-                JoinResult::Joined(members) => return Ok(members),
                 JoinResult::NotYet => {}
                 JoinResult::Unproven(why) => warn(&format!("joining through {address} was refused: {why}")),
             }
+            refused.forget(address);
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }
@@ -351,6 +384,8 @@ enum JoinResult {
     NotYet,
     /// The other node has a different cluster key or requires another token.
     Unproven(String),
+    /// The cluster does not take this node.
+    Refused(String),
 }
 
 async fn ask_to_join(
@@ -358,36 +393,45 @@ async fn ask_to_join(
     address: &str,
     member: &Member,
     settings: &Settings,
-) -> Result<JoinResult, StepError> {
+) -> JoinResult {
     let path = if settings.ephemeral { JOIN_EPHEMERAL_PATH } else { "/internal/v1/join" };
     let url = format!("{address}{path}");
     let request = JoinRequest { member: MemberInfo::from(member), level: protocol::LEVEL };
-    let Ok(body) = serde_json::to_vec(&request) else { return Ok(JoinResult::NotYet) };
+    let Ok(body) = serde_json::to_vec(&request) else { return JoinResult::NotYet };
     let mut request = client.request(reqwest::Method::POST, url).header(CONTENT_TYPE, "application/json");
     if let Some(proof) = settings.cluster_key.as_ref().and_then(|key| key.sign(&body)) {
         request = request.header(PROOF, proof);
     }
-    let Ok(response) = request.body(body).send().await else { return Ok(JoinResult::NotYet) };
+    if let Some(source) = source_towards(address).await {
+        request = request.header(SOURCE, source.to_string());
+    }
+    let Ok(response) = request.body(body).send().await else { return JoinResult::NotYet };
     let status = response.status();
     if status.is_success() {
         let info: Option<ClusterInfo> = response.json().await.ok();
         let members = info.map(|info| info.members.iter().filter_map(MemberInfo::member).collect());
-        return Ok(members.map_or(JoinResult::NotYet, JoinResult::Joined));
+        return members.map_or(JoinResult::NotYet, JoinResult::Joined);
     }
     if matches!(status, reqwest::StatusCode::FORBIDDEN | reqwest::StatusCode::UNAUTHORIZED) {
         let why = response.text().await.unwrap_or_default();
-        return Ok(JoinResult::Unproven(detail(&why)));
+        return JoinResult::Unproven(detail(&why));
     }
     if settings.ephemeral
         && matches!(status, reqwest::StatusCode::NOT_FOUND | reqwest::StatusCode::METHOD_NOT_ALLOWED)
     {
-        return Err(StepError::new(format!("joining through {address}"), EPHEMERAL_TOO_EARLY.to_owned()));
+        return JoinResult::Refused(EPHEMERAL_TOO_EARLY.to_owned());
     }
     if matches!(status, reqwest::StatusCode::CONFLICT | reqwest::StatusCode::UNPROCESSABLE_ENTITY) {
         let why = response.text().await.unwrap_or_default();
-        return Err(StepError::new(format!("joining through {address}"), detail(&why)));
+        return JoinResult::Refused(detail(&why));
     }
-    Ok(JoinResult::NotYet)
+    JoinResult::NotYet
+}
+
+/// The address from which this machine calls `HOST:PORT`.
+async fn source_towards(address: &str) -> Option<IpAddr> {
+    let target: SocketAddr = tokio::net::lookup_host(address).await.ok()?.next()?;
+    system::network::source_towards(target)
 }
 
 /// Describes for people why the cluster refuses this node.

@@ -19,6 +19,7 @@ extern crate alloc;
 
 mod cluster;
 pub mod codec;
+pub mod copies;
 pub mod ids;
 pub mod job;
 pub mod limits;

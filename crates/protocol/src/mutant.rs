@@ -93,6 +93,10 @@ mutants! {
     SwapsResults,
     /// A gateway reports an open request number as closed.
     FloorTooHigh,
+    /// A process with a higher boot number takes the place of a member that still answers.
+    AdmitsCopy,
+    /// A data folder starts with a new guessed address on another machine.
+    FollowsCopy,
     /// A follower does not count the bytes of an entry as a sign of its leader.
     IgnoresArrivingEntry,
     /// A follower answers no heartbeat while it writes a large entry.

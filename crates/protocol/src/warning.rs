@@ -110,6 +110,8 @@ codes! {
     FailedResults "failed-results",
     /// A chat would lose the messages of a webhook.
     WebhookForm "webhook-form",
+    /// A node reaches another one, and is not reached by it.
+    OneWayLink "one-way-link",
     /// A crontab and its schedules differ.
     Crontab "crontab",
     /// An option of Slurm has no effect.

@@ -104,6 +104,11 @@ impl Disk {
         Ok((snapshot, recovered.hard, recovered.entries))
     }
 
+    /// Returns a disk with the files that this one has now.
+    pub(crate) fn copy(&self) -> Self {
+        Self { files: self.files.clone(), snapshots: self.snapshots.clone(), ..Self::default() }
+    }
+
     pub(crate) fn write(&mut self, write: LogWrite) {
         entry_terms(&write).for_each(|entry| put_term(&mut self.all_terms, entry));
         self.waiting.push(write);

@@ -18,6 +18,7 @@
 //! Reading order: `world` (events), `node_step` (one node), `invariants`, `history` and `contact_times` (the checks),
 //! `process_faults`, `network_faults` and `disk_faults`, `clients`, `lab_workers`, `recodex_workers`.
 
+mod addresses;
 mod bandwidth;
 mod batches;
 mod cached;
@@ -158,7 +159,7 @@ pub struct Violation {
 }
 
 /// All invariants, by the names that code, tests and documents use.
-pub const INVARIANTS: [&str; 37] = [
+pub const INVARIANTS: [&str; 38] = [
     "acked_survives",
     "one_result",
     "result_is_of_its_payload",
@@ -170,6 +171,7 @@ pub const INVARIANTS: [&str; 37] = [
     "waited_for",
     "key_is_one_job",
     "one_leader_a_term",
+    "copy_is_refused",
     "same_ledger",
     "never_over_capacity",
     "shares_hold",

@@ -7,6 +7,7 @@ use master::limits::ENTRY_FULL_BYTES;
 use node_core::{CoreSettings, Input, NodeCore};
 use protocol::{Boot, Member, NodeId, Offer};
 
+use crate::addresses::{MachineCopy, PeerAddresses};
 use crate::disk::Disk;
 use crate::executor::SimExecutor;
 use crate::handovers::Handover;
@@ -44,6 +45,10 @@ pub(crate) struct Node {
     pub(crate) name: String,
     /// How often the cluster has refused the node's name.
     pub(crate) refused: u32,
+    /// How often the machine has got another address.
+    pub(crate) moves: u32,
+    /// A clone of the machine.
+    pub(crate) copy: Option<MachineCopy>,
     pub(crate) boot: Boot,
     /// The first of the runs whose programs the current one has taken over.
     pub(crate) first_boot: Boot,
@@ -78,6 +83,8 @@ impl Node {
             id: first_id(host),
             name: format!("n{}", host + 1),
             refused: 0,
+            moves: 0,
+            copy: None,
             boot: Boot(0),
             first_boot: Boot(0),
             handover: None,
@@ -124,7 +131,10 @@ impl Node {
 
     /// Returns the member data with which this run joins the cluster.
     pub(crate) fn member(&self) -> Member {
-        let address = |port: u16| format!("{}:{port}", self.name);
+        let address = |port: u16| match self.moves {
+            0 => format!("{}:{port}", self.name),
+            moves => format!("{}.{moves}:{port}", self.name),
+        };
         Member {
             id: self.id,
             number: 0,
@@ -153,6 +163,7 @@ pub(crate) struct RunningNode {
     pub(crate) broker_link: Option<(NodeId, bool)>,
     /// The nodes that it has dialled.
     pub(crate) links: BTreeSet<NodeId>,
+    pub(crate) addresses: PeerAddresses,
     /// Whether a request to join was successful.
     pub(crate) joined: bool,
     /// Number of the last reported fact.
@@ -180,6 +191,7 @@ impl RunningNode {
             paused: false,
             broker_link: None,
             links: BTreeSet::new(),
+            addresses: PeerAddresses::default(),
             joined: false,
             last_fact,
             batching: None,

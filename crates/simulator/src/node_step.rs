@@ -346,6 +346,12 @@ impl World<'_> {
         if self.has_workers() && !is_dialled {
             return Ok(());
         }
+        if self.nodes[to].moves > 0
+            && let Some(running) = &self.nodes[from].running
+            && running.addresses.misses(&self.nodes[to].member())
+        {
+            return Ok(());
+        }
         let session = self.network.link(from, to);
         self.transmit(Connection::Consensus { from, to, session }, Input::Peer(message))
     }

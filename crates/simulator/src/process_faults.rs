@@ -47,6 +47,10 @@ pub enum Fault {
     Damage,
     /// A node comes back with an empty disk.
     NewDisk,
+    /// A machine comes back with another address.
+    Move,
+    /// A clone of a machine starts, beside it or in its place.
+    Clone,
     /// A lab or ReCodEx worker answers late.
     LateWorker,
     /// A lab or ReCodEx worker loses its connection or forgets its job.
@@ -57,7 +61,7 @@ pub enum Fault {
 
 impl Fault {
     /// All kinds.
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 23] = [
         Self::Crash,
         Self::SoftStop,
         Self::Farewell,
@@ -76,6 +80,8 @@ impl Fault {
         Self::FailedSync,
         Self::Damage,
         Self::NewDisk,
+        Self::Move,
+        Self::Clone,
         Self::LateWorker,
         Self::LostWorker,
         Self::Handover,
@@ -119,7 +125,7 @@ impl World<'_> {
             _ => self.rng.between(500 * MS, 5 * SECOND),
         };
         self.after(pause_us, Event::Fault);
-        if self.begin_timed_fault() {
+        if self.begin_timed_fault() || self.begin_address_fault() {
             return;
         }
         self.maybe_restart_one();

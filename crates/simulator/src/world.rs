@@ -15,7 +15,7 @@ use crate::invariants::{CheckResult, InvariantChecker, InvariantViolation, must}
 use crate::lab_workers::LabWorkerStep;
 use crate::limits::{
     CHECK_US, CLIENTS, EVENTS_MAX, FOUNDER_AHEAD_MS, FOUNDERS_AHEAD, JOIN_US, KEEP_JOBS, MS,
-    NODES_WITHOUT_WORKERS, PROBE_US, RETRY_US, SECOND, TICK_MS, has_slow_links,
+    NODES_WITHOUT_WORKERS, PROBE_US, RETRY_US, SECOND, TICK_MS, has_moves, has_slow_links,
 };
 use crate::network::{Network, SessionDirection};
 use crate::node::{self, ClusterConfig, Node, RunningNode};
@@ -58,6 +58,8 @@ pub(crate) enum Event {
     BrokerMessage(SessionDirection),
     /// The first node notices that its link to the second one is closed.
     LinkClosed(usize, usize, NodeId, bool),
+    /// All nodes dial their peers.
+    Dial,
     Client(usize),
     Retry(Box<ClientOperation>),
     Fault,
@@ -186,6 +188,9 @@ impl<'a> World<'a> {
         if recodex_workers::is_enabled(self.config.seed) {
             self.connect_recodex_workers();
         }
+        if has_moves(self.config.seed) {
+            self.after(0, Event::Dial);
+        }
         let first_us = self.rng.between(3 * SECOND, 12 * SECOND);
         self.after(first_us, Event::Fault);
         self.after(CHECK_US, Event::Check);
@@ -238,6 +243,7 @@ impl<'a> World<'a> {
             Event::Segment(connection, bytes) => self.end_segment(connection, bytes),
             Event::BrokerMessage(direction) => self.deliver_broker_message(direction),
             Event::LinkClosed(at, peer, id, gone) => self.link_closed(at, peer, id, gone),
+            Event::Dial => return self.dial_all(),
             Event::Client(client) => self.send_client_request(client),
             Event::Retry(op) => self.send_request(*op),
             Event::Fault => self.fault(),

@@ -17,6 +17,7 @@ mod data_dir;
 mod error;
 mod health;
 mod history;
+mod machine_file;
 mod recovery;
 mod replace;
 mod small_files;
@@ -42,6 +43,7 @@ pub use history::search::{FactsFrom, JobPage, list_jobs};
 pub use history::summary::{Group, GroupPage, Place, Summary, summarize_jobs};
 pub use history::sync::{HistorySync, SyncPeer, SyncRequest};
 pub use history::{CurrentHistory, History, HistoryProgress};
+pub use machine_file::{MachineNote, folder_stamp};
 pub use recovery::{
     RecoveryError, RecoveryPlan, RecoveryResult, RecoverySource, read_ledger, recover, would_recover,
 };

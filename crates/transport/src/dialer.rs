@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::NodeId;
+use protocol::copies::Reach;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, watch};
@@ -25,6 +26,8 @@ const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) enum DialError {
     /// The peer's operating system refused the connection: no process listens there.
     NobodyListens,
+    /// No TCP connection came about for another reason.
+    Unreachable(String),
     /// The peer answered, but the two nodes do not fit.
     Refused(String),
     /// Any other error. Another attempt follows.
@@ -35,7 +38,7 @@ impl DialError {
     pub(super) fn into_text(self) -> String {
         match self {
             Self::NobodyListens => "nobody listens there".to_owned(),
-            Self::Refused(text) | Self::Other(text) => text,
+            Self::Unreachable(text) | Self::Refused(text) | Self::Other(text) => text,
         }
     }
 }
@@ -50,17 +53,28 @@ pub(super) async fn run(
     let mut pause = FIRST_PAUSE;
     loop {
         let target = address.borrow_and_update().clone();
-        match connect(&table, peer, &target, ConnectionPurpose::Messages).await {
-            Ok(connection) => {
+        let attempt = tokio::select! {
+            biased;
+            // What answers at the old address must not count for the new one.
+            Ok(()) = address.changed() => continue,
+            attempt = greet(&table, peer, &target, ConnectionPurpose::Messages) => attempt,
+        };
+        if let Err(error) = &attempt {
+            table
+                .notify_silent(peer, matches!(error, DialError::NobodyListens | DialError::Unreachable(_)))
+                .await;
+        }
+        match attempt {
+            Ok((connection, hello)) => {
                 pause = FIRST_PAUSE;
-                run_session(&table, peer, connection).await;
+                run_session(&table, &hello, connection).await;
             }
             Err(DialError::NobodyListens) => table.log_not_listening(peer).await,
             Err(DialError::Refused(text)) => {
                 pause = LONGEST_PAUSE;
                 table.notify_refused(peer, &target, text).await;
             }
-            Err(DialError::Other(text)) => {
+            Err(DialError::Unreachable(text) | DialError::Other(text)) => {
                 tracing::debug!(%peer, %target, %text, "consensus link: dialling failed")
             }
         }
@@ -85,17 +99,14 @@ fn jittered(pause: Duration) -> Duration {
     half + Duration::from_millis(getrandom::u64().unwrap_or(0) % span)
 }
 
-/// Dials a peer and does the handshake.
+/// Opens a connection for bulk data or files.
 pub(super) async fn connect(
     table: &PeerTable,
     peer: NodeId,
     target: &str,
     purpose: ConnectionPurpose,
 ) -> Result<PeerConnection, DialError> {
-    let stream = open(target).await?;
-    let handshake = timeout(table.handshake_timeout(), send_handshake(table, peer, purpose, stream)).await;
-    let (connection, hello) =
-        handshake.map_err(|_| DialError::Other("the handshake took too long".to_owned()))??;
+    let (connection, hello) = greet(table, peer, target, purpose).await?;
     // A connection for files makes no node a peer.
     if purpose != ConnectionPurpose::Files
         && let Some(event) = table.record_hello(&hello)
@@ -103,6 +114,18 @@ pub(super) async fn connect(
         table.notify(event).await;
     }
     Ok(connection)
+}
+
+/// Dials a peer and does the handshake.
+async fn greet(
+    table: &PeerTable,
+    peer: NodeId,
+    target: &str,
+    purpose: ConnectionPurpose,
+) -> Result<(PeerConnection, Hello), DialError> {
+    let stream = open(target).await?;
+    let handshake = timeout(table.handshake_timeout(), send_handshake(table, peer, purpose, stream)).await;
+    handshake.map_err(|_| DialError::Other("the handshake took too long".to_owned()))?
 }
 
 /// Resolves the host name and tries its addresses in turn.
@@ -120,8 +143,8 @@ async fn open(target: &str) -> Result<TcpStream, DialError> {
                 Err(error) => DialError::Other(error.to_string()),
             },
             Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => DialError::NobodyListens,
-            Ok(Err(error)) => DialError::Other(error.to_string()),
-            Err(_) => DialError::Other(format!("connecting to {address} took too long")),
+            Ok(Err(error)) => DialError::Unreachable(error.to_string()),
+            Err(_) => DialError::Unreachable(format!("connecting to {address} took too long")),
         };
     }
     Err(last_error)
@@ -173,12 +196,15 @@ impl Drop for SessionCloser<'_> {
     }
 }
 
-async fn run_session(table: &PeerTable, peer: NodeId, connection: PeerConnection) {
+async fn run_session(table: &PeerTable, hello: &Hello, connection: PeerConnection) {
+    let peer = hello.node;
     let connection_id = table.next_connection_id();
     let queue = Arc::new(SendQueue::new(connection_id));
-    match table.peers.lock().get_mut(&peer) {
-        Some(entry) => entry.outgoing = Some(Arc::clone(&queue)),
-        None => return,
+    if !table.set_answering(peer, hello.process(), Arc::clone(&queue)) {
+        return;
+    }
+    if let Some(event) = table.record_hello(hello) {
+        table.notify(event).await;
     }
     let session_closer = SessionCloser { table, peer, connection_id };
     if let Some(key) = table.offer_key(peer, connection_id) {
@@ -195,6 +221,7 @@ async fn run_session(table: &PeerTable, peer: NodeId, connection: PeerConnection
     drop(session_closer);
     if let Some(entry) = table.peers.lock().get_mut(&peer) {
         entry.outgoing = None;
+        entry.set_reach(Reach::Untried);
     }
     // The socket is closed before the end is reported.
     drop((reader, writer));

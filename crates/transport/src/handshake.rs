@@ -19,6 +19,7 @@
 
 use std::io;
 
+use protocol::copies::Process;
 use protocol::{Boot, ClusterId, NodeId};
 use serde::{Deserialize, Serialize};
 use snow::{Builder, HandshakeState};
@@ -339,6 +340,12 @@ impl Hello {
         }
     }
 
+    /// The process that has sent this hello.
+    pub(super) fn process(&self) -> Process {
+        let PeerAddresses { name, link, .. } = &self.addresses;
+        Process { boot: self.boot, instance: self.instance, name: name.clone(), link: link.clone() }
+    }
+
     /// Why the sender of this hello must be refused, or `None` if it fits. `wanted` is the dialled node, if this node dialled.
     pub(super) fn rejection_reason(
         &self,
@@ -364,35 +371,6 @@ impl Hello {
             }
             _ => None,
         }
-    }
-}
-
-/// Identifies the process of a connection, to judge a second connection of the same node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct ConnectionClaim {
-    pub(super) boot: Boot,
-    pub(super) instance: u64,
-}
-
-impl ConnectionClaim {
-    /// Whether a newer connection with the same node id replaces this one. True if it comes from the same process, whose old
-    /// connection may be broken unnoticed, or from a later run. Otherwise it is a second process with a copied id.
-    pub(super) fn is_replaced_by(self, newer: ConnectionClaim) -> bool {
-        newer.boot > self.boot || newer == self
-    }
-}
-
-#[cfg(test)]
-mod hello_tests {
-    use super::*;
-
-    #[test]
-    fn of_two_with_one_id_the_later_start_stays_and_a_redial_is_no_second() {
-        let claim = |boot, instance| ConnectionClaim { boot: Boot(boot), instance };
-        assert!(claim(3, 10).is_replaced_by(claim(3, 10)), "a redial");
-        assert!(claim(3, 10).is_replaced_by(claim(4, 11)), "a later start");
-        assert!(!claim(3, 10).is_replaced_by(claim(3, 11)), "a copy that started as often");
-        assert!(!claim(3, 10).is_replaced_by(claim(2, 11)), "a copy that started less often");
     }
 }
 

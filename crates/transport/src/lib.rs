@@ -6,6 +6,7 @@
 //! **Decides:** which nodes may connect, and when a connection counts as broken.
 //! **May not touch:** the meaning of messages and of bulk data.
 
+mod admission;
 mod bulk;
 mod cluster_key;
 mod dialer;
@@ -19,9 +20,10 @@ mod peers;
 mod refusal_log;
 mod session_keys;
 
+pub use admission::OTHER_IS_MEMBER;
 pub use bulk::{BulkClient, BulkError, BulkHandler, BulkResponse};
 pub use cluster_key::ClusterKey;
 pub use files::FilesClient;
-pub use link::{ConsensusLink, LinkEvent, LinkServices, LocalIdentity};
+pub use link::{ConsensusLink, LinkEvent, LinkServices, LocalIdentity, PeerLink};
 pub use listener::PORT_CHECK;
 pub use refusal_log::RefusalLog;

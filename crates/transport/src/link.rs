@@ -22,12 +22,13 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{SocketAddr, TcpListener};
+use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker::SessionKeySink;
 use consensus::Message;
+use protocol::copies::Reach;
 use protocol::{Boot, ClusterId, NodeId};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, watch};
@@ -86,6 +87,11 @@ pub enum LinkEvent {
         /// The peer.
         peer: NodeId,
     },
+    /// The peer does not answer at its address. Reported once until that changes.
+    Silent {
+        /// The peer.
+        peer: NodeId,
+    },
     /// A connection with the peer ended. Reported for each direction, so possibly twice.
     Closed {
         /// The peer.
@@ -123,6 +129,19 @@ pub enum LinkEvent {
         /// The dialled address and the reason.
         text: String,
     },
+}
+
+/// The state of the connections with a peer that this node dials.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PeerLink {
+    /// The dialled `HOST:PORT`.
+    pub address: String,
+    /// What was found there. Each change comes with [`LinkEvent::Up`], [`LinkEvent::Closed`] or [`LinkEvent::Silent`].
+    pub reach: Reach,
+    /// The last attempt did not even open a TCP connection.
+    pub is_unreachable: bool,
+    /// Where the peer's own connection comes from, while it is open.
+    pub caller: Option<IpAddr>,
 }
 
 /// Handlers for everything on the link except consensus messages.
@@ -184,7 +203,7 @@ impl ConsensusLink {
     }
 
     /// Sets the peers to connect to, each with `HOST:PORT`. Closes those that this node dialled to other peers. A changed
-    /// address is used for the next attempt.
+    /// address also closes the connection, unless the process at its end has announced that address.
     pub fn dial(&self, peers: Vec<(NodeId, String)>) {
         let own_id = self.table.identity.node;
         let wanted: BTreeMap<NodeId, String> =
@@ -200,10 +219,27 @@ impl ConsensusLink {
             let peer = states.entry(node).or_default();
             match &peer.dialer {
                 Some(dialer) if *dialer.address.borrow() == address => {}
-                Some(dialer) => drop(dialer.address.send_replace(address)),
+                Some(_) => peer.change_address(address),
                 None => peer.dialer = Some(self.start_dialer(node, address)),
             }
         }
+    }
+
+    /// The peers that this node dials.
+    #[must_use]
+    pub fn peers(&self) -> BTreeMap<NodeId, PeerLink> {
+        let mut links = BTreeMap::new();
+        for (node, peer) in self.table.peers.lock().iter() {
+            let Some(dialer) = &peer.dialer else { continue };
+            let link = PeerLink {
+                address: dialer.address.borrow().clone(),
+                reach: peer.reach.clone(),
+                is_unreachable: peer.is_unreachable,
+                caller: peer.incoming.as_ref().map(|open| open.source),
+            };
+            links.insert(*node, link);
+        }
+        links
     }
 
     fn start_dialer(&self, node: NodeId, address: String) -> DialerState {
@@ -287,8 +323,21 @@ impl Drop for ConsensusLink {
 }
 
 impl PeerState {
+    fn change_address(&mut self, address: String) {
+        if !matches!(&self.reach, Reach::Answers(process) if process.link == address) {
+            self.set_reach(Reach::Untried);
+            if let Some(queue) = &self.outgoing {
+                queue.abandon();
+            }
+        }
+        if let Some(dialer) = &self.dialer {
+            dialer.address.send_replace(address);
+        }
+    }
+
     fn stop_dialing(&mut self) {
         self.outgoing = None;
+        self.set_reach(Reach::Untried);
         if let Some(dialer) = self.dialer.take() {
             dialer.task.abort();
         }
@@ -297,6 +346,8 @@ impl PeerState {
 
 #[cfg(test)]
 mod bulk_tests;
+#[cfg(test)]
+mod copy_tests;
 #[cfg(test)]
 mod released_tests;
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Incoming connections: the handshake, the admission and the received messages.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use crate::admission::NotAdmitted;
 use crate::bulk;
 use crate::framing::{ConnectionEnd, ConnectionWriter, FrameReader, HEARTBEAT, PeerConnection, append_frame};
 use crate::handshake::{self, ConnectionPurpose, HandshakeError, Hello, HelloReply};
@@ -51,7 +53,7 @@ pub(super) async fn run(table: Arc<PeerTable>, listener: TcpListener, task_guard
         let (table, task_guard) = (Arc::clone(&table), task_guard.clone());
         connections.spawn(async move {
             let _guard = task_guard;
-            if let Err(text) = serve(&table, stream, permit).await {
+            if let Err(text) = serve(&table, stream, from.ip(), permit).await {
                 table.log_refusal(format!("a connection from {}: {text}", from.ip())).await;
             }
         });
@@ -128,31 +130,30 @@ async fn read_hello(
 async fn serve(
     table: &Arc<PeerTable>,
     stream: TcpStream,
+    source: IpAddr,
     permit: tokio::sync::OwnedSemaphorePermit,
 ) -> Result<(), String> {
     stream.set_nodelay(true).map_err(|error| error.to_string())?;
     let Some((connection, hello)) = read_hello(table, stream).await? else { return Ok(()) };
-    let rejection = hello.rejection_reason(&table.identity, None);
-    if rejection.is_none() && hello.purpose == ConnectionPurpose::Files {
-        drop(permit);
-        return serve_files(table, connection, &hello).await;
-    }
-    let PeerConnection { mut reader, mut writer } = connection;
-    let admission = match rejection {
-        Some(text) => Err(text),
-        None if hello.purpose == ConnectionPurpose::Bulk => table.admit_bulk(&hello),
-        None => table.admit(&hello),
+    let admission = match (hello.rejection_reason(&table.identity, None), hello.purpose) {
+        (Some(text), _) => Err(NotAdmitted::Refused(text)),
+        (None, ConnectionPurpose::Messages) => table.admit(&hello, source),
+        (None, ConnectionPurpose::Bulk) => table.admit_bulk(&hello),
+        (None, ConnectionPurpose::Files) => match table.admit_files(&hello) {
+            Ok(()) => {
+                drop(permit);
+                return serve_files(table, connection, &hello).await;
+            }
+            Err(not_admitted) => Err(not_admitted),
+        },
     };
-    let mut out = Vec::new();
+    let PeerConnection { mut reader, mut writer } = connection;
     let mut replaced = match admission {
         Ok(replaced) => replaced,
-        Err(text) => {
-            append_frame(&mut out, &HelloReply::Refused(text.clone()));
-            // The peer may be gone already. That does not matter, because it is refused anyway.
-            let _ = timeout(HANDSHAKE_TIMEOUT, writer.send(&out)).await;
-            return Err(text);
-        }
+        Err(NotAdmitted::NotYet) => return Ok(()),
+        Err(NotAdmitted::Refused(text)) => return Err(refuse(&mut writer, text).await),
     };
+    let mut out = Vec::new();
     let reply = Hello::new(&table.identity, hello.purpose, hello.node, table.instance, hello.session);
     append_frame(&mut out, &HelloReply::Welcome(reply));
     let written = timeout(HANDSHAKE_TIMEOUT, writer.send(&out)).await;
@@ -188,6 +189,15 @@ async fn serve(
         table.notify_closed(hello.node, end == ConnectionEnd::Gone).await;
     }
     Ok(())
+}
+
+/// Tells the peer why it is refused, and returns the reason.
+async fn refuse(writer: &mut ConnectionWriter<OwnedWriteHalf>, text: String) -> String {
+    let mut out = Vec::new();
+    append_frame(&mut out, &HelloReply::Refused(text.clone()));
+    // The peer may be gone already. That does not matter, because it is refused anyway.
+    let _ = timeout(HANDSHAKE_TIMEOUT, writer.send(&out)).await;
+    text
 }
 
 /// Does the handshake and reads the hello, which may be encrypted.

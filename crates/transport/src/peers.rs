@@ -2,6 +2,7 @@
 //! for it. The queue ends with its connection, and its messages are dropped then.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -10,15 +11,16 @@ use broker::SessionKeySink;
 use consensus::Message;
 use parking_lot::Mutex;
 use protocol::NodeId;
-use protocol::limits::MEMBERS;
+use protocol::copies::{Process, Reach};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::task::AbortHandle;
 
 use super::bulk::{BulkConnections, BulkHandler};
+use crate::admission::WaitingCaller;
 use crate::cluster_key::ClusterKey;
 use crate::framing::{HEARTBEAT_INTERVAL, SLOW_HEARTBEAT_INTERVAL, SLOW_TIMEOUT, until_heartbeat};
-use crate::handshake::{ConnectionClaim, Hello, LocalEnd, PeerAddresses};
+use crate::handshake::{Hello, LocalEnd, PeerAddresses};
 use crate::link::{HANDSHAKE_TIMEOUT, LinkEvent, LinkServices, LocalIdentity};
 use crate::refusal_log::RefusalLog;
 use crate::session_keys::{SessionKeyMessage, WantedSession};
@@ -56,11 +58,17 @@ pub(super) struct PeerState {
     pub(super) dialer: Option<DialerState>,
     /// Queue of the connection that this node dialled, while it is established.
     pub(super) outgoing: Option<Arc<SendQueue>>,
-    incoming: Option<IncomingConnection>,
+    /// What the dialler has found.
+    pub(super) reach: Reach,
+    /// The dialler's last attempt did not even open a TCP connection.
+    pub(super) is_unreachable: bool,
+    pub(super) incoming: Option<IncomingConnection>,
+    /// The last caller that was made to wait.
+    pub(super) waiting: Option<WaitingCaller>,
     /// The incoming bulk connection: its session, and a sender that ends the connection when dropped.
-    bulk: Option<(u64, oneshot::Sender<()>)>,
+    pub(super) bulk: Option<(u64, oneshot::Sender<()>)>,
     /// Process and addresses from the peer's last hello.
-    last_hello: Option<(ConnectionClaim, PeerAddresses)>,
+    last_hello: Option<(Process, PeerAddresses)>,
     /// The end of the peer's process was reported, and no hello has come since.
     exit_reported: bool,
     /// The refusal reported last.
@@ -81,11 +89,12 @@ impl PeerState {
     }
 }
 
-struct IncomingConnection {
-    claim: ConnectionClaim,
-    session: u64,
+pub(super) struct IncomingConnection {
+    pub(super) process: Process,
+    pub(super) source: IpAddr,
+    pub(super) session: u64,
     /// Dropped when another connection replaces this one.
-    _guard: oneshot::Sender<()>,
+    pub(super) _guard: oneshot::Sender<()>,
 }
 
 impl PeerTable {
@@ -166,41 +175,13 @@ impl PeerTable {
         let peer = peers.entry(hello.node).or_default();
         peer.exit_reported = false;
         peer.reported_refusal = None;
-        let latest = (hello.claim(), hello.addresses.clone());
+        let latest = (hello.process(), hello.addresses.clone());
         if peer.last_hello.as_ref() == Some(&latest) {
             return None;
         }
         let PeerAddresses { name, http, link, broker, pubsub } = latest.1.clone();
         peer.last_hello = Some(latest);
         Some(LinkEvent::Address { peer: hello.node, boot: hello.boot, name, http, link, broker, pubsub })
-    }
-
-    /// Admits an incoming connection for messages. The receiver ends when another connection replaces this one. Returns the
-    /// reason of a refusal as the error.
-    pub(super) fn admit(&self, hello: &Hello) -> Result<oneshot::Receiver<()>, String> {
-        let mut peers = self.peers.lock();
-        let peer = peer_entry(&mut peers, hello.node)?;
-        let claim = hello.claim();
-        if let Some(current) = peer.incoming.as_ref().filter(|current| !current.claim.is_replaced_by(claim)) {
-            return Err(format!(
-                "a node with the id {} is connected already, of boot {}; this one has boot {}: one data folder is a copy",
-                hello.node, current.claim.boot.0, hello.boot.0
-            ));
-        }
-        let (guard, replaced) = oneshot::channel();
-        peer.incoming = Some(IncomingConnection { claim, session: hello.session, _guard: guard });
-        if let Some(dialer) = &peer.dialer {
-            dialer.retry_now.notify_one();
-        }
-        Ok(replaced)
-    }
-
-    /// Admits an incoming bulk connection. Each node can have one, and a new one replaces the old one.
-    pub(super) fn admit_bulk(&self, hello: &Hello) -> Result<oneshot::Receiver<()>, String> {
-        let mut peers = self.peers.lock();
-        let (guard, replaced) = oneshot::channel();
-        peer_entry(&mut peers, hello.node)?.bulk = Some((hello.session, guard));
-        Ok(replaced)
     }
 
     /// Removes an incoming bulk connection that ended.
@@ -235,6 +216,19 @@ impl PeerTable {
             peers.remove(&node);
         }
         true
+    }
+
+    /// Notes a failed attempt to dial. Reports it if the attempt before had another result.
+    pub(super) async fn notify_silent(&self, peer: NodeId, is_unreachable: bool) {
+        let before = {
+            let mut peers = self.peers.lock();
+            let Some(entry) = peers.get_mut(&peer) else { return };
+            entry.is_unreachable = is_unreachable;
+            std::mem::replace(&mut entry.reach, Reach::Silent)
+        };
+        if before != Reach::Silent {
+            self.notify(LinkEvent::Silent { peer }).await;
+        }
     }
 
     /// Reports that a connection ended.
@@ -278,20 +272,6 @@ impl PeerTable {
         } else {
             tracing::debug!(text, "consensus link: a connection was refused again");
         }
-    }
-}
-
-/// The entry of a node, created if necessary. The number of entries is limited, so that unknown nodes cannot fill the memory.
-fn peer_entry(peers: &mut BTreeMap<NodeId, PeerState>, node: NodeId) -> Result<&mut PeerState, String> {
-    if !peers.contains_key(&node) && peers.len() >= MEMBERS {
-        return Err(format!("{MEMBERS} nodes are connected here already"));
-    }
-    Ok(peers.entry(node).or_default())
-}
-
-impl Hello {
-    fn claim(&self) -> ConnectionClaim {
-        ConnectionClaim { boot: self.boot, instance: self.instance }
     }
 }
 

@@ -10,6 +10,7 @@ mod by_curl;
 mod cached;
 mod chats;
 mod chunks;
+mod copies;
 mod crontab;
 mod dashboard;
 mod demo;

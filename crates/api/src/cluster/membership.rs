@@ -10,7 +10,7 @@ use axum::http::HeaderMap;
 use axum::response::{IntoResponse as _, Response};
 use http_service::{Problem, ProblemKind};
 use node::NodeView;
-use node::membership::{ClusterInfo, JoinRequest, MemberInfo, NEW_NODE, PROOF};
+use node::membership::{ClusterInfo, JoinRequest, MemberInfo, NEW_NODE, PROOF, SOURCE};
 use protocol::level::{EPHEMERAL_LEVEL, EPHEMERAL_TOO_EARLY};
 use protocol::{Member, Request};
 use serde::Serialize;
@@ -39,7 +39,7 @@ struct ClusterReply {
     leader_http: Option<String>,
 }
 
-fn cluster_reply(view: &NodeView, name: &str) -> Response {
+fn cluster_reply(context: &ApiContext, view: &NodeView) -> Response {
     let leader = view.leader.and_then(|id| view.member(id));
     response::json(&ClusterReply {
         info: ClusterInfo {
@@ -53,9 +53,10 @@ fn cluster_reply(view: &NodeView, name: &str) -> Response {
                 .iter()
                 .map(ToString::to_string)
                 .collect(),
+            moved: context.node.handle.links.moved().iter().map(MemberInfo::from).collect(),
         },
         node: view.node.to_string(),
-        name: name.to_string(),
+        name: context.node.settings.name.clone(),
         leader_http: leader.map(|member| member.http.clone()),
     })
 }
@@ -90,7 +91,7 @@ pub(crate) async fn cluster(State(context): State<ApiContext>) -> Result<Respons
         (Err(problem), Some(id)) => return Ok(([(NEW_NODE, id.to_string())], problem).into_response()),
         (view, _) => view?,
     };
-    Ok(cluster_reply(&view, &context.node.settings.name))
+    Ok(cluster_reply(&context, &view))
 }
 
 /// Checks that a joining node has this cluster's key, or none if the cluster has none. Without this check the node would become a
@@ -147,6 +148,17 @@ async fn check_ephemeral_level(context: &ApiContext) -> Result<(), Problem> {
     }
 }
 
+/// Has the address of a member tried that is silent, although it can announce itself.
+async fn check_address(context: &ApiContext, headers: &HeaderMap, member: &Member) {
+    let Ok(view) = context.view().await else { return };
+    let is_silent = view.roster.iter().any(|node| node.id == member.id && !node.alive);
+    let keeps_address = view.member(member.id).is_some_and(|known| known.link == member.link);
+    if is_silent && keeps_address {
+        let source = headers.get(SOURCE).and_then(|source| source.to_str().ok()?.parse().ok());
+        context.node.handle.links.check_announced(member.clone(), source);
+    }
+}
+
 async fn admit(
     context: ApiContext,
     headers: HeaderMap,
@@ -164,11 +176,12 @@ async fn admit(
     if is_ephemeral {
         check_ephemeral_level(&context).await?;
     }
+    check_address(&context, &headers, &member).await;
     context.request(Request::join(member, level, is_ephemeral)).await?;
     let mut view = context.view().await?;
     if view.ledger.member(id).is_none() && !context.node.handle.routing.forwards() {
         // The leader may be ahead of this node. A confirmed state contains the new member.
         view = context.confirmed_view(crate::limits::APPLY_PATIENCE).await.unwrap_or(view);
     }
-    Ok(cluster_reply(&view, &context.node.settings.name))
+    Ok(cluster_reply(&context, &view))
 }

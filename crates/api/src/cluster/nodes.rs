@@ -59,7 +59,12 @@ pub(crate) async fn status(context: ApiContext, call: Call) -> Reply {
         jobs: counts(&view),
         leaderless_ms: leaderless_ms(&view),
         other_limits: with_other_limits(&view),
-        warnings: skipped::for_status(stuck).into_iter().chain(unusable.warning).chain(address).collect(),
+        warnings: skipped::for_status(stuck)
+            .into_iter()
+            .chain(unusable.warning)
+            .chain(address)
+            .chain(context.node.handle.links.warnings().into_iter().map(Into::into))
+            .collect(),
     });
     Ok(with_age(response, Some(view.leaderless_ms).filter(|age_ms| *age_ms > 0)))
 }

@@ -51,12 +51,13 @@ mod tests {
         };
         let info = || {
             let joined = joining.iter().take(began.elapsed().as_secs() as usize / 2);
-            let (cluster, founder, former) = Default::default();
+            let (cluster, founder, former, moved) = Default::default();
             ClusterInfo {
                 cluster,
                 founder,
                 members: ["a"].iter().chain(joined).map(member).collect(),
                 former,
+                moved,
             }
         };
         wait_for_turn(&["a", "b", "c", "d"].map(String::from), own, info(), async || Some(info())).await;

@@ -52,6 +52,8 @@ const EXPECTED: &[(Mutant, &[&str])] = &[
     (Mutant::EndsWithLead, &["no_repeat_in_calm"]),
     (Mutant::SwapsResults, &["result_is_of_its_payload"]),
     (Mutant::FloorTooHigh, &["acked_survives"]),
+    (Mutant::AdmitsCopy, &["copy_is_refused"]),
+    (Mutant::FollowsCopy, &["acked_survives", "same_ledger"]),
     (Mutant::AssignsHeld, &["held_never_starts"]),
     (Mutant::IgnoresArrivingEntry, &["load_is_harmless"]),
     (Mutant::SilentWhileWriting, &["load_is_harmless"]),
@@ -95,6 +97,7 @@ fn find(mutant: Mutant) -> Option<Violation> {
     let simulate = |seed| run(&Plan { mutant: Some(mutant), ..Plan::of_seed(seed) }, &mut |_| {});
     let first = match mutant {
         Mutant::RequeuesHanded | Mutant::IgnoresLostAfter => FIRST_SEED_WITH_HANDOVERS,
+        Mutant::AdmitsCopy | Mutant::FollowsCopy => simulator::limits::FIRST_SEED_WITH_MOVES,
         Mutant::AssignsHeld => FIRST_SEED_WITH_HOLDS,
         Mutant::NeverPauses => simulator::limits::FIRST_SEED_WITH_FAILING_NODE,
         Mutant::RepeatsItem => simulator::limits::FIRST_SEED_WITH_PIPELINES,

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use simulator::limits::{
     FIRST_SEED_WITH_EPHEMERAL, FIRST_SEED_WITH_FILES, FIRST_SEED_WITH_HANDOVERS, FIRST_SEED_WITH_HOLDS,
-    FIRST_SEED_WITH_PIPELINES, FIRST_SEED_WITH_SLOW_LINKS, FIRST_SEED_WITH_WORKERS,
+    FIRST_SEED_WITH_MOVES, FIRST_SEED_WITH_PIPELINES, FIRST_SEED_WITH_SLOW_LINKS, FIRST_SEED_WITH_WORKERS,
 };
 use simulator::{Fault, Plan, Summary, Violation, run};
 
@@ -61,6 +61,13 @@ fn every_history_with_ephemeral_nodes_keeps_every_promise() {
 fn every_history_with_handovers_keeps_every_promise() {
     for offset in [0, FIRST_SEED_WITH_WORKERS] {
         simulate_all(offset + FIRST_SEED_WITH_HANDOVERS, 2 * SEEDS_PER_OTHER_SEED).expect("numbers");
+    }
+}
+
+#[test]
+fn every_history_with_moved_and_cloned_machines_keeps_every_promise() {
+    for offset in [0, FIRST_SEED_WITH_WORKERS] {
+        simulate_all(offset + FIRST_SEED_WITH_MOVES, 2 * SEEDS_PER_OTHER_SEED).expect("numbers");
     }
 }
 
@@ -136,6 +143,10 @@ fn simulate_all(offset: u64, parts: u64) -> Result<(), String> {
         );
     }
     sum.check(first % FIRST_SEED_WITH_HOLDS >= FIRST_SEED_WITH_HANDOVERS);
+    for fault in [Fault::Move, Fault::Clone] {
+        let count = sum.all.faults[fault as usize];
+        assert!(!simulator::limits::has_moves(first) || count >= sum.seeds / 4, "{fault:?} {count} only");
+    }
     assert!(
         offset != FIRST_SEED_WITH_PIPELINES || sum.all.items > 5 * sum.seeds,
         "{} items only",
@@ -191,6 +202,9 @@ impl Sum {
         assert!(all.acknowledged > 100 * seeds && all.reads > 10 * seeds, "too little happened: {all}");
         assert!(all.crashes > seeds && all.elections > 2 * seeds, "too few faults: {all}");
         for (fault, count) in Fault::ALL.iter().zip(all.faults) {
+            if matches!(fault, Fault::Move | Fault::Clone) {
+                continue;
+            }
             if *fault == Fault::Handover {
                 assert!(!has_handovers || count > seeds, "{count} handovers only");
                 continue;

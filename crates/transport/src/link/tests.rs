@@ -70,7 +70,7 @@ impl TestNode {
         TestNode { link, events }
     }
 
-    fn with_identity(identity: LocalIdentity, listen: &str) -> TestNode {
+    pub(super) fn with_identity(identity: LocalIdentity, listen: &str) -> TestNode {
         let (sender, events) = mpsc::channel(4096);
         let link =
             ConsensusLink::start(&Handle::current(), listen, identity, sender, no_services(), None).unwrap();
@@ -161,7 +161,10 @@ async fn accept_as_peer(listener: &Listener) -> PeerConnection {
 }
 
 /// Acts as a peer: sends a hello and returns the reply.
-async fn send_hello(node: &TestNode, hello: &Hello) -> (PeerConnection, Result<HelloReply, ConnectionEnd>) {
+pub(super) async fn send_hello(
+    node: &TestNode,
+    hello: &Hello,
+) -> (PeerConnection, Result<HelloReply, ConnectionEnd>) {
     let stream = TcpStream::connect(node.link.address()).await.unwrap();
     let mut connection =
         handshake::dial(stream, LocalEnd { name: "node-2", key: None }, HELLO_BYTES).await.unwrap();
@@ -312,27 +315,6 @@ async fn another_cluster_and_another_node_are_refused_by_name() {
     one.link.dial(vec![(NodeId(2), three.target())]);
     let text = one.refused().await;
     assert!(text.contains(&NodeId(2).to_string()) && text.contains(&NodeId(3).to_string()), "{text}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_copy_of_a_live_node_is_refused_and_a_redial_of_the_same_process_is_not() {
-    let node = TestNode::new(1);
-    let hello = |boot, instance| {
-        Hello::new(&identity(2, boot), ConnectionPurpose::Messages, NodeId(1), instance, instance)
-    };
-    let (_live, reply) = send_hello(&node, &hello(3, 10)).await;
-    assert!(matches!(reply, Ok(HelloReply::Welcome(_))));
-    for copy in [hello(3, 11), hello(2, 12)] {
-        let (_, reply) = send_hello(&node, &copy).await;
-        assert!(matches!(&reply, Ok(HelloReply::Refused(text)) if text.contains("copy")), "{reply:?}");
-    }
-    let (_redialled, reply) = send_hello(&node, &hello(3, 10)).await;
-    assert!(matches!(reply, Ok(HelloReply::Welcome(_))));
-    let (_later, reply) = send_hello(&node, &hello(4, 13)).await;
-    assert!(matches!(reply, Ok(HelloReply::Welcome(_))));
-    let (_, reply) =
-        send_hello(&node, &Hello::new(&identity(1, 9), ConnectionPurpose::Messages, NodeId(1), 1, 1)).await;
-    assert!(matches!(&reply, Ok(HelloReply::Refused(text)) if text.contains("two nodes")), "{reply:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

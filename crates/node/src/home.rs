@@ -1,0 +1,117 @@
+//! Keeps a copy of a data folder from starting as the node that it was copied from, and tells it how to become a new one.
+
+use std::net::IpAddr;
+
+use nix::ifaddrs::{InterfaceAddress, getifaddrs};
+use protocol::copies::Home;
+use storage::{Identity, MachineNote};
+use system::StepError;
+
+use crate::settings::Settings;
+
+/// Checks that this folder may run as its node here.
+///
+/// # Errors
+/// The cluster has refused the folder, or its guessed address has changed together with the machine.
+pub(crate) fn check(settings: &Settings, identity: Identity) -> Result<(), StepError> {
+    let what = format!("starting node {} from {}", settings.name, settings.data.display());
+    match read_note(settings, identity) {
+        Some(MachineNote::Copy { told_by }) => {
+            let why =
+                format!("the cluster has refused this folder as a copy. {}", remedy(settings, &told_by));
+            Err(StepError::new(what, why))
+        }
+        Some(MachineNote::Home(last)) if settings.advertise_is_guessed => {
+            let interfaces = interfaces();
+            let cards: Vec<[u8; 6]> = interfaces.iter().filter_map(card_of).collect();
+            if last.may_start_at(&present_home(settings, &interfaces), &cards, None) {
+                return Ok(());
+            }
+            let (old, new) = (&last.address, &settings.advertise);
+            let original = format!("{old}:{}", settings.http_port);
+            let why = format!(
+                "it ran at {old} on another machine or from another folder, and this machine has {new}, so the folder may be a \
+                 copy. {}. If the node has only moved, and its old folder is never started again: \
+                 `understudy join --advertise {new}`",
+                remedy(settings, settings.join.first().unwrap_or(&original))
+            );
+            Err(StepError::new(what, why))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Records where the cluster has admitted a node with a guessed address. Blocks.
+pub(crate) fn remember(settings: &Settings, identity: Identity) {
+    let note = MachineNote::Home(present_home(settings, &interfaces()));
+    if read_note(settings, identity).as_ref() != Some(&note) {
+        write_note(settings, identity, note);
+    }
+}
+
+/// Records that the node at `told_by` has refused this folder. Otherwise a service would start it again and again, until it met the
+/// original in a restart. Blocks.
+pub(crate) fn remember_refusal(settings: &Settings, identity: Identity, told_by: &str) {
+    write_note(settings, identity, MachineNote::Copy { told_by: told_by.to_owned() });
+}
+
+/// How a copy becomes a new node of the cluster that has a member at the address `member`.
+pub(crate) fn remedy(settings: &Settings, member: &str) -> String {
+    // A guessed IP address is one that this machine has. A host name may be that of the original.
+    let has_own_address = settings.advertise_is_guessed && ip_in(&settings.advertise).is_some();
+    let address = if has_own_address { "" } else { " --advertise OWN_HOST" };
+    format!(
+        "To make this machine a new node: `understudy repair --data {} --yes`, then \
+         `understudy join {member} --name NEW_NAME{address}`, with --dir or --service if it was set up so. \
+         A node that neither init nor join has set up needs its own node.name and node.advertise instead",
+        settings.data.display()
+    )
+}
+
+fn read_note(settings: &Settings, identity: Identity) -> Option<MachineNote> {
+    MachineNote::read(&settings.data, identity).unwrap_or_else(|error| {
+        tracing::warn!(name: "machine", "{error}; this node cannot tell whether its folder is a copy");
+        None
+    })
+}
+
+fn write_note(settings: &Settings, identity: Identity, note: MachineNote) {
+    if let Err(error) = note.write(&settings.data, identity) {
+        tracing::warn!(name: "machine", "{error}; a copy of this folder may not be recognised");
+    }
+}
+
+fn interfaces() -> Vec<InterfaceAddress> {
+    getifaddrs().into_iter().flatten().collect()
+}
+
+fn present_home(settings: &Settings, interfaces: &[InterfaceAddress]) -> Home {
+    Home {
+        machine: format!("{} {}", system::machine::identity(), storage::folder_stamp(&settings.data)),
+        card: card_with(&settings.advertise, interfaces),
+        address: settings.advertise.clone(),
+    }
+}
+
+/// The hardware address of the card that has this IP address.
+fn card_with(host: &str, interfaces: &[InterfaceAddress]) -> Option<[u8; 6]> {
+    let ip = ip_in(host)?;
+    let holder = interfaces.iter().find(|entry| ip_of(entry) == Some(ip))?;
+    interfaces.iter().filter(|entry| entry.interface_name == holder.interface_name).find_map(card_of)
+}
+
+fn ip_in(host: &str) -> Option<IpAddr> {
+    host.trim_matches(['[', ']']).parse().ok()
+}
+
+fn ip_of(entry: &InterfaceAddress) -> Option<IpAddr> {
+    let address = entry.address.as_ref()?;
+    match address.as_sockaddr_in() {
+        Some(v4) => Some(v4.ip().into()),
+        None => Some(address.as_sockaddr_in6()?.ip().into()),
+    }
+}
+
+fn card_of(entry: &InterfaceAddress) -> Option<[u8; 6]> {
+    entry.address.as_ref()?.as_link_addr()?.addr()
+}
