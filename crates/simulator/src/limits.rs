@@ -165,13 +165,13 @@ pub(crate) const FIRST_JOB_WITH_LARGE_OUTPUT: u64 = 1 << 40;
 /// Takes the place of [`SNAPSHOT_BYTES`] in histories with such jobs.
 pub(crate) const LARGE_SNAPSHOT_BYTES: u64 = 28 << 20;
 
-/// From this seed on, and as far after the first seed with workers, 50,000 histories have machines that move or are cloned.
+/// From this seed on, and as far after the first seed with workers, 100,000 histories have machines that move or are cloned.
 pub const FIRST_SEED_WITH_MOVES: u64 = 150_000;
 
 /// Whether machines move and are cloned in the history of this seed.
 #[must_use]
 pub fn has_moves(seed: u64) -> bool {
-    (FIRST_SEED_WITH_MOVES..FIRST_SEED_WITH_MOVES + 50_000).contains(&(seed % FIRST_SEED_WITH_WORKERS))
+    (FIRST_SEED_WITH_MOVES..FIRST_SEED_WITH_MOVES + 100_000).contains(&(seed % FIRST_SEED_WITH_WORKERS))
 }
 
 /// Whether the history of this seed has slow links.

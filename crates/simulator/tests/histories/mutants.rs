@@ -53,7 +53,7 @@ const EXPECTED: &[(Mutant, &[&str])] = &[
     (Mutant::SwapsResults, &["result_is_of_its_payload"]),
     (Mutant::FloorTooHigh, &["acked_survives"]),
     (Mutant::AdmitsCopy, &["copy_is_refused"]),
-    (Mutant::FollowsCopy, &["acked_survives", "same_ledger"]),
+    (Mutant::FollowsCopy, &["acked_survives", "one_leader_a_term", "same_ledger"]),
     (Mutant::AssignsHeld, &["held_never_starts"]),
     (Mutant::IgnoresArrivingEntry, &["load_is_harmless"]),
     (Mutant::SilentWhileWriting, &["load_is_harmless"]),

@@ -12,7 +12,7 @@ use crate::bulk::BulkResponse;
 use crate::framing::{
     ConnectionEnd, HEARTBEAT, HEARTBEAT_INTERVAL, IDLE_TIMEOUT, PeerConnection, append_frame,
 };
-use crate::handshake::{self, ConnectionPurpose, Hello, HelloReply, LocalEnd};
+use crate::handshake::{self, Hello, HelloReply, LocalEnd};
 use crate::peers::QUEUE_BYTES;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
