@@ -48,7 +48,7 @@ use launchers::ImageState;
 /// Pause before this node tries again to start an at-most-once attempt, which must not move to another node.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// How long such an attempt waits for a folder that does not answer, before it fails.
-const HUNG_PATIENCE: Duration = Duration::from_secs(30);
+const HUNG_TIMEOUT: Duration = Duration::from_secs(30);
 /// Longest wait for running attempts when the executor stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -357,21 +357,16 @@ impl ExecutorShared {
             };
             running.set_storing(false);
             self.report_lack(missing.clone());
-            let stays = spec.extensions.at_most_once;
-            // A leader of an earlier version knows only of a `workdir`, and would send the job back at once.
-            if !stays && !matches!(missing, NotStarted::Hung { workdir: None, .. }) {
+            if !spec.extensions.at_most_once {
                 return Err(NoOutcome::NotStarted(missing));
             }
             // An at-most-once attempt must not move to another node. It fails, or waits until this node can start it.
-            if stays && let Some(error) = final_error(&missing, &mut hung_since) {
+            if let Some(error) = final_error(&missing, &mut hung_since) {
                 return Ok(Outcome::failure(FailureReason::Exit, error));
             }
             tokio::select! {
                 ended = running.interrupted() => return ended,
                 () = tokio::time::sleep(RETRY_PAUSE) => {}
-            }
-            if !stays {
-                return Err(NoOutcome::NotStarted(missing));
             }
         }
     }
@@ -383,7 +378,7 @@ fn final_error(missing: &NotStarted, hung_since: &mut Option<Instant>) -> Option
         NotStarted::Protection(what) => Some(format!("its node lacks {what}")),
         NotStarted::Folder(folder) => Some(format!("its node has no folder {folder}")),
         NotStarted::Hung { folder, .. } | NotStarted::OwnHung(folder) => {
-            if hung_since.get_or_insert_with(Instant::now).elapsed() < HUNG_PATIENCE {
+            if hung_since.get_or_insert_with(Instant::now).elapsed() < HUNG_TIMEOUT {
                 return None;
             }
             Some(format!("{folder} does not answer on its node"))

@@ -8,6 +8,7 @@ pub(crate) mod mask;
 pub(crate) mod output_files;
 pub(crate) mod output_names;
 pub(crate) mod progress;
+pub(crate) mod reads;
 mod secret_lines;
 pub(crate) mod step_outputs;
 pub(crate) mod stream_order;

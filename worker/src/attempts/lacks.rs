@@ -1,6 +1,7 @@
 //! Resources that a node lacks for starting programs. The runner detects them. Meanwhile other nodes get the attempts.
 
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
 use alloc::string::{String, ToString};
 
 use protocol::placement_hints::PlacementHints;
@@ -25,16 +26,24 @@ pub struct MissingResources {
     pub hung: BTreeSet<String>,
     /// The working directories in them that jobs have asked for.
     pub hung_workdirs: BTreeSet<String>,
+    /// One of the hung folders that a job has needed for its program, its environment or its `PATH`.
+    pub hung_programs: Option<String>,
 }
 
 impl MissingResources {
     /// What a cluster at this level understands. An earlier one is told that the hung working directories are missing.
+    /// It cannot tell which jobs need a hung program, and would send them again and again,
+    /// so the node then accepts none.
     #[must_use]
     pub fn for_level(mut self, level: u16) -> Self {
         let workdirs = core::mem::take(&mut self.hung_workdirs);
+        let programs = self.hung_programs.take();
         if level < hung_folders::LEVEL {
             self.folders.extend(workdirs);
             self.hung.clear();
+            if let Some(folder) = programs {
+                self.for_all.get_or_insert_with(|| format!("an answer from {folder}"));
+            }
         }
         self
     }

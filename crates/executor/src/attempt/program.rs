@@ -185,7 +185,7 @@ impl StartedProgram {
             timeout_ms,
             ends_at: self.times.began.after(Duration::from_millis(timeout_ms)),
         });
-        WatchedWorkdir { paths: shares.watch(Vec::from_iter(folder)), limit }
+        WatchedWorkdir::new(shares.watch(Vec::from_iter(folder)), limit)
     }
 }
 

@@ -48,6 +48,7 @@ impl LackState {
     fn set_hung(&mut self, hung: &BTreeSet<String>) {
         self.lacks.hung = hung.iter().take(MAX_FOLDERS).cloned().collect();
         self.lacks.hung_workdirs.retain(|path| hung.iter().any(|folder| is_within(path, folder)));
+        self.lacks.hung_programs.take_if(|folder| !hung.contains(folder));
         self.own_hung.take_if(|folder| !hung.contains(folder));
     }
 }
@@ -66,11 +67,12 @@ impl ExecutorShared {
         match missing {
             NotStarted::Lacks(what) => state.lacks.for_all = Some(what),
             NotStarted::Protection(_) | NotStarted::Slow => return,
-            NotStarted::Hung { workdir, .. } => {
+            NotStarted::Hung { folder, workdir: None } => state.lacks.hung_programs = Some(folder),
+            NotStarted::Hung { workdir: Some(workdir), .. } => {
                 if state.lacks.hung_workdirs.len() >= MAX_FOLDERS {
                     state.lacks.hung_workdirs.pop_first();
                 }
-                state.lacks.hung_workdirs.extend(workdir);
+                state.lacks.hung_workdirs.insert(workdir);
             }
             // The leader cannot tell which jobs need it.
             NotStarted::OwnHung(folder) => {
@@ -153,6 +155,7 @@ impl ExecutorShared {
         // Hung folders need no checks: a thread waits for each.
         now.hung.clone_from(&state.lacks.hung);
         now.hung_workdirs.clone_from(&state.lacks.hung_workdirs);
+        now.hung_programs.clone_from(&state.lacks.hung_programs);
         if state.lacks != now {
             state.lacks = now.clone();
             (self.on_event)(ExecutorEvent::Lacks(now));

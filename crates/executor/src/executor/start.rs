@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 use protocol::hung_folders::named_paths;
 use protocol::{AttemptRef, Dispatch, FailureReason, JobSpec, Outcome};
@@ -79,8 +80,13 @@ impl ExecutorShared {
         }
         let executor = Arc::clone(self);
         let own_spec = Arc::clone(spec);
+        let began = Instant::now();
         let missing = match paths.look(move || executor.plan(attempt, &own_spec, units)).await {
-            Ok(planned) => return planned,
+            Ok(Ok(program)) => {
+                paths.note_start(began.elapsed());
+                return Ok(program);
+            }
+            Ok(Err(error)) => return Err(error),
             Err(Unanswered::Hung(folder)) => NotStarted::hung(spec, folder),
             Err(Unanswered::Slow) => NotStarted::Slow,
             Err(Unanswered::NoThread) => NotStarted::Lacks(FREE_THREAD.to_owned()),

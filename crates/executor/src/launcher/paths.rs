@@ -43,6 +43,11 @@ fn leads_up(path: &Path) -> bool {
     path.components().any(|part| part == Component::ParentDir)
 }
 
+/// Whether the name can stand for [`SUBMITTER`] without leading to another folder.
+fn is_plain(submitter: &str) -> bool {
+    is_file_name(submitter) && !submitter.contains('/') && !submitter.starts_with('.')
+}
+
 /// Whether `path` can lie below `folder` for some submitters.
 fn may_be_below(path: &Path, folder: &Path) -> bool {
     let is_any = |part: &std::ffi::OsStr| part.to_string_lossy().contains(SUBMITTER);
@@ -83,11 +88,14 @@ impl IsolationSettings {
             let inside = PathBuf::from(listed.replace(SUBMITTER, submitter));
             let real = resolved(&inside);
             if listed.contains(SUBMITTER) {
-                let is_plain =
-                    is_file_name(submitter) && !submitter.contains('/') && !submitter.starts_with('.');
+                if !is_plain(submitter) {
+                    return None;
+                }
                 // From the name on, a link could be the submitter's own work.
                 let expected = resolved(Path::new(listed)).to_str()?.replace(SUBMITTER, submitter);
-                (is_plain && real == Path::new(&expected)).then_some(())?;
+                if real != Path::new(&expected) {
+                    return None;
+                }
             }
             forbidden(&real, hidden).is_none().then_some(Mount { inside, is_writable, real })
         };
@@ -104,7 +112,9 @@ impl IsolationSettings {
         let mut paths = Vec::new();
         if self.enabled || has_image {
             for listed in self.read.iter().chain(&self.write) {
-                paths.push(listed.replace(SUBMITTER, &spec.submitter));
+                if !listed.contains(SUBMITTER) || is_plain(&spec.submitter) {
+                    paths.push(listed.replace(SUBMITTER, &spec.submitter));
+                }
             }
         }
         if let Some(images) = self.images.as_ref().filter(|_| has_image) {

@@ -25,6 +25,7 @@ use crate::attempt::warnings::{files_discarded, input_as_result};
 use crate::inputs::input_files::has_room;
 use crate::output::OutputCapture;
 use crate::output::output_names::{self, unreadable};
+use crate::output::reads::{Reader, Reads};
 use crate::output::step_outputs::MatchedInputs;
 use crate::output::workdir::{WatchedWorkdir, copy_here, read_apart};
 use crate::shares::threads::on_own_thread;
@@ -114,9 +115,11 @@ impl ExpectedFiles {
         let (folder, can_store) = (workdir.map_or_else(|| Tree::from(&work), Tree::guarded), store.is_some());
         let own = folder.clone();
         let has_no_result = names.is_empty() && outcome.output.is_empty();
+        let reads = if is_own { None } else { Some(&watched.reads) };
+        let reader = reads.map(Reads::begin).unwrap_or_default();
         let look = move |_: &CancelFlag| {
             names.retain(|name| name != LARGE_RESULT || own.entry(name.into()).is_ok());
-            let collected = collect(&own, &names, is_own.then_some(&given), can_store);
+            let collected = collect(&own, &names, is_own.then_some(&given), can_store, &reader);
             Ok(Collected { passed_on: matched_inputs.unchanged(&own), ..collected })
         };
         let no_room = Notify::new();
@@ -133,7 +136,7 @@ impl ExpectedFiles {
             });
         let mut outcome = Outcome { files: inline, file_metadata: metadata, ..outcome };
         if let Some(store) = store.filter(|_| !to_store.is_empty()) {
-            let results = ResultStore { store, folder, is_own, archives, capture, no_room: &no_room };
+            let results = ResultStore { store, folder, is_own, archives, capture, reads, no_room: &no_room };
             tokio::select! {
                 stored = results.keep_all(to_store) => match stored {
                     Ok(stored) => outcome.stored_files = stored,
@@ -159,13 +162,19 @@ impl ExpectedFiles {
 }
 
 /// Reads the small outputs, and lists the others. `given` is `None` for a folder that is not removed.
-fn collect(folder: &Tree, names: &[String], given: Option<&Vec<String>>, can_store: bool) -> Collected {
-    let (mut entries, error) = output_names::find(folder, names);
+fn collect(
+    folder: &Tree,
+    names: &[String],
+    given: Option<&Vec<String>>,
+    can_store: bool,
+    reader: &Reader,
+) -> Collected {
+    let (mut entries, error) = output_names::find(folder, names, reader);
     // Links need an archive. Without one, they are named as left behind.
     entries.retain(|entry| can_store || entry.kind != EntryKind::Link);
     let left_behind = given.map_or_else(Vec::new, |given| output_names::left_behind(folder, &entries, given));
     let mut collected = Collected { left_behind, error, ..Collected::default() };
-    if let Err(error) = collected.add(folder, entries, can_store) {
+    if let Err(error) = collected.add(folder, entries, can_store, reader) {
         collected.inline.clear();
         collected.error.get_or_insert(error);
     }
@@ -173,13 +182,24 @@ fn collect(folder: &Tree, names: &[String], given: Option<&Vec<String>>, can_sto
 }
 
 impl Collected {
-    fn add(&mut self, folder: &Tree, entries: Vec<Entry>, can_store: bool) -> Result<(), String> {
+    fn add(
+        &mut self,
+        folder: &Tree,
+        entries: Vec<Entry>,
+        can_store: bool,
+        reader: &Reader,
+    ) -> Result<(), String> {
         let is_small = entries.iter().map(|entry| entry.bytes).sum::<u64>() <= RESULT_FILES_BYTES as u64;
         let (mut free_names, mut left_bytes) =
             (STORED_FILES.saturating_sub(entries.len() + 1), RESULT_FILES_BYTES);
         // What has no name of its own in the result: links, too many files, or names that no job may have.
         let mut others = Vec::new();
+        let is_excluded = |_: &Path, _| {
+            reader.step();
+            false
+        };
         for (index, entry) in entries.into_iter().enumerate() {
+            reader.step();
             let name = entry.path.to_string_lossy().into_owned();
             let has_name = index + 1 < STORED_FILES
                 && entry.kind != EntryKind::Link
@@ -192,7 +212,7 @@ impl Collected {
                 )));
             }
             let mut below = if is_folder {
-                archive::list(part.clone(), |_, _| false).map_err(failed)?
+                archive::list(part.clone(), is_excluded).map_err(failed)?
             } else {
                 Vec::new()
             };
@@ -247,6 +267,8 @@ struct ResultStore<'a> {
     is_own: bool,
     archives: PathBuf,
     capture: &'a OutputCapture,
+    /// `None` for the node's own folder.
+    reads: Option<&'a Reads>,
     /// Told each time that a file has found no room.
     no_room: &'a Notify,
 }
@@ -295,12 +317,14 @@ impl ResultStore<'_> {
             Content::Metadata(_) => FileKind::Metadata,
         };
         let content = Arc::new(content);
+        let mut in_place = None;
         let result = loop {
             let is_made = self.make(Arc::clone(&content), made.clone()).await.map_err(failed)?;
             if is_made {
                 break ResultFile { file: archive::open_file(&made).map_err(failed)?, movable: Some(made) };
             }
             if let Content::File(entry) = &*content {
+                in_place = self.reads.map(Reads::begin_in_place);
                 break self.in_place(entry.path.clone()).await.map_err(failed)?;
             }
             wait_for_room(format!("waits for room on its node for the archive of {name}"));
@@ -311,6 +335,7 @@ impl ResultStore<'_> {
             false => show(format!("waits for copies of {name}: {states}")),
         };
         let (sum, bytes) = self.store.keep(result, &on_wait).await.map_err(failed)?;
+        drop(in_place);
         Ok(StoredFile { name, kind, sum, bytes })
     }
 
@@ -318,6 +343,7 @@ impl ResultStore<'_> {
     async fn in_place(&self, path: PathBuf) -> io::Result<ResultFile> {
         let movable = self.is_own.then(|| self.folder.top().join(&path));
         let folder = self.folder.clone();
+        let _reader = self.reads.map(Reads::begin);
         let file = on_own_thread(move || folder.open(&path)).await??;
         Ok(ResultFile { file, movable })
     }
@@ -329,7 +355,8 @@ impl ResultStore<'_> {
             return Ok(false);
         }
         let top = self.folder.clone();
-        read_apart(self.is_own, move |cancel| match write(&top, &content, &to, cancel) {
+        let reader = self.reads.map(Reads::begin).unwrap_or_default();
+        read_apart(self.is_own, move |cancel| match write(&top, &content, &to, cancel, &reader) {
             Err(error) if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {
                 let _ = std::fs::remove_file(&to);
                 Ok(false)
@@ -341,7 +368,7 @@ impl ResultStore<'_> {
 }
 
 /// The blocking part of [`ResultStore::make`]. `top` is the job's folder.
-fn write(top: &Tree, content: &Content, to: &Path, cancel: &CancelFlag) -> io::Result<bool> {
+fn write(top: &Tree, content: &Content, to: &Path, cancel: &CancelFlag, reader: &Reader) -> io::Result<bool> {
     let above = to.parent().unwrap_or(to);
     std::fs::create_dir_all(above)?;
     match content {
@@ -349,10 +376,11 @@ fn write(top: &Tree, content: &Content, to: &Path, cancel: &CancelFlag) -> io::R
             if !has_room(above, entries.iter().map(|entry| entry.bytes + ENTRY_BYTES).sum()) {
                 return Ok(false);
             }
-            archive::pack(folder.clone(), entries, PacedWriter::new(File::create(to)?, 0), cancel)?;
+            let copy = PacedWriter::new(File::create(to)?, 0);
+            archive::pack(folder.clone(), entries, reader.counting(copy), cancel)?;
         }
         Content::Metadata(entries) => metadata::write_list(entries, File::create(to)?)?,
-        Content::File(entry) => return copy_here(top, &entry.path, to, cancel),
+        Content::File(entry) => return copy_here(top, &entry.path, to, cancel, reader),
     }
     Ok(true)
 }
@@ -365,7 +393,13 @@ mod tests {
     use super::*;
 
     fn collected(folder: &Path, names: &[&str], can_store: bool) -> Collected {
-        collect(&folder.into(), &names.iter().map(ToString::to_string).collect::<Vec<_>>(), None, can_store)
+        collect(
+            &folder.into(),
+            &names.iter().map(ToString::to_string).collect::<Vec<_>>(),
+            None,
+            can_store,
+            &Reader::default(),
+        )
     }
 
     #[test]

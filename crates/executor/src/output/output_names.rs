@@ -9,6 +9,8 @@ use file_store::archive::{Entry, EntryKind};
 use file_store::{Tree, search};
 use protocol::submit::is_file_name;
 
+use crate::output::reads::Reader;
+
 /// Characters that can make a name a pattern.
 pub(crate) const SPECIAL: [char; 5] = ['*', '?', '[', '{', '\\'];
 /// Most files named in a result as left behind, and in an error as being there.
@@ -16,13 +18,14 @@ const MAX_NAMED: usize = 10;
 
 /// The files, folders and links that the names stand for, sorted, and none below another one. Also the error of the first name that stands
 /// for nothing.
-pub(crate) fn find(folder: &Tree, names: &[String]) -> (Vec<Entry>, Option<String>) {
+pub(crate) fn find(folder: &Tree, names: &[String], reader: &Reader) -> (Vec<Entry>, Option<String>) {
     let (mut found, mut first_error) = (BTreeMap::new(), None);
     for name in names {
+        reader.step();
         // A file may have such characters in its name.
         let entries = match exact(folder, name) {
             Err(error) if error.kind() == ErrorKind::NotFound && name.contains(SPECIAL) => {
-                matching(folder, name)
+                matching(folder, name, reader)
             }
             entry => entry.map(|entry| vec![entry]),
         };
@@ -82,12 +85,19 @@ fn exact(folder: &Tree, name: &str) -> io::Result<Entry> {
 }
 
 /// Fails with `NotFound` if nothing matches.
-pub(crate) fn matching(folder: &Tree, pattern: &str) -> io::Result<Vec<Entry>> {
+pub(super) fn matching(folder: &Tree, pattern: &str, reader: &Reader) -> io::Result<Vec<Entry>> {
     let child = |found: io::Result<fs::DirEntry>| {
         found.and_then(|found| Ok((found.file_name(), found.file_type()?.is_dir())))
     };
-    let paths = search::matching(pattern, &|below| Ok(Box::new(folder.read_dir(below)?.map(child))))?;
-    let mut found = paths.into_iter().map(|path| folder.entry(path)).collect::<io::Result<Vec<_>>>()?;
+    let paths = search::matching(pattern, &|below| {
+        reader.step();
+        Ok(Box::new(folder.read_dir(below)?.map(child)))
+    })?;
+    let mut found = Vec::new();
+    for path in paths {
+        reader.step();
+        found.push(folder.entry(path)?);
+    }
     found.retain(|entry| entry.kind != EntryKind::Special);
     if found.is_empty() { Err(ErrorKind::NotFound.into()) } else { Ok(found) }
 }
@@ -149,8 +159,11 @@ mod tests {
             fs::write(path, "x").unwrap();
         }
         std::os::unix::fs::symlink("out", folder.path().join("link")).unwrap();
-        let (entries, error) =
-            find(&folder.path().into(), &names.iter().map(ToString::to_string).collect::<Vec<_>>());
+        let (entries, error) = find(
+            &folder.path().into(),
+            &names.iter().map(ToString::to_string).collect::<Vec<_>>(),
+            &Reader::default(),
+        );
         (entries.iter().map(|entry| entry.path.to_str().unwrap()).collect::<Vec<_>>().join(" "), error)
     }
 

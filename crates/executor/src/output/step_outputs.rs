@@ -9,6 +9,7 @@ use file_store::Tree;
 use file_store::archive::EntryKind;
 
 use super::output_names::{SPECIAL, matching};
+use super::reads::Reader;
 
 /// The inode of a file, its size, and the times of its last modification and change.
 type FileState = (u64, u64, [i64; 4]);
@@ -22,7 +23,7 @@ impl MatchedInputs {
     pub(crate) fn find(folder: &Tree, outputs: &[String]) -> Self {
         let mut found = Vec::new();
         for pattern in outputs.iter().filter(|output| literal(output).is_none()) {
-            for entry in matching(folder, pattern).unwrap_or_default() {
+            for entry in matching(folder, pattern, &Reader::default()).unwrap_or_default() {
                 let is_named = outputs.iter().any(|output| entry.path.starts_with(output));
                 if matches!(entry.kind, EntryKind::File { .. }) && !is_named {
                     found.extend(state(folder, &entry.path).map(|state| (entry.path, state)));

@@ -1,32 +1,39 @@
 //! Reads results from a job's `workdir`, which may lie on a share. If that hangs, the attempt waits for it, because its results may have
-//! cost hours. A cancel or its time limit ends the wait.
+//! cost hours. After a cancel or its time limit, it waits only as long as the reading makes progress.
 
 use std::fs::{File, Metadata};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use file_store::{CancelFlag, PacedWriter, Tree};
 use protocol::{FailureReason, Outcome};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep_until};
 
 use crate::attempt::builtin::timeout_text;
 use crate::attempt::running::{RunningAttempt, StopLevel};
 use crate::inputs::input_files::has_room;
+use crate::output::reads::{Reader, Reads};
 use crate::shares::WatchedPaths;
 use crate::shares::threads::{on_own_thread, with_own_descriptors};
 
-/// Pause between two checks whether the folder answers again.
-const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// How long the reading may make no progress after a cancel or the time limit.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// The same after a cancel, if the folder is known to hang.
+const HUNG_STALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Most bytes that are copied between two checks for a cancel.
 const PIECE_BYTES: usize = 1 << 20;
 
 /// The `workdir` with the results of an attempt.
 pub(crate) struct WatchedWorkdir {
     /// Empty if no results are read from a `workdir`.
-    pub(crate) paths: WatchedPaths,
-    pub(crate) limit: Option<TimeLimit>,
+    paths: WatchedPaths,
+    limit: Option<TimeLimit>,
+    pub(super) reads: Reads,
+    /// Set once the attempt is given up, so that its next step does not wait again.
+    failure: OnceLock<Outcome>,
 }
 
 /// The `timeout` of an attempt.
@@ -36,37 +43,47 @@ pub(crate) struct TimeLimit {
 }
 
 impl WatchedWorkdir {
+    pub(crate) fn new(paths: WatchedPaths, limit: Option<TimeLimit>) -> Self {
+        Self { paths, limit, reads: Reads::default(), failure: OnceLock::new() }
+    }
+
     /// Waits until the folder answers, or the attempt is given up or handed over. Until then it does not count as storing, which would
     /// hold up a restart of the node.
     pub(crate) async fn wait_for_answer(&self, running: &RunningAttempt) {
-        let answered = async {
-            while self.paths.look(|| ()).await.is_err() {
-                sleep(RETRY_PAUSE).await;
-            }
-        };
+        let _reader = self.reads.begin();
         tokio::select! {
-            () = answered => {}
+            () = self.paths.answered() => {}
             _ = self.given_up(running) => {}
             () = running.handover() => {}
             () = running.wait_for_stop(StopLevel::Stop) => {}
         }
     }
 
-    /// Completes when the folder hangs and the attempt is cancelled or out of time. Returns its failure.
+    /// Returns the failure once the attempt is cancelled or out of time, and its results cannot be read.
     pub(crate) async fn given_up(&self, running: &RunningAttempt) -> Outcome {
+        if let Some(failure) = self.failure.get() {
+            return failure.clone();
+        }
+        let is_hung = || self.paths.hung_now().is_some();
         let out_of_time = async {
             let Some(limit) = &self.limit else { return std::future::pending().await };
             sleep_until(limit.ends_at).await;
+            self.reads.stalled(is_hung, STALL_TIMEOUT, STALL_TIMEOUT).await;
             Outcome::failure(FailureReason::Timeout, timeout_text(limit.timeout_ms))
         };
+        let cancelled = async {
+            let failure = running.cancelled().await;
+            self.reads.stalled(is_hung, STALL_TIMEOUT, HUNG_STALL_TIMEOUT).await;
+            failure
+        };
         let failure = tokio::select! {
-            failure = running.cancelled() => failure,
+            failure = cancelled => failure,
             failure = out_of_time => failure,
         };
-        let folder = self.paths.hung().await;
+        let folder = self.paths.hung_now().unwrap_or_else(|| "its folder".to_owned());
         let cause = failure.error.as_deref().unwrap_or_default();
         let error = format!("{cause}; its output files are lost, because {folder} does not answer");
-        Outcome { error: Some(error), ..failure }
+        self.failure.get_or_init(|| Outcome { error: Some(error), ..failure }).clone()
     }
 }
 
@@ -83,14 +100,20 @@ pub(super) async fn read_apart<T: Send + 'static>(
 
 /// Copies a result from another file system to `to`, so that the file store never reads from a share. Returns false if the file is on
 /// the node's own file system, or there is no room for it.
-pub(super) fn copy_here(folder: &Tree, path: &Path, to: &Path, cancel: &CancelFlag) -> io::Result<bool> {
+pub(super) fn copy_here(
+    folder: &Tree,
+    path: &Path,
+    to: &Path,
+    cancel: &CancelFlag,
+    reader: &Reader,
+) -> io::Result<bool> {
     let mut file = folder.open(path)?;
     let before = file.metadata()?;
     let above = to.parent().unwrap_or(to);
     if above.metadata()?.dev() == before.dev() || !has_room(above, before.len()) {
         return Ok(false);
     }
-    let mut copy = PacedWriter::new(File::create(to)?, 0);
+    let mut copy = reader.counting(PacedWriter::new(File::create(to)?, 0));
     let mut piece = vec![0; PIECE_BYTES];
     while let count @ 1.. = file.read(&mut piece)? {
         cancel.check()?;

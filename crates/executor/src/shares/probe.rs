@@ -17,8 +17,8 @@ use super::threads::{self, Call};
 use super::touch::{touch, touch_entry};
 
 /// Time after which a folder counts as hung.
-const PATIENCE: Duration = Duration::from_secs(2);
-/// The patience is used up in so many waits, so that a suspension of the node counts as one of them.
+pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeout is used up in so many waits, so that a suspension of the node counts as one of them.
 const WAITS: u32 = 20;
 /// Reading it asks no file system.
 const MOUNTS: &str = "/proc/self/mountinfo";
@@ -99,7 +99,7 @@ pub(super) async fn find_stuck(paths: Vec<String>) -> Option<Stuck> {
     // Usually all answer at once, and the walk can be saved.
     let all = paths.clone();
     let quick = threads::try_start(move || touch(&all)).ok()?;
-    if timeout(PATIENCE / WAITS, quick).await.is_ok() {
+    if timeout(PROBE_TIMEOUT / WAITS, quick).await.is_ok() {
         return None;
     }
     let step = Arc::new(Mutex::new(Step::default()));
@@ -113,7 +113,7 @@ pub(super) async fn find_stuck(paths: Vec<String>) -> Option<Stuck> {
     let mut call = threads::try_start(walk_all).ok()?;
     let mut number = 0;
     let mut waits = 0;
-    while timeout(PATIENCE / WAITS, &mut call).await.is_err() {
+    while timeout(PROBE_TIMEOUT / WAITS, &mut call).await.is_err() {
         let mut step = step.lock();
         if step.number != number {
             number = step.number;

@@ -158,7 +158,8 @@ fn jobs_on_a_hung_share_are_given_back_while_others_run() {
     node.wait_until(|node| node.ended.len() == specs.len());
     assert!(std::mem::take(&mut node.ended).values().all(Option::is_none));
     assert_eq!(node.lacks.hung, [share.path.clone()].into());
-    assert_eq!(node.lacks.for_all, None);
+    assert_eq!(node.lacks.clone().for_level(5).for_all, None);
+    assert_eq!(node.lacks.clone().for_level(4).for_all, Some(format!("an answer from {}", share.path)));
 
     let before = thread_count();
     for job in 1..=200 {
@@ -170,36 +171,105 @@ fn jobs_on_a_hung_share_are_given_back_while_others_run() {
 
     share.signal(Signal::SIGCONT);
     node.wait_until(|node| node.lacks.hung.is_empty());
+    assert_eq!(node.lacks.clone().for_level(4).for_all, None);
     node.must_succeed(share.job("work", "true"));
 }
 
 #[test]
-fn results_on_a_hung_share_wait_through_a_restart_until_a_cancel_or_the_time_limit() {
+fn a_share_that_has_answered_late_gets_the_time_to_start_a_job() {
+    /// More than a probe waits.
+    const DELAY: Duration = Duration::from_secs(4);
+    if !has_own_mounts() {
+        return;
+    }
+    let (share, scratch) = (Share::new(), TempDir::new().unwrap());
+    let mut node = Node::new(settings(scratch.path(), BTreeMap::new()), None);
+    share.hang();
+    node.executor.run(&dispatch(1, share.job("work", "true")));
+    assert_eq!(node.end_of(1), None);
+    std::thread::sleep(DELAY);
+    share.signal(Signal::SIGCONT);
+    node.wait_until(|node| node.lacks.hung.is_empty());
+
+    share.hang();
+    node.executor.run(&dispatch(1, share.job("work", "true")));
+    std::thread::sleep(DELAY);
+    share.signal(Signal::SIGCONT);
+    assert_eq!(node.end_of(1).unwrap().end, AttemptEnd::Success);
+}
+
+#[test]
+fn after_the_time_limit_results_outlast_a_short_hang_but_not_a_long_one() {
+    const LIMIT_MS: u64 = 5_000;
+    if !has_own_mounts() {
+        return;
+    }
+    let scratch = TempDir::new().unwrap();
+    let shares = [Share::new(), Share::new()];
+    let mut node = Node::new(settings(scratch.path(), BTreeMap::new()), None);
+    for (job, share) in (1..).zip(&shares) {
+        let marks = share.folder.path();
+        let script = format!(
+            "echo kept >out; cd '{}'; echo $$ >pid; until [ -e end ]; do sleep 0.02; done",
+            marks.display()
+        );
+        let mut spec = share.job("work", &script);
+        spec.extensions.outputs = vec!["out".to_owned()];
+        spec.timeout_ms = Some(LIMIT_MS);
+        node.executor.run(&dispatch(job, spec));
+        let pid = eventually(|| fs::read_to_string(marks.join("pid")).ok()?.trim().parse().ok());
+        share.hang();
+        fs::write(marks.join("end"), "").unwrap();
+        wait_until_gone(&[pid]);
+    }
+    node.wait_until(|node| node.lacks.hung.len() == shares.len());
+    std::thread::sleep(Duration::from_millis(2 * LIMIT_MS));
+    shares[0].signal(Signal::SIGCONT);
+    assert_eq!(node.end_of(1).unwrap().files["out"], "kept\n");
+    let ended = loop {
+        if let ExecutorEvent::Ended(_, outcome) = node.events.recv_timeout(2 * TIMEOUT).unwrap() {
+            break outcome;
+        }
+    };
+    assert_eq!(ended.end, AttemptEnd::Failure(FailureReason::Timeout));
+}
+
+#[test]
+fn a_name_that_leads_elsewhere_has_no_personal_folder_to_wait_for() {
+    let write = vec!["/srv/lab/{submitter}".to_owned(), "/srv/all".to_owned()];
+    let isolation = crate::IsolationSettings { enabled: true, write, ..crate::IsolationSettings::default() };
+    let needed = |name: &str| isolation.needed_paths(&JobSpec { submitter: name.to_owned(), ..sh("true") });
+    assert_eq!(needed("ada"), ["/srv/lab/ada", "/srv/all"]);
+    for name in ["", "..", "../../mnt", "ada/link"] {
+        assert_eq!(needed(name), ["/srv/all"], "{name}");
+    }
+}
+
+#[test]
+fn results_on_a_hung_share_wait_through_a_restart_until_a_cancel() {
     if !has_own_mounts() {
         return;
     }
     let (share, scratch) = (Share::new(), TempDir::new().unwrap());
     let mut node = Node::new(settings(scratch.path(), BTreeMap::new()), None);
     let marks = share.folder.path();
-    for job in 1..=3 {
+    for job in 1..=2 {
         let script = format!(
             "echo kept >out{job}; cd '{}'; echo $$ >{job}; until [ -e end ]; do sleep 0.02; done",
             marks.display()
         );
         let mut spec = share.job("work", &script);
         spec.extensions.outputs = vec![format!("out{job}")];
-        spec.timeout_ms = (job == 3).then_some(5_000);
         node.executor.run(&dispatch(job, spec));
     }
     let pid_of = |job| eventually(|| fs::read_to_string(marks.join(job)).ok()?.trim().parse().ok());
-    let pids = ["1", "2", "3"].map(pid_of);
+    let pids = ["1", "2"].map(pid_of);
     share.hang();
     fs::write(marks.join("end"), "").unwrap();
     wait_until_gone(&pids);
     node.executor.kill(attempt(2));
     let cancelled = node.end_of(2).unwrap();
     assert!(cancelled.error.unwrap().contains(&format!("{} does not answer", share.path)));
-    assert_eq!(node.end_of(3).unwrap().end, AttemptEnd::Failure(FailureReason::Timeout));
 
     let handover = node.runtime.block_on(node.executor.hand_over()).unwrap();
     let bytes = postcard::to_allocvec(&handover).unwrap();

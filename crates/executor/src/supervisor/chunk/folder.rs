@@ -12,6 +12,7 @@ use file_store::{Tree, metadata};
 use system::folders;
 
 use crate::output::output_names;
+use crate::output::reads::Reader;
 
 const OWN: &str = "chunk-item";
 const SCRIPT: &str = "chunk-script";
@@ -110,7 +111,7 @@ impl ChunkFolder {
             return None;
         }
         let tree = self.workdir.clone().map_or_else(|| Tree::from(&self.own), Tree::guarded);
-        let (entries, mut error) = output_names::find(&tree, &item.outputs);
+        let (entries, mut error) = output_names::find(&tree, &item.outputs, &Reader::default());
         if has_succeeded && error.is_none() && self.workdir.is_none() && !self.is_unused {
             record.left_behind = output_names::left_behind(&tree, &entries, &self.given);
         }
