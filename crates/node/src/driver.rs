@@ -89,8 +89,10 @@ pub(crate) struct Driver {
     /// This node is a worker without attempts, so its load is measured less often.
     is_idle: Arc<AtomicBool>,
     joining: Option<tokio::task::JoinHandle<()>>,
-    /// The ledger has had this run.
-    was_admitted: bool,
+    /// This run has recorded on which machine it is.
+    has_noted_home: bool,
+    /// How long each member has refused this node as a copy.
+    link_refusals: crate::membership::Refusals,
     history_feed: HistoryFeed,
     /// `None` without a front end to tell.
     callbacks: Option<CallbackFeed>,
@@ -152,8 +154,8 @@ impl Driver {
         let announced = members.into_iter().map(|member| (member.id, member.into())).collect();
         let lab = ports::open_lab(context, handle, &senders)?;
         let recodex = ports::open_recodex(context, handle, &senders)?;
-        let history_feed = HistoryFeed::new(history, context.handle.history.clone(), handle, link.bulk());
         let driver = Self {
+            history_feed: HistoryFeed::new(history, context.handle.history.clone(), handle, link.bulk()),
             settings,
             handle: handle.clone(),
             identity,
@@ -183,8 +185,8 @@ impl Driver {
             route: RouteState::new(context.handle.routing.clone(), is_worker),
             is_idle,
             joining: None,
-            was_admitted: false,
-            history_feed,
+            has_noted_home: false,
+            link_refusals: crate::membership::Refusals::default(),
             callbacks: ports::open_callbacks(context, handle),
             webhooks: WebhookFeed::new(handle, context),
             numbering: context.handle.numbering.clone(),

@@ -7,6 +7,7 @@ use protocol::copies::Home;
 use storage::{Identity, MachineNote};
 use system::StepError;
 
+use crate::own_address::Guess;
 use crate::settings::Settings;
 
 /// Checks that this folder may run as its node here.
@@ -17,17 +18,22 @@ pub(crate) fn check(settings: &Settings, identity: Identity) -> Result<(), StepE
     let what = format!("starting node {} from {}", settings.name, settings.data.display());
     match read_note(settings, identity) {
         Some(MachineNote::Copy { told_by }) => {
-            let why =
-                format!("the cluster has refused this folder as a copy. {}", remedy(settings, &told_by));
+            let why = format!(
+                "the cluster has refused this folder as a copy. {}. If it is the node's newest folder, and the other one is never \
+                 started again, delete {} instead",
+                remedy(settings, &told_by),
+                settings.data.join("machine").display()
+            );
             Err(StepError::new(what, why))
         }
         Some(MachineNote::Home(last)) if settings.advertise_is_guessed => {
             let interfaces = interfaces();
             let cards: Vec<[u8; 6]> = interfaces.iter().filter_map(card_of).collect();
-            if last.may_start_at(&present_home(settings, &interfaces), &cards, None) {
+            let present = present_home(settings, &interfaces);
+            if last.may_start_at(&present, &cards, None) {
                 return Ok(());
             }
-            let (old, new) = (&last.address, &settings.advertise);
+            let (old, new) = (&last.address, &present.address);
             let original = format!("{old}:{}", settings.http_port);
             let why = format!(
                 "it ran at {old} on another machine or from another folder, and this machine has {new}, so the folder may be a \
@@ -86,16 +92,17 @@ fn interfaces() -> Vec<InterfaceAddress> {
 }
 
 fn present_home(settings: &Settings, interfaces: &[InterfaceAddress]) -> Home {
+    // The node may advertise a host name, which a clone has too.
+    let address = Guess::read(&settings.data).map(|guess| guess.updated().address);
     Home {
-        machine: format!("{} {}", system::machine::identity(), storage::folder_stamp(&settings.data)),
-        card: card_with(&settings.advertise, interfaces),
-        address: settings.advertise.clone(),
+        machine: format!("{} {}", system::machine::installation(), storage::folder_stamp(&settings.data)),
+        card: address.and_then(|address| card_with(address, interfaces)),
+        address: address.map_or_else(|| settings.advertise.clone(), system::network::host_of),
     }
 }
 
 /// The hardware address of the card that has this IP address.
-fn card_with(host: &str, interfaces: &[InterfaceAddress]) -> Option<[u8; 6]> {
-    let ip = ip_in(host)?;
+fn card_with(ip: IpAddr, interfaces: &[InterfaceAddress]) -> Option<[u8; 6]> {
     let holder = interfaces.iter().find(|entry| ip_of(entry) == Some(ip))?;
     interfaces.iter().filter(|entry| entry.interface_name == holder.interface_name).find_map(card_of)
 }

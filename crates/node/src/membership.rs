@@ -2,6 +2,7 @@
 
 mod founding;
 mod join_order;
+mod moved;
 mod refusals;
 
 use std::net::{IpAddr, SocketAddr};
@@ -22,7 +23,8 @@ use tokio::time::Instant;
 use transport::RefusalLog;
 
 pub use self::founding::{NEW_NODE, Search};
-use self::refusals::Refusals;
+pub use self::moved::MovedMembers;
+pub(crate) use self::refusals::Refusals;
 use crate::home;
 use crate::settings::Settings;
 
@@ -56,8 +58,8 @@ pub struct ClusterInfo {
     #[serde(default)]
     pub former: Vec<String>,
     /// See [`crate::LinkNotes::moved`].
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub moved: Vec<MemberInfo>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moved: Option<MovedMembers>,
 }
 
 /// A member, as JSON.
@@ -250,15 +252,27 @@ impl ReturningMember<'_> {
 
     /// The error with which a refused node ends. A copy is marked, and told how to go on.
     async fn refusal(&self, address: &str, why: &str) -> StepError {
-        let what = format!("joining through {address}");
         if !why.ends_with(IS_COPY) {
-            return StepError::new(what, why);
+            return StepError::new(format!("joining through {address}"), why);
         }
-        let (settings, identity, told_by) = (Arc::clone(self.settings), self.identity, address.to_owned());
-        // The node ends in any case.
-        let _ = spawn_blocking(move || home::remember_refusal(&settings, identity, &told_by)).await;
-        StepError::new(what, format!("{why}. {}", home::remedy(self.settings, address)))
+        end_as_copy(self.settings, self.identity, address, why).await
     }
+}
+
+/// Marks the folder as a copy, because the node at `address` has said so. Returns the error with which the node ends.
+pub(crate) async fn end_as_copy(
+    settings: &Arc<Settings>,
+    identity: Identity,
+    address: &str,
+    why: &str,
+) -> StepError {
+    let (own, told_by) = (Arc::clone(settings), address.to_owned());
+    // The node ends in any case.
+    let _ = spawn_blocking(move || home::remember_refusal(&own, identity, &told_by)).await;
+    StepError::new(
+        format!("joining through {address}"),
+        format!("{why}. {}", home::remedy(settings, address)),
+    )
 }
 
 fn other_cluster(ours: ClusterId, settings: &Settings, address: &str, info: &ClusterInfo) -> StepError {
@@ -343,6 +357,9 @@ pub(crate) async fn join(
     loop {
         for address in addresses {
             let Ok(info) = fetch_info(&client, address).await else { continue };
+            if info.ids().is_none() {
+                continue;
+            }
             if let Some(error) = returning.cluster_mismatch(address, &info) {
                 return Err(error);
             }
@@ -354,8 +371,8 @@ pub(crate) async fn join(
                 ));
                 continue;
             }
-            if !info.moved.is_empty() {
-                let moved = info.moved.iter().filter_map(MemberInfo::member).collect();
+            let (cluster, key) = (returning.identity.cluster, settings.cluster_key.as_ref());
+            if let Some(moved) = info.moved.and_then(|moved| moved.verified(cluster, key)) {
                 // An error means that the event loop has ended.
                 let _ = news.send(Ok(JoinNews::Moved(moved))).await;
             }

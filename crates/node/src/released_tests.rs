@@ -105,7 +105,7 @@ fn a_request_to_join_and_its_answer_are_read() {
         broker: "10.0.0.7:9990".to_owned(),
     };
     let answer = ClusterInfo {
-        moved: Vec::new(),
+        moved: None,
         cluster: "fffffffffffffffffffffffffffffffe".to_owned(),
         founder: "7".to_owned(),
         members: vec![member.clone()],

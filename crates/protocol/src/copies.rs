@@ -128,7 +128,7 @@ pub struct Home {
     pub machine: String,
     /// Hardware address of the network card that has the address. A clone gets another one.
     pub card: Option<[u8; 6]>,
-    /// The host that the node advertises.
+    /// The IP address at which the node is reached.
     pub address: String,
 }
 

@@ -12,7 +12,17 @@ pub fn host_name() -> String {
 /// machine id, so both count. machine-id(5) forbids showing that id, hence the digest.
 #[must_use]
 pub fn identity() -> String {
+    digest_with(&host_name())
+}
+
+/// As [`identity`], but the same after the machine is renamed, as DHCP may do.
+#[must_use]
+pub fn installation() -> String {
+    digest_with("")
+}
+
+fn digest_with(host_name: &str) -> String {
     let machine_id = std::fs::read_to_string("/etc/machine-id").unwrap_or_default();
-    let digest = Sha256::digest(format!("understudy {} {}", machine_id.trim(), host_name()));
+    let digest = Sha256::digest(format!("understudy {} {host_name}", machine_id.trim()));
     digest[..8].iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -142,6 +142,8 @@ pub struct PeerLink {
     pub is_unreachable: bool,
     /// Where the peer's own connection comes from, while it is open.
     pub caller: Option<IpAddr>,
+    /// Why the peer has refused this node, unless it has been heard since.
+    pub refusal: Option<String>,
 }
 
 /// Handlers for everything on the link except consensus messages.
@@ -235,6 +237,7 @@ impl ConsensusLink {
                 address: dialer.address.borrow().clone(),
                 reach: peer.reach.clone(),
                 is_unreachable: peer.is_unreachable,
+                refusal: peer.reported_refusal.clone(),
                 caller: peer.incoming.as_ref().map(|open| open.source),
             };
             links.insert(*node, link);

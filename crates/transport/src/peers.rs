@@ -72,7 +72,7 @@ pub(super) struct PeerState {
     /// The end of the peer's process was reported, and no hello has come since.
     exit_reported: bool,
     /// The refusal reported last.
-    reported_refusal: Option<String>,
+    pub(super) reported_refusal: Option<String>,
 }
 
 pub(super) struct DialerState {

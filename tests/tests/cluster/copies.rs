@@ -76,6 +76,51 @@ async fn clones_of_a_leader_a_follower_and_a_worker_are_refused_for_good_and_dis
 }
 
 #[tokio::test]
+async fn the_clone_of_a_sole_voter_ends_too() {
+    if !can_run() {
+        return;
+    }
+    let mut machines = Machines::new(3);
+    machines.iter_mut().for_each(|machine| machine.node.words.push("--expect=1".into()));
+    machines.start(1).await;
+    machines.start(2).await;
+    copy_data(&machines, 0, 2);
+    machines[2].node.words.extend(["--name=a.example".into(), "--advertise=c.example".into()]);
+    machines[2].node.start();
+    assert!(!machines[2].node.wait_end(PATIENCE).success());
+    assert!(machines[2].node.start_and_end().err.contains("has refused this folder as a copy"));
+    assert_eq!(machines[0].must("understudy run --node b.example echo hello").trim(), "hello");
+}
+
+#[tokio::test]
+async fn a_disk_with_a_guessed_name_starts_after_a_new_name_and_not_with_another_card() {
+    if !can_run() {
+        return;
+    }
+    let mut machines = Machines::new(2);
+    machines[0].set_up("understudy init").await;
+    let join = join_line(&machines[0].node);
+    machines[1].set_up(&join).await;
+    eventually("the node has noted its machine", async || {
+        machines[1].shell("test -e $DATA/machine").status.success().then_some(())
+    })
+    .await;
+    machines[1].node.kill();
+    machines[1].set_address("192.0.2.12");
+    let card = machines[1]
+        .must("ip -brief link show eth0 | awk '{print $3}'; ip link set eth0 address 02:00:00:00:00:01");
+    let refused = machines[1].as_user("understudy join");
+    assert!(refused.err.contains("the folder may be a copy"), "{refused:?}");
+
+    machines[1]
+        .must(&format!("ip link set eth0 address {}; echo ip-12 > /proc/sys/kernel/hostname", card.trim()));
+    std::fs::write(&machines[1].node.log, "").expect("its log");
+    let folder = machines[1].as_user("dirname $(find ~ -path '*/b.example/node.toml')").out;
+    machines[1].set_up(&format!("understudy join --dir {folder}")).await;
+    assert_eq!(machines[0].as_user("understudy run --node b.example echo moved").out.trim(), "moved");
+}
+
+#[tokio::test]
 async fn a_guessed_address_is_followed_for_the_machine_itself_and_not_for_its_old_clone() {
     if !can_run() {
         return;

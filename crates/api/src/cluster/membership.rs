@@ -10,7 +10,7 @@ use axum::http::HeaderMap;
 use axum::response::{IntoResponse as _, Response};
 use http_service::{Problem, ProblemKind};
 use node::NodeView;
-use node::membership::{ClusterInfo, JoinRequest, MemberInfo, NEW_NODE, PROOF, SOURCE};
+use node::membership::{ClusterInfo, JoinRequest, MemberInfo, MovedMembers, NEW_NODE, PROOF, SOURCE};
 use protocol::level::{EPHEMERAL_LEVEL, EPHEMERAL_TOO_EARLY};
 use protocol::{Member, Request};
 use serde::Serialize;
@@ -41,6 +41,7 @@ struct ClusterReply {
 
 fn cluster_reply(context: &ApiContext, view: &NodeView) -> Response {
     let leader = view.leader.and_then(|id| view.member(id));
+    let key = context.node.settings.cluster_key.as_ref();
     response::json(&ClusterReply {
         info: ClusterInfo {
             cluster: view.cluster.to_string(),
@@ -53,7 +54,7 @@ fn cluster_reply(context: &ApiContext, view: &NodeView) -> Response {
                 .iter()
                 .map(ToString::to_string)
                 .collect(),
-            moved: context.node.handle.links.moved().iter().map(MemberInfo::from).collect(),
+            moved: MovedMembers::new(&context.node.handle.links.moved(), view.cluster, key),
         },
         node: view.node.to_string(),
         name: context.node.settings.name.clone(),

@@ -7,10 +7,10 @@ use broker::LeaderEndpoint;
 use node_core::{Input, LeaderAddress, NodeCore};
 use protocol::copies::{Reach, is_newer_address};
 use protocol::{Boot, Member, NodeId};
-use transport::{LinkEvent, OTHER_IS_MEMBER};
+use transport::LinkEvent;
 
 use super::Driver;
-use crate::{home, membership};
+use crate::membership;
 
 /// Addresses that a peer has announced itself, or that this node was told when it joined.
 pub(super) struct Announced {
@@ -43,12 +43,6 @@ impl Driver {
                 // A copy may have called with a higher boot number before.
                 self.add_announced(peer, Announced { boot, link, broker });
                 self.observer.peers_changed();
-            }
-            LinkEvent::Refused { peer, text } if text.ends_with(OTHER_IS_MEMBER) => {
-                // The copy of a sole voter leads itself, so no leader refuses it.
-                let member = self.observer.members().iter().find(|member| member.id == peer);
-                let remedy = home::remedy(&self.settings, member.map_or("HOST:PORT", |member| &member.http));
-                tracing::warn!(name: "link-refused", "no consensus link with node {peer} {text}. {remedy}");
             }
             LinkEvent::Refused { peer, text } => {
                 tracing::warn!(name: "link-refused", "no consensus link with node {peer} {text}");

@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use node_core::NodeCore;
 use protocol::copies::Reach;
+use tokio::time::Instant;
+use transport::OTHER_IS_MEMBER;
 
 use super::Driver;
 use crate::membership::{self, JoinNews, ReturningMember};
@@ -45,7 +47,10 @@ impl Driver {
                 let links = self.link.peers();
                 for member in members {
                     // The handshake shows whether the member is really there.
-                    if links.get(&member.id).is_some_and(|link| link.reach == Reach::Silent) {
+                    let is_silent = links.get(&member.id).is_some_and(|link| link.reach == Reach::Silent);
+                    if is_silent
+                        && self.announced.get(&member.id).is_none_or(|known| known.boot < member.boot)
+                    {
                         self.add_announced(member.id, member.into());
                     }
                 }
@@ -64,9 +69,37 @@ impl Driver {
             joining.abort();
             self.log.set_number(member.number);
         }
-        if !std::mem::replace(&mut self.was_admitted, true) && self.settings.advertise_is_guessed {
+        // The only member of a cluster may start anywhere, as in a new container: no other node could take a copy for it.
+        let has_peers = || core.summary().is_some() || core.ledger().members().nth(1).is_some();
+        if self.settings.advertise_is_guessed && !self.has_noted_home && has_peers() {
+            self.has_noted_home = true;
             let (settings, identity) = (Arc::clone(&self.settings), self.identity);
             self.handle.spawn_blocking(move || crate::home::remember(&settings, identity));
+        }
+    }
+
+    /// Ends the copy of a sole voter, which leads itself, so that no leader refuses it. Called once a second.
+    pub(super) fn check_sole_voter(&mut self, core: &NodeCore) {
+        if !matches!(core.status().voters[..], [only] if only.0 == self.me.id.0) {
+            return;
+        }
+        for (peer, link) in self.link.peers() {
+            let Some(member) = core.ledger().member(peer) else { continue };
+            let refusal = link.refusal.filter(|text| !link.is_unreachable && text.ends_with(OTHER_IS_MEMBER));
+            let Some(why) = refusal else {
+                self.link_refusals.forget(&member.http);
+                continue;
+            };
+            if self.link_refusals.is_final(&member.http, Instant::now()) {
+                let (settings, identity) = (Arc::clone(&self.settings), self.identity);
+                let (address, results) = (member.http.clone(), self.senders.joined.clone());
+                self.handle.spawn(async move {
+                    let error = membership::end_as_copy(&settings, identity, &address, &why).await;
+                    // An error means that the event loop has ended.
+                    let _ = results.send(Err(error)).await;
+                });
+                return;
+            }
         }
     }
 }

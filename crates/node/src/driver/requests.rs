@@ -55,6 +55,7 @@ impl Driver {
         self.last_retry = Instant::now();
         self.replies.sweep();
         self.check_directions(core);
+        self.check_sole_voter(core);
         let is_joining = self.joining.as_ref().is_some_and(|joining| !joining.is_finished());
         if core.may_be_removed() && !is_joining {
             self.join_cluster(core);

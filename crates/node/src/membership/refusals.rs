@@ -17,18 +17,18 @@ struct Series {
 
 /// The refusals that each address has given in a row. Another address may know no leader, and so give none.
 #[derive(Default)]
-pub(super) struct Refusals(BTreeMap<String, Series>);
+pub(crate) struct Refusals(BTreeMap<String, Series>);
 
 impl Refusals {
     /// Counts a refusal. Returns true if it is final.
-    pub(super) fn is_final(&mut self, address: &str, now: Instant) -> bool {
+    pub(crate) fn is_final(&mut self, address: &str, now: Instant) -> bool {
         let series = self.0.entry(address.to_owned()).or_insert(Series { since: now, count: 0 });
         series.count += 1;
         series.count >= FINAL_COUNT && now.duration_since(series.since) >= FINAL_AFTER
     }
 
     /// The address has given another answer.
-    pub(super) fn forget(&mut self, address: &str) {
+    pub(crate) fn forget(&mut self, address: &str) {
         self.0.remove(address);
     }
 }

@@ -20,7 +20,7 @@ pub struct Guess {
     pub setting: String,
     /// The host that the node advertises now: `address`, or a name for it.
     pub host: String,
-    address: IpAddr,
+    pub(crate) address: IpAddr,
     /// The interface that had the address.
     interface: String,
     /// The addresses that the machine had beside it. None of them is its replacement.
