@@ -16,7 +16,7 @@ fn must(machine: &Machine, script: &str) -> String {
 fn jobs(machine: &Machine, filter: &str) -> Vec<Value> {
     let listed = must(machine, &format!("understudy jobs {filter} --json"));
     let listed: Value = serde_json::from_str(&listed).expect("JSON");
-    listed.as_array().or(listed["items"].as_array()).expect("a list").clone()
+    listed["items"].as_array().expect("a list").clone()
 }
 
 /// Machines with two slots each. The third lacks `~/share`.
@@ -71,7 +71,7 @@ async fn a_machine_that_fails_every_job_is_paused_and_named_and_retries_avoid_it
 
     std::fs::write(&gate, "").expect("a file");
     let waited = first.as_user("understudy wait --batch once");
-    assert!(waited.status.code() == Some(1) && waited.err.contains(NAMED), "{waited:?}");
+    assert!(waited.status.code() == Some(3) && waited.err.contains(NAMED), "{waited:?}");
     let failed = jobs(first, "--batch once --state failed");
     assert!(failed.len() <= 8, "{}", waited.out);
     let page = format!(
