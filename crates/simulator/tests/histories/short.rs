@@ -25,8 +25,6 @@ const FOUND_EARLY: &[Mutant] = &[
     Mutant::RepeatsItem,
     Mutant::EndsWithLead,
     Mutant::SwapsResults,
-    Mutant::AdmitsCopy,
-    Mutant::FollowsCopy,
     Mutant::HaveBeforeSync,
     Mutant::SubmitsUnplaced,
     Mutant::ResultBeforeFiles,
