@@ -9,7 +9,7 @@ use protocol::{
     AttemptRef, Batch, BatchCounts, BatchRound, JobId, JobSpec, JobState, NodeId, Request, RoundStart,
 };
 
-use super::explaining::text;
+use super::explaining::{text, with_cluster};
 use super::reservations::{cluster_at, on};
 use super::scene::*;
 use crate::limits::{BATCH_PAUSE_MOST_MS, BATCH_PAUSE_MS, OUTLAST_MARGIN_MS, RETRY_WAIT_MS};
@@ -275,6 +275,8 @@ fn a_hung_share_holds_up_only_the_jobs_that_use_it_and_is_named() {
     let headers = &mut scene.workers.get_mut(&ANNA).unwrap().offer.headers;
     headers.insert(protocol::hung_folders::HEADER.into(), ["/share".into()].into());
     scene.advance(REPORT_MS);
+    let warning = with_cluster(&scene, None, |cluster| crate::placement_warning(&uses_share, cluster));
+    assert_eq!(warning.unwrap(), "this job waits, because /share/bin does not answer on anna");
     let jobs = [uses_share, attempts(1)].map(|spec| scene.submit(spec));
     assert_eq!(jobs.map(|job| scene.state(job)), [JobState::Queued, JobState::Running]);
     for job in [running, jobs[0]] {

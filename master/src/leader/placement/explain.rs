@@ -9,7 +9,8 @@ use alloc::vec::Vec;
 
 use super::{
     Candidate, ClusterFacts, FailingNodes, JobFacts, NodeFilter, Obstacle, Policy, Preferences, RunsJobs,
-    choose, could_ever, find_obstacles, others_could, overflow_after_ms, reservations, score,
+    choose, could_after_hangs, could_ever, find_obstacles, others_could, overflow_after_ms, reservations,
+    score,
 };
 use super::{explain_failures, explain_lifetime, explain_text};
 use crate::leader::reserved::ReservedResources;
@@ -250,6 +251,14 @@ fn kept_out(job: &Job, node: &NodeLoad, ledger: &Ledger) -> Option<Obstacle<'sta
 #[must_use]
 pub fn placement_warning(spec: &JobSpec, cluster: &ClusterView<'_>) -> Option<String> {
     let reason = explain_text::unservable_text(spec, cluster)?;
+    for node in cluster.roster.iter().filter(|node| node.alive && could_after_hangs(spec, node)) {
+        if let Some(folder) = node.offer.hung_folder(spec) {
+            return Some(format!(
+                "this job waits, because {folder} does not answer on {}",
+                (cluster.name)(node.id)
+            ));
+        }
+    }
     Some(format!("no present node could ever run this job: {reason}"))
 }
 
