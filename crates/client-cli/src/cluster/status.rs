@@ -90,7 +90,8 @@ pub(crate) fn lines(status: &Status) -> Vec<String> {
         if !status.warnings.iter().any(|warning| warning.code == protocol::WarningCode::AddressMissing.name())
         {
             lines.push(
-                "start the voters that are down; if they are lost for good: understudy recover --help".into(),
+                "start the voters that are down, or check the network of this node; if they are lost for good: understudy recover --help"
+                    .into(),
             );
         }
     }
