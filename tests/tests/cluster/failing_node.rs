@@ -45,15 +45,13 @@ async fn a_machine_that_fails_every_job_is_paused_and_named_and_retries_avoid_it
     let first = &machines[0];
     let gate = machines.folder().join("gate");
     let script = format!("cd $HOME/share && until [ -e {} ]; do sleep 0.1; done # {{}}", gate.display());
-    let submit = |name: &str, attempts: u32| {
+    let submit = |name: &str, flags: &str| {
         must(
             first,
-            &format!(
-                "seq 48 | understudy submit --each - --name {name} --max-attempts {attempts} -- sh -c \"{script}\""
-            ),
+            &format!("seq 48 | understudy submit --each - --name {name} {flags} -- sh -c \"{script}\""),
         )
     };
-    submit("once", 1);
+    submit("once", "");
     eventually("why names the node", async || {
         let waiting = jobs(first, "--batch once --state queued");
         let why = must(first, &format!("understudy why {}", waiting.first()?["id"].as_str()?));
@@ -83,6 +81,16 @@ async fn a_machine_that_fails_every_job_is_paused_and_named_and_retries_avoid_it
 
     let waited = first.as_user("understudy batch retry once; understudy wait --batch once");
     assert!(waited.status.success() && !waited.err.contains(NAMED), "{waited:?}");
-    submit("thrice", 3);
+    std::fs::remove_file(&gate).expect("a file");
+    submit("chunks", "--chunk 2");
+    eventually("three chunks have failed", async || {
+        (jobs(first, "--batch chunks --state failed").len() >= 3).then_some(())
+    })
+    .await;
+    std::fs::write(&gate, "").expect("a file");
+    let waited = first.as_user("understudy wait --batch chunks");
+    assert!(waited.err.contains(NAMED), "{waited:?}");
+
+    submit("thrice", "--max-attempts 3");
     assert_eq!(must(first, "understudy wait --batch thrice"), "48 succeeded, 0 did not\n");
 }

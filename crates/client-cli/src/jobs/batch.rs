@@ -252,11 +252,15 @@ pub(crate) async fn print_warnings(client: &Client, batch: &Batch) {
     warnings::print(&read_summary(client, &batch.id).await.warnings);
 }
 
-/// Prints which nodes keep failing the batches of these jobs.
-pub(crate) async fn print_failing_nodes(client: &Client, jobs: impl Iterator<Item = &Job>) {
+/// The batches of those jobs that have a failed attempt.
+pub(crate) fn batches_with_failures<'a>(jobs: impl Iterator<Item = &'a Job>) -> BTreeSet<String> {
     let failed = jobs.filter(|job| job.attempts.iter().any(|attempt| attempt.state == "failed"));
-    let batches: BTreeSet<&String> = failed.filter_map(|job| job.batch.as_ref()).collect();
-    for id in batches.into_iter().rev().take(CHECKED_BATCHES) {
+    failed.filter_map(|job| job.batch.clone()).collect()
+}
+
+/// Prints which nodes keep failing the jobs of these batches.
+pub(crate) async fn print_failing_nodes(client: &Client, batches: &BTreeSet<String>) {
+    for id in batches.iter().rev().take(CHECKED_BATCHES) {
         let mut all = read_summary(client, id).await.warnings;
         all.retain(|warning| warning.code == WarningCode::FailingNode.name());
         warnings::print(&all);

@@ -78,6 +78,7 @@ pub(crate) async fn run(client: &Client, flags: &WaitFlags) -> Outcome {
     let mut ended = if flags.jobs.are_named() { ended } else { without_repeated(ended) };
     let exit = if ended.iter().all(has_succeeded) { Exit::Ok } else { Exit::JobFailed };
     let mut counts = WarningCounts::default();
+    let with_failures = batch::batches_with_failures(ended.iter().filter_map(as_job));
     if client.json {
         output::json_of(&ended, flags.jobs.is_one())?;
     } else {
@@ -85,6 +86,7 @@ pub(crate) async fn run(client: &Client, flags: &WaitFlags) -> Outcome {
         print(client, &ended, &items, &mut counts).await?;
     }
     print_warnings(client, &ended, counts).await;
+    batch::print_failing_nodes(client, &with_failures).await;
     if flags.jobs.are_named() {
         name_retries(client, &ended).await;
     }
@@ -163,7 +165,6 @@ async fn print_warnings(client: &Client, ended: &[JobOrBatch], mut counts: Warni
         }
     }
     warnings::print(&counts.finish());
-    batch::print_failing_nodes(client, ended.iter().filter_map(as_job)).await;
     if let [JobOrBatch::Job(job)] = ended
         && job.files_kept_until.is_some()
     {
