@@ -23,7 +23,7 @@ use crate::settings::host_name;
 /// A replica that has just failed counts as alive for some seconds, so one that cannot be reached is an error only after this time.
 const LIVENESS_PATIENCE: Duration = Duration::from_millis(3 * protocol::limits::LIVENESS_MS);
 /// Time for the first machine to restart with another address.
-const RESTART_PATIENCE: Duration = Duration::from_secs(20);
+const RESTART_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// A further node.
@@ -171,7 +171,7 @@ async fn apply(
         } else if node.working_address.is_none() {
             node.working_address = probe.working_address(first, address).await;
             if node.working_address.is_some() {
-                deadline = Instant::now() + RESTART_PATIENCE;
+                deadline = Instant::now() + RESTART_TIMEOUT;
                 continue;
             }
         }
