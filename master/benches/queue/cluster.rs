@@ -75,12 +75,9 @@ impl Cluster {
     pub(crate) fn submit_batch(&mut self, id: usize, mut spec: JobSpec, jobs: usize) {
         let batch = JobId(id as u128 + 1);
         spec.extensions.batch = Some(batch);
-        let jobs = Batch {
-            first: JobId(batch.0 + 1),
-            specs: vec![Arc::new(spec); jobs],
-            key: None,
-            fingerprint: [0; 32],
-        };
+        let spec = Arc::new(spec);
+        let jobs =
+            Batch { first: JobId(batch.0 + 1), specs: vec![spec; jobs], key: None, fingerprint: [0; 32] };
         let start = RoundStart::First { name: String::new(), webhooks: Vec::new() };
         self.request(Request::SubmitBatch(BatchRound { batch, start, has_final: false, jobs }));
     }

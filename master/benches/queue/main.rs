@@ -39,7 +39,8 @@ fn backlog(name: &str, at_once: usize, as_batches: bool) {
             // Each batch takes an id too.
             cluster.submit_batch(first + number, spec, at_once);
         } else {
-            cluster.submit(first, vec![Arc::new(spec); at_once]);
+            let spec = Arc::new(spec);
+            cluster.submit(first, vec![spec; at_once]);
         }
         cluster.commit();
     }
