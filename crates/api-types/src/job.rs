@@ -95,6 +95,9 @@ objects! {
         /// When the stored files of its result are deleted, if it has any. Only in the answer about one job.
         #[serde(skip_serializing_if = "is_default")]
         pub files_kept_until: Option<String>,
+        /// In a retry: the oldest known job that it goes back to.
+        #[serde(skip_serializing_if = "is_default")]
+        pub first_run: Option<String>,
     }
 
     /// Something was done that is probably not what the user meant.

@@ -175,6 +175,7 @@ pub(crate) fn job_named(
         held: spec.extensions.held,
         dependents: BTreeMap::new(),
         retried_as: None,
+        first_run: None,
         usage: None,
         suggested_memory_bytes: crate::memory_advice::after_kill(job),
         // A listed job may lack the data for it.
