@@ -12,7 +12,8 @@ from collections.abc import Generator, Iterator, Sequence
 from pathlib import Path
 from typing import Any, TypeVar, overload
 
-from . import _saving
+from . import _chunk_files, _saving
+from ._chunks import with_own_files
 from ._errors import Refused
 from ._http import Nodes
 from ._job import Job
@@ -85,12 +86,17 @@ class Batch(Sequence[Job[T]]):
         Raises the failure of the first job that has not succeeded, after the files of the others are written.
         """
         self.wait()
+        calls, top = with_own_files(self._jobs), Path(folder).expanduser()
+        written = _chunk_files.save(calls, top) if calls else self._save_jobs(top)
+        self.results()
+        return written
+
+    def _save_jobs(self, folder: Path) -> list[Path]:
         written = []
         for number, id in enumerate(self.ids, 1):
-            part = Path(folder, str(number) if len(self.ids) > 1 else "").expanduser()
+            part = folder / str(number) if len(self.ids) > 1 else folder
             address = f"/api/v1/batches/{id}/files.tar"
             written += _saving.save(self._nodes, address, part, self._jobs[0]._sent, self._warner)
-        self.results()
         return written
 
     def __await__(self) -> Generator[Any, None, list[T]]:

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import logging
 import math
+import os
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from concurrent.futures import Future, wait
 from datetime import datetime
+from pathlib import Path
 from typing import Any, TypeVar
 
+from . import _chunk_files
+from ._chunk_files import ChunkFiles
 from ._errors import JobFailed
 from ._job import Job
 
@@ -54,9 +58,9 @@ def results(job: Job[Any], is_chunk: bool, deadline: float | None) -> Iterator[A
 class Item(Job[T]):
     """One call in a batch with chunks. Id, output and `cancel()` are those of its chunk."""
 
-    def __init__(self, chunk: Job[Any]) -> None:
+    def __init__(self, files: ChunkFiles, index: int) -> None:
         Future.__init__(self)
-        self._chunk = chunk
+        self._chunk, self._files, self._index = files.chunk, files, index
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._chunk, name)
@@ -75,9 +79,25 @@ class Item(Job[T]):
             wait([self])
         return self.cancelled()
 
+    def save(self, folder: str | os.PathLike[str] = ".") -> list[Path]:
+        self.result()
+        if not self._files.calls:
+            return super().save(folder)
+        return _chunk_files.save({self._files: [self._index]}, Path(folder).expanduser())
+
+
+def with_own_files(jobs: Iterable[Job[Any]]) -> dict[ChunkFiles, list[int]]:
+    """The calls among these that have succeeded in a chunk that keeps their files apart."""
+    found: dict[ChunkFiles, list[int]] = {}
+    for job in jobs:
+        if isinstance(job, Item) and not job.cancelled() and not job._error() and job._files.calls:
+            found.setdefault(job._files, []).append(job._index)
+    return found
+
 
 def items_of(chunk: Job[Any]) -> list[Job[Any]]:
-    items: list[Job[Any]] = [Item(chunk) for _ in chunk._items]
+    files = ChunkFiles(chunk)
+    items: list[Job[Any]] = [Item(files, index) for index in range(len(chunk._items))]
 
     def end(_: Future[Any]) -> None:
         if chunk.cancelled():

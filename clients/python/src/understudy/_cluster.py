@@ -5,6 +5,7 @@ from __future__ import annotations
 import collections
 import concurrent.futures
 import contextlib
+import functools
 import itertools
 import logging
 import operator
@@ -157,12 +158,13 @@ class Cluster(concurrent.futures.Executor):
                 # A restarted script must make the same jobs, whatever the cluster has then.
                 is_compared = submission.key or submission.shared.get("cache")
                 chunksize = auto_size(len(calls), 0 if is_compared else self._slots())
+        size = 1 if chunksize == "auto" else int(chunksize)
 
         def submit() -> tuple[Batch[Any], bool]:
             batch: Batch[Any] = Batch(self._nodes, name, submission.warner)
-            chunks = Chunks(int(chunksize) if submission.is_live else 1, keeps_going, is_stable)
+            chunks = Chunks(submission.chunk_size(size), keeps_going, is_stable)
             # All jobs are made first, so that a wrong argument leaves nothing submitted.
-            made = list(_jobs_of(submission, calls, chunks))
+            made = [(submission.job(chunk, chunks), items) for chunk, items in _in_chunks(calls, chunks.size)]
             items = (items for _, items in made)
             answers = []
             for number, jobs in enumerate(list(in_batches(job for job, _ in made))):
@@ -179,7 +181,7 @@ class Cluster(concurrent.futures.Executor):
                 raise
             return batch, chunks.size > 1
 
-        return submission.in_either_form(submit)
+        return submission.in_either_form(submit, size)
 
     @overload  # type: ignore[override]
     def map(
@@ -236,12 +238,15 @@ class Cluster(concurrent.futures.Executor):
         if chunksize == "auto" or "webhook" in fields:
             raise ValueError('chunksize="auto" and webhook need all items at once, so they do not go with buffersize')
         submission = self._submission(program, fields, BATCH_INLINE_BYTES)
-        chunks = Chunks(chunksize if submission.is_live else 1, is_stable=False)
+        chunks = Chunks(submission.chunk_size(chunksize), is_stable=False)
+
+        def send(calls: list[tuple[Any, ...]], items: range) -> dict[str, Any]:
+            key = submission.key and f"{submission.key}/{items.start}"
+            return submission.send("POST", "/api/v1/jobs", submission.job(calls, chunks), key=key)
 
         def submitted() -> Iterator[Job[Any]]:
-            for job, items in _jobs_of(submission, zip(*iterables, strict=False), chunks):
-                key = submission.key and f"{submission.key}/{items.start}"
-                info = submission.send("POST", "/api/v1/jobs", job, key=key)
+            for calls, items in _in_chunks(zip(*iterables, strict=False), chunks.size):
+                info = submission.in_either_chunk_form(functools.partial(send, calls, items), chunks.size)
                 submission.warner.warn_of_answers(info)
                 yield from self._follow([info["id"]], submission, submission.warner, iter([items]))
 
@@ -373,13 +378,11 @@ class Cluster(concurrent.futures.Executor):
         return jobs
 
 
-def _jobs_of(
-    submission: Submission, calls: Iterable[tuple[Any, ...]], chunks: Chunks
-) -> Iterator[tuple[dict[str, Any], range]]:
-    """Each job with the places of its calls."""
+def _in_chunks(calls: Iterable[tuple[Any, ...]], size: int) -> Iterator[tuple[list[tuple[Any, ...]], range]]:
+    """The calls of each job, with their places."""
     left, first = iter(calls), 0
-    while chunk := list(itertools.islice(left, chunks.size)):
-        yield submission.job(chunk, chunks), range(first, first + len(chunk))
+    while chunk := list(itertools.islice(left, size)):
+        yield chunk, range(first, first + len(chunk))
         first += len(chunk)
 
 

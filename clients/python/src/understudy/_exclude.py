@@ -54,9 +54,8 @@ class Exclusions:
         for pattern in [patterns] if isinstance(patterns, str) else map(str, patterns):
             # Brackets and `!` also stand for themselves, and `name/` is also a file.
             plain = pattern.rstrip("/")
-            escaped = plain.removeprefix("./").replace("\\", r"\\").replace("[", r"\[")
-            self._rules.append(_Rule(re.compile(_name_regex(escaped)), "/" in plain))
-            self._rules += map(_rule_of, _expanded(pattern))
+            self._rules.append(_Rule(re.compile(_plain_regex(plain.removeprefix("./"))), "/" in plain))
+            self._rules += map(_rule_of, _expanded(pattern, "exclude"))
 
     def listing(self, folder: Path, name: str) -> Listing:
         """Patterns can name a path below the folder, or begin with the folder's name or path."""
@@ -87,7 +86,23 @@ class Exclusions:
         return False
 
 
-def _expanded(pattern: str) -> list[str]:
+def output_patterns(name: str) -> list[list[list[tuple[str, str]]]]:
+    """What an output stands for if no file has its name: first with only `*` and `?` as wildcards, then with all.
+
+    Each of the two has alternatives, and each of those a regular expression beside each part of its path.
+    """
+    if not re.search(r"[*?[{\\]", name):
+        return []
+    plain = [(part, _plain_regex(part)) for part in name.split("/")]
+    alternatives = [one.rstrip("/").split("/") for one in _expanded(name, "outputs")]
+    return [[plain], [[(part, _name_regex(part)) for part in parts] for parts in alternatives]]
+
+
+def _plain_regex(name: str) -> str:
+    return _name_regex(name.replace("\\", r"\\").replace("[", r"\["))
+
+
+def _expanded(pattern: str, field: str) -> list[str]:
     pending, done = [pattern], []
     while pending:
         text = pending.pop()
@@ -96,7 +111,7 @@ def _expanded(pattern: str) -> list[str]:
         else:
             done.append(text)
         if len(pending) + len(done) > ALTERNATIVES:
-            raise ValueError(f"exclude {pattern}: its braces stand for more than {ALTERNATIVES} patterns")
+            raise ValueError(f"{field} {pattern}: its braces stand for more than {ALTERNATIVES} patterns")
     return sorted(set(done))
 
 

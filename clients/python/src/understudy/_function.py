@@ -9,14 +9,16 @@ import importlib.util
 import inspect
 import math
 import pickle
+import re
 import sys
 import warnings
 from collections.abc import Mapping, Sequence
 from types import CodeType, FunctionType, ModuleType
 from typing import TYPE_CHECKING, Any
 
-from . import _runner, _source_runner, _stub
+from . import _chunk_runner, _runner, _source_runner, _stub
 from ._errors import UnderstudyError
+from ._exclude import output_patterns
 from ._files import Sender
 from ._generators import is_generator
 from ._maps import writable_map_of
@@ -32,6 +34,8 @@ if TYPE_CHECKING:
 
 #: Tells a node that the script only reads its inputs named `.understudy-…`, and finds them without copies.
 SECOND_LINE = "# understudy: shared inputs"
+#: Tells a node to keep the small results of the job's calls as long as those of jobs.
+CHUNK_LINE = "# understudy: chunk"
 #: Names by which a package finds its data.
 OWN_FILE_NAMES = ("__file__", "__path__", "resources", "pkgutil")
 #: Calls what has no definition of its own, and is found by its name or its object as an argument is.
@@ -81,6 +85,9 @@ class Function:
         self.modules_sum = ""
         #: The runner of the client 0.4.0, if the jobs have to equal those that it has submitted.
         self.old_runner = ""
+        #: Whether the calls of a chunk share a folder, as in the jobs of the client 0.5.0.
+        self.shares_folder = False
+        self._outputs = [name.removesuffix("/") for name in fields.get("outputs", [])]
         self._has_key, self._is_cached = "key" in fields, bool(fields.get("cache"))
         self._is_compared = self._has_key or self._is_cached
         self._threads = _threads(fields.get("cpu"))
@@ -124,6 +131,11 @@ class Function:
         }
         return True
 
+    @property
+    def allows_chunks(self) -> bool:
+        """A node takes the outputs from a `workdir` only at the end of a job that has succeeded."""
+        return self.shares_folder or bool(self._result_file) or not self._outputs
+
     def _pickler(self, *args: Any, **keywords: Any) -> LivePickler:
         """The first one is for the function. Each later one continues its stream."""
         from ._live import LivePickler
@@ -151,19 +163,28 @@ class Function:
         self.modules_sum = hashlib.sha256(repr((modules, call.get("other_files"))).encode()).hexdigest()[:16]
         names = self._preload.modules(last.modules, last.uses, own, self._is_compared)
         # A reused process keeps what its calls import, and each list of modules would need another process.
-        payload = self._payload([] if self._is_reused and names else names, parts)
-        return {"payload": payload, **sender.stdin(pickle.dumps(call, PROTOCOL)), "files": parts.files}
+        is_chunk = chunks.size > 1 and not self.shares_folder
+        payload = self._payload([] if self._is_reused and names else names, parts, is_chunk)
+        job = {"payload": payload, **sender.stdin(pickle.dumps(call, PROTOCOL)), "files": parts.files}
+        if is_chunk and self._outputs:
+            # The pattern also takes the folder for results whose names collide.
+            job["outputs"] = [*self._outputs, f"{RESULT_FILE}*"]
+        return job
 
-    def _payload(self, preloaded_modules: list[str] | None, parts: Parts) -> str:
+    def _payload(self, preloaded_modules: list[str] | None, parts: Parts, is_chunk: bool) -> str:
         stored = self._common["cloudpickle"] if isinstance(self._common["cloudpickle"], str) else ""
         preloaded = None if preloaded_modules is None else (stored, preloaded_modules)
         first_line = FIRST_LINE if preloaded else ""
         arguments = f"{self._result_file!r}, {self._threads}, {preloaded!r}"
         if self.old_runner:
             return f"{first_line}\n{HEAD}\n{self.old_runner}\n\n_understudy_run({arguments})\n"
-        runner = parts.add(_runner_text(), 0)
+        runner = parts.add(_chunk_runner_text() if is_chunk else _runner_text(), 0)
         runner = runner if isinstance(runner, str) else runner.decode()
-        return f"{first_line}\n{SECOND_LINE}\n{HEAD}\n{_text_of(_stub)}\n_understudy_run({runner!r}, {arguments})\n"
+        head = HEAD
+        if is_chunk:
+            outputs = [(name, output_patterns(name)) for name in sorted(self._outputs)]
+            head = f"{CHUNK_LINE}\n{HEAD}\n_understudy_outputs = {outputs!r}\n"
+        return f"{first_line}\n{SECOND_LINE}\n{head}\n{_text_of(_stub)}\n_understudy_run({runner!r}, {arguments})\n"
 
     def source_job(self, args: Sequence[object], sender: Sender) -> dict[str, Any]:
         """The job as source text alone. It is what the client 0.3.0 sends, byte for byte, and fits its keys."""
@@ -228,7 +249,14 @@ def _threads(cpu: Any) -> int:
 
 @functools.cache
 def _runner_text() -> bytes:
+    """Keys and cached results of the client 0.5.0 depend on this exact text."""
     return inspect.getsource(_runner).encode()
+
+
+@functools.cache
+def _chunk_runner_text() -> bytes:
+    addition = re.sub(r"^from (__future__|\._runner) import .*", "", inspect.getsource(_chunk_runner), flags=re.M)
+    return _runner_text() + f"{addition}\nCall = Chunk\n".encode()
 
 
 @functools.cache

@@ -29,7 +29,7 @@ SHOWN_OUTPUT_BYTES = 2_000
 #: So much of the end of a long output is recorded.
 RECORDED_END_BYTES = 256 << 10
 #: The words under which the runner reports, in the output of a function.
-REPORTS = ("result", "partial", "raised", "attributes", "package-data", "from-source")
+REPORTS = ("result", "partial", "raised", "attributes", "package-data", "from-source", "files")
 END_STATES = ("succeeded", "failed", "cancelled")
 
 
@@ -174,7 +174,7 @@ class Job(Future[T]):
 
     def _whole_output(self, info: dict[str, Any]) -> bytes:
         if not (info["result"] or {}).get("truncated"):
-            return _recorded_output(info)
+            return recorded_output(info)
         try:
             return self._read("/output?whole=1")
         except Refused as refused:
@@ -228,14 +228,14 @@ class Job(Future[T]):
     def _note(self, info: dict[str, Any], word: str) -> str:
         """A text of the runner. Standard error would not do, because only a failed job's is in its record."""
         try:
-            report = split_report(_recorded_output(info), word)[1] if self._module else None
+            report = split_report(recorded_output(info), word)[1] if self._module else None
         except ValueError:
             return ""
         return (report or b"").decode(errors="replace")
 
     def _report(self, info: dict[str, Any], word: str) -> bytes | None:
         """What the runner has printed under this word, or has left in the result file."""
-        output = _recorded_output(info)
+        output = recorded_output(info)
         if info["result"].get("truncated") and f"\n::{word} ".encode() not in output[-RECORDED_END_BYTES:]:
             output = self._whole_output(info)
         report = split_report(output, word)[1]
@@ -262,7 +262,7 @@ class Job(Future[T]):
         return unpickled(data, self._module or "", self._trusts_results, self._classes)
 
     def _failure(self, info: dict[str, Any]) -> JobFailed:
-        output = _recorded_output(info) if self._module else b""
+        output = recorded_output(info) if self._module else b""
         items = "" if not self._items else f"item {self._items[0]}"
         if len(self._items) > 1:
             items = f"one of the items {self._items[0]} to {self._items[-1]}"
@@ -285,6 +285,6 @@ def _log_once(text: str) -> None:
     logging.getLogger("understudy").warning("%s", text)
 
 
-def _recorded_output(info: dict[str, Any]) -> bytes:
+def recorded_output(info: dict[str, Any]) -> bytes:
     result = info["result"] or {}
     return base64.b64decode(result.get("output_base64") or "") or str(result.get("output") or "").encode()

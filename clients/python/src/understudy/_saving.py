@@ -9,6 +9,7 @@ import shutil
 import tarfile
 import tempfile
 import time
+from collections.abc import Iterable
 from fractions import Fraction
 from pathlib import Path, PurePosixPath
 
@@ -20,21 +21,29 @@ from ._warnings import Warner
 
 
 def save(nodes: Nodes, address: str, folder: Path, sent: Sent, warner: Warner) -> list[Path]:
-    """Unpacks the archive at this address. Nothing is written outside the folder, and no link leads out of it."""
+    """Unpacks the archive at this address."""
     folder.mkdir(parents=True, exist_ok=True)
-    top, files = folder.resolve(), []
-    with tempfile.TemporaryFile(dir=folder) as archive, contextlib.ExitStack() as afterwards:
+    with tempfile.TemporaryFile(dir=folder) as archive:
         nodes.download(address, archive)
         with tarfile.open(fileobj=archive) as tar:
-            for entry in sorted(tar, key=lambda entry: not entry.isdir()):
-                path = folder / entry.name
-                place = path.resolve() if entry.isdir() else path.parent.resolve() / path.name
-                if leaves(PurePosixPath(entry.name)) or not place.is_relative_to(top):
-                    raise UnreadableResult(f"{entry.name} would lead out of {folder}")
-                if entry.isdir():
-                    _add_folder(entry, place, afterwards)
-                elif path.name != RESULT_FILE and _add_file(tar, entry, place, top, sent, warner):
-                    files.append(path)
+            return unpack(tar, tar, folder, sent, warner)
+
+
+def unpack(
+    tar: tarfile.TarFile, entries: Iterable[tarfile.TarInfo], folder: Path, sent: Sent, warner: Warner
+) -> list[Path]:
+    """Nothing is written outside the folder, and no link leads out of it."""
+    top, files = folder.resolve(), []
+    with contextlib.ExitStack() as afterwards:
+        for entry in sorted(entries, key=lambda entry: not entry.isdir()):
+            path = folder / entry.name
+            place = path.resolve() if entry.isdir() else path.parent.resolve() / path.name
+            if leaves(PurePosixPath(entry.name)) or not place.is_relative_to(top):
+                raise UnreadableResult(f"{entry.name} would lead out of {folder}")
+            if entry.isdir():
+                _add_folder(entry, place, afterwards)
+            elif path.name != RESULT_FILE and _add_file(tar, entry, place, top, sent, warner):
+                files.append(path)
     return files
 
 

@@ -47,6 +47,7 @@ class Submission:
         self._nodes, self._generators, self.reuse_id = cluster._nodes, cluster._generators, cluster._reuse_id
         self.warner = Warner(cluster._silenced)
         outputs = fields.get("outputs", [])
+        given = dict(fields)
         self._program = Function(program, keywords, fields) if callable(program) else Script(program, fields)
         self.module = self._program.module if isinstance(self._program, Function) else None
         self.key: str | None = fields.pop("key", None)
@@ -61,16 +62,35 @@ class Submission:
             fields.update(sender.stdin(fields.pop("stdin")))
         self.shared = fields
         self.sent = sender.sent
+        self._preparation = (sender, inline_bytes, cluster._preload, self.warner, bool(self.reuse_id))
+        self._new_function: Callable[[], Function] = lambda: Function(program, keywords, dict(given))
         #: Whether a function travels as the live object, and not only as source text.
-        self.is_live = isinstance(self._program, Function) and self._program.prepare(
-            sender, inline_bytes, cluster._preload, self.warner, bool(self.reuse_id)
-        )
+        self.is_live = isinstance(self._program, Function) and self._program.prepare(*self._preparation)
         self.classes = self._program.classes if isinstance(self._program, Function) else {}
 
-    def in_either_form(self, submit: Callable[[], T]) -> T:
-        """If the key belongs to another request, that may be the same function from an older client."""
+    def chunk_size(self, wanted: int) -> int:
+        """How many calls a job makes."""
+        is_possible = self.is_live and isinstance(self._program, Function) and self._program.allows_chunks
+        return wanted if is_possible else 1
+
+    def in_either_chunk_form(self, submit: Callable[[], T], wanted_size: int) -> T:
+        """If the key belongs to another request, that may have the same chunks from the client 0.5.0."""
         try:
             return submit()
+        except Invalid as refused:
+            if refused.type != "key-reused" or not self.is_live or wanted_size == 1:
+                raise
+        # The source text of the one before has the definitions that its last job needed.
+        self._program = self._new_function()
+        self._program.shares_folder = True
+        self._program.prepare(*self._preparation)
+        self.classes = self._program.classes
+        return submit()
+
+    def in_either_form(self, submit: Callable[[], T], wanted_size: int = 1) -> T:
+        """If the key belongs to another request, that may be the same function from an older client."""
+        try:
+            return self.in_either_chunk_form(submit, wanted_size)
         except Invalid as refused:
             if refused.type != "key-reused" or not self.is_live:
                 raise
@@ -116,7 +136,7 @@ class Submission:
         if not self.is_live:
             return {**self.shared, **self._program.source_job(calls[0], sender)}
         own = self._program.job(calls, chunks, sender)
-        if not self._program.old_runner:
+        if not self._program.old_runner and not self._program.shares_folder:
             self._generators.add_job(self._program.generators, self.warner)
         if self.reuse_id:
             reuse = {REUSE_VARIABLE: f"{self.reuse_id} {self._program.modules_sum}"}

@@ -1,0 +1,333 @@
+"""Gives each call of a chunk what a job has: a new folder with the inputs, its own result files, and an empty `/tmp`.
+
+The text of a chunk's runner is that of `_runner`, followed by this one. So other jobs stay as the client 0.5.0 sent
+them, and fit its keys and cached results.
+
+    the job's folder          the result files of all calls, each under its own name
+      .understudy-results/N   those of call N whose name is taken by other content, and those of a failed call
+      .understudy-call        the folder of the call that runs
+      .understudy-start       what that folder has at the start of each call
+"""
+
+# Each call would pay for the objects of pathlib.
+# ruff: noqa: PTH101, PTH102, PTH103, PTH104, PTH106, PTH108, PTH109, PTH110, PTH112
+# ruff: noqa: PTH113, PTH114, PTH115, PTH117, PTH120, PTH123, PTH208
+
+from __future__ import annotations
+
+import filecmp
+import json
+import os
+import re
+import shutil
+import stat
+import sys
+import time
+import zlib
+from typing import Any
+
+from ._runner import Call, report
+
+#: Has the result files that cannot have their own name in the job's folder.
+ASIDE = ".understudy-results"
+#: The job's folder in a sandbox, which has a `/tmp` of its own.
+ISOLATED_FOLDER = "/understudy/work"
+#: The largest list of result files that is printed. The recorded output has room for it beside the other reports.
+PRINTED_LIST_BYTES = 32 << 10
+#: The clock that gives files their times makes a step in this time.
+CLOCK_STEP_NS = 20_000_000
+
+
+class OutputError(Exception):
+    """Fails a call whose function has returned."""
+
+
+class Chunk(Call):
+    def run(self) -> None:
+        #: For each of the `outputs`: its name, and the patterns that are tried one after the other.
+        self.outputs = self.main["_understudy_outputs"]
+        # With a `workdir`, the calls share that as jobs do.
+        self.folder = CallFolder(os.getcwd()) if self.result_file else None
+        #: For each call, the entries of each of its results.
+        self.kept: list[list[Any]] = []
+        self.has_called = False
+        pid = os.getpid()
+        try:
+            super().run()
+        finally:
+            if self.folder and os.getpid() == pid:
+                self.folder.close()
+
+    def load(self) -> Any:
+        # A process that `multiprocessing` has started belongs to the call that runs.
+        if self.main["__name__"] != "__main__":
+            return super().load()
+        if self.folder:
+            self.folder.enter()
+        (self.function, *arguments), calls = super().load()
+        # Only now, because each call needs what the imports have made.
+        self.first_folder = os.getcwd()
+        self.temporary_names = set(os.listdir("/tmp")) if self.is_isolated else None
+        if self.folder and len(calls) > 1:
+            self.folder.save_start()
+        return (self.call_alone, *arguments), calls
+
+    @property
+    def is_isolated(self) -> bool:
+        folder = self.folder.top if self.folder else os.environ.get("UNDERSTUDY_DIR")
+        return folder == ISOLATED_FOLDER and os.path.ismount("/tmp")
+
+    def call_alone(self, /, *args: Any, **keywords: Any) -> Any:
+        if self.has_called:
+            self.clean_up()
+        self.has_called = True
+        try:
+            value = self.function(*args, **keywords)
+            if hasattr(value, "__await__"):
+                value = __import__("asyncio").run(value)
+        except Exception:
+            self.keep_results(has_succeeded=False)
+            raise
+        if self.outputs:
+            self.keep_results(has_succeeded=True)
+        return value
+
+    def clean_up(self) -> None:
+        if not self.folder:
+            os.chdir(self.first_folder)
+        # Most calls use no files. They pay for one system call, which also shows that they have stayed in the folder.
+        elif stamp_of(".") != self.folder.empty_stamp:
+            self.folder.reset()
+            os.chdir(self.first_folder)
+        if self.temporary_names is not None:
+            # Folders of the node may be mounted below the earlier names.
+            for name in set(os.listdir("/tmp")) - self.temporary_names:
+                # `multiprocessing` makes its folder once in a process.
+                if not name.startswith("pymp-"):
+                    remove(f"/tmp/{name}")
+
+    def keep_results(self, has_succeeded: bool) -> None:
+        """After a failure, what exists is kept for who looks for the cause."""
+        if not self.folder or not self.outputs:
+            return
+        self.kept.append([])
+        aside = f"{ASIDE}/{len(self.kept):04}"
+        paths, error = find_outputs(self.folder.own, self.outputs)
+        for path in paths:
+            try:
+                self.kept[-1].append(self.folder.keep(path, aside, is_aside=bool(error) or not has_succeeded))
+            except OSError as cause:
+                error = error or f'its output file "{path}" cannot be read: {cause}'
+        if error and has_succeeded:
+            raise OutputError(error)
+
+    def pickled_values(self, values: list[Any], failures: dict[int, Exception]) -> bytes:
+        """First reports the files of each call."""
+        if self.folder and self.outputs:
+            listed = zlib.compress(json.dumps(self.kept).encode())
+            if len(listed) > PRINTED_LIST_BYTES:
+                name = f"{ASIDE}/list-{zlib.crc32(listed):08x}"
+                os.makedirs(f"{self.folder.top}/{ASIDE}", exist_ok=True)
+                with open(f"{self.folder.top}/{name}", "wb") as file:
+                    file.write(listed)
+                listed = zlib.compress(json.dumps(name).encode())
+            # The pattern that takes `ASIDE` must match something.
+            open(self.result_file, "ab").close()
+            report("files", listed)
+        return super().pickled_values(values, failures)
+
+
+class CallFolder:
+    """One path serves all calls, because modules remember it."""
+
+    def __init__(self, top: str) -> None:
+        self.top, self.own, self.start = top, f"{top}/.understudy-call", f"{top}/.understudy-start"
+        #: Of the folder and all in it, as the call has got them.
+        self.stamps: dict[str, object] = {}
+        #: That of the folder, if it is empty at the start of a call.
+        self.empty_stamp: object = ()
+        #: The results in the job's folder that are no folders.
+        self.leaves: set[str] = set()
+
+    def enter(self) -> None:
+        """Moves the inputs, and all that points to them."""
+        names = os.listdir(self.top)
+        os.mkdir(self.own, 0o700)
+        for name in names:
+            path = f"{self.top}/{name}"
+            if name.startswith(".understudy-"):
+                os.environ["_UNDERSTUDY_SHARED"] = f"{name}={path}\n{os.environ.get('_UNDERSTUDY_SHARED', '')}"
+            elif is_folder(path):
+                # Only a writable folder can be moved.
+                mode = os.lstat(path).st_mode
+                os.chmod(path, 0o700)
+                os.rename(path, f"{self.own}/{name}")
+                os.chmod(f"{self.own}/{name}", mode)
+            else:
+                os.rename(path, f"{self.own}/{name}")
+        old_values = (self.top, os.environ.get("UNDERSTUDY_DIR", self.top))
+        for name in ("HOME", "PWD", "UNDERSTUDY_DIR"):
+            if os.environ.get(name) in old_values:
+                os.environ[name] = self.own
+        for index, path in enumerate(sys.path):
+            if f"{path}/".startswith(f"{self.top}/"):
+                sys.path[index] = self.own + path[len(self.top) :]
+        os.chdir(self.own)
+
+    def save_start(self) -> None:
+        mirror(self.own, self.start, {})
+        self.renew_stamps()
+
+    def reset(self) -> None:
+        """Copies only what a call has changed."""
+        if any(stamp_of(path) != before for path, before in self.stamps.items()):
+            mirror(self.start, self.own, self.stamps)
+            self.renew_stamps()
+
+    def renew_stamps(self) -> None:
+        self.stamps = {}
+        self.add_stamps(self.own)
+        self.empty_stamp = self.stamps[self.own] if len(self.stamps) == 1 else ()
+
+    def add_stamps(self, path: str) -> None:
+        found = os.lstat(path)
+        # A write in the same step of the clock would not show.
+        if abs(time.time_ns() - found.st_mtime_ns) < CLOCK_STEP_NS:
+            os.utime(path, ns=(found.st_atime_ns, found.st_mtime_ns - 2 * CLOCK_STEP_NS), follow_symlinks=False)
+        self.stamps[path] = stamp_of(path)
+        if stat.S_ISDIR(found.st_mode):
+            for name in os.listdir(path):
+                self.add_stamps(f"{path}/{name}")
+
+    def keep(self, path: str, aside: str, is_aside: bool) -> list[Any]:
+        """Moves a result to the job's folder. Returns path, mode, time, link target and place of each entry."""
+        source, flat = f"{self.own}/{path}", f"{self.top}/{path}"
+        found = os.lstat(source)
+        if not is_storable(source):
+            return []
+        target = os.readlink(source) if stat.S_ISLNK(found.st_mode) else ""
+        if not target and not os.access(source, os.R_OK):
+            raise PermissionError(f"{path} is not readable")
+        is_aside = is_aside or not self.leaves.isdisjoint(folders_above(path))
+        is_aside = is_aside or (os.path.lexists(flat) and not is_alike(source, flat))
+        entries = [(path, found.st_mode, found.st_mtime_ns, target, aside if is_aside else "")]
+        place = f"{self.top}/{aside}/{path}" if is_aside else flat
+        if stat.S_ISDIR(found.st_mode):
+            os.makedirs(place, exist_ok=True)
+            os.chmod(source, 0o700)
+            for name in sorted(os.listdir(source)):
+                entries += self.keep(f"{path}/{name}", aside, is_aside)
+        elif not os.path.lexists(place):
+            os.makedirs(os.path.dirname(place), exist_ok=True)
+            os.chmod(os.path.dirname(source), 0o700)
+            os.rename(source, place)
+            if not is_aside:
+                self.leaves.add(path)
+        return entries
+
+    def close(self) -> None:
+        os.chdir(self.top)
+        remove(self.own)
+        remove(self.start)
+
+
+def stamp_of(path: str) -> object:
+    """Differs after a change of a file, or of the names in a folder."""
+    try:
+        found = os.lstat(path)
+    except OSError:
+        return None
+    return found.st_ino, found.st_mode, found.st_size, found.st_mtime_ns, found.st_ctime_ns
+
+
+def is_folder(path: str) -> bool:
+    return os.path.isdir(path) and not os.path.islink(path)
+
+
+def is_storable(path: str) -> bool:
+    return os.path.islink(path) or os.path.isfile(path) or os.path.isdir(path)
+
+
+def is_alike(one: str, other: str) -> bool:
+    """Whether both are folders, or files or links with the same content."""
+    if os.path.islink(one) or os.path.islink(other):
+        return os.path.islink(one) and os.path.islink(other) and os.readlink(one) == os.readlink(other)
+    if os.path.isdir(one):
+        return os.path.isdir(other)
+    # It remembers answers by name, size and time.
+    filecmp.clear_cache()
+    return filecmp.cmp(one, other, shallow=False)
+
+
+def folders_above(path: str) -> list[str]:
+    return [path[:index] for index, character in enumerate(path) if character == "/"]
+
+
+def remove(path: str) -> None:
+    if is_folder(path):
+        os.chmod(path, 0o700)
+        for name in os.listdir(path):
+            remove(f"{path}/{name}")
+        os.rmdir(path)
+    elif os.path.lexists(path):
+        os.unlink(path)
+
+
+def mirror(source: str, target: str, stamps: dict[str, object]) -> None:
+    """Makes `target` what `source` is, or removes it. A file that still has its stamp stays."""
+    if is_folder(source):
+        if not is_folder(target):
+            remove(target)
+            os.mkdir(target)
+        os.chmod(target, 0o700)
+        for name in {*os.listdir(source), *os.listdir(target)}:
+            mirror(f"{source}/{name}", f"{target}/{name}", stamps)
+        shutil.copystat(source, target)
+    elif target not in stamps or stamp_of(target) != stamps[target]:
+        remove(target)
+        if is_storable(source):
+            shutil.copy2(source, target, follow_symlinks=False)
+
+
+def find_outputs(folder: str, outputs: list[Any]) -> tuple[list[str], str]:
+    """As a node does for a job: the paths, none below another one, and the first error."""
+    found: set[str] = set()
+    errors = []
+    for name, patterns in outputs:
+        if any(os.path.islink(f"{folder}/{above}") for above in folders_above(name)):
+            errors.append(f'its output file "{name}" cannot be read: it is a link, or lies behind one')
+            continue
+        paths = [name] if os.path.lexists(f"{folder}/{name}") else []
+        for alternatives in patterns:
+            paths = paths or [path for parts in alternatives for path in matches(folder, "", parts)]
+        paths = [path for path in paths if is_storable(f"{folder}/{path}")]
+        if not paths:
+            errors.append(f'its output file "{name}" is not there')
+        found.update(paths)
+    for name, _ in outputs:
+        link = f"{folder}/{name}"
+        if name in found and os.path.islink(link):
+            target = os.path.relpath(os.path.realpath(link), folder)
+            is_output = os.path.exists(link) and not found.isdisjoint([target, *folders_above(target)])
+            if os.path.isabs(os.readlink(link)) or not is_output:
+                found.remove(name)
+                errors.append(
+                    f'its output file "{name}" cannot be read: it is a link to something that is not an output'
+                )
+    return sorted(path for path in found if found.isdisjoint(folders_above(path))), errors[0] if errors else ""
+
+
+def matches(folder: str, below: str, parts: list[tuple[str, str]]) -> list[str]:
+    """Each part of the pattern comes with its regular expression. `below` is empty or ends with a slash."""
+    (part, regex), rest = parts[0], parts[1:]
+    is_any_depth = part == "**" and bool(rest)
+    takes_hidden = part.startswith(".") or (part == "**" and not rest and bool(below))
+    found = matches(folder, below, rest) if is_any_depth else []
+    for name in os.listdir(f"{folder}/{below}"):
+        if (name.startswith(".") and not takes_hidden) or not re.fullmatch(regex, name, re.DOTALL):
+            continue
+        if not rest:
+            found.append(below + name)
+        elif is_folder(f"{folder}/{below}{name}"):
+            found += matches(folder, f"{below}{name}/", parts if is_any_depth else rest)
+    return found
