@@ -92,7 +92,7 @@ objects! {
         /// After a kill for memory: a value for `memory` to try.
         #[serde(skip_serializing_if = "is_default")]
         pub suggested_memory_bytes: Option<u64>,
-        /// When the stored files of its result are deleted, if it has any. Only in the answer about one job.
+        /// When the stored files of its result are deleted, if it has any that go before the job. Only in the answer about one job.
         #[serde(skip_serializing_if = "is_default")]
         pub files_kept_until: Option<String>,
         /// In a retry: the oldest known job that it goes back to.

@@ -4,6 +4,7 @@
 pub(crate) mod captured;
 mod handover;
 pub(crate) mod head_and_tail;
+pub(crate) mod lasting;
 pub(crate) mod mask;
 pub(crate) mod output_files;
 pub(crate) mod output_names;

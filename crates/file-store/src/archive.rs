@@ -109,6 +109,16 @@ pub fn list(folder: impl Into<Tree>, is_excluded: impl Fn(&Path, bool) -> bool) 
 /// Takes the files that travel by themselves out of the entries of the folder `name`: at most `most` of the largest. Each comes with
 /// its name in the folder of a job.
 pub fn take_large(entries: &mut Vec<Entry>, name: &str, most: usize) -> Vec<(String, Entry)> {
+    take_larger_than(ARCHIVED_BYTES, entries, name, most)
+}
+
+/// As [`take_large`], with another bound.
+pub fn take_larger_than(
+    bytes: u64,
+    entries: &mut Vec<Entry>,
+    name: &str,
+    most: usize,
+) -> Vec<(String, Entry)> {
     let named = |entry: &Entry| {
         let path = entry.path.to_str()?;
         let own = if name == protocol::stored_file::TOP_FOLDER {
@@ -119,12 +129,10 @@ pub fn take_large(entries: &mut Vec<Entry>, name: &str, most: usize) -> Vec<(Str
         protocol::submit::is_file_name(&own).then(|| (own, entry.clone()))
     };
     let mut large: Vec<(String, Entry)> =
-        entries.iter().filter(|entry| entry.bytes > ARCHIVED_BYTES).filter_map(named).collect();
+        entries.iter().filter(|entry| entry.bytes > bytes).filter_map(named).collect();
     large.sort_by_key(|(_, entry)| std::cmp::Reverse(entry.bytes));
     large.truncate(most);
-    entries.retain(|entry| {
-        entry.bytes <= ARCHIVED_BYTES || large.iter().all(|(_, taken)| taken.path != entry.path)
-    });
+    entries.retain(|entry| entry.bytes <= bytes || large.iter().all(|(_, taken)| taken.path != entry.path));
     large
 }
 

@@ -58,9 +58,9 @@ pub(crate) fn waiting(name: &str, states: &str) -> Problem {
         .not_accepted()
 }
 
-/// The refusal for the stored files of a job whose retention is over.
+/// The refusal for the stored file of a job with this name, if its retention is over.
 pub fn check_kept(view: &NodeView, job: &Job, name: &str) -> Result<(), Problem> {
-    if view.ledger.keeps_files(job) {
+    if view.ledger.keeps_file(job, name) {
         return Ok(());
     }
     let ended = text::text_of_time(job.finished_wall_ms.unwrap_or_default());
@@ -72,8 +72,8 @@ pub fn check_kept(view: &NodeView, job: &Job, name: &str) -> Result<(), Problem>
 
 /// The same for all stored files of its result.
 pub fn check_result(view: &NodeView, job: &Job) -> Result<(), Problem> {
-    let first = job.result.as_ref().and_then(|result| result.stored_files.first());
-    first.map_or(Ok(()), |file| check_kept(view, job, &file.name))
+    let mut files = job.result.iter().flat_map(|result| &result.stored_files);
+    files.try_for_each(|file| check_kept(view, job, &file.name))
 }
 
 /// The content of a stored file. Reading blocks.

@@ -203,8 +203,8 @@ impl Cluster for ClusterAccess {
             };
             let _search = self.search.lock().await;
             let retention = self.context.settings.retention;
-            let keep_ms = retention.keep_files_ms.min(retention.keep_ms);
-            names::owners(self.view(false).await?.ledger, &self.context.handle.history.now()?, keep_ms).await
+            names::owners(self.view(false).await?.ledger, &self.context.handle.history.now()?, retention)
+                .await
         })
     }
 }

@@ -29,7 +29,7 @@ pub(crate) mod retries;
 mod room;
 pub(crate) mod rows;
 pub(crate) mod search;
-mod stored_files;
+pub(crate) mod stored_files;
 pub(crate) mod summary;
 pub(crate) mod sync;
 mod tables;

@@ -40,6 +40,7 @@ pub use history::missing_ranges::MissingRange;
 pub use history::retries::{Retries, retry_key};
 pub use history::rows::ListedJob;
 pub use history::search::{FactsFrom, JobPage, list_jobs};
+pub use history::stored_files::KeptFile;
 pub use history::summary::{Group, GroupPage, Place, Summary, summarize_jobs};
 pub use history::sync::{HistorySync, SyncPeer, SyncRequest};
 pub use history::{CurrentHistory, History, HistoryProgress};

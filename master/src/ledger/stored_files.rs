@@ -2,12 +2,12 @@
 
 use alloc::sync::Arc;
 
-use protocol::{Job, JobSpec, Mutant};
+use protocol::{Job, JobSpec, Mutant, StoredFile};
 
 use crate::ledger::Ledger;
 
 impl Ledger {
-    /// Jobs that ended up to this number no longer keep their stored files.
+    /// Jobs that ended up to this number no longer keep their stored files, except the lasting ones.
     #[must_use]
     pub fn files_floor(&self) -> u64 {
         self.files_floor.max(self.retention_floor.upto)
@@ -19,9 +19,23 @@ impl Ledger {
         job.ending.is_none_or(|ending| ending.number > self.files_floor())
     }
 
+    /// Returns true if the job keeps the stored file with this name.
+    #[must_use]
+    pub fn keeps_file(&self, job: &Job, name: &str) -> bool {
+        self.keeps_files(job) || (job.is_lasting(name) && !self.has_forgotten(job))
+    }
+
+    /// The stored files that the job keeps.
+    pub fn kept_files<'a>(&'a self, job: &'a Job) -> impl Iterator<Item = &'a StoredFile> {
+        // An input may have the name of a lasting result.
+        let all = job.stored_files().filter(move |_| self.keeps_files(job));
+        let is_past = !self.keeps_files(job) && !self.has_forgotten(job);
+        all.chain(job.lasting_files().filter(move |_| is_past))
+    }
+
     /// The jobs in the ledger that keep stored files, newest first. Older ones are in the job history.
     pub fn jobs_with_files(&self) -> impl Iterator<Item = Arc<Job>> + '_ {
-        self.newest(None).filter(|job| self.keeps_files(job) && job.stored_files().next().is_some())
+        self.newest(None).filter(|job| self.kept_files(job).next().is_some())
     }
 
     /// The schedules with stored files: the name of each, and its job or each step.

@@ -335,6 +335,28 @@ async fn without_room_an_upload_is_refused_and_a_result_waits_for_a_cleaning() {
 }
 
 #[tokio::test]
+async fn the_small_results_of_a_chunk_outlast_its_large_ones() {
+    let cluster = Cluster::start(Plan::of(1)).await;
+    let line = "printf '1\\n2000000\\n3\\n' > list; \
+                understudy submit --each list --chunk 3 --name sizes --output made sh 'seq 90000; head -c {} /dev/zero > made'; \
+                understudy wait --batch sizes";
+    succeeds(&cluster, line).await;
+    let (_, listed) = cluster.get(1, "/api/v1/jobs").await.expect("an answer");
+    let chunk = format!("/api/v1/jobs/{}", id(&listed["items"][0]));
+    let clean = "understudy disk clean --before 0s --files-only --yes; understudy backup nas --keep 1";
+    succeeds(&cluster, clean).await;
+    for (name, status) in
+        [(".understudy-result", 200), ("chunk-results/0001/made", 200), ("chunk-results/0002/made", 410)]
+    {
+        let (found, _) = cluster.get(1, &format!("{chunk}/files/{name}")).await.expect("an answer");
+        assert_eq!(found, status, "{name}");
+    }
+    let sizes = succeeds(&cluster, "find nas/understudy-files -type f -size +0 -printf '%s\\n'").await;
+    let sizes: Vec<u64> = sizes.lines().map(|size| size.parse().expect("a number")).collect();
+    assert!(sizes.len() >= 3 && sizes.iter().all(|size| *size < 2_000_000), "{sizes:?}");
+}
+
+#[tokio::test]
 async fn a_backup_has_every_file_that_a_job_names_and_a_folder_of_backups_has_each_once() {
     let cluster = Cluster::start(Plan::of(3).flag("--ended-jobs=1")).await;
     let (input, waiting) = (make(&cluster, "input", 2).await, make(&cluster, "waiting", 2).await);

@@ -45,7 +45,7 @@ pub(crate) async fn clean(context: ApiContext, call: Call) -> Reply {
         bytes,
         kept_jobs: old - upto,
         kept_because,
-        files_bytes: files_bytes(&view, &history, upto).await?,
+        files_bytes: files_bytes(&view, &history, upto, is_files_only).await?,
         ..DiskCleaning::default()
     };
     if !is_dry_run {
@@ -60,9 +60,14 @@ pub(crate) async fn clean(context: ApiContext, call: Call) -> Reply {
 }
 
 /// The size of the stored files that only jobs up to this end name.
-async fn files_bytes(view: &NodeView, history: &History, upto: u64) -> Result<u64, Problem> {
+async fn files_bytes(
+    view: &NodeView,
+    history: &History,
+    upto: u64,
+    is_files_only: bool,
+) -> Result<u64, Problem> {
     let mut files = history.kept_files(view.ledger.files_floor()).await.map_err(unread)?;
-    files.retain(|_, (_, ended, _)| *ended <= upto);
+    files.retain(|_, file| file.ended <= upto && !(is_files_only && file.is_lasting));
     if files.is_empty() {
         return Ok(0);
     }
@@ -75,7 +80,7 @@ async fn files_bytes(view: &NodeView, history: &History, upto: u64) -> Result<u6
             .schedules_with_files()
             .flat_map(|(_, job)| &job.extensions.stored_files)
             .for_each(|file| _ = files.remove(&file.sum));
-        files.values().map(|(bytes, ..)| bytes).sum()
+        files.values().map(|file| file.bytes).sum()
     };
     Ok(tokio::task::spawn_blocking(count).await.unwrap_or_default())
 }

@@ -74,7 +74,10 @@ pub(crate) async fn of_job(
     let Some(result) = &job.result else { return Vec::new() };
     let inline = result.result_files().filter(|(_, bytes)| media_type(bytes, bytes.len() as u64).is_some());
     let mut names: Vec<String> = inline.map(|(name, _)| name.to_string()).collect();
-    let stored = result.stored_files.iter().filter(|file| view.ledger.keeps_files(job) && is_candidate(file));
+    let stored = result
+        .stored_files
+        .iter()
+        .filter(|file| view.ledger.keeps_file(job, &file.name) && is_candidate(file));
     for file in stored.take(most) {
         let key = (file.sum, file.kind == FileKind::Archive);
         let mut paths = EXAMINED.lock().get(&key).cloned();

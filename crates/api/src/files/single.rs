@@ -41,7 +41,7 @@ pub(crate) async fn of_job(context: &ApiContext, view: &NodeView, job: &Job, cal
             return Ok(content(call, bytes.len() as u64, media_type, read));
         }
         for (file, entry) in candidates(stored, name) {
-            check_kept(view, job, name)?;
+            check_kept(view, job, &file.name)?;
             let store = store(context).await?;
             let found = store.find(file.sum).await.map_err(|error| place_problem(name, &error))?;
             let is_tar = file.kind == FileKind::Archive && entry.is_none();

@@ -116,7 +116,8 @@ pub(crate) async fn get(context: ApiContext, call: Call) -> Reply {
 
 /// By this node's settings, which all nodes should share.
 fn files_kept_until(context: &ApiContext, FoundJob { job, view, .. }: &FoundJob) -> Option<String> {
-    if job.result.as_ref()?.stored_files.is_empty() || !view.ledger.keeps_files(job) {
+    let stored = &job.result.as_ref()?.stored_files;
+    if stored.iter().all(|file| job.is_lasting(&file.name)) || !view.ledger.keeps_files(job) {
         return None;
     }
     let retention = &context.node.settings.retention;

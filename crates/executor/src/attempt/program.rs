@@ -22,6 +22,7 @@ use crate::limits::usage::{UsageMeter, is_inherited_peak};
 use crate::moment::Moment;
 use crate::output::OutputCapture;
 use crate::output::captured::CapturedOutput;
+use crate::output::lasting;
 use crate::output::output_files::{ARCHIVES, ExpectedFiles};
 use crate::output::workdir::{TimeLimit, WatchedWorkdir};
 use crate::process::control::{self, ExitReport, MemoryKill};
@@ -92,7 +93,8 @@ pub(crate) async fn run(
     let is_chunk =
         request.program == OWN_PROGRAM && options.interpreter_arg.as_deref() == Some(chunk::RUNNER);
     let workdir = options.workdir.filter(|_| !is_chunk);
-    let files = ExpectedFiles { names: outputs, given, matched_inputs, workdir, store };
+    let has_items = request.script.as_deref().is_some_and(lasting::is_chunk);
+    let files = ExpectedFiles { names: outputs, given, matched_inputs, workdir, store, is_chunk: has_items };
     drop(request);
     let started = supervisors.start(&message, options.preload).await;
     drop(message);

@@ -23,7 +23,7 @@ use super::{Executor, ExecutorEvent, ExecutorShared, ExecutorState};
 use crate::attempt::program::HandedProgram;
 use crate::attempt::running::{RunningAttempt, StopLevel};
 use crate::moment::Moment;
-use crate::output::HandedOutputs;
+use crate::output::{HandedOutputs, lasting};
 
 /// Longest wait for the attempts to reach a point at which they can be handed over. A start of a program takes the longest.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(15);
@@ -128,7 +128,8 @@ impl ExecutorShared {
             }
             let capture = self.outputs.capture(dispatch.attempt);
             let store = self.settings.files.clone();
-            let program = program.map(|program| program.adopt(capture, &self.units, store));
+            let is_chunk = lasting::is_chunk(&dispatch.spec.payload);
+            let program = program.map(|program| program.adopt(capture, &self.units, store, is_chunk));
             (dispatch, running, program.transpose())
         };
         for (dispatch, running, program) in handover.attempts.into_iter().map(adopt).collect::<Vec<_>>() {

@@ -24,6 +24,7 @@ use crate::attempt::running::{CANCELLED, RunningAttempt, StopLevel};
 use crate::attempt::warnings::{files_discarded, input_as_result};
 use crate::inputs::input_files::has_room;
 use crate::output::OutputCapture;
+use crate::output::lasting;
 use crate::output::output_names::{self, unreadable};
 use crate::output::reads::{Reader, Reads};
 use crate::output::step_outputs::MatchedInputs;
@@ -57,6 +58,9 @@ pub(crate) struct ExpectedFiles {
     /// `None` until all nodes know stored files.
     #[serde(skip)]
     pub(crate) store: Option<FileStore>,
+    /// Whether some of its stored files are [`lasting`].
+    #[serde(skip)]
+    pub(crate) is_chunk: bool,
 }
 
 /// What goes to the store.
@@ -71,6 +75,7 @@ enum Content {
 /// The outputs of an attempt.
 #[derive(Default)]
 struct Collected {
+    is_chunk: bool,
     inline: BTreeMap<String, Bytes>,
     to_store: Vec<(String, Content)>,
     metadata: BTreeMap<String, FileMetadata>,
@@ -97,7 +102,7 @@ impl ExpectedFiles {
         running: &RunningAttempt,
         capture: &OutputCapture,
     ) -> Outcome {
-        let Self { mut names, given, matched_inputs, workdir, store } = self;
+        let Self { mut names, given, matched_inputs, workdir, store, is_chunk } = self;
         let (is_own, has_succeeded) = (workdir.is_none(), outcome.end == AttemptEnd::Success);
         let has_left_files = is_own && !is_clean;
         if is_own && is_clean {
@@ -119,7 +124,7 @@ impl ExpectedFiles {
         let reader = reads.map(Reads::begin).unwrap_or_default();
         let look = move |_: &CancelFlag| {
             names.retain(|name| name != LARGE_RESULT || own.entry(name.into()).is_ok());
-            let collected = collect(&own, &names, is_own.then_some(&given), can_store, &reader);
+            let collected = collect(&own, &names, is_own.then_some(&given), can_store, is_chunk, &reader);
             Ok(Collected { passed_on: matched_inputs.unchanged(&own), ..collected })
         };
         let no_room = Notify::new();
@@ -129,7 +134,7 @@ impl ExpectedFiles {
             failure = &mut given_up => return Outcome { end: failure.end, error: failure.error, ..outcome },
             collected = read_apart(is_own, look) => collected,
         };
-        let Collected { inline, to_store, metadata, left_behind, passed_on, mut error } = collected
+        let Collected { inline, to_store, metadata, left_behind, passed_on, mut error, .. } = collected
             .unwrap_or_else(|error| Collected {
                 error: Some(format!("its output files cannot be read: {error}")),
                 ..Collected::default()
@@ -144,6 +149,9 @@ impl ExpectedFiles {
                 },
                 failure = given_up => return Outcome { end: failure.end, error: failure.error, ..outcome },
             }
+        }
+        if is_chunk {
+            outcome.lasting_files = lasting::names(&outcome.stored_files);
         }
         match error {
             _ if !has_succeeded => outcome,
@@ -167,13 +175,14 @@ fn collect(
     names: &[String],
     given: Option<&Vec<String>>,
     can_store: bool,
+    is_chunk: bool,
     reader: &Reader,
 ) -> Collected {
     let (mut entries, error) = output_names::find(folder, names, reader);
     // Links need an archive. Without one, they are named as left behind.
     entries.retain(|entry| can_store || entry.kind != EntryKind::Link);
     let left_behind = given.map_or_else(Vec::new, |given| output_names::left_behind(folder, &entries, given));
-    let mut collected = Collected { left_behind, error, ..Collected::default() };
+    let mut collected = Collected { is_chunk, left_behind, error, ..Collected::default() };
     if let Err(error) = collected.add(folder, entries, can_store, reader) {
         collected.inline.clear();
         collected.error.get_or_insert(error);
@@ -222,7 +231,11 @@ impl Collected {
                 others.push(entry.clone());
                 others.extend(below.into_iter().map(in_top));
             } else if is_folder {
-                let large = archive::take_large(&mut below, &name, free_names);
+                let large = if self.is_chunk {
+                    archive::take_larger_than(lasting::SMALL_BYTES, &mut below, &name, free_names)
+                } else {
+                    archive::take_large(&mut below, &name, free_names)
+                };
                 free_names -= large.len();
                 self.metadata.extend(large.iter().map(|(name, inner)| (name.clone(), inner.metadata)));
                 self.to_store
@@ -398,6 +411,7 @@ mod tests {
             &names.iter().map(ToString::to_string).collect::<Vec<_>>(),
             None,
             can_store,
+            false,
             &Reader::default(),
         )
     }

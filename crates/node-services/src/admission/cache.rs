@@ -99,8 +99,9 @@ pub(crate) async fn find(
     for (key, job) in found.clone() {
         let files = job.result.as_ref().map(|result| result.stored_files.clone()).unwrap_or_default();
         // The new job names these files too. A result without them answers nobody.
+        let is_kept = files.iter().all(|file| view.ledger.keeps_file(&job, &file.name));
         let is_whole = files.is_empty()
-            || match client.node.handle.files.now().filter(|_| view.ledger.keeps_files(&job)) {
+            || match client.node.handle.files.now().filter(|_| is_kept) {
                 Some(store) => {
                     crate::admission::files::place_all(&store, files, CONFIRM_PATIENCE).await.is_ok()
                 }

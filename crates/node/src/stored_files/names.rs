@@ -1,11 +1,12 @@
-//! Which stored files are named, and by whom: open jobs, schedules, and ended jobs until the retention of their files.
+//! Which stored files are named, and by whom: open jobs, schedules, and ended jobs until the retention of their files or,
+//! for lasting files, their own.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use file_policy::FileOwner;
-use master::Ledger;
+use master::{Ledger, Retention};
 use protocol::{FileSum, Job, JobSpec};
 use storage::History;
 use tokio::task::spawn_blocking;
@@ -22,9 +23,9 @@ async fn of_ledger(ledger: Ledger) -> Option<BTreeMap<FileSum, u64>> {
     let search = move || {
         let of_schedules = ledger.schedules_with_files().flat_map(|(_, job)| &job.extensions.stored_files);
         let mut files: BTreeMap<FileSum, u64> = of_schedules.map(|file| (file.sum, file.bytes)).collect();
-        ledger
-            .jobs_with_files()
-            .for_each(|job| files.extend(job.stored_files().map(|file| (file.sum, file.bytes))));
+        for job in ledger.jobs_with_files() {
+            files.extend(ledger.kept_files(&job).map(|file| (file.sum, file.bytes)));
+        }
         files
     };
     spawn_blocking(search).await.ok()
@@ -47,7 +48,7 @@ pub async fn kept_files(ledger: Ledger, history: &History) -> Option<BTreeMap<Fi
     history.wait_until_written(ledger.last_fact(), HISTORY_PATIENCE).await.then_some(())?;
     let of_history = history.kept_files(ledger.files_floor()).await.ok()?;
     let mut files = of_ledger(ledger).await?;
-    files.extend(of_history.into_iter().map(|(sum, (bytes, ..))| (sum, bytes)));
+    files.extend(of_history.into_iter().map(|(sum, file)| (sum, file.bytes)));
     Some(files)
 }
 
@@ -75,7 +76,7 @@ impl Owners {
         }
     }
 
-    fn add_job(&mut self, job: &Job, files: impl Iterator<Item = (FileSum, u64)>, keep_ms: u64) {
+    fn add_job(&mut self, job: &Job, files: impl Iterator<Item = (FileSum, u64)>, retention: Retention) {
         let what = match (job.spec.extensions.batch, job.spec.labels.get("name"), job.spec.schedule()) {
             (Some(_), Some(name), _) => format!("batch {name}"),
             (Some(batch), None, _) => format!("batch {batch}"),
@@ -83,12 +84,24 @@ impl Owners {
             (None, Some(name), None) => format!("job {name}"),
             (None, None, None) => format!("job {}", job.id),
         };
-        self.add(what, &job.spec, files, job.finished_wall_ms.map(|at_ms| at_ms.saturating_add(keep_ms)));
+        let lasting: BTreeSet<FileSum> = job.lasting_files().map(|file| file.sum).collect();
+        for (sum, bytes) in files {
+            let mut keep_ms = retention.keep_ms;
+            if !lasting.contains(&sum) {
+                keep_ms = keep_ms.min(retention.keep_files_ms);
+            }
+            let until_ms = job.finished_wall_ms.map(|at_ms| at_ms.saturating_add(keep_ms));
+            self.add(what.clone(), &job.spec, std::iter::once((sum, bytes)), until_ms);
+        }
     }
 }
 
-/// Who keeps most, first. `keep_ms` is the retention of files.
-pub(super) async fn owners(ledger: Ledger, history: &History, keep_ms: u64) -> Option<Vec<FileOwner>> {
+/// Who keeps most, first.
+pub(super) async fn owners(
+    ledger: Ledger,
+    history: &History,
+    retention: Retention,
+) -> Option<Vec<FileOwner>> {
     let floor = ledger.files_floor();
     let search = move || {
         let mut owners = Owners::default();
@@ -103,22 +116,22 @@ pub(super) async fn owners(ledger: Ledger, history: &History, keep_ms: u64) -> O
         let mut jobs: Vec<_> = ledger.jobs_with_files().collect();
         jobs.sort_by_key(|job| Reverse(job.ending.map_or(u64::MAX, |ending| ending.number)));
         for job in jobs {
-            owners.add_job(&job, job.stored_files().map(|file| (file.sum, file.bytes)), keep_ms);
+            owners.add_job(&job, ledger.kept_files(&job).map(|file| (file.sum, file.bytes)), retention);
         }
         owners
     };
     let mut owners = spawn_blocking(search).await.ok()?;
     let mut by_job: BTreeMap<u64, Vec<(FileSum, u64)>> = BTreeMap::new();
-    for (sum, (bytes, _, order)) in history.kept_files(floor).await.ok()? {
+    for (sum, file) in history.kept_files(floor).await.ok()? {
         if !owners.counted.contains(&sum) {
-            by_job.entry(order).or_default().push((sum, bytes));
+            by_job.entry(file.order).or_default().push((sum, file.bytes));
         }
     }
     let mut by_job: Vec<_> = by_job.into_iter().collect();
     by_job.sort_by_cached_key(|(_, files)| Reverse(files.iter().map(|(_, bytes)| bytes).sum::<u64>()));
     for (order, files) in by_job.into_iter().take(OWNING_JOBS) {
         if let Some(job) = history.listed_job(order).await.ok()? {
-            owners.add_job(&job, files.into_iter(), keep_ms);
+            owners.add_job(&job, files.into_iter(), retention);
         }
     }
     let mut owners: Vec<FileOwner> = owners.by_name.into_values().collect();

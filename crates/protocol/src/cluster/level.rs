@@ -44,6 +44,7 @@
 //! | 4 | [`crate::placement_hints`]: the headers with a node's time left and large files; three reasons of a placement |
 //! | 4 | the leader lets a job wait for the processes of a cancelled parent |
 //! | 5 | [`crate::flow`]: messages in parts, [`crate::ToMaster::Hearing`], [`crate::ToNode::Pending`], [`crate::ToNode::Transferring`] |
+//! | 5 | [`crate::Outcome::lasting_files`] |
 //! | 5 | [`crate::hung_folders`]: the header with the folders that do not answer on a node |
 //! | 5 | [`crate::failed_nodes`]: `failed_on` of a retry; [`crate::leader_headers`] |
 //!

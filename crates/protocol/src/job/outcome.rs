@@ -4,7 +4,7 @@
 //! begins with a byte 0 or 1, so 2 introduces a list of additions. An outcome without additions has the same bytes as
 //! in the first version.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -21,6 +21,8 @@ const LEFT_BEHIND: &str = "/left-behind";
 
 /// From this level of the cluster on, an outcome may have [`Outcome::stderr_runs`].
 const STDERR_RUNS_LEVEL: u16 = 2;
+/// The same for [`Outcome::lasting_files`]. An older node would delete them.
+const LASTING_FILES_LEVEL: u16 = 5;
 
 /// Bytes of standard error that came without standard output between them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,6 +67,8 @@ pub struct Outcome {
     pub file_metadata: BTreeMap<String, FileMetadata>,
     /// What the executor has noticed.
     pub warnings: Vec<Warning>,
+    /// The names of the stored files that are kept as long as the job. They hold the small results of a chunk's items.
+    pub lasting_files: BTreeSet<String>,
 }
 
 impl Outcome {
@@ -74,6 +78,7 @@ impl Outcome {
         let files: usize = self.files.iter().map(|(name, bytes)| name.len() + bytes.len() + 64).sum();
         let files = files + self.stored_files.iter().map(StoredFile::weight_bytes).sum::<usize>();
         let files = files + file_metadata::weight_bytes(&self.file_metadata);
+        let files = files + self.lasting_files.iter().map(|name| name.len() + 32).sum::<usize>();
         let runs = size_of_val(self.stderr_runs.as_slice());
         let files = files + warning::weight_bytes(&self.warnings);
         self.output.len() + self.stderr.len() + self.error.as_ref().map_or(0, String::len) + files + runs
@@ -82,6 +87,9 @@ impl Outcome {
     /// The lowest level of a cluster at which this outcome may be written or sent ([`crate::level`]).
     #[must_use]
     pub fn level(&self) -> u16 {
+        if !self.lasting_files.is_empty() {
+            return LASTING_FILES_LEVEL;
+        }
         if !self.warnings.is_empty() {
             return warning::LEVEL;
         }
@@ -95,6 +103,9 @@ impl Outcome {
     /// Leaves out what a cluster of this level does not know. No node stores files before the level allows it.
     #[must_use]
     pub fn for_level(mut self, level: u16) -> Self {
+        if level < LASTING_FILES_LEVEL {
+            self.lasting_files.clear();
+        }
         if level < warning::LEVEL {
             self.warnings.clear();
         }
@@ -134,6 +145,7 @@ impl Outcome {
             stored_files: Vec::new(),
             file_metadata: BTreeMap::new(),
             warnings: Vec::new(),
+            lasting_files: BTreeSet::new(),
         }
     }
 
@@ -177,6 +189,7 @@ enum OutcomeExtension {
     StoredFiles(Vec<StoredFile>),
     FileMetadata(BTreeMap<String, FileMetadata>),
     Warnings(Vec<Warning>),
+    LastingFiles(BTreeSet<String>),
 }
 
 impl Serialize for Outcome {
@@ -198,6 +211,7 @@ impl Serialize for Outcome {
             stored_files,
             file_metadata,
             warnings,
+            lasting_files,
         } = self;
         // Postcard encodes a tuple like a structure.
         let first = (end, output, output_bytes, truncated, stderr, exit_code, signal, error, cpu_ms);
@@ -206,6 +220,7 @@ impl Serialize for Outcome {
             && stored_files.is_empty()
             && file_metadata.is_empty()
             && warnings.is_empty()
+            && lasting_files.is_empty()
         {
             // Encoded as an option, not as the variant with the same bytes: the ledger's digest distinguishes them.
             return (first, memory_peak_bytes).serialize(serializer);
@@ -217,7 +232,10 @@ impl Serialize for Outcome {
         let metadata =
             (!file_metadata.is_empty()).then(|| OutcomeExtension::FileMetadata(file_metadata.clone()));
         let warnings = (!warnings.is_empty()).then(|| OutcomeExtension::Warnings(warnings.clone()));
-        let extensions = [peak, files, runs, stored, metadata, warnings].into_iter().flatten().collect();
+        let lasting =
+            (!lasting_files.is_empty()).then(|| OutcomeExtension::LastingFiles(lasting_files.clone()));
+        let extensions = [peak, files, runs, stored, metadata, warnings, lasting];
+        let extensions = extensions.into_iter().flatten().collect();
         (first, OutcomeTail::Extensions(extensions)).serialize(serializer)
     }
 }
@@ -228,7 +246,7 @@ impl<'de> Deserialize<'de> for Outcome {
             Deserialize::deserialize(deserializer)?;
         let (mut memory_peak_bytes, mut files, mut stderr_runs) = (None, BTreeMap::new(), Vec::new());
         let (mut stored_files, mut file_metadata) = (Vec::new(), BTreeMap::new());
-        let mut warnings = Vec::new();
+        let (mut warnings, mut lasting_files) = (Vec::new(), BTreeSet::new());
         match last {
             OutcomeTail::Nothing => {}
             OutcomeTail::MemoryPeak(peak) => memory_peak_bytes = Some(peak),
@@ -241,6 +259,7 @@ impl<'de> Deserialize<'de> for Outcome {
                         OutcomeExtension::StoredFiles(stored) => stored_files = stored,
                         OutcomeExtension::FileMetadata(read) => file_metadata = read,
                         OutcomeExtension::Warnings(read) => warnings = read,
+                        OutcomeExtension::LastingFiles(read) => lasting_files = read,
                     }
                 }
             }
@@ -261,6 +280,7 @@ impl<'de> Deserialize<'de> for Outcome {
             stored_files,
             file_metadata,
             warnings,
+            lasting_files,
         })
     }
 }
@@ -361,5 +381,15 @@ mod tests {
         assert_eq!(crate::codec::decode::<Outcome>(&bytes).unwrap(), given);
         assert_eq!(given.clone().for_level(4), given);
         assert_eq!(given.for_level(3), outcome(None));
+    }
+
+    #[test]
+    fn lasting_files_keep_their_bytes_and_are_left_out_below_their_level() {
+        let given = Outcome { lasting_files: ["a".to_string()].into(), ..outcome(None) };
+        let bytes = codec::encode(&given);
+        assert!(bytes.ends_with(&[2, 1, 6, 1, 1, b'a']), "{bytes:?}");
+        assert_eq!(codec::decode(&bytes), Ok(given.clone()));
+        assert_eq!((given.level(), given.clone().for_level(5)), (5, given.clone()));
+        assert_eq!(given.for_level(4), outcome(None));
     }
 }

@@ -149,6 +149,18 @@ impl Job {
         let made = self.result.iter().flat_map(|outcome| &outcome.stored_files);
         self.spec.extensions.stored_files.iter().chain(made)
     }
+
+    /// Whether the stored file of the result with this name is kept as long as the job.
+    #[must_use]
+    pub fn is_lasting(&self, name: &str) -> bool {
+        self.result.as_ref().is_some_and(|outcome| outcome.lasting_files.contains(name))
+    }
+
+    /// The stored files that are kept as long as the job.
+    pub fn lasting_files(&self) -> impl Iterator<Item = &StoredFile> {
+        let made = self.result.iter().flat_map(|outcome| &outcome.stored_files);
+        made.filter(|file| self.is_lasting(&file.name))
+    }
 }
 
 #[cfg(test)]

@@ -26,11 +26,12 @@ use crate::history::rows::JobRow;
 
 /// Migrations of the tables. A released one never changes. Programs without the newest ones may still write to the tables, because
 /// each node can go back to its earlier program: a new column needs a default, and nothing that exists may change.
-const VERSIONS: [(&str, &str); 4] = [
+const VERSIONS: [(&str, &str); 5] = [
     ("history", include_str!("001_history.sql")),
     ("fact blocks", include_str!("002_fact_blocks.sql")),
     ("answers", include_str!("003_answers.sql")),
     ("files", include_str!("004_files.sql")),
+    ("lasting files", include_str!("005_lasting_files.sql")),
 ];
 
 /// The writer's connection, and a copy of the tables' state.

@@ -8,6 +8,7 @@ mod ends;
 mod filling;
 mod printed;
 mod released;
+mod stored_files;
 mod stories;
 
 use std::collections::BTreeMap;

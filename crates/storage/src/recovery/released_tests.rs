@@ -232,7 +232,7 @@ async fn snapshot_and_history_of_a_released_version_have_what_level_2_added() {
         let history = History::open(data.path(), identity.cluster).await.unwrap();
         let kept = history.kept_files(ledger.files_floor()).await.unwrap();
         let ended = ledger.jobs_with_files().find(|job| job.ending.is_some()).expect("a job with files");
-        assert!(ended.stored_files().all(|file| kept[&file.sum].0 == file.bytes), "{kept:?}");
+        assert!(ended.stored_files().all(|file| kept[&file.sum].bytes == file.bytes), "{kept:?}");
         let facts = history.facts_after(0, usize::MAX).await.unwrap().facts;
         let has = |is_it: fn(&FactKind) -> bool| facts.iter().any(|fact| is_it(&fact.kind));
         assert!(has(|kind| matches!(kind, FactKind::TimeCorrected { .. })));

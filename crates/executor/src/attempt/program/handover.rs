@@ -56,13 +56,14 @@ impl HandedProgram {
         capture: Option<Arc<OutputCapture>>,
         units: &Arc<ResourceUnits>,
         store: Option<FileStore>,
+        is_chunk: bool,
     ) -> io::Result<StartedProgram> {
         let receiver = |pipe: Descriptor| Receiver::from_owned_fd(pipe.take()?);
         Ok(StartedProgram {
             supervisor: self.supervisor.adopt()?,
             pipes: OutputPipes { stdout: receiver(self.stdout)?, stderr: receiver(self.stderr)? },
             times: self.times,
-            files: ExpectedFiles { store, ..self.files },
+            files: ExpectedFiles { store, is_chunk, ..self.files },
             held: Held {
                 units: units.adopt(self.units),
                 prepared: self.prepared.map(PreparedFolder),
