@@ -7,6 +7,7 @@
 //! job's id. A call that is repeated under its `Idempotency-Key` finds the jobs that it created before, and does not retry those.
 //! Jobs that were retried by their id or with their batch have no such key, so the history is asked for them.
 
+mod filter_text;
 mod selected;
 
 use std::sync::Arc;
@@ -189,9 +190,8 @@ impl JobSelection {
         let below = call.get("after").map(read_cursor).transpose()?;
         // A call that is repeated later still has the same text, also if its times are counted from now.
         let times = [call.get("from"), call.get("to")];
-        let mut timeless = JobFilter { from_ms: None, to_ms: None, ..filter.clone() };
-        timeless.end.from_ms = None;
-        let text = format!("{timeless:?} {times:?}{}", call.get("ended_from").unwrap_or_default());
+        let ended_from = call.get("ended_from").unwrap_or_default();
+        let text = format!("{} {times:?}{ended_from}", filter_text::of(&filter));
         let node = call.get("node").map(str::to_string);
         let text = text + node.as_deref().unwrap_or_default();
         let is_named =
@@ -365,5 +365,39 @@ mod tests {
         {
             assert!(selection(bad, &retry::STATES).is_err(), "{bad}");
         }
+    }
+
+    /// As 0.5.0 writes them. A call can be repeated through nodes of several versions, which must give it the same fingerprint.
+    #[test]
+    fn the_text_of_a_filter_has_the_released_bytes() {
+        let text = |query: &str| selection(query, &retry::STATES).ok().unwrap().text;
+        assert_eq!(
+            text("class=sh&limit=7&after=o5"),
+            "JobFilter { states: [Failed, Cancelled], class: Some(\"sh\"), labels: [], batch: None, submitter: None, \
+             texts: [], from_ms: None, to_ms: None } [None, None]"
+        );
+        assert_eq!(
+            text("state=failed&retried=false&held=0&reason=exit&ended_from=-1h"),
+            "JobFilter { states: [Failed], class: None, labels: [], batch: None, submitter: None, printed: [], \
+             reasons: [Exit], end: EndFilter { cause: None, retried: Some(false), from_ms: None, as_of: None, \
+             own_retries: None }, details: DetailFilter { ids: {}, node: None, held: Some(false), search: [], \
+             unchanged_since: None }, texts: [], from_ms: None, to_ms: None } [None, None]-1h"
+        );
+        let all = "state=cancelled,failed&class=a%22%C3%A4%0A&label=a=b&label=c=&batch=01ARZ3NDEKTSV4RRFFQ69G5FAV\
+                   &submitter=eva&user=max&q=Ab&text=Full&cause=00000000000000ff&retried=true&ended_from=-2h&as_of=9\
+                   &reason=input,unsatisfiable,dependency,expired,lost,memory,quiet,timeout,signal,exit&number=7,3\
+                   &id=01ARZ3NDEKTSV4RRFFQ69G5FAX,01ARZ3NDEKTSV4RRFFQ69G5FAW&node=n2&held=1&search=Xy\
+                   &unchanged_since=1.2.3&from=-15m&to=2027-03-01T02:30:00Z";
+        assert_eq!(
+            text(all),
+            "JobFilter { states: [Cancelled, Failed], class: Some(\"a\\\"ä\\n\"), labels: [(\"a\", \"b\"), (\"c\", \"\")], \
+             batch: Some(01ARZ3NDEKTSV4RRFFQ69G5FAV), submitter: Some(\"eva\"), user: \"max\", printed: [\"full\"], \
+             reasons: [Exit, Signal, Timeout, Quiet, Memory, Lost, Expired, Dependency, Unsatisfiable, Input], \
+             end: EndFilter { cause: Some(CauseKey(255)), retried: Some(true), from_ms: None, as_of: Some(9), \
+             own_retries: None }, numbers: {3, 7}, details: DetailFilter { ids: {01ARZ3NDEKTSV4RRFFQ69G5FAW, \
+             01ARZ3NDEKTSV4RRFFQ69G5FAX}, node: None, held: Some(true), search: [\"xy\"], \
+             unchanged_since: Some(Revision { epoch: 1, index: 2, n: 3 }) }, texts: [\"ab\"], from_ms: None, \
+             to_ms: None } [Some(\"-15m\"), Some(\"2027-03-01T02:30:00Z\")]-2hn2"
+        );
     }
 }

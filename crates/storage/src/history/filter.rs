@@ -1,7 +1,6 @@
 //! Filters for job lists, for jobs in memory and for database rows.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use protocol::{FailureReason, Job, JobId, JobState};
 use sqlx::{QueryBuilder, Sqlite};
@@ -10,7 +9,7 @@ use super::details::DetailFilter;
 use super::ends::EndFilter;
 
 /// All fields that are set must match. Of several states, one must match.
-#[derive(Clone, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct JobFilter {
     /// States of which the job has one. Empty for all.
     pub states: Vec<JobState>,
@@ -42,50 +41,6 @@ pub struct JobFilter {
     pub numbers: BTreeSet<u64>,
     /// The orders of those jobs, which only a ledger knows.
     pub orders: BTreeSet<u64>,
-}
-
-/// Written as by 0.2.0 if `user`, `printed` and `reasons` are not set: this text is a part of the fingerprint of bulk calls, which can be repeated through
-/// nodes of both versions.
-impl fmt::Debug for JobFilter {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Destructured, so that a new field cannot be forgotten here.
-        let Self {
-            states,
-            class,
-            labels,
-            batch,
-            submitter,
-            user,
-            texts,
-            printed,
-            reasons,
-            from_ms,
-            to_ms,
-            end,
-            details,
-            numbers,
-            orders: _,
-        } = self;
-        let mut fields = f.debug_struct("JobFilter");
-        fields.field("states", states).field("class", class).field("labels", labels).field("batch", batch);
-        fields.field("submitter", submitter);
-        if let Some(user) = user {
-            fields.field("user", user);
-        }
-        if !printed.is_empty() || !reasons.is_empty() {
-            fields.field("printed", printed).field("reasons", reasons);
-        }
-        if end.is_set() {
-            fields.field("end", end);
-        }
-        if !numbers.is_empty() {
-            fields.field("numbers", numbers);
-        }
-        if *details != DetailFilter::default() {
-            fields.field("details", details);
-        }
-        fields.field("texts", texts).field("from_ms", from_ms).field("to_ms", to_ms).finish()
-    }
 }
 
 impl JobFilter {
@@ -247,19 +202,5 @@ pub(super) fn state_number(state: JobState) -> i64 {
         JobState::Succeeded => 4,
         JobState::Failed => 5,
         JobState::Cancelled => 6,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_filter_without_a_user_is_written_as_before() {
-        let filter = JobFilter { class: Some("sh".to_string()), from_ms: Some(5), ..JobFilter::default() };
-        let text = "JobFilter { states: [], class: Some(\"sh\"), labels: [], batch: None, submitter: None, texts: [], \
-                    from_ms: Some(5), to_ms: None }";
-        assert_eq!(format!("{filter:?}"), text);
-        assert!(format!("{:?}", JobFilter { user: Some("a".to_string()), ..filter }).contains("user: \"a\""));
     }
 }
