@@ -14,6 +14,7 @@ mod logs;
 mod losses;
 mod parents;
 mod retries;
+mod retry_graphs;
 mod schedules;
 mod skipped;
 mod summary;
