@@ -83,7 +83,7 @@ objects! {
         /// Why it failed, in one line. Not in events.
         #[serde(skip_serializing_if = "is_default")]
         pub cause: Option<crate::Cause>,
-        /// In a summary: the newest job that repeats this one.
+        /// The newest job that repeats this one. In the answer about one job, in lists, summaries and waits.
         #[serde(skip_serializing_if = "is_default")]
         pub retried_as: Option<String>,
         /// What its running program uses, if its node has told.
@@ -95,7 +95,7 @@ objects! {
         /// When the stored files of its result are deleted, if it has any that go before the job. Only in the answer about one job.
         #[serde(skip_serializing_if = "is_default")]
         pub files_kept_until: Option<String>,
-        /// In a retry: the oldest known job that it goes back to.
+        /// In a retry: the oldest known job that it goes back to. In the same answers as `retried_as`.
         #[serde(skip_serializing_if = "is_default")]
         pub first_run: Option<String>,
     }

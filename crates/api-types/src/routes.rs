@@ -252,7 +252,6 @@ operations! {
         [STALE] => 200: Bytes, or [Forgotten];
     GetFields: GET "/api/v1/jobs/{id}/fields" "Read a job as it was submitted, ready to be sent again"
         [STALE] => 200: JobFields, or [Forgotten];
-    /// Searches the newest 20,000 jobs.
     ListRetries: GET "/api/v1/jobs/{id}/retries" "List the jobs that repeat a job"
         [STALE] => 200: Retries, or [Forgotten];
     /// Takes `Range`. A folder is sent as a tar archive.

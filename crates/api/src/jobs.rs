@@ -8,7 +8,7 @@ pub(crate) mod job;
 pub(crate) mod output;
 pub(crate) mod retry;
 pub(crate) mod summary;
-mod unmet_parents;
+pub(crate) mod unmet_parents;
 pub(crate) mod usage;
 pub(crate) mod wait;
 pub(crate) mod whole_output;
@@ -21,6 +21,7 @@ use http_service::{Problem, ProblemKind};
 use master::Ledger;
 use node::json;
 use node_services::problem;
+use node_services::retry::add_runs;
 use protocol::{FailureReason, JobId, JobState, NodeId, limits, submit};
 use storage::{DetailFilter, EndFilter, History, JobFilter};
 
@@ -50,6 +51,7 @@ pub(super) async fn list(context: ApiContext, call: Call) -> Reply {
     let page = page.map_err(|error| problem::history(&error))?;
     let mut items: Vec<_> = page.jobs.iter().map(|listed| json::listed_job(listed, &view)).collect();
     usage::add(&context, &view, items.iter_mut().collect()).await;
+    add_runs(&context, &view, items.iter_mut().collect()).await;
     let next = page.next.map(cursor);
     let mut response = response::json(&Page { items, next, rev: view.ledger.rev().to_string() });
     if !is_complete {

@@ -38,10 +38,8 @@ pub(super) const EVENT_STREAMS: usize = 1_024;
 pub(super) const EVENT_BACKLOG: usize = 64;
 /// How long a stream waits for this node to reach the revision that its client has seen elsewhere.
 pub(super) const CATCH_UP_PATIENCE: Duration = Duration::from_secs(2);
-/// How many of the newest jobs are searched for retries of one.
+/// How many failed or blocked jobs are searched for the dependents of retried ones.
 pub(super) const SCANNED_JOBS: usize = 20_000;
-/// How many retries of retries are followed back to the first job.
-pub(super) const EARLIER_RUNS: usize = 100;
 /// Longest time between two beats of an event stream.
 pub(super) const BEAT_EVERY: Duration = Duration::from_secs(1);
 /// Shortest time between two beats. A change is told by the next one.

@@ -15,6 +15,7 @@ mod losses;
 mod parents;
 mod retries;
 mod retry_graphs;
+mod runs;
 mod schedules;
 mod skipped;
 mod summary;

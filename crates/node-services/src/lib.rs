@@ -6,7 +6,8 @@
 //!           resolver ───┘
 //! ```
 //!
-//! **Decides:** what a new job must pass before the leader gets it, and which results of other jobs it gets as inputs.
+//! **Decides:** what a new job must pass before the leader gets it, which results of other jobs it gets as inputs, and which
+//! run of a retried job is the newest.
 //! **No access to:** HTTP requests, the node core. Errors are [`http_service::Problem`]s, which handlers pass on.
 
 pub mod admission;
@@ -15,6 +16,7 @@ pub mod limits;
 mod node_client;
 pub mod problem;
 pub mod resolver;
+pub mod retry;
 pub mod stored_files;
 #[cfg(any(test, feature = "fake-node"))]
 pub mod tests;

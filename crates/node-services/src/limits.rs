@@ -38,3 +38,5 @@ pub(crate) const RESOLVE_PAUSE: Duration = Duration::from_secs(1);
 pub(crate) const RESOLVE_ERROR_PAUSE: Duration = Duration::from_secs(10);
 /// Among so many first jobs of a batch, one that has succeeded is looked for, to compare a retry with it.
 pub(crate) const SEARCHED_SIBLINGS: usize = 100;
+/// How long a read waits for the earlier and later runs of its jobs. After that it is answered without them.
+pub(crate) const RUNS_TIMEOUT: Duration = Duration::from_secs(3);

@@ -37,7 +37,7 @@ pub use history::details::DetailFilter;
 pub use history::ends::EndFilter;
 pub use history::filter::JobFilter;
 pub use history::missing_ranges::MissingRange;
-pub use history::retries::{Retries, retry_key};
+pub use history::retries::{Retries, retries_from, retry_key};
 pub use history::rows::ListedJob;
 pub use history::search::{FactsFrom, JobPage, list_jobs};
 pub use history::stored_files::KeptFile;

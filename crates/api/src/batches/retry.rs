@@ -1,7 +1,6 @@
 //! `POST /batches/{id}/retry`: submits again what did not succeed, as the next round of the batch. This node reads the old jobs,
 //! also from history, and the leader decides. `/resubmit` does the same with changes.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api_types::AcceptedBatch;
@@ -9,6 +8,7 @@ use axum::body::Body;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use http_service::{Problem, ProblemKind};
 use node::NodeView;
+use node_services::retry::{self, Lineage, PlanOptions, Selection, is_unmet};
 use node_services::{admission, problem};
 use protocol::level::FINAL_AGAIN_LEVEL;
 use protocol::pipeline::RUN_IDS;
@@ -25,6 +25,7 @@ use crate::http::call::Call;
 use crate::http::response;
 use crate::http::response::Reply;
 use crate::jobs::retry::RetryOptions;
+use crate::jobs::unmet_parents;
 use crate::limits::{BATCH_READS, CONFIRM_PATIENCE};
 use crate::submit::batch::reply;
 
@@ -105,8 +106,11 @@ async fn specs(
     (old, first): (&[JobId], JobId),
     options: &RetryOptions,
 ) -> Result<Vec<Arc<JobSpec>>, Problem> {
-    let graph = BatchGraph::new(record, old.iter().copied().zip(first.following(old.len())).collect());
-    let graph = &graph;
+    // Only the retries that count for the batch: a second retry of the same job belongs to none.
+    let in_batch = &Lineage::of(record.retried.iter().map(|(old, new)| (*old, *new)));
+    let retried = old.iter().copied().zip(first.following(old.len())).collect();
+    let selection = Selection { retried, ..Selection::default() };
+    let plan = &retry::plan(&selection, in_batch.clone(), PlanOptions { repeats_order: true });
     let read = |id: JobId| async move {
         let job = context.job(view, id).await?.ok_or_else(|| {
             let detail = format!("job {id} of the batch is past its retention, so it cannot be retried");
@@ -114,13 +118,16 @@ async fn specs(
         })?;
         options.caller.check_owner("the batch has a job of", &job.spec.submitter)?;
         // A job that was retried by itself waited for no other one.
-        let original = match graph.original(id) {
+        let original = match in_batch.first(id) {
             same if same == id => None,
             original => context.job(view, original).await?,
         };
         let after = &original.as_ref().unwrap_or(&job).spec.extensions.after;
-        let is_batch = |id: JobId| view.ledger.batch(id).is_some();
-        let after: Vec<Parent> = after.iter().map(|parent| graph.parent(parent, is_batch)).collect();
+        let mut after: Vec<Parent> = after.iter().map(|parent| plan.parent(parent)).collect();
+        // A batch may have been retried since.
+        for parent in after.iter_mut().filter(|parent| view.ledger.batch(parent.job).is_some()) {
+            parent.ended = None;
+        }
         // Changes are meant for the jobs that went wrong, not for those that only follow them.
         let is_final = record.final_job.is_some_and(|last| last.job == id) && old.len() > 1;
         let is_new = |parent: &Parent| parent.job.0.wrapping_sub(first.0) < old.len() as u128;
@@ -128,88 +135,30 @@ async fn specs(
             && (after.iter().any(is_new) || job.spec.extensions.step.is_some());
         let mut spec = if is_final || follows { options.following(&job)? } else { options.changed(&job)? };
         spec.extensions.after = after;
-        Ok(Arc::new(spec))
+        Ok::<_, Problem>(spec)
     };
-    stream::iter(old.iter().copied().map(read)).buffered(BATCH_READS).try_collect().await
+    let mut specs: Vec<JobSpec> =
+        stream::iter(old.iter().copied().map(read)).buffered(BATCH_READS).try_collect().await?;
+    move_to_newest_parents(context, view, &mut specs).await?;
+    Ok(specs.into_iter().map(Arc::new).collect())
 }
 
-/// How the jobs of the next round replace earlier ones.
-struct BatchGraph<'a> {
-    record: &'a BatchRecord,
-    /// Jobs that were retried by themselves, by the job that replaced them.
-    replaced: BTreeMap<JobId, JobId>,
-    /// The new jobs by the old ones.
-    new: BTreeMap<JobId, JobId>,
-}
-
-impl<'a> BatchGraph<'a> {
-    fn new(record: &'a BatchRecord, new: BTreeMap<JobId, JobId>) -> Self {
-        Self { record, replaced: record.retried.iter().map(|(old, new)| (*new, *old)).collect(), new }
+/// Lets jobs wait for the newest run of a parent outside the batch. The old run would make them fail again.
+async fn move_to_newest_parents(
+    context: &ApiContext,
+    view: &NodeView,
+    specs: &mut [JobSpec],
+) -> Result<(), Problem> {
+    // A parent that runs again with the batch has no end any more.
+    let blocks = |parent: &Parent| parent.ended.is_some() && is_unmet(parent);
+    let mut blocking: Vec<&mut Parent> = Vec::new();
+    for spec in specs {
+        blocking.extend(spec.extensions.after.iter_mut().filter(|parent| blocks(parent)));
     }
-
-    /// The job of the last round that this one goes back to.
-    fn original(&self, mut id: JobId) -> JobId {
-        while let Some(earlier) = self.replaced.get(&id) {
-            id = *earlier;
-        }
-        id
+    let ids: Vec<JobId> = blocking.iter().map(|parent| parent.job).collect();
+    let plan = unmet_parents::plan(context, view, &ids).await?;
+    for parent in blocking {
+        *parent = plan.parent(parent);
     }
-
-    /// What a new job waits for instead of this parent of the old one: the new job, if the parent is retried too. If it is not, how
-    /// it ended may have changed only by a retry.
-    fn parent(&self, parent: &Parent, is_batch: impl Fn(JobId) -> bool) -> Parent {
-        let mut newest = parent.job;
-        while let Some(later) = self.record.retried.get(&newest) {
-            newest = *later;
-        }
-        match self.new.get(&newest) {
-            Some(new) => Parent { job: *new, ended: None, ..*parent },
-            None if newest != parent.job || is_batch(newest) => {
-                Parent { job: newest, ended: None, ..*parent }
-            }
-            None => *parent,
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use protocol::{BatchCounts, WantedEnd};
-
-    #[test]
-    fn new_jobs_wait_for_the_newest_of_their_parents() {
-        let record = BatchRecord {
-            steps: Vec::new(),
-            submitter: None,
-            id: JobId(99),
-            name: String::new(),
-            webhooks: Vec::new(),
-            order: 1,
-            round: 1,
-            counts: BatchCounts::default(),
-            final_job: None,
-            jobs: (JobId(100), 5),
-            retried: Arc::new(
-                [(JobId(100), JobId(200)), (JobId(200), JobId(300)), (JobId(101), JobId(201))].into(),
-            ),
-            unsuccessful: Arc::default(),
-            submitted_wall_ms: 0,
-            started_wall_ms: 0,
-            finished_wall_ms: Some(0),
-            ending: Some(1),
-        };
-        let graph = BatchGraph::new(&record, [(JobId(300), JobId(400)), (JobId(102), JobId(401))].into());
-        assert_eq!([300, 201, 102].map(|id| graph.original(JobId(id)).0), [100, 101, 102]);
-        let failed = Some(JobState::Failed);
-        let parent = |id| {
-            let old = Parent { job: JobId(id), on: WantedEnd::Ended, ended: failed };
-            let new = graph.parent(&old, |id| id == JobId(50));
-            (new.job.0, new.ended)
-        };
-        assert_eq!((parent(100), parent(102)), ((400, None), (401, None)), "retried in this round");
-        assert_eq!(parent(101), (201, None), "retried before, by itself");
-        assert_eq!((parent(103), parent(7)), ((103, failed), (7, failed)), "as it ended");
-        assert_eq!(parent(50), (50, None), "another batch may have been retried");
-    }
+    Ok(())
 }

@@ -16,6 +16,7 @@ use http_service::{Problem, ProblemKind};
 use node::NodeView;
 use node::json::{self, JobDetail};
 use node_services::problem;
+use node_services::retry::{Lineage, add_runs};
 use protocol::submit::fields_of;
 use protocol::{AttemptRef, Job, JobId, limits};
 use tokio::time::Instant;
@@ -29,7 +30,7 @@ use crate::http::response::{Reply, with_age};
 use crate::http::{owners, peers, response};
 use crate::jobs::output::{self, OutputQuery};
 use crate::jobs::whole_output::{self, WholeOutput};
-use crate::limits::{CONFIRM_PATIENCE, SCANNED_JOBS};
+use crate::limits::CONFIRM_PATIENCE;
 
 /// A job that this node found. `age_ms` is the possible age of its state; `None` if a majority has just confirmed it.
 pub(crate) struct FoundJob {
@@ -111,6 +112,7 @@ pub(crate) async fn get(context: ApiContext, call: Call) -> Reply {
     let progress = json::progress(&found.job, &found.view.roster);
     let mut body = api_types::Job { progress, files_kept_until: files_kept_until(&context, &found), ..body };
     usage::add(&context, &found.view, vec![&mut body]).await;
+    add_runs(&context, &found.view, vec![&mut body]).await;
     Ok(found.answer(response::json(&body)))
 }
 
@@ -139,17 +141,12 @@ pub(crate) async fn fields(context: ApiContext, call: Call) -> Reply {
     Ok(found.answer(response::json(&fields)))
 }
 
-/// `GET /jobs/{id}/retries`: the jobs that repeat this one, newest first, among the newest [`SCANNED_JOBS`].
+/// `GET /jobs/{id}/retries`: the jobs that repeat this one, newest first.
 pub(crate) async fn retries(context: ApiContext, call: Call) -> Reply {
     let id = call.id()?;
     let found = named(&context, &call).await?;
-    let (ledger, order) = (found.view.ledger.clone(), found.job.order);
-    let scan = move || {
-        let newer = ledger.newest(None).take(SCANNED_JOBS).take_while(|job| job.order > order);
-        let retries = newer.filter(|job| job.spec.extensions.retry_of == Some(id) && context.sees(&job.spec));
-        retries.map(|job| job.id.to_string()).collect::<Vec<_>>()
-    };
-    let ids = tokio::task::spawn_blocking(scan).await.unwrap_or_default();
+    let lineage = Lineage::read(&context, &found.view, &[id]).await?;
+    let ids = lineage.retries(id).iter().map(JobId::to_string).collect();
     Ok(found.answer(response::json(&Retries { ids })))
 }
 

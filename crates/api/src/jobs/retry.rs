@@ -18,7 +18,7 @@ use serde_json::{Map, Value, json};
 use system::clock::wall_ms;
 
 use super::bulk::CallMark;
-use super::unmet_parents::NewestRuns;
+use super::unmet_parents::{self, RetryParents};
 use super::{dependents, job};
 use crate::context::ApiContext;
 use crate::http::body;
@@ -72,8 +72,9 @@ pub(crate) async fn one(context: ApiContext, call: Call, body: Body) -> Reply {
     if options.dependents != Dependents::StartAtOnce && job.reason == Some(FailureReason::Dependency) {
         // A parent may have been retried through another node.
         let view = super::bulk::confirmed_view(&context, crate::limits::APPLY_PATIENCE).await?;
-        let runs = NewestRuns::read(view).await;
-        Box::pin(runs.parents_of(&context, &job, |_| false)).await?.add_to(&mut spec);
+        let parents: Vec<_> = unmet_parents::ids(&job.spec).collect();
+        let plan = Box::pin(unmet_parents::plan(&context, &view, &parents)).await?;
+        Box::pin(RetryParents::of(&context, &view, &plan, &job, |_| false)).await?.add_to(&mut spec);
     }
     if !is_retry {
         // A copy takes the place of no job.

@@ -4,6 +4,7 @@ use api_types::{JobGroup, JobSummary};
 use http_service::Problem;
 use node::json;
 use node_services::problem;
+use node_services::retry::add_runs;
 use protocol::JobState;
 use storage::{Group, GroupPage, History, ListedJob, Place};
 
@@ -26,6 +27,7 @@ pub(crate) async fn get(context: ApiContext, call: Call) -> Reply {
     let is_complete = history.as_ref().is_none_or(History::is_complete);
     let summary = storage::summarize_jobs(view.ledger.clone(), history, filter, below, limit).await;
     let summary = summary.map_err(|error| problem::history(&error))?;
+    // A final job can have a retry although it has succeeded. `add_runs` checks whether the caller may see it.
     let job = |listed: &ListedJob| api_types::Job {
         retried_as: summary.retries.of(listed.job.id).map(|id| id.to_string()),
         ..json::listed_job(listed, &view)
@@ -38,6 +40,7 @@ pub(crate) async fn get(context: ApiContext, call: Call) -> Reply {
     };
     let mut groups: Vec<JobGroup> = summary.groups.iter().map(group).collect();
     usage::add(&context, &view, groups.iter_mut().flat_map(|group| &mut group.items).collect()).await;
+    add_runs(&context, &view, groups.iter_mut().flat_map(|group| &mut group.items).collect()).await;
     let count =
         |state: JobState| (state.name().to_string(), summary.counts.get(&state).copied().unwrap_or(0));
     let response = response::json(&JobSummary {

@@ -1,21 +1,11 @@
 //! What the retry of a job waits for that had failed because of its parents. Without them, it would do what it was not to do.
 
-use std::collections::BTreeMap;
-
 use http_service::Problem;
 use node::NodeView;
-use protocol::{Job, JobId, JobSpec, Parent, Warning, WarningCode};
+use node_services::retry::{self, Lineage, Plan, PlanOptions, Selection, is_unmet};
+use protocol::{Job, JobId, JobSpec, Parent, WantedEnd, Warning, WarningCode};
 
-use super::dependents::is_unmet;
 use crate::context::ApiContext;
-use crate::limits::SCANNED_JOBS;
-
-/// The retries among the newest jobs.
-pub(super) struct NewestRuns {
-    view: NodeView,
-    /// The newest retry of each job.
-    retries: BTreeMap<JobId, JobId>,
-}
 
 /// The parents of a retry, and the warning if it goes without one.
 #[derive(Default)]
@@ -24,63 +14,60 @@ pub(super) struct RetryParents {
     warning: Option<Warning>,
 }
 
-impl RetryParents {
-    pub(super) fn add_to(&self, retry: &mut JobSpec) {
-        retry.extensions.after.extend(&self.after);
-        retry.extensions.warnings.extend(self.warning.clone());
-    }
+/// The ids of the parents that had not ended as this job wanted.
+pub(crate) fn ids(job: &JobSpec) -> impl Iterator<Item = JobId> + '_ {
+    job.extensions.after.iter().filter(|parent| is_unmet(parent)).map(|parent| parent.job)
 }
 
-impl NewestRuns {
-    pub(super) async fn read(view: NodeView) -> Self {
-        let ledger = view.ledger.clone();
-        let scan = move || {
-            let mut retries = BTreeMap::new();
-            for job in ledger.newest(None).take(SCANNED_JOBS) {
-                if let Some(old) = job.spec.extensions.retry_of {
-                    retries.entry(old).or_insert(job.id);
-                }
-            }
-            retries
-        };
-        Self { view, retries: tokio::task::spawn_blocking(scan).await.unwrap_or_default() }
-    }
+/// A plan for jobs whose parents the call does not run again.
+pub(crate) async fn plan(context: &ApiContext, view: &NodeView, parents: &[JobId]) -> Result<Plan, Problem> {
+    let lineage = Lineage::read(context, view, parents).await?;
+    Ok(retry::plan(&Selection::default(), lineage, PlanOptions::default()))
+}
 
+impl RetryParents {
     /// The newest runs of the parents that had not ended as `old` wanted. One that has again not ended so is left out with a
     /// warning, because the user asks for this job, unless it `still_blocks`.
-    pub(super) async fn parents_of(
-        &self,
+    pub(super) async fn of(
         context: &ApiContext,
+        view: &NodeView,
+        plan: &Plan,
         old: &Job,
         still_blocks: impl Fn(&Job) -> bool,
-    ) -> Result<RetryParents, Problem> {
+    ) -> Result<Self, Problem> {
         let fields = &old.spec.extensions;
-        let mut parents = RetryParents::default();
-        // Every retry keeps the parents whose files it gets.
-        for parent in
-            fields.after.iter().skip(fields.source_parents().len()).filter(|parent| is_unmet(parent))
-        {
-            let mut newest = parent.job;
-            while let Some(retry) = self.retries.get(&newest) {
-                newest = *retry;
+        let mut parents = Self::default();
+        for (position, parent) in fields.after.iter().enumerate() {
+            // Every retry keeps the parents whose files it gets.
+            let is_source = position < fields.source_parents().len();
+            if !is_unmet(parent) {
+                parents.after.extend(is_source.then_some(*parent));
+                continue;
             }
-            let is_kept = match context.batch(&self.view.ledger, newest) {
+            let newest = plan.parent(parent).job;
+            let is_kept = match context.batch(&view.ledger, newest) {
+                _ if is_source => true,
                 Some(batch) => batch.end().is_none_or(|end| parent.on.accepts(end)),
-                None => context.job(&self.view, newest).await?.is_some_and(|run| {
+                None => context.job(view, newest).await?.is_some_and(|run| {
                     !run.state.is_terminal() || parent.on.accepts(run.state) || still_blocks(&run)
                 }),
             };
             if is_kept {
                 parents.after.push(Parent { job: newest, ended: None, ..*parent });
             } else if parents.warning.is_none() {
+                let wanted = if parent.on == WantedEnd::Succeeded { "succeeded" } else { "ended as wanted" };
                 parents.warning = Some(WarningCode::RetryWithoutParent.with(format!(
-                    "the job starts without waiting for its parent {newest}, which has not {}; to run both in order, cancel \
+                    "the job starts without waiting for its parent {newest}, which has not {wanted}; to run both in order, cancel \
                      it and type: understudy retry {newest} {}",
-                    if parent.on == protocol::WantedEnd::Succeeded { "succeeded" } else { "ended as wanted" },
- old.id
+                    old.id
                 )));
             }
         }
         Ok(parents)
+    }
+
+    pub(super) fn add_to(&self, retry: &mut JobSpec) {
+        retry.extensions.after.clone_from(&self.after);
+        retry.extensions.warnings.extend(self.warning.clone());
     }
 }

@@ -11,6 +11,7 @@ use http_service::{Problem, ProblemKind};
 use node::json::{self, JobDetail};
 use node::{NodeEvent, NodeView};
 use node_services::problem;
+use node_services::retry::add_runs;
 use protocol::{JobId, limits};
 use tokio::sync::broadcast::{Receiver, error::RecvError};
 use tokio::time::{Instant, timeout_at};
@@ -87,6 +88,7 @@ async fn ended(context: &ApiContext, view: &NodeView, ids: &BTreeSet<JobId>) -> 
             None => found.unknown.push(id.to_string()),
         }
     }
+    add_runs(context, view, found.items.iter_mut().collect()).await;
     Ok(found)
 }
 

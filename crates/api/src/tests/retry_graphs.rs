@@ -225,10 +225,24 @@ impl Scenario {
 
     /// Checks what the views say about the runs of each job.
     async fn check_views(&self) {
+        let ids: Vec<String> = self.runs.values().map(|run| run.id.to_string()).collect();
+        let waited = self.post("/jobs/wait", &json!({"ids": ids})).await;
+        let list = get(&self.app, "/api/v1/jobs?class=echo&limit=500").await.json();
+        let summary = get(&self.app, "/api/v1/jobs/summary?class=echo&limit=500").await.json();
+        let summarized = summary["groups"].as_array().unwrap().last().unwrap();
         for (name, run) in &self.runs {
             let retries: Vec<String> = self.retries_of(run.id).iter().rev().map(JobId::to_string).collect();
             let listed = get(&self.app, &format!("/api/v1/jobs/{}/retries", run.id)).await.json();
             assert_eq!(listed["ids"], json!(retries), "{name}");
+            let first = name.split_once('.').map(|(first, _)| self.runs[first].id.to_string());
+            let alone = get(&self.app, &format!("/api/v1/jobs/{}", run.id)).await.json();
+            let among = |page: &Value| {
+                let mut jobs = page["items"].as_array().unwrap().iter();
+                jobs.find(|job| id(&job["id"]) == run.id).unwrap().clone()
+            };
+            for job in [alone, among(&waited), among(&list), among(summarized)] {
+                assert_eq!(json!([job["first_run"], job["retried_as"]]), json!([first, retries.first()]), "{name}");
+            }
         }
     }
 }
@@ -258,8 +272,9 @@ async fn play(seed: u64, ended_jobs: u64) -> Scenario {
 }
 
 #[tokio::test]
-async fn random_retries_repeat_each_job_once() {
+async fn random_retries_make_the_same_jobs_however_few_the_ledger_keeps() {
     for seed in 0..SEEDS {
-        play(seed, 10_000).await;
+        let (large, small) = (play(seed, 10_000).await, play(seed, SMALL_LEDGER).await);
+        assert_eq!(small.lines, large.lines, "seed {seed}");
     }
 }

@@ -89,5 +89,7 @@ pub(super) const CAUSES_KEPT: usize = 100_000;
 pub(super) const READ_HEADS: u64 = 2_000;
 /// Most retries in that index. The oldest are dropped.
 pub(super) const RETRIES_KEPT: usize = 500_000;
+/// The retries among so many newest jobs are found without that index.
+pub(super) const RETRIES_SCANNED: u64 = 1_000;
 /// An index that was made while the history lacked jobs is made again after this time.
 pub(super) const RETRIES_PROVISIONAL: Duration = Duration::from_secs(5);

@@ -1,7 +1,7 @@
 //! Which jobs have been retried. Only the retry names the old job, so this is an index in memory: each job is read once, when somebody
 //! first asks about one that was accepted before it.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -9,15 +9,16 @@ use master::Ledger;
 use protocol::{Job, JobId, JobState};
 
 use super::filter::state_number;
-use super::limits::{READ_HEADS, RETRIES_KEPT, RETRIES_PROVISIONAL};
+use super::limits::{READ_HEADS, RETRIES_KEPT, RETRIES_PROVISIONAL, RETRIES_SCANNED};
 use super::tables::signed;
 use super::{History, locked};
 use crate::error::HistoryError;
 
-/// Retried jobs, each with its newest retry.
+/// Retried jobs, each with its retries.
 #[derive(Clone, Debug, Default)]
 pub struct Retries {
-    newest: BTreeMap<JobId, JobId>,
+    /// The old job and the new one.
+    pairs: BTreeSet<(JobId, JobId)>,
     /// The newest job that was dropped for lack of room.
     dropped: Option<JobId>,
     changes: u64,
@@ -27,7 +28,12 @@ impl Retries {
     /// The newest retry of a job.
     #[must_use]
     pub fn of(&self, id: JobId) -> Option<JobId> {
-        self.newest.get(&id).copied()
+        self.all_of(id).next_back()
+    }
+
+    /// The retries of a job, in the order of their ids.
+    pub fn all_of(&self, id: JobId) -> impl DoubleEndedIterator<Item = JobId> + '_ {
+        self.pairs.range((id, JobId(0))..=(id, JobId(u128::MAX))).map(|(_, new)| *new)
     }
 
     /// Whether the job has a retry. One that is too old to tell counts as retried, so that it does not run twice by mistake.
@@ -38,7 +44,7 @@ impl Retries {
 
     /// The same for a job that has failed or was cancelled.
     pub(super) fn has(&self, id: JobId) -> bool {
-        self.newest.contains_key(&id) || Some(id) <= self.dropped
+        self.of(id).is_some() || Some(id) <= self.dropped
     }
 
     /// A number that rises with each change.
@@ -67,14 +73,14 @@ pub(super) struct RetryIndex {
 impl RetryIndex {
     fn add(&mut self, pairs: impl IntoIterator<Item = (JobId, JobId)>) {
         for (old, new) in pairs {
-            if self.retries.of(old) >= Some(new) {
+            if self.retries.pairs.contains(&(old, new)) {
                 continue;
             }
             let retries = Arc::make_mut(&mut self.retries);
-            retries.newest.insert(old, new);
+            retries.pairs.insert((old, new));
             retries.changes += 1;
-            if retries.newest.len() > RETRIES_KEPT {
-                retries.dropped = retries.dropped.max(retries.newest.pop_first().map(|(old, _)| old));
+            if retries.pairs.len() > RETRIES_KEPT {
+                retries.dropped = retries.dropped.max(retries.pairs.pop_first().map(|(old, _)| old));
             }
         }
     }
@@ -83,6 +89,28 @@ impl RetryIndex {
 /// The old job and the new one, if the job is a retry.
 fn pair(job: &Job) -> Option<(JobId, JobId)> {
     Some((job.spec.extensions.retry_of?, job.id))
+}
+
+/// Like [`History::retries`], but recent jobs are answered by the ledger alone: the index may have much to catch up on.
+///
+/// # Errors
+/// The database cannot be read at the moment.
+pub async fn retries_from(
+    ledger: &Ledger,
+    history: Option<&History>,
+    lowest: u64,
+) -> Result<Arc<Retries>, HistoryError> {
+    let jobs = (ledger.last_order() + 1).saturating_sub(lowest);
+    if let Some(history) = history.filter(|_| jobs > RETRIES_SCANNED) {
+        return history.retries(ledger, lowest).await;
+    }
+    let (pairs, held) = in_ledger(ledger.clone(), lowest).await;
+    if let Some(history) = history.filter(|_| held < jobs) {
+        return history.retries(ledger, lowest).await;
+    }
+    let mut index = RetryIndex::default();
+    index.add(pairs);
+    Ok(index.retries)
 }
 
 impl History {

@@ -1,7 +1,7 @@
 //! Reads from the job history: one job, a page of a list, facts. The backlog is read before the tables, so that data written
 //! meanwhile is found at least once.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -75,7 +75,11 @@ impl History {
             let job = listed_job(row)?.job;
             found.insert(job.id, job);
         }
-        found.extend(ids.iter().filter_map(|id| Some((*id, find(&backlog, *id)?))));
+        let wanted: BTreeSet<JobId> = ids.iter().copied().collect();
+        // A later batch replaces an earlier one.
+        for job in backlog.iter().flat_map(|batch| &batch.jobs).filter(|job| wanted.contains(&job.id)) {
+            found.insert(job.id, Arc::clone(job));
+        }
         Ok(found.into_values().collect())
     }
 

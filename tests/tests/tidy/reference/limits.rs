@@ -129,7 +129,7 @@ const SECTIONS: &[(&str, &[Limit])] = &[
         Limit("History that waits to be written on the leader", "crates/storage/src/history/limits.rs", "BACKLOG_BYTES", "The same"),
         Limit("Idempotency keys of finished jobs", PROTOCOL, "ENDED_KEYS", "The oldest is forgotten"),
         Limit("Keys with a `limits.rate`, for each unit of time", LEADER, "RATE_KEYS", "Jobs of other keys wait"),
-        Limit("Jobs that are searched for the retries or dependents of one", API, "SCANNED_JOBS", "Older ones are not found"),
+        Limit("Failed jobs that are searched for the dependents of a retried one", API, "SCANNED_JOBS", "Older ones are not found"),
         Limit("Images of a node", "crates/executor/src/launcher/images.rs", "MAX_IMAGES", ""),
         Limit("Paths in `isolation.read` or `isolation.write`", "crates/executor/src/launcher/paths.rs", "MAX_PATHS", ""),
         Limit("Time after which a folder counts as [hung](../jobs.md#if-a-network-share-hangs)", "crates/executor/src/shares/probe.rs", "PROBE_TIMEOUT", "Its jobs go to other nodes"),

@@ -9,6 +9,7 @@ use http_service::Problem;
 use master::Ledger;
 use node::NodeView;
 use node_services::problem;
+use node_services::retry::Plan;
 use protocol::{Job, JobId, Warning, WarningCode};
 use storage::{JobFilter, ListedJob, Retries, retry_key};
 
@@ -16,7 +17,7 @@ use super::{CallMark, JobSelection, RetryResult, confirmed_view, retry_once};
 use crate::context::ApiContext;
 use crate::jobs::complete_filter;
 use crate::jobs::retry::RetryOptions;
-use crate::jobs::unmet_parents::NewestRuns;
+use crate::jobs::unmet_parents::{self, RetryParents};
 use crate::limits::{BATCH_READS, CONFIRM_PATIENCE};
 
 /// The jobs that a series of calls selects.
@@ -95,14 +96,16 @@ impl Selected {
         options: &RetryOptions,
     ) -> Result<Vec<RetryResult>, Problem> {
         let view = confirmed_view(context, CONFIRM_PATIENCE).await?;
-        let runs = NewestRuns::read(view.clone()).await;
+        let parents: Vec<JobId> = jobs.iter().flat_map(|listed| unmet_parents::ids(&listed.job.spec)).collect();
+        let plan = unmet_parents::plan(context, &view, &parents).await?;
         // `--state failed` does not ask for a job to go without its cancelled parent.
         let in_any_state = JobFilter { states: Vec::new(), ..self.filter.clone() };
         let one = async |job: &Job| {
-            if self.has_retried_parent(context, &view, job, call).await? {
+            if self.has_retried_parent(context, &view, &plan, job, call).await? {
                 return Ok(None);
             }
-            let parents = runs.parents_of(context, job, |parent| in_any_state.surely_matches(parent)).await?;
+            let still_blocks = |parent: &Job| in_any_state.surely_matches(parent);
+            let parents = RetryParents::of(context, &view, &plan, job, still_blocks).await?;
             let spec = |old: &Job| {
                 let mut spec = options.changed(old)?;
                 parents.add_to(&mut spec);
@@ -123,11 +126,12 @@ impl Selected {
         Ok(done)
     }
 
-    /// Whether this series of calls retries a parent that had not ended as the job wanted.
+    /// Whether this series of calls retries a parent that had not ended as the job wanted, or the newest run of one.
     async fn has_retried_parent(
         &self,
         context: &ApiContext,
         view: &NodeView,
+        plan: &Plan,
         job: &Job,
         call: CallMark,
     ) -> Result<bool, Problem> {
@@ -135,11 +139,13 @@ impl Selected {
             if parent.ended.is_none_or(|end| parent.on.accepts(end)) {
                 continue;
             }
-            let retried_before = view.ledger.job_of_key(&retry_key(parent.job));
-            if retried_before.is_none_or(|(_, mark)| call.has_key_of(mark))
-                && context.job(view, parent.job).await?.is_some_and(|parent| self.contains(&parent))
-            {
-                return Ok(true);
+            for run in BTreeSet::from([parent.job, plan.parent(parent).job]) {
+                let retried_before = view.ledger.job_of_key(&retry_key(run));
+                if retried_before.is_none_or(|(_, mark)| call.has_key_of(mark))
+                    && context.job(view, run).await?.is_some_and(|run| self.contains(&run))
+                {
+                    return Ok(true);
+                }
             }
         }
         Ok(false)
