@@ -55,6 +55,8 @@ kinds! {
         "The job or batch has ended";
     Running "running" 409 "The job is running"
         "It is too late for a hold or another priority";
+    Stopping "stopping" 409 "The job is still stopping"
+        "A cancelled chunk has not reported yet which of its items have finished", repeat "after `Retry-After`";
     BatchOpen "batch-open" 409 "The batch has open jobs"
         "The batch has open jobs, or another request has retried it", repeat "after its end";
     NameTaken "name-taken" 409 "The name is taken"

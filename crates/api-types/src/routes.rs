@@ -216,7 +216,7 @@ operations! {
     /// retried alone or with its batch is skipped, unless `id`, `number` or `retried=true` selects it. With the same
     /// `Idempotency-Key`, the answer has the jobs that the first call made.
     RetryJobs: POST "/api/v1/jobs/retry" "Run the failed and cancelled jobs again that match a filter"
-        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, NUMBER, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, BULK_LIMIT, AFTER] RetryChanges => 200: ChangedJobs;
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, NUMBER, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, BULK_LIMIT, AFTER] RetryChanges => 200: ChangedJobs, or [Stopping];
     /// Needs at least one filter. Acts on the newest matching jobs for about 8 s; while `next` is not null,
     /// call again with `after`.
     CancelJobs: POST "/api/v1/jobs/cancel" "Cancel the jobs that match a filter"
@@ -224,7 +224,7 @@ operations! {
     /// Needs at least one filter. Acts on the newest matching jobs for about 8 s; while `next` is not null,
     /// call again with `after`. Dependent jobs follow, last in `ids`.
     ResubmitJobs: POST "/api/v1/jobs/resubmit" "Run the failed and cancelled jobs that match a filter again, with changes"
-        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, NUMBER, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, BULK_LIMIT, AFTER, DEPENDENTS] ChangedFields => 200: ChangedJobs;
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, NUMBER, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, BULK_LIMIT, AFTER, DEPENDENTS] ChangedFields => 200: ChangedJobs, or [Stopping];
     /// Needs at least one filter. Acts on the newest matching jobs for about 8 s; while `next` is not null,
     /// call again with `after`.
     HoldJobs: POST "/api/v1/jobs/hold" "Hold the waiting jobs that match a filter"
@@ -266,10 +266,10 @@ operations! {
     CancelJob: POST "/api/v1/jobs/{id}/cancel" "Cancel a job"
         [] => 200: Job, or [Ended, Forgotten];
     RetryJob: POST "/api/v1/jobs/{id}/retry" "Run a failed or cancelled job again, as a new job"
-        [WAIT] RetryChanges => 201 200: Job, or [Ended, Forgotten];
+        [WAIT] RetryChanges => 201 200: Job, or [Ended, Stopping, Forgotten];
     /// A copy has no `retry_of` and no batch.
     ResubmitJob: POST "/api/v1/jobs/{id}/resubmit" "Run a failed or cancelled job again, with changes"
-        [WAIT, DEPENDENTS, COPY] ChangedFields => 201 200: Job, or [Ended, Forgotten];
+        [WAIT, DEPENDENTS, COPY] ChangedFields => 201 200: Job, or [Ended, Stopping, Forgotten];
     HoldJob: POST "/api/v1/jobs/{id}/hold" "Keep a waiting job from starting"
         [] => 200: Job, or [Ended, Running, Forgotten];
     /// Also succeeds if the job was not held.
@@ -310,10 +310,10 @@ operations! {
         [] => 200: Batch, or [Ended, Forgotten];
     /// Gets 409 `batch-open` while jobs are open, and 409 `ended` if all have succeeded.
     RetryBatch: POST "/api/v1/batches/{id}/retry" "Run the failed and cancelled jobs of a batch again"
-        [FINAL] RetryChanges => 201 200: AcceptedBatch, or [Ended, BatchOpen, Forgotten];
+        [FINAL] RetryChanges => 201 200: AcceptedBatch, or [Ended, Stopping, BatchOpen, Forgotten];
     /// The final job gets the changes only if no other job runs again.
     ResubmitBatch: POST "/api/v1/batches/{id}/resubmit" "Run the failed and cancelled jobs of a batch again, with changes"
-        [FINAL] ChangedFields => 201 200: AcceptedBatch, or [Ended, BatchOpen, Forgotten];
+        [FINAL] ChangedFields => 201 200: AcceptedBatch, or [Ended, Stopping, BatchOpen, Forgotten];
     CreateSchedule: POST "/api/v1/schedules" "Make a schedule"
         [] ScheduleFields => 201: Schedule, or [NameTaken];
     ListSchedules: GET "/api/v1/schedules" "List schedules by name"

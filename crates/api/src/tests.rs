@@ -10,6 +10,7 @@ mod fake_node;
 mod guards;
 mod history;
 mod jobs;
+mod late_results;
 mod logs;
 mod losses;
 mod parents;

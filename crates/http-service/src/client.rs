@@ -324,7 +324,7 @@ impl ApiClient {
         let answers = Answers::default();
         loop {
             let mut round = std::pin::pin!(self.round(&request, &answers));
-            let result = match tokio::time::timeout(NOTICE_AFTER, &mut round).await {
+            let result = match tokio::time::timeout(stopping::notice_after(&request), &mut round).await {
                 Ok(result) => result,
                 Err(_) => {
                     let explain = async {
@@ -341,6 +341,11 @@ impl ApiClient {
                 Ok(answer) => return Ok(answer),
                 Err(failure) => failure,
             };
+            if stopping::goes_on(&request, &failure, began) {
+                self.notify(&mut notices, Some(&failure.to_string()), Duration::ZERO, "; waiting for it");
+                tokio::time::sleep(ROUND_PAUSE).await;
+                continue;
+            }
             let is_final = match &failure {
                 ApiError::NoAnswer { tried } => {
                     tried.iter().all(|(_, why)| tls::is_lasting(why) || why == PROXY_LOGIN)
@@ -479,5 +484,6 @@ mod direct;
 mod error;
 mod forward_proxy;
 mod refusal;
+mod stopping;
 #[cfg(test)]
 mod tests;

@@ -40,3 +40,9 @@ pub(crate) const RESOLVE_ERROR_PAUSE: Duration = Duration::from_secs(10);
 pub(crate) const SEARCHED_SIBLINGS: usize = 100;
 /// How long a read waits for the earlier and later runs of its jobs. After that it is answered without them.
 pub(crate) const RUNS_TIMEOUT: Duration = Duration::from_secs(3);
+/// How often a request looks for the result of a cancelled chunk, and how long it waits before each look. Together they exceed the
+/// default `kill_grace`.
+pub(crate) const LATE_RESULT_LOOKS: usize = 3;
+pub(crate) const LATE_RESULT_PAUSE: Duration = Duration::from_secs(1);
+/// How long after its `kill_grace` that result is still expected. The node stores the result files first.
+pub(crate) const LATE_RESULT_MARGIN_MS: u64 = 30_000;

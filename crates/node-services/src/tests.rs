@@ -43,6 +43,9 @@ struct FakeNodeState {
     has_leader: bool,
     knows_cluster: bool,
     number: u64,
+    /// The wall time of the log, before its first entry.
+    wall_ms: u64,
+    other: NodeLoad,
     endings: Vec<(JobId, oneshot::Sender<JobSnapshot>)>,
 }
 
@@ -81,6 +84,15 @@ impl FakeNode {
         self.state.lock().unwrap().knows_cluster = false;
     }
 
+    pub fn set_wall_ms(&self, wall_ms: u64) {
+        self.state.lock().unwrap().wall_ms = wall_ms;
+    }
+
+    /// Changes what the roster says about `n2`, which gets all attempts.
+    pub fn change_other(&self, change: impl FnOnce(&mut NodeLoad)) {
+        change(&mut self.state.lock().unwrap().other);
+    }
+
     pub fn refuse(&self, refusal: Refusal) {
         self.plan(Plan::Reply(RequestOutcome::Answer(Answer::Refused(refusal))));
     }
@@ -89,7 +101,7 @@ impl FakeNode {
     pub fn apply(&self, commands: Vec<Command>) -> Vec<Effect> {
         let mut state = self.state.lock().unwrap();
         let index = state.ledger.applied() + 1;
-        let entry = CommandBatch { clock_ms: index, wall_ms: 1_700_000_000_000 + index, term: 3, commands };
+        let entry = CommandBatch { clock_ms: index, wall_ms: state.wall_ms + index, term: 3, commands };
         let effects = state.ledger.apply(index, &entry);
         let mut batch = HistoryBatch { applied: index, ..HistoryBatch::default() };
         for effect in &effects {
@@ -166,7 +178,7 @@ impl FakeNode {
             applied: state.ledger.applied(),
             voters: vec![ME, OTHER],
             learners: Vec::new(),
-            roster: [node_load(ME), node_load(OTHER)].into(),
+            roster: [node_load(ME), state.other.clone()].into(),
             replicas: None,
             summary: None,
             is_outside: false,
@@ -401,6 +413,8 @@ pub fn start(
         has_leader: true,
         knows_cluster: true,
         number: 0,
+        wall_ms: 1_700_000_000_000,
+        other: node_load(OTHER),
         endings: Vec::new(),
     };
     let log = logdb::Log::in_memory("n1");

@@ -63,6 +63,7 @@ pub(crate) async fn retry(context: ApiContext, call: Call, body: Body) -> Reply 
         let detail = "every job of the batch has succeeded, so there is none to retry";
         return Err(Problem::new(ProblemKind::Ended, detail).about(Some(id)).not_accepted());
     }
+    let view = retry::wait_for_late_results(&context, view, &old).await?.or_refuse()?;
     let first = context.generate_ids(if record.steps.is_empty() { old.len() } else { RUN_IDS })?;
     let specs = specs(&context, &view, &record, (&old, first), &options).await?;
     drop(view);

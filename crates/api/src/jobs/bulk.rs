@@ -20,6 +20,7 @@ use http_service::{Problem, ProblemKind};
 use master::Ledger;
 use node::NodeView;
 use node_services::admission::{Admitted, feasibility};
+use node_services::retry::wait_for_late_results;
 use node_services::{admission, problem};
 use protocol::submit::fingerprint;
 use protocol::{Answer, FailureReason, Job, JobId, JobSpec, JobState, Request, WarningCode};
@@ -99,6 +100,8 @@ pub(crate) async fn retry(context: ApiContext, call: Call, body: Body) -> Reply 
     jobs.retain(|listed| !call.is_of(&view.ledger, &listed.job));
     let selected = Selected::read(&context, &selection, &view, &jobs, next.is_some()).await?;
     jobs.retain(|listed| selected.contains(&listed.job));
+    let ids: Vec<JobId> = jobs.iter().map(|listed| listed.job.id).collect();
+    let view = wait_for_late_results(&context, view, &ids).await?.or_refuse()?;
     // Such a job must not start before its parents, so it runs again only after them.
     let is_dependent = |listed: &ListedJob| {
         options.dependents != Dependents::StartAtOnce && listed.job.reason == Some(FailureReason::Dependency)

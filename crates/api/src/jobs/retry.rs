@@ -9,6 +9,7 @@ use api_types::Operation;
 use axum::body::Body;
 use http_service::{Caller, Problem, ProblemKind};
 use node_services::problem;
+use node_services::retry::wait_for_late_results;
 use protocol::submit::{CLIENT_FIELDS, ClientFields, JobChanges, fingerprint};
 use protocol::{
     CacheRule, FailureReason, Job, JobExtensions, JobSpec, JobState, Parent, Request, StartTime, Warning,
@@ -59,7 +60,11 @@ pub(crate) async fn one(context: ApiContext, call: Call, body: Body) -> Reply {
     let mode = ReplyMode::of(&call)?;
     let key = call.key()?;
     let options = RetryOptions::read(&context, &call, body).await?;
-    let job = job::ended_as_far_as_known(&context, id).await?;
+    let mut job = job::ended_as_far_as_known(&context, id).await?;
+    if job.state == JobState::Cancelled && job.result.is_none() {
+        let view = Box::pin(wait_for_late_results(&context, context.view().await?, &[id])).await?.or_refuse()?;
+        job = context.job(&view, id).await?.unwrap_or(job);
+    }
     let is_retry = STATES.contains(&job.state);
     if !is_retry && !call.flag("copy")? {
         let detail = format!(

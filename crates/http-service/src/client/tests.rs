@@ -74,6 +74,17 @@ async fn a_patient_request_outlives_a_lost_quorum_and_keeps_its_key() {
 }
 
 #[tokio::test]
+async fn a_retry_is_repeated_for_as_long_as_its_chunk_is_stopping() {
+    const STOPPING: &str = r#"{"type":"/problems/stopping","status":409,"detail":"still stopping"}"#;
+    let (at, keys) = server(&[(409, STOPPING), (409, STOPPING), (201, "{}"), (409, STOPPING)]).await;
+    let api = ApiClient::new(vec![at]).unwrap();
+    let request = || ApiRequest::post("/api/v1/jobs/retry", "k");
+    api.json::<Value>(request().with_patience(Duration::from_millis(1))).await.unwrap();
+    assert_eq!(*keys.lock().unwrap(), ["k", "k", "k"]);
+    assert_eq!(api.json::<Value>(request()).await.unwrap_err().kind(), Some(ProblemKind::Stopping));
+}
+
+#[tokio::test]
 async fn a_request_that_is_repeated_says_once_what_the_node_answered() {
     static NOTICES: Mutex<Vec<String>> = Mutex::new(Vec::new());
     const DISK: &str = r#"{"type":"/problems/stopped","status":503,"detail":"the disk failed"}"#;
