@@ -116,7 +116,9 @@ impl IntoResponse for Problem {
         let kind = HeaderValue::from_static("application/problem+json");
         let mut response = (status, [(header::CONTENT_TYPE, kind)], text).into_response();
         let header = match self.kind {
-            ProblemKind::Full | ProblemKind::Copying | ProblemKind::Stopping => Some((header::RETRY_AFTER, "1")),
+            ProblemKind::Full | ProblemKind::Copying | ProblemKind::Stopping => {
+                Some((header::RETRY_AFTER, "1"))
+            }
             ProblemKind::RateLimited => Some((header::RETRY_AFTER, "6")),
             ProblemKind::Unauthorized => Some((header::WWW_AUTHENTICATE, "Bearer realm=\"understudy\"")),
             _ => None,

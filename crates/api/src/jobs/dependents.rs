@@ -17,9 +17,7 @@ use storage::JobFilter;
 use super::bulk::{self, CallMark, RetryResult};
 use super::retry::{Dependents, RetryOptions};
 use crate::context::ApiContext;
-use crate::limits::{
-    APPLY_PATIENCE, BATCH_READS, CONFIRM_PATIENCE, CONFIRM_PAUSE, SCANNED_JOBS,
-};
+use crate::limits::{APPLY_PATIENCE, BATCH_READS, CONFIRM_PATIENCE, CONFIRM_PAUSE, SCANNED_JOBS};
 
 /// Runs the dependents of retried jobs again, and theirs. Both lists have the id of the old job and that of the new one. Only
 /// those follow that are `wanted`.
@@ -36,7 +34,9 @@ pub(crate) async fn follow(
     // A repeated call has made some jobs before. It decides as it did then, and gets the same jobs. Jobs of others do not follow.
     let made: BTreeSet<JobId> = retried.iter().map(|(_, new)| *new).collect();
     let counts = |job: &Job| {
-        !made.contains(&job.id) && !call.is_of(&view.ledger, job) && options.caller.may_change(&job.spec.submitter)
+        !made.contains(&job.id)
+            && !call.is_of(&view.ledger, job)
+            && options.caller.may_change(&job.spec.submitter)
     };
     let mut ids: Vec<JobId> = retried.iter().map(|(old, _)| *old).collect();
     let mut lineage = Lineage::read_where(context, &view, &ids, &counts).await?;
@@ -139,7 +139,8 @@ async fn failed_dependents(
         let page = page.await.map_err(|error| problem::history(&error))?;
         for job in page.jobs.iter().map(|listed| &listed.job) {
             if job.reason == Some(FailureReason::Dependency) && wanted(job) {
-                dependents.insert(job.id, job.spec.extensions.after.iter().copied().filter(is_unmet).collect());
+                dependents
+                    .insert(job.id, job.spec.extensions.after.iter().copied().filter(is_unmet).collect());
             }
         }
         below = page.next;

@@ -62,7 +62,8 @@ pub(crate) async fn one(context: ApiContext, call: Call, body: Body) -> Reply {
     let options = RetryOptions::read(&context, &call, body).await?;
     let mut job = job::ended_as_far_as_known(&context, id).await?;
     if job.state == JobState::Cancelled && job.result.is_none() {
-        let view = Box::pin(wait_for_late_results(&context, context.view().await?, &[id])).await?.or_refuse()?;
+        let view =
+            Box::pin(wait_for_late_results(&context, context.view().await?, &[id])).await?.or_refuse()?;
         job = context.job(&view, id).await?.unwrap_or(job);
     }
     let is_retry = STATES.contains(&job.state);

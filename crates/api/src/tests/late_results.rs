@@ -45,7 +45,8 @@ impl Cancelled {
     /// The node reports that the first item has succeeded.
     fn report(&self) {
         let output = Record { number: 1, end: ItemEnd::Succeeded, ..Record::default() }.to_bytes().into();
-        self.node.finish(self.job, Outcome { output, ..Outcome::failure(FailureReason::Signal, String::new()) });
+        self.node
+            .finish(self.job, Outcome { output, ..Outcome::failure(FailureReason::Signal, String::new()) });
     }
 
     fn repeated_items(&self) -> Vec<u32> {

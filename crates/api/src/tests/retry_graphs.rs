@@ -154,7 +154,8 @@ impl Scenario {
                 Some((format!("/batches/{}/{verb}", self.batch), format!("batch {verb}")))
             }
             1 => {
-                let filter = ["state=failed", "class=echo", "label=group=0", "label=group=1"][self.random.below(4)];
+                let filter =
+                    ["state=failed", "class=echo", "label=group=0", "label=group=1"][self.random.below(4)];
                 let path = format!("/jobs/{verb}{}{filter}", if verb.contains('?') { '&' } else { '?' });
                 Some((path.clone(), path))
             }
@@ -186,7 +187,11 @@ impl Scenario {
         for job in made.iter().rev() {
             let old = job.spec.extensions.retry_of.unwrap();
             let number = self.retries_of(old).len() + 1;
-            assert!(number == 1 || path.contains(&old.to_string()), "{text} repeats {} again", self.name(old));
+            assert!(
+                number == 1 || path.contains(&old.to_string()),
+                "{text} repeats {} again",
+                self.name(old)
+            );
             assert_ne!(self.runs[&self.name(old)].state, JobState::Succeeded, "{text}");
             self.add(format!("{}.{number}", self.name(old)), job, number > 1);
         }
@@ -241,7 +246,11 @@ impl Scenario {
                 jobs.find(|job| id(&job["id"]) == run.id).unwrap().clone()
             };
             for job in [alone, among(&waited), among(&list), among(summarized)] {
-                assert_eq!(json!([job["first_run"], job["retried_as"]]), json!([first, retries.first()]), "{name}");
+                assert_eq!(
+                    json!([job["first_run"], job["retried_as"]]),
+                    json!([first, retries.first()]),
+                    "{name}"
+                );
             }
         }
     }

@@ -40,7 +40,8 @@ async fn the_role_own_is_told_of_no_run_of_somebody_else() {
     settings.security.tokens = Some(TokenList::of_server(file.path()).unwrap());
     let (client, node) = node_services::tests::start(settings, Ledger::new(), None, protocol::LEVEL);
     let app = crate::service(client, |_| axum::Router::new());
-    let mut runs = vec![cancelled(&app, &node, "POST /jobs", json!({"class": "echo", "submitter": "bert"})).await];
+    let mut runs =
+        vec![cancelled(&app, &node, "POST /jobs", json!({"class": "echo", "submitter": "bert"})).await];
     for submitter in ["anna", "anna", "bert"] {
         let line = format!("POST /jobs/{}/resubmit", id(runs.last().unwrap()));
         runs.push(cancelled(&app, &node, &line, json!({"submitter": submitter})).await);

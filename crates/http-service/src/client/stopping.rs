@@ -20,5 +20,7 @@ pub(super) fn notice_after(request: &ApiRequest<'_>) -> Duration {
 
 /// Whether the request is sent again. One that is repeated at all is repeated for as long as a `kill_grace` can take.
 pub(super) fn goes_on(request: &ApiRequest<'_>, failure: &ApiError, began: Instant) -> bool {
-    failure.kind() == Some(ProblemKind::Stopping) && !request.patience.is_zero() && began.elapsed() < STOPPING_TIMEOUT
+    failure.kind() == Some(ProblemKind::Stopping)
+        && !request.patience.is_zero()
+        && began.elapsed() < STOPPING_TIMEOUT
 }

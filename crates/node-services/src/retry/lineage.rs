@@ -100,6 +100,9 @@ mod tests {
         }
         assert_eq!(lineage.retries(JobId(5)), [7, 6].map(JobId));
         let alone = JobId(9);
-        assert_eq!((lineage.first(alone), lineage.newest(alone), lineage.runs(alone)), (alone, alone, vec![alone]));
+        assert_eq!(
+            (lineage.first(alone), lineage.newest(alone), lineage.runs(alone)),
+            (alone, alone, vec![alone])
+        );
     }
 }

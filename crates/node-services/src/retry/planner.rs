@@ -45,7 +45,8 @@ pub fn plan(selection: &Selection, lineage: Lineage, options: PlanOptions) -> Pl
     }
     let mut waiting = plan.find_followers(selection);
     loop {
-        let waits = |parent: &Parent| is_unmet(parent) && waiting.contains_key(&plan.lineage.first(parent.job));
+        let waits =
+            |parent: &Parent| is_unmet(parent) && waiting.contains_key(&plan.lineage.first(parent.job));
         let mut ready: Vec<JobId> = waiting.values().copied().collect();
         ready.retain(|job| !selection.dependents[job].iter().any(waits));
         if ready.is_empty() {

@@ -96,7 +96,8 @@ impl Selected {
         options: &RetryOptions,
     ) -> Result<Vec<RetryResult>, Problem> {
         let view = confirmed_view(context, CONFIRM_PATIENCE).await?;
-        let parents: Vec<JobId> = jobs.iter().flat_map(|listed| unmet_parents::ids(&listed.job.spec)).collect();
+        let parents: Vec<JobId> =
+            jobs.iter().flat_map(|listed| unmet_parents::ids(&listed.job.spec)).collect();
         let plan = unmet_parents::plan(context, &view, &parents).await?;
         // `--state failed` does not ask for a job to go without its cancelled parent.
         let in_any_state = JobFilter { states: Vec::new(), ..self.filter.clone() };
