@@ -18,11 +18,12 @@ const SHOWN: [&str; 9] = [
     "after",
 ];
 /// Fields that are part of the input, with their words. All others are details.
-const INPUTS: [(&str, &str); 10] = [
+const INPUTS: [(&str, &str); 11] = [
     ("args", "Arguments"),
     ("env", "Environment"),
     ("stdin", "Standard input"),
     ("stdin_base64", "Standard input (base64)"),
+    ("exclude", "Left out of folders"),
     ("workdir", "Runs in"),
     ("nodes", "Only on nodes"),
     ("exclude_nodes", "Not on nodes"),

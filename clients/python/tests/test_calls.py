@@ -220,6 +220,12 @@ def test_exclude_leaves_out_what_the_command_line_does(plain, url, patterns):
     assert found.split() == listed.stdout.split() and 1 < len(found.split()) < 50
 
 
+def test_a_job_keeps_the_patterns_of_exclude(plain):
+    Path("app").mkdir()
+    job = plain.submit("true", files="app", exclude=iter(["*.key\n", "!a.key"]))
+    assert job.info()["exclude"] == ["*.key", "!a.key"]
+
+
 def test_an_excluded_file_is_kept_when_its_folder_returns(plain):
     Path("app").mkdir()
     Path("app/notes").write_text("mine")

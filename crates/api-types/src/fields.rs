@@ -47,6 +47,10 @@ requests! {
         /// Modes and times of `files`, by name. They count neither for the cache nor for the idempotency key.
         /// Default: mode 600, and the time of the attempt.
         file_metadata: BTreeMap<String, FileMetadata>,
+        /// Patterns as in `.gitignore` by which the client has left files out of the folders in `files`. The cluster only
+        /// stores them, so that the command line can apply them when it sends a folder again. They count neither for the
+        /// cache nor for the idempotency key.
+        exclude: Vec<String>,
         /// Absolute path of an existing folder of the node to run in; not with `files`. Default: a new
         /// folder.
         workdir: Option<String>,

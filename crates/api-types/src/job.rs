@@ -46,6 +46,9 @@ objects! {
         /// The folder of the node in which the job runs.
         #[serde(skip_serializing_if = "is_default")]
         pub workdir: Option<String>,
+        /// The patterns by which files were left out of its input folders.
+        #[serde(skip_serializing_if = "is_default")]
+        pub exclude: Vec<String>,
         pub batch: Option<String>,
         /// The job that this one repeats.
         pub retry_of: Option<String>,

@@ -156,6 +156,7 @@ pub(crate) fn job_named(
         webhook: (detail == JobDetail::Whole && !spec.extensions.webhooks.is_empty())
             .then(|| protocol::submit::shown_webhooks(&spec.extensions.webhooks)),
         workdir: spec.extensions.workdir.clone(),
+        exclude: spec.extensions.exclude.clone(),
         batch: spec.extensions.batch.map(|id| id.to_string()),
         retry_of: spec.extensions.retry_of.map(|id| id.to_string()),
         answered_by: job.answered_by().map(|id| id.to_string()),

@@ -20,6 +20,8 @@ pub const STDERR_RUNS: usize = 512;
 pub const DEFAULT_PRIORITY: u8 = 4;
 /// Maximum total size of `requires`, `labels`, `env` and `args` of a job.
 pub const HEADERS_BYTES: usize = 16 << 10;
+/// Maximum total size of the patterns in `exclude`, with one byte more for each.
+pub const EXCLUDE_BYTES: usize = 16 << 10;
 /// Names and values of `private_env` together.
 pub const PRIVATE_ENV_BYTES: usize = 256 << 10;
 /// Name and value of one variable. Linux starts no program with a longer one.

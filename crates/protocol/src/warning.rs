@@ -88,6 +88,8 @@ codes! {
     LocalFileKept "local-file-kept",
     /// Modes and times of files are not kept.
     FileMetadata "file-metadata",
+    /// The patterns of `--exclude` were applied, but the job does not keep them.
+    ExcludeNotStored "exclude-not-stored",
     /// A program that would read standard input does not get it.
     StdinNotPassed "stdin-not-passed",
     /// The name of a file is taken for a script, or a script for the name of a program.

@@ -24,6 +24,8 @@ T = TypeVar("T")
 #: The limits of one batch of the cluster, with room for its name.
 BATCH_JOBS = 10_000
 BATCH_BYTES = (8 << 20) - (64 << 10)
+#: The limit of the patterns that a job keeps.
+EXCLUDE_BYTES = 16 << 10
 #: Files up to this size are part of their job. Those of a batch would be repeated in each job.
 JOB_INLINE_BYTES = 256 << 10
 BATCH_INLINE_BYTES = 1 << 10
@@ -54,10 +56,15 @@ class Submission:
         if self.key is not None and not (self.key and self.key.isascii() and self.key.isprintable()):
             raise ValueError("key must be printable ASCII, and not empty")
         self._sender = sender = Sender(self._nodes, inline_bytes, cluster._remembered)
+        self._exclude: list[str] = []
         if "exclude" in fields and "files" not in fields:
             raise TypeError("exclude leaves parts out of the folders in files, and there is no files=")
         if "files" in fields:
-            fields.update(sender.files(fields["files"], Exclusions(fields.pop("exclude", ())), outputs, self.warner))
+            given = fields.pop("exclude", ())
+            patterns = [given] if isinstance(given, str) else [str(pattern) for pattern in given]
+            fields.update(sender.files(fields["files"], Exclusions(patterns), outputs, self.warner))
+            # The command line ignores only blanks and carriage returns at the end of a pattern.
+            self._exclude = [pattern.rstrip("\n") for pattern in patterns]
         if "stdin" in fields:
             fields.update(sender.stdin(fields.pop("stdin")))
         self.shared = fields
@@ -116,17 +123,34 @@ class Submission:
         return found[0] if found and hashlib.sha256(found[0].encode()).hexdigest() == OLD_RUNNER_SUM else ""
 
     def send(self, method: str, path: str, body: dict[str, Any], key: str | None = None) -> dict[str, Any]:
-        """Sends a job, batch or schedule: without modes and times to a node of 0.3.0, which refuses them by name."""
-        try:
-            return self._nodes.json(method, path, body, key=key)
-        except Invalid as error:
-            if "is on no node" in str(error) and self._sender.store_again():
-                return self.send(method, path, body, key)
-            if "file_metadata" not in str(error):
-                raise
-        for job in body.get("jobs") or [body.get("job", body)]:
-            job.pop("file_metadata", None)
-        return self._nodes.json(method, path, body, key=key)
+        """Sends a job, batch or schedule: without the fields that an older node refuses by name, and that it can do without."""
+        jobs = body.get("jobs") or [body.get("job", body)]
+        self._add_exclude(jobs, body)
+        while True:
+            try:
+                return self._nodes.json(method, path, body, key=key)
+            except Invalid as error:
+                if "is on no node" in str(error) and self._sender.store_again():
+                    continue
+                refused = [name for name in ("file_metadata", "exclude") if name in str(error)]
+                if not any(name in job for job in jobs for name in refused):
+                    raise
+            for job in jobs:
+                for name in refused:
+                    job.pop(name, None)
+
+    def _add_exclude(self, jobs: list[dict[str, Any]], body: dict[str, Any]) -> None:
+        """Comes last, so that the patterns do not change how jobs are divided into batches, which have a key each."""
+        if not self._exclude:
+            return
+        pattern_bytes = sum(len(pattern.encode(errors="replace")) + 1 for pattern in self._exclude)
+        body_bytes = len(encode(body)) + len(jobs) * len(encode({"exclude": self._exclude}))
+        if pattern_bytes > EXCLUDE_BYTES or body_bytes > BATCH_BYTES:
+            text = "there is no room to store the patterns of exclude; repeat them with retry --input"
+            self.warner.warn_once("exclude-not-stored", text)
+            return
+        for job in jobs:
+            job["exclude"] = self._exclude
 
     def job(self, calls: Sequence[Sequence[object]], chunks: Chunks) -> dict[str, Any]:
         """Only a live function takes several calls."""

@@ -1,5 +1,7 @@
 //! `retry` and `batch retry`: run jobs again, with the changes that flags name.
 
+mod stored_exclude;
+
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -85,7 +87,12 @@ fn without_default(flag: Arg) -> Arg {
 impl JobChangeFlags {
     /// The fields that change. Reads the files. Those for a pipeline are stored as `pipeline run` stores them, so that its next
     /// run finds the results in the cache.
-    async fn fields(self, client: &Client, is_pipeline: bool) -> Result<Map<String, Value>, Failure> {
+    async fn fields(
+        self,
+        client: &Client,
+        jobs: &SomeJobs,
+        is_pipeline: bool,
+    ) -> Result<Map<String, Value>, Failure> {
         let Self { command, payload, script, args, env, set_label, options } = self;
         let mut options = JobOptions::from(options);
         options.files.stores_all = is_pipeline;
@@ -100,7 +107,14 @@ impl JobChangeFlags {
         }
         (job.payload, job.payload_base64) = payload.map(text_or_base64).unwrap_or_default();
         job.args = [args, command].concat();
+        let has_patterns = options.files.needs_stored_exclude() && stored_exclude::is_known(client).await?;
+        if has_patterns {
+            options.files.exclude = stored_exclude::combined(client, jobs, &options.files.exclude).await?;
+        }
         options.files.add_inputs(client, &mut job, 1).await?;
+        if !has_patterns {
+            job.exclude.clear();
+        }
         let mut fields = to_json(&job).as_object().cloned().unwrap_or_default();
         if job.class.is_empty() {
             fields.remove("class");
@@ -123,7 +137,7 @@ impl JobChangeFlags {
 /// Runs `retry`.
 pub(crate) async fn run(client: &Client, flags: RetryCommand) -> Outcome {
     let RetryCommand { dependents, no_dependents, selected: ChangeFlags { yes, jobs }, changes } = flags;
-    let mut changes = changes.fields(client, false).await?;
+    let mut changes = changes.fields(client, &jobs, false).await?;
     if !yes && !other_users::may_change(client, &jobs, "retry", "failed,cancelled").await? {
         return Err(Failure::error("nothing was retried"));
     }
@@ -252,8 +266,9 @@ pub(crate) async fn of_batch(
     repeats_final: bool,
 ) -> Outcome {
     let batch: Batch = client.api.json(ApiRequest::get(path).with_patience(client::PATIENCE)).await?;
-    let mut changes = changes.fields(client, !batch.steps.is_empty()).await?;
-    super::edited_inputs::warn(client, &SomeJobs::of_id(crate::lookup::parse_id(&batch.id)?), &changes).await;
+    let jobs = SomeJobs::of_id(crate::lookup::parse_id(&batch.id)?);
+    let mut changes = changes.fields(client, &jobs, !batch.steps.is_empty()).await?;
+    super::edited_inputs::warn(client, &jobs, &changes).await;
     let query = if repeats_final { "?final=1" } else { "" };
     let answer: Answer<AcceptedBatch> = if changes.is_empty() {
         client.post(&format!("{path}/retry{query}")).await?

@@ -6,7 +6,7 @@ use std::time::Duration;
 use api_types::JobFields;
 use http_service::{ApiError, ApiRequest};
 use protocol::file_metadata;
-use protocol::submit::{CLIENT_FIELDS, remove_client_fields};
+use protocol::submit::{CLIENT_FIELDS, EXCLUDE_FIELD, remove_client_fields};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -77,9 +77,14 @@ pub(crate) async fn send_as<'a, T: DeserializeOwned>(
         Err(ApiError::Refused(problem))
             if is_about_them(problem.errors.iter().map(|error| &*error.field)) =>
         {
-            // 0.3.0 knows the others.
-            let is_metadata = problem.errors.iter().all(|error| error.field.ends_with(file_metadata::FIELD));
-            remove_from(&mut body, if is_metadata { remove_metadata } else { remove_client_fields });
+            let is_refused = |name: &str| problem.errors.iter().any(|error| error.field.ends_with(name));
+            if CLIENT_FIELDS.into_iter().any(is_refused) {
+                remove_from(&mut body, remove_client_fields);
+            }
+            if is_refused(file_metadata::FIELD) {
+                remove_from(&mut body, remove_metadata);
+            }
+            remove_from(&mut body, remove_exclude);
             post(&body).await
         }
         answered => answered,
@@ -90,25 +95,30 @@ pub(crate) fn remove_metadata(job: &mut Value) {
     job.as_object_mut().and_then(|fields| fields.remove(file_metadata::FIELD));
 }
 
+fn remove_exclude(job: &mut Value) {
+    job.as_object_mut().and_then(|fields| fields.remove(EXCLUDE_FIELD));
+}
+
 /// Returns true if a refusal names only these fields, such as `user` or `[17].home`.
 fn is_about_them<'a>(mut refused: impl Iterator<Item = &'a str>) -> bool {
     let is_one = |field: &str| {
-        field
-            .rsplit('.')
-            .next()
-            .is_some_and(|name| CLIENT_FIELDS.contains(&name) || name == file_metadata::FIELD)
+        field.rsplit('.').next().is_some_and(|name| {
+            CLIENT_FIELDS.contains(&name) || [file_metadata::FIELD, EXCLUDE_FIELD].contains(&name)
+        })
     };
     refused.next().is_some_and(is_one) && refused.all(is_one)
 }
 
-/// Removes the fields from a job, from those of a batch, and from that of a schedule.
+/// Removes the fields from a job, from those of a batch or pipeline, and from those of a schedule.
 fn remove_from(body: &mut Value, remove: fn(&mut Value)) {
     remove(body);
     if let Some(job) = body.get_mut("job") {
         remove(job);
     }
-    if let Some(jobs) = body.get_mut("jobs").and_then(Value::as_array_mut) {
-        jobs.iter_mut().for_each(remove);
+    for list in ["/jobs", "/steps", "/pipeline/steps"] {
+        if let Some(jobs) = body.pointer_mut(list).and_then(Value::as_array_mut) {
+            jobs.iter_mut().for_each(remove);
+        }
     }
 }
 
@@ -120,15 +130,17 @@ mod tests {
 
     #[test]
     fn only_a_refusal_of_these_fields_alone_is_answered_without_them() {
-        assert!(is_about_them(["user", "[17].home"].into_iter()));
+        assert!(is_about_them(["user", "[17].home", "steps[0].exclude"].into_iter()));
         assert!(!is_about_them(["user", "timeout"].into_iter()) && !is_about_them([].into_iter()));
     }
 
     #[test]
     fn every_job_of_a_request_loses_them() {
         let job = json!({"class": "sh", "user": "a", "home": "node", "whole_output": true});
-        let mut body = json!({"jobs": [job], "job": job, "user": "a", "name": "x"});
+        let mut body =
+            json!({"jobs": [job], "job": job, "pipeline": {"steps": [job]}, "user": "a", "name": "x"});
         remove_from(&mut body, remove_client_fields);
-        assert_eq!(body, json!({"jobs": [{"class": "sh"}], "job": {"class": "sh"}, "name": "x"}));
+        let job = json!({"class": "sh"});
+        assert_eq!(body, json!({"jobs": [job], "job": job, "pipeline": {"steps": [job]}, "name": "x"}));
     }
 }

@@ -2,6 +2,7 @@
 //! (`--workdir`, `--here`).
 
 pub mod download;
+pub(crate) mod exclude;
 pub(crate) mod guards;
 pub(crate) mod inputs;
 pub(crate) mod sums;
@@ -72,6 +73,11 @@ impl FileFlags {
         taken
     }
 
+    /// Returns true if the patterns that jobs have stored matter for these flags.
+    pub(crate) fn needs_stored_exclude(&self) -> bool {
+        !self.exclude.is_empty() || self.inputs.iter().any(|path| Path::new(path).is_dir())
+    }
+
     /// Returns true if the job brings or keeps files.
     pub(crate) fn has_files(&self) -> bool {
         !self.inputs.is_empty() || !self.outputs.is_empty()
@@ -101,6 +107,7 @@ impl FileFlags {
         let is_inline = !self.stores_all && inputs::fit(client, &inputs, job, jobs).await;
         let mut uploads = Uploads::new(Some(client));
         uploads.add_for(jobs, is_inline, inputs, &self.exclude, job).await?;
+        job.exclude = exclude::to_store(&self.exclude);
         let sent = uploads.finish().await?;
         self.sent.get_or_init(|| sent.into());
         Ok(())

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use http_service::{Problem, ProblemKind};
-use protocol::level::{BATCH_LEVEL, CLIENT_FIELDS_LEVEL};
+use protocol::level::{BATCH_LEVEL, CLIENT_FIELDS_LEVEL, EXCLUDE_LEVEL};
 use protocol::submit::{CLIENT_FIELDS, FieldError};
 use protocol::{Batch, JobSpec, Request, ScheduleOrder, file_metadata};
 
@@ -45,7 +45,19 @@ fn asked_fields(spec: &JobSpec) -> impl Iterator<Item = (&'static str, u16)> + u
 
 /// Whether some job of a request has fields that its program added by itself.
 pub(super) fn has_client_fields(request: &Request) -> bool {
-    request.jobs().iter().any(|spec| spec.extensions.has_client_fields() || has_metadata(spec))
+    let has_any =
+        |spec: &Arc<JobSpec>| spec.extensions.has_client_fields() || has_metadata(spec) || has_exclude(spec);
+    request.jobs().iter().any(has_any)
+}
+
+fn has_exclude(spec: &Arc<JobSpec>) -> bool {
+    !spec.extensions.exclude.is_empty() || spec.extensions.steps.iter().any(has_exclude)
+}
+
+fn clear_exclude(spec: &mut Arc<JobSpec>) {
+    let job = &mut Arc::make_mut(spec).extensions;
+    job.exclude.clear();
+    job.steps.iter_mut().for_each(clear_exclude);
 }
 
 fn has_metadata(spec: &Arc<JobSpec>) -> bool {
@@ -71,6 +83,9 @@ fn of_batch(batch: &Batch, above: u16) -> Vec<NewerField> {
 
 /// Removes the fields that programs added by themselves from a request, until all nodes know them.
 pub(super) async fn fit_client_fields(client: &NodeClient, request: &mut Request) {
+    if request.jobs().iter().any(has_exclude) && !client.allows(EXCLUDE_LEVEL).await {
+        request.jobs_mut().iter_mut().for_each(clear_exclude);
+    }
     if request.jobs().iter().any(has_metadata) && !client.allows(file_metadata::LEVEL).await {
         for spec in request.jobs_mut() {
             let job = &mut Arc::make_mut(spec).extensions;

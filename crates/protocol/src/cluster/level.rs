@@ -47,6 +47,7 @@
 //! | 5 | [`crate::Outcome::lasting_files`] |
 //! | 5 | [`crate::hung_folders`]: the header with the folders that do not answer on a node |
 //! | 5 | [`crate::failed_nodes`]: `failed_on` of a retry; [`crate::leader_headers`] |
+//! | 5 | [`EXCLUDE_LEVEL`]: `exclude` of a job; the compact payload of a chunk |
 //!
 //! The ledger holds the level of its cluster. The leader raises it when all members know the next one. **Whatever is new is
 //! used only after that:** a command, a field of a job, a kind of fact, a piece of a snapshot, a message or a request. So
@@ -115,6 +116,9 @@ pub const EPHEMERAL_TOO_EARLY: &str =
 
 /// From this level on, a retry of a batch can run its final job again after that has succeeded.
 pub const FINAL_AGAIN_LEVEL: u16 = 4;
+
+/// From this level on, a job keeps the patterns of `exclude`.
+pub const EXCLUDE_LEVEL: u16 = 5;
 
 /// The data or the cluster has a higher level than a program knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -151,6 +151,8 @@ extensions! {
     KillAfter kill_after_ms: Option<u64>, level crate::quota::GRACE_LEVEL, cached false, as "kill_after";
     /// In a retry: the nodes on which the jobs that it repeats have failed.
     FailedOn failed_on: Vec<NodeId>, level crate::failed_nodes::LEVEL, cached false;
+    /// The patterns by which the client has left files out of the folders among the inputs.
+    Exclude exclude: Vec<String>, level crate::level::EXCLUDE_LEVEL, cached false;
     /// Any text.
     [feature "next-level"]
     Note note: Option<String>, level crate::LEVEL, cached false;
@@ -262,6 +264,7 @@ impl JobExtensions {
             + file_metadata::weight_bytes(&self.file_metadata)
             + self.pipeline_bytes()
             + self.failed_on.len() * 8
+            + self.exclude.iter().map(|pattern| pattern.len() + 24).sum::<usize>()
             + self.nodes.iter().chain(&self.exclude_nodes).map(|name| name.len() + 24).sum::<usize>()
             + self.image.iter().chain(&self.secrets).map(|name| name.len() + 24).sum::<usize>()
     }

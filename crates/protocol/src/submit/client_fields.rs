@@ -8,25 +8,37 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use serde::Deserialize as _;
 use serde_json::{Map, Value};
 
 use super::FieldError;
 use super::reader::FieldReader;
 use crate::job_extensions::JobExtensions;
-use crate::limits::HEADERS_BYTES;
+use crate::limits::{EXCLUDE_BYTES, HEADERS_BYTES};
 
 /// The names of these fields.
 pub const CLIENT_FIELDS: [&str; 4] = ["user", "client_env", "home", "whole_output"];
 
+/// The field with the patterns that a client has applied to folders. It is left out like these fields, but changes like any other.
+pub const EXCLUDE_FIELD: &str = "exclude";
+
 /// The value of `home` for the home folder of the node's user.
 pub(super) const NODE_HOME: &str = "node";
 
-/// Removes these fields and the [metadata of files](crate::file_metadata) from a job, for the [fingerprint](super::fingerprint) of its request.
+/// Removes these fields, [`EXCLUDE_FIELD`] and the [metadata of files](crate::file_metadata) from a job, for the
+/// [fingerprint](super::fingerprint) of its request.
 pub fn remove_client_fields(job: &mut Value) {
     if let Value::Object(fields) = job {
-        fields
-            .retain(|name, _| !CLIENT_FIELDS.contains(&name.as_str()) && name != crate::file_metadata::FIELD);
+        for name in CLIENT_FIELDS.into_iter().chain([EXCLUDE_FIELD, crate::file_metadata::FIELD]) {
+            fields.remove(name);
+        }
     }
+}
+
+/// Whether a job can keep these patterns.
+#[must_use]
+pub fn fits_exclude(patterns: &[String]) -> bool {
+    patterns.iter().map(|pattern| pattern.len() + 1).sum::<usize>() <= EXCLUDE_BYTES
 }
 
 /// These fields in a request that repeats jobs. Those that are given replace the ones of the old job.
@@ -99,6 +111,19 @@ impl FieldReader<'_> {
         variables
     }
 
+    /// Reads `exclude`. It may have more entries than other lists, as a `.gitignore` does.
+    pub(super) fn exclude(&mut self) -> Vec<String> {
+        let Some(value) = self.get(EXCLUDE_FIELD) else { return Vec::new() };
+        match Vec::<String>::deserialize(value) {
+            Ok(patterns) if fits_exclude(&patterns) => patterns,
+            _ => {
+                let detail = format!("must be a list of texts of at most {EXCLUDE_BYTES} bytes together");
+                self.add_error(EXCLUDE_FIELD, detail, Some(EXCLUDE_BYTES as u64));
+                Vec::new()
+            }
+        }
+    }
+
     /// Reads `home`. True if the program gets the home folder of the node's user.
     pub(super) fn node_home(&mut self) -> bool {
         let home = self.text("home");
@@ -128,6 +153,7 @@ mod tests {
         assert_eq!(wrong("client_env", json!({"A": "x".repeat(HEADERS_BYTES)})), ["client_env"]);
         assert_eq!(wrong("client_env", json!({"a=b": "x"})), ["client_env.a=b"]);
         assert_eq!(wrong("client_env", json!("x")), ["client_env"]);
+        assert_eq!(wrong("exclude", json!(["x".repeat(EXCLUDE_BYTES)])), ["exclude"]);
     }
 
     #[test]
@@ -138,7 +164,7 @@ mod tests {
         };
         let plain = json!({"class": "sh", "env": {"A": "b"}});
         let added = json!({"class": "sh", "env": {"A": "b"}, "user": "a", "client_env": {"C": "d"}, "home": "node",
-                "whole_output": true});
+                "whole_output": true, "exclude": [".git"]});
         assert_eq!(fingerprint(added), fingerprint(plain.clone()));
         assert_eq!(
             fingerprint(plain.clone()),

@@ -201,6 +201,8 @@ fn changed_keys(old: &Value, new: &Value) -> Vec<String> {
         match key {
             // A fresh checkout by another user is no change, and the token may have set the submitter.
             "user" | "file_metadata" => {}
+            // Patterns that leave out other files show as changed inputs.
+            "exclude" => {}
             "submitter" if new[key].is_null() => {}
             "client_env" => {
                 let is_other =

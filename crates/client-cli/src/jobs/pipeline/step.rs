@@ -6,6 +6,7 @@ use protocol::stored_file::overlap;
 use serde_json::{Map, Value, json};
 
 use crate::exit::Failure;
+use crate::submission::files::exclude;
 use crate::submission::files::inputs::{Input, Uploads};
 
 /// Most items that a line of `--dry-run` names.
@@ -58,6 +59,10 @@ impl Step {
         if !job.files.is_empty() {
             self.fields.insert("files".into(), to_json(&job.files));
             self.fields.insert("file_metadata".into(), to_json(&job.file_metadata));
+            let patterns = exclude::to_store(&self.exclude);
+            if !patterns.is_empty() {
+                self.fields.insert("exclude".into(), patterns.into());
+            }
         }
         Ok(())
     }

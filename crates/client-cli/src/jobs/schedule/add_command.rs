@@ -224,12 +224,14 @@ impl AddCommand {
             self.words.extend(self.job.remove(field).map(|_| flag.to_string()));
         }
         self.job.remove("file_metadata");
+        let patterns = values(&self.take("exclude"));
         if let Value::Object(files) = self.take("files") {
             files.keys().for_each(|name| self.add("input", name));
-            self.notes.push(
-                "It needs the files of --input, which --json shows as job.files, and any --exclude again."
-                    .to_string(),
-            );
+            patterns.iter().for_each(|pattern| self.add("exclude", pattern));
+            // Earlier versions did not store the patterns.
+            let again = if patterns.is_empty() { ", and any --exclude again" } else { "" };
+            self.notes
+                .push(format!("It needs the files of --input, which --json shows as job.files{again}."));
         }
     }
 
@@ -346,7 +348,7 @@ mod tests {
 
     #[test]
     fn every_field_of_a_job_has_its_flag_or_is_known_to_have_none() {
-        let written_by_hand = "class payload payload_base64 stdin stdin_base64 args env client_env files file_metadata isolated \
+        let written_by_hand = "class payload payload_base64 stdin stdin_base64 args env client_env files file_metadata exclude isolated \
             if_unsatisfiable at_most_once webhook user home whole_output";
         let without_flag = "max_lost private_env credential";
         let not_in_schedules = "run_at after input_from ref held cache";

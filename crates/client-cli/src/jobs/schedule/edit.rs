@@ -7,7 +7,7 @@ use api_types::{Schedule, ScheduleFields, to_json};
 use calendar::split_zone;
 use clap::Args;
 use http_service::{ApiError, ApiRequest};
-use protocol::submit::replaced_by;
+use protocol::submit::{EXCLUDE_FIELD, replaced_by};
 use serde_json::{Map, Value};
 
 use super::{SCHEDULES, add_command, print_times, print_with_warning};
@@ -15,6 +15,7 @@ use crate::client::{Client, encoded};
 use crate::exit::{Failure, Outcome};
 use crate::jobs::submit::{JobFlags, StdinNotice, is_program};
 use crate::output::{quoted, safe};
+use crate::submission::files::exclude;
 use crate::submission::job_options::JobOptions;
 use crate::submission::{client_fields, shell_text};
 
@@ -183,6 +184,11 @@ impl EditFlags {
         }
         if is_typed && !was_typed && !job.contains_key("workdir") && !job.contains_key("files") {
             options.files = options.files.or_here();
+        }
+        if options.files.needs_stored_exclude() {
+            let stored = job.get(EXCLUDE_FIELD).cloned().unwrap_or_default();
+            let stored = serde_json::from_value(stored).unwrap_or_default();
+            options.files.exclude = exclude::combined(&[stored].into(), &options.files.exclude);
         }
         let (class, words) = match class {
             Some(class) => (class, words),

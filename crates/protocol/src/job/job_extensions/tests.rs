@@ -286,3 +286,9 @@ fn the_nodes_that_a_retry_avoids_keep_their_bytes() {
     let job = JobExtensions { failed_on: vec![NodeId(7), NodeId(300)], ..JobExtensions::default() };
     assert_eq!((codec::encode(&job), job.level()), (vec![2, 1, 49, 2, 7, 172, 2], 5));
 }
+
+#[test]
+fn the_patterns_of_exclude_keep_their_bytes() {
+    let job = JobExtensions { exclude: vec!["a".into()], ..JobExtensions::default() };
+    assert_eq!((codec::encode(&job), job.level()), (vec![2, 1, 50, 1, 1, b'a'], 5));
+}

@@ -1,0 +1,75 @@
+//! Finds the patterns of `--exclude` that the jobs of a retry have stored. All of these jobs get the same new folder.
+
+use std::collections::BTreeSet;
+
+use api_types::{Batch, Job, Status};
+use protocol::level::EXCLUDE_LEVEL;
+
+use crate::client::Client;
+use crate::exit::Failure;
+use crate::jobs::batch::{self, JobOrBatch};
+use crate::jobs::selection::{Filters, SomeJobs};
+use crate::lookup::parse_id;
+use crate::notes;
+use crate::submission::files::exclude;
+
+/// A job that is still open may fail while the folder is sent, and then be retried too.
+const STATES: &str = "scheduled,blocked,queued,running,failed,cancelled";
+
+/// Whether the cluster stores patterns.
+pub(super) async fn is_known(client: &Client) -> Result<bool, Failure> {
+    let status: Status = client.get("/api/v1/status").await?;
+    Ok(status.level >= EXCLUDE_LEVEL)
+}
+
+/// The patterns of all jobs that the retry may reach, followed by the new ones.
+pub(super) async fn combined(
+    client: &Client,
+    jobs: &SomeJobs,
+    new: &[String],
+) -> Result<Vec<String>, Failure> {
+    let mut found = Found::default();
+    if jobs.are_named() {
+        for id in jobs.ids(client).await? {
+            match batch::of_job_or_batch::<Batch>(client, id, None).await? {
+                JobOrBatch::Job(job) => found.add(Job::clone(&job)),
+                JobOrBatch::Batch(_) => drop(found.batches.insert(id.to_string())),
+            }
+        }
+    } else {
+        found.add_matching(client, jobs.filters.with_batch_id(client).await?).await?;
+    }
+    for id in found.batches.clone() {
+        found.add_matching(client, Filters::of_batch(parse_id(&id)?)).await?;
+    }
+    if found.lists.len() > 1 {
+        notes::print("the jobs differ in --exclude; what one of them has excluded is left out for all");
+    }
+    Ok(exclude::combined(&found.lists, new))
+}
+
+#[derive(Default)]
+struct Found {
+    lists: BTreeSet<Vec<String>>,
+    /// Batches whose other jobs may get the folder too.
+    batches: BTreeSet<String>,
+}
+
+impl Found {
+    fn add(&mut self, job: Job) {
+        // The steps that follow in a pipeline get the new inputs too.
+        if job.labels.contains_key("step") {
+            self.batches.extend(job.batch);
+        }
+        self.lists.insert(job.exclude);
+    }
+
+    async fn add_matching(&mut self, client: &Client, filters: Filters) -> Result<(), Failure> {
+        let add = |job: Job| {
+            self.add(job);
+            false
+        };
+        client.scan(&filters.or_states(STATES).path("/api/v1/jobs"), usize::MAX, add).await?;
+        Ok(())
+    }
+}
