@@ -7,6 +7,7 @@
 //! **Decides:** both formats, which items have a result, and which of them a retry repeats.
 //! **May not touch:** files, processes, clocks.
 
+pub mod compact;
 mod plan;
 mod record;
 mod retry;
@@ -25,6 +26,8 @@ pub const RUNNER: &str = "chunk-runner";
 pub const FIRST_LINE: &str = "#!understudy chunk-runner\n";
 /// Most items of one chunk.
 pub const MAX_ITEMS: usize = 1_000;
+/// Most items of a list that is submitted in chunks.
+pub const LIST_ITEMS: usize = 250_000;
 /// The variable with the number of an item.
 pub const ITEM_VARIABLE: &str = "UNDERSTUDY_CHUNK_ITEM";
 /// The folder of the job with the inputs that differ from item to item, each [below its own name](item_folder).

@@ -1,11 +1,14 @@
-//! The payload of a chunk: [`FIRST_LINE`], a line that lists show as the job's command, and a line of JSON.
+//! The payload of a chunk: [`FIRST_LINE`], a line that lists show as the job's command, and a line of JSON. Long lists have the
+//! [compact] format in place of that line.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use protocol::{FailureReason, JobSpec, RetryRule};
 use serde::{Deserialize, Serialize};
 
 use crate::FIRST_LINE;
+use crate::compact::{self, Row};
 
 /// The exit codes of a shell that cannot run a command. Another try on the same node would not help.
 const COMMAND_MISSING: [i32; 2] = [126, 127];
@@ -24,6 +27,9 @@ pub struct Plan {
     pub secrets: Vec<String>,
     /// In the order in which they run.
     pub items: Vec<Item>,
+    /// Only in a [compact] plan, whose payload has these and the rows of the items, not their fields.
+    #[serde(skip)]
+    pub shapes: Vec<Item>,
 }
 
 /// The fields in which one item differs from others.
@@ -32,7 +38,7 @@ pub struct Plan {
 pub struct Item {
     /// Its place in the list, from 1.
     pub number: u32,
-    /// Replaces the script of the plan.
+    /// Replaces the script of the plan. To read it, use [`Plan::script_of`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub script: Option<String>,
     /// Arguments of the script.
@@ -47,6 +53,9 @@ pub struct Item {
     /// Names and patterns of its result files.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub outputs: Vec<String>,
+    /// Only in a [compact] plan: what the other fields were made of.
+    #[serde(skip)]
+    pub row: Option<Row>,
 }
 
 /// The retry rule of the items. The job itself has one attempt, because a second would repeat the items that have succeeded.
@@ -94,12 +103,18 @@ impl Plan {
     pub fn parse(payload: &[u8]) -> Option<Self> {
         let rest = str::from_utf8(payload).ok()?.strip_prefix(FIRST_LINE)?;
         let (_title, json) = rest.split_once('\n')?;
-        serde_json::from_str(json).ok()
+        match json.strip_prefix(compact::FORMAT_LINE) {
+            Some(text) => compact::parse(text),
+            None => serde_json::from_str(json).ok(),
+        }
     }
 
     /// The payload of the job.
     #[must_use]
     pub fn payload(&self) -> String {
+        if !self.shapes.is_empty() {
+            return format!("{FIRST_LINE}{}\n{}", self.title(), compact::write(self));
+        }
         // Texts and numbers always have a form in JSON.
         let json = serde_json::to_string(self).unwrap_or_default();
         format!("{FIRST_LINE}{}\n{json}\n", self.title())
@@ -115,10 +130,15 @@ impl Plan {
         }
     }
 
-    /// The script that an item runs.
+    /// The script that an item runs. In a compact plan it is made now, and all of them together can be far larger than the payload.
     #[must_use]
-    pub fn script_of<'a>(&'a self, item: &'a Item) -> &'a str {
-        item.script.as_deref().unwrap_or(&self.script)
+    pub fn script_of<'a>(&'a self, item: &'a Item) -> Cow<'a, str> {
+        if let Some(row) = &item.row
+            && let Some(script) = self.shapes.get(row.shape).and_then(|shape| shape.script.as_ref())
+        {
+            return Cow::Owned(row.fill(script));
+        }
+        Cow::Borrowed(item.script.as_deref().unwrap_or(&self.script))
     }
 }
 

@@ -31,7 +31,7 @@ pub fn keep_unfinished(old: &Job, new: &mut JobSpec) -> Result<(), FieldError> {
         }
     }
     // The job has the variables and labels of a change, which replace those of the items.
-    for item in &mut plan.items {
+    for item in plan.items.iter_mut().chain(&mut plan.shapes) {
         item.env.retain(|name, _| !new.env.contains_key(name));
         item.labels.retain(|name, _| !new.labels.contains_key(name));
     }

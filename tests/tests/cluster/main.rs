@@ -80,6 +80,7 @@ mod static_program;
 mod stop;
 mod stored_files;
 mod story;
+mod submitted_lists;
 mod surroundings;
 mod team;
 mod terminal;

@@ -1,7 +1,7 @@
 //! Fields that programs add by themselves: who submits a job, and from which environment.
 
 use axum::body::Body;
-use protocol::level::CLIENT_FIELDS_LEVEL;
+use protocol::level::{CLIENT_FIELDS_LEVEL, EXCLUDE_LEVEL};
 use protocol::{FailureReason, Outcome};
 use serde_json::{Value, json};
 
@@ -73,6 +73,30 @@ async fn while_some_nodes_do_not_know_the_fields_they_are_left_out() {
     let schedule = json!({"name": "a", "cron": "@daily", "job": job()});
     let made = call(&app, "POST /api/v1/schedules", &[JSON], schedule.to_string()).await;
     assert_eq!((made.status.as_u16(), &made.json()["job"]), (201, &json!({"class": "echo"})));
+}
+
+#[tokio::test]
+async fn the_patterns_of_exclude_are_kept_once_all_nodes_know_them() {
+    for (level, kept) in [(EXCLUDE_LEVEL - 1, Value::Null), (EXCLUDE_LEVEL, json!([".git"]))] {
+        let (app, _) = start_at_level(level);
+        let job = submit(&app, &json!({"class": "sh", "exclude": [".git"]}).to_string()).await;
+        assert_eq!((job.status.as_u16(), &job.json()["exclude"]), (201, &kept));
+        let steps = json!([{"name": "one", "class": "sh", "exclude": [".git"]}]);
+        let schedule = json!({"name": "a", "cron": "@daily", "pipeline": {"steps": steps}});
+        let made = call(&app, "POST /api/v1/schedules", &[JSON], schedule.to_string()).await;
+        assert_eq!((made.status.as_u16(), &made.json()["pipeline"]["steps"][0]["exclude"]), (201, &kept));
+    }
+}
+
+#[tokio::test]
+async fn a_compact_chunk_is_refused_until_all_nodes_can_run_it() {
+    let payload = format!("{}item 1\nformat 2\n", chunk::FIRST_LINE);
+    let batch = json!([{"class": "sh", "payload": payload}]).to_string();
+    for (level, status) in [(chunk::compact::LEVEL - 1, 422), (chunk::compact::LEVEL, 201)] {
+        let (app, _) = start_at_level(level);
+        let answer = call(&app, "POST /api/v1/jobs/batch", &[JSON], batch.clone()).await;
+        assert_eq!(answer.status.as_u16(), status, "{}", answer.text());
+    }
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! `submit`: submits a job from arguments and standard input, and prints its id. `run` builds its job here too.
 
 use std::io::IsTerminal as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use api_types::{
     AcceptedBatch, Answer, Job, JobFields, ProblemKind, StandardInput, Status, text_or_base64, to_json,
@@ -10,7 +10,7 @@ use clap::Args;
 use protocol::WarningCode;
 use protocol::limits::{BATCH_NAME_BYTES, PAYLOAD_BYTES};
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use crate::client::Client;
 use crate::exit::{Failure, Outcome};
@@ -86,6 +86,9 @@ pub(crate) async fn run(client: &Client, mut flags: SubmitFlags) -> Outcome {
         return client.print(&job, |job| output::line(&output::safe(&job.id)).map(|()| print_start(job)));
     };
     let items = each::read(file, &flags.format).await?;
+    if flags.chunk.is_none() {
+        items.check_without_chunks(file)?;
+    }
     let accepted = submit_each(client, &mut flags, &items).await?;
     print_hint(&flags.job);
     client.print(&accepted, |AcceptedBatch { batch, ids, .. }| {
@@ -139,59 +142,45 @@ async fn submit_each(
     submission: &mut SubmitFlags,
     items: &each::Items,
 ) -> Result<Answer<AcceptedBatch>, Failure> {
-    let per_item = each::PerItem::new(items, &submission.placeholders);
-    let own_inputs = submission.job.options.files.take_inputs(|path| per_item.is_in(path));
+    let has_placeholder = |field: &Value| each::has_placeholder(field, items, &submission.placeholders);
+    let own_inputs = submission.job.options.files.take_inputs(|path| has_placeholder(&json!(path)));
     let flags = &submission.job;
     let mut job = flags.with_files()?;
-    let differ = job
-        .webhook
-        .as_ref()
-        .is_some_and(|field| each::has_placeholder(field, items, &submission.placeholders));
+    let differ = job.webhook.as_ref().is_some_and(has_placeholder);
     let called_per = flags.options.webhooks.called_per(submission.webhook_per, differ)?;
     let of_batch = if called_per == Some(CalledPer::Batch) { job.webhook.take() } else { None };
-    let mut chunk_size = None;
+    let has_key = flags.options.work.key.is_some();
+    let mut packing = None;
     if let Some(size) = submission.chunk {
         chunks::check(&job)?;
-        chunk_size = Some(size.resolve(client, items.count(), flags.options.work.key.is_some()).await?);
+        packing = Some(size.resolve(client, items.count(), has_key).await?);
     }
     flags.options.after.add_to(client, &mut job).await?;
     job.payload = flags.payload()?.map(String::from);
-    flags.options.files.add_inputs(client, &mut job, items.count()).await?;
-    let mut job = to_json(&job).as_object().cloned().unwrap_or_default();
-    let input_from = job.remove("input_from");
-    let mut batch = each::batch(&job, items, &submission.placeholders, flags.script.is_some())?;
-    // A script from a file stays as it is, even if it contains `{}`.
-    if let Some(script) = &flags.script {
-        let (field, text) = match text_or_base64(read_script(script)?) {
-            (Some(text), _) => ("payload", Some(text)),
-            (None, encoded) => ("payload_base64", encoded),
-        };
-        batch["jobs"].as_array_mut().into_iter().flatten().for_each(|job| job[field] = json!(text));
+    let copies = packing.map_or(items.count(), |packing| packing.copies_of_inputs(items.count()));
+    flags.options.files.add_inputs(client, &mut job, copies).await?;
+    let exclude = std::mem::take(&mut job.exclude);
+    let job = to_json(&job).as_object().cloned().unwrap_or_default();
+    let script = flags.script.as_deref().map(payload_of_script).transpose()?;
+    let mut jobs = each::Jobs::new(job, script, items, &submission.placeholders)?;
+    if !own_inputs.is_empty() {
+        jobs.add_inputs(client, own_inputs, &flags.options.files.exclude).await?;
     }
+    let mut batch = json!({"jobs": []});
     if let Some(name) = &flags.options.work.name {
         batch["name"] = json!(batch_name(name));
     }
     if let Some(webhooks) = of_batch {
         batch["webhook"] = webhooks;
     }
-    per_item.set_patterns("input_from", input_from.as_ref(), &mut batch);
-    if !own_inputs.is_empty() {
-        per_item.add_inputs(client, &own_inputs, &flags.options.files.exclude, &mut batch).await?;
+    let mut older = None;
+    if let Some(packing) = packing {
+        batch = packing.pack(&jobs, batch, system::clock::wall_ms())?;
+    } else {
+        batch = jobs.in_batch(batch, jobs.need_escapes() && reads_escapes(client).await)?;
+        older = if has_key { jobs.as_older(&batch)? } else { None };
     }
-    // No earlier version has made chunks.
-    let older = chunk_size.is_none().then(|| batch.clone());
-    per_item.set_patterns("outputs", job.get("outputs"), &mut batch);
-    if let Some(older) = &older
-        && batch != *older
-        && !reads_escapes(client).await
-    {
-        batch.clone_from(older);
-    }
-    per_item.add_labels(&mut batch);
-    if let Some(size) = chunk_size {
-        let jobs = batch["jobs"].as_array().map_or(&[][..], Vec::as_slice);
-        batch["jobs"] = chunks::pack(jobs, size, system::clock::wall_ms())?.into();
-    }
+    each::add_exclude(&mut batch, &exclude);
     let response: Answer<AcceptedBatch> = flags.send(client, "/api/v1/jobs/batch", batch, older).await?;
     flags.print_warnings(&response.warnings, response.warning.as_ref());
     if called_per == Some(CalledPer::Job) && submission.webhook_per.is_none() && !differ && items.count() > 1
@@ -199,6 +188,15 @@ async fn submit_each(
         notes::print("the webhook is called for each job; with --webhook-per batch once for all");
     }
     Ok(response)
+}
+
+/// The field of a job that holds this file.
+fn payload_of_script(path: &Path) -> Result<Map<String, Value>, Failure> {
+    let (field, text) = match text_or_base64(read_script(path)?) {
+        (Some(text), _) => ("payload", Some(text)),
+        (None, encoded) => ("payload_base64", encoded),
+    };
+    Ok([(field.to_string(), json!(text))].into_iter().collect())
 }
 
 /// Returns false if a node may be so old that a backslash in `outputs` is a part of the name.

@@ -3,6 +3,7 @@
 pub(crate) mod chunks;
 mod columns;
 mod evaluators;
+mod jobs;
 mod line_as_code;
 mod odd_rows;
 mod per_item;
@@ -18,12 +19,14 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
+use api_types::chunk::LIST_ITEMS;
 use clap::Args;
 use protocol::WarningCode;
 use protocol::limits::{BATCH_BODY_BYTES, BATCH_JOBS};
 use serde_json::{Map, Value, json};
 use text::file as text_file;
 
+use super::files::exclude;
 use super::{csv, stdin};
 use crate::exit::Failure;
 use crate::output::safe;
@@ -31,7 +34,7 @@ use crate::warnings;
 use placeholders::Placeholders;
 use table::Table;
 
-pub(crate) use per_item::PerItem;
+pub(crate) use jobs::Jobs;
 pub(crate) use placeholders::PlaceholderFlags;
 pub(crate) use script::is_shell;
 pub(crate) use step_script::{StepShell, script_of_step, shell_script_of_step, shell_warning};
@@ -72,6 +75,26 @@ impl Items {
         }
     }
 
+    /// The cells of a row. A line is a row of one cell.
+    fn cells(&self, index: usize) -> &[String] {
+        match self {
+            Self::Lines(lines) => std::slice::from_ref(&lines[index]),
+            Self::Table(table) => &table.rows[index].cells,
+        }
+    }
+
+    /// Refuses more items than a batch has jobs.
+    pub(crate) fn check_without_chunks(&self, path: &Path) -> Result<(), Failure> {
+        let (count, unit) = (self.count(), if matches!(self, Self::Lines(_)) { "lines" } else { "rows" });
+        if count <= BATCH_JOBS {
+            return Ok(());
+        }
+        Err(Failure::usage(format!(
+            "--each {}: has {count} {unit}, the limit is {BATCH_JOBS}: split it, or add --chunk auto",
+            path.display()
+        )))
+    }
+
     fn placeholders(&self, flags: &PlaceholderFlags) -> Placeholders {
         match self {
             Self::Lines(_) => Placeholders::of(flags),
@@ -83,8 +106,8 @@ impl Items {
 /// Reads a file, or standard input if the path is `-`.
 pub(crate) async fn read(path: &Path, flags: &FormatFlags) -> Result<Items, Failure> {
     let bytes = match path.to_str() {
-        Some("-") => Ok(stdin::read("the lines").await?),
-        _ => read_file(path),
+        Some("-") => Ok(stdin::read_up_to("the lines", LIST_BYTES).await?),
+        _ => read_file(path).map_err(|cause| cause.to_string()),
     };
     let items = bytes.and_then(|bytes| parse(bytes, flags));
     let mut items = items.map_err(|cause| Failure::usage(format!("--each {}: {cause}", path.display())))?;
@@ -105,16 +128,17 @@ pub(crate) async fn read(path: &Path, flags: &FormatFlags) -> Result<Items, Fail
     Ok(items)
 }
 
-fn read_file(path: &Path) -> Result<Vec<u8>, String> {
+/// Reads one byte more than a list may have, if there is one.
+fn read_file(path: &Path) -> std::io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    match File::open(path).and_then(|file| file.take(LIST_BYTES + 1).read_to_end(&mut bytes)) {
-        Ok(length) if length as u64 > LIST_BYTES => Err(format!("it has more than {LIST_BYTES} bytes")),
-        Ok(_) => Ok(bytes),
-        Err(cause) => Err(cause.to_string()),
-    }
+    File::open(path)?.take(LIST_BYTES + 1).read_to_end(&mut bytes)?;
+    Ok(bytes)
 }
 
 fn parse(bytes: Vec<u8>, flags: &FormatFlags) -> Result<Items, String> {
+    if bytes.len() as u64 > LIST_BYTES {
+        return Err(format!("it has more than {LIST_BYTES} bytes: split it"));
+    }
     if WORKBOOK_MARKS.iter().any(|mark| bytes.starts_with(mark)) {
         return Err("is a workbook or an archive: save the table as CSV in UTF-8".to_string());
     }
@@ -129,12 +153,13 @@ fn parse(bytes: Vec<u8>, flags: &FormatFlags) -> Result<Items, String> {
         }
         return Ok(Items::Table(table));
     }
-    let lines: Vec<String> =
-        split(&text, flags.null).filter(|line| !line.is_empty()).map(String::from).collect();
-    match lines.len() {
+    let lines = || split(&text, flags.null).filter(|line| !line.is_empty());
+    match lines().count() {
         0 => Err("has no line".to_string()),
-        many if many > BATCH_JOBS => Err(format!("has {many} lines, the limit is {BATCH_JOBS}: split it")),
-        _ => Ok(Items::Lines(lines)),
+        many if many > LIST_ITEMS => Err(format!(
+            "has {many} lines, the limit is {BATCH_JOBS}, or {LIST_ITEMS} with --chunk: split it"
+        )),
+        _ => Ok(Items::Lines(lines().map(String::from).collect())),
     }
 }
 
@@ -146,40 +171,18 @@ fn split(text: &str, null: bool) -> Box<dyn Iterator<Item = &str> + '_> {
     }
 }
 
-/// Creates a submission for each line or row from one that contains placeholders.
-pub(crate) fn batch(
-    job: &Map<String, Value>,
-    items: &Items,
-    placeholders: &PlaceholderFlags,
-    has_script: bool,
-) -> Result<Value, Failure> {
-    if let Some(part) = unreplaced_part(job, items, placeholders) {
-        warnings::warn(
-            WarningCode::Placeholder,
-            format!("{} is replaced only with --replace-parts", safe(&part)),
-        );
+/// Lets the jobs of a batch keep the patterns of `--exclude`. This comes last, so that they change nothing else of the request.
+pub(crate) fn add_exclude(batch: &mut Value, patterns: &[String]) {
+    if patterns.is_empty() {
+        return;
     }
-    let placeholders = &items.placeholders(placeholders);
-    let jobs = match items {
-        Items::Lines(lines) => jobs_of_lines(job, lines, placeholders, has_script)?,
-        Items::Table(table) => columns::jobs(job.clone(), table, placeholders, has_script)?,
-    };
-    check_size(&jobs)?;
-    if let Some(warning) = line_as_code::warning(job, items, placeholders) {
-        warnings::warn(WarningCode::LineAsCode, warning);
+    let count = batch["jobs"].as_array().map_or(0, Vec::len);
+    if jobs::json_bytes(batch) + count * jobs::json_bytes(&json!({"exclude": patterns})) > BATCH_BODY_BYTES {
+        return exclude::warn_not_stored();
     }
-    Ok(json!({ "jobs": jobs }))
-}
-
-fn check_size(jobs: &[Value]) -> Result<(), Failure> {
-    let bytes: usize = jobs.iter().map(|job| job.to_string().len()).sum();
-    if bytes > BATCH_BODY_BYTES {
-        let text = format!(
-            "--each: the jobs have {bytes} bytes together, the limit is {BATCH_BODY_BYTES}: split the file"
-        );
-        return Err(Failure::usage(text));
+    for job in batch["jobs"].as_array_mut().into_iter().flatten() {
+        job["exclude"] = json!(patterns);
     }
-    Ok(())
 }
 
 /// A text in the job that would be a placeholder with `--replace-parts`, such as `{.}`.
@@ -198,40 +201,31 @@ fn unreplaced_part(job: &Map<String, Value>, items: &Items, flags: &PlaceholderF
 }
 
 /// Without a placeholder, the line becomes the last argument of a script, or the payload of a job that has none.
-fn jobs_of_lines(
-    job: &Map<String, Value>,
+fn add_line_argument(
+    job: &mut Map<String, Value>,
     lines: &[String],
     placeholders: &Placeholders,
     has_script: bool,
-) -> Result<Vec<Value>, Failure> {
-    let mut job = job.clone();
+) -> Result<(), Failure> {
     let is_payload = !has_script && !job.contains_key("payload");
-    if !is_payload && !are_in(placeholders, &json!(job)) {
-        if let Some(name) = lines.first().and_then(|first| named_column(&job, first)) {
-            warnings::warn(
-                WarningCode::Placeholder,
-                format!("{} stands for a column only with --header", safe(&name)),
-            );
-        }
-        if !has_script && !is_script(&job) {
-            let placeholder = placeholders.line();
-            let text = format!("--each: no field of the job has {placeholder}, which stands for the line");
-            return Err(Failure::usage(text));
-        }
-        if let Some(args) = job.entry("args").or_insert_with(|| json!([])).as_array_mut() {
-            args.push(json!(placeholders.line()));
-        }
+    if is_payload || job.values().any(|field| are_in(placeholders, field)) {
+        return Ok(());
     }
-    let mut jobs = Vec::with_capacity(lines.len());
-    for (index, line) in lines.iter().enumerate() {
-        let values = placeholders.values(&[line], index + 1);
-        let mut job = replaced(&job, placeholders, &values)?;
-        if is_payload {
-            job.insert("payload".into(), json!(line));
-        }
-        jobs.push(Value::Object(job));
+    if let Some(name) = lines.first().and_then(|first| named_column(job, first)) {
+        warnings::warn(
+            WarningCode::Placeholder,
+            format!("{} stands for a column only with --header", safe(&name)),
+        );
     }
-    Ok(jobs)
+    if !has_script && !is_script(job) {
+        let placeholder = placeholders.line();
+        let text = format!("--each: no field of the job has {placeholder}, which stands for the line");
+        return Err(Failure::usage(text));
+    }
+    if let Some(args) = job.entry("args").or_insert_with(|| json!([])).as_array_mut() {
+        args.push(json!(placeholders.line()));
+    }
+    Ok(())
 }
 
 /// The placeholder in a job that would be a column if this line were the header of a table.
@@ -266,28 +260,10 @@ fn texts(value: &Value) -> Vec<&str> {
     }
 }
 
-/// The job with these values in place of its placeholders.
-fn replaced(
-    job: &Map<String, Value>,
-    placeholders: &Placeholders,
-    values: &[String],
-) -> Result<Map<String, Value>, Failure> {
-    let mut filled = Map::new();
-    for (name, value) in job {
-        let value = match (name.as_str(), value, job["class"].as_str()) {
-            ("payload", Value::String(script), Some(class @ ("sh" | "python"))) => {
-                json!(script::fill(class, script, placeholders, values)?)
-            }
-            _ => replaced_in(value, placeholders, values),
-        };
-        filled.insert(name.clone(), value);
-    }
-    Ok(filled)
-}
-
+/// The field with these values in place of its placeholders.
 fn replaced_in(value: &Value, placeholders: &Placeholders, values: &[String]) -> Value {
     match value {
-        Value::String(text) => json!(placeholders.replaced(text, values)),
+        Value::String(text) => placeholders.replaced(text, values).into(),
         Value::Array(items) => items.iter().map(|item| replaced_in(item, placeholders, values)).collect(),
         Value::Object(members) => members
             .iter()
@@ -303,7 +279,14 @@ mod tests {
 
     fn filled(job: Value, lines: &[&str], has_script: bool) -> Result<Value, Failure> {
         let lines: Vec<String> = lines.iter().map(ToString::to_string).collect();
-        batch(job.as_object().unwrap(), &Items::Lines(lines), &PlaceholderFlags::default(), has_script)
+        let script = has_script.then_some("script");
+        let mut batch =
+            jobs::tests::batch_of(&job, script, &Items::Lines(lines), &PlaceholderFlags::default())?;
+        for job in batch["jobs"].as_array_mut().unwrap() {
+            job["labels"].as_object_mut().unwrap().remove("item");
+            job.as_object_mut().unwrap().retain(|_, field| *field != json!({}));
+        }
+        Ok(batch)
     }
 
     #[test]
@@ -321,7 +304,7 @@ mod tests {
         let jobs = filled(json!({"class": "sh", "payload": "wc \"$1\""}), &lines, false).unwrap();
         assert_eq!(jobs["jobs"][1]["args"], json!(["two words"]));
         let jobs = filled(json!({"class": "own", "args": ["-v"]}), &lines, true).unwrap();
-        assert_eq!(jobs["jobs"][0], json!({"class": "own", "args": ["-v", "one"]}));
+        assert_eq!(jobs["jobs"][0], json!({"class": "own", "payload": "script", "args": ["-v", "one"]}));
     }
 
     #[test]
@@ -380,6 +363,9 @@ mod tests {
         std::fs::write(&path, "\n").unwrap();
         assert!(lines(&path).await.unwrap_err().message.contains("list.txt: has no line"));
         std::fs::write(&path, "x\n".repeat(BATCH_JOBS + 1)).unwrap();
-        assert!(lines(&path).await.unwrap_err().message.contains("10001 lines"));
+        let items = read(&path, &FormatFlags::default()).await.unwrap();
+        assert!(items.check_without_chunks(&path).unwrap_err().message.contains("10001 lines"));
+        std::fs::write(&path, "x\n".repeat(LIST_ITEMS + 1)).unwrap();
+        assert!(lines(&path).await.unwrap_err().message.contains("250001 lines"));
     }
 }

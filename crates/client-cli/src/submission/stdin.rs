@@ -125,10 +125,14 @@ pub(crate) async fn as_file(beginning: Vec<u8>, is_whole_file: bool) -> Result<f
 
 /// Reads standard input to its end, or one byte more than a payload may have.
 pub(crate) async fn read_beginning(what: &str) -> Result<Vec<u8>, Failure> {
+    read_up_to(what, PAYLOAD_BYTES as u64).await
+}
+
+/// Reads standard input to its end, or to one byte more than `max`.
+pub(crate) async fn read_up_to(what: &str, max: u64) -> Result<Vec<u8>, Failure> {
     if std::io::stdin().is_terminal() {
         output::print_notice(&format!("reading {what} from the terminal; end it with Ctrl-D"));
     }
-    let max = PAYLOAD_BYTES as u64;
     let mut reading = tokio::task::spawn_blocking(move || {
         let mut bytes = Vec::new();
         std::io::stdin().lock().take(max + 1).read_to_end(&mut bytes).map(|_| bytes)

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use api_types::chunk::compact;
 use http_service::{Problem, ProblemKind};
 use protocol::level::{BATCH_LEVEL, CLIENT_FIELDS_LEVEL, EXCLUDE_LEVEL};
 use protocol::submit::{CLIENT_FIELDS, FieldError};
@@ -38,6 +39,7 @@ pub(super) fn newer_fields(request: &Request) -> Vec<NewerField> {
 /// The fields that a user asked for, and that need a level above 0.
 fn asked_fields(spec: &JobSpec) -> impl Iterator<Item = (&'static str, u16)> + use<> {
     let asked = spec.extensions.newer_fields().filter(|(name, _)| !CLIENT_FIELDS.contains(name));
+    let asked = asked.chain(compact::is_compact(&spec.payload).then_some(("payload", compact::LEVEL)));
     // Older programs store a hold, but do not expect it in a submission.
     asked
         .map(|(name, level)| (name, if name == "held" { protocol::adjustment::REQUEUE_LEVEL } else { level }))

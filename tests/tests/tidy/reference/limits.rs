@@ -68,6 +68,7 @@ const SECTIONS: &[(&str, &[Limit])] = &[
         Limit("Inputs of a job, where a folder counts as one", PROTOCOL, "STORED_FILES", ""),
         Limit("Of these, sent inline as base64; entries of `outputs`", PROTOCOL, "JOB_FILES", ""),
         Limit("Files that a result lists", PROTOCOL, "STORED_FILES", "The others are in one archive named `.`"),
+        Limit("Patterns of `--exclude` that a job keeps", PROTOCOL, "EXCLUDE_BYTES", "They apply, but are not stored"),
         Limit("Entries of a folder", FILES, "FOLDER_ENTRIES", ""),
         Limit("Result files of one job, batch or step that other jobs take", "crates/node-services/src/limits.rs", "RESOLVED_ENTRIES", "Those jobs fail as `input`"),
         Limit("Alternatives that the braces of a glob stand for", FILES, "ALTERNATIVES", ""),
@@ -79,6 +80,7 @@ const SECTIONS: &[(&str, &[Limit])] = &[
     ("Batches and pipelines", &[
         Limit("Jobs of a batch, or of a run of a pipeline", PROTOCOL, "BATCH_JOBS", ""),
         Limit("Items of one chunk", "crates/chunk/src/lib.rs", "MAX_ITEMS", ""),
+        Limit("Items of a list with `--chunk`", "crates/chunk/src/lib.rs", "LIST_ITEMS", ""),
         Limit("Request with a batch", PROTOCOL, "BATCH_BODY_BYTES", ""),
         Limit("Common payload and `private_env` of a batch, times its jobs", PROTOCOL, "BATCH_SHARED_BYTES", ""),
         Limit("Dependencies in a batch", PROTOCOL, "BATCH_EDGES", ""),

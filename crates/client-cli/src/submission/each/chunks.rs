@@ -1,17 +1,23 @@
 //! `--chunk`: packs the jobs of `--each`, one for each item, into jobs that run several items.
 
+mod shapes;
+
+use std::rc::Rc;
 use std::str::FromStr;
 
+use api_types::chunk::compact::{self, FIELDS_WEIGHT, SCRIPT_WEIGHT};
 use api_types::chunk::{INPUTS, Item, LABEL, MAX_ITEMS, OVERFLOW, Plan, RESULTS, Retries, item_folder};
 use api_types::{JobFields, Status};
-use protocol::limits::{PAYLOAD_BYTES, STORED_FILES};
+use protocol::limits::{BATCH_BODY_BYTES, BATCH_JOBS, PAYLOAD_BYTES, STORED_FILES};
 use protocol::stored_file::TOP_FOLDER;
 use protocol::{JobSpec, file_metadata};
 use serde_json::{Map, Value, json};
 
+use super::jobs::{Fields, Form, Jobs, json_bytes};
 use crate::client::Client;
 use crate::exit::Failure;
 use crate::output::safe;
+use shapes::{Shape, Shapes};
 
 /// With `auto`, each slot gets up to so many chunks, so that one with slow items does not keep the others waiting.
 const CHUNKS_A_SLOT: usize = 4;
@@ -19,12 +25,14 @@ const CHUNKS_A_SLOT: usize = 4;
 const WORTHWHILE_ITEMS: usize = 200;
 /// The slots that `auto` assumes if it cannot count them, or if the same command must give the same jobs later.
 const ASSUMED_SLOTS: usize = 16;
+/// The most chunks that `auto` makes of a list with more items than a batch has jobs. Each takes room in the request.
+const LONG_LIST_CHUNKS: usize = 1_000;
 /// The fields in which the items of a chunk may differ.
 const ITEM_FIELDS: [&str; 8] =
     ["payload", "payload_base64", "args", "env", "labels", "outputs", "files", file_metadata::FIELD];
 /// Labels that describe an item even if all items have the same.
 const ITEM_LABELS: [&str; 2] = [api_types::ITEM_LABEL, api_types::COLUMNS_LABEL];
-/// The longest title of a plan.
+/// The longest title of a plan, with what the compact format adds once.
 const TITLE_BYTES: usize = 100;
 
 /// How many items a job gets at most.
@@ -47,27 +55,38 @@ impl FromStr for ChunkSize {
 }
 
 impl ChunkSize {
-    /// The size for a list of so many items. Fails if a node is too old to run chunks.
+    /// How a list of so many items is packed. Fails if a node is too old to run chunks.
     pub(crate) async fn resolve(
         self,
         client: &Client,
         items: usize,
         has_key: bool,
-    ) -> Result<usize, Failure> {
+    ) -> Result<Packing, Failure> {
         let status: Status = client.get("/api/v1/status").await?;
         if status.level < api_types::chunk::LEVEL {
             return Err(Failure::usage("--chunk works only after all nodes are updated to 0.5.0"));
         }
         let runners = status.nodes.iter().filter(|node| node.alive && node.classes.contains("sh"));
         let slots: usize = runners.map(|node| node.slots as usize).sum();
-        Ok(self.of(items, if has_key || slots == 0 { ASSUMED_SLOTS } else { slots }))
+        let size = self.of(items, if has_key || slots == 0 { ASSUMED_SLOTS } else { slots });
+        if items.div_ceil(size) > BATCH_JOBS {
+            let jobs = items.div_ceil(size);
+            return Err(refusal(&format!(
+                "{size} makes {jobs} jobs, the limit is {BATCH_JOBS}: make the chunks larger, or use auto"
+            )));
+        }
+        Ok(Packing { size, may_grow: self == Self::Auto, may_be_compact: status.level >= compact::LEVEL })
     }
 
     fn of(self, items: usize, slots: usize) -> usize {
         match self {
             Self::Auto => {
                 let chunks_a_slot = (items / slots / WORTHWHILE_ITEMS).clamp(1, CHUNKS_A_SLOT);
-                items.div_ceil(chunks_a_slot * slots).clamp(1, MAX_ITEMS)
+                let mut chunks = chunks_a_slot * slots;
+                if items > BATCH_JOBS {
+                    chunks = chunks.min(LONG_LIST_CHUNKS);
+                }
+                items.div_ceil(chunks).clamp(1, MAX_ITEMS)
             }
             Self::Items(size) => size,
         }
@@ -101,156 +120,286 @@ fn refusal(text: &str) -> Failure {
     Failure::usage(safe(&format!("--chunk {text}")))
 }
 
-/// Returns jobs of at most `size` items each that do what these jobs do. A chunk is smaller if it would exceed a limit of a job.
-pub(crate) fn pack(jobs: &[Value], size: usize, now_ms: u64) -> Result<Vec<Value>, Failure> {
-    let Some(first) = jobs.first() else { return Ok(Vec::new()) };
-    let template = Template::of(jobs, &parse(first, 1, now_ms)?)?;
-    let (mut chunks, mut open) = (Vec::new(), template.open());
-    for (job, number) in jobs.iter().zip(1..) {
-        let packed = template.item(job, parse(job, number, now_ms)?, number)?;
-        let is_full = open.items.len() == size || !open.has_room(&packed);
-        if is_full && !open.items.is_empty() {
-            chunks.push(template.job(std::mem::replace(&mut open, template.open())));
+/// How a list is packed.
+#[derive(Clone, Copy)]
+pub(crate) struct Packing {
+    /// The most items of a chunk. One has fewer if it would exceed a limit of a job.
+    size: usize,
+    /// Whether the size may be raised until the request fits.
+    may_grow: bool,
+    may_be_compact: bool,
+}
+
+/// How the plans hold their items.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Format {
+    /// With all their fields, as 0.5.0 writes and reads it. With `may_estimate`, the first chunks may show that it is too large.
+    Listed {
+        has_labels: bool,
+        may_estimate: bool,
+    },
+    Compact,
+}
+
+impl Packing {
+    /// For how many jobs the inputs of all items must leave room in the request.
+    pub(crate) fn copies_of_inputs(self, items: usize) -> usize {
+        if items <= BATCH_JOBS {
+            // As in 0.5.0, because the number decides how the inputs are sent.
+            return items;
         }
-        if !open.has_room(&packed) {
-            return Err(refusal(&format!("cannot run item {number}: with it a chunk would be too large")));
-        }
-        open.add(packed);
+        // The items themselves need most of the room.
+        (4 * items.div_ceil(self.size)).min(BATCH_JOBS)
     }
-    chunks.push(template.job(open));
-    Ok(chunks)
+
+    /// Adds chunks that do what these jobs do to a batch without jobs.
+    pub(crate) fn pack(self, jobs: &Jobs<'_>, mut batch: Value, now_ms: u64) -> Result<Value, Failure> {
+        let has_labels = jobs.are_labelled_in_chunks(&batch)?;
+        let template = Template::of(jobs, json_bytes(&batch), now_ms)?;
+        let may_estimate = self.may_be_compact && jobs.items.count() > BATCH_JOBS;
+        let mut size = self.size;
+        loop {
+            let mut chunks = template.chunks(size, Format::Listed { has_labels, may_estimate })?;
+            if chunks.is_none() && self.may_be_compact {
+                chunks = template.chunks(size, Format::Compact)?;
+            }
+            if let Some(chunks) = chunks {
+                batch["jobs"] = chunks.into();
+                return Ok(batch);
+            }
+            if !self.may_grow || size >= jobs.items.count().min(MAX_ITEMS) {
+                return Err(self.too_large(&template));
+            }
+            size = MAX_ITEMS.min(2 * size);
+        }
+    }
+
+    fn too_large(self, template: &Template<'_>) -> Failure {
+        let mut text = format!(
+            "makes a request that is too large, the limit is {BATCH_BODY_BYTES} bytes: split the file"
+        );
+        if !self.may_grow && self.size < MAX_ITEMS {
+            text.push_str(", or make the chunks larger");
+        }
+        if template.plan.script.len() > BATCH_BODY_BYTES / LONG_LIST_CHUNKS {
+            text.push_str(". Each chunk has a copy of the script, unless you send it with --input");
+        }
+        if !self.may_be_compact {
+            text.push_str(". Longer lists fit only after all nodes are updated to 0.6.0");
+        }
+        refusal(&text)
+    }
 }
 
 /// Checks the job of an item as a node would, since no node sees it as a job.
-fn parse(job: &Value, number: u32, now_ms: u64) -> Result<JobSpec, Failure> {
-    protocol::submit::parse(job.as_object().unwrap_or(&Map::new()), now_ms).map_err(|errors| {
+fn parse(job: &Fields, number: u32, now_ms: u64) -> Result<JobSpec, Failure> {
+    protocol::submit::parse(job, now_ms).map_err(|errors| {
         let errors: Vec<String> =
             errors.iter().map(|error| format!("{} {}", error.field, error.detail)).collect();
         Failure::usage(safe(&format!("item {number} is invalid: {}", errors.join("; "))))
     })
 }
 
+/// Refuses a script or an argument that relies on a job of its own.
+fn check_variable(text: &str) -> Result<(), Failure> {
+    if !text.contains("UNDERSTUDY_JOB") {
+        return Ok(());
+    }
+    Err(refusal(&format!(
+        "gives the items of a chunk the same UNDERSTUDY_JOB and its number; use {}, the number of the item",
+        api_types::chunk::ITEM_VARIABLE
+    )))
+}
+
 /// What all items have in common.
-struct Template {
+struct Template<'a> {
+    jobs: &'a Jobs<'a>,
     /// The fields of each chunk's job.
     fields: Value,
     /// Without items.
     plan: Plan,
+    /// Whether all items run the script of the plan.
+    shares_script: bool,
     /// The room that the plan and the common inputs leave in a job.
     free_bytes: usize,
+    /// The size of the request without jobs.
+    batch_bytes: usize,
+    now_ms: u64,
 }
 
 /// An item with its own inputs, by their names in the chunk's folder.
 struct PackedItem {
     item: Item,
-    files: Map<String, Value>,
-    metadata: Map<String, Value>,
+    /// Only in a compact plan.
+    shape: Option<Rc<Shape>>,
+    files: Fields,
+    metadata: Fields,
+    /// In the payload, without the shape.
     bytes: usize,
+    /// What it counts towards [`FIELDS_WEIGHT`].
+    weight: usize,
 }
 
 /// A chunk that is being filled.
 struct OpenChunk {
     items: Vec<Item>,
-    files: Map<String, Value>,
-    metadata: Map<String, Value>,
+    shapes: Vec<Rc<Shape>>,
+    files: Fields,
+    metadata: Fields,
     free_bytes: usize,
+    free_weight: usize,
 }
 
 impl OpenChunk {
-    fn has_room(&self, packed: &PackedItem) -> bool {
-        packed.bytes <= self.free_bytes && self.files.len() + packed.files.len() <= STORED_FILES
+    fn position(&self, shape: &Rc<Shape>) -> Option<usize> {
+        self.shapes.iter().position(|known| Rc::ptr_eq(known, shape))
     }
 
-    fn add(&mut self, packed: PackedItem) {
+    fn has_room(&self, packed: &PackedItem) -> bool {
+        let new_shape = packed.shape.as_ref().filter(|shape| self.position(shape).is_none());
+        packed.bytes + new_shape.map_or(0, |shape| shape.bytes) <= self.free_bytes
+            && packed.weight <= self.free_weight
+            && self.files.len() + packed.files.len() <= STORED_FILES
+    }
+
+    fn add(&mut self, mut packed: PackedItem) {
+        if let (Some(shape), Some(row)) = (packed.shape, &mut packed.item.row) {
+            row.shape = self.position(&shape).unwrap_or(self.shapes.len());
+            if row.shape == self.shapes.len() {
+                self.free_bytes -= shape.bytes;
+                self.shapes.push(shape);
+            }
+        }
         self.items.push(packed.item);
         self.files.extend(packed.files);
         self.metadata.extend(packed.metadata);
         self.free_bytes -= packed.bytes;
+        self.free_weight -= packed.weight;
     }
 }
 
-impl Template {
-    fn of(jobs: &[Value], first: &JobSpec) -> Result<Self, Failure> {
-        let mut fields = jobs[0].as_object().cloned().unwrap_or_default();
-        fields.retain(|name, _| !ITEM_FIELDS.contains(&name.as_str()));
-        if let Some((name, _)) =
-            fields.iter().find(|(name, value)| jobs.iter().any(|job| job[name] != **value))
-        {
-            return Err(refusal(&format!(
-                "cannot be used with a placeholder in {name}: that belongs to a job, and the items of a chunk share one"
-            )));
-        }
-        fields.remove("retry");
-        let mut fields = Value::Object(fields);
-        fields["max_attempts"] = json!(1);
-        for name in ["env", "labels", "files"] {
-            let mut common = members(&jobs[0], name);
-            common.retain(|key, value| jobs.iter().all(|job| job[name][key] == *value));
-            common.retain(|key, _| name != "labels" || !ITEM_LABELS.contains(&key.as_str()));
-            fields[name] = common.into();
-        }
-        let mut metadata = members(&jobs[0], file_metadata::FIELD);
-        metadata.retain(|name, _| fields["files"].get(name).is_some());
-        fields[file_metadata::FIELD] = metadata.into();
-        let is_shared = jobs.iter().all(|job| job["payload"] == jobs[0]["payload"]);
+impl<'a> Template<'a> {
+    fn of(jobs: &'a Jobs<'a>, batch_bytes: usize, now_ms: u64) -> Result<Self, Failure> {
+        let mut first = jobs.job(0, Form { has_escapes: true, has_label: false })?;
+        first.extend(jobs.shared_payload().cloned().unwrap_or_default());
+        let spec = parse(&first, 1, now_ms)?;
+        let script = String::from_utf8(spec.payload.to_vec())
+            .map_err(|_| refusal("needs a script that is valid UTF-8"))?;
+        check_variable(&script)?;
+        let shares_script = have_script(jobs, &script)?;
         let plan = Plan {
-            script: if is_shared { script(first)? } else { String::new() },
-            retries: Retries::of(first),
-            has_workdir: first.extensions.workdir.is_some(),
-            secrets: first.extensions.secrets.clone(),
-            items: Vec::new(),
+            script: if shares_script { script } else { String::new() },
+            retries: Retries::of(&spec),
+            has_workdir: spec.extensions.workdir.is_some(),
+            secrets: spec.extensions.secrets.clone(),
+            ..Plan::default()
         };
-        let inline_bytes: usize = first.extensions.files.values().map(|content| content.len()).sum();
+        let inline_bytes: usize = spec.extensions.files.values().map(|content| content.len()).sum();
         let free_bytes = PAYLOAD_BYTES.saturating_sub(plan.payload().len() + TITLE_BYTES + inline_bytes);
-        Ok(Self { fields, plan, free_bytes })
+        let fields = common_fields(jobs, first)?;
+        Ok(Self { jobs, fields, plan, shares_script, free_bytes, batch_bytes, now_ms })
+    }
+
+    /// The jobs of the chunks. `None` as soon as they are too large or too many for a request.
+    fn chunks(&self, size: usize, format: Format) -> Result<Option<Vec<Value>>, Failure> {
+        let count = self.jobs.items.count();
+        let mut shapes = Shapes::new(self);
+        let mut chunks = Vec::new();
+        let mut open = self.open();
+        // The last job has no comma behind it.
+        let mut bytes = self.batch_bytes;
+        for index in 0..count {
+            let packed = self.item(index, format, &mut shapes)?;
+            let is_full = open.items.len() == size || !open.has_room(&packed);
+            if is_full && !open.items.is_empty() {
+                let job = self.job(std::mem::replace(&mut open, self.open()));
+                bytes += json_bytes(&job) + 1;
+                chunks.push(job);
+                let may_estimate = matches!(format, Format::Listed { may_estimate: true, .. });
+                let is_hopeless = may_estimate && bytes / index * count > BATCH_BODY_BYTES / 4 * 5;
+                if is_hopeless || bytes > BATCH_BODY_BYTES || chunks.len() == BATCH_JOBS {
+                    return Ok(None);
+                }
+            }
+            if !open.has_room(&packed) {
+                return Err(item_too_large(packed.item.number));
+            }
+            open.add(packed);
+        }
+        let last = self.job(open);
+        bytes += json_bytes(&last);
+        chunks.push(last);
+        Ok((bytes <= BATCH_BODY_BYTES).then_some(chunks))
     }
 
     fn open(&self) -> OpenChunk {
         OpenChunk {
             items: Vec::new(),
+            shapes: Vec::new(),
             files: members(&self.fields, "files"),
             metadata: members(&self.fields, file_metadata::FIELD),
             free_bytes: self.free_bytes,
+            free_weight: FIELDS_WEIGHT,
         }
     }
 
-    fn item(&self, job: &Value, spec: JobSpec, number: u32) -> Result<PackedItem, Failure> {
-        let script = script(&spec)?;
-        if spec.args.iter().chain([&script]).any(|text| text.contains("UNDERSTUDY_JOB")) {
-            return Err(refusal(&format!(
-                "gives the items of a chunk the same UNDERSTUDY_JOB and its number; use {}, the number of the item",
-                api_types::chunk::ITEM_VARIABLE
-            )));
+    fn item(&self, index: usize, format: Format, shapes: &mut Shapes<'_>) -> Result<PackedItem, Failure> {
+        // Lossless: a list has far fewer items.
+        let number = index as u32 + 1;
+        let values = self.jobs.values(index);
+        let has_label = !matches!(format, Format::Listed { has_labels: false, .. });
+        let mut job = self.jobs.own(index, &values, Form { has_escapes: true, has_label })?;
+        let files = self.own_inputs(&job, "files", number);
+        let metadata = self.own_inputs(&job, file_metadata::FIELD, number);
+        let mut job = job.as_object_mut().map(std::mem::take).unwrap_or_default();
+        // The other fields are those of the first job, which is checked as a whole.
+        job.retain(|name, _| ITEM_FIELDS.contains(&name.as_str()) || name == "class" || name == "requires");
+        let spec = parse(&job, number, self.now_ms)?;
+        spec.args.iter().try_for_each(|argument| check_variable(argument))?;
+        let outputs = spec.extensions.outputs;
+        let mut item =
+            Item { number, args: spec.args, env: spec.env, labels: spec.labels, outputs, ..Item::default() };
+        self.remove_common(&mut item);
+        if format == Format::Compact {
+            let (shape, row) = shapes.of(index, &values, &item)?;
+            if shape.script_weight.with(&row) > SCRIPT_WEIGHT {
+                return Err(item_too_large(number));
+            }
+            // The index of its shape gets up to two more digits.
+            let (bytes, weight) = (row.line().len() + 2, shape.fields_weight.with(&row));
+            let item = Item { number, row: Some(row), outputs: item.outputs, ..Item::default() };
+            return Ok(PackedItem { item, shape: Some(shape), files, metadata, bytes, weight });
         }
-        let is_own = |field: &str, name: &str| self.fields[field].get(name).is_none();
-        let mut item = Item {
-            number,
-            script: Some(script).filter(|script| *script != self.plan.script),
-            args: spec.args,
-            env: spec.env,
-            labels: spec.labels,
-            outputs: spec.extensions.outputs,
-        };
-        item.env.retain(|name, _| is_own("env", name));
-        item.labels.retain(|name, _| is_own("labels", name));
-        let own_inputs = |field: &str| -> Map<String, Value> {
-            let all = job[field].as_object().into_iter().flatten();
-            let own = all.filter(|(name, _)| is_own("files", name));
-            own.map(|(name, value)| (input_name(number, name), value.clone())).collect()
-        };
+        if !self.shares_script {
+            item.script = self.jobs.own_payload(index, &values)?.filter(|script| *script != self.plan.script);
+            check_variable(item.script.as_deref().unwrap_or_default())?;
+        }
         // One more for the comma.
-        let bytes = serde_json::to_vec(&item).unwrap_or_default().len() + 1;
-        Ok(PackedItem { item, files: own_inputs("files"), metadata: own_inputs(file_metadata::FIELD), bytes })
+        let bytes = json_bytes(&item) + 1;
+        Ok(PackedItem { item, shape: None, files, metadata, bytes, weight: 0 })
     }
 
-    fn job(&self, OpenChunk { items, files, metadata, .. }: OpenChunk) -> Value {
+    /// Removes the variables and labels that the job of the chunk has.
+    fn remove_common(&self, item: &mut Item) {
+        item.env.retain(|name, _| self.fields["env"].get(name).is_none());
+        item.labels.retain(|name, _| self.fields["labels"].get(name).is_none());
+    }
+
+    fn own_inputs(&self, job: &Value, field: &str, number: u32) -> Fields {
+        let all = job[field].as_object().into_iter().flatten();
+        let own = all.filter(|(name, _)| self.fields["files"].get(name).is_none());
+        own.map(|(name, value)| (input_name(number, name), value.clone())).collect()
+    }
+
+    fn job(&self, OpenChunk { items, shapes, files, metadata, .. }: OpenChunk) -> Value {
         let mut job = self.fields.clone();
         let has_outputs = items.iter().any(|item| !item.outputs.is_empty());
         job["outputs"] = if has_outputs { json!([OVERFLOW, RESULTS]) } else { json!([OVERFLOW]) };
         job["labels"][LABEL] = json!(items.len().to_string());
         job["files"] = files.into();
         job[file_metadata::FIELD] = metadata.into();
-        job["payload"] = json!(Plan { items, ..self.plan.clone() }.payload());
+        let shapes = shapes.iter().map(|shape| shape.item.clone()).collect();
+        job["payload"] = Plan { items, shapes, ..self.plan.clone() }.payload().into();
         if let Some(fields) = job.as_object_mut() {
             fields.retain(|_, value| !value.as_object().is_some_and(Map::is_empty));
         }
@@ -258,12 +407,57 @@ impl Template {
     }
 }
 
-fn members(job: &Value, field: &str) -> Map<String, Value> {
-    job[field].as_object().cloned().unwrap_or_default()
+fn item_too_large(number: u32) -> Failure {
+    refusal(&format!("cannot run item {number}: with it a chunk would be too large"))
 }
 
-fn script(job: &JobSpec) -> Result<String, Failure> {
-    String::from_utf8(job.payload.to_vec()).map_err(|_| refusal("needs a script that is valid UTF-8"))
+/// Whether all jobs have this script, which is that of the first.
+fn have_script(jobs: &Jobs<'_>, script: &str) -> Result<bool, Failure> {
+    for index in 1..jobs.items.count() {
+        match jobs.own_payload(index, &jobs.values(index))? {
+            Some(own) if own == script => {}
+            own => return Ok(own.is_none()),
+        }
+    }
+    Ok(true)
+}
+
+/// The fields of the first job that all others have too, for the job of a chunk.
+fn common_fields(jobs: &Jobs<'_>, first: Fields) -> Result<Value, Failure> {
+    let first = Value::Object(first);
+    let mut common = ["env", "labels", "files"].map(|name| (name, members(&first, name)));
+    for index in 1..jobs.items.count() {
+        let job = jobs.own(index, &jobs.values(index), Form::default())?;
+        for (name, value) in job.as_object().into_iter().flatten() {
+            if !ITEM_FIELDS.contains(&name.as_str()) && first[name] != *value {
+                return Err(refusal(&format!(
+                    "cannot be used with a placeholder in {name}: that belongs to a job, and the items of a chunk share one"
+                )));
+            }
+        }
+        for (name, members) in &mut common {
+            if let Some(own) = job.get(*name) {
+                members.retain(|key, value| own[key] == *value);
+            }
+        }
+    }
+    let mut metadata = members(&first, file_metadata::FIELD);
+    let mut fields = first;
+    if let Some(fields) = fields.as_object_mut() {
+        fields.retain(|name, _| !ITEM_FIELDS.contains(&name.as_str()) && name != "retry");
+    }
+    fields["max_attempts"] = json!(1);
+    for (name, mut members) in common {
+        members.retain(|key, _| name != "labels" || !ITEM_LABELS.contains(&key.as_str()));
+        fields[name] = members.into();
+    }
+    metadata.retain(|name, _| fields["files"].get(name).is_some());
+    fields[file_metadata::FIELD] = metadata.into();
+    Ok(fields)
+}
+
+fn members(job: &Value, field: &str) -> Fields {
+    job[field].as_object().cloned().unwrap_or_default()
 }
 
 fn input_name(number: u32, name: &str) -> String {
@@ -272,84 +466,4 @@ fn input_name(number: u32, name: &str) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn plans(chunks: &[Value]) -> Vec<Plan> {
-        let plan = |job: &Value| Plan::parse(&parse(job, 0, 0).unwrap().payload).unwrap();
-        chunks.iter().map(plan).collect()
-    }
-
-    #[test]
-    fn auto_gives_each_slot_one_to_four_chunks() {
-        let sizes = [(3, 10), (500, 10), (4_000, 10), (10_000, 5), (10_000, 1)]
-            .map(|(items, slots)| ChunkSize::Auto.of(items, slots));
-        assert_eq!(sizes, [1, 50, 200, 500, MAX_ITEMS]);
-        for text in ["0", "1001", "-1", "all"] {
-            assert!(text.parse::<ChunkSize>().is_err(), "{text}");
-        }
-    }
-
-    #[test]
-    fn what_differs_goes_to_the_items_and_the_rest_to_the_job() {
-        let stored = |digit: u32| json!({"file": format!("sha256:{}", digit.to_string().repeat(64))});
-        let job = |n: u32| {
-            json!({"class": "sh", "payload": "work", "args": [n.to_string()], "timeout": "1m", "retry": {"base": "2s"},
-                "env": {"ALL": "x", "N": n.to_string()}, "labels": {"name": "x", "item": "same"},
-                "files": {"all": stored(0), "in": stored(n)}})
-        };
-        let chunks = pack(&[job(1), job(2), job(3)], 2, 0).unwrap();
-        let expected = json!({"class": "sh", "payload": chunks[1]["payload"], "timeout": "1m", "max_attempts": 1,
-            "env": {"ALL": "x"}, "labels": {"name": "x", LABEL: "1"}, "outputs": [OVERFLOW],
-            "files": {"all": stored(0), ".chunk-inputs/0003/in": stored(3)}});
-        assert_eq!(chunks[1], expected);
-        let plan = &plans(&chunks)[1];
-        let item = json!({"number": 3, "args": ["3"], "env": {"N": "3"}, "labels": {"item": "same"}});
-        assert_eq!(json!(plan.items), json!([item]));
-        assert_eq!((plan.script.as_str(), plan.retries.pause_ms(1)), ("work", 2_000));
-    }
-
-    #[test]
-    fn a_chunk_ends_before_it_exceeds_a_limit_of_a_job() {
-        let long =
-            |n: usize| json!({"class": "sh", "payload": format!("{n}{}", "\"".repeat(PAYLOAD_BYTES / 5))});
-        let with_inputs = |n: usize| {
-            let file =
-                |index| (format!("{n}-{index}"), json!({"file": format!("sha256:{}", "0".repeat(64))}));
-            json!({"class": "sh", "files": (0..STORED_FILES / 2).map(file).collect::<Map<_, _>>()})
-        };
-        for jobs in [[0, 1, 2].map(long), [0, 1, 2].map(with_inputs)] {
-            let sizes: Vec<usize> =
-                plans(&pack(&jobs, 3, 0).unwrap()).iter().map(|plan| plan.items.len()).collect();
-            assert_eq!(sizes, [2, 1]);
-        }
-    }
-
-    #[test]
-    fn what_a_chunk_cannot_do_for_each_item_is_refused() {
-        for (mut job, named) in [
-            (json!({"class": "python"}), "only shell scripts"),
-            (json!({"cache": true}), "--cache"),
-            (json!({"quiet_limit": "1s"}), "--quiet-limit"),
-            (json!({"limits": {"key": "k", "rate": "5/s"}}), "--limit-rate"),
-            (json!({"image": "x"}), "--image"),
-            (json!({"webhook": "http://127.0.0.1/"}), "--webhook-per batch"),
-            (json!({"retry": {"on": ["exit", "timeout"]}}), "--retry-on"),
-        ] {
-            job.as_object_mut().unwrap().entry("class").or_insert(json!("sh"));
-            assert!(
-                check(&serde_json::from_value(job).unwrap()).unwrap_err().message.contains(named),
-                "{named}"
-            );
-        }
-        for (field, value, named) in [
-            ("memory", json!("2GiB"), "placeholder in memory"),
-            ("payload", json!("work > $UNDERSTUDY_JOB.log"), api_types::chunk::ITEM_VARIABLE),
-            ("outputs", json!(["../x"]), "item 2 is invalid: outputs"),
-        ] {
-            let mut jobs = [0; 2].map(|_| json!({"class": "sh", "memory": "1GiB"}));
-            jobs[1][field] = value;
-            assert!(pack(&jobs, 2, 0).unwrap_err().message.contains(named), "{named}");
-        }
-    }
-}
+mod tests;

@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 
 use super::placeholders::Placeholders;
 use super::table::Table;
-use super::{are_in, is_script, replaced, texts};
+use super::{are_in, is_script, texts};
 use crate::exit::Failure;
 use crate::output::safe;
 use crate::submission::csv;
@@ -24,20 +24,38 @@ const AWK_WORDS: [&str; 9] =
 /// Longest text in braces that is compared with the names of columns.
 const NAME_BYTES: usize = 100;
 
-/// The submission for each row.
-pub(super) fn jobs(
-    mut job: Map<String, Value>,
+/// The labels that hold the cells of a row.
+pub(super) struct ColumnLabels {
+    names: Vec<String>,
+    /// The value of [`COLUMNS_LABEL`].
+    order: String,
+}
+
+impl ColumnLabels {
+    /// The first values of a row are its whole cells.
+    pub(super) fn add_to(&self, job: &mut Value, values: &[String]) {
+        let labels = &mut job["labels"];
+        for (name, cell) in self.names.iter().zip(values) {
+            labels[name] = json!(cell);
+        }
+        labels[COLUMNS_LABEL] = json!(self.order);
+    }
+}
+
+/// Checks the submission for a table, and adds the cells as arguments if the program gets none otherwise.
+pub(super) fn prepare(
+    job: &mut Map<String, Value>,
     table: &Table,
     placeholders: &Placeholders,
     has_script: bool,
-) -> Result<Vec<Value>, Failure> {
+) -> Result<ColumnLabels, Failure> {
     let is_passed =
         PASSED_FIELDS.iter().filter_map(|name| job.get(*name)).any(|field| are_in(placeholders, field));
     if placeholders.has_braces() {
-        check_braces(&job, &table.names, is_passed)?;
+        check_braces(job, &table.names, is_passed)?;
     }
     if !is_passed {
-        let has_code = has_script || (is_script(&job) && job.contains_key("payload"));
+        let has_code = has_script || (is_script(job) && job.contains_key("payload"));
         if !has_code {
             let all = safe(&placeholders.whole().collect::<Vec<_>>().join(", "));
             return Err(Failure::usage(format!(
@@ -48,25 +66,21 @@ pub(super) fn jobs(
             args.extend(placeholders.whole().map(|placeholder| json!(placeholder)));
         }
     }
-    let labels = labels(&job, &table.names)?;
-    let order = csv::row(&labels, ',');
-    let of_row = |(index, row): (usize, &csv::Row)| {
-        let failure = |why: &str| Failure::usage(format!("--each: line {}: {why}", row.line));
-        let mut job = replaced(&job, placeholders, &placeholders.values(&row.cells, index + 1))
-            .map_err(|refused| failure(refused.message.trim_start_matches("--each: ")))?;
-        let own = job.entry("labels").or_insert_with(|| json!({}));
-        labels.iter().zip(&row.cells).for_each(|(label, cell)| own[label] = json!(cell));
-        own[COLUMNS_LABEL] = json!(order);
-        let limited = ["labels", "args", "env"].into_iter().filter_map(|name| job.get(name));
-        match limited.flat_map(texts).map(str::len).sum::<usize>() {
-            bytes if bytes > HEADERS_BYTES => Err(failure(&format!(
-                "its cells take {bytes} bytes as labels and arguments, the limit is {HEADERS_BYTES}: put long text into a file, \
-                 and its name into the table"
-            ))),
-            _ => Ok(Value::Object(job)),
-        }
-    };
-    table.rows.iter().enumerate().map(of_row).collect()
+    let names = labels(job, &table.names)?;
+    Ok(ColumnLabels { order: csv::row(&names, ','), names })
+}
+
+/// Refuses the job of a row whose cells are too long.
+pub(super) fn check_size(job: &Value) -> Result<(), Failure> {
+    let limited = ["labels", "args", "env"].into_iter().filter_map(|name| job.get(name));
+    let bytes: usize = limited.flat_map(texts).map(str::len).sum();
+    if bytes <= HEADERS_BYTES {
+        return Ok(());
+    }
+    Err(Failure::usage(format!(
+        "its cells take {bytes} bytes as labels and arguments, the limit is {HEADERS_BYTES}: put long text into a file, \
+         and its name into the table"
+    )))
 }
 
 /// The label of each column.

@@ -21,10 +21,7 @@ pub(super) fn warning(
     }
     let words: Vec<&str> = job.get("args")?.as_array()?.iter().filter_map(Value::as_str).collect();
     for index in 0..items.count() {
-        let values = match items {
-            Items::Lines(lines) => placeholders.values(&[&lines[index]], index + 1),
-            Items::Table(table) => placeholders.values(&table.rows[index].cells, index + 1),
-        };
+        let values = placeholders.values(items.cells(index), index + 1);
         if let Some(program) = evaluator(&words, placeholders, &values) {
             let (number, program) = (index + 1, safe(&program));
             return Some(format!(

@@ -1,5 +1,6 @@
 //! The placeholders for a line or the cells of a row, and for their parts.
 
+use api_types::chunk::compact::{Encoding, hole};
 use clap::Args;
 use protocol::item::PathPart;
 
@@ -130,6 +131,12 @@ impl Placeholders {
         self.0.iter().filter(is_in).map(|one| one.text.as_str())
     }
 
+    /// For each placeholder, whether it stands in the text.
+    pub(super) fn each_is_in(&self, text: &str) -> Vec<bool> {
+        let used: Vec<&str> = self.used_in(text).collect();
+        self.0.iter().map(|one| used.contains(&one.text.as_str())).collect()
+    }
+
     /// Returns true if a placeholder stands in the text.
     pub(super) fn are_in(&self, text: &str) -> bool {
         self.used_in(text).next().is_some()
@@ -152,8 +159,21 @@ impl Placeholders {
         self.0.iter().map(|one| one.part.of(cells[one.column.unwrap_or(0)].as_ref(), number)).collect()
     }
 
+    /// What stands for each value in a compact plan, whose rows begin with the number.
+    pub(super) fn holes(&self, encoding: Encoding) -> Vec<String> {
+        let of = |one: &Placeholder| match one.part {
+            Part::Path(part) => hole(one.column.unwrap_or(0) + 1, part, encoding),
+            Part::Number => hole(0, PathPart::Whole, encoding),
+        };
+        self.0.iter().map(of).collect()
+    }
+
     /// The text with these values in place of its placeholders.
     pub(super) fn replaced(&self, text: &str, values: &[String]) -> String {
+        // All placeholders that do not begin with a brace begin like the first one.
+        if !text.contains('{') && !text.contains(self.line().chars().next().unwrap_or_default()) {
+            return text.to_string();
+        }
         let (mut filled, mut rest) = (String::with_capacity(text.len()), text);
         while let Some(c) = rest.chars().next() {
             let length = match self.at(&text[..text.len() - rest.len()], rest) {

@@ -14,20 +14,46 @@ pub(super) fn fill(
     placeholders: &Placeholders,
     values: &[String],
 ) -> Result<String, Failure> {
-    let language = language(class, script);
+    let plain = plain_values(class, script, placeholders, values);
+    fill_with(class, script, placeholders, &plain, values, values)
+}
+
+/// For each value, whether it can stand in the script itself.
+pub(super) fn plain_values(
+    class: &str,
+    script: &str,
+    placeholders: &Placeholders,
+    values: &[String],
+) -> Vec<bool> {
     if placeholders.are_columns() {
         // Each cell by itself, so that a number can stand in code beside a name with blanks.
-        let plain = |(index, cell): (usize, &String)| match is_plain_cell(cell, language) {
-            true => cell.clone(),
-            false => placeholders.text(index).to_string(),
-        };
-        let script = placeholders.replaced(script, &values.iter().enumerate().map(plain).collect::<Vec<_>>());
-        return as_text(language, &script, placeholders, values);
+        let language = language(class, script);
+        return values.iter().map(|cell| is_plain_cell(cell, language)).collect();
     }
-    if values.iter().all(|value| value.chars().all(is_plain)) {
-        return Ok(placeholders.replaced(script, values));
+    vec![values.iter().all(|value| value.chars().all(is_plain)); values.len()]
+}
+
+/// The script with `values` where they are `plain`, and elsewhere with `quoted` between quotes.
+pub(super) fn fill_with(
+    class: &str,
+    script: &str,
+    placeholders: &Placeholders,
+    plain: &[bool],
+    values: &[String],
+    quoted: &[String],
+) -> Result<String, Failure> {
+    let language = language(class, script);
+    if placeholders.are_columns() {
+        let mut words = values.to_vec();
+        for index in (0..words.len()).filter(|index| !plain[*index]) {
+            words[index] = placeholders.text(index).to_string();
+        }
+        return as_text(language, &placeholders.replaced(script, &words), placeholders, quoted);
     }
-    as_text(language, script, placeholders, values)
+    if plain.contains(&false) {
+        return as_text(language, script, placeholders, quoted);
+    }
+    Ok(placeholders.replaced(script, values))
 }
 
 pub(crate) fn is_shell(class: &str, script: &str) -> bool {

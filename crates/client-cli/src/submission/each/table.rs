@@ -1,5 +1,6 @@
 //! Reads a table of parameters as spreadsheets save it: the names of the columns, then a row for each job.
 
+use api_types::chunk::LIST_ITEMS;
 use protocol::limits::BATCH_JOBS;
 
 use crate::output::safe;
@@ -51,8 +52,10 @@ impl Table {
         let header = Header::of(reader.row()?.ok_or("has no line")?)?;
         let mut rows = Vec::new();
         while let Some(row) = reader.row()? {
-            if rows.len() == BATCH_JOBS {
-                return Err(format!("has more than {BATCH_JOBS} rows, which is the limit: split it"));
+            if rows.len() == LIST_ITEMS {
+                return Err(format!(
+                    "has more than {LIST_ITEMS} rows, which is the limit with --chunk, and {BATCH_JOBS} without: split it"
+                ));
             }
             rows.push(header.named_cells(row, separator)?);
         }
@@ -194,7 +197,7 @@ mod tests {
             ("0.1,5\n0.2,6\n", "line 1 has no names"),
             ("a,b\n", "no row"),
             ("\n", "has no line"),
-            (&format!("a\n{}", "1\n".repeat(BATCH_JOBS + 1)), "more than 10000 rows"),
+            (&format!("a\n{}", "1\n".repeat(LIST_ITEMS + 1)), "more than 250000 rows"),
         ] {
             let refusal = Table::parse(text).unwrap_err();
             assert!(refusal.contains(cause), "{cause}: {refusal}");

@@ -15,6 +15,8 @@ use crate::stored_file::StoredFile;
 pub const LABEL: &str = "item";
 /// The variable with the item of a job.
 pub const VARIABLE: &str = "EACH";
+/// Longest label of a line.
+const LABEL_BYTES: usize = 200;
 
 /// A part of an item that is a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +70,19 @@ impl PathPart {
 #[must_use]
 pub fn escape(text: &str) -> String {
     text.chars().flat_map(|c| "*?[{}\\".contains(c).then_some('\\').into_iter().chain([c])).collect()
+}
+
+/// The value of [`LABEL`] for a line, which is cut if it is long.
+#[must_use]
+pub fn label_of(line: &str) -> String {
+    if line.len() <= LABEL_BYTES {
+        return line.to_string();
+    }
+    let mut end = LABEL_BYTES - '…'.len_utf8();
+    while !line.is_char_boundary(end) {
+        end -= 1;
+    }
+    format!("{}…", &line[..end])
 }
 
 /// The item for a file. A program would take a name with a leading dash for an option.

@@ -2,13 +2,14 @@
 
 use std::process::Command;
 
-use super::super::PlaceholderFlags;
+use super::super::jobs::tests::batch_of;
+use super::super::{Items, PlaceholderFlags};
 use super::*;
 
 fn made_with(flags: &PlaceholderFlags, job: &Value, table: &str) -> Result<Vec<Value>, String> {
-    let table = Table::parse(table).unwrap();
-    let placeholders = Placeholders::of_columns(flags, &table.names);
-    jobs(job.as_object().unwrap().clone(), &table, &placeholders, false).map_err(|failure| failure.message)
+    let items = Items::Table(Table::parse(table).unwrap());
+    let batch = batch_of(job, None, &items, flags).map_err(|failure| failure.message)?;
+    Ok(batch["jobs"].as_array().unwrap().clone())
 }
 
 fn made(class: &str, payload: &str, table: &str) -> Result<Vec<Value>, String> {

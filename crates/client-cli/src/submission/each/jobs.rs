@@ -1,0 +1,363 @@
+//! Makes the job of an item when it is asked for. What all jobs have in common, such as a script, is held once.
+//!
+//! An idempotency key covers the request, so a list that an earlier version has accepted must give the same bytes.
+
+use protocol::WarningCode;
+use protocol::limits::{BATCH_BODY_BYTES, BATCH_JOBS};
+use serde_json::{Map, Value, json};
+
+use super::columns::{self, ColumnLabels};
+use super::per_item::{self, OwnInputs};
+use super::placeholders::Placeholders;
+use super::{
+    Items, PlaceholderFlags, add_line_argument, are_in, line_as_code, replaced_in, script, unreplaced_part,
+};
+use crate::client::Client;
+use crate::exit::Failure;
+use crate::output::safe;
+use crate::warnings;
+
+pub(super) type Fields = Map<String, Value>;
+
+/// A batch that would be larger gets no labels with its lines, so that they never make it too large.
+const LABELLED_BYTES: usize = BATCH_BODY_BYTES / 4 * 3;
+/// Fields that are made for each item even without a placeholder, because they are checked or changed together.
+const ALWAYS_OWN: [&str; 6] = ["class", "args", "env", "requires", "labels", "outputs"];
+
+/// Where the payload of a job comes from.
+pub(super) enum Payload {
+    /// All jobs have these fields, which are typed.
+    Typed(Fields),
+    /// The same from a file, which stays as it is, even if it contains `{}`.
+    File(Fields),
+    /// This text with the item in place of its placeholders.
+    Filled(String),
+    /// The line is the payload.
+    Line,
+}
+
+/// What later versions have added to the job of an item.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Form {
+    /// The item matches only itself in `outputs`.
+    pub(super) has_escapes: bool,
+    /// The line is a label.
+    pub(super) has_label: bool,
+}
+
+/// The size of a request with a job for each item.
+#[derive(Default)]
+struct Sizes {
+    /// Without the labels of lines.
+    whole: usize,
+    /// Of this, what was typed and filled in.
+    typed: usize,
+    /// Of this, the copies of one payload.
+    payloads: usize,
+    labels: usize,
+}
+
+/// The jobs of `--each`.
+pub(crate) struct Jobs<'a> {
+    pub(super) items: &'a Items,
+    pub(super) placeholders: Placeholders,
+    /// The fields that all jobs have, without the payload.
+    fixed: Fields,
+    /// The other fields, with their placeholders.
+    template: Fields,
+    pub(super) payload: Payload,
+    columns: Option<ColumnLabels>,
+    input_from: Option<Value>,
+    inputs: OwnInputs,
+}
+
+impl<'a> Jobs<'a> {
+    /// Checks a submission that contains placeholders. `script` has the payload of `--script`.
+    pub(crate) fn new(
+        mut job: Fields,
+        script: Option<Fields>,
+        items: &'a Items,
+        flags: &PlaceholderFlags,
+    ) -> Result<Self, Failure> {
+        let input_from = job.remove("input_from");
+        if let Some(part) = unreplaced_part(&job, items, flags) {
+            let text = format!("{} is replaced only with --replace-parts", safe(&part));
+            warnings::warn(WarningCode::Placeholder, text);
+        }
+        let placeholders = items.placeholders(flags);
+        let line_warning = line_as_code::warning(&job, items, &placeholders);
+        let mut columns = None;
+        match items {
+            Items::Lines(lines) => add_line_argument(&mut job, lines, &placeholders, script.is_some())?,
+            Items::Table(table) => {
+                columns = Some(columns::prepare(&mut job, table, &placeholders, script.is_some())?)
+            }
+        }
+        line_warning.inspect(|warning| warnings::warn(WarningCode::LineAsCode, warning));
+        let payload = match (script, job.remove("payload")) {
+            (Some(script), _) => Payload::File(script),
+            (None, Some(Value::String(text))) if placeholders.are_in(&text) => Payload::Filled(text),
+            (None, None) if columns.is_none() => Payload::Line,
+            (None, typed) => {
+                Payload::Typed(typed.map(|text| ("payload".to_string(), text)).into_iter().collect())
+            }
+        };
+        let is_own = |(name, value): &(String, Value)| {
+            ALWAYS_OWN.contains(&name.as_str()) || are_in(&placeholders, value)
+        };
+        let (template, fixed) = job.into_iter().partition(is_own);
+        Ok(Self {
+            items,
+            placeholders,
+            fixed,
+            template,
+            payload,
+            columns,
+            input_from,
+            inputs: OwnInputs::default(),
+        })
+    }
+
+    /// Gives each job the files that these paths name for its item, and sends them.
+    pub(crate) async fn add_inputs(
+        &mut self,
+        client: &Client,
+        paths: Vec<String>,
+        excluded: &[String],
+    ) -> Result<(), Failure> {
+        for name in ["files", protocol::file_metadata::FIELD] {
+            self.template.extend(self.fixed.remove_entry(name));
+        }
+        self.inputs = OwnInputs::send(client, self, paths, excluded).await?;
+        Ok(())
+    }
+
+    /// What the placeholders stand for in the job with this index.
+    pub(super) fn values(&self, index: usize) -> Vec<String> {
+        self.placeholders.values(self.items.cells(index), index + 1)
+    }
+
+    /// The fields that may differ, with these values in place of their placeholders.
+    pub(super) fn filled(&self, values: &[String]) -> Value {
+        let fill =
+            |(name, value): (&String, &Value)| (name.clone(), replaced_in(value, &self.placeholders, values));
+        let mut job = Value::Object(self.template.iter().map(fill).collect());
+        if let Some(columns) = &self.columns {
+            columns.add_to(&mut job, values);
+        }
+        job
+    }
+
+    /// The fields in which a job may differ from others, without its payload.
+    pub(super) fn own(&self, index: usize, values: &[String], form: Form) -> Result<Value, Failure> {
+        let mut job = self.filled(values);
+        if self.columns.is_some() {
+            columns::check_size(&job).map_err(|refused| self.in_row(index, refused))?;
+        }
+        if let Some(input_from) = &self.input_from {
+            job["input_from"] = per_item::patterns(input_from, &self.placeholders, values);
+        }
+        self.inputs.add_to(&mut job, &self.placeholders, values)?;
+        if let Some(outputs) = self.template.get("outputs").filter(|_| form.has_escapes) {
+            job["outputs"] = per_item::patterns(outputs, &self.placeholders, values);
+        }
+        if form.has_label && self.columns.is_none() {
+            per_item::add_label(&mut job, &values[0]);
+        }
+        Ok(job)
+    }
+
+    /// The payload that all jobs have.
+    pub(super) fn shared_payload(&self) -> Option<&Fields> {
+        match &self.payload {
+            Payload::Typed(fields) | Payload::File(fields) => Some(fields),
+            Payload::Filled(_) | Payload::Line => None,
+        }
+    }
+
+    /// The payload of a job, unless all have the same.
+    pub(super) fn own_payload(&self, index: usize, values: &[String]) -> Result<Option<String>, Failure> {
+        match (&self.payload, self.template["class"].as_str()) {
+            (Payload::Filled(text), Some(class @ ("sh" | "python"))) => {
+                let filled = script::fill(class, text, &self.placeholders, values);
+                filled.map(Some).map_err(|refused| self.in_row(index, refused))
+            }
+            (Payload::Filled(text), _) => Ok(Some(self.placeholders.replaced(text, values))),
+            (Payload::Line, _) => Ok(Some(values[0].clone())),
+            (Payload::Typed(_) | Payload::File(_), _) => Ok(None),
+        }
+    }
+
+    /// Adds the line of a table to a refusal.
+    fn in_row(&self, index: usize, refused: Failure) -> Failure {
+        let Items::Table(table) = self.items else { return refused };
+        let why = refused.message.trim_start_matches("--each: ");
+        Failure::usage(format!("--each: line {}: {why}", table.rows[index].line))
+    }
+
+    /// A job without the [shared payload](Self::shared_payload).
+    pub(super) fn job(&self, index: usize, form: Form) -> Result<Fields, Failure> {
+        let values = self.values(index);
+        let mut job = self.fixed.clone();
+        if let Some(payload) = self.own_payload(index, &values)? {
+            job.insert("payload".to_string(), payload.into());
+        }
+        if let Value::Object(own) = self.own(index, &values, form)? {
+            job.extend(own);
+        }
+        Ok(job)
+    }
+
+    /// Measures `batch` with a job for each item. `None` as soon as the jobs are too large even with one payload for all.
+    fn measure(&self, batch: &Value, has_escapes: bool) -> Result<Option<Sizes>, Failure> {
+        // Each member counts with the comma or brace behind it.
+        let payload_bytes = self.shared_payload().map_or(0, members_bytes);
+        let typed_payload_bytes = if matches!(self.payload, Payload::Typed(_)) { payload_bytes } else { 0 };
+        let fixed_bytes = members_bytes(&self.fixed);
+        // The last job has no comma behind it.
+        let mut sizes = Sizes { whole: json_bytes(batch) - 1, ..Sizes::default() };
+        for index in 0..self.items.count() {
+            let values = self.values(index);
+            let own_payload = self.own_payload(index, &values)?;
+            let other_bytes =
+                fixed_bytes + own_payload.map_or(0, |text| json_bytes(&json!({"payload": text})) - 1);
+            let own = self.own(index, &values, Form { has_escapes, has_label: false })?;
+            sizes.whole += json_bytes(&own) + other_bytes + payload_bytes + 1;
+            sizes.typed += json_bytes(&self.filled(&values)) + other_bytes + typed_payload_bytes;
+            sizes.payloads += payload_bytes;
+            sizes.labels += per_item::label_bytes(&values[0]);
+            if sizes.whole - sizes.payloads > BATCH_BODY_BYTES && sizes.typed > BATCH_BODY_BYTES {
+                return Ok(None);
+            }
+        }
+        Ok(Some(sizes))
+    }
+
+    /// Whether the items of chunks in format 1 have their lines as labels. They do, unless 0.5.0 has sent the list without them.
+    pub(super) fn are_labelled_in_chunks(&self, batch: &Value) -> Result<bool, Failure> {
+        if self.items.count() > BATCH_JOBS {
+            return Ok(true);
+        }
+        let Some(sizes) = self.measure(batch, true)? else { return Ok(true) };
+        Ok(sizes.typed > BATCH_BODY_BYTES || sizes.whole + sizes.labels <= LABELLED_BYTES)
+    }
+
+    /// Whether `outputs` of some job differs from what 0.3.0 has sent.
+    pub(crate) fn need_escapes(&self) -> bool {
+        let Some(outputs) = self.template.get("outputs") else { return false };
+        (0..self.items.count()).any(|index| {
+            let values = self.values(index);
+            per_item::patterns(outputs, &self.placeholders, &values)
+                != replaced_in(outputs, &self.placeholders, &values)
+        })
+    }
+
+    /// Adds a job for each item to a batch without jobs. If their copies of one payload make it too large, they share that.
+    pub(crate) fn in_batch(&self, mut batch: Value, has_escapes: bool) -> Result<Value, Failure> {
+        let sizes = self.measure(&batch, has_escapes)?.ok_or_else(too_large)?;
+        let mut bytes = sizes.whole;
+        let mut copied = self.shared_payload();
+        if let Some(payload) = copied.take_if(|_| bytes > BATCH_BODY_BYTES) {
+            batch["common"] = payload.clone().into();
+            bytes = bytes - sizes.payloads + json_bytes(&json!({"common": payload})) - 1;
+        }
+        if bytes > BATCH_BODY_BYTES {
+            return Err(too_large());
+        }
+        let form = Form { has_escapes, has_label: bytes + sizes.labels <= LABELLED_BYTES };
+        batch["jobs"] = self.all(form, copied)?;
+        Ok(batch)
+    }
+
+    /// A batch of [`Self::in_batch`] as 0.3.0 wrote it. `None` if it could not.
+    pub(crate) fn as_older(&self, batch: &Value) -> Result<Option<Value>, Failure> {
+        if batch.get("common").is_some() {
+            return Ok(None);
+        }
+        let mut older = batch.clone();
+        older["jobs"] = self.all(Form::default(), self.shared_payload())?;
+        Ok(Some(older))
+    }
+
+    fn all(&self, form: Form, payload: Option<&Fields>) -> Result<Value, Failure> {
+        let mut jobs = Vec::new();
+        for index in 0..self.items.count() {
+            let mut job = self.job(index, form)?;
+            job.extend(payload.cloned().unwrap_or_default());
+            jobs.push(Value::Object(job));
+        }
+        Ok(jobs.into())
+    }
+}
+
+pub(super) fn too_large() -> Failure {
+    Failure::usage(format!(
+        "--each: the jobs are too large together, the limit is {BATCH_BODY_BYTES} bytes: split the file"
+    ))
+}
+
+pub(super) fn json_bytes(value: &impl serde::Serialize) -> usize {
+    serde_json::to_vec(value).unwrap_or_default().len()
+}
+
+/// What these members add to an object that has others.
+fn members_bytes(members: &Fields) -> usize {
+    if members.is_empty() { 0 } else { json_bytes(members) - 1 }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+
+    pub(in crate::submission::each) fn batch_of(
+        job: &Value,
+        script: Option<&str>,
+        items: &Items,
+        flags: &PlaceholderFlags,
+    ) -> Result<Value, Failure> {
+        let script = script.map(|text| [("payload".to_string(), json!(text))].into_iter().collect());
+        Jobs::new(job.as_object().unwrap().clone(), script, items, flags)?.in_batch(json!({"jobs": []}), true)
+    }
+
+    fn lines(count: usize) -> Items {
+        Items::Lines((1..=count).map(|number| number.to_string()).collect())
+    }
+
+    #[test]
+    fn a_batch_is_measured_to_the_byte() {
+        let (items, batch) = (lines(3), json!({"jobs": [], "name": "ä"}));
+        for job in [
+            json!({"class": "sh"}),
+            json!({"class": "sh", "payload": "\"a\"", "timeout": "1s", "input_from": [{"job": "x", "pattern": "{}"}]}),
+            json!({"class": "sh", "payload": "wc {}", "outputs": ["./{}.gz"], "user": "anna"}),
+        ] {
+            let jobs =
+                Jobs::new(job.as_object().unwrap().clone(), None, &items, &PlaceholderFlags::default())
+                    .unwrap();
+            let mut whole = batch.clone();
+            whole["jobs"] =
+                jobs.all(Form { has_escapes: true, has_label: false }, jobs.shared_payload()).unwrap();
+            assert_eq!(jobs.measure(&batch, true).unwrap().unwrap().whole, whole.to_string().len(), "{job}");
+        }
+    }
+
+    #[test]
+    fn labels_give_way_to_copies_of_a_script_and_too_many_copies_become_one() {
+        let script = "x".repeat(BATCH_BODY_BYTES / 10);
+        let batch = |count| {
+            batch_of(&json!({"class": "sh"}), Some(&script), &lines(count), &PlaceholderFlags::default())
+                .unwrap()
+        };
+        assert!(batch(8)["jobs"][0] == json!({"class": "sh", "args": ["1"], "payload": script}));
+        let shared = batch(11);
+        assert!(shared["common"] == json!({"payload": script}));
+        assert_eq!(shared["jobs"][0], json!({"class": "sh", "args": ["1"], "labels": {"item": "1"}}));
+    }
+
+    #[test]
+    fn scripts_that_differ_are_refused_before_all_are_made() {
+        let job = json!({"class": "sh", "payload": "{} ".to_string() + &"x".repeat(100_000)});
+        let refused = batch_of(&job, None, &lines(BATCH_JOBS), &PlaceholderFlags::default()).unwrap_err();
+        assert!(refused.message.contains("split the file"));
+    }
+}
