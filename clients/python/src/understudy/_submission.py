@@ -60,8 +60,8 @@ class Submission:
         if "exclude" in fields and "files" not in fields:
             raise TypeError("exclude leaves parts out of the folders in files, and there is no files=")
         if "files" in fields:
-            given = fields.pop("exclude", ())
-            patterns = [given] if isinstance(given, str) else [str(pattern) for pattern in given]
+            exclude = fields.pop("exclude", ())
+            patterns = [exclude] if isinstance(exclude, str) else [str(pattern) for pattern in exclude]
             fields.update(sender.files(fields["files"], Exclusions(patterns), outputs, self.warner))
             # The command line ignores only blanks and carriage returns at the end of a pattern.
             self._exclude = [pattern.rstrip("\n") for pattern in patterns]
