@@ -48,6 +48,7 @@
 //! | 5 | [`crate::hung_folders`]: the header with the folders that do not answer on a node |
 //! | 5 | [`crate::failed_nodes`]: `failed_on` of a retry; [`crate::leader_headers`] |
 //! | 5 | [`EXCLUDE_LEVEL`]: `exclude` of a job; the compact payload of a chunk |
+//! | 5 | [`crate::chunk_rounds`]: `carried` of a job, `round` of an outcome, `items` of an attempt |
 //!
 //! The ledger holds the level of its cluster. The leader raises it when all members know the next one. **Whatever is new is
 //! used only after that:** a command, a field of a job, a kind of fact, a piece of a snapshot, a message or a request. So

@@ -15,6 +15,8 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize, Serializer};
 
+use crate::chunk_rounds::ItemCounts;
+
 /// Fields of an attempt that were added after the first version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(from = "AttemptDetailsWire")]
@@ -27,6 +29,8 @@ pub struct AttemptDetails {
     pub started_clock_ms: Option<u64>,
     /// A user has [requeued](crate::Adjustment::Requeue) the job: the attempt is stopped, and its result does not count.
     pub is_requeued: bool,
+    /// How the items have fared, if this is a failed attempt of a chunk.
+    pub items: Option<ItemCounts>,
 }
 
 /// Why the leader chose the node of an attempt.
@@ -167,16 +171,18 @@ enum Note {
     Why(PlacementReason),
     Started(u64),
     Requeued,
+    Items(ItemCounts),
 }
 
 impl Serialize for AttemptDetails {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         // Destructured, so that a new field cannot be forgotten here.
-        let AttemptDetails { memory_peak_bytes, placement, started_clock_ms, is_requeued } = self;
+        let AttemptDetails { memory_peak_bytes, placement, started_clock_ms, is_requeued, items } = self;
         let added = [
             placement.map(Note::Why),
             started_clock_ms.map(Note::Started),
             is_requeued.then_some(Note::Requeued),
+            items.map(Note::Items),
         ];
         if added.iter().all(Option::is_none) {
             return memory_peak_bytes.serialize(serializer);
@@ -199,6 +205,7 @@ impl From<AttemptDetailsWire> for AttemptDetails {
                     Note::Why(why) => Self { placement: Some(why), ..details },
                     Note::Started(at_ms) => Self { started_clock_ms: Some(at_ms), ..details },
                     Note::Requeued => Self { is_requeued: true, ..details },
+                    Note::Items(counts) => Self { items: Some(counts), ..details },
                 })
             }
         }

@@ -14,6 +14,7 @@
 //! A new extension is a row below, and needs a test of its bytes. It is refused until the cluster's level
 //! allows it ([`crate::level`]), because until then a node may run an older program.
 
+pub mod chunk_rounds;
 #[macro_use]
 mod encoding;
 pub mod failed_nodes;
@@ -35,6 +36,7 @@ use crate::inputs::{self, InputSource, Section};
 use crate::job::JobSpec;
 use crate::job::cache_rule::CacheRule;
 use crate::job::evaluation::Evaluation;
+use crate::job::outcome::Outcome;
 use crate::job::states::{FailureReason, JobState};
 use crate::level::{CLIENT_FIELDS_LEVEL, CORRECTION_LEVEL};
 use crate::parents::{Parent, ParentsVerdict, WantedEnd};
@@ -153,6 +155,8 @@ extensions! {
     FailedOn failed_on: Vec<NodeId>, level crate::failed_nodes::LEVEL, cached false;
     /// The patterns by which the client has left files out of the folders among the inputs.
     Exclude exclude: Vec<String>, level crate::level::EXCLUDE_LEVEL, cached false;
+    /// In an open chunk: the outcome of its last round. Set by the ledger.
+    Carried carried: Option<Arc<Outcome>>, level chunk_rounds::LEVEL, cached false;
     /// Any text.
     [feature "next-level"]
     Note note: Option<String>, level crate::LEVEL, cached false;
@@ -265,8 +269,15 @@ impl JobExtensions {
             + self.pipeline_bytes()
             + self.failed_on.len() * 8
             + self.exclude.iter().map(|pattern| pattern.len() + 24).sum::<usize>()
+            + self.carried_bytes()
             + self.nodes.iter().chain(&self.exclude_nodes).map(|name| name.len() + 24).sum::<usize>()
             + self.image.iter().chain(&self.secrets).map(|name| name.len() + 24).sum::<usize>()
+    }
+
+    /// The part of the job's size that is [`Self::carried`].
+    #[must_use]
+    pub fn carried_bytes(&self) -> usize {
+        self.carried.as_ref().map_or(0, |outcome| outcome.weight_bytes())
     }
 
     fn pipeline_bytes(&self) -> usize {

@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::chunk_rounds::{self, RoundEnd};
 use crate::file_metadata::{self, FileMetadata};
 use crate::job::states::{AttemptEnd, FailureReason};
 use crate::stored_file::{self, StoredFile};
@@ -69,6 +70,8 @@ pub struct Outcome {
     pub warnings: Vec<Warning>,
     /// The names of the stored files that are kept as long as the job. They hold the small results of a chunk's items.
     pub lasting_files: BTreeSet<String>,
+    /// How the items have fared, if this is a failed attempt of a chunk.
+    pub round: Option<RoundEnd>,
 }
 
 impl Outcome {
@@ -90,6 +93,9 @@ impl Outcome {
         if !self.lasting_files.is_empty() {
             return LASTING_FILES_LEVEL;
         }
+        if self.round.is_some() {
+            return chunk_rounds::LEVEL;
+        }
         if !self.warnings.is_empty() {
             return warning::LEVEL;
         }
@@ -105,6 +111,9 @@ impl Outcome {
     pub fn for_level(mut self, level: u16) -> Self {
         if level < LASTING_FILES_LEVEL {
             self.lasting_files.clear();
+        }
+        if level < chunk_rounds::LEVEL {
+            self.round = None;
         }
         if level < warning::LEVEL {
             self.warnings.clear();
@@ -146,6 +155,7 @@ impl Outcome {
             file_metadata: BTreeMap::new(),
             warnings: Vec::new(),
             lasting_files: BTreeSet::new(),
+            round: None,
         }
     }
 
@@ -190,6 +200,7 @@ enum OutcomeExtension {
     FileMetadata(BTreeMap<String, FileMetadata>),
     Warnings(Vec<Warning>),
     LastingFiles(BTreeSet<String>),
+    Round(RoundEnd),
 }
 
 impl Serialize for Outcome {
@@ -212,6 +223,7 @@ impl Serialize for Outcome {
             file_metadata,
             warnings,
             lasting_files,
+            round,
         } = self;
         // Postcard encodes a tuple like a structure.
         let first = (end, output, output_bytes, truncated, stderr, exit_code, signal, error, cpu_ms);
@@ -221,6 +233,7 @@ impl Serialize for Outcome {
             && file_metadata.is_empty()
             && warnings.is_empty()
             && lasting_files.is_empty()
+            && round.is_none()
         {
             // Encoded as an option, not as the variant with the same bytes: the ledger's digest distinguishes them.
             return (first, memory_peak_bytes).serialize(serializer);
@@ -232,9 +245,10 @@ impl Serialize for Outcome {
         let metadata =
             (!file_metadata.is_empty()).then(|| OutcomeExtension::FileMetadata(file_metadata.clone()));
         let warnings = (!warnings.is_empty()).then(|| OutcomeExtension::Warnings(warnings.clone()));
+        let round = round.map(OutcomeExtension::Round);
         let lasting =
             (!lasting_files.is_empty()).then(|| OutcomeExtension::LastingFiles(lasting_files.clone()));
-        let extensions = [peak, files, runs, stored, metadata, warnings, lasting];
+        let extensions = [peak, files, runs, stored, metadata, warnings, lasting, round];
         let extensions = extensions.into_iter().flatten().collect();
         (first, OutcomeTail::Extensions(extensions)).serialize(serializer)
     }
@@ -247,6 +261,7 @@ impl<'de> Deserialize<'de> for Outcome {
         let (mut memory_peak_bytes, mut files, mut stderr_runs) = (None, BTreeMap::new(), Vec::new());
         let (mut stored_files, mut file_metadata) = (Vec::new(), BTreeMap::new());
         let (mut warnings, mut lasting_files) = (Vec::new(), BTreeSet::new());
+        let mut round = None;
         match last {
             OutcomeTail::Nothing => {}
             OutcomeTail::MemoryPeak(peak) => memory_peak_bytes = Some(peak),
@@ -260,6 +275,7 @@ impl<'de> Deserialize<'de> for Outcome {
                         OutcomeExtension::FileMetadata(read) => file_metadata = read,
                         OutcomeExtension::Warnings(read) => warnings = read,
                         OutcomeExtension::LastingFiles(read) => lasting_files = read,
+                        OutcomeExtension::Round(read) => round = Some(read),
                     }
                 }
             }
@@ -281,6 +297,7 @@ impl<'de> Deserialize<'de> for Outcome {
             file_metadata,
             warnings,
             lasting_files,
+            round,
         })
     }
 }

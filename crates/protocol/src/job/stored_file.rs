@@ -136,6 +136,12 @@ impl StoredFile {
 }
 
 impl JobExtensions {
+    /// The stored files that an attempt needs: the inputs, and the results that a chunk carries.
+    pub fn needed_files(&self) -> impl Iterator<Item = &StoredFile> {
+        let carried = self.carried.iter().flat_map(|outcome| &outcome.stored_files);
+        self.stored_files.iter().chain(carried)
+    }
+
     /// The names of the files and folders that were sent with the job.
     pub fn input_names(&self) -> impl Iterator<Item = &str> {
         let stored = self.stored_files.iter().filter(|file| file.is_in_folder());
@@ -147,7 +153,7 @@ impl Job {
     /// The stored inputs, and those of the result.
     pub fn stored_files(&self) -> impl Iterator<Item = &StoredFile> {
         let made = self.result.iter().flat_map(|outcome| &outcome.stored_files);
-        self.spec.extensions.stored_files.iter().chain(made)
+        self.spec.extensions.needed_files().chain(made)
     }
 
     /// Whether the stored file of the result with this name is kept as long as the job.

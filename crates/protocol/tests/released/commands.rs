@@ -86,6 +86,7 @@ pub(crate) fn full_outcome() -> Outcome {
         memory_peak_bytes: Some(77 << 20),
         files: files("out.txt"),
         stderr_runs: Vec::new(),
+        round: None,
         warnings: Vec::new(),
         stored_files: Vec::new(),
         ..Outcome::success(Bytes::from_static(&[0xff, 0xfe, b'o']))

@@ -87,6 +87,7 @@ impl JobRow {
             job.spec.extensions.level().max(job.result.as_ref().map_or(0, |result| result.level()));
         for attempt in &job.attempts {
             level = level.max(attempt.details.placement.map_or(0, protocol::PlacementReason::level));
+            level = level.max(attempt.details.items.map_or(0, |_| protocol::chunk_rounds::LEVEL));
         }
         let format = LEVEL_0_FORMAT + level as u8;
         let (files, private_env) = (files_of(job), &job.spec.extensions.private_env);
