@@ -391,6 +391,11 @@ pub fn is_recorded(attempt: &protocol::Attempt) -> bool {
     }
 }
 
+/// Returns true if this is the result of a chunk that has ended between two rounds.
+pub(crate) fn is_partial(result: &Outcome) -> bool {
+    result.retry_pause_ms().is_some()
+}
+
 pub(crate) fn state_index(state: JobState) -> usize {
     JobState::ALL.iter().position(|s| *s == state).unwrap_or_default()
 }

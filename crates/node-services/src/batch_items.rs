@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use http_service::Problem;
 use node::NodeView;
+use protocol::chunk_rounds::ItemCounts;
 use protocol::{AttemptState, BatchRecord, FailureReason, Job, JobId, JobState, NodeId};
 use storage::JobFilter;
 
@@ -40,6 +41,8 @@ pub struct Failure {
     pub node: NodeId,
     /// When it ended.
     pub at_ms: u64,
+    /// How its items have fared.
+    pub counts: ItemCounts,
 }
 
 /// The items of a batch with its final job.
@@ -86,7 +89,11 @@ impl Items {
 fn failures(job: &Job) -> Vec<Failure> {
     let failed = job.attempts.iter().filter(|attempt| attempt.state == AttemptState::Failed);
     failed
-        .map(|attempt| Failure { node: attempt.node, at_ms: attempt.finished_wall_ms.unwrap_or(0) })
+        .map(|attempt| Failure {
+            node: attempt.node,
+            at_ms: attempt.finished_wall_ms.unwrap_or(0),
+            counts: attempt.details.items.unwrap_or(ItemCounts::ONE_FAILURE),
+        })
         .collect()
 }
 

@@ -7,13 +7,18 @@
 //! After the pause the node gets one job as a trial. A success ends the pause, and so does an attempt that runs much longer than the
 //! failed ones did. After a failure the next pause is longer.
 //!
+//! The items of a chunk count like jobs.
+//!
 //! The records live in the leader's memory, until the batch ends. The next leader starts without them.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
+use protocol::chunk_rounds::ItemCounts;
 use protocol::leader_headers::BatchPause;
-use protocol::{AttemptRef, AttemptState, JobId, JobSpec, Mutant, NodeId, NodeLoad, failed_nodes};
+use protocol::{
+    AttemptEnd, AttemptRef, AttemptState, JobId, JobSpec, Mutant, NodeId, NodeLoad, Outcome, failed_nodes,
+};
 
 use crate::leader::Master;
 use crate::leader::placement::FailingNodes;
@@ -69,12 +74,12 @@ struct NodeRecord {
 }
 
 impl NodeRecord {
-    /// Counts a failure. `is_paused` tells whether the node is paused for the batch.
-    fn add_failure(&mut self, started_ms: u64, now_ms: u64, is_paused: bool) {
+    /// Counts the failures of one attempt. `is_paused` tells whether the node is paused for the batch.
+    fn add_failures(&mut self, failures: u32, started_ms: u64, now_ms: u64, is_paused: bool) {
         if self.streak.failures == 0 {
             self.failing_since_ms = now_ms;
         }
-        self.streak.add(false);
+        self.streak.failures = self.streak.failures.saturating_add(failures);
         self.longest_ms = self.longest_ms.max(now_ms.saturating_sub(started_ms));
         if !self.streak.is_failing() || now_ms < self.paused_until_ms {
             return;
@@ -178,7 +183,7 @@ impl BatchHealth {
 
 impl Master {
     /// Counts a result when it arrives, so that the assignments in the same log entry know of it.
-    pub(crate) fn count_result(&mut self, ledger: &Ledger, attempt: AttemptRef, is_success: bool) {
+    pub(crate) fn count_result(&mut self, ledger: &Ledger, attempt: AttemptRef, outcome: &Outcome) {
         let Some(spec) = ledger.spec(attempt.job) else { return };
         let Some(batch) = spec.extensions.batch else { return };
         let Some(known) = attempt_of(ledger, attempt) else { return };
@@ -197,15 +202,23 @@ impl Master {
         let is_paused = failing.is_some_and(|failing| matches!(failing.get(&known.node), Some(Some(_))));
         let record = health.records.entry((batch, known.node)).or_default();
         let before = *record;
+        let counts = match outcome.round {
+            _ if outcome.end == AttemptEnd::Success => ItemCounts { succeeded: 1, failed_in_a_row: 0 },
+            Some(round) => round.counts,
+            None => ItemCounts::ONE_FAILURE,
+        };
+        let is_success = counts.succeeded > 0;
         if is_success {
             *record = NodeRecord::default();
             record.streak.add(true);
-        } else {
-            record.add_failure(known.details.started_clock_ms.unwrap_or(self.now_ms), self.now_ms, is_paused);
+        }
+        if counts.failed_in_a_row > 0 {
+            let started_ms = known.details.started_clock_ms.unwrap_or(self.now_ms);
+            record.add_failures(counts.failed_in_a_row, started_ms, self.now_ms, is_paused && !is_success);
         }
         // A review looks at all nodes, so it is left out where one more success or failure changes nothing.
         let is_same = match is_success {
-            true => record.streak == before.streak,
+            true => record.streak == before.streak && !record.streak.is_failing(),
             false => before.streak.is_failing() && record.paused_until_ms == before.paused_until_ms,
         };
         if !is_same && (failing.is_some() || record.streak.is_failing()) {

@@ -4,9 +4,11 @@ use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use protocol::chunk_rounds::{self, MOVES_VARIABLE, ROUND_VARIABLE};
 use protocol::flow::{self, TRANSFER_PAUSE_MS};
-use protocol::{AttemptRef, Dispatch, Mutant, NodeId, ToNode, WorkerReport};
+use protocol::{AttemptRef, Dispatch, Job, JobSpec, Mutant, NodeId, ToNode, WorkerReport};
 
+use crate::leader::feasibility::nodes_without_command;
 use crate::leader::{Master, RequestOrigin};
 use crate::ledger::Ledger;
 
@@ -34,8 +36,21 @@ impl Master {
                 original.map(|number| (protocol::numbering::ORIGINAL_VARIABLE.into(), number.to_string())),
             );
         }
+        if ledger.level() >= chunk_rounds::LEVEL && spec.has_rounds() {
+            self.describe_round(ledger, job, to, Arc::make_mut(&mut spec));
+        }
         let dispatch = Dispatch { attempt, term: current.term, spec };
         self.send(to, ToNode::Dispatch(dispatch));
+    }
+
+    /// Tells the runner of a chunk on `node` how many rounds its items have had, and whether to leave their retries to another node.
+    fn describe_round(&self, ledger: &Ledger, job: &Job, node: NodeId, sent: &mut JobSpec) {
+        sent.env.insert(ROUND_VARIABLE.into(), (job.failures + 1).to_string());
+        let mut excluded = nodes_without_command(job);
+        excluded.push(node);
+        if self.could_run_elsewhere(ledger, &job.spec, &excluded) != Some(false) {
+            sent.env.insert(MOVES_VARIABLE.into(), "1".into());
+        }
     }
 
     /// Sends the attempts for which a node's window has room now.

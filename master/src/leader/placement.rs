@@ -266,7 +266,7 @@ fn check_offer<'a>(spec: &'a JobSpec, offer: &Offer, found: &mut impl FnMut(Obst
     if let Some(name) = offer.lacking_secret(spec) {
         found(Obstacle::Secret(name));
     }
-    let mut inputs = spec.extensions.stored_files.iter();
+    let mut inputs = spec.extensions.needed_files();
     if let Some(lacking) =
         inputs.find_map(|file| Some(Obstacle::File(file.shown_name(), offer.file_lack(file.sum)?)))
     {

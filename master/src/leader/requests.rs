@@ -355,7 +355,7 @@ impl Master {
                 // A success ends the job, so the job no longer waits for a retry.
                 self.queue.remove(ledger, attempt.job);
             }
-            self.count_result(ledger, attempt, outcome.end == AttemptEnd::Success);
+            self.count_result(ledger, attempt, &outcome);
             let command = self.finish_command(ledger, attempt, from, outcome);
             self.push(command);
         }

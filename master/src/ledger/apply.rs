@@ -24,7 +24,7 @@ use alloc::vec::Vec;
 
 use crate::ledger::gateway_sessions::RequestStatus;
 use crate::ledger::idempotency::KeyRecord;
-use crate::ledger::{Effect, Ledger, is_recorded};
+use crate::ledger::{Effect, Ledger, is_partial, is_recorded};
 use protocol::{
     Answer, Attempt, AttemptDetails, AttemptEnd, AttemptRef, AttemptState, Boot, Command, CommandBatch, Fact,
     FactKind, FailureReason, ForwardId, Job, JobId, JobState, Mutant, NodeId, Outcome, PlacementReason,
@@ -395,9 +395,15 @@ impl EntryApplier<'_> {
             copy_outcome(attempt, outcome, Some(reason));
             attempt.state = AttemptState::Failed;
             attempt.finished_wall_ms = Some(wall_ms);
+            attempt.details.items = outcome.round.map(|round| round.counts);
             job.failures = failures;
             match pause_ms {
-                Some(pause_ms) => schedule(job, clock_ms, wall_ms, pause_ms),
+                Some(pause_ms) => {
+                    if outcome.retry_pause_ms().is_some() {
+                        Arc::make_mut(&mut job.spec).extensions.carried = Some(Arc::clone(outcome));
+                    }
+                    schedule(job, clock_ms, wall_ms, pause_ms);
+                }
                 None => {
                     job.result = Some(Arc::clone(outcome));
                     end_job(job, JobState::Failed, Some(reason), wall_ms);
@@ -407,7 +413,7 @@ impl EntryApplier<'_> {
         self.attempt_ended(id, false);
     }
 
-    /// Records the result of an attempt whose job has ended. Only a cancelled job without a result also keeps the output.
+    /// Records the result of an attempt whose job has ended. Only a cancelled job without a whole result also keeps the output.
     fn record_late_result(&mut self, id: JobId, index: usize, node: NodeId, outcome: &Arc<Outcome>) {
         let wall_ms = self.ledger.wall_ms;
         self.change(id, FactKind::Superseded { attempt: attempt_ref(id, index), node }, |job| {
@@ -420,7 +426,9 @@ impl EntryApplier<'_> {
             copy_outcome(attempt, outcome, reason);
             attempt.state = if cancelled { AttemptState::Cancelled } else { AttemptState::Superseded };
             attempt.finished_wall_ms = Some(wall_ms);
-            if cancelled && job.result.is_none() {
+            // The last attempt of a chunk was given the results so far, so its outcome includes them.
+            let is_further = index + 1 == job.attempts.len() && job.result.as_deref().is_some_and(is_partial);
+            if cancelled && (job.result.is_none() || is_further) {
                 job.result = Some(Arc::clone(outcome));
             }
         });
@@ -461,6 +469,7 @@ fn end_job(job: &mut Job, state: JobState, reason: Option<FailureReason>, wall_m
     if job.spec.extensions.held {
         Arc::make_mut(&mut job.spec).extensions.held = false;
     }
+    job.settle_carried();
 }
 
 fn schedule(job: &mut Job, clock_ms: u64, wall_ms: u64, pause_ms: u64) {

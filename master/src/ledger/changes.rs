@@ -4,7 +4,7 @@ use alloc::sync::Arc;
 
 use protocol::{EndRecord, Job, JobId, JobSpec, JobState, Revision};
 
-use super::{Ledger, bytes_of, level_of, result_bytes, state_index};
+use super::{Ledger, bytes_of, is_partial, level_of, result_bytes, state_index};
 use crate::ledger::ended_jobs::EndMark;
 use crate::ledger::sharded_map::JobBitmap;
 use crate::ledger::stored_job::StoredJob;
@@ -71,6 +71,7 @@ impl Ledger {
         let open_records = OpenRecords::of(&before);
         // Drops this reference first: `make_mut` copies a job that is shared.
         let (state, result) = (before.state, before.result.clone());
+        let carried_bytes = before.spec.extensions.carried_bytes() as u64;
         drop(before);
         let ending = EndRecord { number: self.ended_jobs.last() + 1, rev, clock_ms: self.clock_ms };
         let Some(stored) = self.jobs.get_mut(&id) else { unreachable!("only known jobs are changed") };
@@ -84,12 +85,13 @@ impl Ledger {
         let (after, key) = (Arc::clone(shared), stored.key.clone());
         if state.is_terminal() && !self.is_mutant() {
             assert!(after.state == state, "terminal_is_final: {id} was {} already", state.name());
-            let is_first = state == JobState::Cancelled && result.is_none();
+            let is_first = state == JobState::Cancelled && result.as_deref().is_none_or(is_partial);
             assert!(after.result == result || is_first, "one_result: {id} has its result already");
         }
         let before_bytes = result.map_or(0, |outcome| result_bytes(&outcome));
         let after_bytes = after.result.as_ref().map_or(0, |outcome| result_bytes(outcome));
         self.totals.bytes = self.totals.bytes - before_bytes + after_bytes;
+        self.totals.bytes = self.totals.bytes - carried_bytes + after.spec.extensions.carried_bytes() as u64;
         self.index(&after, true);
         self.count_usage(open_records, &after);
         if state == JobState::Blocked && after.state != state {

@@ -142,6 +142,10 @@ fn check_job(job: &Job, is_mutant: bool) {
         job.finished_wall_ms.is_some() == job.state.is_terminal(),
         "{id} has one end, and then a time of it"
     );
+    assert!(
+        job.spec.extensions.carried.is_none() || !job.state.is_terminal(),
+        "{id} carries only while open"
+    );
     assert!(job.ending.is_some() == job.state.is_terminal(), "{id} has one place among the ends");
     assert!(job.reason.is_some() == (job.state == JobState::Failed), "{id} has a reason when it failed");
     let is_scheduled = job.state == JobState::Scheduled;

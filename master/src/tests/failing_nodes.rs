@@ -4,11 +4,13 @@ use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use protocol::chunk_rounds::{ItemCounts, RoundEnd};
 use protocol::limits::REPORT_MS;
 use protocol::{
     AttemptRef, Batch, BatchCounts, BatchRound, JobId, JobSpec, JobState, NodeId, Request, RoundStart,
 };
 
+use super::chunk_rounds::chunk;
 use super::explaining::{text, with_cluster};
 use super::reservations::{cluster_at, on};
 use super::scene::*;
@@ -286,4 +288,20 @@ fn a_hung_share_holds_up_only_the_jobs_that_use_it_and_is_named() {
     scene.workers.get_mut(&ANNA).unwrap().offer.headers.remove(protocol::hung_folders::HEADER);
     scene.advance(REPORT_MS);
     assert_eq!(scene.state(jobs[0]), JobState::Running);
+}
+
+#[test]
+fn the_items_of_a_chunk_count_like_jobs() {
+    for (succeeded, failed_in_a_row, is_paused) in
+        [(0, 2, false), (0, 3, true), (90, 9, false), (1, 10, true)]
+    {
+        let mut scene = cluster(2, protocol::LEVEL);
+        scene.submit_batch(BATCH, 20, chunk());
+        scene.finish(ANNA, scene.held_by(ANNA)[0], success("all"));
+        let round =
+            Some(RoundEnd { counts: ItemCounts { succeeded, failed_in_a_row }, retry_pause_ms: None });
+        let outcome = protocol::Outcome { round, ..protocol::Outcome::clone(&failure()) };
+        scene.finish(BERT, scene.held_by(BERT)[0], Arc::new(outcome));
+        assert_eq!(scene.held_by(BERT).len() == 1, is_paused, "{succeeded}, then {failed_in_a_row}");
+    }
 }

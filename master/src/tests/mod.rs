@@ -8,6 +8,7 @@ mod book;
 mod cached;
 mod cancels;
 mod choosing;
+mod chunk_rounds;
 mod corrected_clock;
 mod dependencies;
 mod divergence;

@@ -96,6 +96,8 @@ pub(super) struct Worker {
     evaluations: BTreeMap<AttemptRef, Evaluation>,
     /// All received dispatches, in order.
     pub(super) dispatched: Vec<AttemptRef>,
+    /// The job of the last one.
+    pub(super) last_spec: Option<Arc<JobSpec>>,
     pub(super) settled: Vec<(AttemptRef, ResultVerdict)>,
     /// Answers of the leader.
     pub(super) answers: BTreeMap<u64, Answer>,
@@ -142,6 +144,7 @@ impl Worker {
             pools: BTreeMap::new(),
             evaluations: BTreeMap::new(),
             dispatched: Vec::new(),
+            last_spec: None,
             settled: Vec::new(),
             answers: BTreeMap::new(),
             decided: BTreeMap::new(),
@@ -176,6 +179,7 @@ impl Worker {
         match body {
             ToNode::Dispatch(dispatch) if !self.drops_dispatches => {
                 self.dispatched.push(dispatch.attempt);
+                self.last_spec = Some(Arc::clone(&dispatch.spec));
                 let evaluation = dispatch.spec.extensions.recodex.as_deref().cloned();
                 self.evaluations.extend(evaluation.map(|evaluation| (dispatch.attempt, evaluation)));
                 self.waiting.push(dispatch.attempt);

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use master::FailureStreak;
 use node::{NodeView, json};
-use node_services::batch_items::Item;
+use node_services::batch_items::{Failure, Item};
 use protocol::{BatchRecord, JobState, NodeId, Warning, WarningCode};
 
 /// Most nodes that the warning names.
 const NAMED: usize = 5;
 
-/// The end of one attempt.
+/// The end of one attempt, or of one item of a chunk.
 struct AttemptEnd {
     at_ms: u64,
     node: NodeId,
@@ -59,16 +59,27 @@ fn failing(items: &[Item], from_ms: u64, is_paused: impl Fn(NodeId) -> bool) -> 
     streaks.into_iter().map(|(node, streak)| (node, streak.failures)).collect()
 }
 
-/// The success of a job, and its last failure on each node since `from_ms`.
+/// The successes of a job, and its worst failure on each node since `from_ms`. The items of a chunk count like jobs.
 fn ends_of(item: &Item, from_ms: u64) -> Vec<AttemptEnd> {
-    let failed: BTreeMap<NodeId, u64> =
-        item.failures.iter().map(|failure| (failure.node, failure.at_ms)).collect();
     let has_succeeded = item.state == JobState::Succeeded;
     let mut ends = Vec::new();
+    let mut failed: BTreeMap<NodeId, Failure> = BTreeMap::new();
+    for failure in &item.failures {
+        let Failure { node, at_ms, counts } = *failure;
+        if counts.succeeded > 0 {
+            ends.push(AttemptEnd { at_ms, node, step: item.step, is_success: true });
+        }
+        if failed.get(&node).is_none_or(|worst| worst.counts.failed_in_a_row <= counts.failed_in_a_row) {
+            failed.insert(node, *failure);
+        }
+    }
     // A job that has only failed, and on several nodes, is itself the more likely cause.
-    if has_succeeded || failed.len() == 1 {
-        for (node, at_ms) in failed.into_iter().filter(|(_, at_ms)| *at_ms >= from_ms) {
-            ends.push(AttemptEnd { at_ms, node, step: item.step, is_success: false });
+    if has_succeeded || !ends.is_empty() || failed.len() == 1 {
+        for Failure { node, at_ms, counts } in failed.into_values().filter(|failure| failure.at_ms >= from_ms)
+        {
+            for _ in 0..counts.failed_in_a_row {
+                ends.push(AttemptEnd { at_ms, node, step: item.step, is_success: false });
+            }
         }
     }
     if has_succeeded && let Some(((node, _), at_ms)) = item.attempt.zip(item.finished_ms) {
@@ -79,15 +90,16 @@ fn ends_of(item: &Item, from_ms: u64) -> Vec<AttemptEnd> {
 
 #[cfg(test)]
 mod tests {
-    use node_services::batch_items::Failure;
+    use protocol::chunk_rounds::ItemCounts;
 
     use super::*;
 
     /// A job that has failed on these nodes, and then perhaps succeeded on one.
     fn job(failed_on: &[u64], succeeded_on: Option<u64>, at_ms: u64) -> Item {
         let state = if succeeded_on.is_some() { JobState::Succeeded } else { JobState::Failed };
+        let counts = ItemCounts::ONE_FAILURE;
         Item {
-            failures: failed_on.iter().map(|node| Failure { node: NodeId(*node), at_ms }).collect(),
+            failures: failed_on.iter().map(|node| Failure { node: NodeId(*node), at_ms, counts }).collect(),
             attempt: succeeded_on.map(|node| (NodeId(node), 0)),
             ..super::super::summary::tests::item(state, Some((0, at_ms)))
         }
@@ -96,6 +108,23 @@ mod tests {
     fn named(groups: &[(usize, Item)], from_ms: u64) -> Vec<(u64, u32)> {
         let items: Vec<Item> = groups.iter().flat_map(|(jobs, item)| vec![item.clone(); *jobs]).collect();
         failing(&items, from_ms, |_| false).into_iter().map(|(node, failures)| (node.0, failures)).collect()
+    }
+
+    #[test]
+    fn the_items_of_a_chunk_count_like_jobs() {
+        // Each attempt has its node, its successes, and the failures after those.
+        let chunk = |attempts: &[(u64, u32, u32)]| {
+            let mut item = job(&[], None, 5);
+            for &(node, succeeded, failed_in_a_row) in attempts {
+                let counts = ItemCounts { succeeded, failed_in_a_row };
+                item.failures.push(Failure { node: NodeId(node), at_ms: 5, counts });
+            }
+            [(1, item), (1, job(&[], Some(2), 4))]
+        };
+        assert_eq!(named(&chunk(&[(1, 0, 500)]), 0), [(1, 500)]);
+        assert_eq!(named(&chunk(&[(1, 0, 500), (2, 499, 0), (1, 0, 1)]), 0), [(1, 500)]);
+        assert_eq!(named(&chunk(&[(1, 495, 5)]), 0), [], "a few bad inputs");
+        assert_eq!(named(&chunk(&[(1, 0, 500), (2, 0, 1)]), 0), [], "they fail everywhere");
     }
 
     #[test]

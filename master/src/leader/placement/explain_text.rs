@@ -458,7 +458,7 @@ impl Shortage<'_> {
 
 /// Names a stored input that none of these nodes can get.
 fn lacking_file_text(spec: &JobSpec, serving: &[&NodeLoad]) -> Option<String> {
-    spec.extensions.stored_files.iter().find_map(|file| {
+    spec.extensions.needed_files().find_map(|file| {
         let lacks: Option<Vec<_>> = serving.iter().map(|node| node.offer.file_lack(file.sum)).collect();
         let name = file.shown_name();
         Some(match lacks?.contains(&protocol::FileLack::Missing) {

@@ -9,7 +9,7 @@ use super::{JobQueue, QueuedJob, RequirementsEntry, Subgroup, starts_at_once};
 use crate::leader::feasibility::nodes_without_command;
 use crate::leader::placement::nodes_that_lost;
 use protocol::secret::SecretName;
-use protocol::{Job, JobSpec, KeyLimits, NodeId};
+use protocol::{Job, JobId, JobSpec, KeyLimits, NodeId};
 
 /// Everything that decides on which nodes a job may run, and whether it may start.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,11 +44,16 @@ pub(super) struct Requirements {
 pub(super) struct TriedNodes {
     without_command: Vec<NodeId>,
     lost: Vec<NodeId>,
+    /// A chunk in a later round, which needs files that no other job does. Its id stands for them, because the job drops them when it
+    /// ends, and must still be found in the queue then.
+    carrier: Option<JobId>,
 }
 
 impl TriedNodes {
     pub(super) fn of(job: &Job) -> Self {
-        Self { without_command: nodes_without_command(job), lost: nodes_that_lost(job) }
+        let has_had_round = job.attempts.iter().any(|attempt| attempt.details.items.is_some());
+        let carrier = has_had_round.then_some(job.id);
+        Self { without_command: nodes_without_command(job), lost: nodes_that_lost(job), carrier }
     }
 }
 

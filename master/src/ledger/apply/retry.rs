@@ -35,7 +35,9 @@ pub(super) fn pause_after_failure(
     most_attempts: usize,
 ) -> Option<u64> {
     let spec = &*job.spec;
-    let is_last = failures + losses_that_count(job) >= spec.max_attempts;
+    // The node has applied the rule of a chunk's items.
+    let round_pause_ms = outcome.retry_pause_ms();
+    let is_last = round_pause_ms.is_none() && failures + losses_that_count(job) >= spec.max_attempts;
     if spec.extensions.at_most_once || is_last || job.attempts.len() >= most_attempts {
         return None;
     }
@@ -43,6 +45,9 @@ pub(super) fn pause_after_failure(
     match rules {
         RetryRules::First => Some(full_ms),
         RetryRules::Never => None,
+        RetryRules::OfJob if let Some(pause_ms) = round_pause_ms => {
+            Some(jittered(pause_ms, job.id, failures))
+        }
         RetryRules::OfJob => {
             is_retried(spec, reason, outcome.exit_code).then(|| jittered(full_ms, job.id, failures))
         }
