@@ -4,17 +4,19 @@
 //!   command line ──Plan, as the payload──▶ the node's runner ──a Record for each item, as the output──▶ command line
 //! ```
 //!
-//! **Decides:** both formats, which items have a result, and which of them a retry repeats.
+//! **Decides:** both formats, which items have a result, whether another round follows, and which of them a retry repeats.
 //! **May not touch:** files, processes, clocks.
 
 pub mod compact;
 mod plan;
 mod record;
 mod retry;
+mod round;
 
 pub use plan::{Item, Plan, Retries};
 pub use record::{ItemEnd, JobEnd, Record};
 pub use retry::keep_unfinished;
+pub use round::{end_round, with_earlier_results};
 
 /// The level from which all nodes have the runner.
 pub const LEVEL: u16 = 4;
@@ -36,6 +38,10 @@ pub const INPUTS: &str = ".chunk-inputs";
 pub const RESULTS: &str = "chunk-results";
 /// The result file with the records for which the job's output has no room. It is the one output that a job need not write.
 pub const OVERFLOW: &str = ".understudy-result";
+/// The folder of a later attempt with the result files of the one before.
+pub const EARLIER: &str = ".chunk-earlier";
+/// The file there with its output.
+pub const EARLIER_OUTPUT: &str = "output";
 
 /// The name of an item's folder in [`INPUTS`] and [`RESULTS`].
 #[must_use]

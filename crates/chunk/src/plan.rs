@@ -19,7 +19,7 @@ const COMMAND_MISSING: [i32; 2] = [126, 127];
 pub struct Plan {
     /// The script of the items that have none of their own.
     pub script: String,
-    /// When a failed item runs again within the chunk.
+    /// When a failed item runs again.
     pub retries: Retries,
     /// Whether the items run in the job's `workdir`.
     pub has_workdir: bool,
@@ -58,7 +58,7 @@ pub struct Item {
     pub row: Option<Row>,
 }
 
-/// The retry rule of the items. The job itself has one attempt, because a second would repeat the items that have succeeded.
+/// The retry rule of the items. The job has `max_attempts` 1, and gets a further attempt only for its open items.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Retries {
@@ -80,10 +80,22 @@ impl Retries {
         }
     }
 
-    /// Whether an item runs again after its attempt with this number has failed.
+    /// Whether an item runs again on the same node after its attempt with this number has failed.
     #[must_use]
     pub fn covers(&self, attempt: u32, reason: FailureReason, exit_code: Option<i32>) -> bool {
-        if attempt >= self.max_attempts || exit_code.is_some_and(|code| COMMAND_MISSING.contains(&code)) {
+        !Self::lacks_command(exit_code) && self.covers_elsewhere(attempt, reason, exit_code)
+    }
+
+    /// Whether a shell says by this code that it could not run a command.
+    #[must_use]
+    pub fn lacks_command(exit_code: Option<i32>) -> bool {
+        exit_code.is_some_and(|code| COMMAND_MISSING.contains(&code))
+    }
+
+    /// Whether a failed item runs again if there is another node for it.
+    #[must_use]
+    pub fn covers_elsewhere(&self, attempt: u32, reason: FailureReason, exit_code: Option<i32>) -> bool {
+        if attempt >= self.max_attempts {
             return false;
         }
         self.rule.clone().unwrap_or_else(RetryRule::default_rule).covers(reason, exit_code)

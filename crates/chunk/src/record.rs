@@ -13,10 +13,10 @@
 
 use std::collections::BTreeMap;
 
-use protocol::{FailureReason, Warning};
+use protocol::{FailureReason, Outcome, Warning};
 use serde::{Deserialize, Serialize};
 
-use crate::Plan;
+use crate::{OVERFLOW, Plan, RESULTS};
 
 const MARK: &[u8] = b"::";
 const ESCAPED: &[u8] = b":::";
@@ -70,6 +70,12 @@ pub struct Record {
     /// Whether this only stands for a record in [`crate::OVERFLOW`].
     #[serde(skip_serializing_if = "is_default")]
     pub is_moved: bool,
+    /// The attempt of the job in which it ran. `None` for the first, and below [`protocol::chunk_rounds::LEVEL`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub attempt: Option<u32>,
+    /// Whether it has failed, and was left to the next attempt of the job.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_open: bool,
     #[serde(skip)]
     pub stdout: Vec<u8>,
     #[serde(skip)]
@@ -89,6 +95,17 @@ pub struct JobEnd {
     pub has_overflow: bool,
     /// Whether it has kept [`crate::RESULTS`].
     pub has_results: bool,
+}
+
+impl JobEnd {
+    /// That of a job with this result.
+    #[must_use]
+    pub fn of(result: &Outcome, has_succeeded: bool) -> Self {
+        let has_file = |name: &str| {
+            result.files.contains_key(name) || result.stored_files.iter().any(|file| file.name == name)
+        };
+        Self { has_succeeded, has_overflow: has_file(OVERFLOW), has_results: has_file(RESULTS) }
+    }
 }
 
 impl Record {
@@ -111,8 +128,8 @@ impl Record {
     /// What the job's output has in place of a record that is moved. Its size does not depend on the item.
     #[must_use]
     pub fn stand_in(&self) -> Self {
-        let Self { number, end, has_files, .. } = *self;
-        Self { number, end, has_files, is_moved: true, ..Self::default() }
+        let Self { number, end, has_files, attempt, is_open, .. } = *self;
+        Self { number, end, has_files, attempt, is_open, is_moved: true, ..Self::default() }
     }
 
     /// The last complete record of each item.
@@ -252,8 +269,9 @@ mod tests {
 
     #[test]
     fn the_stand_ins_of_a_full_chunk_fit_behind_the_records() {
-        let longest = Record { has_files: true, ..succeeded(u32::MAX) }.stand_in();
-        assert!(longest.to_bytes().len() * MAX_ITEMS <= OUTPUT_TAIL_BYTES);
+        let last = Record { has_files: true, attempt: Some(9_999), ..succeeded(u32::MAX) }.stand_in();
+        let earlier = Record { is_open: true, ..last.clone() };
+        assert!((earlier.to_bytes().len() + last.to_bytes().len()) * MAX_ITEMS <= OUTPUT_TAIL_BYTES);
     }
 
     #[test]

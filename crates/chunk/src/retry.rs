@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use protocol::submit::FieldError;
 use protocol::{FailureReason, Job, JobSpec, JobState};
 
-use crate::{ItemEnd, JobEnd, LABEL, OVERFLOW, Plan, RESULTS, Record};
+use crate::{ItemEnd, JobEnd, LABEL, Plan, Record};
 
 /// Removes from `new`, which repeats `old`, the items that have succeeded. Does nothing if `old` is no chunk. A copy of a chunk
 /// that has succeeded keeps all items.
@@ -18,12 +18,7 @@ pub fn keep_unfinished(old: &Job, new: &mut JobSpec) -> Result<(), FieldError> {
         return Err(FieldError::new(field, "cannot be changed for a chunk; submit its failed items again"));
     }
     if let Some(result) = old.result.as_ref().filter(|_| old.state != JobState::Succeeded) {
-        let has_file = |name: &str| {
-            result.files.contains_key(name) || result.stored_files.iter().any(|file| file.name == name)
-        };
-        let end =
-            JobEnd { has_succeeded: false, has_overflow: has_file(OVERFLOW), has_results: has_file(RESULTS) };
-        let records = Record::of_job(&plan, &result.output, end);
+        let records = Record::of_job(&plan, &result.output, JobEnd::of(result, false));
         let end_of = |number| records.get(&number).map(|record| record.end);
         plan.items.retain(|item| end_of(item.number) != Some(ItemEnd::Succeeded));
         if matches!(old.reason, Some(FailureReason::Timeout | FailureReason::Memory)) {
@@ -39,6 +34,8 @@ pub fn keep_unfinished(old: &Job, new: &mut JobSpec) -> Result<(), FieldError> {
     new.labels.insert(LABEL.to_string(), plan.items.len().to_string());
     new.payload = plan.payload().into();
     new.extensions.shares_payload = false;
+    // A copy can be made of an open job.
+    new.extensions.carried = None;
     Ok(())
 }
 

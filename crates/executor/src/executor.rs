@@ -272,7 +272,7 @@ impl ExecutorShared {
             });
             let has_succeeded = ended.as_ref().is_ok_and(|outcome| outcome.end == AttemptEnd::Success);
             let event = match ended {
-                Ok(outcome) => ExecutorEvent::Ended(attempt, outcome),
+                Ok(outcome) => ExecutorEvent::Ended(attempt, chunk::end_round(&dispatch, outcome)),
                 Err(NoOutcome::NotStarted(_)) => ExecutorEvent::NotStarted(attempt),
                 Err(NoOutcome::Killed(cause)) => ExecutorEvent::Killed(attempt, cause),
                 Err(NoOutcome::HandedOver) => return shared.add_to_handover(dispatch, &running),

@@ -23,7 +23,7 @@ use protocol::JobSpec;
 use self::bubblewrap::Bubblewrap;
 pub(crate) use self::paths::resolved;
 use self::sandbox::Tool;
-pub(crate) use self::sandbox::{Launch, NOT_LAUNCHED, Sandbox};
+pub(crate) use self::sandbox::{Launch, NOT_LAUNCHED, Sandbox, private_folders};
 use crate::process::search::find_program;
 
 /// What isolated programs may use.

@@ -91,6 +91,15 @@ async fn a_machine_that_fails_every_job_is_paused_and_named_and_retries_avoid_it
     let waited = first.as_user("understudy wait --batch chunks");
     assert!(waited.err.contains(NAMED), "{waited:?}");
 
+    for (name, attempts, counts) in [("halves", 1, "24 succeeded, 24 did not"), ("moved", 2, "48 succeeded")]
+    {
+        std::fs::remove_file(&gate).expect("a file");
+        submit(name, &format!("--chunk 24 --max-attempts {attempts} --node b.example --node c.example"));
+        std::fs::write(&gate, "").expect("a file");
+        let waited = first.as_user(&format!("understudy wait --batch {name}"));
+        assert!(waited.out.contains(counts) && waited.err.contains(NAMED), "{waited:?}");
+    }
+
     submit("thrice", "--max-attempts 3");
     assert_eq!(must(first, "understudy wait --batch thrice"), "48 succeeded, 0 did not\n");
 }

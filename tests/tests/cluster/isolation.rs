@@ -29,6 +29,11 @@ fn cancel_grace_memory_limit_restart_and_pipelines_work_inside() {
 }
 
 #[test]
+fn each_item_of_a_chunk_has_empty_temporary_folders_and_shared_ones_stay() {
+    story("chunks");
+}
+
+#[test]
 fn a_node_inherits_isolation_and_gets_no_isolated_job_after_giving_it_up() {
     story("mixed");
 }

@@ -9,6 +9,7 @@ mod batches;
 mod by_curl;
 mod cached;
 mod chats;
+mod chunk_rounds;
 mod chunks;
 mod copies;
 mod crontab;

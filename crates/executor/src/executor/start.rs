@@ -37,6 +37,7 @@ impl ExecutorShared {
             Err(InputError::Lacks(what)) => return Err(NoOutcome::NotStarted(what)),
             Err(InputError::Invalid(error)) => return Ok(Outcome::failure(FailureReason::Input, error)),
         };
+        let spec = chunk::with_earlier_results(&spec).map_or(spec, Arc::new);
         let attempt = dispatch.attempt;
         let units = tokio::select! {
             units = self.units.take(&spec.extensions.resources) => units,

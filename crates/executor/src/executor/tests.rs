@@ -59,7 +59,7 @@ extern "C" fn before_main() {
         }
         Some(chunk::RUNNER) => {
             let code = crate::supervisor::chunk::main(args.into_iter().skip(1));
-            std::process::exit(i32::from(code != std::process::ExitCode::SUCCESS));
+            std::process::exit((0..=u8::MAX).find(|number| code == (*number).into()).map_or(1, i32::from));
         }
         Some(TEST_NODE) => run_test_node(&args[1..]),
         _ => {}

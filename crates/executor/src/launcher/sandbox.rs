@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
 use std::io::{Error, ErrorKind, Result, Seek as _, Write as _};
-use std::os::unix::fs::DirBuilderExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -27,6 +27,8 @@ const OWN_SCRIPT: &str = "/understudy/script";
 const NODE_PROGRAM: &str = "/understudy/understudy";
 /// Temporary folders: their names in the attempt's folder, and inside. They are on disk, because a tmpfs escapes a measured memory limit.
 const TEMPORARY: [(&str, &str); 2] = [("tmp", "/tmp"), ("shm", "/dev/shm")];
+/// Tells the runner of a chunk the [`identity`] of each of these folders.
+const TEMPORARY_VARIABLE: &str = "_UNDERSTUDY_TEMPORARY";
 /// Where a launcher finds its own tools.
 const LAUNCHER_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
@@ -102,7 +104,13 @@ impl Sandbox {
         options: &StartOptions,
         folder: &Path,
     ) -> Result<(Command, Launch)> {
+        let identities;
         let mut inside = self.inside(request, folder)?;
+        if request.program == OWN_PROGRAM && options.interpreter_arg.as_deref() == Some(chunk::RUNNER) {
+            identities =
+                TEMPORARY.map(|(name, _)| identity(&folder.join(name)).unwrap_or_default()).join(" ");
+            inside.env.insert(TEMPORARY_VARIABLE, &identities);
+        }
         let mut words = vec![request.program.as_str()];
         if request.program == OWN_PROGRAM {
             // A file that an update has replaced cannot be mounted, so the new one takes its place.
@@ -178,6 +186,29 @@ impl Drop for Launch {
         let _ = fs::remove_file(self.folder.join("script"));
         TEMPORARY.iter().for_each(|(name, _)| drop(fs::remove_dir(self.folder.join(name))));
     }
+}
+
+/// For the runner of a chunk: the temporary folders that belong to its sandbox alone, so none outside of one, and none that a shared
+/// folder of the node covers. Removes the variable that tells them.
+pub(crate) fn private_folders(env: &mut BTreeMap<String, String>) -> Vec<&'static Path> {
+    let identities = env.remove(TEMPORARY_VARIABLE).unwrap_or_default();
+    // A job can set that variable, but not this one.
+    if env.get("UNDERSTUDY_DIR").is_none_or(|folder| folder != OWN_FOLDER) {
+        return Vec::new();
+    }
+    let mut folders = Vec::new();
+    for ((_, inside), own) in TEMPORARY.into_iter().zip(identities.split(' ')) {
+        if identity(Path::new(inside)).is_some_and(|found| found == own) {
+            folders.push(Path::new(inside));
+        }
+    }
+    folders
+}
+
+/// Device and inode, which are the same inside and outside of a sandbox.
+fn identity(folder: &Path) -> Option<String> {
+    let found = fs::symlink_metadata(folder).ok()?;
+    Some(format!("{}:{}", found.dev(), found.ino()))
 }
 
 /// A launcher with a fixed environment, so that a job's `LD_PRELOAD` cannot affect it.

@@ -3,6 +3,7 @@
 
 mod folder;
 mod process;
+mod temporary;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -13,13 +14,15 @@ use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant};
 
 pub use ::chunk::RUNNER;
-use ::chunk::{ITEM_VARIABLE, Item, ItemEnd, OVERFLOW, Plan, Record};
+use ::chunk::{ITEM_VARIABLE, Item, ItemEnd, OVERFLOW, Plan, Record, Retries};
 use bytes::Bytes;
+use protocol::chunk_rounds::{MOVES_VARIABLE, ROUND_VARIABLE};
 use protocol::limits::OUTPUT_HEAD_BYTES;
 use protocol::{AttemptEnd, FailureReason};
 
 use self::folder::ChunkFolder;
 use self::process::{ItemProcess, Signals};
+use self::temporary::TemporaryFolders;
 use super::direct;
 use crate::attempt::command::{ProgramLimits, plan_script, with_unix_line_ends};
 use crate::attempt::program::ended;
@@ -30,6 +33,8 @@ use crate::process::search::{find_program, is_program};
 
 /// Shortest time between two lines of progress.
 const PROGRESS_PAUSE: Duration = Duration::from_millis(250);
+/// The exit code if an open item lacked its command. As for any job, the next attempt then goes to another node.
+const NO_COMMAND: u8 = 127;
 
 /// Runs the chunk whose payload is in the file that the only argument names. Succeeds if all items have.
 pub fn main(mut args: impl Iterator<Item = OsString>) -> ExitCode {
@@ -38,8 +43,7 @@ pub fn main(mut args: impl Iterator<Item = OsString>) -> ExitCode {
         Runner::new(&plan)?.run()
     });
     match result {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => ExitCode::FAILURE,
+        Ok(code) => ExitCode::from(code),
         Err(error) => {
             let _ = writeln!(io::stderr(), "understudy: the chunk cannot run: {error}");
             ExitCode::FAILURE
@@ -53,8 +57,19 @@ struct Runner<'a> {
     signals: Signals,
     /// The variables of the job, for an item's folder.
     env: BTreeMap<String, String>,
-    /// The attempts that the job has had before this one.
-    earlier_attempts: u32,
+    temporary: TemporaryFolders,
+    /// The number of this attempt of the job.
+    job_attempt: u32,
+    /// The same for [`Record::attempt`].
+    recorded_attempt: Option<u32>,
+    /// One more than the failures of each open item.
+    first_round: u32,
+    /// Whether retries are left to the next attempt of the job.
+    moves: bool,
+    /// The items that have their last record.
+    done: usize,
+    /// Those of them that have failed.
+    failed: usize,
     shell: String,
     mask: SecretMask,
     /// What is left of the job's output for whole records. Stand-ins have the rest.
@@ -70,6 +85,7 @@ impl<'a> Runner<'a> {
             .collect();
         let top = env.get("UNDERSTUDY_DIR").ok_or_else(|| Error::other("it is started by a node"))?.clone();
         let folder = ChunkFolder::open(top.as_ref(), plan)?;
+        let temporary = TemporaryFolders::take_from(&mut env);
         for name in ["HOME", "UNDERSTUDY_DIR"] {
             if env.get(name) == Some(&top) {
                 env.insert(name.into(), folder.own().to_string_lossy().into());
@@ -79,11 +95,18 @@ impl<'a> Runner<'a> {
         // Only the runner of `sbatch` gets it.
         env.remove("UNDERSTUDY_SLURM_LINKS");
         let attempt = env.get("UNDERSTUDY_ATTEMPT").and_then(|number| number.parse::<u32>().ok());
+        let round = env.remove(ROUND_VARIABLE).and_then(|number| number.parse::<u32>().ok());
         Ok(Self {
             plan,
             folder,
             signals,
-            earlier_attempts: attempt.unwrap_or(1).saturating_sub(1),
+            temporary,
+            job_attempt: attempt.unwrap_or(1),
+            recorded_attempt: attempt.filter(|number| *number > 1 && round.is_some()),
+            first_round: round.unwrap_or(1),
+            moves: env.remove(MOVES_VARIABLE).is_some(),
+            done: 0,
+            failed: 0,
             // The job may have a `PATH` without a shell.
             shell: find_program("sh").unwrap_or_else(|| "/bin/sh".into()),
             mask: SecretMask::new(plan.secrets.iter().filter_map(|name| Some(env.get(name)?.as_str()))),
@@ -93,55 +116,94 @@ impl<'a> Runner<'a> {
         })
     }
 
-    /// Runs all items, and then those that are retried, so that they share their pauses. Returns true if all have succeeded.
-    fn run(mut self) -> Result<bool> {
+    /// Runs all open items, and then those that are retried here, so that they share their pauses. Returns the exit code.
+    fn run(mut self) -> Result<u8> {
         let (plan, mut shown_at) = (self.plan, Instant::now());
-        let (total, mut done, mut failed) = (plan.items.len(), 0, 0);
-        let mut open: Vec<&Item> = plan.items.iter().collect();
-        for attempt in 1.. {
+        let mut open = if self.first_round > 1 { self.resume()? } else { plan.items.iter().collect() };
+        let mut lacks_command = false;
+        for round in self.first_round.. {
             for item in std::mem::take(&mut open) {
-                let record = self.attempt(item, attempt);
-                if record.reason.is_some_and(|reason| plan.retries.covers(attempt, reason, record.exit_code))
-                {
+                let mut record = self.attempt(item, round);
+                if !self.is_retried(&record, round) {
+                    self.finish(&record)?;
+                } else if self.moves {
+                    record.is_open = true;
+                    lacks_command |= Retries::lacks_command(record.exit_code);
+                    self.print(&record)?;
+                    open.push(item);
+                } else {
                     // It shows why the item has failed if the chunk is stopped before the next attempt.
                     self.print_if_room(&record.to_bytes())?;
                     open.push(item);
-                } else {
-                    self.print(&record)?;
-                    done += 1;
-                    if let Some(error) = &record.error {
-                        failed += 1;
-                        writeln!(io::stderr(), "item {}: {error}", item.number)?;
-                    }
                 }
                 self.signals.exit_if_stopped()?;
                 if shown_at.elapsed() >= PROGRESS_PAUSE {
                     shown_at = Instant::now();
-                    print_progress(done, total)?;
+                    print_progress(self.done, plan.items.len())?;
                 }
             }
-            if open.is_empty() {
+            if open.is_empty() || self.moves {
                 break;
             }
-            self.signals.pause(Duration::from_millis(plan.retries.pause_ms(attempt)))?;
+            self.signals.pause(Duration::from_millis(plan.retries.pause_ms(round)))?;
         }
         self.folder.close();
-        if failed > 0 {
-            writeln!(io::stderr(), "{failed} of {} failed", text::counted(total as u64, "item"))?;
+        let failed = self.failed + open.len();
+        if failed == 0 {
+            return Ok(0);
         }
-        Ok(failed == 0)
+        writeln!(io::stderr(), "{failed} of {} failed", text::counted(plan.items.len() as u64, "item"))?;
+        Ok(if lacks_command { NO_COMMAND } else { 1 })
     }
 
-    fn attempt(&mut self, item: &Item, attempt: u32) -> Record {
-        let mut record = Record { number: item.number, ..Record::default() };
-        if let Err(error) = self.run_item(item, attempt, &mut record) {
+    /// Prints the records of the attempt before this one again, and returns the items that it has left open.
+    fn resume(&mut self) -> Result<Vec<&'a Item>> {
+        let records = Record::parse_all(&self.folder.take_earlier()?);
+        let mut open = Vec::new();
+        for item in &self.plan.items {
+            let record =
+                records.get(&item.number).ok_or_else(|| Error::other("an earlier record is missing"))?;
+            if record.is_open {
+                self.print(record)?;
+                open.push(item);
+            } else {
+                self.finish(record)?;
+            }
+        }
+        Ok(open)
+    }
+
+    fn is_retried(&self, record: &Record, round: u32) -> bool {
+        let Some(reason) = record.reason else { return false };
+        if self.moves {
+            return self.plan.retries.covers_elsewhere(round, reason, record.exit_code);
+        }
+        self.plan.retries.covers(round, reason, record.exit_code)
+    }
+
+    /// Prints and counts the last record of an item.
+    fn finish(&mut self, record: &Record) -> Result<()> {
+        self.print(record)?;
+        self.done += 1;
+        self.failed += usize::from(record.end == ItemEnd::Failed);
+        if let Some(error) = &record.error {
+            writeln!(io::stderr(), "item {}: {error}", record.number)?;
+        }
+        Ok(())
+    }
+
+    fn attempt(&mut self, item: &Item, round: u32) -> Record {
+        let mut record = Record { number: item.number, attempt: self.recorded_attempt, ..Record::default() };
+        if let Err(error) = self.run_item(item, round, &mut record) {
             fail(&mut record, FailureReason::Exit, format!("running it in its chunk: {error}"));
         }
         record
     }
 
-    fn run_item(&mut self, item: &Item, attempt: u32, record: &mut Record) -> Result<()> {
-        self.folder.prepare(item, attempt)?;
+    fn run_item(&mut self, item: &Item, round: u32, record: &mut Record) -> Result<()> {
+        self.folder.prepare(item, round)?;
+        self.temporary.empty()?;
+        let attempt = self.job_attempt.saturating_add(round - self.first_round);
         let began = Instant::now();
         let exit = self.start(item, attempt, record)?.wait(&mut self.signals)?;
         record.ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
@@ -174,7 +236,7 @@ impl<'a> Runner<'a> {
         record.warnings.extend(interpreter_missing(&named, &script.program, "sh"));
         let mut env = self.env.clone();
         env.extend(item.env.clone());
-        env.insert("UNDERSTUDY_ATTEMPT".into(), self.earlier_attempts.saturating_add(attempt).to_string());
+        env.insert("UNDERSTUDY_ATTEMPT".into(), attempt.to_string());
         env.insert(ITEM_VARIABLE.into(), item.number.to_string());
         let request = StartRequest {
             program: script.program,
@@ -201,15 +263,20 @@ impl<'a> Runner<'a> {
         ItemProcess::start(interpreter, &self.mask)
     }
 
-    /// Prints the last record of an item, or moves it to the overflow file.
+    /// Prints a record, or moves it to the overflow file.
     fn print(&mut self, record: &Record) -> Result<()> {
         let bytes = record.to_bytes();
+        if record.is_moved {
+            return io::stdout().write_all(&bytes);
+        }
         if self.print_if_room(&bytes)? {
             return Ok(());
         }
         let file = match &mut self.overflow {
             Some(file) => file,
-            none => none.insert(File::create_new(self.folder.top().join(OVERFLOW))?),
+            none => {
+                none.insert(File::options().create(true).append(true).open(self.folder.top().join(OVERFLOW))?)
+            }
         };
         file.write_all(&bytes)?;
         io::stdout().write_all(&record.stand_in().to_bytes())

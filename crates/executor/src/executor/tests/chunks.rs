@@ -2,6 +2,7 @@
 
 use chunk::{Item, ItemEnd, OVERFLOW, Plan, Record, Retries};
 use fastrand::Rng;
+use protocol::chunk_rounds::{MOVES_VARIABLE, ROUND_VARIABLE};
 
 use super::*;
 
@@ -150,4 +151,33 @@ fn only_the_items_that_fail_are_tried_again() {
     assert_eq!(fs::read_to_string(&log).unwrap().replace('\n', " "), "1.1 2.1 3.1 4.1 1.2 3.2 1.3 ");
     let failed: Vec<bool> = records(&outcome).values().map(|record| record.end == ItemEnd::Failed).collect();
     assert_eq!(failed, [true, false, false, true]);
+}
+
+#[test]
+fn a_later_attempt_runs_only_the_open_items_and_keeps_the_records_of_the_others() {
+    let scratch = TempDir::new().unwrap();
+    let fixture = Fixture::new(scratch.path());
+    let log = scratch.path().join("log");
+    let item = |end: &str| {
+        format!(
+            "echo $UNDERSTUDY_CHUNK_ITEM.$UNDERSTUDY_ATTEMPT >> {log:?}; ls -A; head -c 200000 /dev/zero; {end}"
+        )
+    };
+    let items = ["true", "kill $$", "true", "[ $UNDERSTUDY_ATTEMPT = 2 ] || exit 127", "false"].map(item);
+    let like = JobSpec { max_attempts: 3, ..sh("") };
+    let mut spec = chunk_of(&scripts(&items.each_ref().map(String::as_str)), &like);
+    spec.env.insert(MOVES_VARIABLE.into(), "1".into());
+    for (number, exit_code, goes_on) in [(1, 127, true), (2, 1, true), (3, 1, false)] {
+        spec.env.insert(ROUND_VARIABLE.into(), number.to_string());
+        let attempt = AttemptRef { attempt: number, ..attempt(1) };
+        fixture.executor.run(&Dispatch { attempt, ..dispatch(1, spec.clone()) });
+        let outcome = fixture.wait_for_end(attempt);
+        assert_eq!((outcome.exit_code, outcome.retry_pause_ms().is_some()), (Some(exit_code), goes_on));
+        assert!(records(&outcome).values().all(|record| record.stdout.len() == 200_000));
+        spec.extensions.carried = Some(Arc::new(outcome));
+    }
+    assert_eq!(fs::read_to_string(&log).unwrap().replace('\n', " "), "1.1 2.1 3.1 4.1 5.1 4.2 5.2 5.3 ");
+    let records = records(&spec.extensions.carried.unwrap());
+    let attempts: Vec<Option<u32>> = records.values().map(|record| record.attempt).collect();
+    assert_eq!(attempts, [None, None, None, Some(2), Some(3)]);
 }

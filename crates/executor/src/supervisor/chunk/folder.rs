@@ -6,7 +6,7 @@ use std::io::{ErrorKind, Result, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
-use chunk::{INPUTS, Item, ItemEnd, Plan, RESULTS, Record, item_folder};
+use chunk::{EARLIER, EARLIER_OUTPUT, INPUTS, Item, ItemEnd, OVERFLOW, Plan, RESULTS, Record, item_folder};
 use file_store::archive::{Entry, EntryKind};
 use file_store::{Tree, metadata};
 use system::folders;
@@ -16,7 +16,7 @@ use crate::output::reads::Reader;
 
 const OWN: &str = "chunk-item";
 const SCRIPT: &str = "chunk-script";
-const OWN_MODE: u32 = 0o700;
+pub(super) const OWN_MODE: u32 = 0o700;
 
 pub(super) struct ChunkFolder {
     top: PathBuf,
@@ -35,7 +35,7 @@ impl ChunkFolder {
     pub(super) fn open(top: &Path, plan: &Plan) -> Result<Self> {
         let mut common_inputs = names_in(top)?;
         let has_item_inputs = common_inputs.iter().any(|name| name == INPUTS);
-        common_inputs.retain(|name| name != INPUTS);
+        common_inputs.retain(|name| name != INPUTS && name != EARLIER);
         let own = top.join(OWN);
         DirBuilder::new().mode(OWN_MODE).create(&own)?;
         if plan.items.iter().any(|item| !item.outputs.is_empty()) {
@@ -51,6 +51,18 @@ impl ChunkFolder {
             given: Vec::new(),
             is_unused: true,
         })
+    }
+
+    /// Makes the result files of the attempt before this one the job's own, and returns the output of that attempt.
+    pub(super) fn take_earlier(&self) -> Result<Vec<u8>> {
+        let earlier = self.top.join(EARLIER);
+        let output = fs::read(earlier.join(EARLIER_OUTPUT))?;
+        for name in [OVERFLOW, RESULTS] {
+            if earlier.join(name).exists() {
+                fs::rename(earlier.join(name), self.top.join(name))?;
+            }
+        }
+        Ok(output)
     }
 
     /// The job's own folder.
@@ -106,7 +118,7 @@ impl ChunkFolder {
     /// Adds the result files of an item that has ended to those of the job. Returns why it fails although its program has succeeded.
     pub(super) fn keep_results(&mut self, item: &Item, record: &mut Record) -> Option<String> {
         let has_succeeded = record.end == ItemEnd::Succeeded;
-        self.is_unused = self.is_empty();
+        self.is_unused = is_as_created(&self.own);
         if self.workdir.is_some() && !has_succeeded {
             return None;
         }
@@ -142,13 +154,6 @@ impl ChunkFolder {
         self.top.join(RESULTS).join(item_folder(item.number))
     }
 
-    fn is_empty(&self) -> bool {
-        let is_as_created =
-            |found: fs::Metadata| found.is_dir() && found.permissions().mode() & 0o777 == OWN_MODE;
-        fs::symlink_metadata(&self.own).is_ok_and(is_as_created)
-            && fs::read_dir(&self.own).is_ok_and(|mut entries| entries.next().is_none())
-    }
-
     /// Removes what the node would name as left behind. It removes the rest itself.
     pub(super) fn close(&self) {
         let _ = remove(&self.own);
@@ -156,12 +161,19 @@ impl ChunkFolder {
     }
 }
 
+/// Whether this is an empty folder with [`OWN_MODE`].
+pub(super) fn is_as_created(folder: &Path) -> bool {
+    let has_mode = |found: fs::Metadata| found.is_dir() && found.permissions().mode() & 0o777 == OWN_MODE;
+    fs::symlink_metadata(folder).is_ok_and(has_mode)
+        && fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_none())
+}
+
 fn names_in(folder: &Path) -> Result<Vec<OsString>> {
     fs::read_dir(folder)?.map(|entry| Ok(entry?.file_name())).collect()
 }
 
 /// Removes whatever has this name.
-fn remove(path: &Path) -> Result<()> {
+pub(super) fn remove(path: &Path) -> Result<()> {
     match fs::symlink_metadata(path) {
         Ok(found) if found.is_dir() => folders::remove(path),
         Ok(_) => fs::remove_file(path),
