@@ -77,7 +77,9 @@ fn reporting_node(view: &NodeView, id: JobId) -> Option<NodeId> {
     let job = view.ledger.job(id)?;
     let attempt = job.attempts.last()?;
     let is_stopping = attempt.state == AttemptState::Cancelled && attempt.finished_wall_ms.is_none();
-    if !is_stopping || job.result.is_some() || !job.spec.labels.contains_key(chunk::LABEL) {
+    // In a later attempt, the job has the results of the earlier ones until then.
+    let has_result = job.result.as_ref().is_some_and(|result| result.retry_pause_ms().is_none());
+    if !is_stopping || has_result || !job.spec.labels.contains_key(chunk::LABEL) {
         return None;
     }
     let grace_ms = job.spec.extensions.kill_grace_ms.unwrap_or(DEFAULT_KILL_GRACE_MS);
