@@ -20,6 +20,7 @@ macro_rules! objects {
 }
 
 mod batch;
+mod batch_items;
 mod cluster;
 mod command;
 pub mod csv;
@@ -46,6 +47,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 
 pub use batch::*;
+pub use batch_items::*;
 pub use chunk;
 pub use cluster::*;
 pub use command::*;

@@ -28,6 +28,9 @@ pub const BULK_JOBS: u64 = 10_000;
 pub const WAITED_JOBS: usize = 10_000;
 /// Most parts in the summary of a batch, and the default.
 pub const BATCH_PARTS: u64 = 1_000;
+/// Most items of a batch on a page, and the default.
+pub const PAGE_ITEMS: u64 = 10_000;
+pub const ITEMS_DEFAULT: u64 = 50;
 /// Most log lines of a job in one answer, and the default.
 pub const JOB_LOG_LINES: u64 = 1_000;
 
@@ -84,6 +87,15 @@ parameters! {
     SKIP_STEPS "skip" Number(0, u32::MAX as u64), "Steps to leave out"
     RESULTS "results" Flag, "List `steps` also without dependencies, each with its last line and its pictures"
     OF_STEP "step" Text, "List only the jobs of this step of a pipeline"
+    ITEM_STATE "state" Text, "Items in one of these states, separated by commas"
+    ITEM_REASON "reason" Text, "Items that failed for one of these reasons, separated by commas"
+    ITEM_LABEL "label" Text, "Items with this label: `name=value`. Can be repeated"
+    PROBLEMS "problems" Flag, "Items that have not succeeded, or that have a warning"
+    ITEM_OUTPUT "output" Text, "`none`, `whole`, or `short` (the default) for up to 4 KiB"
+    ITEM_LIMIT "limit" Number(0, PAGE_ITEMS), "Most items on the page; 50 if it is not given"
+    SKIP_ITEMS "skip" Number(0, u32::MAX as u64), "Matching items to leave out"
+    CHUNK_WAIT "wait" Text, "End the page before a chunk that has not ended, or wait so long if it is the first"
+    BY_ITEM "items" Flag, "Treat each item of a chunk as a job"
     STREAM "stream" Text, "`stdout` or `stderr`; `stdout` if it is not given"
     ATTEMPT "attempt" Number(1, u32::MAX as u64), "Number of an attempt; the last one if it is not given"
     FOLLOW "follow" Flag, "Keep the answer open, and send what is written later"
@@ -300,10 +312,13 @@ operations! {
         [WAIT] => 200: Batch, or [Forgotten];
     GetBatchSummary: GET "/api/v1/batches/{id}/summary" "Read the states of all jobs of a batch, its nodes, its steps and the time left"
         [PARTS, SKIP_STEPS, RESULTS, OF_STEP, STALE] => 200: BatchSummary, or [Forgotten];
-    GetBatchFiles: GET "/api/v1/batches/{id}/files.tar" "Read the result files of the jobs that have succeeded as a tar archive" [BY_JOB]
+    /// A page ends at about 8 MiB or after half a second of searching, so even an empty one can have a `next`.
+    ListItems: GET "/api/v1/batches/{id}/items" "List the jobs of a batch, or the items of its chunks, each as of its newest run"
+        [ITEM_STATE, ITEM_REASON, ITEM_LABEL, PROBLEMS, ITEM_OUTPUT, ITEM_LIMIT, SKIP_ITEMS, AFTER, CHUNK_WAIT, STALE] => 200: ItemPage, or [Forgotten];
+    GetBatchFiles: GET "/api/v1/batches/{id}/files.tar" "Read the result files of the jobs that have succeeded as a tar archive" [BY_JOB, BY_ITEM]
         => 200: Bytes, or [Forgotten];
-    /// The table of `understudy output --csv`. More than 1,000 different labels get 413.
-    GetBatchTable: GET "/api/v1/batches/{id}/results.csv" "Read parameters, output and state of each job as CSV" []
+    /// With `items`, the table of `understudy output --csv`. More than 1,000 different labels get 413.
+    GetBatchTable: GET "/api/v1/batches/{id}/results.csv" "Read parameters, output and state of each job as CSV" [BY_ITEM]
         => 200: Bytes, or [Forgotten, TooLarge];
     /// Gets 409 `ended` if the batch had ended, unless it was cancelled.
     CancelBatch: POST "/api/v1/batches/{id}/cancel" "Cancel the jobs of a batch that have not ended"

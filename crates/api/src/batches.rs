@@ -2,6 +2,7 @@
 
 pub(super) mod batch_json;
 mod failing_nodes;
+pub(super) mod items;
 pub(super) mod results;
 pub(super) mod retry;
 pub(super) mod summary;
@@ -93,7 +94,8 @@ async fn next_end(
             event = timeout_at(deadline, events.recv()) => event,
         };
         match event {
-            Err(_) => return Ok(false),
+            // Without a majority no end comes here, and the client may ask another node.
+            Err(_) | Ok(Ok(NodeEvent::Quorum { quorum: false })) => return Ok(false),
             Ok(Ok(NodeEvent::BatchEnded { batch })) if batch == id => return Ok(true),
             Ok(Ok(NodeEvent::Restored) | Err(RecvError::Lagged(_))) => return Ok(true),
             Ok(Err(RecvError::Closed)) => return Err(problem::stopped()),
@@ -154,6 +156,18 @@ pub(super) async fn find(context: &ApiContext, id: JobId) -> Result<(NodeView, A
         .majority_view(patience, "this node does not know the batch, and cannot reach a majority")
         .await?;
     known(context, view, id).await
+}
+
+/// Finds the batch in the path of a request. With `stale`, no majority is asked about one that this node knows.
+async fn find_or_stale(context: &ApiContext, call: &Call) -> Result<(NodeView, Arc<BatchRecord>), Problem> {
+    let id = call.id()?;
+    if call.flag("stale")? {
+        let view = context.view().await?;
+        if let Some(record) = context.batch(&view.ledger, id).cloned() {
+            return Ok((view, record));
+        }
+    }
+    find(context, id).await
 }
 
 async fn known(

@@ -15,7 +15,9 @@ use parking_lot::Mutex;
 use protocol::NodeId;
 use tokio::sync::{OnceCell, Semaphore};
 
-use self::state::{Contact, FailureAnswers, Recent, SeriesSums, ShrinkState, UnusableSecrets, UsageAnswers};
+use self::state::{
+    Contact, FailureAnswers, OverflowIndexes, Recent, SeriesSums, ShrinkState, UnusableSecrets, UsageAnswers,
+};
 use super::limits::{BACKUPS, EVENT_STREAMS, PEER_PATIENCE, WEBHOOK_TESTS};
 
 /// What a handler works with: the client of its node, and the state of the HTTP side.
@@ -52,6 +54,7 @@ pub(super) struct ApiState {
     pub(super) backups: Arc<Semaphore>,
     /// Archives of result files that may be made at once.
     pub(super) result_archives: Arc<Semaphore>,
+    pub(super) overflow_indexes: Mutex<OverflowIndexes>,
     /// Whether room is being given back to the disk.
     pub(super) shrink: Mutex<ShrinkState>,
     /// What was seen in the last minutes.
@@ -96,6 +99,7 @@ impl ApiContext {
             webhook_tests: Semaphore::new(WEBHOOK_TESTS),
             backups: Arc::new(Semaphore::new(BACKUPS)),
             result_archives: Arc::new(Semaphore::new(super::limits::RESULT_ARCHIVES)),
+            overflow_indexes: Mutex::default(),
             shrink: Mutex::default(),
             recent: Mutex::default(),
             usage: Mutex::default(),

@@ -129,6 +129,14 @@ pub(super) const SUMMARY_RUNNING: usize = 5;
 /// The time over which the rate of a batch is measured, and the fewest ends that give a rate.
 pub(super) const RATE_WINDOW_MS: u64 = 15 * 60 * 1_000;
 pub(super) const RATE_ENDS: u64 = 10;
+/// A page of items ends at about this size, or when items that do not match have been passed over for so long.
+pub(super) const ITEM_PAGE_BYTES: usize = 8 << 20;
+pub(super) const ITEM_SEARCH_TIME: Duration = Duration::from_millis(500);
+/// How long a request waits for the records of cancelled chunks.
+pub(super) const LATE_RESULT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Files with the output of a chunk whose index is kept, and the bytes of one that are read at once.
+pub(super) const OVERFLOW_INDEXES: usize = 64;
+pub(super) const OVERFLOW_READ_BYTES: u64 = 2 << 20;
 /// Archives of result files that a node makes at once. Each has a thread.
 pub(super) const RESULT_ARCHIVES: usize = 8;
 /// How long the reader of such an archive may take nothing.

@@ -95,6 +95,7 @@ fn handler(operation: Operation) -> Option<Handler> {
         ListBatches => |context, call, _| batches::list(context, call).boxed(),
         GetBatch => |context, call, _| batches::get(context, call).boxed(),
         GetBatchSummary => |context, call, _| summary_of_batch(context, call).boxed(),
+        ListItems => |context, call, _| batches::items::list(context, call).boxed(),
         CancelBatch => |context, call, _| batches::cancel(context, call).boxed(),
         RetryBatch | ResubmitBatch => |context, call, body| retry_batch(context, call, body).boxed(),
         CreateSchedule => |context, call, body| schedules::create(context, call, body).boxed(),

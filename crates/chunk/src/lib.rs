@@ -1,18 +1,20 @@
 //! A chunk is a job that runs several items of `submit --each`, one after another. To the ledger it is an ordinary job of the class `sh`.
 //!
 //! ```text
-//!   command line ──Plan, as the payload──▶ the node's runner ──a Record for each item, as the output──▶ command line
+//!   command line ──Plan, as the payload──▶ the node's runner ──a Record for each item, as the output──▶ items of the batch
 //! ```
 //!
 //! **Decides:** both formats, which items have a result, whether another round follows, and which of them a retry repeats.
 //! **May not touch:** files, processes, clocks.
 
 pub mod compact;
+mod overflow;
 mod plan;
 mod record;
 mod retry;
 mod round;
 
+pub use overflow::record_ranges;
 pub use plan::{Item, Plan, Retries};
 pub use record::{ItemEnd, JobEnd, Record};
 pub use retry::keep_unfinished;

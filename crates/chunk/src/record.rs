@@ -20,9 +20,9 @@ use crate::{OVERFLOW, Plan, RESULTS};
 
 const MARK: &[u8] = b"::";
 const ESCAPED: &[u8] = b":::";
-const BEGIN: &str = "::item ";
+pub(crate) const BEGIN: &str = "::item ";
 const STDERR: &[u8] = b"::stderr\n";
-const END: &[u8] = b"::end ";
+pub(crate) const END: &[u8] = b"::end ";
 
 /// How an attempt of an item has ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -20,6 +20,10 @@ pub struct Item {
     pub id: JobId,
     /// The oldest known job of the same item.
     pub first: JobId,
+    /// The known jobs of the item, oldest first.
+    pub runs: Vec<JobId>,
+    /// `None` if the job is no chunk.
+    pub chunk: Option<ChunkSizes>,
     /// The position of its step in a pipeline.
     pub step: Option<usize>,
     pub state: JobState,
@@ -32,6 +36,14 @@ pub struct Item {
     pub memory_peak_bytes: Option<u64>,
     pub suggested_memory_bytes: Option<u64>,
     pub warnings: Vec<api_types::Warning>,
+}
+
+/// How many items the oldest known run of a chunk has, and how many the newest.
+#[derive(Clone, Copy, Debug)]
+#[expect(missing_docs, reason = "the type describes them")]
+pub struct ChunkSizes {
+    pub first: u32,
+    pub newest: u32,
 }
 
 /// A failed attempt.
@@ -108,9 +120,12 @@ struct Scan {
 impl Scan {
     fn add(&mut self, job: &Job, batch: JobId) {
         let extensions = &job.spec.extensions;
-        let newest = self.by_first.remove(&job.id).unwrap_or_else(|| Item {
+        let size = api_types::chunk_size(&job.spec.labels, &job.spec.payload);
+        let mut newest = self.by_first.remove(&job.id).unwrap_or_else(|| Item {
             id: job.id,
             first: job.id,
+            runs: Vec::new(),
+            chunk: size.map(|size| ChunkSizes { first: size, newest: size }),
             step: extensions.step.as_ref().map(|step| step.position),
             state: job.state,
             has_not_started: job.reason == Some(FailureReason::Dependency),
@@ -121,6 +136,10 @@ impl Scan {
             suggested_memory_bytes: node::memory_advice::suggested_bytes(job),
             warnings: node::json::warnings(job),
         });
+        newest.runs.insert(0, job.id);
+        if let Some((sizes, size)) = newest.chunk.as_mut().zip(size) {
+            sizes.first = size;
+        }
         self.by_first.insert(extensions.retry_of.unwrap_or(job.id), newest);
         self.items.retries.extend(extensions.retry_of.map(|old| (old, job.id)));
         // Jobs of the first round have the ids that follow that of the batch.

@@ -1,21 +1,15 @@
-//! `GET /batches/{id}/results.csv`: a row for each job, made while it is sent.
+//! `GET /batches/{id}/results.csv`: a row for each job or item, made while it is sent.
 
 use std::io;
-use std::sync::Arc;
 
-use api_types::ResultTable;
+use api_types::{ItemOutput, ResultTable};
 use axum::body::Body;
 use axum::http::header;
 use axum::response::IntoResponse as _;
-use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use http_service::{Problem, ProblemKind};
-use node::NodeView;
-use node::json::{self, JobDetail};
-use node_services::batch_items::Items;
-use node_services::problem;
-use protocol::JobId;
 
+use super::items::reader::{ItemQuery, ItemReader};
 use crate::context::ApiContext;
 use crate::http::call::Call;
 use crate::http::response::Reply;
@@ -25,40 +19,30 @@ const PARAMETERS: usize = 1_000;
 
 pub(crate) async fn table(context: ApiContext, call: Call) -> Reply {
     let id = call.id()?;
+    let query = ItemQuery { keeps_chunks: !call.flag("items")?, ..ItemQuery::default() };
     let (view, record) = super::find(&context, id).await?;
-    let items = Items::read(&context, &view, &record).await?.all;
+    let ledger = context.node.handle.routing.keep_ledger();
+    let mut reader = ItemReader::open(context, view, &record, query).await?;
     let mut table = ResultTable::new(',');
-    for item in &items {
-        if table.add_columns(&read(&context, &view, item.id).await?.0) > PARAMETERS {
+    while let Some(item) = reader.next().await? {
+        if table.add_columns(&item.job) > PARAMETERS {
             let detail =
                 format!("the jobs have more than {PARAMETERS} different labels; use understudy output --csv");
             return Err(Problem::new(ProblemKind::TooLarge, detail));
         }
     }
+    reader.rewind(ItemOutput::Whole);
     let first = stream::iter([io::Result::Ok(table.header() + "\n")]);
-    let shared = Arc::new((context.node.handle.routing.keep_ledger(), context, view, table));
-    let rows = stream::iter(items).then(move |item| {
-        let shared = Arc::clone(&shared);
-        async move {
-            let (_, context, view, table) = &*shared;
-            // An error closes the connection, so that the client does not take the part for the whole.
-            let (job, output) =
-                read(context, view, item.id).await.map_err(|_| io::Error::other("a job is gone"))?;
-            Ok(table.row(&job, &output).0 + "\n")
-        }
+    let rows = stream::try_unfold((reader, table, ledger), |(mut reader, table, ledger)| async move {
+        // An error closes the connection, so that the client does not take the part for the whole.
+        let next = reader.next().await.map_err(|_| io::Error::other("a result is gone"))?;
+        let Some(item) = next else { return Ok(None) };
+        let row = table.row(&item.job, &item.job.output().map_err(io::Error::other)?).0 + "\n";
+        Ok(Some((row, (reader, table, ledger))))
     });
     let headers = [
         (header::CONTENT_TYPE, "text/csv; charset=utf-8".to_string()),
         (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{id}.csv\"")),
     ];
     Ok((headers, Body::from_stream(first.chain(rows))).into_response())
-}
-
-/// A job and its output.
-async fn read(context: &ApiContext, view: &NodeView, id: JobId) -> Result<(api_types::Job, Bytes), Problem> {
-    // Jobs of the ledger come without a wait, which would keep other requests from this thread.
-    tokio::task::coop::consume_budget().await;
-    let job = context.job(view, id).await?.ok_or_else(|| problem::unknown_job(&view.ledger, id))?;
-    let output = job.result.as_ref().map(|result| result.output.clone()).unwrap_or_default();
-    Ok((json::job(&job, &view.ledger, JobDetail::Event), output))
 }

@@ -11,7 +11,7 @@ use protocol::{BatchRecord, JobState, NodeId};
 use system::clock::wall_ms;
 use tokio::time::Instant;
 
-use super::{batch_json, failing_nodes, find};
+use super::{batch_json, failing_nodes, find_or_stale};
 use crate::context::ApiContext;
 use crate::files::pictures;
 use crate::http::call::Call;
@@ -20,9 +20,6 @@ use crate::limits::{RATE_ENDS, RATE_WINDOW_MS, SUMMARY_RUNNING, SUMMARY_STEPS};
 
 /// Most pictures of a listed job.
 const STEP_PICTURES: usize = 6;
-/// The end of an output in which its last line is searched, and the most characters of that line.
-const TAIL_BYTES: usize = 4 << 10;
-const LINE_CHARS: usize = 200;
 /// A part has the first of these states that one of its jobs has.
 const WORST_FIRST: [JobState; 7] = {
     use JobState::*;
@@ -30,14 +27,9 @@ const WORST_FIRST: [JobState; 7] = {
 };
 
 pub(crate) async fn summary(context: ApiContext, call: Call) -> Reply {
-    let id = call.id()?;
     let most_parts = call.number("parts")?.unwrap_or(BATCH_PARTS) as usize;
     let skip = call.number("skip")?.unwrap_or(0) as usize;
-    let own = if call.flag("stale")? { Some(context.view().await?) } else { None };
-    let (view, record) = match own.and_then(|view| Some((context.batch(&view.ledger, id).cloned()?, view))) {
-        Some((record, view)) => (view, record),
-        None => find(&context, id).await?,
-    };
+    let (view, record) = find_or_stale(&context, &call).await?;
     let items = Items::read(&context, &view, &record).await?;
     let all = &items.all;
     let count = |state: JobState| all.iter().filter(|item| item.state == state).count() as u32;
@@ -181,17 +173,12 @@ async fn steps(
         let mut step = BatchStep { position, job: shown, after, ..BatchStep::default() };
         if has_results && let Some(result) = &job.result {
             let is_long = step.job.result.as_ref().is_some_and(|listed| listed.output.is_none());
-            step.last_line = is_long.then(|| last_line(&result.output));
+            step.last_line = is_long.then(|| api_types::last_line(&result.output));
             step.pictures = pictures::of_job(context, view, &job, STEP_PICTURES, deadline).await;
         }
         steps.push(step);
     }
     Ok(steps)
-}
-
-fn last_line(output: &[u8]) -> String {
-    let tail = text::plain_text(&String::from_utf8_lossy(&output[output.len().saturating_sub(TAIL_BYTES)..]));
-    tail.trim_end().lines().next_back().unwrap_or_default().chars().take(LINE_CHARS).collect()
 }
 
 #[cfg(test)]
@@ -206,6 +193,8 @@ pub(super) mod tests {
             step: None,
             id: JobId(1),
             first: JobId(1),
+            runs: vec![JobId(1)],
+            chunk: None,
             state,
             has_not_started: false,
             finished_ms: times_ms.map(|(_, finished_ms)| finished_ms),

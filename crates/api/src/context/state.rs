@@ -1,12 +1,13 @@
 //! What single routes keep between requests. Their modules have the functions that use it.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Instant;
 
 use api_types::{Failures, Usage};
 use protocol::secret::SecretName;
-use protocol::{NodeId, Revision};
+use protocol::{FileSum, NodeId, Revision};
 use storage::JobFilter;
 use tokio::sync::OnceCell;
 
@@ -72,6 +73,12 @@ pub(crate) type SharedAnswer = Arc<OnceCell<Arc<NodeUsage>>>;
 /// The answers of other nodes, each with the time of its question. Requests at the same time share one question.
 #[derive(Debug, Default)]
 pub(crate) struct UsageAnswers(pub(crate) BTreeMap<NodeId, (Instant, SharedAnswer)>);
+
+/// Where the record of each item lies in a file with the output of a chunk.
+pub(crate) type RecordRanges = BTreeMap<u32, Range<u64>>;
+
+/// Those of the last files that were read, newest first, so that the next page does not read its file whole again.
+pub(crate) type OverflowIndexes = VecDeque<(FileSum, Arc<RecordRanges>)>;
 
 /// What has been counted so far.
 #[derive(Default)]

@@ -1,0 +1,319 @@
+//! Reads the items of a batch one after another, for every view of them. One chunk is in memory at a time.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::str::FromStr;
+use std::sync::Arc;
+
+use api_types::{ChunkItems, Item, ItemFilter, ItemOutput};
+use http_service::{Problem, ProblemKind};
+use node::NodeView;
+use node::json::{self, JobDetail};
+use node_services::batch_items::{self, Items};
+use node_services::problem;
+use protocol::{BatchRecord, Job, JobId, JobState};
+use tokio::time::Instant;
+
+use super::overflow::OverflowReader;
+use crate::context::ApiContext;
+use crate::limits::LATE_RESULT_TIMEOUT;
+
+/// What is read.
+#[derive(Clone, Debug)]
+pub(crate) struct ItemQuery {
+    pub(crate) filter: ItemFilter,
+    pub(crate) output: ItemOutput,
+    /// A chunk is one item, with the records of all its runs as its output.
+    pub(crate) keeps_chunks: bool,
+    /// The result of a chunk that was just cancelled is not awaited.
+    pub(crate) is_stale: bool,
+}
+
+impl Default for ItemQuery {
+    fn default() -> Self {
+        Self { filter: ItemFilter::default(), output: ItemOutput::None, keeps_chunks: false, is_stale: false }
+    }
+}
+
+/// The place of the next item. The first run names a job, because retries and new jobs of a pipeline leave that as it is.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Cursor {
+    first_run: JobId,
+    number: u32,
+}
+
+impl fmt::Display for Cursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}", self.first_run, self.number)
+    }
+}
+
+impl FromStr for Cursor {
+    type Err = Problem;
+
+    fn from_str(text: &str) -> Result<Self, Problem> {
+        let parse = |(job, number): (&str, &str)| {
+            Some(Self { first_run: job.parse().ok()?, number: number.parse().ok()? })
+        };
+        let cursor = text.split_once('.').and_then(parse);
+        cursor.ok_or_else(|| Problem::invalid("after", "must be the `next` of an earlier page"))
+    }
+}
+
+/// What one look has found.
+pub(crate) enum Step {
+    Item(Box<Item>),
+    /// One item or job that does not match.
+    Skipped,
+    End,
+}
+
+pub(crate) struct ItemReader {
+    context: ApiContext,
+    view: NodeView,
+    query: ItemQuery,
+    /// The newest run of each job.
+    jobs: Vec<batch_items::Item>,
+    missing: u32,
+    /// The next item is in this job, and has at least this number if that is a chunk.
+    position: usize,
+    number: u32,
+    /// The items of that job, once they are read.
+    chunk: Option<ChunkItems>,
+    overflow: OverflowReader,
+    /// All cancelled chunks share one wait for their results.
+    late_deadline: Option<Instant>,
+}
+
+impl ItemReader {
+    pub(crate) async fn open(
+        context: ApiContext,
+        view: NodeView,
+        record: &BatchRecord,
+        query: ItemQuery,
+    ) -> Result<Self, Problem> {
+        let jobs = Items::read(&context, &view, record).await?.all;
+        let total = record.counts.items() + u32::from(record.final_job.is_some());
+        let partial = jobs.iter().filter(|job| job.chunk.is_some() && !job.runs.contains(&job.first)).count();
+        Ok(Self {
+            missing: total.saturating_sub(jobs.len() as u32) + partial as u32,
+            context,
+            view,
+            query,
+            jobs,
+            position: 0,
+            number: 0,
+            chunk: None,
+            overflow: OverflowReader::default(),
+            late_deadline: None,
+        })
+    }
+
+    /// The jobs of the batch of which this node lacks a run with results.
+    pub(crate) fn missing(&self) -> u32 {
+        self.missing
+    }
+
+    /// Begins again, with this much of the output.
+    pub(crate) fn rewind(&mut self, output: ItemOutput) {
+        self.query.output = output;
+        self.go_to(0);
+    }
+
+    fn go_to(&mut self, position: usize) {
+        (self.position, self.number, self.chunk) = (position, 0, None);
+    }
+
+    /// `None` at the end.
+    pub(crate) fn cursor(&self) -> Option<Cursor> {
+        Some(Cursor { first_run: self.jobs.get(self.position)?.first, number: self.number })
+    }
+
+    pub(crate) fn seek(&mut self, cursor: Cursor) -> Result<(), Problem> {
+        let Some(position) = self.jobs.iter().position(|job| job.first == cursor.first_run) else {
+            let detail = "the job at which this page begins is past its retention, or is not of this batch";
+            return Err(Problem::new(ProblemKind::Forgotten, detail));
+        };
+        self.go_to(position);
+        self.number = cursor.number;
+        Ok(())
+    }
+
+    /// Leaves out so many matching items.
+    pub(crate) async fn skip(&mut self, mut items: u64) -> Result<(), Problem> {
+        let output = std::mem::replace(&mut self.query.output, ItemOutput::None);
+        while let Some(job) = self.jobs.get(self.position).filter(|_| items > 0) {
+            let size = u64::from(job.chunk.map_or(1, |sizes| sizes.first));
+            if self.query.filter.is_empty() && self.number == 0 && size <= items {
+                items -= size;
+                self.go_to(self.position + 1);
+            } else if let Step::Item(_) = self.step().await? {
+                items -= 1;
+            }
+        }
+        self.query.output = output;
+        Ok(())
+    }
+
+    /// All items by state. Only chunks that have failed or were cancelled are read.
+    pub(crate) async fn counts(&mut self) -> Result<BTreeMap<String, u32>, Problem> {
+        let mut counts = BTreeMap::from(JobState::ALL.map(|state| (state.name().to_string(), 0)));
+        let mut add = |state: &str, items: u32| *counts.entry(state.to_string()).or_default() += items;
+        for position in 0..self.jobs.len() {
+            let job = &self.jobs[position];
+            match (job.chunk, job.state) {
+                (None, state) => add(state.name(), 1),
+                (Some(_), JobState::Failed | JobState::Cancelled) => {
+                    self.read_chunk(position).await?.states(0).for_each(|(_, state)| add(state, 1));
+                }
+                (Some(sizes), state) => {
+                    // A retry leaves out only items that have succeeded.
+                    add(JobState::Succeeded.name(), sizes.first.saturating_sub(sizes.newest));
+                    add(state.name(), sizes.newest);
+                }
+            }
+        }
+        Ok(counts)
+    }
+
+    /// Waits if the next item is in a chunk that has not ended. Returns false if the time is over first.
+    pub(crate) async fn wait_for_chunk(&mut self, until: Instant) -> Result<bool, Problem> {
+        let Some(job) = self.jobs.get(self.position).filter(|job| job.chunk.is_some()) else {
+            return Ok(true);
+        };
+        let is_open = |view: &NodeView| view.ledger.state(job.id).is_some_and(|state| !state.is_terminal());
+        if is_open(&self.view) {
+            self.view = self.context.view().await?;
+        }
+        if is_open(&self.view) {
+            self.context.wait_for_end(job.id, until.saturating_duration_since(Instant::now())).await;
+            self.view = self.context.view().await?;
+        }
+        Ok(!is_open(&self.view))
+    }
+
+    /// The next matching item.
+    pub(crate) async fn next(&mut self) -> Result<Option<Item>, Problem> {
+        loop {
+            match self.step().await? {
+                Step::Item(item) => return Ok(Some(*item)),
+                Step::Skipped => {}
+                Step::End => return Ok(None),
+            }
+        }
+    }
+
+    /// Looks at the next item.
+    pub(crate) async fn step(&mut self) -> Result<Step, Problem> {
+        // Jobs of the ledger come without a wait, which would keep other requests from this thread.
+        tokio::task::coop::consume_budget().await;
+        let Some(job) = self.jobs.get(self.position) else { return Ok(Step::End) };
+        let item = if job.chunk.is_some() && !self.query.keeps_chunks {
+            self.item_of_chunk().await?
+        } else {
+            let item = self.item_of_job().await?;
+            self.go_to(self.position + 1);
+            item
+        };
+        let item = item.filter(|item| self.query.filter.matches(&item.job));
+        Ok(item.map_or(Step::Skipped, |item| Step::Item(Box::new(item))))
+    }
+
+    async fn item_of_job(&mut self) -> Result<Option<Item>, Problem> {
+        let (listed, filter) = (&self.jobs[self.position], &self.query.filter);
+        let is_fine = listed.state == JobState::Succeeded && listed.warnings.is_empty();
+        if !filter.allows_state(listed.state.name()) || (filter.only_problems && is_fine) {
+            return Ok(None);
+        }
+        let job = self.job(listed.id).await?;
+        let detail = match self.query.output {
+            ItemOutput::None => JobDetail::Event,
+            ItemOutput::Short => JobDetail::Listed,
+            ItemOutput::Whole => JobDetail::Whole,
+        };
+        let mut item = Item::of_job(self.shown(&job, listed.first, detail), self.position as u32 + 1);
+        let has_earlier_items = listed.chunk.is_some() && listed.runs.len() > 1;
+        match (item.job.result.as_mut(), detail) {
+            (Some(result), JobDetail::Listed) if result.output.is_none() => {
+                item.last_line = job.result.as_ref().map(|result| api_types::last_line(&result.output));
+            }
+            (Some(result), JobDetail::Whole) if has_earlier_items => {
+                let output = self.read_chunk(self.position).await?.joined_output();
+                let (text, base64) = api_types::text_or_base64(output);
+                (result.output, result.output_base64) = (Some(text), Some(base64));
+            }
+            _ => {}
+        }
+        Ok(Some(item))
+    }
+
+    async fn item_of_chunk(&mut self) -> Result<Option<Item>, Problem> {
+        let chunk = match self.chunk.take() {
+            Some(chunk) => chunk,
+            None => self.read_chunk(self.position).await?,
+        };
+        let ItemQuery { filter, output, .. } = &self.query;
+        let Some((number, _)) = chunk.states(self.number).find(|(_, state)| filter.allows_state(state))
+        else {
+            self.go_to(self.position + 1);
+            return Ok(None);
+        };
+        let mut moved = None;
+        if let Some((job, _)) = chunk.overflow_of(number, *output) {
+            moved = match self.overflow.record(&self.context, &self.view, job, number).await {
+                Err(problem) if problem.kind == ProblemKind::Forgotten && *output != ItemOutput::Whole => {
+                    None
+                }
+                read => Some(read?),
+            };
+        }
+        let item = chunk.item(number, moved, *output);
+        let next = chunk.states(number).nth(1).map(|(next, _)| next);
+        match next {
+            Some(next) => (self.number, self.chunk) = (next, Some(chunk)),
+            None => self.go_to(self.position + 1),
+        }
+        Ok(item)
+    }
+
+    async fn read_chunk(&mut self, position: usize) -> Result<ChunkItems, Problem> {
+        let (first, runs) = (self.jobs[position].first, self.jobs[position].runs.clone());
+        let mut chunk = ChunkItems::default();
+        for (index, id) in runs.into_iter().rev().enumerate() {
+            let mut job = self.job(id).await?;
+            if index == 0 && !self.query.is_stale {
+                job = self.with_late_result(job).await?;
+            }
+            let shown = self.shown(&job, first, JobDetail::Whole);
+            let add = move || chunk.add_earlier(shown, &job.spec.payload).map(|()| chunk);
+            let added = tokio::task::spawn_blocking(add).await.unwrap_or_else(|error| Err(error.to_string()));
+            chunk = added.map_err(|cause| {
+                Problem::new(ProblemKind::Internal, format!("reading the chunk {id}: {cause}"))
+            })?;
+        }
+        Ok(chunk)
+    }
+
+    /// A job is cancelled at once, and the records of its items follow.
+    async fn with_late_result(&mut self, mut job: Arc<Job>) -> Result<Arc<Job>, Problem> {
+        while self.shown(&job, job.id, JobDetail::Event).is_stopping()
+            && Instant::now()
+                < *self.late_deadline.get_or_insert_with(|| Instant::now() + LATE_RESULT_TIMEOUT)
+        {
+            tokio::time::sleep(crate::limits::CONFIRM_PAUSE).await;
+            self.view = self.context.view().await?;
+            job = self.job(job.id).await?;
+        }
+        Ok(job)
+    }
+
+    /// A job of the batch, as the items have it.
+    pub(crate) async fn job(&self, id: JobId) -> Result<Arc<Job>, Problem> {
+        self.context.job(&self.view, id).await?.ok_or_else(|| problem::unknown_job(&self.view.ledger, id))
+    }
+
+    fn shown(&self, job: &Job, first: JobId, detail: JobDetail) -> api_types::Job {
+        let first_run = (first != job.id).then(|| first.to_string());
+        api_types::Job { first_run, ..json::job(job, &self.view.ledger, detail) }
+    }
+}
