@@ -6,6 +6,7 @@ pub(crate) mod chunks;
 mod edited_inputs;
 pub(crate) mod exec;
 pub(crate) mod follow;
+pub(crate) mod items;
 pub mod job;
 pub(crate) mod other_users;
 pub(crate) mod pipeline;

@@ -15,7 +15,8 @@ use text::text_of_bytes;
 
 use crate::client::{self, Client};
 use crate::exit::{Exit, Failure, Outcome};
-use crate::jobs::chunks::ItemEnds;
+use crate::jobs::chunks;
+use crate::jobs::items::{Counts, Items, text_of_counts};
 use crate::jobs::job::memory_flag;
 use crate::jobs::retry::{self, JobChangeFlags};
 use crate::lookup::batch::{BATCHES, resolve};
@@ -27,7 +28,7 @@ use crate::terminal::meter;
 use crate::warnings;
 
 /// Longest wait in one request. On a terminal it is shorter, so that the counts there are up to date.
-const SLICE: Duration = Duration::from_secs(20);
+pub(super) const SLICE: Duration = Duration::from_secs(20);
 pub(super) const SHOWN_SLICE: Duration = Duration::from_secs(1);
 /// Most batches of some jobs that are asked for failing nodes, the newest first.
 const CHECKED_BATCHES: usize = 5;
@@ -163,7 +164,9 @@ pub(crate) async fn wait_for_end(
             answered => answered?,
         };
         if is_shown {
-            meter::redraw(&counts(&batch));
+            // The wait does not depend on what is shown.
+            let items = item_counts(client, &batch.id).await.unwrap_or_default();
+            meter::redraw(&items.as_ref().map_or_else(|| counts(&batch), text_of_counts));
         }
         if api_types::is_final(&batch.state) {
             if is_shown {
@@ -172,6 +175,15 @@ pub(crate) async fn wait_for_end(
             return Ok(Some(batch));
         }
     }
+}
+
+/// The items by state, if the batch has chunks.
+pub(super) async fn item_counts(client: &Client, batch: &str) -> Result<Option<Counts>, Failure> {
+    let id = crate::lookup::parse_id(batch)?;
+    if !chunks::is_chunked(client, id).await? {
+        return Ok(None);
+    }
+    Items::of_batch(client, id).count().await.map(Some)
 }
 
 /// The batch when it has ended, or after this time.
@@ -270,14 +282,21 @@ pub(crate) async fn print_failing_nodes(client: &Client, batches: &BTreeSet<Stri
 /// Prints everything about a batch.
 pub(crate) async fn show(client: &Client, batch: &Batch) -> Result<(), Failure> {
     let summary = read_summary(client, &batch.id).await;
-    let items = ItemEnds::of_batch(client, &batch.id).await?;
+    let items = item_counts(client, &batch.id).await?;
     let peak = |bytes| format!("peak {} in the largest job", text_of_bytes(bytes));
     output::details([
         ("batch", batch.id.clone()),
         ("name", batch.name.clone()),
         ("state", batch.state.clone()),
         ("jobs", format!("{}: {}", batch.total, counts(batch))),
-        ("items", cell(items.as_ref().map(|items| format!("{}: {}", items.len(), items.counts())))),
+        (
+            "items",
+            cell(
+                items
+                    .as_ref()
+                    .map(|items| format!("{}: {}", items.values().sum::<u32>(), text_of_counts(items))),
+            ),
+        ),
         ("round", batch.round.to_string()),
         ("final job", cell(batch.final_job.as_ref().map(|last| &last.id))),
         ("submitted", local_time(Some(&batch.submitted_at))),

@@ -93,8 +93,7 @@ fn print_placements(job: &Job) -> Result<(), Failure> {
 /// Runs `output ID…`.
 pub(crate) async fn output(client: &Client, flags: &OutputFlags) -> Outcome {
     if flags.results.are_given() {
-        let (jobs, filter) = flags.jobs.with_item_filter(client).await?;
-        return results::run(client, &flags.results, &jobs, &filter, flags.follow).await;
+        return results::run(client, &flags.results, &flags.jobs, flags.follow).await;
     }
     let streams = Streams { is_stderr: flags.stderr, follows: flags.follow, attempt: flags.attempt };
     plain::print(client, &flags.jobs, streams).await

@@ -1,31 +1,37 @@
 //! `output`: the results of many jobs together, in the order of their submission.
 
 mod folder;
-pub(crate) mod items;
 pub(crate) mod plain;
 mod table;
 pub(crate) mod target;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
-use api_types::Job;
+use api_types::{ItemOutput, Job};
 use clap::Args;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use protocol::WarningCode;
 use protocol::limits::BATCH_JOBS;
 
 use crate::client::Client;
 use crate::exit::{Failure, Outcome};
 use crate::jobs::batch;
-use crate::jobs::chunks::{self, ItemFilter};
+use crate::jobs::items::Items;
 use crate::jobs::selection::{Filters, SomeJobs};
 use crate::lookup::parse_id;
+use crate::output::safe;
+use crate::warnings;
 use target::{ResultFiles, Target};
 
 /// Most jobs that one filter or batch may give: a full batch, with room for its retries.
 const MAX_JOBS: usize = 5 * BATCH_JOBS;
 /// Jobs whose results are read at the same time.
 const CONCURRENCY: usize = 16;
+/// How long the files of a cancelled job are awaited, and the pause between questions.
+const STOP_PATIENCE: Duration = Duration::from_secs(10);
+const STOP_POLL: Duration = Duration::from_millis(100);
 
 /// In which form results are wanted.
 #[derive(Debug, Args)]
@@ -62,51 +68,75 @@ impl ResultFlags {
 }
 
 /// The newest run of a job.
-struct Run {
-    job: Job,
-    /// The id of its first run, which gives its place among the others.
-    first_id: String,
-    /// For a chunk: the runs before it, newest first. They have the results of the items that it does not repeat.
-    earlier: Vec<Job>,
+#[derive(Clone)]
+pub(crate) struct Run {
+    /// Has `first_run` if it is a retry.
+    pub(crate) job: Job,
+    /// The selected runs before it, newest first. Those of a chunk have the items that it does not repeat.
+    pub(crate) earlier: Vec<String>,
+}
+
+impl Run {
+    /// A job without its other runs.
+    pub(crate) async fn alone(client: &Client, mut job: Job) -> Result<Self, Failure> {
+        add_first_run(client, &mut job, &BTreeMap::new()).await?;
+        Ok(Self { job, earlier: Vec::new() })
+    }
 }
 
 /// Prints or writes the results. With `follow`, waits for jobs that have not ended.
-pub(crate) async fn run(
-    client: &Client,
-    flags: &ResultFlags,
-    jobs: &SomeJobs,
-    filter: &ItemFilter,
-    follow: bool,
-) -> Outcome {
+pub(crate) async fn run(client: &Client, flags: &ResultFlags, jobs: &SomeJobs, follow: bool) -> Outcome {
     if flags.csv && client.json {
         return Err(Failure::usage("--csv and --json are two forms of the output: choose one"));
     }
-    let runs = selected(client, jobs, follow).await?;
-    if runs.iter().any(|run| chunks::is_chunk(&run.job)) {
-        filter.check_exact()?;
+    let mut items = selected(client, jobs, follow).await?;
+    (items.output, items.follow) = (ItemOutput::Whole, follow);
+    match &flags.files {
+        Some(folder) => folder::write(client, items, folder, flags).await,
+        None => table::print(client, items, flags.separator.unwrap_or(',')).await,
     }
-    let exit = match &flags.files {
-        Some(folder) => folder::write(client, runs, filter, folder, flags, follow).await?,
-        None => table::print(client, runs, filter, flags.separator.unwrap_or(','), follow).await?,
-    };
-    filter.check_matched().map(|()| exit)
+}
+
+/// The selected items. A batch stands for all its items.
+async fn selected<'a>(client: &'a Client, jobs: &SomeJobs, follow: bool) -> Result<Items<'a>, Failure> {
+    if jobs.are_named() {
+        return Items::named(client, jobs, follow).await;
+    }
+    let filters = jobs.filters.with_batch_id(client).await?;
+    if follow {
+        filters.wait_for_items(client).await?;
+    }
+    if let Some(items) = Items::in_batch(client, &filters).await? {
+        return Ok(items);
+    }
+    let runs = newest_runs(client, &filters).await?;
+    filters.check_chunks(client, &runs).await?;
+    Ok(Items::of_runs(client, runs))
+}
+
+pub(super) fn no_match() -> Failure {
+    Failure::error("no job matches")
 }
 
 /// The jobs that match, without those that were retried.
 pub(super) async fn newest_jobs(client: &Client, filters: &Filters) -> Result<Vec<Job>, Failure> {
-    Ok(newest_runs(client, filters, false).await?.into_iter().map(|run| run.job).collect())
+    Ok(newest_runs(client, filters).await?.into_iter().map(|run| run.job).collect())
 }
 
 /// Writes the files of the jobs that match.
 pub(super) async fn write_to(client: &Client, filters: &Filters, target: &mut Target) -> Result<(), Failure> {
-    let read = async |run: Run| {
-        let job = whole(client, run.job, true).await?;
+    let read = async |job: Job| {
+        let job = whole(client, job, true).await?;
         ResultFiles::of(client, &job, "").await.map(|files| (job, files))
     };
+    let jobs = newest_jobs(client, filters).await?;
+    if jobs.is_empty() {
+        return Err(no_match());
+    }
     // In groups, so that no request stays open during a long download.
-    let mut groups = stream::iter(matching(client, filters, false).await?).chunks(CONCURRENCY);
-    while let Some(runs) = groups.next().await {
-        for (job, files) in stream::iter(runs).map(read).buffered(CONCURRENCY).try_collect::<Vec<_>>().await?
+    let mut groups = stream::iter(jobs).chunks(CONCURRENCY);
+    while let Some(jobs) = groups.next().await {
+        for (job, files) in stream::iter(jobs).map(read).buffered(CONCURRENCY).try_collect::<Vec<_>>().await?
         {
             target.add(client, &job, files).await?;
         }
@@ -114,39 +144,8 @@ pub(super) async fn write_to(client: &Client, filters: &Filters, target: &mut Ta
     Ok(())
 }
 
-/// The selected jobs. A batch stands for all its jobs.
-async fn selected(client: &Client, jobs: &SomeJobs, follow: bool) -> Result<Vec<Run>, Failure> {
-    if !jobs.are_named() {
-        return matching(client, &jobs.filters.with_batch_id(client).await?, follow).await;
-    }
-    let mut runs = Vec::new();
-    for id in jobs.ids(client).await? {
-        match client.get::<Job>(&format!("/api/v1/jobs/{id}")).await {
-            Ok(job) => runs.push(Run {
-                first_id: first_id(client, &job, &BTreeMap::new()).await?,
-                job,
-                earlier: Vec::new(),
-            }),
-            Err(error) if batch::is_unknown(&error) => {
-                let of_batch = newest_runs(client, &Filters::of_batch(id), follow).await?;
-                if of_batch.is_empty() {
-                    return Err(error.into());
-                }
-                runs.extend(of_batch);
-            }
-            Err(error) => return Err(error.into()),
-        }
-    }
-    Ok(runs)
-}
-
-async fn matching(client: &Client, filters: &Filters, follow: bool) -> Result<Vec<Run>, Failure> {
-    let runs = newest_runs(client, filters, follow).await?;
-    if runs.is_empty() { Err(Failure::error("no job matches")) } else { Ok(runs) }
-}
-
 /// The jobs that match, newest first.
-pub(super) async fn all_jobs(client: &Client, filters: &Filters) -> Result<Vec<Job>, Failure> {
+async fn all_jobs(client: &Client, filters: &Filters) -> Result<Vec<Job>, Failure> {
     let mut jobs = Vec::new();
     let add = |job: Job| {
         jobs.push(job);
@@ -155,47 +154,40 @@ pub(super) async fn all_jobs(client: &Client, filters: &Filters) -> Result<Vec<J
     if !client.scan(&filters.path("/api/v1/jobs"), MAX_JOBS, add).await? {
         return Err(Failure::usage(format!("more than {MAX_JOBS} jobs match: add a filter")));
     }
+    filters.warn_of_batches(&jobs.iter().filter_map(|job| job.batch.clone()).collect());
     Ok(jobs)
 }
 
 /// The jobs that match. A job that was retried counts as its newest run, which takes the place of the first.
-async fn newest_runs(client: &Client, filters: &Filters, follow: bool) -> Result<Vec<Run>, Failure> {
-    if follow {
-        filters.wait_for_items(client).await?;
-    }
-    let jobs = all_jobs(client, filters).await?;
-    filters.warn_of_batches(&jobs.iter().filter_map(|job| job.batch.clone()).collect());
-    let mut runs = merge_retries(client, jobs).await?;
+pub(super) async fn newest_runs(client: &Client, filters: &Filters) -> Result<Vec<Run>, Failure> {
+    let mut runs = merge_retries(client, all_jobs(client, filters).await?).await?;
     filters.sort_by_step(client, &mut runs, |run| run.job.labels.get("step")).await?;
     Ok(runs)
 }
 
-/// The newest run of each job, in the order of the first runs.
+/// The newest run of each job, in the order of the first runs. `jobs` begins with the newest.
 async fn merge_retries(client: &Client, jobs: Vec<Job>) -> Result<Vec<Run>, Failure> {
     let earlier = jobs.iter().map(|job| (job.id.clone(), job.retry_of.clone())).collect();
     let mut runs: BTreeMap<String, Run> = BTreeMap::new();
-    // The list begins with the newest job.
-    for job in jobs {
-        let first_id = first_id(client, &job, &earlier).await?;
-        match runs.get_mut(&first_id) {
-            Some(run) if chunks::is_chunk(&job) => run.earlier.push(job),
-            Some(_) => {}
-            None => _ = runs.insert(first_id.clone(), Run { job, first_id, earlier: Vec::new() }),
+    for mut job in jobs {
+        add_first_run(client, &mut job, &earlier).await?;
+        match runs.get_mut(job.first_id()) {
+            Some(run) => run.earlier.push(job.id),
+            None => _ = runs.insert(job.first_id().to_string(), Run { job, earlier: Vec::new() }),
         }
     }
     // Ids grow with time, and within a batch by one.
     Ok(runs.into_values().collect())
 }
 
-/// The id of the first run of a job, or of the oldest one that is still named. `earlier` has `retry_of` of jobs that are known.
-async fn first_id(
+/// Finds the first run of a retry, which nodes before 0.6.0 do not name. `earlier` has `retry_of` of jobs that are known.
+async fn add_first_run(
     client: &Client,
-    job: &Job,
+    job: &mut Job,
     earlier: &BTreeMap<String, Option<String>>,
-) -> Result<String, Failure> {
-    let (mut id, mut before) = (job.id.clone(), job.retry_of.clone());
-    while let Some(older) = before {
-        id = older;
+) -> Result<(), Failure> {
+    let mut before = job.retry_of.clone().filter(|_| job.first_run.is_none());
+    while let Some(id) = before {
         before = match earlier.get(&id) {
             Some(known) => known.clone(),
             None => match client.get::<Job>(&format!("/api/v1/jobs/{id}")).await {
@@ -203,18 +195,40 @@ async fn first_id(
                 answered => answered?.retry_of,
             },
         };
+        job.first_run = Some(id);
     }
-    Ok(id)
+    Ok(())
 }
 
 /// The job with all of its result, which lists show only in part. With `follow`, after its end.
-async fn whole(client: &Client, job: Job, follow: bool) -> Result<Job, Failure> {
-    if !job.has_ended() && follow {
+pub(super) async fn whole(client: &Client, job: Job, follow: bool) -> Result<Job, Failure> {
+    let first_run = job.first_run.clone();
+    let job = if !job.has_ended() && follow {
         let ended = client.api.wait_for_end(parse_id(&job.id)?, None).await?;
-        return Ok(ended.map_or(job, |ended| Job::clone(&ended)));
+        ended.map_or(job, |ended| Job::clone(&ended))
+    } else if job.result.as_ref().is_some_and(|result| result.files.is_none()) {
+        client.get(&format!("/api/v1/jobs/{}", job.id)).await?
+    } else {
+        job
+    };
+    Ok(Job { first_run, ..job })
+}
+
+/// A job is cancelled at once, and what its program has saved follows. Waits for that, unless it is long overdue.
+pub(super) async fn stopped(client: &Client, mut job: Job) -> Result<Job, Failure> {
+    let began = Instant::now();
+    while job.is_stopping() {
+        if began.elapsed() > STOP_PATIENCE {
+            warn_of_late_result(&job.id);
+            break;
+        }
+        tokio::time::sleep(STOP_POLL).await;
+        job = client.get(&format!("/api/v1/jobs/{}", job.id)).await?;
     }
-    match job.result.as_ref().is_some_and(|result| result.files.is_none()) {
-        true => Ok(client.get(&format!("/api/v1/jobs/{}", job.id)).await?),
-        false => Ok(job),
-    }
+    Ok(job)
+}
+
+pub(super) fn warn_of_late_result(job: &str) {
+    let text = format!("the node of job {} has not reported its end; files may follow", safe(job));
+    warnings::warn(WarningCode::ResultMissing, text);
 }

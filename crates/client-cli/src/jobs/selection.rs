@@ -2,16 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use api_types::Job;
+use api_types::{ItemFilter, Job};
 use clap::Args;
 use protocol::JobId;
 use protocol::WarningCode;
 
 use crate::client::{Client, MAX_ITEMS, with_query};
 use crate::exit::Failure;
-use crate::jobs::batch;
-use crate::jobs::chunks::{self, ItemFilter};
+use crate::jobs::results::Run;
 use crate::jobs::since::parse_since;
+use crate::jobs::{batch, chunks};
 use crate::lookup::{self, JobRef};
 use crate::output;
 use crate::warnings;
@@ -20,7 +20,7 @@ use crate::warnings;
 const MAX_WAITED_JOBS: usize = 1_000_000;
 
 /// Filters for jobs. A job must match all of them.
-#[derive(Clone, Debug, Default, Args)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
 pub(crate) struct Filters {
     /// Jobs in one of these states, such as queued,running
     #[arg(long, value_name = "STATE,…")]
@@ -82,8 +82,10 @@ pub struct SomeJobs {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SelectedJob {
     pub(crate) id: JobId,
+    /// Its oldest known run.
+    pub(crate) first: JobId,
     /// The number of its items, if a list has shown it to be a chunk.
-    pub(crate) items: Option<usize>,
+    pub(crate) items: Option<u32>,
 }
 
 impl OneJob {
@@ -133,23 +135,15 @@ impl SomeJobs {
         Ok(ids)
     }
 
-    /// Splits a selection into one of jobs, and the filters that must be applied to the items of chunks instead.
-    pub(crate) async fn with_item_filter(&self, client: &Client) -> Result<(Self, ItemFilter), Failure> {
-        let mut jobs = self.pinned(client).await?;
-        let filter = jobs.filters.take_item_filter(client).await?;
-        Ok((jobs, filter))
-    }
-
     /// The same selection, which stays with its batch when a newer one gets the name.
-    async fn pinned(&self, client: &Client) -> Result<Self, Failure> {
+    pub(crate) async fn pinned(&self, client: &Client) -> Result<Self, Failure> {
         Ok(Self { ids: self.ids.clone(), filters: self.filters.with_batch_id(client).await? })
     }
 
-    /// The jobs that match the filters, once the run of a pipeline has all of them.
+    /// The jobs that match the [pinned](Self::pinned) filters, once the run of a pipeline has all of them.
     pub(crate) async fn awaited(&self, client: &Client) -> Result<Vec<SelectedJob>, Failure> {
-        let jobs = self.pinned(client).await?;
-        jobs.filters.wait_for_items(client).await?;
-        jobs.matching(client, MAX_WAITED_JOBS).await
+        self.filters.wait_for_items(client).await?;
+        self.matching(client, MAX_WAITED_JOBS).await
     }
 
     /// At most `max` jobs that match the filters, the oldest first.
@@ -157,9 +151,13 @@ impl SomeJobs {
         let filters = self.filters.with_batch_id(client).await?;
         let (mut ids, mut batches) = (Vec::new(), BTreeSet::new());
         let add = |job: Job| {
-            let items = chunks::item_count(&job);
+            if let (Ok(id), Ok(first)) = (job.id.parse(), job.first_id().parse()) {
+                ids.push((
+                    SelectedJob { id, first, items: job.chunk_size() },
+                    job.labels.get("step").cloned(),
+                ));
+            }
             batches.extend(job.batch);
-            ids.extend(job.id.parse().map(|id| (SelectedJob { id, items }, job.labels.get("step").cloned())));
             false
         };
         if !client.scan(&filters.path("/api/v1/jobs"), max, add).await? {
@@ -187,31 +185,44 @@ impl Filters {
         Ok(Self { batch, ..self.clone() })
     }
 
-    /// Takes out the filters that tell the items of a batch of chunks apart. Other selections stay as they are.
-    async fn take_item_filter(&mut self, client: &Client) -> Result<ItemFilter, Failure> {
-        let searches = self.node.is_some() || self.q.is_some() || !self.text.is_empty();
-        let is_by_result = searches || self.is_by_result();
-        let has_labels = self.name.is_some() || !self.label.is_empty();
-        let Some(batch) = self.batch_id() else {
-            if !is_by_result {
-                return Ok(ItemFilter::default());
-            }
-            // The selection may hold no chunk at all, although items match.
-            let labelled = Self { name: self.name.clone(), label: self.label.clone(), ..Self::default() };
-            if has_labels && chunks::newest_is_chunk(client, &labelled.path("/api/v1/jobs")).await? {
-                ItemFilter::inexact().check_exact()?;
-            }
-            return Ok(ItemFilter::inexact());
-        };
-        if !(is_by_result || has_labels) || !chunks::is_chunked(client, batch).await? {
-            return Ok(ItemFilter::default());
+    /// Splits these into the filters that only jobs can match, and those that tell the items of a batch apart.
+    pub(crate) fn split(&self) -> Result<(Self, ItemFilter), Failure> {
+        let mut filter = ItemFilter::default();
+        filter.states.extend(self.state.iter().flat_map(|list| list.split(',')).map(String::from));
+        filter.reasons.extend(self.reason.iter().flat_map(|list| list.split(',')).map(String::from));
+        filter.labels.extend(self.name.clone().map(|name| ("name".to_string(), name)));
+        for label in &self.label {
+            let (name, value) =
+                label.split_once('=').ok_or_else(|| Failure::usage("label must be name=value"))?;
+            filter.labels.push((name.to_string(), value.to_string()));
         }
-        if searches {
-            ItemFilter::inexact().check_exact()?;
+        Ok((Self { state: None, reason: None, name: None, label: Vec::new(), ..self.clone() }, filter))
+    }
+
+    /// Whether these select a whole batch.
+    pub(crate) fn is_only_batch(&self) -> bool {
+        self.batch.is_some() && *self == Self { batch: self.batch.clone(), ..Self::default() }
+    }
+
+    /// Refuses filters by which a node has selected chunks as a whole: with `--state succeeded` it has left out all items of a chunk in
+    /// which one has failed.
+    pub(crate) async fn check_chunks(&self, client: &Client, selected: &[Run]) -> Result<(), Failure> {
+        if !self.is_by_result() && self.node.is_none() && self.q.is_none() {
+            return Ok(());
         }
-        let mut labels = std::mem::take(&mut self.label);
-        labels.extend(self.name.take().map(|name| format!("name={name}")));
-        Ok(ItemFilter::new(self.state.take(), self.reason.take(), labels))
+        let mut has_chunks = selected.iter().any(|run| run.job.chunk_size().is_some());
+        // The selection may hold no chunk at all, although items match.
+        let (batch, name, label) = (self.batch.clone(), self.name.clone(), self.label.clone());
+        let named = Self { batch, name, label, ..Self::default() };
+        if !has_chunks && named != Self::default() {
+            has_chunks = chunks::newest(client, &named.path("/api/v1/jobs")).await?.is_some();
+        }
+        if has_chunks {
+            return Err(Failure::usage(
+                "these jobs are chunks of several items: select items by --batch, with --state, --reason, --name or --label",
+            ));
+        }
+        Ok(())
     }
 
     /// Warns if `--name` has selected jobs of several batches, as it does when a script runs a second time.
@@ -258,7 +269,7 @@ impl Filters {
     }
 
     /// The batch, if it is given by its id.
-    fn batch_id(&self) -> Option<JobId> {
+    pub(crate) fn batch_id(&self) -> Option<JobId> {
         self.batch.as_ref()?.parse().ok()
     }
 

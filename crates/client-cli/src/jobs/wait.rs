@@ -1,27 +1,30 @@
 //! `wait`: waits until jobs or batches have ended. For a batch or several jobs, a terminal shows the progress.
 
+mod tally;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::IsTerminal as _;
 use std::time::Duration;
 
-use api_types::{Answer, Batch, Job, WAITED_JOBS, WarningCounts};
+use api_types::{Answer, Job, WAITED_JOBS};
 use clap::Args;
 use futures_util::{StreamExt as _, stream};
 use http_service::{ApiError, ApiRequest};
 use protocol::JobId;
 use serde_json::json;
+use serde_json::value::RawValue;
 use tokio::time::Instant;
 
+use self::tally::Tally;
 use crate::client::{self, Client};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::jobs::batch::{self, JobOrBatch};
-use crate::jobs::chunks::{self, ItemEnds};
+use crate::jobs::items::Items;
 use crate::jobs::job;
-use crate::jobs::selection::SomeJobs;
+use crate::jobs::results::{self, Run};
+use crate::jobs::selection::{SelectedJob, SomeJobs};
 use crate::lookup::parse_id;
-use crate::output::{self, cell, safe};
+use crate::output::{self, safe};
 use crate::terminal::meter;
-use crate::warnings;
 use crate::{interrupt, notes};
 
 /// Longest wait of one request for many jobs.
@@ -47,271 +50,280 @@ pub struct WaitFlags {
 
 /// Waits for all selected jobs.
 pub(crate) async fn run(client: &Client, flags: &WaitFlags) -> Outcome {
-    let mut ids = Vec::new();
-    let waiting = async {
-        if flags.jobs.are_named() {
-            ids = flags.jobs.ids(client).await?;
-        }
-        flags.jobs.warn_of_arrays(client).await;
-        match flags.jobs.are_named() {
-            true => interrupt::waits_for(&ids),
-            false => interrupt::waits_for_matching(),
-        }
-        let mut sizes = BTreeMap::new();
-        if !flags.jobs.are_named() {
-            let jobs = flags.jobs.awaited(client).await?;
-            ids = jobs.iter().map(|job| job.id).collect();
-            sizes.extend(jobs.iter().filter_map(|job| Some((job.id, job.items?))));
-        }
-        wait_for_all(client, &ids, sizes).await
-    };
-    let ended = match flags.timeout {
-        None => waiting.await?,
-        Some(timeout) => match tokio::time::timeout(timeout, waiting).await {
+    let mut ends = Ends::new(client, flags.jobs.are_named());
+    match flags.timeout {
+        None => ends.wait(&flags.jobs).await?,
+        Some(timeout) => match tokio::time::timeout(timeout, ends.wait(&flags.jobs)).await {
             Ok(ended) => ended?,
-            Err(_) => return Err(Failure { exit: Exit::TimeOver, message: not_ended(&ids) }),
+            Err(_) => return Err(Failure { exit: Exit::TimeOver, message: ends.not_ended }),
         },
-    };
-    // A chunk that was retried still has the results of the items that its retry does not repeat.
-    let chunks: Vec<Job> = ended.iter().filter_map(as_chunk).filter(|_| !client.json).cloned().collect();
-    let items = ItemEnds::of_jobs(client, chunks).await?;
-    let mut ended = if flags.jobs.are_named() { ended } else { without_repeated(ended) };
-    let exit = if ended.iter().all(has_succeeded) { Exit::Ok } else { Exit::JobFailed };
-    let mut counts = WarningCounts::default();
-    let with_failures = batch::batches_with_failures(ended.iter().filter_map(as_job));
-    if client.json {
-        output::json_of(&ended, flags.jobs.is_one())?;
-    } else {
-        ended.retain(|one| as_chunk(one).is_none());
-        print(client, &ended, &items, &mut counts).await?;
     }
-    print_warnings(client, &ended, counts).await;
-    batch::print_failing_nodes(client, &with_failures).await;
+    let exit = if ends.has_failure || ends.tally.unsuccessful() > 0 { Exit::JobFailed } else { Exit::Ok };
+    let kept: Vec<JobOrBatch> = ends.kept.into_values().collect();
+    if client.json {
+        output::json_of(&kept, flags.jobs.is_one())?;
+    } else {
+        ends.tally.print()?;
+    }
+    let is_single = ends.tally.total() == 1;
+    ends.tally.print_warnings(client).await;
+    if let [JobOrBatch::Job(job)] = &kept[..]
+        && is_single
+        && job.files_kept_until.is_some()
+    {
+        let until = output::local_time(job.files_kept_until.as_ref());
+        let id = safe(&job.id);
+        notes::print(&format!("its files are kept until {until}: understudy output {id} --files DIR"));
+    }
     if flags.jobs.are_named() {
-        name_retries(client, &ended).await;
+        name_retries(client, &kept).await;
     }
     Ok(exit)
 }
 
 /// Says which of the first failed jobs have been retried, because their ids keep the old result.
 async fn name_retries(client: &Client, ended: &[JobOrBatch]) {
-    for one in ended.iter().filter(|one| !has_succeeded(one)).take(NAMED_RETRIES) {
-        let JobOrBatch::Job(job) = one else { continue };
+    let jobs = ended.iter().filter_map(|one| if let JobOrBatch::Job(job) = one { Some(job) } else { None });
+    for job in jobs.filter(|job| !job.has_succeeded()).take(NAMED_RETRIES) {
         if let Some(advice) = super::retry::advice(client, job, "wait").await {
             notes::print(&advice);
         }
     }
 }
 
-fn as_job(ended: &JobOrBatch) -> Option<&Job> {
-    match ended {
-        JobOrBatch::Job(job) => Some(job),
-        JobOrBatch::Batch(_) => None,
-    }
+/// What is awaited, and what has ended so far.
+struct Ends<'a> {
+    client: &'a Client,
+    are_named: bool,
+    /// What to say if the time is over.
+    not_ended: String,
+    /// The jobs whose ends count, with their places in the selection. A job that was retried is not among them.
+    places: BTreeSet<(JobId, usize)>,
+    /// The earlier runs of retried jobs, newest first.
+    earlier: BTreeMap<JobId, Vec<String>>,
+    /// The number of jobs or items for the progress bar. 0 without one.
+    all: u32,
+    tally: Tally,
+    has_failure: bool,
+    /// What is printed or looked at afterwards, by its place.
+    kept: BTreeMap<usize, JobOrBatch>,
 }
 
-fn as_chunk(ended: &JobOrBatch) -> Option<&Job> {
-    as_job(ended).filter(|job| chunks::is_chunk(job))
-}
-
-/// Prints what did not succeed, and the counts. `counts` gets the warnings of items.
-async fn print(
-    client: &Client,
-    ended: &[JobOrBatch],
-    items: &ItemEnds,
-    counts: &mut WarningCounts,
-) -> Result<(), Failure> {
-    items.add_warnings(counts);
-    let total = ended.len() + items.len();
-    match ended {
-        [JobOrBatch::Job(job)] if total == 1 => return output::line(&safe(&job.state)),
-        [JobOrBatch::Batch(batch)] if total == 1 => {
-            return output::line(&summary(client, batch, counts).await?);
+impl<'a> Ends<'a> {
+    fn new(client: &'a Client, are_named: bool) -> Self {
+        Self {
+            client,
+            are_named,
+            not_ended: "the jobs have not all ended yet".to_string(),
+            places: BTreeSet::new(),
+            earlier: BTreeMap::new(),
+            all: 0,
+            tally: Tally::default(),
+            has_failure: false,
+            kept: BTreeMap::new(),
         }
-        _ => {}
     }
-    if let Some(state) = items.only_state().filter(|_| total == 1) {
-        return output::line(&safe(state));
-    }
-    let mut failed = 0;
-    for one in ended.iter().filter(|one| !has_succeeded(one)) {
-        let line = match one {
-            JobOrBatch::Job(job) => failure(&job.id, job),
-            JobOrBatch::Batch(batch) => format!("{} {}", batch.id, summary(client, batch, counts).await?),
+
+    async fn wait(&mut self, jobs: &SomeJobs) -> Result<(), Failure> {
+        let client = self.client;
+        let selected = if jobs.are_named() {
+            let ids = jobs.ids(client).await?;
+            jobs.warn_of_arrays(client).await;
+            interrupt::waits_for(&ids);
+            ids.into_iter().map(|id| SelectedJob { id, first: id, items: None }).collect()
+        } else {
+            interrupt::waits_for_matching();
+            let jobs = jobs.pinned(client).await?;
+            if let Some(id) = jobs.filters.batch_id().filter(|_| jobs.filters.is_only_batch() && !client.json)
+                && self.wait_for_batch(id).await?
+            {
+                return Ok(());
+            }
+            jobs.awaited(client).await?
         };
-        output::line(&safe(&line))?;
-        failed += 1;
+        self.not_ended = match &selected[..] {
+            [job] => format!("{} has not ended yet", job.id),
+            _ => format!("the {} jobs have not all ended yet", selected.len()),
+        };
+        self.select(&selected);
+        self.wait_for_all(selected.iter().map(|job| job.id).collect()).await
     }
-    for item in items.unsuccessful() {
-        output::line(&safe(&failure(&item.name(), &item.job)))?;
-        failed += 1;
-    }
-    output::line(&format!("{} succeeded, {failed} did not", total - failed))
-}
 
-/// The state of a batch, and the counts of its jobs, or of its items if it has chunks.
-async fn summary(client: &Client, batch: &Batch, counts: &mut WarningCounts) -> Result<String, Failure> {
-    let Some(items) = ItemEnds::of_batch(client, &batch.id).await? else { return Ok(batch::summary(batch)) };
-    items.add_warnings(counts);
-    Ok(format!("{}: {}", safe(&batch.state), items.counts()))
-}
-
-/// Prints the warnings of all results, and when stored files are deleted.
-async fn print_warnings(client: &Client, ended: &[JobOrBatch], mut counts: WarningCounts) {
-    for one in ended {
-        match one {
-            JobOrBatch::Job(job) => counts.add(job.warnings.iter().cloned()),
-            JobOrBatch::Batch(batch) => batch::print_warnings(client, batch).await,
+    /// Returns false if there is no record of the batch.
+    async fn wait_for_batch(&mut self, id: JobId) -> Result<bool, Failure> {
+        let (client, is_shown) = (self.client, notes::shows_progress());
+        let mut slice = Duration::ZERO;
+        loop {
+            let batch = match batch::poll(client, id, slice).await {
+                Err(error) if batch::is_unknown(&error) || client::lacks_route(&error) => return Ok(false),
+                answered => answered?,
+            };
+            slice = if is_shown { batch::SHOWN_SLICE } else { batch::SLICE };
+            self.not_ended = match batch.total + u32::from(batch.final_job.is_some()) {
+                1 => format!("{id} has not ended yet"),
+                jobs => format!("the {jobs} jobs have not all ended yet"),
+            };
+            if !api_types::is_final(&batch.state) {
+                // A node without a majority would show the batch as running for ever. It refuses this, and the next one is asked.
+                ended_jobs(client, &BTreeSet::new()).await?;
+                if is_shown {
+                    let items = batch::item_counts(client, &batch.id).await.unwrap_or_default();
+                    let counts = items.as_ref().unwrap_or(&batch.counts);
+                    let count = |state| counts.get(state).copied().unwrap_or(0);
+                    let failed = count("failed") + count("cancelled");
+                    self.all = counts.values().sum();
+                    meter::redraw(&bar(count("succeeded") + failed, failed, self.all));
+                }
+                continue;
+            }
+            self.tally = Tally::default();
+            self.tally.add_items(0, Items::of_batch(client, id)).await?;
+            // It may have been retried just now.
+            if self.tally.has_open() {
+                continue;
+            }
+            self.end_bar();
+            self.tally.with_failures.insert(batch.id.clone());
+            self.has_failure = batch.state != "succeeded";
+            return if self.tally.total() == 0 { Err(results::no_match()) } else { Ok(true) };
         }
     }
-    warnings::print(&counts.finish());
-    if let [JobOrBatch::Job(job)] = ended
-        && job.files_kept_until.is_some()
-    {
-        let until = output::local_time(job.files_kept_until.as_ref());
-        notes::print(&format!(
-            "its files are kept until {until}: understudy output {} --files DIR",
-            safe(&job.id)
-        ));
-    }
-}
 
-fn has_succeeded(ended: &JobOrBatch) -> bool {
-    match ended {
-        JobOrBatch::Job(job) => job.has_succeeded(),
-        JobOrBatch::Batch(batch) => batch.state == "succeeded",
-    }
-}
-
-/// The name, state and error of a job or an item that did not succeed. A terminal gets the title too.
-fn failure(name: &str, job: &Job) -> String {
-    let title = job.title().filter(|_| std::io::stdout().is_terminal());
-    format!(
-        "{name}{} {}: {}",
-        title.map(|title| format!(" ({title})")).unwrap_or_default(),
-        job.state,
-        cell(job.result.as_ref().and_then(|result| result.error.as_ref()))
-    )
-}
-
-/// Removes jobs that were retried, because only the later job counts.
-fn without_repeated(mut all: Vec<JobOrBatch>) -> Vec<JobOrBatch> {
-    let retry_of =
-        |one: &JobOrBatch| if let JobOrBatch::Job(job) = one { job.retry_of.clone() } else { None };
-    let retried: BTreeSet<String> = all.iter().filter_map(retry_of).collect();
-    all.retain(|one| !matches!(one, JobOrBatch::Job(job) if retried.contains(&job.id)));
-    all
-}
-
-fn not_ended(ids: &[JobId]) -> String {
-    match ids {
-        [] => "the jobs have not all ended yet".to_string(),
-        [id] => format!("{id} has not ended yet"),
-        _ => format!("the {} jobs have not all ended yet", ids.len()),
-    }
-}
-
-/// What has ended so far, of how many.
-struct Ends {
-    ended: BTreeMap<JobId, JobOrBatch>,
-    /// The number of items of each chunk. It counts as so many jobs.
-    sizes: BTreeMap<JobId, usize>,
-    all: usize,
-    done: usize,
-    failed: usize,
-    is_shown: bool,
-}
-
-impl Ends {
-    fn add(&mut self, id: JobId, ended: JobOrBatch) {
-        self.done += self.sizes.get(&id).unwrap_or(&1);
-        if !has_succeeded(&ended) {
-            self.failed += as_chunk(&ended)
-                .filter(|_| self.sizes.contains_key(&id))
-                .map_or(1, chunks::unsuccessful_items);
+    /// Decides whose ends count: the newest run of each job, in the place of the first. `selected` begins with the oldest.
+    fn select(&mut self, selected: &[SelectedJob]) {
+        let (mut firsts, mut retried) = (BTreeMap::new(), BTreeMap::<JobId, Vec<usize>>::new());
+        for job in selected.iter().filter(|job| job.first != job.id) {
+            // Nodes before 0.6.0 name only the run before.
+            let first = firsts.get(&job.first).copied().unwrap_or(job.first);
+            firsts.insert(job.id, first);
+            retried.entry(first).or_default();
         }
-        self.ended.insert(id, ended);
+        let mut all = 0;
+        for (place, job) in selected.iter().enumerate() {
+            match retried.get_mut(firsts.get(&job.id).unwrap_or(&job.id)) {
+                Some(places) => places.push(place),
+                None => {
+                    self.places.insert((job.id, place));
+                    all += job.items.unwrap_or(1);
+                }
+            }
+        }
+        for places in retried.into_values() {
+            let mut runs = places.iter().rev().map(|place| selected[*place].id);
+            let Some(newest) = runs.next() else { continue };
+            self.places.insert((newest, places[0]));
+            self.earlier.insert(newest, runs.map(|id| id.to_string()).collect());
+            all += selected[places[0]].items.unwrap_or(1);
+        }
+        if selected.len() > 1 && !self.client.json && notes::shows_progress() {
+            self.all = all;
+        }
+    }
+
+    async fn wait_for_all(&mut self, mut open: BTreeSet<JobId>) -> Result<(), Failure> {
+        let (client, is_single) = (self.client, open.len() == 1);
+        // Ids are left when one is unknown, which may be that of a batch, or when the node is too old for this request.
+        while !is_single && !open.is_empty() {
+            let sent_at = Instant::now();
+            let Some(ended) = ended_jobs(client, &open).await? else { break };
+            for text in ended.items {
+                let job: Answer<Job> = serde_json::from_str(text.get())
+                    .map_err(|cause| Failure::error(format!("reading the answer: {cause}")))?;
+                let id = parse_id(&job.id)?;
+                open.remove(&id);
+                self.add(id, JobOrBatch::Job(Box::new(job))).await?;
+            }
+            self.show();
+            if !ended.unknown.is_empty() {
+                break;
+            }
+            tokio::time::sleep_until(sent_at + if open.is_empty() { Duration::ZERO } else { WAIT_PAUSE })
+                .await;
+        }
+        let wait = |id: JobId| async move {
+            match client.api.wait_for_end(id, None).await {
+                Ok(job) => Ok::<_, Failure>((id, JobOrBatch::Job(Box::new(job.unwrap_or_default())))),
+                Err(error) if batch::is_unknown(&error) => {
+                    let ended = batch::wait_for_end(client, id, is_single).await?;
+                    ended.map(|batch| (id, JobOrBatch::Batch(batch))).ok_or_else(|| error.into())
+                }
+                Err(error) => Err(error.into()),
+            }
+        };
+        let mut results = stream::iter(open).map(wait).buffer_unordered(CONCURRENCY);
+        while let Some((id, ended)) = results.next().await.transpose()? {
+            self.add(id, ended).await?;
+            self.show();
+        }
+        self.end_bar();
+        Ok(())
+    }
+
+    async fn add(&mut self, id: JobId, mut ended: JobOrBatch) -> Result<(), Failure> {
+        let client = self.client;
+        let places: Vec<usize> =
+            self.places.range((id, 0)..=(id, usize::MAX)).map(|(_, place)| *place).collect();
+        for place in &places {
+            match &ended {
+                JobOrBatch::Batch(batch) => self.tally.add_batch(client, *place, batch).await?,
+                JobOrBatch::Job(job) => {
+                    // The size of a named chunk is known only now.
+                    if self.are_named && self.all > 0 {
+                        self.all += job.chunk_size().unwrap_or(1).saturating_sub(1);
+                    }
+                    self.tally.with_failures.extend(batch::batches_with_failures([&job.value].into_iter()));
+                    let run =
+                        Run { job: job.value.clone(), earlier: self.earlier.remove(&id).unwrap_or_default() };
+                    self.tally.add_items(*place, Items::of_runs(client, vec![run])).await?;
+                }
+            }
+        }
+        if let JobOrBatch::Job(job) = &mut ended
+            && !client.json
+        {
+            (job.json, job.value.result) = (serde_json::Value::Null, None);
+        }
+        if client.json || self.are_named || self.places.len() == 1 {
+            self.kept.extend(places.into_iter().map(|place| (place, ended.clone())));
+        }
+        Ok(())
     }
 
     fn show(&self) {
-        if self.is_shown {
-            meter::redraw(&bar(self.done, self.failed, self.all));
+        if self.all > 0 {
+            meter::redraw(&bar(self.tally.total().min(self.all), self.tally.unsuccessful(), self.all));
+        }
+    }
+
+    fn end_bar(&self) {
+        if self.all > 0 {
+            meter::redraw(&bar(self.tally.total(), self.tally.unsuccessful(), self.tally.total()));
+            output::print_notice("");
         }
     }
 }
 
-/// Waits for all jobs and returns them in the given order.
-async fn wait_for_all(
-    client: &Client,
-    ids: &[JobId],
-    sizes: BTreeMap<JobId, usize>,
-) -> Result<Vec<JobOrBatch>, Failure> {
-    let open: BTreeSet<JobId> = ids.iter().copied().collect();
-    let is_shown = open.len() > 1 && !client.json && notes::shows_progress();
-    let all = open.iter().map(|id| sizes.get(id).unwrap_or(&1)).sum();
-    let mut ends = Ends { ended: BTreeMap::new(), sizes, all, done: 0, failed: 0, is_shown };
-    let others = if open.len() > 1 { wait_together(client, open, &mut ends).await? } else { open };
-    let wait = |id: JobId| async move {
-        match client.api.wait_for_end(id, None).await {
-            Ok(job) => Ok::<_, Failure>((id, JobOrBatch::Job(Box::new(job.unwrap_or_default())))),
-            Err(error) if batch::is_unknown(&error) => {
-                let ended = batch::wait_for_end(client, id, ids.len() == 1).await?;
-                ended.map(|batch| (id, JobOrBatch::Batch(batch))).ok_or_else(|| error.into())
-            }
-            Err(error) => Err(error.into()),
-        }
-    };
-    let mut results = stream::iter(others).map(wait).buffer_unordered(CONCURRENCY);
-    while let Some((id, ended)) = results.next().await.transpose()? {
-        ends.add(id, ended);
-        ends.show();
-    }
-    if is_shown {
-        output::print_notice("");
-    }
-    Ok(ids.iter().filter_map(|id| ends.ended.get(id).cloned()).collect())
+/// The answer about many jobs. Each is parsed by itself, because thousands of them would take much memory.
+#[derive(serde::Deserialize)]
+struct EndedJobs {
+    items: Vec<Box<RawValue>>,
+    unknown: Vec<String>,
 }
 
-/// Waits for many jobs with one request at a time. Returns the ids that are left when one is unknown, which may be that of a batch, or
-/// when the node is too old for this request.
-async fn wait_together(
-    client: &Client,
-    mut open: BTreeSet<JobId>,
-    ends: &mut Ends,
-) -> Result<BTreeSet<JobId>, Failure> {
-    #[derive(serde::Deserialize)]
-    struct Ended {
-        items: Vec<Answer<Job>>,
-        unknown: Vec<String>,
-    }
+/// Waits until some of the jobs have ended. `None` if the node is too old for this request.
+async fn ended_jobs(client: &Client, open: &BTreeSet<JobId>) -> Result<Option<EndedJobs>, Failure> {
     let (path, key) = (format!("/api/v1/jobs/wait?wait={}s", WAIT_SLICE.as_secs()), client::new_key()?);
-    while !open.is_empty() {
-        let (sent_at, body) = (
-            Instant::now(),
-            json!({"ids": open.iter().take(WAITED_JOBS).map(JobId::to_string).collect::<Vec<_>>()}),
-        );
-        let request =
-            ApiRequest::post(&path, &key).body(&body).with_wait(WAIT_SLICE).with_patience(client::PATIENCE);
-        let ended: Ended = match client.api.json(request).await {
-            Err(error) if client::lacks_route(&error) || matches!(error, ApiError::BadAnswer { .. }) => break,
-            answer => answer?,
-        };
-        for job in ended.items {
-            let id = parse_id(&job.id)?;
-            open.remove(&id);
-            ends.add(id, JobOrBatch::Job(Box::new(job)));
-        }
-        ends.show();
-        if !ended.unknown.is_empty() {
-            break;
-        }
-        tokio::time::sleep_until(sent_at + if open.is_empty() { Duration::ZERO } else { WAIT_PAUSE }).await;
+    let body = json!({"ids": open.iter().take(WAITED_JOBS).map(JobId::to_string).collect::<Vec<_>>()});
+    let request =
+        ApiRequest::post(&path, &key).body(&body).with_wait(WAIT_SLICE).with_patience(client::PATIENCE);
+    match client.api.json(request).await {
+        Err(error) if client::lacks_route(&error) || matches!(error, ApiError::BadAnswer { .. }) => Ok(None),
+        answer => Ok(Some(answer?)),
     }
-    Ok(open)
 }
 
-fn bar(ended: usize, failed: usize, all: usize) -> String {
-    let full = ended * BAR_WIDTH / all.max(1);
+fn bar(ended: u32, failed: u32, all: u32) -> String {
+    let full = ended as usize * BAR_WIDTH / all.max(1) as usize;
     let failed = if failed > 0 { format!(", {failed} of them did not succeed") } else { String::new() };
     format!("[{}{}] {ended} of {all} have ended{failed}", "#".repeat(full), ".".repeat(BAR_WIDTH - full))
 }
@@ -323,10 +335,19 @@ mod tests {
 
     #[test]
     fn a_job_that_was_run_again_counts_as_its_later_run() {
-        let jobs = [json!({"id": "A"}), json!({"id": "B"}), json!({"id": "C", "retry_of": "A"})];
-        let left =
-            without_repeated(jobs.map(|job| JobOrBatch::Job(serde_json::from_value(job).unwrap())).into());
-        assert_eq!(json!(left), json!([{"id": "B"}, {"id": "C", "retry_of": "A"}]));
+        let client = Client::new(vec!["http://127.0.0.1:1".into()], None, false).unwrap();
+        // A node of 0.6.0 names the first run, and an older one the run before.
+        for first_of_third in [1, 3] {
+            let jobs = [(1, 1), (2, 2), (3, 1), (4, first_of_third)];
+            let mut ends = Ends::new(&client, false);
+            ends.select(&jobs.map(|(id, first)| SelectedJob {
+                id: JobId(id),
+                first: JobId(first),
+                items: None,
+            }));
+            assert_eq!(ends.places, [(JobId(2), 1), (JobId(4), 0)].into());
+            assert_eq!(ends.earlier[&JobId(4)], [JobId(3).to_string(), JobId(1).to_string()]);
+        }
     }
 
     #[test]

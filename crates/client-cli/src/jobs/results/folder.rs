@@ -1,164 +1,165 @@
 //! `output --files`: writes the result files of jobs to a folder. No file replaces a different one of another job.
 
+use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
-use api_types::{Job, Outcome as JobOutcome};
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use protocol::JobId;
+use api_types::{Item, Job};
+use futures_util::{StreamExt as _, TryStreamExt as _};
 use protocol::WarningCode;
-use protocol::limits::BATCH_JOBS;
 use text::counted;
 use tokio::sync::{Mutex, watch};
 
-use super::items::{self, ChunkRun};
-use super::target::{ResultFiles, Target};
-use super::{CONCURRENCY, ResultFlags, Run, whole};
+use super::target::{ChunkFiles, ResultFiles, Target};
+use super::{CONCURRENCY, ResultFlags, no_match, stopped, whole};
 use crate::client::Client;
 use crate::exit::{Exit, Failure, Outcome};
-use crate::jobs::chunks::{self, ItemFilter};
+use crate::jobs::items::Items;
 use crate::output::{self, safe};
 use crate::warnings;
 
-/// How long the files of a cancelled job are awaited, and the pause between questions.
-const STOP_PATIENCE: Duration = Duration::from_secs(10);
-const STOP_POLL: Duration = Duration::from_millis(100);
-
-/// Writes the files of all jobs that have succeeded. Fails afterwards if others are among them.
+/// Writes the files of all items that have succeeded. Fails afterwards if others are among them.
 pub(super) async fn write(
     client: &Client,
-    runs: Vec<Run>,
-    filter: &ItemFilter,
+    mut items: Items<'_>,
     path: &Path,
     flags: &ResultFlags,
-    follow: bool,
 ) -> Outcome {
-    let follow = follow && runs.iter().any(|run| !run.job.has_ended());
+    let (batch, follow) = (items.batch(), items.follow);
     // What a failed job has left is not mixed with the results of others.
-    let is_single = |run: &Run| chunks::item_count(run.earlier.last().unwrap_or(&run.job)).unwrap_or(1) == 1;
-    let takes_failed = flags.by_job || matches!(&runs[..], [run] if is_single(run));
-    let names = names(&runs);
-    let (target, turn) = (Mutex::new(Target::collection(path, flags.overwrite)), watch::Sender::new(0));
-    let write = async |(index, (run, name)): (usize, (Run, String))| {
-        // In the order of submission, or while some are awaited in that of their ends. The sender lives as long as this.
-        let wait_for_turn = async || _ = turn.subscribe().wait_for(|turn| follow || *turn == index).await;
-        let mut job = whole(client, run.job, follow).await?;
-        if chunks::is_chunk(&job) {
-            wait_for_turn().await;
-            // One chunk at a time, because the output of its items may be large.
-            let mut target = target.lock().await;
-            let prefix = if name == job.id { format!("{name}-") } else { String::new() };
-            let runs = items::read(client, Run { job, ..run }, filter, follow).await?;
-            let layout = Layout { prefix, by_job: flags.by_job, takes_failed };
-            let items = write_items(client, &mut target, runs, &layout).await?;
-            turn.send_modify(|turn| *turn += 1);
-            return Ok((index, items));
+    let takes_failed = match items.look_ahead(2).await? {
+        0 => return Err(no_match()),
+        count => flags.by_job || count == 1,
+    };
+    let target = Target::collection(path, flags.overwrite);
+    let writer = Mutex::new(Writer {
+        target,
+        chunks: BTreeMap::new(),
+        first_run: String::new(),
+        gaps: Gaps::default(),
+    });
+    let (turn, is_waiting) = (watch::Sender::new(0), Cell::new(false));
+    let write = async |(index, item): (usize, Result<Item, Failure>)| {
+        let mut item = item?;
+        let name = item.file_name(batch);
+        if !item.in_chunk {
+            is_waiting.set(is_waiting.get() || (follow && !item.job.has_ended()));
+            item.job = whole(client, item.job, follow).await?;
+            if takes_failed {
+                item.job = stopped(client, item.job).await?;
+            }
         }
-        if takes_failed {
-            job = stopped(client, job).await?;
+        let is_wanted = item.job.has_succeeded() || (takes_failed && item.job.has_ended());
+        let mut files = ResultFiles::default();
+        if is_wanted && item.files_in.is_none() {
+            files = files_of(client, &item.job, &name, flags.by_job).await?;
         }
-        let is_wanted = job.has_succeeded() || (takes_failed && job.has_ended());
-        let files = if is_wanted {
-            files_of(client, &job, &name, flags.by_job).await?
+        // In the order of submission, or once a job is awaited in that of their ends. The sender lives as long as this.
+        let _ = turn.subscribe().wait_for(|turn| is_waiting.get() || *turn == index).await;
+        let mut writer = writer.lock().await;
+        if is_wanted && item.files_in.is_some() {
+            writer.add_of_chunk(client, &item, if flags.by_job { &name } else { "" }).await?;
         } else {
-            ResultFiles::default()
-        };
-        wait_for_turn().await;
-        target.lock().await.add(client, &job, files).await?;
+            writer.target.add(client, &item.job, files).await?;
+        }
+        writer.gaps.add(index, &item);
         turn.send_modify(|turn| *turn += 1);
-        job.result.iter_mut().for_each(|result| (result.output, result.output_base64) = (None, None));
-        Ok::<_, Failure>((index, vec![job]))
+        Ok::<_, Failure>(())
     };
-    let writes = stream::iter(runs.into_iter().zip(names).enumerate()).map(write);
-    let mut jobs: Vec<(usize, Vec<Job>)> = writes.buffer_unordered(CONCURRENCY).try_collect().await?;
-    jobs.sort_by_key(|(index, _)| *index);
-    target.into_inner().print_summary(client.json)?;
-    report(&jobs.into_iter().flat_map(|(_, jobs)| jobs).collect::<Vec<_>>(), takes_failed)
+    items.into_stream().enumerate().map(write).buffer_unordered(CONCURRENCY).try_collect::<()>().await?;
+    let Writer { target, gaps, .. } = writer.into_inner();
+    target.print_summary(client.json)?;
+    gaps.report(takes_failed)
 }
 
-/// Says which files are missing.
-fn report(jobs: &[Job], takes_failed: bool) -> Outcome {
-    let jobs = || jobs.iter();
-    if let Some(name) = jobs().find_map(|job| job.result.as_ref()?.left_behind.first()).map(|name| safe(name))
-    {
-        warnings::warn(
-            WarningCode::FilesDiscarded,
-            format!("{name} was not kept: submit the job with --output {}", output::quoted(&name)),
-        );
-    }
-    let (open, failed) =
-        (jobs().filter(|job| !job.has_ended()).count(), jobs().filter(|job| !job.has_succeeded()));
-    let has_files =
-        |job: &&Job| job.result.iter().flat_map(|result| &result.files).any(|files| !files.is_empty());
-    match failed.clone().next() {
-        _ if open > 0 => {
-            Err(Failure::error(format!("no files yet of {}; --follow waits", counted(open as u64, "job"))))
+struct Writer {
+    target: Target,
+    /// The files of the runs of one chunk, by their ids, and the first of these runs.
+    chunks: BTreeMap<String, ChunkFiles>,
+    first_run: String,
+    gaps: Gaps,
+}
+
+impl Writer {
+    async fn add_of_chunk(&mut self, client: &Client, item: &Item, folder: &str) -> Result<(), Failure> {
+        if self.first_run != item.job.first_id() {
+            self.first_run = item.job.first_id().to_string();
+            self.chunks.clear();
         }
-        Some(first) => {
-            let (jobs, first) = (counted(failed.clone().count() as u64, "job"), safe(&first.id));
-            let message = match failed.clone().any(|job| has_files(&job)) {
-                true if takes_failed => {
-                    format!("{jobs} did not succeed, so files may be incomplete; see understudy job {first}")
-                }
-                true => format!(
-                    "no files of {jobs} that did not succeed; see understudy job {first}. --by-job writes what is left of them"
-                ),
-                false => format!("no files of {jobs} that did not succeed; see understudy job {first}"),
-            };
-            Err(Failure { exit: Exit::JobFailed, message })
+        if !self.chunks.contains_key(&item.job.id) {
+            let job: Job = client.get(&format!("/api/v1/jobs/{}", item.job.id)).await?;
+            self.chunks.insert(item.job.id.clone(), self.target.fetch_chunk(client, &job).await?);
         }
-        None => Ok(Exit::Ok),
+        self.target.add_item(client, &self.chunks[&item.job.id], item, folder).await
     }
 }
 
-/// A job is cancelled at once, and what its program has saved follows. Waits for that, unless it is long overdue.
-pub(super) async fn stopped(client: &Client, mut job: Job) -> Result<Job, Failure> {
-    let is_stopping = |job: &Job| {
-        let is_open =
-            |attempt: &api_types::Attempt| attempt.state == "cancelled" && attempt.finished_at.is_none();
-        job.attempts.last().is_some_and(is_open)
-    };
-    let began = Instant::now();
-    while is_stopping(&job) {
-        if began.elapsed() > STOP_PATIENCE {
+/// Which files are missing. Texts are those of the first item in the selection, which stands beside them.
+#[derive(Default)]
+struct Gaps {
+    left_behind: Option<(usize, String)>,
+    open: u64,
+    failed: u64,
+    first_failed: Option<(usize, String)>,
+    failed_have_files: bool,
+}
+
+impl Gaps {
+    fn add(&mut self, index: usize, item: &Item) {
+        let keep_first = |first: &mut Option<(usize, String)>, text: &str| {
+            if first.as_ref().is_none_or(|(earlier, _)| index < *earlier) {
+                *first = Some((index, safe(text)));
+            }
+        };
+        let result = item.job.result.as_ref();
+        if let Some(name) = result.and_then(|result| result.left_behind.first()) {
+            keep_first(&mut self.left_behind, name);
+        }
+        if !item.job.has_ended() {
+            self.open += 1;
+        } else if !item.job.has_succeeded() {
+            self.failed += 1;
+            keep_first(&mut self.first_failed, &item.job.id);
+            let files = result.and_then(|result| result.files.as_ref());
+            self.failed_have_files |= item.files_in.is_some() || files.is_some_and(|files| !files.is_empty());
+        }
+    }
+
+    fn report(self, takes_failed: bool) -> Outcome {
+        if let Some((_, name)) = self.left_behind {
             warnings::warn(
-                WarningCode::ResultMissing,
-                format!("the node of job {} has not reported its end; files may follow", safe(&job.id)),
+                WarningCode::FilesDiscarded,
+                format!("{name} was not kept: submit the job with --output {}", output::quoted(&name)),
             );
-            break;
         }
-        tokio::time::sleep(STOP_POLL).await;
-        job = client.get(&format!("/api/v1/jobs/{}", job.id)).await?;
+        if self.open > 0 {
+            return Err(Failure::error(format!(
+                "no files yet of {}; --follow waits",
+                counted(self.open, "job")
+            )));
+        }
+        let Some((_, first)) = self.first_failed else { return Ok(Exit::Ok) };
+        let jobs = counted(self.failed, "job");
+        let message = match self.failed_have_files {
+            true if takes_failed => {
+                format!("{jobs} did not succeed, so files may be incomplete; see understudy job {first}")
+            }
+            true => format!(
+                "no files of {jobs} that did not succeed; see understudy job {first}. --by-job writes what is left of them"
+            ),
+            false => format!("no files of {jobs} that did not succeed; see understudy job {first}"),
+        };
+        Err(Failure { exit: Exit::JobFailed, message })
     }
-    Ok(job)
-}
-
-/// A name for each job: its place if all are of one batch, otherwise its id. The place is the same whichever jobs are selected.
-fn names(runs: &[Run]) -> Vec<String> {
-    let batch = runs.first().and_then(|run| run.job.batch.as_ref());
-    let batch = batch.filter(|batch| runs.iter().all(|run| run.job.batch.as_ref() == Some(batch)));
-    let batch = batch.and_then(|batch| batch.parse::<JobId>().ok());
-    let name = |run: &Run| {
-        // The ids of the jobs follow that of their batch, the final job's last.
-        let place =
-            batch.zip(run.first_id.parse::<JobId>().ok()).map(|(batch, id)| id.0.wrapping_sub(batch.0));
-        let place = place.filter(|place| *place <= BATCH_JOBS as u128 + 1);
-        place.map_or_else(|| run.job.id.clone(), |place| format!("{place:04}"))
-    };
-    runs.iter().map(name).collect()
 }
 
 /// The files of a job that has ended. One that has succeeded without files gives its output.
 async fn files_of(client: &Client, job: &Job, job_name: &str, by_job: bool) -> Result<ResultFiles, Failure> {
     let mut files = ResultFiles::of(client, job, if by_job { job_name } else { "" }).await?;
-    if let Some(result) = job.result.as_ref().filter(|_| files.is_empty() && job.has_succeeded()) {
-        let bytes = result.bytes().map_err(|cause| Failure::error(format!("reading the output: {cause}")))?;
-        add_output(&mut files, result, bytes, job_name, by_job);
-    }
-    Ok(files)
-}
-
-fn add_output(files: &mut ResultFiles, result: &JobOutcome, bytes: Vec<u8>, job_name: &str, by_job: bool) {
+    let Some(result) = job.result.as_ref().filter(|_| files.is_empty() && job.has_succeeded()) else {
+        return Ok(files);
+    };
+    let bytes = result.bytes().map_err(|cause| Failure::error(format!("reading the output: {cause}")))?;
     let name = if by_job { format!("{job_name}/stdout") } else { format!("{job_name}.out") };
     if result.truncated {
         let bytes = result.output_bytes;
@@ -168,41 +169,5 @@ fn add_output(files: &mut ResultFiles, result: &JobOutcome, bytes: Vec<u8>, job_
         );
     }
     files.add_small(name.into(), bytes, None);
-}
-
-/// Where the files of a chunk's items go.
-struct Layout {
-    /// Stands before the number of an item.
-    prefix: String,
-    by_job: bool,
-    takes_failed: bool,
-}
-
-/// Writes the files of the items of a chunk as those of jobs. Returns the items.
-async fn write_items(
-    client: &Client,
-    target: &mut Target,
-    runs: Vec<ChunkRun>,
-    layout: &Layout,
-) -> Result<Vec<Job>, Failure> {
-    let mut written = Vec::new();
-    for run in runs {
-        let mut fetched = None;
-        for item in run.items {
-            let name = format!("{}{:04}", layout.prefix, item.number);
-            if item.record.has_files && (item.job.has_succeeded() || layout.takes_failed) {
-                let files = match &mut fetched {
-                    Some(files) => files,
-                    none => none.insert(target.fetch_chunk(client, &run.job).await?),
-                };
-                target.add_item(client, files, &item, if layout.by_job { &name } else { "" }).await?;
-            } else if let Some(result) = item.job.result.as_ref().filter(|_| item.job.has_succeeded()) {
-                let mut files = ResultFiles::default();
-                add_output(&mut files, result, item.record.stdout, &name, layout.by_job);
-                target.add(client, &item.job, files).await?;
-            }
-            written.push(item.job);
-        }
-    }
-    Ok(written)
+    Ok(files)
 }

@@ -1,21 +1,21 @@
 //! `output` without `--csv` and `--files`: prints the output of jobs and items, one after another.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use api_types::{Job, WarningCounts};
+use api_types::{Item, ItemOutput, Job, WarningCounts};
 use protocol::WarningCode;
 use text::counted;
 
-use super::{Run, all_jobs, items, merge_retries};
+use super::{Run, all_jobs, merge_retries, no_match};
 use crate::client::Client;
 use crate::exit::{Exit, Failure, Outcome};
-use crate::jobs::chunks::{self, ItemFilter};
+use crate::jobs::items::Items;
 use crate::jobs::run::print_failure;
 use crate::jobs::selection::SomeJobs;
-use crate::jobs::{follow, retry};
+use crate::jobs::{chunks, follow, retry};
 use crate::lookup::parse_id;
-use crate::{interrupt, output, warnings};
+use crate::{output, warnings};
 
 /// How long the result of a job may take after the end of its output.
 const END_TIMEOUT: Duration = Duration::from_secs(5);
@@ -30,33 +30,32 @@ pub(crate) struct Streams {
 
 /// Prints the output of the selected jobs. With `follows`, also of those that the run of a pipeline gets meanwhile.
 pub(crate) async fn print(client: &Client, selection: &SomeJobs, streams: Streams) -> Outcome {
-    let (jobs, filter) = selection.with_item_filter(client).await?;
-    let mut printer = Printer {
-        client,
-        filter: &filter,
-        streams,
-        are_named: jobs.are_named(),
-        printed: Printed::default(),
-    };
+    let jobs = selection.pinned(client).await?;
+    let mut printer = Printer { client, streams, are_named: jobs.are_named(), printed: Printed::default() };
     let mut seen = BTreeSet::new();
     'listing: loop {
         let size = if streams.follows { jobs.filters.pipeline_size(client).await? } else { None };
-        let mut runs = selected(client, &jobs).await?;
-        runs.retain(|run| !seen.contains(&run.job.id));
-        for run in runs {
-            seen.insert(run.job.id.clone());
-            if chunks::is_chunk(&run.job) {
-                printer.chunk(run).await?;
-            } else {
-                printer.job(&run.job).await?;
-            }
-            if size.is_some() && jobs.filters.pipeline_size(client).await? != size {
-                continue 'listing;
+        let mut items = selected(client, &jobs).await?;
+        items.follow = streams.follows;
+        if items.look_ahead(1).await? == 0 && seen.is_empty() {
+            return Err(no_match());
+        }
+        while let Some(item) = items.next().await? {
+            if item.in_chunk {
+                printer.item_of_chunk(item)?;
+            } else if seen.insert(item.job.id.clone()) || jobs.are_named() {
+                printer.job(&item.job).await?;
+                if size.is_some() && jobs.filters.pipeline_size(client).await? != size {
+                    continue 'listing;
+                }
             }
         }
         break;
     }
-    filter.check_matched()?;
+    for (chunk, items) in &printer.printed.open_chunks {
+        let text = format!("no output yet of {} of chunk {chunk}; --follow waits", counted(*items, "item"));
+        warnings::warn(WarningCode::ResultMissing, text);
+    }
     let looks_at_failures =
         streams.is_stderr || streams.attempt.is_some() || selection.filters.is_by_result();
     if !streams.follows && !looks_at_failures && !selection.are_named() {
@@ -66,29 +65,36 @@ pub(crate) async fn print(client: &Client, selection: &SomeJobs, streams: Stream
     Ok(Exit::Ok)
 }
 
-/// The jobs in the given order, or for filters the oldest first. In a batch, a retry takes the place of its first run.
-async fn selected(client: &Client, jobs: &SomeJobs) -> Result<Vec<Run>, Failure> {
-    let alone = |job: Job| Run { first_id: job.id.clone(), job, earlier: Vec::new() };
+/// The items in the given order, or for filters the oldest first. In a batch, a retry takes the place of its first run.
+async fn selected<'a>(client: &'a Client, jobs: &SomeJobs) -> Result<Items<'a>, Failure> {
+    if let Some(mut items) = Items::in_batch(client, &jobs.filters).await? {
+        // The output of a job of its own is read from that job.
+        if let Some(batch) = items.batch()
+            && chunks::is_chunked(client, batch).await?
+        {
+            items.output = ItemOutput::Whole;
+        }
+        return Ok(items);
+    }
+    let alone = |job: Job| Run { job, earlier: Vec::new() };
     let mut runs = Vec::new();
     if jobs.are_named() {
         for id in jobs.job_ids(client).await? {
             let chunk = chunks::find(client, id).await?;
             runs.push(alone(chunk.unwrap_or_else(|| Job { id: id.to_string(), ..Job::default() })));
         }
-        return Ok(runs);
-    }
-    let found = all_jobs(client, &jobs.filters).await?;
-    if found.is_empty() {
-        return Err(Failure::error("no job matches"));
-    }
-    jobs.filters.warn_of_batches(&found.iter().filter_map(|job| job.batch.clone()).collect());
-    if found.iter().any(|job| job.batch.is_some() && job.retry_of.is_some()) {
-        runs = merge_retries(client, found).await?;
     } else {
-        runs.extend(found.into_iter().rev().map(alone));
+        let found = all_jobs(client, &jobs.filters).await?;
+        if found.iter().any(|job| job.batch.is_some() && job.retry_of.is_some()) {
+            runs = merge_retries(client, found).await?;
+        } else {
+            runs.extend(found.into_iter().rev().map(alone));
+        }
+        jobs.filters.check_chunks(client, &runs).await?;
     }
-    jobs.filters.sort_by_step(client, &mut runs, |run| run.job.labels.get("step")).await?;
-    Ok(runs)
+    let mut items = Items::of_runs(client, runs);
+    items.output = ItemOutput::Whole;
+    Ok(items)
 }
 
 /// The warnings of the printed jobs and items, and the counts of those that belong to a batch.
@@ -98,6 +104,8 @@ struct Printed {
     all: u64,
     open: u64,
     unsuccessful: u64,
+    /// The chunks that have not ended, each with the number of its items.
+    open_chunks: BTreeMap<String, u64>,
 }
 
 impl Printed {
@@ -134,7 +142,6 @@ impl Printed {
 
 struct Printer<'a> {
     client: &'a Client,
-    filter: &'a ItemFilter,
     streams: Streams,
     are_named: bool,
     printed: Printed,
@@ -167,39 +174,31 @@ impl Printer<'_> {
         Ok(())
     }
 
-    async fn chunk(&mut self, run: Run) -> Result<(), Failure> {
+    fn item_of_chunk(&mut self, item: Item) -> Result<(), Failure> {
         let Streams { is_stderr, follows, attempt } = self.streams;
         if attempt.is_some() {
             return Err(Failure::usage("--attempt: a chunk keeps only the last attempt of each item"));
         }
-        self.filter.check_exact()?;
+        let Some(result) = &item.job.result else {
+            *self.printed.open_chunks.entry(item.job.id).or_default() += 1;
+            return Ok(());
+        };
+        if result.truncated && !is_stderr {
+            output::print_notice(&format!(
+                "the middle of {} bytes of output is missing",
+                result.output_bytes
+            ));
+        }
+        let unreadable = |cause| Failure::error(format!("reading the output: {cause}"));
+        let (stdout, stderr) = (result.bytes().map_err(unreadable)?, item.stderr().map_err(unreadable)?);
+        output::bytes(if is_stderr { &stderr } else { &stdout })?;
+        self.printed.count(&item.job);
+        if follows && !is_stderr {
+            output::error_bytes(&stderr)?;
+        }
         if follows {
-            interrupt::waits_for(&[parse_id(&run.job.id)?]);
-        }
-        let mut ended = Vec::new();
-        for run in items::read(self.client, run, self.filter, follows).await? {
-            if run.job.has_ended() {
-                ended.extend(run.items);
-            } else if !run.items.is_empty() {
-                let items = counted(run.items.len() as u64, "item");
-                let text = format!("no output yet of {items} of chunk {}; --follow waits", run.job.id);
-                warnings::warn(WarningCode::ResultMissing, text);
-            }
-        }
-        ended.sort_by_key(|item| item.number);
-        for item in ended {
-            if let Some(bytes) = item.record.truncated_from.filter(|_| !is_stderr) {
-                output::print_notice(&format!("the middle of {bytes} bytes of output is missing"));
-            }
-            output::bytes(if is_stderr { &item.record.stderr } else { &item.record.stdout })?;
-            self.printed.count(&item.job);
-            if follows && !is_stderr {
-                output::error_bytes(&item.record.stderr)?;
-            }
-            if follows {
-                print_failure(&item.job, &format!("job {}", item.name()));
-                self.printed.warnings.add(item.job.warnings);
-            }
+            print_failure(&item.job, &format!("job {}", item.name()));
+            self.printed.warnings.add(item.job.warnings);
         }
         Ok(())
     }

@@ -26,6 +26,7 @@ use crate::submission::files::download::remove_if_full;
 use crate::submission::files::version::{SentFiles, Version};
 use crate::warnings;
 use attributes::{Attributes, Change};
+pub(super) use folders::chunk_files::ChunkFiles;
 use result_files::Fetch;
 pub(crate) use result_files::ResultFiles;
 

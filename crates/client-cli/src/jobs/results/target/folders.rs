@@ -1,6 +1,6 @@
 //! Moves the entries of an unpacked archive to their places. A folder that is new there is moved whole.
 
-mod chunk_files;
+pub(super) mod chunk_files;
 
 use std::fs::{self, Permissions};
 use std::io;

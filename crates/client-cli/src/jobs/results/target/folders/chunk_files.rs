@@ -6,14 +6,13 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use api_types::chunk::{RESULTS, item_folder};
-use api_types::{Job, Outcome};
+use api_types::{Item, Job, Outcome, ResultFile};
 use file_store::Hasher;
 use file_store::archive::{self, Entry, EntryKind};
 use protocol::{FileSum, WarningCode};
 
 use crate::client::Client;
 use crate::exit::Failure;
-use crate::jobs::chunks::Item;
 use crate::jobs::results::target::{ResultFiles, Target, disk, unwritten};
 use crate::submission::files::guards::stays_inside;
 use crate::submission::files::sums;
@@ -23,31 +22,54 @@ use crate::warnings;
 const PRIVATE_MODE: u32 = 0o700;
 
 /// The private folder, which is removed when this is dropped.
-pub(crate) struct ChunkFiles(PathBuf);
+pub(crate) struct ChunkFiles {
+    folder: PathBuf,
+    /// The large files, if they could not be fetched, and why. They are deleted before the others.
+    missing: Vec<String>,
+    failure: Option<Failure>,
+}
 
 impl Drop for ChunkFiles {
     fn drop(&mut self) {
-        let _ = system::folders::remove(&self.0);
+        let _ = system::folders::remove(&self.folder);
     }
 }
 
 impl Target {
     /// Fetches the result files of all items of a chunk.
     pub(crate) async fn fetch_chunk(&self, client: &Client, job: &Job) -> Result<ChunkFiles, Failure> {
+        let mut files = job.result.as_ref().and_then(|result| result.files.clone()).unwrap_or_default();
+        files.retain(|file| Path::new(&file.name).starts_with(RESULTS));
+        let (archives, large): (Vec<_>, Vec<_>) = files.iter().cloned().partition(|file| file.archive);
+        match self.fetch_privately(client, &job.id, files).await {
+            Err(failure) if !large.is_empty() => {
+                let mut fetched = self.fetch_privately(client, &job.id, archives).await?;
+                fetched.missing = large.into_iter().map(|file| file.name).collect();
+                fetched.failure = Some(failure);
+                Ok(fetched)
+            }
+            fetched => fetched,
+        }
+    }
+
+    async fn fetch_privately(
+        &self,
+        client: &Client,
+        job: &str,
+        files: Vec<ResultFile>,
+    ) -> Result<ChunkFiles, Failure> {
         let (top, failed) = (Path::new(".").join(&self.path), unwritten(&self.path));
         fs::create_dir_all(&top).map_err(&failed)?;
         let private = tempfile::Builder::new()
             .prefix(".understudy-")
             .permissions(Permissions::from_mode(PRIVATE_MODE))
             .tempdir_in(&top);
-        let fetched = ChunkFiles(private.map_err(&failed)?.keep());
-        let mut files = job.result.as_ref().and_then(|result| result.files.clone()).unwrap_or_default();
-        files.retain(|file| Path::new(&file.name).starts_with(RESULTS));
+        let fetched =
+            ChunkFiles { folder: private.map_err(&failed)?.keep(), missing: Vec::new(), failure: None };
         let result = Some(Outcome { files: Some(files), ..Outcome::default() });
-        let job = Job { id: job.id.clone(), result, ..Job::default() };
-        Self::collection(&fetched.0, false)
-            .add(client, &job, ResultFiles::of(client, &job, "").await?)
-            .await?;
+        let job = Job { id: job.to_string(), result, ..Job::default() };
+        let files = ResultFiles::of(client, &job, "").await?;
+        Self::collection(&fetched.folder, false).add(client, &job, files).await?;
         Ok(fetched)
     }
 
@@ -59,7 +81,12 @@ impl Target {
         item: &Item,
         folder: &str,
     ) -> Result<(), Failure> {
-        let from = files.0.join(RESULTS).join(item_folder(item.number));
+        let from = files.folder.join(RESULTS).join(item_folder(item.number));
+        let is_own =
+            |name: &String| item.files_in.as_ref().is_some_and(|own| Path::new(name).starts_with(own));
+        if let Some(failure) = files.failure.as_ref().filter(|_| files.missing.iter().any(is_own)) {
+            return Err(Failure { exit: failure.exit, message: failure.message.clone() });
+        }
         let added = self.move_entries(&from, &self.path.join(folder), item).await;
         // This gives them their modes and times.
         self.add(client, &item.job, ResultFiles::default()).await.and(added)
@@ -78,7 +105,7 @@ impl Target {
             if entry.kind == EntryKind::Folder {
                 fs::set_permissions(&source, Permissions::from_mode(PRIVATE_MODE)).map_err(&failed)?;
                 let name = PathBuf::from(&*entry.path.to_string_lossy());
-                if item.record.folders.iter().any(|result| name.starts_with(result)) {
+                if item.folders.iter().any(|result| name.starts_with(result)) {
                     self.add_folder(&path, version).await.map_err(&failed)?;
                 }
                 continue;

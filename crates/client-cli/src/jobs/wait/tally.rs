@@ -1,0 +1,115 @@
+//! What `wait` keeps of the jobs and items that have ended, and how it prints that. Outputs are not kept.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::IsTerminal as _;
+
+use api_types::{Batch, Item, WarningCounts};
+
+use crate::client::Client;
+use crate::exit::Failure;
+use crate::jobs::batch;
+use crate::jobs::items::{Counts, Items, text_of_counts};
+use crate::lookup::parse_id;
+use crate::output::{self, cell, safe};
+use crate::warnings;
+
+#[derive(Default)]
+pub(super) struct Tally {
+    /// Jobs, items and named batches.
+    counts: Counts,
+    /// A line for each that did not succeed, by the place of its job in the selection.
+    failures: BTreeMap<usize, Vec<String>>,
+    warnings: WarningCounts,
+    /// The named batches, and the summary of the last one.
+    batches: Vec<Batch>,
+    summary: Option<String>,
+    /// The batches in which a node may keep failing.
+    pub(super) with_failures: BTreeSet<String>,
+}
+
+impl Tally {
+    pub(super) fn total(&self) -> u32 {
+        self.counts.values().sum()
+    }
+
+    pub(super) fn unsuccessful(&self) -> u32 {
+        self.total() - self.counts.get("succeeded").unwrap_or(&0)
+    }
+
+    pub(super) fn has_open(&self) -> bool {
+        self.counts.iter().any(|(state, items)| *items > 0 && !api_types::is_final(state))
+    }
+
+    pub(super) async fn add_items(&mut self, place: usize, mut items: Items<'_>) -> Result<(), Failure> {
+        items.filter.only_problems = true;
+        while let Some(item) = items.next().await? {
+            if !item.job.has_succeeded() {
+                self.failures.entry(place).or_default().push(failure(&item));
+            }
+            self.warnings.add(item.job.warnings);
+        }
+        for (state, count) in items.counts {
+            *self.counts.entry(state).or_default() += count;
+        }
+        Ok(())
+    }
+
+    /// A named batch counts as one. Its summary has the counts of its items.
+    pub(super) async fn add_batch(
+        &mut self,
+        client: &Client,
+        place: usize,
+        batch: &Batch,
+    ) -> Result<(), Failure> {
+        let (id, mut summary) = (parse_id(&batch.id)?, batch::summary(batch));
+        if crate::jobs::chunks::is_chunked(client, id).await? {
+            let mut items = Items::of_batch(client, id);
+            items.filter.only_problems = true;
+            while let Some(item) = items.next().await? {
+                self.warnings.add(item.job.warnings);
+            }
+            summary = format!("{}: {}", safe(&batch.state), text_of_counts(&items.counts));
+        }
+        if batch.state != "succeeded" {
+            self.failures.entry(place).or_default().push(format!("{} {summary}", batch.id));
+        }
+        *self.counts.entry(batch.state.clone()).or_default() += 1;
+        self.batches.push(batch.clone());
+        self.summary = Some(summary);
+        Ok(())
+    }
+
+    /// Prints what did not succeed, and the counts. Of a single one, only its state.
+    pub(super) fn print(&self) -> Result<(), Failure> {
+        if self.total() == 1 {
+            let state = self.counts.iter().find(|(_, count)| **count > 0).map(|(state, _)| state);
+            return output::line(&safe(&cell(self.summary.as_ref().or(state))));
+        }
+        for line in self.failures.values().flatten() {
+            output::line(&safe(line))?;
+        }
+        let failed = self.unsuccessful();
+        output::line(&format!("{} succeeded, {failed} did not", self.total() - failed))
+    }
+
+    pub(super) async fn print_warnings(self, client: &Client) {
+        for batch in &self.batches {
+            batch::print_warnings(client, batch).await;
+        }
+        warnings::print(&self.warnings.finish());
+        batch::print_failing_nodes(client, &self.with_failures).await;
+    }
+}
+
+/// The name, state and error of an item that did not succeed. A terminal gets the title too.
+fn failure(item: &Item) -> String {
+    let job = &item.job;
+    let title = job.title().filter(|_| std::io::stdout().is_terminal());
+    format!(
+        "{}{} {}: {}",
+        item.name(),
+        title.map(|title| format!(" ({title})")).unwrap_or_default(),
+        job.state,
+        cell(job.result.as_ref().and_then(|result| result.error.as_ref()))
+    )
+}
