@@ -6,7 +6,7 @@ mod list;
 mod progress;
 mod results;
 
-use api_types::{Batch, BatchSummary, Job};
+use api_types::{Batch, BatchSummary, ItemPage, Job};
 use askama::Template;
 use axum::extract::{Path, Query, State};
 use serde::Deserialize;
@@ -32,12 +32,17 @@ pub(crate) use list::list;
 struct BatchPage {
     frame: Frame,
     summary: BatchSummary,
+    /// Of its jobs.
     progress: Progress,
+    /// Of the items of its chunks, if it has any.
+    items: Option<Progress>,
     tiles: Vec<Tile>,
     graph: Option<Graph>,
     results: Results,
     skip: u32,
-    step: String,
+    /// The parameter `skip` of the next rows.
+    next: Option<u32>,
+    address: Address,
     causes: Causes,
     running: Vec<JobRow>,
     /// One job of the batch, if possible a successful one. It says who submitted them.
@@ -60,12 +65,15 @@ pub(crate) struct Address {
     skip: String,
     /// The step of a pipeline whose jobs the table has. Empty for all.
     step: String,
+    /// The state of the items that the table has, in a batch of chunks. Empty for all.
+    state: String,
 }
 
-fn query(skip: u32, step: &str) -> String {
-    match step {
+/// The query for the rows after `skip`, with a filter unless its value is empty.
+fn query(skip: u32, name: &str, value: &str) -> String {
+    match value {
         "" => format!("skip={skip}"),
-        _ => format!("step={}&skip={skip}", crate::schedules::encoded(step)),
+        _ => format!("{name}={}&skip={skip}", crate::schedules::encoded(value)),
     }
 }
 
@@ -75,10 +83,11 @@ pub(crate) async fn one(
     Query(address): Query<Address>,
 ) -> Shown {
     let skip: u32 = address.skip.parse().unwrap_or(0);
-    let summary = match summary(&api, &id, &format!("results=1&{}", query(skip, &address.step))).await {
+    let summary = match summary(&api, &id, &format!("results=1&{}", query(skip, "step", &address.step))).await
+    {
         // Nodes of earlier versions do not know this parameter.
         Err(error) if error.0.errors.iter().any(|error| error.field == "results") => {
-            summary(&api, &id, &query(skip, "")).await?
+            summary(&api, &id, &query(skip, "step", "")).await?
         }
         answer => answer?,
     };
@@ -94,16 +103,30 @@ pub(crate) async fn one(
         steps => Some(Graph::of_pipeline(steps)),
     };
     let sample = summary.parts.iter().find(|part| part.state == "succeeded").or(summary.parts.first());
+    let first = job(sample.map(|part| &part.job)).await.unwrap_or_default();
+    let mut results = Results::new(&summary, frame.now_ms);
+    let (mut items, mut next) = (None, summary.next_steps);
+    if first.chunk_size().is_some()
+        && let Some(page) = item_page(&api, &id, skip, &address.state).await?
+    {
+        let of_items = Progress::of_items(&summary, page.counts);
+        next = Some(skip.saturating_add(RESULT_ROWS))
+            .filter(|next| u64::from(*next) < of_items.matching(&address.state));
+        results = results.of_items(page.items, &summary, frame.now_ms);
+        items = Some(of_items);
+    }
     Ok(rendered(&BatchPage {
         tiles: if graph.is_none() { tiles(&summary, progress.total) } else { Vec::new() },
-        results: Results::new(&summary, frame.now_ms),
-        step: address.step,
+        results,
+        items,
+        next,
+        address,
         causes: match progress.count("failed") {
             0 => Causes::default(),
             _ => Causes::read(&api, &[("batch", &batch.id)], &format!("/batches/{}", batch.id)).await,
         },
         running: summary.running.iter().map(|job| JobRow::new(job, frame.now_ms)).collect(),
-        first: job(sample.map(|part| &part.job)).await.unwrap_or_default(),
+        first,
         last: job(final_id).await.as_ref().map(Relative::new),
         graph,
         skip,
@@ -123,6 +146,22 @@ async fn summary(api: &Api, id: &str, query: &str) -> Result<BatchSummary, PageE
         }
         answer => answer,
     }
+}
+
+/// `None` from a node of an earlier version.
+async fn item_page(api: &Api, id: &str, skip: u32, state: &str) -> Result<Option<ItemPage>, PageError> {
+    let path = format!("{}/items?stale=1&limit={RESULT_ROWS}", path_of(id)?);
+    let mut page: ItemPage = match api.get(&format!("{path}&{}", query(skip, "state", state))).await {
+        Err(error) if error.0.status == 404 => return Ok(None),
+        answer => answer?,
+    };
+    while let Some(after) = page.next.take().filter(|_| page.items.len() < RESULT_ROWS as usize) {
+        let more: ItemPage = api.get(&format!("{path}&after={after}&{}", query(0, "state", state))).await?;
+        page.items.extend(more.items);
+        page.next = more.next;
+    }
+    page.items.truncate(RESULT_ROWS as usize);
+    Ok(Some(page))
 }
 
 fn tiles(summary: &BatchSummary, total: u64) -> Vec<Tile> {
@@ -151,6 +190,16 @@ impl BatchPage {
         Warnings::new(&self.summary.warnings, None)
     }
 
+    /// The counts that the page leads with.
+    fn shown(&self) -> &Progress {
+        self.items.as_ref().unwrap_or(&self.progress)
+    }
+
+    /// The query of the downloads.
+    fn layout(&self) -> &str {
+        if self.items.is_some() { "?items=1" } else { "" }
+    }
+
     /// Whether there are probably result files: the jobs of a batch are mostly like its first, and pipelines pass files on.
     fn has_result_files(&self) -> bool {
         let mut of_first = self.first.result.iter().flat_map(|result| &result.files);
@@ -158,9 +207,12 @@ impl BatchPage {
         self.succeeded() > 0 && (is_likely || of_first.any(|files| !files.is_empty()))
     }
 
-    /// The number of jobs on all pages of the results.
+    /// The number of rows on all pages of the results.
     fn listed(&self) -> u32 {
-        let step = self.summary.batch.steps.iter().find(|step| step.name == self.step);
+        if let Some(items) = &self.items {
+            return items.matching(&self.address.state) as u32;
+        }
+        let step = self.summary.batch.steps.iter().find(|step| step.name == self.address.step);
         step.map_or(self.progress.listed() as u32, |step| step.total)
     }
 
@@ -168,15 +220,16 @@ impl BatchPage {
     fn range(&self) -> String {
         let (skip, rows, all) = (u64::from(self.skip), self.results.rows.len() as u64, self.listed().into());
         if rows == 0 || rows >= all {
-            return text::counted(all, "job");
+            return text::counted(all, self.shown().unit());
         }
         format!("{} to {} of {}", text::count(skip + 1), text::count(skip + rows), text::count(all))
     }
 
     /// Words and addresses of the other pages.
     fn pages(&self) -> Vec<(&'static str, String)> {
-        let (previous, next) =
-            ((self.skip > 0).then(|| self.skip.saturating_sub(RESULT_ROWS)), self.summary.next_steps);
+        let (previous, next) = ((self.skip > 0).then(|| self.skip.saturating_sub(RESULT_ROWS)), self.next);
+        let (name, value) =
+            if self.items.is_some() { ("state", &self.address.state) } else { ("step", &self.address.step) };
         let last = self.listed().saturating_sub(1) / RESULT_ROWS * RESULT_ROWS;
         let all = [
             ("First", previous.and(Some(0))),
@@ -185,7 +238,7 @@ impl BatchPage {
             ("Last", next.and(Some(last))),
         ];
         all.into_iter()
-            .filter_map(|(word, skip)| Some((word, format!("?{}#results", query(skip?, &self.step)))))
+            .filter_map(|(word, skip)| Some((word, format!("?{}#results", query(skip?, name, value)))))
             .collect()
     }
 
@@ -204,8 +257,8 @@ impl BatchPage {
 
     /// The words of the main button. While the batch runs, cancelled jobs stay cancelled.
     fn retry_words(&self) -> Option<String> {
-        let (failed, not_started) = (self.progress.count("failed"), u64::from(self.summary.not_started));
-        let cancelled = if self.is_running() { 0 } else { self.progress.count("cancelled") };
+        let (failed, not_started) = (self.shown().count("failed"), u64::from(self.summary.not_started));
+        let cancelled = if self.is_running() { 0 } else { self.shown().count("cancelled") };
         let what = match (failed.saturating_sub(not_started), not_started, cancelled) {
             (0, 0, 0) => return None,
             (0, _, 0) if self.is_running() => return None,
@@ -217,9 +270,9 @@ impl BatchPage {
         Some(format!("Retry {what}"))
     }
 
-    /// The jobs that have succeeded, also those past their retention.
+    /// The items that have succeeded, or else the jobs, also those past their retention.
     fn succeeded(&self) -> u64 {
-        Progress::of_batch(&self.summary.batch).count("succeeded")
+        self.items.clone().unwrap_or_else(|| Progress::of_batch(&self.summary.batch)).count("succeeded")
     }
 
     /// Jobs that the batch counts and lists no longer have.

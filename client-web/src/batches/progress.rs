@@ -26,6 +26,8 @@ pub(super) struct Progress {
     counts: BTreeMap<String, u32>,
     pub(super) total: u64,
     pub(super) left: Option<String>,
+    /// It counts the items of chunks.
+    has_items: bool,
 }
 
 /// A part of the bar.
@@ -38,12 +40,32 @@ pub(super) struct Segment {
 impl Progress {
     pub(super) fn of_batch(batch: &Batch) -> Self {
         let total = u64::from(batch.total) + u64::from(batch.final_job.is_some());
-        Self { batch: batch.id.clone(), counts: counts_with_final(batch), total, left: None }
+        Self {
+            batch: batch.id.clone(),
+            counts: counts_with_final(batch),
+            total,
+            left: None,
+            has_items: false,
+        }
     }
 
     pub(super) fn of_summary(summary: &BatchSummary) -> Self {
         let left = summary.remaining_ms.map(text::time_left);
         Self { counts: summary.counts.clone(), left, ..Self::of_batch(&summary.batch) }
+    }
+
+    pub(super) fn of_items(summary: &BatchSummary, counts: BTreeMap<String, u32>) -> Self {
+        let total = counts.values().copied().map(u64::from).sum();
+        Self { counts, total, has_items: true, ..Self::of_summary(summary) }
+    }
+
+    pub(super) fn unit(&self) -> &'static str {
+        if self.has_items { "item" } else { "job" }
+    }
+
+    /// The count of a state. Without one: of all.
+    pub(super) fn matching(&self, state: &str) -> u64 {
+        if state.is_empty() { self.listed() } else { self.count(state) }
     }
 
     pub(super) fn count(&self, state: &str) -> u64 {
@@ -80,6 +102,9 @@ impl Progress {
 
     /// The list of the jobs in a state. Without one: of all.
     pub(super) fn link(&self, state: &str) -> String {
+        if self.has_items {
+            return format!("?state={state}#results");
+        }
         let state = if state.is_empty() { String::new() } else { format!("&state={state}") };
         format!("/jobs?batch={}&retried=false{state}", self.batch)
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use api_types::{BatchStep, BatchSummary, Job, cells_of};
+use api_types::{BatchStep, BatchSummary, Item, Job, cells_of};
 
 use crate::job::Relative;
 use crate::limits::{BATCH_PICTURES, LABEL_CHARS, RESULT_COLUMNS};
@@ -35,7 +35,22 @@ pub(super) struct ResultRow {
 
 impl Results {
     pub(super) fn new(summary: &BatchSummary, now_ms: u64) -> Self {
-        let steps = &summary.steps;
+        Self::of_steps(&summary.steps, summary, now_ms)
+    }
+
+    /// The rows of these items in place of those of their chunks, whose pictures stay.
+    pub(super) fn of_items(self, items: Vec<Item>, summary: &BatchSummary, now_ms: u64) -> Self {
+        let step = |Item { number, job, last_line, .. }| BatchStep {
+            position: number.saturating_sub(1),
+            job,
+            last_line,
+            ..BatchStep::default()
+        };
+        let steps: Vec<BatchStep> = items.into_iter().map(step).collect();
+        Self { gallery: self.gallery, ..Self::of_steps(&steps, summary, now_ms) }
+    }
+
+    fn of_steps(steps: &[BatchStep], summary: &BatchSummary, now_ms: u64) -> Self {
         let first = steps.first().and_then(|step| cells_of(&step.job.labels));
         let first = first.filter(|cells| cells.len() <= RESULT_COLUMNS).unwrap_or_default();
         let columns: Vec<String> = first.into_iter().map(|(name, _)| name).collect();
