@@ -54,7 +54,7 @@ fn random_items(rng: &mut Rng, kinds: &[u8]) -> Vec<String> {
     items
 }
 
-fn seeds(default: usize) -> std::ops::Range<usize> {
+pub(crate) fn seeds(default: usize) -> std::ops::Range<usize> {
     0..std::env::var("CHUNK_SEEDS").map_or(default, |seeds| seeds.parse().expect("a number"))
 }
 

@@ -34,6 +34,7 @@ mod holes;
 mod hung_share;
 mod input_from;
 mod isolation;
+mod item_views;
 mod job_secrets;
 mod keys;
 mod kubernetes;

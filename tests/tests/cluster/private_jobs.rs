@@ -59,7 +59,11 @@ async fn work(user: &Visitor, word: &str, parent: Option<&String>) -> Work {
     user.may("POST", "/schedules", json!({"name": word, "cron": "@yearly", "job": job("")})).await;
     let batch = user.may("POST", "/jobs/batch", json!({"name": word, "jobs": [job(""), job("false")]})).await;
     let run = user.may("POST", "/pipelines", json!({"name": word, "steps": [step]})).await;
-    let batches = [batch, run].map(|batch| batch["batch"].as_str().expect("an id").to_string());
+    let plan = json!({"script": format!("echo {word}"), "items": [{"number": 1, "labels": {"item": word}}]});
+    let payload = format!("{}item 1\n{plan}\n", api_types::chunk::FIRST_LINE);
+    let chunk = json!({"class": "sh", "payload": payload, "labels": {api_types::chunk::LABEL: "1"}});
+    let chunks = user.may("POST", "/jobs/batch", json!([chunk])).await;
+    let batches = [batch, run, chunks].map(|batch| batch["batch"].as_str().expect("an id").to_string());
     for batch in &batches {
         user.may("GET", &format!("/batches/{batch}?wait=1m"), NONE).await;
     }
@@ -120,6 +124,9 @@ fn requests(own: &Work, other: &Work, rev: &str) -> BTreeSet<(&'static str, Stri
         "/api/v1/jobs/{id}/output?whole=1",
         "/api/v1/files/{sum}?job={id}",
         "/api/v1/batches/{id}/summary?results=1",
+        "/api/v1/batches/{id}/items?stale=1",
+        "/api/v1/batches/{id}/results.csv?items=1",
+        "/api/v1/batches/{id}/files.tar?items=1",
         "/jobs?q={id}",
         "/jobs/new?from={id}",
         "/logging?source=cluster",

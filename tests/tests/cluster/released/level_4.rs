@@ -35,6 +35,19 @@ pub(super) async fn check(cluster: &Cluster, expected: &Value) {
 fn check_chunks(bash: &Bash<'_>, batch: &str) {
     let counts = || bash.printed(&format!("u wait --batch {batch} | tail -1"));
     assert_eq!(counts(), "5 succeeded, 1 did not\n");
+    let download = |name: &str| {
+        let id = format!("$(u batch show {batch} | awk '$1 == \"batch\" {{ print $2 }}')");
+        format!("curl -fsS --noproxy '*' \"$UNDERSTUDY_SERVER/api/v1/batches/{id}/{name}\"")
+    };
+    let recorded = "1/3\n2/3\n3/3\n4/5\n5/5\n";
+    for layout in ["", "?items=1"] {
+        let files =
+            format!("{} | tar xO --wildcards '*.txt' | sort", download(&format!("files.tar{layout}")));
+        assert_eq!(bash.printed(&files), recorded, "{layout}");
+        let table =
+            format!("{} | grep -oE '(^|,)[1-5]/[35]' | tr -d ,", download(&format!("results.csv{layout}")));
+        assert_eq!(bash.printed(&table), recorded, "{layout}");
+    }
     bash.printed(&format!("u batch retry {batch} --env LIMIT=6"));
     assert_eq!(counts(), "6 succeeded, 0 did not\n");
     let results = "1/3\n2/3\n3/3\n4/5\n5/5\n6/6\n";
