@@ -133,7 +133,7 @@ pub(super) const RATE_ENDS: u64 = 10;
 pub(super) const ITEM_PAGE_BYTES: usize = 8 << 20;
 pub(super) const ITEM_SEARCH_TIME: Duration = Duration::from_millis(500);
 /// How long a request waits for the records of cancelled chunks.
-pub(super) const LATE_RESULT_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const LATE_RESULT_TIMEOUT: Duration = Duration::from_secs(8);
 /// Files with the output of a chunk whose index is kept, and the bytes of one that are read at once.
 pub(super) const OVERFLOW_INDEXES: usize = 64;
 pub(super) const OVERFLOW_READ_BYTES: u64 = 2 << 20;

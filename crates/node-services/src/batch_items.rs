@@ -12,6 +12,7 @@ use storage::JobFilter;
 use crate::NodeClient;
 use crate::limits::SCAN_PAGE_JOBS;
 use crate::problem;
+use crate::retry::Lineage;
 
 /// What a summary needs of a job.
 #[derive(Clone, Debug)]
@@ -64,8 +65,7 @@ pub struct Items {
     pub all: Vec<Item>,
     /// Whether a job waits for another one, beside the final job.
     pub has_parents: bool,
-    /// Jobs that were retried, each with its retry.
-    retries: BTreeMap<JobId, JobId>,
+    lineage: Lineage,
     /// Places of the newest jobs in `all`.
     positions: BTreeMap<JobId, u32>,
 }
@@ -92,9 +92,7 @@ impl Items {
 
     /// The place of the item that a job is or was the job of.
     pub fn position(&self, id: JobId) -> Option<u32> {
-        // A retry is younger than the job that it repeats, so this ends.
-        let newest = std::iter::successors(Some(id), |id| self.retries.get(id).copied()).last()?;
-        self.positions.get(&newest).copied()
+        self.positions.get(&self.lineage.newest(id)).copied()
     }
 }
 
@@ -109,19 +107,21 @@ fn failures(job: &Job) -> Vec<Failure> {
         .collect()
 }
 
-/// Collects the jobs of a batch, which come newest first.
+/// Collects the jobs of a batch. A job that was retried twice has only its first retry there.
 #[derive(Default)]
 struct Scan {
-    /// The newest job of each item, by the oldest that is known of it. Ids of the first round rise in the order of submission.
-    by_first: BTreeMap<JobId, Item>,
-    items: Items,
+    /// Each job as if it were the only run of its item.
+    jobs: BTreeMap<JobId, Item>,
+    /// Jobs that were retried, each with its retry.
+    retries: Vec<(JobId, JobId)>,
+    has_parents: bool,
 }
 
 impl Scan {
     fn add(&mut self, job: &Job, batch: JobId) {
         let extensions = &job.spec.extensions;
         let size = api_types::chunk_size(&job.spec.labels, &job.spec.payload);
-        let mut newest = self.by_first.remove(&job.id).unwrap_or_else(|| Item {
+        let item = Item {
             id: job.id,
             first: job.id,
             runs: Vec::new(),
@@ -135,24 +135,28 @@ impl Scan {
             memory_peak_bytes: job.attempts.last().and_then(|attempt| attempt.details.memory_peak_bytes),
             suggested_memory_bytes: node::memory_advice::suggested_bytes(job),
             warnings: node::json::warnings(job),
-        });
-        newest.runs.insert(0, job.id);
-        if let Some((sizes, size)) = newest.chunk.as_mut().zip(size) {
-            sizes.first = size;
-        }
-        self.by_first.insert(extensions.retry_of.unwrap_or(job.id), newest);
-        self.items.retries.extend(extensions.retry_of.map(|old| (old, job.id)));
+        };
+        self.jobs.insert(job.id, item);
+        self.retries.extend(extensions.retry_of.map(|old| (old, job.id)));
         // Jobs of the first round have the ids that follow that of the batch.
         let is_sibling =
             |id: JobId| (1..=protocol::limits::BATCH_JOBS as u128).contains(&id.0.wrapping_sub(batch.0));
-        self.items.has_parents |= extensions.after.iter().any(|parent| is_sibling(parent.job));
+        self.has_parents |= extensions.after.iter().any(|parent| is_sibling(parent.job));
     }
 
     fn finish(self) -> Items {
-        let mut all: Vec<Item> =
-            self.by_first.into_iter().map(|(first, item)| Item { first, ..item }).collect();
-        all.sort_by_key(|item| item.step);
+        let lineage = Lineage::of(self.retries);
+        let mut all = Vec::new();
+        for job in self.jobs.values().filter(|job| lineage.newest(job.id) == job.id) {
+            let mut runs = lineage.runs(job.id);
+            runs.retain(|run| self.jobs.contains_key(run));
+            let sizes = job.chunk.zip(self.jobs[&runs[0]].chunk);
+            let chunk = sizes.map(|(newest, oldest)| ChunkSizes { first: oldest.first, ..newest });
+            all.push(Item { first: lineage.first(job.id), runs, chunk, ..job.clone() });
+        }
+        // Ids of the first round rise in the order of submission.
+        all.sort_by_key(|item| (item.step, item.first));
         let positions = all.iter().map(|item| item.id).zip(0..).collect();
-        Items { all, positions, ..self.items }
+        Items { all, has_parents: self.has_parents, lineage, positions }
     }
 }

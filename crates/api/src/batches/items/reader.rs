@@ -11,6 +11,7 @@ use node::NodeView;
 use node::json::{self, JobDetail};
 use node_services::batch_items::{self, Items};
 use node_services::problem;
+use node_services::retry::wait_for_late_results;
 use protocol::{BatchRecord, Job, JobId, JobState};
 use tokio::time::Instant;
 
@@ -81,18 +82,21 @@ pub(crate) struct ItemReader {
     /// The items of that job, once they are read.
     chunk: Option<ChunkItems>,
     overflow: OverflowReader,
-    /// All cancelled chunks share one wait for their results.
-    late_deadline: Option<Instant>,
 }
 
 impl ItemReader {
     pub(crate) async fn open(
         context: ApiContext,
-        view: NodeView,
+        mut view: NodeView,
         record: &BatchRecord,
         query: ItemQuery,
     ) -> Result<Self, Problem> {
         let jobs = Items::read(&context, &view, record).await?.all;
+        if !query.is_stale {
+            let chunks: Vec<JobId> =
+                jobs.iter().filter(|job| job.chunk.is_some()).map(|job| job.id).collect();
+            view = with_late_results(&context, view, &chunks).await?;
+        }
         let total = record.counts.items() + u32::from(record.final_job.is_some());
         let partial = jobs.iter().filter(|job| job.chunk.is_some() && !job.runs.contains(&job.first)).count();
         Ok(Self {
@@ -105,7 +109,6 @@ impl ItemReader {
             number: 0,
             chunk: None,
             overflow: OverflowReader::default(),
-            late_deadline: None,
         })
     }
 
@@ -156,7 +159,7 @@ impl ItemReader {
     }
 
     /// All items by state. Only chunks that have failed or were cancelled are read.
-    pub(crate) async fn counts(&mut self) -> Result<BTreeMap<String, u32>, Problem> {
+    pub(crate) async fn counts(&self) -> Result<BTreeMap<String, u32>, Problem> {
         let mut counts = BTreeMap::from(JobState::ALL.map(|state| (state.name().to_string(), 0)));
         let mut add = |state: &str, items: u32| *counts.entry(state.to_string()).or_default() += items;
         for position in 0..self.jobs.len() {
@@ -183,11 +186,14 @@ impl ItemReader {
         };
         let is_open = |view: &NodeView| view.ledger.state(job.id).is_some_and(|state| !state.is_terminal());
         if is_open(&self.view) {
+            if until > Instant::now() {
+                self.context.wait_for_end(job.id, until - Instant::now()).await;
+            }
             self.view = self.context.view().await?;
         }
-        if is_open(&self.view) {
-            self.context.wait_for_end(job.id, until.saturating_duration_since(Instant::now())).await;
-            self.view = self.context.view().await?;
+        // It may have been cancelled since the batch was read.
+        if !job.state.is_terminal() && self.chunk.is_none() {
+            self.view = with_late_results(&self.context, self.view.clone(), &[job.id]).await?;
         }
         Ok(!is_open(&self.view))
     }
@@ -219,7 +225,7 @@ impl ItemReader {
         Ok(item.map_or(Step::Skipped, |item| Step::Item(Box::new(item))))
     }
 
-    async fn item_of_job(&mut self) -> Result<Option<Item>, Problem> {
+    async fn item_of_job(&self) -> Result<Option<Item>, Problem> {
         let (listed, filter) = (&self.jobs[self.position], &self.query.filter);
         let is_fine = listed.state == JobState::Succeeded && listed.warnings.is_empty();
         if !filter.allows_state(listed.state.name()) || (filter.only_problems && is_fine) {
@@ -276,14 +282,11 @@ impl ItemReader {
         Ok(item)
     }
 
-    async fn read_chunk(&mut self, position: usize) -> Result<ChunkItems, Problem> {
+    async fn read_chunk(&self, position: usize) -> Result<ChunkItems, Problem> {
         let (first, runs) = (self.jobs[position].first, self.jobs[position].runs.clone());
         let mut chunk = ChunkItems::default();
-        for (index, id) in runs.into_iter().rev().enumerate() {
-            let mut job = self.job(id).await?;
-            if index == 0 && !self.query.is_stale {
-                job = self.with_late_result(job).await?;
-            }
+        for id in runs.into_iter().rev() {
+            let job = self.job(id).await?;
             let shown = self.shown(&job, first, JobDetail::Whole);
             let add = move || chunk.add_earlier(shown, &job.spec.payload).map(|()| chunk);
             let added = tokio::task::spawn_blocking(add).await.unwrap_or_else(|error| Err(error.to_string()));
@@ -294,19 +297,6 @@ impl ItemReader {
         Ok(chunk)
     }
 
-    /// A job is cancelled at once, and the records of its items follow.
-    async fn with_late_result(&mut self, mut job: Arc<Job>) -> Result<Arc<Job>, Problem> {
-        while self.shown(&job, job.id, JobDetail::Event).is_stopping()
-            && Instant::now()
-                < *self.late_deadline.get_or_insert_with(|| Instant::now() + LATE_RESULT_TIMEOUT)
-        {
-            tokio::time::sleep(crate::limits::CONFIRM_PAUSE).await;
-            self.view = self.context.view().await?;
-            job = self.job(job.id).await?;
-        }
-        Ok(job)
-    }
-
     /// A job of the batch, as the items have it.
     pub(crate) async fn job(&self, id: JobId) -> Result<Arc<Job>, Problem> {
         self.context.job(&self.view, id).await?.ok_or_else(|| problem::unknown_job(&self.view.ledger, id))
@@ -315,5 +305,21 @@ impl ItemReader {
     fn shown(&self, job: &Job, first: JobId, detail: JobDetail) -> api_types::Job {
         let first_run = (first != job.id).then(|| first.to_string());
         api_types::Job { first_run, ..json::job(job, &self.view.ledger, detail) }
+    }
+}
+
+/// A state that has the results of those of the chunks that are cancelled, unless they take longer than [`LATE_RESULT_TIMEOUT`].
+async fn with_late_results(
+    context: &ApiContext,
+    mut view: NodeView,
+    chunks: &[JobId],
+) -> Result<NodeView, Problem> {
+    let deadline = Instant::now() + LATE_RESULT_TIMEOUT;
+    loop {
+        let late = wait_for_late_results(context, view, chunks).await?;
+        view = late.view;
+        if late.missing.is_none() || Instant::now() >= deadline {
+            return Ok(view);
+        }
     }
 }
