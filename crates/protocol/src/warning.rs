@@ -90,6 +90,8 @@ codes! {
     FileMetadata "file-metadata",
     /// The patterns of `--exclude` were applied, but the job does not keep them.
     ExcludeNotStored "exclude-not-stored",
+    /// Jobs with different patterns get one folder.
+    ExcludeDiffers "exclude-differs",
     /// A program that would read standard input does not get it.
     StdinNotPassed "stdin-not-passed",
     /// The name of a file is taken for a script, or a script for the name of a program.

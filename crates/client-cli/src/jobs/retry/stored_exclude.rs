@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use api_types::{Batch, Job, Status};
+use protocol::WarningCode;
 use protocol::level::EXCLUDE_LEVEL;
 
 use crate::client::Client;
@@ -10,8 +11,8 @@ use crate::exit::Failure;
 use crate::jobs::batch::{self, JobOrBatch};
 use crate::jobs::selection::{Filters, SomeJobs};
 use crate::lookup::parse_id;
-use crate::notes;
 use crate::submission::files::exclude;
+use crate::warnings;
 
 /// A job that is still open may fail while the folder is sent, and then be retried too.
 const STATES: &str = "scheduled,blocked,queued,running,failed,cancelled";
@@ -43,7 +44,8 @@ pub(super) async fn combined(
         found.add_matching(client, Filters::of_batch(parse_id(&id)?)).await?;
     }
     if found.lists.len() > 1 {
-        notes::print("the jobs differ in --exclude; what one of them has excluded is left out for all");
+        let text = "the jobs differ in --exclude, and what one of them has excluded is left out for all";
+        warnings::warn(WarningCode::ExcludeDiffers, text);
     }
     Ok(exclude::combined(&found.lists, new))
 }
