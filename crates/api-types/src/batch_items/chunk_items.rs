@@ -12,6 +12,8 @@ use crate::{Attempt, Job, Outcome, ResultFile, command_of, text_or_base64};
 
 /// Longest output that [`ItemOutput::Short`] includes, as in lists of jobs.
 const SHORT_OUTPUT_BYTES: usize = 4 << 10;
+/// The beginning of a script, in which its command is looked for. A copy of all of it for each item would be slow.
+const SCRIPT_HEAD_BYTES: usize = 4 << 10;
 
 /// How much of what items have printed is wanted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -170,8 +172,9 @@ impl ChunkItems {
 
 fn planned_job(run: &Run, index: usize) -> Job {
     let (chunk, item) = (&run.job, &run.plan.items[index]);
+    let script = run.plan.script_of(item);
     let spec = JobSpec {
-        payload: run.plan.script_of(item).to_string().into(),
+        payload: script.as_bytes()[..script.len().min(SCRIPT_HEAD_BYTES)].to_vec().into(),
         args: item.args.clone(),
         ..protocol::submit::defaults("sh")
     };
