@@ -148,11 +148,11 @@ async fn summary(api: &Api, id: &str, query: &str) -> Result<BatchSummary, PageE
     }
 }
 
-/// `None` from a node of an earlier version.
+/// `None` from a node of an earlier version, which refuses the role `own` a route that it does not know.
 async fn item_page(api: &Api, id: &str, skip: u32, state: &str) -> Result<Option<ItemPage>, PageError> {
     let path = format!("{}/items?stale=1&limit={RESULT_ROWS}", path_of(id)?);
     let mut page: ItemPage = match api.get(&format!("{path}&{}", query(skip, "state", state))).await {
-        Err(error) if error.0.status == 404 => return Ok(None),
+        Err(error) if matches!(error.0.status, 403 | 404) => return Ok(None),
         answer => answer?,
     };
     while let Some(after) = page.next.take().filter(|_| page.items.len() < RESULT_ROWS as usize) {

@@ -316,10 +316,10 @@ operations! {
     ListItems: GET "/api/v1/batches/{id}/items" "List the jobs of a batch, or the items of its chunks, each as of its newest run"
         [ITEM_STATE, ITEM_REASON, ITEM_LABEL, PROBLEMS, ITEM_OUTPUT, ITEM_LIMIT, SKIP_ITEMS, AFTER, CHUNK_WAIT, STALE] => 200: ItemPage, or [Forgotten];
     GetBatchFiles: GET "/api/v1/batches/{id}/files.tar" "Read the result files of the jobs that have succeeded as a tar archive" [BY_JOB, BY_ITEM]
-        => 200: Bytes, or [Forgotten];
+        => 200: Bytes, or [Forgotten, Stopping];
     /// With `items`, the table of `understudy output --csv`. More than 1,000 different labels get 413.
     GetBatchTable: GET "/api/v1/batches/{id}/results.csv" "Read parameters, output and state of each job as CSV" [BY_ITEM]
-        => 200: Bytes, or [Forgotten, TooLarge];
+        => 200: Bytes, or [Forgotten, Stopping, TooLarge];
     /// Gets 409 `ended` if the batch had ended, unless it was cancelled.
     CancelBatch: POST "/api/v1/batches/{id}/cancel" "Cancel the jobs of a batch that have not ended"
         [] => 200: Batch, or [Ended, Forgotten];

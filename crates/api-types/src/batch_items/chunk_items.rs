@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chunk::{FIRST_LINE, ItemEnd, JobEnd, LABEL, OVERFLOW, Plan, RESULTS, Record, item_folder};
 use jiff::Timestamp;
-use protocol::JobSpec;
+use protocol::{JobSpec, WarningCode};
 
 use super::{Item, last_line};
 use crate::{Attempt, Job, Outcome, ResultFile, command_of, text_or_base64};
@@ -154,7 +154,12 @@ impl ChunkItems {
         let mut item = Item { number, in_chunk: true, job, ..Item::default() };
         if let Some(record) = moved.as_ref().or(source.record.as_ref()) {
             add_record(&mut item, &run.job, record);
-            add_output(&mut item, record, output);
+            if !record.is_moved {
+                add_output(&mut item, record, output);
+            } else if self.overflow_of(number, output).is_some() {
+                let text = "the output of this item is no longer kept";
+                item.job.warnings.push(WarningCode::ResultMissing.with(text).into());
+            }
         } else {
             item.job
                 .attempts
@@ -204,12 +209,16 @@ fn add_record(item: &mut Item, chunk: &Job, record: &Record) {
     job.result = Some(Outcome {
         truncated: record.truncated_from.is_some(),
         output_bytes: record.truncated_from.unwrap_or(record.stdout.len() as u64),
-        exit_code: record.exit_code.filter(|_| record.end != ItemEnd::Stopped),
+        exit_code: match record.end {
+            ItemEnd::Succeeded => Some(0),
+            ItemEnd::Failed => record.exit_code,
+            ItemEnd::Stopped => None,
+        },
         error: record.error.clone(),
         left_behind: record.left_behind.clone(),
         ..Outcome::default()
     });
-    if let Some(attempt) = chunk.attempts.last() {
+    if let Some(attempt) = chunk.attempts.last().filter(|_| !record.is_moved) {
         let attempt = own_attempt(attempt, job, record.ms);
         job.started_at = Some(attempt.started_at.clone());
         job.finished_at.clone_from(&attempt.finished_at);

@@ -64,7 +64,7 @@ fn read_query(call: &Call) -> Result<ItemQuery, Problem> {
     let word = call.get("output").unwrap_or(ItemOutput::Short.name());
     let output = ItemOutput::ALL.into_iter().find(|output| output.name() == word);
     let output = output.ok_or_else(|| Problem::invalid("output", "must be none, short or whole"))?;
-    Ok(ItemQuery { filter, output, is_stale: call.flag("stale")?, ..ItemQuery::default() })
+    Ok(ItemQuery { filter, output, is_stale: call.flag("stale")?, keeps_chunks: false, is_download: false })
 }
 
 fn size(item: &Item) -> usize {

@@ -19,7 +19,7 @@ const PARAMETERS: usize = 1_000;
 
 pub(crate) async fn table(context: ApiContext, call: Call) -> Reply {
     let id = call.id()?;
-    let query = ItemQuery { keeps_chunks: !call.flag("items")?, ..ItemQuery::default() };
+    let query = ItemQuery { keeps_chunks: !call.flag("items")?, ..ItemQuery::download(ItemOutput::None) };
     let (view, record) = super::find(&context, id).await?;
     let ledger = context.node.handle.routing.keep_ledger();
     let mut reader = ItemReader::open(context, view, &record, query).await?;
@@ -31,6 +31,7 @@ pub(crate) async fn table(context: ApiContext, call: Call) -> Reply {
             return Err(Problem::new(ProblemKind::TooLarge, detail));
         }
     }
+    let of_history = reader.headers();
     reader.rewind(ItemOutput::Whole);
     let first = stream::iter([io::Result::Ok(table.header() + "\n")]);
     let rows = stream::try_unfold((reader, table, ledger), |(mut reader, table, ledger)| async move {
@@ -44,5 +45,5 @@ pub(crate) async fn table(context: ApiContext, call: Call) -> Reply {
         (header::CONTENT_TYPE, "text/csv; charset=utf-8".to_string()),
         (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{id}.csv\"")),
     ];
-    Ok((headers, Body::from_stream(first.chain(rows))).into_response())
+    Ok((headers, of_history, Body::from_stream(first.chain(rows))).into_response())
 }

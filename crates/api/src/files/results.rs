@@ -54,7 +54,7 @@ pub(crate) async fn of_batch(context: ApiContext, call: Call) -> Reply {
     let filter = ItemFilter { states: vec![JobState::Succeeded.name().into()], ..ItemFilter::default() };
     // The record of an item names its folders.
     let output = if layout.by_item { ItemOutput::Short } else { ItemOutput::None };
-    let query = ItemQuery { filter, output, ..ItemQuery::default() };
+    let query = ItemQuery { filter, ..ItemQuery::download(output) };
     let mut reader = ItemReader::open(context.clone(), view.clone(), &record, query).await?;
     let mut parts = parts::read(&mut reader, id).await?;
     let mut contents = BTreeMap::new();
@@ -76,7 +76,7 @@ pub(crate) async fn of_batch(context: ApiContext, call: Call) -> Reply {
             contents.clear();
         }
     }
-    answer(context, id, parts, layout)
+    Ok((reader.headers(), answer(context, id, parts, layout)?).into_response())
 }
 
 fn sums(job: &Job) -> Vec<(String, FileSum)> {

@@ -165,7 +165,7 @@ pub(crate) async fn wait_for_end(
         };
         if is_shown {
             // The wait does not depend on what is shown.
-            let items = item_counts(client, &batch.id).await.unwrap_or_default();
+            let items = item_counts(client, id).await.unwrap_or_default();
             meter::redraw(&items.as_ref().map_or_else(|| counts(&batch), text_of_counts));
         }
         if api_types::is_final(&batch.state) {
@@ -177,13 +177,22 @@ pub(crate) async fn wait_for_end(
     }
 }
 
-/// The items by state, if the batch has chunks.
-pub(super) async fn item_counts(client: &Client, batch: &str) -> Result<Option<Counts>, Failure> {
-    let id = crate::lookup::parse_id(batch)?;
-    if !chunks::is_chunked(client, id).await? {
+/// The items by state, if the batch has chunks and the node counts them.
+pub(super) async fn item_counts(client: &Client, batch: JobId) -> Result<Option<Counts>, Failure> {
+    if chunks::is_chunked(client, batch).await? { Items::counts_of(client, batch).await } else { Ok(None) }
+}
+
+/// The same from any node. At one of an earlier version, this reads every chunk.
+async fn all_item_counts(client: &Client, batch: JobId) -> Result<Option<Counts>, Failure> {
+    if !chunks::is_chunked(client, batch).await? {
         return Ok(None);
     }
-    Items::of_batch(client, id).count().await.map(Some)
+    if let Some(counts) = Items::counts_of(client, batch).await? {
+        return Ok(Some(counts));
+    }
+    let mut items = Items::of_batch(client, batch);
+    while items.next().await?.is_some() {}
+    Ok(Some(items.counts))
 }
 
 /// The batch when it has ended, or after this time.
@@ -282,7 +291,7 @@ pub(crate) async fn print_failing_nodes(client: &Client, batches: &BTreeSet<Stri
 /// Prints everything about a batch.
 pub(crate) async fn show(client: &Client, batch: &Batch) -> Result<(), Failure> {
     let summary = read_summary(client, &batch.id).await;
-    let items = item_counts(client, &batch.id).await?;
+    let items = all_item_counts(client, crate::lookup::parse_id(&batch.id)?).await?;
     let peak = |bytes| format!("peak {} in the largest job", text_of_bytes(bytes));
     output::details([
         ("batch", batch.id.clone()),

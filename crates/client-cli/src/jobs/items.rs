@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use api_types::{Item, ItemFilter, ItemOutput, ItemPage, Job};
 use futures_util::{Stream, stream};
-use http_service::ApiRequest;
+use http_service::{ApiError, ApiRequest};
 use protocol::{JobId, WarningCode};
 use text::counted;
 
@@ -99,7 +99,9 @@ impl<'a> Items<'a> {
     pub(crate) async fn in_batch(client: &'a Client, filters: &Filters) -> Result<Option<Self>, Failure> {
         let Some(id) = filters.batch_id() else { return Ok(None) };
         let (of_jobs, filter) = filters.split()?;
-        if of_jobs.is_only_batch() {
+        // Pages are read when they are needed, and by then a job may have left such a state.
+        let is_of_moment = filter.states.iter().any(|state| !api_types::is_final(state));
+        if of_jobs.is_only_batch() && !is_of_moment {
             return Ok(Some(Self { filter, ..Self::of_batch(client, id) }));
         }
         // The node checks the values of all filters.
@@ -141,15 +143,9 @@ impl<'a> Items<'a> {
         stream::try_unfold(self, |mut items| async move { Ok(items.next().await?.map(|item| (item, items))) })
     }
 
-    /// Counts all items.
-    pub(crate) async fn count(mut self) -> Result<Counts, Failure> {
-        if let Some(Source::Batch { id, .. }) = self.sources.front()
-            && let Some(page) = self.page(*id, None, 0).await?
-        {
-            return Ok(page.counts);
-        }
-        while self.next().await?.is_some() {}
-        Ok(self.counts)
+    /// The counts of all items of a batch, if the node has them.
+    pub(crate) async fn counts_of(client: &'a Client, batch: JobId) -> Result<Option<Counts>, Failure> {
+        Ok(Self::of_batch(client, batch).page(batch, None, 0).await?.map(|page| page.counts))
     }
 
     /// `None` if the node is too old, or has forgotten the batch. It may still have the jobs.
@@ -174,9 +170,7 @@ impl<'a> Items<'a> {
             .json(ApiRequest::get(&path).with_wait(WAIT).with_patience(client::PATIENCE))
             .await
         {
-            Err(error) if after.is_none() && (client::lacks_route(&error) || batch::is_unknown(&error)) => {
-                Ok(None)
-            }
+            Err(error) if after.is_none() && has_no_list(&error) => Ok(None),
             page => Ok(Some(page?)),
         }
     }
@@ -219,6 +213,12 @@ impl<'a> Items<'a> {
         }
         Ok(())
     }
+}
+
+/// A node of 0.5.0 refuses a route that it does not know to the role `own`.
+fn has_no_list(error: &ApiError) -> bool {
+    let is_closed = matches!(error, ApiError::Refused(problem) if problem.status == 403);
+    is_closed || client::lacks_route(error) || batch::is_unknown(error)
 }
 
 async fn has_job(client: &Client, filters: &Filters) -> Result<bool, Failure> {

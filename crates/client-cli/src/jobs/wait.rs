@@ -5,7 +5,7 @@ mod tally;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use api_types::{Answer, Job, WAITED_JOBS};
+use api_types::{Answer, Batch, Job, WAITED_JOBS};
 use clap::Args;
 use futures_util::{StreamExt as _, stream};
 use http_service::{ApiError, ApiRequest};
@@ -14,7 +14,7 @@ use serde_json::json;
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
-use self::tally::Tally;
+use self::tally::{Problems, Tally};
 use crate::client::{self, Client};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::jobs::batch::{self, JobOrBatch};
@@ -33,6 +33,8 @@ const WAIT_SLICE: Duration = Duration::from_secs(20);
 const WAIT_PAUSE: Duration = Duration::from_millis(50);
 /// Most jobs that are waited for at the same time, with a request for each.
 const CONCURRENCY: usize = 64;
+/// Chunks that are read at the same time.
+const READ_CHUNKS: usize = 8;
 /// Most failed jobs whose retries are looked up.
 const NAMED_RETRIES: usize = 5;
 /// Width of the progress bar in characters.
@@ -58,6 +60,7 @@ pub(crate) async fn run(client: &Client, flags: &WaitFlags) -> Outcome {
             Err(_) => return Err(Failure { exit: Exit::TimeOver, message: ends.not_ended }),
         },
     }
+    ends.read_items().await?;
     let exit = if ends.has_failure || ends.tally.unsuccessful() > 0 { Exit::JobFailed } else { Exit::Ok };
     let kept: Vec<JobOrBatch> = ends.kept.into_values().collect();
     if client.json {
@@ -104,9 +107,20 @@ struct Ends<'a> {
     /// The number of jobs or items for the progress bar. 0 without one.
     all: u32,
     tally: Tally,
+    /// Ends whose items are read when all have ended, because that takes time which is no wait.
+    unread: Vec<(usize, Unread)>,
+    /// The items of the chunks among them.
+    unread_items: u32,
     has_failure: bool,
     /// What is printed or looked at afterwards, by its place.
     kept: BTreeMap<usize, JobOrBatch>,
+}
+
+enum Unread {
+    Chunk(Box<Run>),
+    /// It stands for its items.
+    SelectedBatch(JobId),
+    NamedBatch(Box<Batch>),
 }
 
 impl<'a> Ends<'a> {
@@ -119,6 +133,8 @@ impl<'a> Ends<'a> {
             earlier: BTreeMap::new(),
             all: 0,
             tally: Tally::default(),
+            unread: Vec::new(),
+            unread_items: 0,
             has_failure: false,
             kept: BTreeMap::new(),
         }
@@ -167,7 +183,7 @@ impl<'a> Ends<'a> {
                 // A node without a majority would show the batch as running for ever. It refuses this, and the next one is asked.
                 ended_jobs(client, &BTreeSet::new()).await?;
                 if is_shown {
-                    let items = batch::item_counts(client, &batch.id).await.unwrap_or_default();
+                    let items = batch::item_counts(client, id).await.unwrap_or_default();
                     let counts = items.as_ref().unwrap_or(&batch.counts);
                     let count = |state| counts.get(state).copied().unwrap_or(0);
                     let failed = count("failed") + count("cancelled");
@@ -176,16 +192,10 @@ impl<'a> Ends<'a> {
                 }
                 continue;
             }
-            self.tally = Tally::default();
-            self.tally.add_items(0, Items::of_batch(client, id)).await?;
-            // It may have been retried just now.
-            if self.tally.has_open() {
-                continue;
-            }
-            self.end_bar();
+            self.unread.push((0, Unread::SelectedBatch(id)));
             self.tally.with_failures.insert(batch.id.clone());
             self.has_failure = batch.state != "succeeded";
-            return if self.tally.total() == 0 { Err(results::no_match()) } else { Ok(true) };
+            return Ok(true);
         }
     }
 
@@ -231,7 +241,7 @@ impl<'a> Ends<'a> {
                     .map_err(|cause| Failure::error(format!("reading the answer: {cause}")))?;
                 let id = parse_id(&job.id)?;
                 open.remove(&id);
-                self.add(id, JobOrBatch::Job(Box::new(job))).await?;
+                self.add(id, JobOrBatch::Job(Box::new(job)));
             }
             self.show();
             if !ended.unknown.is_empty() {
@@ -252,53 +262,78 @@ impl<'a> Ends<'a> {
         };
         let mut results = stream::iter(open).map(wait).buffer_unordered(CONCURRENCY);
         while let Some((id, ended)) = results.next().await.transpose()? {
-            self.add(id, ended).await?;
+            self.add(id, ended);
             self.show();
         }
-        self.end_bar();
         Ok(())
     }
 
-    async fn add(&mut self, id: JobId, mut ended: JobOrBatch) -> Result<(), Failure> {
-        let client = self.client;
-        let places: Vec<usize> =
-            self.places.range((id, 0)..=(id, usize::MAX)).map(|(_, place)| *place).collect();
-        for place in &places {
-            match &ended {
-                JobOrBatch::Batch(batch) => self.tally.add_batch(client, *place, batch).await?,
-                JobOrBatch::Job(job) => {
-                    // The size of a named chunk is known only now.
-                    if self.are_named && self.all > 0 {
-                        self.all += job.chunk_size().unwrap_or(1).saturating_sub(1);
-                    }
-                    self.tally.with_failures.extend(batch::batches_with_failures([&job.value].into_iter()));
-                    let run =
-                        Run { job: job.value.clone(), earlier: self.earlier.remove(&id).unwrap_or_default() };
-                    self.tally.add_items(*place, Items::of_runs(client, vec![run])).await?;
-                }
+    fn add(&mut self, id: JobId, mut ended: JobOrBatch) {
+        let places = self.places.range((id, 0)..=(id, usize::MAX));
+        let places: Vec<usize> = places.map(|(_, place)| *place).collect();
+        if let JobOrBatch::Job(job) = &mut ended
+            && !self.client.json
+        {
+            job.json = serde_json::Value::Null;
+            if let Some(result) = &mut job.value.result {
+                (result.output, result.output_base64, result.files) = (None, None, None);
             }
         }
-        if let JobOrBatch::Job(job) = &mut ended
-            && !client.json
-        {
-            (job.json, job.value.result) = (serde_json::Value::Null, None);
+        for place in places {
+            match &ended {
+                JobOrBatch::Batch(batch) => {
+                    self.unread.push((place, Unread::NamedBatch(Box::new(batch.value.clone()))))
+                }
+                JobOrBatch::Job(job) => self.add_job(place, id, job),
+            }
+            if self.client.json || self.are_named || self.places.len() == 1 {
+                self.kept.insert(place, ended.clone());
+            }
         }
-        if client.json || self.are_named || self.places.len() == 1 {
-            self.kept.extend(places.into_iter().map(|place| (place, ended.clone())));
+    }
+
+    fn add_job(&mut self, place: usize, id: JobId, job: &Job) {
+        self.tally.with_failures.extend(batch::batches_with_failures([job].into_iter()));
+        let Some(size) = job.chunk_size().filter(|_| !self.client.json) else {
+            return self.tally.add_job(place, job.clone());
+        };
+        self.unread_items += size;
+        // The size of a named chunk is known only now.
+        if self.are_named && self.all > 0 {
+            self.all += size.saturating_sub(1);
         }
-        Ok(())
+        let run = Run { job: job.clone(), earlier: self.earlier.remove(&id).unwrap_or_default() };
+        self.unread.push((place, Unread::Chunk(Box::new(run))));
+    }
+
+    async fn read_items(&mut self) -> Result<(), Failure> {
+        let (client, mut chunks) = (self.client, Vec::new());
+        for (place, unread) in std::mem::take(&mut self.unread) {
+            match unread {
+                Unread::Chunk(run) => chunks.push((place, *run)),
+                Unread::SelectedBatch(id) => self.tally.add_items(place, Items::of_batch(client, id)).await?,
+                Unread::NamedBatch(batch) => self.tally.add_batch(client, place, *batch).await?,
+            }
+        }
+        let read = async |(place, run)| {
+            Problems::read(Items::of_runs(client, vec![run])).await.map(|problems| (place, problems))
+        };
+        let mut chunks = stream::iter(chunks).map(read).buffered(READ_CHUNKS);
+        while let Some((place, problems)) = chunks.next().await.transpose()? {
+            self.tally.add_problems(place, problems);
+        }
+        if self.all > 0 {
+            (self.all, self.unread_items) = (self.tally.total(), 0);
+            self.show();
+            output::print_notice("");
+        }
+        if self.tally.total() == 0 { Err(results::no_match()) } else { Ok(()) }
     }
 
     fn show(&self) {
         if self.all > 0 {
-            meter::redraw(&bar(self.tally.total().min(self.all), self.tally.unsuccessful(), self.all));
-        }
-    }
-
-    fn end_bar(&self) {
-        if self.all > 0 {
-            meter::redraw(&bar(self.tally.total(), self.tally.unsuccessful(), self.tally.total()));
-            output::print_notice("");
+            let ended = self.all.min(self.tally.total() + self.unread_items);
+            meter::redraw(&bar(ended, self.tally.unsuccessful(), self.all));
         }
     }
 }

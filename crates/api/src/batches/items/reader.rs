@@ -6,12 +6,13 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use api_types::{ChunkItems, Item, ItemFilter, ItemOutput};
+use axum::http::{HeaderMap, HeaderValue};
 use http_service::{Problem, ProblemKind};
 use node::NodeView;
 use node::json::{self, JobDetail};
 use node_services::batch_items::{self, Items};
 use node_services::problem;
-use node_services::retry::wait_for_late_results;
+use node_services::retry::{LateResults, wait_for_late_results};
 use protocol::{BatchRecord, Job, JobId, JobState};
 use tokio::time::Instant;
 
@@ -28,11 +29,20 @@ pub(crate) struct ItemQuery {
     pub(crate) keeps_chunks: bool,
     /// The result of a chunk that was just cancelled is not awaited.
     pub(crate) is_stale: bool,
+    /// A download cannot show that such a result is still to come, so it is refused.
+    pub(crate) is_download: bool,
 }
 
-impl Default for ItemQuery {
-    fn default() -> Self {
-        Self { filter: ItemFilter::default(), output: ItemOutput::None, keeps_chunks: false, is_stale: false }
+impl ItemQuery {
+    /// All items, for a download.
+    pub(crate) fn download(output: ItemOutput) -> Self {
+        Self {
+            filter: ItemFilter::default(),
+            output,
+            keeps_chunks: false,
+            is_stale: false,
+            is_download: true,
+        }
     }
 }
 
@@ -95,7 +105,8 @@ impl ItemReader {
         if !query.is_stale {
             let chunks: Vec<JobId> =
                 jobs.iter().filter(|job| job.chunk.is_some()).map(|job| job.id).collect();
-            view = with_late_results(&context, view, &chunks).await?;
+            let late = with_late_results(&context, view, &chunks).await?;
+            view = if query.is_download { late.or_refuse()? } else { late.view };
         }
         let total = record.counts.items() + u32::from(record.final_job.is_some());
         let partial = jobs.iter().filter(|job| job.chunk.is_some() && !job.runs.contains(&job.first)).count();
@@ -115,6 +126,15 @@ impl ItemReader {
     /// The jobs of the batch of which this node lacks a run with results.
     pub(crate) fn missing(&self) -> u32 {
         self.missing
+    }
+
+    /// Marks a download that lacks such jobs, as lists of jobs are marked.
+    pub(crate) fn headers(&self) -> HeaderMap {
+        let mut headers = HeaderMap::new();
+        if self.missing > 0 {
+            headers.insert("x-understudy-history", HeaderValue::from_static("incomplete"));
+        }
+        headers
     }
 
     /// Begins again, with this much of the output.
@@ -193,7 +213,7 @@ impl ItemReader {
         }
         // It may have been cancelled since the batch was read.
         if !job.state.is_terminal() && self.chunk.is_none() {
-            self.view = with_late_results(&self.context, self.view.clone(), &[job.id]).await?;
+            self.view = with_late_results(&self.context, self.view.clone(), &[job.id]).await?.view;
         }
         Ok(!is_open(&self.view))
     }
@@ -308,18 +328,18 @@ impl ItemReader {
     }
 }
 
-/// A state that has the results of those of the chunks that are cancelled, unless they take longer than [`LATE_RESULT_TIMEOUT`].
+/// Waits for the results of those of the chunks that are cancelled, for about [`LATE_RESULT_TIMEOUT`].
 async fn with_late_results(
     context: &ApiContext,
     mut view: NodeView,
     chunks: &[JobId],
-) -> Result<NodeView, Problem> {
+) -> Result<LateResults, Problem> {
     let deadline = Instant::now() + LATE_RESULT_TIMEOUT;
     loop {
         let late = wait_for_late_results(context, view, chunks).await?;
-        view = late.view;
         if late.missing.is_none() || Instant::now() >= deadline {
-            return Ok(view);
+            return Ok(late);
         }
+        view = late.view;
     }
 }

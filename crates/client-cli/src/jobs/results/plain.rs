@@ -33,15 +33,20 @@ pub(crate) async fn print(client: &Client, selection: &SomeJobs, streams: Stream
     let jobs = selection.pinned(client).await?;
     let mut printer = Printer { client, streams, are_named: jobs.are_named(), printed: Printed::default() };
     let mut seen = BTreeSet::new();
+    // The output of a job of its own is read from that job, so pages have none until a chunk comes.
+    let mut output = if jobs.filters.batch_id().is_some() { ItemOutput::None } else { ItemOutput::Whole };
     'listing: loop {
         let size = if streams.follows { jobs.filters.pipeline_size(client).await? } else { None };
         let mut items = selected(client, &jobs).await?;
-        items.follow = streams.follows;
+        (items.output, items.follow) = (output, streams.follows);
         if items.look_ahead(1).await? == 0 && seen.is_empty() {
             return Err(no_match());
         }
         while let Some(item) = items.next().await? {
-            if item.in_chunk {
+            if item.in_chunk && output == ItemOutput::None {
+                output = ItemOutput::Whole;
+                continue 'listing;
+            } else if item.in_chunk {
                 printer.item_of_chunk(item)?;
             } else if seen.insert(item.job.id.clone()) || jobs.are_named() {
                 printer.job(&item.job).await?;
@@ -67,13 +72,7 @@ pub(crate) async fn print(client: &Client, selection: &SomeJobs, streams: Stream
 
 /// The items in the given order, or for filters the oldest first. In a batch, a retry takes the place of its first run.
 async fn selected<'a>(client: &'a Client, jobs: &SomeJobs) -> Result<Items<'a>, Failure> {
-    if let Some(mut items) = Items::in_batch(client, &jobs.filters).await? {
-        // The output of a job of its own is read from that job.
-        if let Some(batch) = items.batch()
-            && chunks::is_chunked(client, batch).await?
-        {
-            items.output = ItemOutput::Whole;
-        }
+    if let Some(items) = Items::in_batch(client, &jobs.filters).await? {
         return Ok(items);
     }
     let alone = |job: Job| Run { job, earlier: Vec::new() };
@@ -92,9 +91,7 @@ async fn selected<'a>(client: &'a Client, jobs: &SomeJobs) -> Result<Items<'a>, 
         }
         jobs.filters.check_chunks(client, &runs).await?;
     }
-    let mut items = Items::of_runs(client, runs);
-    items.output = ItemOutput::Whole;
-    Ok(items)
+    Ok(Items::of_runs(client, runs))
 }
 
 /// The warnings of the printed jobs and items, and the counts of those that belong to a batch.

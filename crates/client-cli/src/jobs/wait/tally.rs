@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
 
-use api_types::{Batch, Item, WarningCounts};
+use api_types::{Batch, Item, Job, WarningCounts};
 
 use crate::client::Client;
 use crate::exit::Failure;
@@ -27,6 +27,23 @@ pub(super) struct Tally {
     pub(super) with_failures: BTreeSet<String>,
 }
 
+/// The items of a chunk that did not succeed or have a warning, and the counts of all.
+pub(super) struct Problems {
+    items: Vec<Item>,
+    counts: Counts,
+}
+
+impl Problems {
+    pub(super) async fn read(mut all: Items<'_>) -> Result<Self, Failure> {
+        all.filter.only_problems = true;
+        let mut items = Vec::new();
+        while let Some(item) = all.next().await? {
+            items.push(item);
+        }
+        Ok(Self { items, counts: all.counts })
+    }
+}
+
 impl Tally {
     pub(super) fn total(&self) -> u32 {
         self.counts.values().sum()
@@ -36,22 +53,35 @@ impl Tally {
         self.total() - self.counts.get("succeeded").unwrap_or(&0)
     }
 
-    pub(super) fn has_open(&self) -> bool {
-        self.counts.iter().any(|(state, items)| *items > 0 && !api_types::is_final(state))
+    pub(super) fn add_job(&mut self, place: usize, job: Job) {
+        *self.counts.entry(job.state.clone()).or_default() += 1;
+        self.note(place, Item::of_job(job, 0));
     }
 
+    /// Takes one page at a time.
     pub(super) async fn add_items(&mut self, place: usize, mut items: Items<'_>) -> Result<(), Failure> {
         items.filter.only_problems = true;
         while let Some(item) = items.next().await? {
-            if !item.job.has_succeeded() {
-                self.failures.entry(place).or_default().push(failure(&item));
-            }
-            self.warnings.add(item.job.warnings);
+            self.note(place, item);
         }
-        for (state, count) in items.counts {
+        self.add_problems(place, Problems { items: Vec::new(), counts: items.counts });
+        Ok(())
+    }
+
+    pub(super) fn add_problems(&mut self, place: usize, Problems { items, counts }: Problems) {
+        for item in items {
+            self.note(place, item);
+        }
+        for (state, count) in counts {
             *self.counts.entry(state).or_default() += count;
         }
-        Ok(())
+    }
+
+    fn note(&mut self, place: usize, item: Item) {
+        if !item.job.has_succeeded() {
+            self.failures.entry(place).or_default().push(failure(&item));
+        }
+        self.warnings.add(item.job.warnings);
     }
 
     /// A named batch counts as one. Its summary has the counts of its items.
@@ -59,10 +89,10 @@ impl Tally {
         &mut self,
         client: &Client,
         place: usize,
-        batch: &Batch,
+        batch: Batch,
     ) -> Result<(), Failure> {
-        let (id, mut summary) = (parse_id(&batch.id)?, batch::summary(batch));
-        if crate::jobs::chunks::is_chunked(client, id).await? {
+        let (id, mut summary) = (parse_id(&batch.id)?, batch::summary(&batch));
+        if crate::jobs::chunks::is_chunked(client, id).await? && !client.json {
             let mut items = Items::of_batch(client, id);
             items.filter.only_problems = true;
             while let Some(item) = items.next().await? {
@@ -74,7 +104,7 @@ impl Tally {
             self.failures.entry(place).or_default().push(format!("{} {summary}", batch.id));
         }
         *self.counts.entry(batch.state.clone()).or_default() += 1;
-        self.batches.push(batch.clone());
+        self.batches.push(batch);
         self.summary = Some(summary);
         Ok(())
     }
