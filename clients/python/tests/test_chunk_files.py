@@ -5,6 +5,7 @@ import hashlib
 import multiprocessing
 import os
 import random
+import sys
 from pathlib import Path
 
 import pytest
@@ -161,3 +162,15 @@ def test_a_key_finds_chunks_that_share_their_folder(plain, monkeypatch):
     assert (again.ids, len(again.save())) == (first.ids, 3)
     with pytest.raises(Invalid):
         plain.batch(write_own, range(4), **fields)
+
+
+def test_what_a_module_has_put_into_the_cache_of_home_lasts_for_the_chunk(plain):
+    def read(_):
+        path = Path.home() / ".cache" / "model"
+        if "loaded_model" not in sys.modules:
+            sys.modules["loaded_model"] = sys
+            path.parent.mkdir()
+            path.write_text("weights")
+        return path.read_text()
+
+    assert list(plain.map(read, range(3), chunksize=3)) == ["weights"] * 3

@@ -11,7 +11,7 @@ them, and fit its keys and cached results.
 
 # Each call would pay for the objects of pathlib.
 # ruff: noqa: PTH101, PTH102, PTH103, PTH104, PTH106, PTH108, PTH109, PTH110, PTH112
-# ruff: noqa: PTH113, PTH114, PTH115, PTH117, PTH120, PTH123, PTH208
+# ruff: noqa: PTH113, PTH114, PTH115, PTH117, PTH120, PTH121, PTH123, PTH208
 
 from __future__ import annotations
 
@@ -30,8 +30,12 @@ from ._runner import Call, report
 
 #: Has the result files that cannot have their own name in the job's folder.
 ASIDE = ".understudy-results"
-#: The job's folder in a sandbox, which has a `/tmp` of its own.
+#: The job's folder in a sandbox.
 ISOLATED_FOLDER = "/understudy/work"
+#: There it begins with device and inode of the job's own `/tmp`, which a shared folder of the node may cover.
+TEMPORARY_VARIABLE = "_UNDERSTUDY_TEMPORARY"
+#: Stays from call to call, because modules remember what they have put below `HOME`.
+CACHE = ".cache"
 #: The largest list of result files that is printed. The recorded output has room for it beside the other reports.
 PRINTED_LIST_BYTES = 32 << 10
 #: The clock that gives files their times makes a step in this time.
@@ -46,8 +50,11 @@ class Chunk(Call):
     def run(self) -> None:
         #: For each of the `outputs`: its name, and the patterns that are tried one after the other.
         self.outputs = self.main["_understudy_outputs"]
-        # With a `workdir`, the calls share that as jobs do.
-        self.folder = CallFolder(os.getcwd()) if self.result_file else None
+        # With a `workdir`, or a class that changes the folder, the calls share that as jobs do.
+        own = os.environ.get("UNDERSTUDY_DIR")
+        self.folder = CallFolder(os.getcwd()) if self.result_file and own and os.path.samefile(".", own) else None
+        identities = os.environ.pop(TEMPORARY_VARIABLE, "").split()
+        self.has_own_tmp = own == ISOLATED_FOLDER and identities[:1] == [identity_of("/tmp")]
         #: For each call, the entries of each of its results.
         self.kept: list[list[Any]] = []
         self.has_called = False
@@ -67,17 +74,14 @@ class Chunk(Call):
         (self.function, *arguments), calls = super().load()
         # Only now, because each call needs what the imports have made.
         self.first_folder = os.getcwd()
-        self.temporary_names = set(os.listdir("/tmp")) if self.is_isolated else None
+        self.temporary_names = set(os.listdir("/tmp")) if self.has_own_tmp else None
         if self.folder and len(calls) > 1:
             self.folder.save_start()
         return (self.call_alone, *arguments), calls
 
-    @property
-    def is_isolated(self) -> bool:
-        folder = self.folder.top if self.folder else os.environ.get("UNDERSTUDY_DIR")
-        return folder == ISOLATED_FOLDER and os.path.ismount("/tmp")
-
     def call_alone(self, /, *args: Any, **keywords: Any) -> Any:
+        if self.outputs:
+            self.kept.append([])
         if self.has_called:
             self.clean_up()
         self.has_called = True
@@ -110,7 +114,6 @@ class Chunk(Call):
         """After a failure, what exists is kept for who looks for the cause."""
         if not self.folder or not self.outputs:
             return
-        self.kept.append([])
         aside = f"{ASIDE}/{len(self.kept):04}"
         paths, error = find_outputs(self.folder.own, self.outputs)
         for path in paths:
@@ -181,7 +184,7 @@ class CallFolder:
     def reset(self) -> None:
         """Copies only what a call has changed."""
         if any(stamp_of(path) != before for path, before in self.stamps.items()):
-            mirror(self.start, self.own, self.stamps)
+            mirror(self.start, self.own, self.stamps, kept=CACHE)
             self.renew_stamps()
 
     def renew_stamps(self) -> None:
@@ -197,7 +200,8 @@ class CallFolder:
         self.stamps[path] = stamp_of(path)
         if stat.S_ISDIR(found.st_mode):
             for name in os.listdir(path):
-                self.add_stamps(f"{path}/{name}")
+                if (path, name) != (self.own, CACHE):
+                    self.add_stamps(f"{path}/{name}")
 
     def keep(self, path: str, aside: str, is_aside: bool) -> list[Any]:
         """Moves a result to the job's folder. Returns path, mode, time, link target and place of each entry."""
@@ -240,6 +244,11 @@ def stamp_of(path: str) -> object:
     return found.st_ino, found.st_mode, found.st_size, found.st_mtime_ns, found.st_ctime_ns
 
 
+def identity_of(path: str) -> str:
+    found = os.lstat(path)
+    return f"{found.st_dev}:{found.st_ino}"
+
+
 def is_folder(path: str) -> bool:
     return os.path.isdir(path) and not os.path.islink(path)
 
@@ -273,14 +282,14 @@ def remove(path: str) -> None:
         os.unlink(path)
 
 
-def mirror(source: str, target: str, stamps: dict[str, object]) -> None:
-    """Makes `target` what `source` is, or removes it. A file that still has its stamp stays."""
+def mirror(source: str, target: str, stamps: dict[str, object], kept: str = "") -> None:
+    """Makes `target` what `source` is, or removes it. A file that still has its stamp stays, and so does `kept`."""
     if is_folder(source):
         if not is_folder(target):
             remove(target)
             os.mkdir(target)
         os.chmod(target, 0o700)
-        for name in {*os.listdir(source), *os.listdir(target)}:
+        for name in {*os.listdir(source), *os.listdir(target)} - {kept}:
             mirror(f"{source}/{name}", f"{target}/{name}", stamps)
         shutil.copystat(source, target)
     elif target not in stamps or stamp_of(target) != stamps[target]:
