@@ -109,7 +109,7 @@ impl JobChangeFlags {
         job.args = [args, command].concat();
         let has_patterns = options.files.needs_stored_exclude() && stored_exclude::is_known(client).await?;
         if has_patterns {
-            options.files.exclude = stored_exclude::combined(client, jobs, &options.files.exclude).await?;
+            options.files.exclude = stored_exclude::combined(client, jobs, &options.files).await?;
         }
         options.files.add_inputs(client, &mut job, 1).await?;
         if !has_patterns {

@@ -83,6 +83,11 @@ impl FileFlags {
         !self.inputs.is_empty() || !self.outputs.is_empty()
     }
 
+    /// The names of the inputs in the job's folder.
+    pub(crate) fn input_names(&self) -> Result<Vec<String>, Failure> {
+        self.inputs.iter().map(|path| Ok(Input::of(path)?.name)).collect()
+    }
+
     /// Adds the fields `outputs` and `workdir` to a submission, and checks that the inputs exist.
     pub(crate) fn add_to(&self, job: &mut JobFields) -> Result<(), Failure> {
         self.inputs.iter().try_for_each(|path| Input::of(path).map(drop))?;

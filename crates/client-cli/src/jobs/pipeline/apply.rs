@@ -62,12 +62,15 @@ pub(super) async fn run(client: &Client, flags: &ApplyFlags) -> Outcome {
         .into_values()
         .chain([&definition["pipeline"]])
         .any(|part| !part["webhook"][0].is_null());
+    // Patterns that leave out nothing yet change no run, but a retry needs them.
+    let has_other_patterns =
+        stored.as_ref().is_some_and(|stored| patterns(&to_json(stored)) != patterns(&definition));
     uploads.finish().await?;
     if flags.dry_run && result != "unchanged" {
         let checked = file.check(client).await?;
         warnings::print(&checked.warnings);
     }
-    if !flags.dry_run && (result != "unchanged" || has_webhook) {
+    if !flags.dry_run && (result != "unchanged" || has_webhook || has_other_patterns) {
         let earlier =
             stored.as_deref().and_then(Schedule::inputs_copied_at).filter(|_| result == "unchanged");
         note_copy_time(&mut file, &earlier.map_or_else(|| text::text_of_time(wall_ms()), String::from));
@@ -168,6 +171,10 @@ fn confine(schedule: &mut Value, caller: &Identity, stored: Option<&Schedule>) {
 fn steps(schedule: &Value) -> BTreeMap<&str, &Value> {
     let steps = schedule["pipeline"]["steps"].as_array().into_iter().flatten();
     steps.map(|step| (step["name"].as_str().unwrap_or_default(), step)).collect()
+}
+
+fn patterns(schedule: &Value) -> Vec<Value> {
+    steps(schedule).into_values().map(|step| step["exclude"].clone()).collect()
 }
 
 /// What differs between two schedules, a line for each key and step. Values of steps are not shown: they may be long or secret.

@@ -1,17 +1,19 @@
 //! Finds the patterns of `--exclude` that the jobs of a retry have stored. All of these jobs get the same new folder.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::{Batch, Job, Status};
 use protocol::WarningCode;
 use protocol::level::EXCLUDE_LEVEL;
+use protocol::stored_file::overlap;
+use serde_json::Value;
 
 use crate::client::Client;
 use crate::exit::Failure;
 use crate::jobs::batch::{self, JobOrBatch};
 use crate::jobs::selection::{Filters, SomeJobs};
 use crate::lookup::parse_id;
-use crate::submission::files::exclude;
+use crate::submission::files::{FileFlags, exclude};
 use crate::warnings;
 
 /// A job that is still open may fail while the folder is sent, and then be retried too.
@@ -27,7 +29,7 @@ pub(super) async fn is_known(client: &Client) -> Result<bool, Failure> {
 pub(super) async fn combined(
     client: &Client,
     jobs: &SomeJobs,
-    new: &[String],
+    new: &FileFlags,
 ) -> Result<Vec<String>, Failure> {
     let mut found = Found::default();
     if jobs.are_named() {
@@ -43,11 +45,19 @@ pub(super) async fn combined(
     for id in found.batches.clone() {
         found.add_matching(client, Filters::of_batch(parse_id(&id)?)).await?;
     }
+    let inputs = new.input_names()?;
+    for ((_, patterns), id) in std::mem::take(&mut found.steps) {
+        let fields: Value = client.get(&format!("/api/v1/jobs/{id}/fields")).await?;
+        let mut own = fields["files"].as_object().into_iter().flat_map(|files| files.keys());
+        if own.any(|own| inputs.iter().any(|input| overlap(own, input))) {
+            found.lists.insert(patterns);
+        }
+    }
     if found.lists.len() > 1 {
         let text = "the jobs differ in --exclude, and what one of them has excluded is left out for all";
         warnings::warn(WarningCode::ExcludeDiffers, text);
     }
-    Ok(exclude::combined(&found.lists, new))
+    Ok(exclude::combined(&found.lists, &new.exclude))
 }
 
 #[derive(Default)]
@@ -55,15 +65,19 @@ struct Found {
     lists: BTreeSet<Vec<String>>,
     /// Batches whose other jobs may get the folder too.
     batches: BTreeSet<String>,
+    /// A job for each step and its patterns. Those count only if the step has one of the new inputs.
+    steps: BTreeMap<(String, Vec<String>), String>,
 }
 
 impl Found {
     fn add(&mut self, job: Job) {
         // The steps that follow in a pipeline get the new inputs too.
-        if job.labels.contains_key("step") {
-            self.batches.extend(job.batch);
+        if let Some((step, batch)) = job.labels.get("step").zip(job.batch) {
+            self.batches.insert(batch);
+            self.steps.insert((step.clone(), job.exclude), job.id);
+        } else {
+            self.lists.insert(job.exclude);
         }
-        self.lists.insert(job.exclude);
     }
 
     async fn add_matching(&mut self, client: &Client, filters: Filters) -> Result<(), Failure> {

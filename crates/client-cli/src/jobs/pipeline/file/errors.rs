@@ -10,6 +10,7 @@ use super::PipelineFile;
 use crate::client::{self, Client};
 use crate::exit::Failure;
 use crate::output::safe;
+use crate::submission::client_fields;
 use crate::yaml::SyntaxError;
 
 /// Most errors in one message.
@@ -19,8 +20,8 @@ impl PipelineFile {
     /// Asks whether the cluster would accept the steps. A node before 0.5.0 cannot tell, and then nothing is found.
     pub(crate) async fn check(&self, client: &Client) -> Result<AcceptedBatch, Failure> {
         let (key, body) = (client::new_key()?, Value::from(self.submission()));
-        let request = ApiRequest::post("/api/v1/pipelines?dry_run=1", &key).body(&body);
-        match client.api.json(request).await {
+        let request = || ApiRequest::post("/api/v1/pipelines?dry_run=1", &key);
+        match client_fields::send_as(client, request, body).await {
             Err(error) => self.in_lines(&error).map_or(Ok(AcceptedBatch::default()), Err),
             Ok(answer) => Ok(answer),
         }

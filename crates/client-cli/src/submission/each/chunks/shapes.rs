@@ -25,10 +25,10 @@ pub(super) struct Shape {
 /// Where the script of an item is.
 #[derive(Clone, PartialEq, Eq, Hash)]
 enum Script {
-    InPlan,
-    InCell(usize),
+    Common,
+    Cell(usize),
     /// In the shape. For each placeholder, whether its value stands in the script itself.
-    InShape(Vec<bool>),
+    Shape(Vec<bool>),
 }
 
 /// What items with the same shape have in common.
@@ -66,7 +66,7 @@ impl<'a> Shapes<'a> {
         let mut row = Row { shape: 0, cells: vec![item.number.to_string()] };
         row.cells.extend_from_slice(self.template.jobs.items.cells(index));
         let script = self.script(index, values, &mut row)?;
-        if script != Script::InPlan {
+        if script != Script::Common {
             row.cells.iter().try_for_each(|cell| check_variable(cell))?;
         }
         let key = Key { script, has_label: item.labels.contains_key(LABEL) };
@@ -82,9 +82,9 @@ impl<'a> Shapes<'a> {
     fn script(&mut self, index: usize, values: &[String], row: &mut Row) -> Result<Script, Failure> {
         let jobs = self.template.jobs;
         let text = match &jobs.payload {
-            _ if self.template.shares_script => return Ok(Script::InPlan),
+            _ if self.template.shares_script => return Ok(Script::Common),
             Payload::Filled(text) => text,
-            _ => return Ok(Script::InCell(1)),
+            _ => return Ok(Script::Cell(1)),
         };
         let mut plain = script::plain_values("sh", text, &jobs.placeholders, values);
         if jobs.placeholders.are_columns() {
@@ -101,14 +101,14 @@ impl<'a> Shapes<'a> {
         let depends_on_values =
             plain.contains(&false) && (jobs.placeholders.are_columns() || !script::is_shell("sh", text));
         if with_holes.is_some() && !depends_on_values {
-            return Ok(Script::InShape(plain));
+            return Ok(Script::Shape(plain));
         }
         let own = jobs.own_payload(index, values)?.unwrap_or_default();
         if with_holes.as_ref().is_some_and(|with_holes| row.fill(with_holes) == own) {
-            return Ok(Script::InShape(plain));
+            return Ok(Script::Shape(plain));
         }
         row.cells.push(own);
-        Ok(Script::InCell(row.cells.len() - 1))
+        Ok(Script::Cell(row.cells.len() - 1))
     }
 
     fn shape(&self, key: &Key) -> Result<Shape, Failure> {
@@ -120,9 +120,9 @@ impl<'a> Shapes<'a> {
             item.labels.entry(LABEL.to_string()).or_insert_with(|| hole(1, PathPart::Whole, Encoding::Label));
         }
         item.script = match &key.script {
-            Script::InPlan => None,
-            Script::InCell(cell) => Some(hole(*cell, PathPart::Whole, Encoding::Text)),
-            Script::InShape(plain) => self.scripts[plain].clone(),
+            Script::Common => None,
+            Script::Cell(cell) => Some(hole(*cell, PathPart::Whole, Encoding::Text)),
+            Script::Shape(plain) => self.scripts[plain].clone(),
         };
         check_variable(item.script.as_deref().unwrap_or_default())?;
         // One more for the comma.
