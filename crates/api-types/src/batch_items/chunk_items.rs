@@ -97,7 +97,11 @@ impl ChunkItems {
         let mut records = Record::of_job(&plan, &output, end);
         let (run, mut first) = (self.runs.len(), u32::MAX);
         for (index, item) in plan.items.iter().enumerate() {
-            let record = records.remove(&item.number);
+            let mut record = records.remove(&item.number);
+            // As a job, an item that waits for its retry would have been cancelled.
+            if let Some(open) = record.as_mut().filter(|record| record.is_open && job.state == "cancelled") {
+                open.end = ItemEnd::Stopped;
+            }
             if job.has_succeeded() && record.as_ref().is_none_or(|record| record.end != ItemEnd::Succeeded) {
                 return Err(format!("its output lacks the result of item {}", item.number));
             }
@@ -218,7 +222,12 @@ fn add_record(item: &mut Item, chunk: &Job, record: &Record) {
         left_behind: record.left_behind.clone(),
         ..Outcome::default()
     });
-    if let Some(attempt) = chunk.attempts.last().filter(|_| !record.is_moved) {
+    // Without a number, it is the first attempt, or the last one in a cluster whose items cannot move.
+    let has_moved = chunk.attempts.iter().rev().skip(1).any(|attempt| attempt.state == "failed");
+    let number = record.attempt.or(has_moved.then_some(1));
+    let attempt =
+        chunk.attempts.iter().rev().find(|attempt| number.is_none_or(|number| number == attempt.number));
+    if let Some(attempt) = attempt.filter(|_| !record.is_moved) {
         let attempt = own_attempt(attempt, job, record.ms);
         job.started_at = Some(attempt.started_at.clone());
         job.finished_at.clone_from(&attempt.finished_at);

@@ -18,7 +18,7 @@ use node::json::{self, JobDetail};
 use node_services::problem;
 use node_services::retry::{Lineage, add_runs};
 use protocol::submit::fields_of;
-use protocol::{AttemptRef, Job, JobId, limits};
+use protocol::{AttemptRef, AttemptState, Job, JobId, limits};
 use tokio::time::Instant;
 
 use super::usage;
@@ -250,7 +250,11 @@ fn no_output(is_unreachable: bool) -> Response {
 /// Whether this attempt produced the job's result.
 pub(crate) fn decides(job: &Job, number: u32) -> bool {
     let deciding = job.attempts.iter().rev().find(|attempt| attempt.state.name() == job.state.name());
-    deciding.is_some_and(|attempt| attempt.number == number)
+    // A chunk that ends between two attempts keeps the result of the last one that has failed.
+    let is_carried = job.result.as_ref().is_some_and(|result| result.retry_pause_ms().is_some());
+    let failed =
+        job.attempts.iter().rev().find(|attempt| is_carried && attempt.state == AttemptState::Failed);
+    deciding.or(failed).is_some_and(|attempt| attempt.number == number)
 }
 
 /// Answers with data from users. It is never sent as HTML, so no browser runs it.

@@ -61,7 +61,7 @@ pub(crate) async fn one(context: ApiContext, call: Call, body: Body) -> Reply {
     let key = call.key()?;
     let options = RetryOptions::read(&context, &call, body).await?;
     let mut job = job::ended_as_far_as_known(&context, id).await?;
-    if job.state == JobState::Cancelled && job.result.is_none() {
+    if job.state == JobState::Cancelled {
         let view =
             Box::pin(wait_for_late_results(&context, context.view().await?, &[id])).await?.or_refuse()?;
         job = context.job(&view, id).await?.unwrap_or(job);

@@ -106,7 +106,7 @@ impl Sandbox {
     ) -> Result<(Command, Launch)> {
         let identities;
         let mut inside = self.inside(request, folder)?;
-        if request.program == OWN_PROGRAM && options.interpreter_arg.as_deref() == Some(chunk::RUNNER) {
+        if request.script.as_deref().is_some_and(crate::output::lasting::is_chunk) {
             identities =
                 TEMPORARY.map(|(name, _)| identity(&folder.join(name)).unwrap_or_default()).join(" ");
             inside.env.insert(TEMPORARY_VARIABLE, &identities);
