@@ -141,10 +141,11 @@ fn type_of(schema: &Value) -> String {
     choices.join(" or ")
 }
 
-/// The parameters of an operation, without the many filters that a bulk call shares with the list of jobs.
+/// The parameters of an operation, without the many filters that it shares with the list of jobs.
 fn own_parameters(route: &Route) -> Vec<&'static Parameter> {
     let list = ROUTES.iter().find(|route| route.operation == Operation::ListJobs);
-    let is_bulk = route.parameters.iter().any(|parameter| parameter.name == "state");
+    let has_filters = route.parameters.iter().any(|parameter| parameter.name == "cause");
+    let is_bulk = has_filters && route.operation != Operation::ListJobs;
     let shared = list.filter(|_| is_bulk).map(|list| list.parameters).unwrap_or_default();
     route
         .parameters
