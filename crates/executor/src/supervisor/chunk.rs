@@ -120,7 +120,8 @@ impl<'a> Runner<'a> {
     fn run(mut self) -> Result<u8> {
         let (plan, mut shown_at) = (self.plan, Instant::now());
         let mut open = if self.first_round > 1 { self.resume()? } else { plan.items.iter().collect() };
-        let mut lacks_command = false;
+        // The node is banned for all open items, so only if none of them could run here.
+        let mut lack_command = true;
         for round in self.first_round.. {
             for item in std::mem::take(&mut open) {
                 let mut record = self.attempt(item, round);
@@ -128,7 +129,7 @@ impl<'a> Runner<'a> {
                     self.finish(&record)?;
                 } else if self.moves {
                     record.is_open = true;
-                    lacks_command |= Retries::lacks_command(record.exit_code);
+                    lack_command &= Retries::lacks_command(record.exit_code);
                     self.print(&record)?;
                     open.push(item);
                 } else {
@@ -153,7 +154,7 @@ impl<'a> Runner<'a> {
             return Ok(0);
         }
         writeln!(io::stderr(), "{failed} of {} failed", text::counted(plan.items.len() as u64, "item"))?;
-        Ok(if lacks_command { NO_COMMAND } else { 1 })
+        Ok(if lack_command && !open.is_empty() { NO_COMMAND } else { 1 })
     }
 
     /// Prints the records of the attempt before this one again, and returns the items that it has left open.

@@ -167,7 +167,8 @@ fn a_later_attempt_runs_only_the_open_items_and_keeps_the_records_of_the_others(
     let like = JobSpec { max_attempts: 3, ..sh("") };
     let mut spec = chunk_of(&scripts(&items.each_ref().map(String::as_str)), &like);
     spec.env.insert(MOVES_VARIABLE.into(), "1".into());
-    for (number, exit_code, goes_on) in [(1, 127, true), (2, 1, true), (3, 1, false)] {
+    // In the first round, one of the two open items has its command, so the node is not banned.
+    for (number, exit_code, goes_on) in [(1, 1, true), (2, 1, true), (3, 1, false)] {
         spec.env.insert(ROUND_VARIABLE.into(), number.to_string());
         let attempt = AttemptRef { attempt: number, ..attempt(1) };
         fixture.executor.run(&Dispatch { attempt, ..dispatch(1, spec.clone()) });
