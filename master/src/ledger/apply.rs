@@ -427,7 +427,8 @@ impl EntryApplier<'_> {
             attempt.state = if cancelled { AttemptState::Cancelled } else { AttemptState::Superseded };
             attempt.finished_wall_ms = Some(wall_ms);
             // The last attempt of a chunk was given the results so far, so its outcome includes them.
-            let is_further = index + 1 == job.attempts.len() && job.result.as_deref().is_some_and(is_partial);
+            let was_given = index + 1 == job.attempts.len() && job.failures > 0;
+            let is_further = was_given && job.result.as_deref().is_some_and(is_partial);
             if cancelled && (job.result.is_none() || is_further) {
                 job.result = Some(Arc::clone(outcome));
             }

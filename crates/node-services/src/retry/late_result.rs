@@ -78,7 +78,8 @@ fn reporting_node(view: &NodeView, id: JobId) -> Option<NodeId> {
     let attempt = job.attempts.last()?;
     let is_stopping = attempt.state == AttemptState::Cancelled && attempt.finished_wall_ms.is_none();
     // In a later attempt, the job has the results of the earlier ones until then.
-    let has_result = job.result.as_ref().is_some_and(|result| result.retry_pause_ms().is_none());
+    let has_result =
+        job.result.as_ref().is_some_and(|result| result.retry_pause_ms().is_none() || job.failures == 0);
     if !is_stopping || has_result || !job.spec.labels.contains_key(chunk::LABEL) {
         return None;
     }
