@@ -107,6 +107,8 @@ async fn a_retry_repeats_only_the_failed_items_and_the_results_are_those_of_all_
     assert_eq!(counts(), "3 succeeded, 2 did not\n1 2 3 4 5\n");
     assert!(shell.printed("u batch show rows").contains("5: 3 succeeded, 2 failed"));
     assert_eq!(shell.printed("u output --batch rows --label n=3"), "3\n");
+    assert_eq!(shell.printed("u wait --batch rows --label n=3"), "succeeded\n");
+    shell.fails("u wait --batch rows --label n=2", 3, "");
     shell.fails("u output --name rows --state succeeded --csv", 2, "select items by --batch");
     shell.fails("u batch retry rows --payload true", 2, "cannot be changed for a chunk");
     shell.fails("u submit --input-from rows -- true", 2, "was submitted with --chunk");

@@ -5,7 +5,7 @@ mod tally;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use api_types::{Answer, Batch, Job, WAITED_JOBS};
+use api_types::{Answer, Batch, ItemFilter, Job, WAITED_JOBS};
 use clap::Args;
 use futures_util::{StreamExt as _, stream};
 use http_service::{ApiError, ApiRequest};
@@ -19,9 +19,9 @@ use crate::client::{self, Client};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::jobs::batch::{self, JobOrBatch};
 use crate::jobs::items::Items;
-use crate::jobs::job;
 use crate::jobs::results::{self, Run};
-use crate::jobs::selection::{SelectedJob, SomeJobs};
+use crate::jobs::selection::{Filters, SelectedJob, SomeJobs};
+use crate::jobs::{chunks, job};
 use crate::lookup::parse_id;
 use crate::output::{self, safe};
 use crate::terminal::meter;
@@ -118,8 +118,8 @@ struct Ends<'a> {
 
 enum Unread {
     Chunk(Box<Run>),
-    /// It stands for its items.
-    SelectedBatch(JobId),
+    /// It stands for those of its items that match.
+    SelectedBatch(JobId, ItemFilter),
     NamedBatch(Box<Batch>),
 }
 
@@ -150,9 +150,7 @@ impl<'a> Ends<'a> {
         } else {
             interrupt::waits_for_matching();
             let jobs = jobs.pinned(client).await?;
-            if let Some(id) = jobs.filters.batch_id().filter(|_| jobs.filters.is_only_batch() && !client.json)
-                && self.wait_for_batch(id).await?
-            {
+            if !client.json && self.wait_for_items(&jobs.filters).await? {
                 return Ok(());
             }
             jobs.awaited(client).await?
@@ -165,13 +163,27 @@ impl<'a> Ends<'a> {
         self.wait_for_all(selected.iter().map(|job| job.id).collect()).await
     }
 
-    /// Returns false if there is no record of the batch.
-    async fn wait_for_batch(&mut self, id: JobId) -> Result<bool, Failure> {
+    /// Waits for a whole batch if that is selected, or items of its chunks by their labels. Returns false for other selections.
+    async fn wait_for_items(&mut self, filters: &Filters) -> Result<bool, Failure> {
+        let Some(id) = filters.batch_id().filter(|_| !filters.is_by_result()) else { return Ok(false) };
+        let (of_jobs, filter) = filters.split()?;
+        if !of_jobs.is_only_batch() || !(filter.is_empty() || chunks::is_chunked(self.client, id).await?) {
+            return Ok(false);
+        }
+        let Some(has_succeeded) = self.wait_for_batch(id).await? else { return Ok(false) };
+        self.has_failure = filter.is_empty() && !has_succeeded;
+        self.tally.with_failures.insert(id.to_string());
+        self.unread.push((0, Unread::SelectedBatch(id, filter)));
+        Ok(true)
+    }
+
+    /// Returns whether the batch has succeeded, or `None` if there is no record of it.
+    async fn wait_for_batch(&mut self, id: JobId) -> Result<Option<bool>, Failure> {
         let (client, is_shown) = (self.client, notes::shows_progress());
         let mut slice = Duration::ZERO;
         loop {
             let batch = match batch::poll(client, id, slice).await {
-                Err(error) if batch::is_unknown(&error) || client::lacks_route(&error) => return Ok(false),
+                Err(error) if batch::is_unknown(&error) || client::lacks_route(&error) => return Ok(None),
                 answered => answered?,
             };
             slice = if is_shown { batch::SHOWN_SLICE } else { batch::SLICE };
@@ -192,10 +204,7 @@ impl<'a> Ends<'a> {
                 }
                 continue;
             }
-            self.unread.push((0, Unread::SelectedBatch(id)));
-            self.tally.with_failures.insert(batch.id.clone());
-            self.has_failure = batch.state != "succeeded";
-            return Ok(true);
+            return Ok(Some(batch.state == "succeeded"));
         }
     }
 
@@ -311,7 +320,11 @@ impl<'a> Ends<'a> {
         for (place, unread) in std::mem::take(&mut self.unread) {
             match unread {
                 Unread::Chunk(run) => chunks.push((place, *run)),
-                Unread::SelectedBatch(id) => self.tally.add_items(place, Items::of_batch(client, id)).await?,
+                Unread::SelectedBatch(id, filter) => {
+                    let mut items = Items::of_batch(client, id);
+                    items.filter = filter;
+                    self.tally.add_items(place, items).await?;
+                }
                 Unread::NamedBatch(batch) => self.tally.add_batch(client, place, *batch).await?,
             }
         }

@@ -60,11 +60,16 @@ impl Tally {
 
     /// Takes one page at a time.
     pub(super) async fn add_items(&mut self, place: usize, mut items: Items<'_>) -> Result<(), Failure> {
-        items.filter.only_problems = true;
+        // Without a filter, the node's counts save reading the items that have succeeded.
+        let takes_all = items.filter.is_empty();
+        items.filter.only_problems = takes_all;
+        let mut matching = Counts::new();
         while let Some(item) = items.next().await? {
+            *matching.entry(item.job.state.clone()).or_default() += 1;
             self.note(place, item);
         }
-        self.add_problems(place, Problems { items: Vec::new(), counts: items.counts });
+        let counts = if takes_all { items.counts } else { matching };
+        self.add_problems(place, Problems { items: Vec::new(), counts });
         Ok(())
     }
 
