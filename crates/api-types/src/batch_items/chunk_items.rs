@@ -279,6 +279,7 @@ fn add_end_of_chunk(item: &mut Job, chunk: &Job) {
     let Some(of_chunk) = &chunk.result else { return };
     item.result.get_or_insert_default().error = match of_chunk.error.clone() {
         Some(error) if !chunk.attempts.is_empty() => Some(format!("its chunk ended first: {error}")),
-        error => error,
+        Some(error) => Some(error),
+        None => Some(format!("its chunk was {} just as it ended", chunk.state)),
     };
 }
