@@ -1,3 +1,4 @@
+# shellcheck shell=bash disable=SC2016,SC2011
 # Each item of a chunk starts with empty temporary folders. A shared folder that is mounted below /tmp stays as it is.
 below="$(mktemp -d '/tmp/shared XXXXXX')"
 mkdir "$below/data"

@@ -123,7 +123,7 @@ class Submission:
         return found[0] if found and hashlib.sha256(found[0].encode()).hexdigest() == OLD_RUNNER_SUM else ""
 
     def send(self, method: str, path: str, body: dict[str, Any], key: str | None = None) -> dict[str, Any]:
-        """Sends a job, batch or schedule: without the fields that an older node refuses by name, and that it can do without."""
+        """Sends a job, batch or schedule, without the optional fields that an older node refuses by name."""
         jobs = body.get("jobs") or [body.get("job", body)]
         self._add_exclude(jobs, body)
         while True:

@@ -57,20 +57,16 @@ pub(super) async fn run(client: &Client, flags: &ApplyFlags) -> Outcome {
     let result = changes
         .as_ref()
         .map_or("created", |changes| if changes.is_empty() { "unchanged" } else { "updated" });
-    // The cluster shows only the host of an address, so a change of its path cannot be seen.
-    let has_webhook = steps(&definition)
-        .into_values()
-        .chain([&definition["pipeline"]])
-        .any(|part| !part["webhook"][0].is_null());
+    let has_webhook = has_webhook(&definition);
     // Patterns that leave out nothing yet change no run, but a retry needs them.
-    let has_other_patterns =
-        stored.as_ref().is_some_and(|stored| patterns(&to_json(stored)) != patterns(&definition));
+    let has_new_patterns =
+        stored.as_ref().is_some_and(|old| patterns(&to_json(old)) != patterns(&definition));
     uploads.finish().await?;
     if flags.dry_run && result != "unchanged" {
         let checked = file.check(client).await?;
         warnings::print(&checked.warnings);
     }
-    if !flags.dry_run && (result != "unchanged" || has_webhook || has_other_patterns) {
+    if !flags.dry_run && (result != "unchanged" || has_webhook || has_new_patterns) {
         let earlier =
             stored.as_deref().and_then(Schedule::inputs_copied_at).filter(|_| result == "unchanged");
         note_copy_time(&mut file, &earlier.map_or_else(|| text::text_of_time(wall_ms()), String::from));
@@ -173,8 +169,13 @@ fn steps(schedule: &Value) -> BTreeMap<&str, &Value> {
     steps.map(|step| (step["name"].as_str().unwrap_or_default(), step)).collect()
 }
 
-fn patterns(schedule: &Value) -> Vec<Value> {
-    steps(schedule).into_values().map(|step| step["exclude"].clone()).collect()
+/// The cluster shows only the host of an address, so a change of its path cannot be seen.
+fn has_webhook(schedule: &Value) -> bool {
+    steps(schedule).into_values().chain([&schedule["pipeline"]]).any(|part| !part["webhook"][0].is_null())
+}
+
+fn patterns(schedule: &Value) -> Vec<&Value> {
+    steps(schedule).into_values().map(|step| &step["exclude"]).collect()
 }
 
 /// What differs between two schedules, a line for each key and step. Values of steps are not shown: they may be long or secret.
