@@ -65,6 +65,13 @@ for chunk in '' --chunk=2; do
   expect '1/3 2/3 3/3 4/4' "$(cat "$batch"/*.txt | xargs)"
 done
 
+# The automatic retries of items, which move between nodes only once all are updated. The patterns are stored only then, too.
+seq 4 | u submit --each - --chunk 2 --name "$round-items" --retry-base 10ms --input in --exclude numbers --output 'r{}' \
+  sh "echo {} | tee r{}; test \$UNDERSTUDY_ATTEMPT -gt \$(({} % 2))"
+expect '4 succeeded, 0 did not' "$(u wait --batch "$round-items")"
+u output --batch "$round-items" --files items
+expect '1 2 3 4' "$(cat items/r* | xargs)"
+
 cat >"$round.yaml" <<'END'
 shell: bash
 steps:
