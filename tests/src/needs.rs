@@ -37,6 +37,16 @@ pub fn installed(program: &str) -> bool {
     starts
 }
 
+/// Returns true if Docker's daemon answers. Otherwise reports that the test is left out.
+#[must_use]
+pub fn docker() -> bool {
+    let answers = Command::new("docker").arg("info").output().is_ok_and(|ended| ended.status.success());
+    if !answers {
+        not_run("no Docker");
+    }
+    answers
+}
+
 /// Returns true if bubblewrap can isolate programs here. Otherwise reports that the test is left out.
 #[must_use]
 pub fn bubblewrap() -> bool {

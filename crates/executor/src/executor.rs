@@ -30,6 +30,7 @@ use crate::attempt::command;
 use crate::attempt::no_outcome::{DISK_SPACE, NoOutcome, NotStarted};
 use crate::attempt::program::StartedProgram;
 use crate::attempt::running::{RunningAttempt, StopLevel};
+use crate::docker::setup::DockerLink;
 use crate::inputs::shared_inputs;
 use crate::launcher::{Launchers, NOT_LAUNCHED};
 use crate::limits::resource_units::ResourceUnits;
@@ -84,6 +85,7 @@ struct ExecutorShared {
     lacks: Mutex<LackState>,
     shares: Arc<Shares>,
     launchers: Launchers,
+    docker: Option<DockerLink>,
     images: Mutex<ImageState>,
     state: Mutex<ExecutorState>,
     attempt_ended: Condvar,
@@ -134,6 +136,7 @@ impl Executor {
                 scratch.records.clone(),
             )),
             launchers: Launchers::new(&settings.isolation),
+            docker: DockerLink::open(settings.docker.as_ref(), &settings.scratch),
             images: Mutex::default(),
             settings,
             scratch,

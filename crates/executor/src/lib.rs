@@ -7,6 +7,7 @@
 //! **May not touch:** which attempts run here; the leader decides that.
 
 mod attempt;
+mod docker;
 mod executor;
 mod inputs;
 mod launcher;
@@ -19,6 +20,8 @@ mod shares;
 pub mod supervisor;
 
 pub use attempt::no_outcome::DISK_SPACE;
+pub use docker::link::run_if_called as run_if_called_as_docker;
+pub use docker::setup::DockerSettings;
 pub use executor::lacks::MIN_FREE_BYTES;
 pub use executor::{Executor, ExecutorEvent, ExecutorHandover};
 pub use inputs::secrets::SecretsKey;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
+use crate::docker::setup::DockerSettings;
 use crate::launcher::IsolationSettings;
 
 /// Class of shell scripts.
@@ -43,6 +44,8 @@ pub struct ExecutorSettings {
     pub scratch: PathBuf,
     /// This program's executable, which is started as `EXE keeper`.
     pub supervisor: PathBuf,
+    /// Without it, the containers of jobs are not limited or ended.
+    pub docker: Option<DockerSettings>,
     /// Has large input files, and takes large output files. Without it, jobs with such files fail.
     pub files: Option<file_store::FileStore>,
     /// The node is ephemeral: its programs may get the signal that ends it.

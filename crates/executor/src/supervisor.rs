@@ -11,6 +11,7 @@
 
 pub mod chunk;
 mod connection;
+mod containers;
 mod direct;
 mod folder;
 mod fork_server;
@@ -42,6 +43,7 @@ use self::inherited::{InheritedLimits, TASKS};
 use self::memory::{MemoryMeter, OomKillCounter};
 use self::watch::{WatchEnd, WatchedProgram};
 use crate::attempt::no_outcome::lacking;
+use crate::docker::job::JobFile;
 use crate::launcher::NOT_LAUNCHED;
 use crate::limits::attempt_cgroup::AttemptCgroup;
 use crate::process::control::{AttemptReport, ExitReport, MemoryKill, POOLED};
@@ -108,6 +110,7 @@ struct Supervisor {
     oom_kills: OomKillCounter,
     limits: InheritedLimits,
     server: ForkServer,
+    docker: JobFile,
     /// Number of programs started so far.
     starts: u32,
 }
@@ -121,7 +124,7 @@ impl Supervisor {
         let oom_kills = OomKillCounter::new(Path::new("/"));
         let limits = InheritedLimits::new();
         let (node, server) = (NodeConnection::open(is_pooled)?, ForkServer::default());
-        Ok(Self { node, folder, oom_kills, limits, server, starts: 0 })
+        Ok(Self { node, folder, oom_kills, limits, server, docker: JobFile::default(), starts: 0 })
     }
 
     /// Runs programs until the node closes the socket or asks the supervisor to stop.
@@ -163,6 +166,7 @@ impl Supervisor {
             .and_then(|(jobs, name)| AttemptCgroup::create(jobs, name, limit_bytes, TASKS).ok());
         let started = (self.limits.limit_open_files(start.options.open_files).map_err(Into::into))
             .and_then(|()| self.folder.prepare())
+            .and_then(|()| self.docker.set(start.options.docker.take()))
             .and_then(|()| {
                 start::start(
                     &mut start,
@@ -205,6 +209,7 @@ impl Supervisor {
         if let Some(wait) = signal_wait {
             program.doubt_success(&self.node, wait);
         }
+        let left = containers::end(&self.docker, &mut program, has_ended, killed.is_some()) || left;
         let kernel_killed = || killed_in_cgroup || self.oom_kills.has_killed();
         let is_reusable = is_small && !left && has_ended && !self.node.was_signalled();
         Ok(AttemptReport {

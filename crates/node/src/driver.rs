@@ -143,7 +143,7 @@ impl Driver {
         // The link runs on the event loop's thread, so sending or receiving a message does not wake another thread.
         let link = open_link(&Handle::current(), &settings, identity, &me, &senders, services)?;
         stored_files.connect(link.files());
-        let executor = open_executor(context, handle, &stored_files.store, &senders, handover)?;
+        let executor = open_executor(context, handle, identity, &stored_files.store, &senders, handover)?;
         let is_idle = watch_load(&senders, &settings)?;
         let pubsub = open_pubsub(context, handle, identity, &me, &senders, quiet_index)?;
         let (known, client_ports) = (context.handle.members.clone(), context.handle.client_ports.clone());

@@ -12,7 +12,7 @@
 //!                ├─▶ run, submit, status … ──▶ client_cli (HTTP) ──▶ any node
 //!                ├─▶ bench ──▶ bench::run                           measures, then ends
 //!                └─▶ simulate ──▶ simulator;  keeper, chunk-runner ──▶ executor::supervisor
-//!   links named sbatch, squeue … ──▶ client_cli::slurm
+//!   links named sbatch, squeue … ──▶ client_cli::slurm;  the link named docker ──▶ executor
 //! ```
 //!
 //! **Decides:** arguments, settings, which server to ask.
@@ -41,6 +41,9 @@ use commands::{maintenance, servers, setup, slurm, up};
 use mimalloc as _;
 
 fn main() -> ExitCode {
+    if let Some(exit) = executor::run_if_called_as_docker() {
+        return exit;
+    }
     // Each attempt starts a supervisor process, which must not spend time on parsing the command line.
     if std::env::args_os().nth(1).is_some_and(|word| word == "keeper") {
         return executor::supervisor::main(std::env::args_os().skip(2));

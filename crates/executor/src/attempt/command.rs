@@ -113,6 +113,7 @@ impl ExecutorSettings {
             executables: spec.extensions.executables.clone(),
             nice: spec.extensions.nice,
             prepared: None,
+            docker: None,
             kill_grace_ms: spec.extensions.kill_grace_ms,
             kill_after_ms: spec.extensions.kill_after_ms,
             // The warm interpreter is outside the sandbox.

@@ -134,6 +134,7 @@ impl StartedProgram {
             let exit = report.as_ref().map(|report| &report.exit);
             if matches!(exit, None | Some(ExitReport::Ended { left: true, .. })) {
                 supervisor.kill_left_processes(&supervisors.stuck).await;
+                supervisors.end_left_containers(supervisor).await;
             }
             Some(report)
         };
@@ -375,7 +376,7 @@ pub(crate) fn ended(
     (AttemptEnd::Failure(reason), Some(error))
 }
 
-fn memory_text(memory: MemoryKill) -> String {
+pub(crate) fn memory_text(memory: MemoryKill) -> String {
     match memory {
         MemoryKill::Limit { bytes } => format!("killed: it took more than its memory limit of {bytes} bytes"),
         MemoryKill::Kernel => {

@@ -117,6 +117,9 @@ impl ExecutorShared {
         if let Some(folder) = spec.extensions.workdir.clone().filter(|folder| !is_folder(folder)) {
             return Err(InputError::Lacks(NotStarted::Folder(folder)));
         }
+        if let Some(link) = &self.docker {
+            link.give_to(&mut program, attempt);
+        }
         if let Some(jobs) = &self.scratch.cgroups {
             // The serial number makes each name unique, even if an attempt is started again and its old cgroup could not be removed.
             let serial = self.next_serial.fetch_add(1, Ordering::Relaxed);

@@ -3,6 +3,7 @@
 
 mod built_in;
 mod chunks;
+mod containers;
 mod forked;
 mod handover;
 mod hung_shares;
@@ -51,6 +52,9 @@ const TEST_NODE: &str = "node-of-test";
 static BEFORE_MAIN: extern "C" fn() = before_main;
 
 extern "C" fn before_main() {
+    if crate::run_if_called_as_docker().is_some() {
+        std::process::exit(1);
+    }
     let args: Vec<OsString> = std::env::args_os().skip(1).collect();
     match args.first().and_then(|word| word.to_str()) {
         Some("keeper") => {
@@ -177,6 +181,7 @@ fn settings(scratch: &Path, classes: BTreeMap<String, ProgramClass>) -> Executor
     ExecutorSettings {
         secrets_key_file: None,
         isolation: crate::IsolationSettings::default(),
+        docker: None,
         files: None,
         is_ephemeral: false,
         allow,

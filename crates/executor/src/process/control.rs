@@ -18,6 +18,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::docker::job::DockerJob;
 use crate::launcher::Sandbox;
 use crate::process::preload::PreloadKey;
 
@@ -68,6 +69,8 @@ pub(crate) struct StartOptions {
     pub(crate) kill_grace_ms: Option<u64>,
     /// Set if a fork server for this key may start the program.
     pub(crate) preload: Option<PreloadKey>,
+    /// Set if the program's `PATH` has the link for `docker`.
+    pub(crate) docker: Option<DockerJob>,
     /// Set if the program must be isolated.
     pub(crate) sandbox: Option<Sandbox>,
     /// True if an exit with 0 does not count when the supervisor gets a signal to stop at about the same time.
@@ -153,7 +156,7 @@ pub(crate) enum ExitReport {
         memory_peak_bytes: u64,
         /// Set if the program was killed because of memory.
         memory: Option<MemoryKill>,
-        /// True if some processes could not be killed.
+        /// True if some processes could not be killed, or some containers not be ended.
         left: bool,
     },
     /// The program could not be started because the node lacks something.

@@ -32,6 +32,7 @@ use tokio::process::{Child, Command};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until, timeout};
 
+use crate::docker::leftovers::{self, RECORDS_FOLDER};
 use crate::process::control::{self, AttemptReport, ExitReport, POOLED, WORK};
 use crate::process::descriptors::{self, Descriptor};
 use crate::process::orphans::{self, OrphanSessions};
@@ -158,6 +159,13 @@ impl SupervisorPool {
         if let Some(supervisor) = refused {
             supervisor.end().await;
         }
+    }
+
+    /// Ends the containers that a supervisor has left behind. The processes of its attempt must be gone.
+    pub(crate) async fn end_left_containers(&self, supervisor: &Supervisor) {
+        let all_records = self.records.with_file_name(RECORDS_FOLDER);
+        let pid = supervisor.pid;
+        let _ = spawn_blocking(move || leftovers::end_of_supervisor(&all_records, pid)).await;
     }
 
     /// Ends the idle supervisors without waiting. Later ones are not kept.

@@ -6,6 +6,7 @@ use std::{fs, io};
 
 use system::folders;
 
+use crate::docker::leftovers::{self, RECORDS_FOLDER};
 use crate::limits::attempt_cgroup;
 use crate::process::orphans;
 
@@ -37,13 +38,14 @@ impl ScratchFolders {
         Ok(Self { attempts, records, cgroups: None })
     }
 
-    /// Kills processes left by an earlier run and empties the folders.
+    /// Kills processes and containers left by an earlier run and empties the folders.
     pub(crate) fn clear(mut self) -> io::Result<Self> {
         let sessions = orphans::read_records(&self.records)?;
         let left = orphans::kill_all(&sessions, &self.attempts, LEFTOVER_TIMEOUT).len();
         if left > 0 {
             tracing::warn!(left, "processes of an earlier start could not be killed");
         }
+        leftovers::end_of_earlier_run(&self.records.with_file_name(RECORDS_FOLDER));
         for folder in [&self.attempts, &self.records] {
             recreate_folder(folder)?;
         }

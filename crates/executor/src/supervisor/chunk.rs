@@ -1,6 +1,7 @@
 //! The runner of a chunk (`understudy chunk-runner`). It is the program of that job, and does for each item what a node and its
 //! supervisor do for a job: a new folder, a process group, separate streams, result files and retries.
 
+mod containers;
 mod folder;
 mod process;
 mod temporary;
@@ -11,7 +12,7 @@ use std::fs::{self, File};
 use std::io::{self, Error, Result, Write as _};
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::process::{Command, ExitCode};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 pub use ::chunk::RUNNER;
 use ::chunk::{ITEM_VARIABLE, Item, ItemEnd, OVERFLOW, Plan, Record, Retries};
@@ -27,6 +28,7 @@ use super::direct;
 use crate::attempt::command::{ProgramLimits, plan_script, with_unix_line_ends};
 use crate::attempt::program::ended;
 use crate::attempt::warnings::{files_discarded, interpreter_missing, processes_killed};
+use crate::docker::job::SupervisedJob;
 use crate::output::mask::SecretMask;
 use crate::process::control::StartRequest;
 use crate::process::search::{find_program, is_program};
@@ -58,6 +60,8 @@ struct Runner<'a> {
     /// The variables of the job, for an item's folder.
     env: BTreeMap<String, String>,
     temporary: TemporaryFolders,
+    /// Set if items have the link for `docker`.
+    docker: Option<SupervisedJob>,
     /// The number of this attempt of the job.
     job_attempt: u32,
     /// The same for [`Record::attempt`].
@@ -101,6 +105,7 @@ impl<'a> Runner<'a> {
             folder,
             signals,
             temporary,
+            docker: SupervisedJob::of_this_program(),
             job_attempt: attempt.unwrap_or(1),
             recorded_attempt: attempt.filter(|number| *number > 1 && round.is_some()),
             first_round: round.unwrap_or(1),
@@ -206,14 +211,20 @@ impl<'a> Runner<'a> {
         self.temporary.empty()?;
         let attempt = self.job_attempt.saturating_add(round - self.first_round);
         let began = Instant::now();
+        let began_at = SystemTime::now();
         let exit = self.start(item, attempt, record)?.wait(&mut self.signals)?;
         record.ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+        // After a stop, the grace period is for the item's record, and the supervisor ends the containers.
+        let docker = self.docker.as_ref().filter(|_| !self.signals.is_stopped());
+        let memory_error = docker.and_then(|job| containers::end(job, &exit, began_at));
         record.exit_code = exit.status.code();
         record.truncated_from = exit.stdout.truncated.then_some(exit.stdout.output_bytes);
         record.stdout = exit.stdout.output.into();
         record.stderr = exit.stderr.output.into();
         record.warnings.extend(exit.killed.as_ref().map(processes_killed));
-        if !self.signals.is_stopped() {
+        if let Some(error) = memory_error {
+            fail(record, FailureReason::Memory, error);
+        } else if !self.signals.is_stopped() {
             let no_limits = ProgramLimits { timeout_ms: None, quiet_ms: None };
             match ended(exit.status.code(), exit.status.signal(), None, no_limits) {
                 (AttemptEnd::Failure(reason), error) => fail(record, reason, error.unwrap_or_default()),

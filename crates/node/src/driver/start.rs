@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use broker::{BrokerLink, BrokerLinkStats};
-use executor::{Executor, ExecutorHandover, ExecutorSettings, LoadMeter};
+use executor::{DockerSettings, Executor, ExecutorHandover, ExecutorSettings, LoadMeter};
 use master::MasterSettings;
 use protocol::{Boot, CHAOS_HEADER, LAB_HEADER, Member, NodeId, Offer};
 use pubsub::{JsonFormats, PubSub, PubSubOptions};
@@ -168,6 +168,7 @@ pub(crate) fn executor_settings(settings: &Settings) -> ExecutorSettings {
         scratch: settings.data.join(SCRATCH_FOLDER),
         // The running program itself, not a newer file at its path: both sides of the supervisor's protocol must match.
         supervisor: Path::new("/proc/self/exe").to_path_buf(),
+        docker: None,
         files: None,
         is_ephemeral: settings.ephemeral,
     }
@@ -176,6 +177,7 @@ pub(crate) fn executor_settings(settings: &Settings) -> ExecutorSettings {
 pub(crate) fn open_executor(
     context: &NodeContext,
     handle: &Handle,
+    identity: Identity,
     files: &file_store::FileStore,
     senders: &EventSenders,
     handover: Option<ExecutorHandover>,
@@ -184,8 +186,11 @@ pub(crate) fn open_executor(
         // These attempts may end before the node knows the level of its cluster again.
         files.set_level(protocol::level::RESTART_LEVEL);
     }
-    let executor_settings =
-        ExecutorSettings { files: Some(files.clone()), ..executor_settings(&context.settings) };
+    let executor_settings = ExecutorSettings {
+        files: Some(files.clone()),
+        docker: DockerSettings::find(identity.cluster),
+        ..executor_settings(&context.settings)
+    };
     let folder = executor_settings.scratch.display().to_string();
     let events = senders.executor.clone();
     Executor::start(

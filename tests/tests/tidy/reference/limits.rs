@@ -138,6 +138,7 @@ const SECTIONS: &[(&str, &[Limit])] = &[
         Limit("Time for which an `at_most_once` job waits for a hung folder", "crates/executor/src/executor.rs", "HUNG_TIMEOUT", "It fails"),
         Limit("Threads of a node that wait for the folders of jobs", "crates/executor/src/shares/threads.rs", "MAX_THREADS", "The node takes no jobs until one is free"),
         Limit("Processes of ended jobs that a node cannot kill", "crates/executor/src/process/stuck.rs", "MAX_STUCK", "The node takes no jobs until one has ended"),
+        Limit("Time for which a node tries to end a job's [containers](../guarantees.md#containers-that-outlive-their-job)", "crates/executor/src/docker/leftovers.rs", "RETRY_TIMEOUT", "It logs a warning"),
         Limit("Backups that a node makes at once", API, "BACKUPS", ""),
     ]),
     ("Log lines", &[

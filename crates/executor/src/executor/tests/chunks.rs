@@ -49,20 +49,20 @@ fn random_item(number: u32, rng: &mut Rng) -> Item {
     Item { number, script: Some(script), args, env: [("BYTES".into(), bytes)].into(), ..Item::default() }
 }
 
-fn chunk_of(items: &[Item], like: &JobSpec) -> JobSpec {
+pub(super) fn chunk_of(items: &[Item], like: &JobSpec) -> JobSpec {
     let plan = Plan { items: items.to_vec(), retries: Retries::of(like), ..Plan::default() };
     let mut spec = JobSpec { payload: plan.payload().into(), ..like.clone() };
     spec.extensions.outputs = vec![OVERFLOW.to_string()];
     spec
 }
 
-fn scripts(scripts: &[&str]) -> Vec<Item> {
+pub(super) fn scripts(scripts: &[&str]) -> Vec<Item> {
     let item =
         |(script, number): (&&str, u32)| Item { number, script: Some(script.to_string()), ..Item::default() };
     scripts.iter().zip(1..).map(item).collect()
 }
 
-fn records(outcome: &Outcome) -> BTreeMap<u32, Record> {
+pub(super) fn records(outcome: &Outcome) -> BTreeMap<u32, Record> {
     let mut records = Record::parse_all(&outcome.output);
     records.extend(outcome.files.get(OVERFLOW).map(|moved| Record::parse_all(moved)).unwrap_or_default());
     records
