@@ -47,7 +47,7 @@ fn of_command(words: &[String]) -> Option<String> {
     None
 }
 
-fn find_program(word: &str) -> Option<PathBuf> {
+pub(super) fn find_program(word: &str) -> Option<PathBuf> {
     if word.contains('/') {
         return Some(PathBuf::from(word)).filter(|path| path.is_file());
     }

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, PipeReader, Read as _, Seek as _, Write as _};
 use std::os::fd::{AsFd as _, BorrowedFd};
 use std::os::unix::process::ExitStatusExt as _;
+use std::path::PathBuf;
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::time::Duration;
 use std::{env, thread};
@@ -131,9 +132,15 @@ fn take_cores(job: &Running, count: u32) -> io::Result<Vec<File>> {
     }
 }
 
+/// `--export` may take `PATH` from a task. It still gets the node's link for `docker`, so that its container ends with the job.
+fn program(name: &str) -> PathBuf {
+    let link = if name == "docker" { mpi::find_program(name) } else { None };
+    link.unwrap_or_else(|| name.into())
+}
+
 impl Step<'_> {
     fn command(&mut self, rank: u32) -> Result<Command, Failure> {
-        let mut command = Command::new(&self.options.operands[0]);
+        let mut command = Command::new(program(&self.options.operands[0]));
         command.args(&self.options.operands[1..]);
         if self.options.has("export") {
             let all = environment();
