@@ -138,6 +138,11 @@ objects! {
         pub images: Vec<String>,
         pub headers: BTreeMap<String, BTreeSet<String>>,
         pub resources: BTreeMap<String, Number>,
+        /// Absent until all nodes run 0.6.0.
+        #[serde(skip_serializing_if = "is_default")]
+        pub resources_free: BTreeMap<String, Number>,
+        #[serde(skip_serializing_if = "is_default")]
+        pub resources_reserved: BTreeMap<String, Number>,
         /// That of its program. A node knows only its own.
         pub version: Option<String>,
         /// Processor load in the last minutes, one value for each ten seconds, oldest first. Only in the list of nodes.
@@ -251,6 +256,21 @@ impl Node {
     #[must_use]
     pub fn answers(&self) -> bool {
         self.alive && !self.unconfirmed
+    }
+
+    /// Each resource in words: `gpu: 1 free, 3 reserved`. Nothing for a node that does not answer.
+    #[must_use]
+    pub fn resource_texts(&self) -> Vec<String> {
+        let mut texts = Vec::new();
+        if !self.answers() {
+            return texts;
+        }
+        for (name, free) in &self.resources_free {
+            if let Some(reserved) = self.resources_reserved.get(name) {
+                texts.push(format!("{name}: {free} free, {reserved} reserved"));
+            }
+        }
+        texts
     }
 }
 

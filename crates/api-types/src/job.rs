@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::Value;
+use serde_json::{Number, Value};
 
 use crate::is_default;
 
@@ -36,6 +36,11 @@ objects! {
         pub priority: u8,
         pub labels: BTreeMap<String, String>,
         pub requires: BTreeMap<String, String>,
+        #[serde(skip_serializing_if = "is_default")]
+        pub resources: BTreeMap<String, Number>,
+        /// On its node; while it waits, the most on any node. Not in lists.
+        #[serde(skip_serializing_if = "is_default")]
+        pub resources_free: BTreeMap<String, Number>,
         pub submitter: String,
         /// Who submitted the job.
         #[serde(skip_serializing_if = "is_default")]

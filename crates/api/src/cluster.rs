@@ -9,6 +9,7 @@ pub(crate) mod membership;
 pub(crate) mod node_json;
 pub(crate) mod nodes;
 pub(crate) mod recent;
+pub(crate) mod resources;
 pub(crate) mod restart;
 pub(crate) mod skipped;
 pub(crate) mod transfer;

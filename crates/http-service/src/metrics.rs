@@ -1,7 +1,7 @@
 //! Metrics in the text format of Prometheus.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
+use std::fmt::{Display, Write as _};
 use std::time::Duration;
 
 use api_types::Operation;
@@ -29,7 +29,7 @@ impl MetricsText {
 
     /// Adds a gauge with one value per label set, written as `{label="value"}`.
     #[must_use]
-    pub fn gauges(self, name: &str, help: &str, values: &[(String, u64)]) -> Self {
+    pub fn gauges(self, name: &str, help: &str, values: &[(String, impl Display)]) -> Self {
         self.add("gauge", name, help, values)
     }
 
@@ -48,7 +48,7 @@ impl MetricsText {
     /// Adds a histogram in seconds for each label set, written as `{label="value"}`.
     #[must_use]
     pub fn histograms(self, name: &str, help: &str, values: &[(String, &Histogram)]) -> Self {
-        let mut text = self.add("histogram", name, help, &[]).0;
+        let mut text = self.add("histogram", name, help, &[] as &[(String, u64)]).0;
         for (labels, durations) in values {
             let (buckets, others) = (
                 durations.buckets(),
@@ -78,13 +78,13 @@ impl MetricsText {
             .process("process_open_fds", "Open file descriptors.", usage.open_files)
     }
 
-    fn process(mut self, name: &str, help: &str, value: impl std::fmt::Display) -> Self {
+    fn process(mut self, name: &str, help: &str, value: impl Display) -> Self {
         let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
         let _ = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}\n{name} {value}");
         self
     }
 
-    fn add(mut self, kind: &str, name: &str, help: &str, values: &[(String, u64)]) -> Self {
+    fn add(mut self, kind: &str, name: &str, help: &str, values: &[(String, impl Display)]) -> Self {
         let _ = writeln!(self.0, "# HELP understudy_{name} {help}\n# TYPE understudy_{name} {kind}");
         for (labels, value) in values {
             let _ = writeln!(self.0, "understudy_{name}{labels} {value}");

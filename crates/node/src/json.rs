@@ -151,6 +151,8 @@ pub(crate) fn job_named(
         priority: spec.priority,
         labels: spec.labels.clone(),
         requires: spec.requires.clone(),
+        resources: amounts(&spec.extensions.resources),
+        resources_free: BTreeMap::new(),
         submitter: spec.submitter.clone(),
         user: spec.extensions.user.clone(),
         webhook: (detail == JobDetail::Whole && !spec.extensions.webhooks.is_empty())

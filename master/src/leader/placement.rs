@@ -38,6 +38,7 @@ mod explain_text;
 mod lifetime;
 mod node_filter;
 mod preference;
+mod resource_use;
 
 use alloc::vec::Vec;
 
@@ -54,6 +55,7 @@ pub use explain::{ClusterView, NodeVerdict, PlacementReport, ReasonLine, explain
 pub(crate) use lifetime::{TimeNeeded, nodes_that_lost};
 pub(crate) use node_filter::{ClusterFacts, FailingNodes, JobFacts, NodeFilter};
 pub(crate) use preference::{Preferences, large_inputs};
+pub use resource_use::ResourceUse;
 
 /// Whether the leader runs jobs itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

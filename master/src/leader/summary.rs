@@ -13,8 +13,18 @@ use protocol::{
 
 use crate::leader::Master;
 use crate::leader::disk_shortage::Shortage;
+use crate::leader::placement::ResourceUse;
 use crate::leader::roster::RosterNode;
 use crate::ledger::Ledger;
+
+/// A node's line in the roster, with what its attempts have reserved.
+fn line_with_resources(peer: &RosterNode, ledger: &Ledger) -> NodeLoad {
+    let mut line = peer.load();
+    if ledger.level() >= protocol::leader_headers::LEVEL {
+        ResourceUse::add_to(&mut line.offer, &peer.usage().reserved);
+    }
+    line
+}
 
 impl Master {
     /// The load of each member, by id. A new member counts as alive only after its first report.
@@ -23,7 +33,7 @@ impl Master {
         let members = self.peers.values().filter(|peer| ledger.member(peer.status.id).is_some());
         let shows_reasons = ledger.level() >= protocol::leader_headers::LEVEL;
         let line = |peer: &RosterNode| {
-            let mut line = peer.load();
+            let mut line = line_with_resources(peer, ledger);
             let holder = self.reservations.holder_of(line.id).filter(|_| ledger.level() >= RESERVATION_LEVEL);
             line.offer
                 .headers
@@ -44,8 +54,8 @@ impl Master {
             return ToNode::Expected(ExpectedAttempts { roster: self.roster(ledger), ..answer });
         }
         let member = ledger.member(to).cloned();
-        let roster =
-            self.peers.get(&to).filter(|_| member.is_some()).map(RosterNode::load).into_iter().collect();
+        let peer = self.peers.get(&to).filter(|_| member.is_some());
+        let roster = peer.map(|peer| line_with_resources(peer, ledger)).into_iter().collect();
         let summary = WorkerSummary {
             cluster: self.recent_summary(ledger),
             member,

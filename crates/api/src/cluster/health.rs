@@ -8,7 +8,7 @@ use axum::response::IntoResponse;
 use http_service::MetricsText;
 use node::{DropReason, NodeView};
 
-use super::{contacts, intake, nodes, skipped};
+use super::{contacts, intake, nodes, resources, skipped};
 use crate::context::ApiContext;
 use crate::http::call::Call;
 use crate::http::response::Reply;
@@ -190,6 +190,7 @@ fn with_work(context: &ApiContext, view: &NodeView, metrics: MetricsText) -> Met
     let work = &context.node.handle.metrics;
     let attempts = work.attempts().map(|(state, count)| (format!("{{state=\"{}\"}}", state.name()), count));
     let own = view.roster.iter().find(|entry| entry.id == view.node);
+    let metrics = resources::add_metrics(view, metrics);
     context
         .state
         .access_rules

@@ -2,6 +2,7 @@
 
 use api_types::Node;
 
+use master::ResourceUse;
 use node::NodeView;
 use node::json::amounts;
 use protocol::{
@@ -18,6 +19,7 @@ pub(crate) fn node(context: &ApiContext, member: &Member, view: &NodeView) -> No
     let entry: Option<&NodeLoad> = view.roster.iter().find(|entry| entry.id == member.id);
     let load = entry.map(|entry| entry.load).unwrap_or_default();
     let offer = entry.map(|entry| entry.offer.clone()).unwrap_or_default();
+    let resource_use = ResourceUse::of(&offer);
     let is_self = member.id == view.node;
     let MemberState { alive, stopped, disk_error, silent_since_ms } =
         contacts::state(context, view, member.id);
@@ -60,24 +62,15 @@ pub(crate) fn node(context: &ApiContext, member: &Member, view: &NodeView) -> No
         headers: offer
             .headers
             .into_iter()
-            .filter(|(name, _)| {
-                ![LACKS_HEADER, CHAOS_HEADER, CERTIFICATE_HEADER, RESERVED_FOR_HEADER]
-                    .contains(&name.as_str())
-                    && !protocol::protection::HEADERS.contains(&name.as_str())
-                    && !protocol::node_names::HEADERS.contains(&name.as_str())
-                    && !protocol::placement_hints::HEADERS.contains(&name.as_str())
-                    && !protocol::leader_headers::HEADERS.contains(&name.as_str())
-                    && !shared_settings::HEADERS.contains(&name.as_str())
-                    && name != protocol::quota::HEADER
-                    && name != protocol::hung_folders::HEADER
-                    && name != node::settings::LOG_STORE_HEADER
-            })
+            .filter(|(name, _)| is_shown(name))
             // The folders are those that jobs have asked for.
             .filter(|(name, _)| {
                 name != protocol::LACKS_FOLDER_HEADER || !context.node.settings.security.has_private_jobs()
             })
             .collect(),
         resources: amounts(&offer.resources),
+        resources_free: amounts(&resource_use.free),
+        resources_reserved: amounts(&resource_use.reserved),
         version: is_self.then_some(env!("CARGO_PKG_VERSION").into()),
         recent_cpu_percent: None,
         recent_memory_percent: None,
@@ -85,6 +78,20 @@ pub(crate) fn node(context: &ApiContext, member: &Member, view: &NodeView) -> No
         drained: Some(is_drained(view, member.id)),
         other_settings: other_settings(view, member.id),
     }
+}
+
+/// Returns false for the headers that only carry data between the nodes.
+fn is_shown(name: &str) -> bool {
+    ![LACKS_HEADER, CHAOS_HEADER, CERTIFICATE_HEADER, RESERVED_FOR_HEADER].contains(&name)
+        && !protocol::protection::HEADERS.contains(&name)
+        && !protocol::node_names::HEADERS.contains(&name)
+        && !protocol::placement_hints::HEADERS.contains(&name)
+        && !protocol::leader_headers::HEADERS.contains(&name)
+        && !shared_settings::HEADERS.contains(&name)
+        && name != protocol::quota::HEADER
+        && name != ResourceUse::HEADER
+        && name != protocol::hung_folders::HEADER
+        && name != node::settings::LOG_STORE_HEADER
 }
 
 /// Returns true if a user drains the node, and neither the ledger nor the leader knows of a job there. The leader also counts programs

@@ -111,6 +111,7 @@ pub(crate) async fn get(context: ApiContext, call: Call) -> Reply {
     let body = json::job(&found.job, &found.view.ledger, JobDetail::Whole);
     let progress = json::progress(&found.job, &found.view.roster);
     let mut body = api_types::Job { progress, files_kept_until: files_kept_until(&context, &found), ..body };
+    body.resources_free = json::amounts(&crate::cluster::resources::free_for(&found.job, &found.view));
     usage::add(&context, &found.view, vec![&mut body]).await;
     add_runs(&context, &found.view, vec![&mut body]).await;
     Ok(found.answer(response::json(&body)))

@@ -72,6 +72,13 @@ pub(crate) fn print(nodes: &[Node]) -> Result<(), Failure> {
             .zip(["REPLICA"].into_iter().chain(cells))
             .for_each(|(row, cell)| row.push(cell.into()));
     }
+    if nodes.iter().any(|node| !node.resources_free.is_empty()) {
+        rows[0].push("RESOURCES".into());
+        for (row, node) in rows[1..].iter_mut().zip(nodes) {
+            let texts = node.resource_texts();
+            row.push(cell((!texts.is_empty()).then(|| texts.join("; "))));
+        }
+    }
     output::table_with_states(&rows, 3)
 }
 

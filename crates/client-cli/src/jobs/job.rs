@@ -123,6 +123,7 @@ fn print(job: &Job) -> Result<(), Failure> {
         ("progress", cell(job.progress.text.as_ref())),
         ("cpu", cell(cpu(job))),
         ("memory", cell(memory(job))),
+        ("resources", resources(job)),
         ("retry of", cell(job.retry_of.as_ref())),
         ("answered by", cell(job.answered_by.as_ref())),
         ("submitter", job.submitter.clone()),
@@ -183,6 +184,21 @@ fn memory(job: &Job) -> Option<String> {
         Some(now) => Some(format!("{}, {}", text_of_bytes(now.memory_bytes), peak(now.memory_peak_bytes))),
         None => job.attempts.last()?.memory_peak_bytes.map(peak),
     }
+}
+
+/// What the job reserves, and what is free beside it.
+fn resources(job: &Job) -> String {
+    let mut texts = Vec::new();
+    for (name, amount) in &job.resources {
+        texts.push(match job.resources_free.get(name) {
+            Some(free) if job.state == "running" => {
+                format!("{name}: {amount} reserved, {free} free on its node")
+            }
+            Some(free) => format!("{name}: {amount} needed, at most {free} free on a node"),
+            None => format!("{name}: {amount}"),
+        });
+    }
+    texts.join("; ")
 }
 
 fn print_tail(title: &str, text: Option<&str>) -> Result<(), Failure> {

@@ -47,6 +47,7 @@
 //! | 5 | [`crate::Outcome::lasting_files`] |
 //! | 5 | [`crate::hung_folders`]: the header with the folders that do not answer on a node |
 //! | 5 | [`crate::failed_nodes`]: `failed_on` of a retry; [`crate::leader_headers`] |
+//! | 5 | the header `understudy.reserved` in the roster: what the attempts of a node hold of its resources |
 //! | 5 | [`EXCLUDE_LEVEL`]: `exclude` of a job; the compact payload of a chunk |
 //! | 5 | [`crate::chunk_rounds`]: `carried` of a job, `round` of an outcome, `items` of an attempt |
 //!
