@@ -114,6 +114,9 @@ struct PlacementFlags {
     /// Memory to reserve, such as 512MiB; a program over it is killed
     #[arg(long, value_name = "SIZE")]
     memory: Option<String>,
+    /// GPUs to reserve, short for --resource gpu=N
+    #[arg(long, value_name = "N")]
+    gpus: Option<String>,
     /// Resource to reserve, such as gpu=1 or licence=0.5 (repeatable)
     #[arg(long, value_name = "NAME=N", value_parser = pair)]
     resource: Vec<(String, String)>,
@@ -242,6 +245,7 @@ impl JobOptions {
                 .resource
                 .iter()
                 .cloned()
+                .chain(placement.gpus.clone().map(|amount| ("gpu".to_string(), amount)))
                 .map(|(name, amount)| (name, Amount::Text(amount)))
                 .collect(),
             if_unsatisfiable: placement.fail_if_unsatisfiable.then(|| "fail".to_string()),

@@ -159,6 +159,7 @@ impl PipelineFile {
             if keys().all(|known| known != key) {
                 let hint = match suggestion(key, keys()) {
                     _ if key == "name" => "; a step is named by its key".to_string(),
+                    _ if key == "gpus" => "; write `resources: {gpu: 1}`".to_string(),
                     _ if value.is_null() && entry.line == step.line => COMMA_HINT.to_string(),
                     hint => hint,
                 };
