@@ -24,6 +24,7 @@ use self::bubblewrap::Bubblewrap;
 pub(crate) use self::paths::resolved;
 use self::sandbox::Tool;
 pub(crate) use self::sandbox::{Launch, NOT_LAUNCHED, Sandbox, private_folders};
+use crate::limits::gpu_settings::GpuSettings;
 use crate::process::search::find_program;
 
 /// What isolated programs may use.
@@ -76,6 +77,7 @@ impl Launchers {
         &self,
         spec: &JobSpec,
         units: impl Iterator<Item = (String, String)>,
+        of_node: &GpuSettings,
     ) -> Result<Option<Sandbox>, Refusal> {
         // The leader may still have the offer from before a restart.
         if spec.extensions.isolated && !self.settings.enabled {
@@ -86,8 +88,8 @@ impl Launchers {
         let Some(mut sandbox) = sandbox else { return Ok(None) };
         sandbox.gpus = units.collect::<BTreeMap<_, _>>().remove(sandbox::GPUS);
         if let (Some(assigned), Tool::Bubblewrap(_)) = (&mut sandbox.gpus, &sandbox.tool) {
-            let of_node = std::env::var(sandbox::GPUS).unwrap_or_default();
-            *assigned = gpus::devices(assigned, &of_node, Path::new("/dev")).map_err(Refusal::Invalid)?;
+            let of_node = of_node.visible_devices.as_deref().unwrap_or_default();
+            *assigned = gpus::devices(assigned, of_node, Path::new("/dev")).map_err(Refusal::Invalid)?;
         }
         if let Some(folder) = &spec.extensions.workdir {
             let found = paths::workdir(&sandbox.shared, Path::new(folder));

@@ -27,6 +27,7 @@ pub use executor::{Executor, ExecutorEvent, ExecutorHandover};
 pub use inputs::secrets::SecretsKey;
 pub use launcher::{IsolationSettings, SettingError};
 pub use limits::allocation::Allocation;
+pub use limits::gpu_settings::GpuSettings;
 pub use limits::load::LoadMeter;
 pub use limits::usage::{MEASURED_AFTER, ProgramUsage};
 pub use output::captured::CapturedOutput;

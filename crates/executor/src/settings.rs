@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use crate::docker::setup::DockerSettings;
 use crate::launcher::IsolationSettings;
+use crate::limits::gpu_settings::GpuSettings;
 
 /// Class of shell scripts.
 pub(crate) const SHELL: &str = "sh";
@@ -39,6 +40,8 @@ pub struct ExecutorSettings {
     pub isolation: IsolationSettings,
     /// Countable resources of this node, in thousandths of a unit.
     pub resources: BTreeMap<String, u64>,
+    /// The GPUs that programs may use.
+    pub gpus: GpuSettings,
     /// Folder for the attempts' folders and the records of running supervisors. No other process may use it. It lies
     /// directly in the node's data folder.
     pub scratch: PathBuf,

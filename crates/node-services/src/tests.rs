@@ -363,6 +363,7 @@ pub fn settings(chaos: bool, logdb: Option<String>) -> Settings {
         resources: BTreeMap::new(),
         allow: BTreeSet::new(),
         isolation: node::settings::IsolationSettings::default(),
+        gpus: Default::default(),
         inherit_env: Vec::new(),
         classes: BTreeMap::new(),
         runs_jobs: RunsJobs::Auto,

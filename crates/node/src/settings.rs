@@ -6,12 +6,12 @@ mod webhooks;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-pub use executor::IsolationSettings;
 use executor::ProgramClass;
+pub use executor::{GpuSettings, IsolationSettings};
 pub use file_policy::Times;
 pub use file_store::StoreSettings;
 pub use http_callbacks::Secret;
-pub use master::{Policy, Retention, RunsJobs};
+pub use master::{Policy, ResourceUse, Retention, RunsJobs};
 pub use node_core::AnswerTimeouts;
 use protocol::limits;
 pub use recodex::settings::{BrokerLogFile, FrontEndApi, RecodexSettings};
@@ -89,6 +89,8 @@ pub struct Settings {
     pub headers: BTreeMap<String, BTreeSet<String>>,
     /// Countable resources of the node, in thousandths.
     pub resources: BTreeMap<String, u64>,
+    /// The GPUs that programs may use.
+    pub gpus: GpuSettings,
     /// Script classes that the node may run: `sh`, `python`.
     pub allow: BTreeSet<String>,
     /// Environment variables that programs inherit: names, or prefixes followed by `*`.

@@ -147,7 +147,7 @@ impl Step<'_> {
             let of_job = all.iter().filter(|(name, _)| {
                 name.starts_with("SLURM")
                     || name.starts_with("UNDERSTUDY_")
-                    || *name == "CUDA_VISIBLE_DEVICES"
+                    || ["CUDA_VISIBLE_DEVICES", "CUDA_DEVICE_ORDER"].contains(&name.as_str())
             });
             command.env_clear().envs(of_job).envs(sbatch::exported(self.options, &all));
             // An `srun` of a task has its own options.

@@ -73,6 +73,7 @@ impl ExecutorSettings {
         let folders = if command.is_none() { client_programs(spec) } else { Vec::new() };
         let mut env = self.surroundings(spec, &folders, sandbox.as_ref());
         env.extend(spec.env.clone());
+        self.gpus.add_to(&mut env, spec, sandbox.is_some());
         // The operator's variables override the job's.
         env.extend(class.map(|class| class.env.clone()).unwrap_or_default());
         env.extend(units);

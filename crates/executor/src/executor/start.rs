@@ -44,7 +44,8 @@ impl ExecutorShared {
             ended = running.interrupted() => return ended,
         };
         let prepare = async {
-            let mut program = self.plan_apart(attempt, &spec, units.variables().collect(), paths).await?;
+            let variables = units.variables(&self.settings.gpus);
+            let mut program = self.plan_apart(attempt, &spec, variables, paths).await?;
             let whole = spec.extensions.whole_output.then(|| self.settings.scratch.clone());
             let capture = self.outputs.open(attempt, whole);
             capture.mask_secrets(&spec);
@@ -103,7 +104,7 @@ impl ExecutorShared {
         spec: &JobSpec,
         units: Vec<(String, String)>,
     ) -> Result<ProgramSpec, InputError> {
-        let sandbox = match self.launchers.sandbox(spec, units.iter().cloned()) {
+        let sandbox = match self.launchers.sandbox(spec, units.iter().cloned(), &self.settings.gpus) {
             Ok(sandbox) => sandbox,
             Err(Refusal::Invalid(error)) => return Err(InputError::Invalid(error)),
             Err(Refusal::Lacks(what)) => {

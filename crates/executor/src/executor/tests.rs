@@ -188,6 +188,7 @@ fn settings(scratch: &Path, classes: BTreeMap<String, ProgramClass>) -> Executor
         classes,
         inherit_env: vec!["CARGO_MANIFEST_D*".to_owned()],
         resources: BTreeMap::from([("gpu".to_owned(), 2_000)]),
+        gpus: crate::GpuSettings::default(),
         scratch: scratch.to_path_buf(),
         supervisor: std::env::current_exe().unwrap(),
     }

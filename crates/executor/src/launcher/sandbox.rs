@@ -19,7 +19,7 @@ use crate::process::search::{OWN_PROGRAM, is_program};
 /// Beginning of the error of an attempt whose launcher did not get as far as the program.
 pub(crate) const NOT_LAUNCHED: &str = "its program could not be started in isolation";
 /// The variable that names a program's GPUs.
-pub(super) const GPUS: &str = "CUDA_VISIBLE_DEVICES";
+pub(super) const GPUS: &str = crate::GpuSettings::VISIBLE_DEVICES;
 /// Where a program finds its folder and its script.
 pub(super) const OWN_FOLDER: &str = "/understudy/work";
 const OWN_SCRIPT: &str = "/understudy/script";

@@ -52,7 +52,7 @@ fn a_job_gets_no_start_without_the_protection_that_it_asks_for() {
     let refusal = |isolated, image: Option<&str>| {
         let mut spec = protocol::submit::defaults("sh");
         (spec.extensions.isolated, spec.extensions.image) = (isolated, image.map(String::from));
-        launchers.sandbox(&spec, std::iter::empty()).err()
+        launchers.sandbox(&spec, std::iter::empty(), &GpuSettings::default()).err()
     };
     assert_eq!(refusal(false, None), None);
     assert_eq!(refusal(true, None), Some(Refusal::Lacks("isolation".into())));
@@ -89,7 +89,9 @@ fn a_refused_workdir_names_the_missing_submitter_only_if_that_is_the_cause() {
     let names_it = |submitter: &str, workdir: &str| {
         let mut spec = protocol::submit::defaults("sh");
         (spec.submitter, spec.extensions.workdir) = (submitter.into(), Some(workdir.into()));
-        let Err(Refusal::Invalid(why)) = launchers.sandbox(&spec, std::iter::empty()) else {
+        let Err(Refusal::Invalid(why)) =
+            launchers.sandbox(&spec, std::iter::empty(), &GpuSettings::default())
+        else {
             panic!("{workdir}")
         };
         why.contains("/srv/lab/{submitter} matches nothing, because the job has no submitter")

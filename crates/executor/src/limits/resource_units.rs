@@ -7,6 +7,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use super::gpu_settings::GpuSettings;
+
 /// One unit, in thousandths.
 const UNIT_MILLI: u64 = 1_000;
 /// Most units of a countable resource. A larger resource is an amount without numbered units, and is not assigned here.
@@ -146,25 +148,17 @@ impl HeldUnits {
     }
 
     /// Returns the environment variables that tell a program which units it holds.
-    pub(crate) fn variables(&self) -> impl Iterator<Item = (String, String)> + '_ {
-        let node_gpus = std::env::var("CUDA_VISIBLE_DEVICES").unwrap_or_default();
-        self.shares.iter().flat_map(move |(name, shares)| {
-            let numbers = |named: &dyn Fn(usize) -> String| {
-                shares.keys().map(|unit| named(*unit)).collect::<Vec<String>>().join(",")
-            };
-            let own = (variable_of(name), numbers(&|unit| unit.to_string()));
-            let of_cuda = name == "gpu";
-            let cuda =
-                of_cuda.then(|| ("CUDA_VISIBLE_DEVICES".to_owned(), numbers(&|unit| gpu(&node_gpus, unit))));
-            std::iter::once(own).chain(cuda)
-        })
+    pub(crate) fn variables(&self, gpus: &GpuSettings) -> Vec<(String, String)> {
+        let mut variables = Vec::new();
+        for (name, shares) in &self.shares {
+            let numbers: Vec<String> = shares.keys().map(usize::to_string).collect();
+            variables.push((variable_of(name), numbers.join(",")));
+            if name == GpuSettings::RESOURCE {
+                variables.push((GpuSettings::VISIBLE_DEVICES.into(), gpus.names(shares.keys().copied())));
+            }
+        }
+        variables
     }
-}
-
-/// Returns the name of the GPU for a unit. `CUDA_VISIBLE_DEVICES` of the node may list only some of the machine's GPUs.
-fn gpu(of_node: &str, unit: usize) -> String {
-    let named = of_node.split(',').map(str::trim).filter(|gpu| !gpu.is_empty()).nth(unit);
-    named.map_or_else(|| unit.to_string(), str::to_owned)
 }
 
 /// Returns the variable's name for a resource: `UNDERSTUDY_RESOURCE_TAPE_DRIVE` for `tape drive`.
@@ -206,7 +200,8 @@ mod tests {
     }
 
     fn numbers(held: &HeldUnits) -> String {
-        held.variables().find(|(name, _)| name == "UNDERSTUDY_RESOURCE_GPU").map(|(_, value)| value).unwrap()
+        let mut variables = held.variables(&GpuSettings::default()).into_iter();
+        variables.find(|(name, _)| name == "UNDERSTUDY_RESOURCE_GPU").map(|(_, value)| value).unwrap()
     }
 
     #[tokio::test]
@@ -256,8 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_are_named_after_their_resource_and_gpus_as_the_operator_has_them() {
+    fn variables_are_named_after_their_resource() {
         assert_eq!(variable_of("tape drive"), "UNDERSTUDY_RESOURCE_TAPE_DRIVE");
-        assert_eq!([gpu("", 1), gpu("4, 6", 1), gpu("4", 1)], ["1", "6", "1"]);
     }
 }

@@ -161,6 +161,7 @@ pub(crate) fn executor_settings(settings: &Settings) -> ExecutorSettings {
     ExecutorSettings {
         allow: settings.allow.clone(),
         classes: settings.classes.clone(),
+        gpus: settings.gpus.clone(),
         inherit_env: settings.inherit_env.clone(),
         secrets_key_file: settings.secrets_key_file.clone(),
         isolation: settings.isolation.clone(),

@@ -24,7 +24,7 @@ pub(super) const EXAMPLES: &[(&str, &[&str])] = &[
         ],
     ),
     ("init", &["understudy init", "understudy init --service --from my-cluster"]),
-    ("join", &["understudy join alpha:3002 INVITATION --slots 8 --resource gpu=2", "understudy join"]),
+    ("join", &["understudy join alpha:3002 INVITATION --slots 8 --gpus 2", "understudy join"]),
     ("invite", &["understudy invite", "understudy invite --user anna --role submit --expires 7d"]),
     ("login", &["understudy login alpha:3002 INVITATION", "understudy login anna@alpha"]),
     ("logout", &["understudy logout anna@alpha"]),

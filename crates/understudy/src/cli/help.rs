@@ -164,7 +164,7 @@ fn arranged_subcommand(mut command: Command, path: &str, globals: &[Arg]) -> Com
 
 /// `init` and `join` take nearly all flags of a node. Their help shows those that a first start needs.
 fn setup_flag(flag: Arg) -> Arg {
-    const SHOWN: [&str; 13] = [
+    const SHOWN: [&str; 14] = [
         "isolate",
         "isolate-read",
         "isolate-write",
@@ -175,6 +175,7 @@ fn setup_flag(flag: Arg) -> Arg {
         "allow",
         "header",
         "resource",
+        "gpus",
         "config",
         "ephemeral",
         "help",

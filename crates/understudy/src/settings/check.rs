@@ -169,6 +169,7 @@ pub(super) fn headers(
         if protocol::shared_settings::HEADERS.contains(&name.as_str())
             || protocol::placement_hints::HEADERS.contains(&name.as_str())
             || name == protocol::hung_folders::HEADER
+            || name == node::settings::ResourceUse::HEADER
             || protocol::leader_headers::HEADERS.contains(&name.as_str())
         {
             return Err(format!("{name:?} is reserved"));

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use clap::Arg;
-use executor::ProgramClass;
+use executor::{GpuSettings, ProgramClass};
 use http_service::{Authorities, Reloaded, TokenList};
 use node::pubsub::{SharedKinds, share_all};
 use node::settings::{AnswerTimeouts, Policy, RunsJobs, Secret, Times};
@@ -27,7 +27,7 @@ use transport::ClusterKey;
 use super::check::{self, bytes, duration, within};
 use super::quotas::QuotaTable;
 use super::row::{ACCESS, CLUSTER, HIDDEN, JOBS, LOGS, NODE, PORTS, WEBHOOKS};
-use super::row::{FlagValue as _, Given, flag, list, rows, setting};
+use super::row::{FlagValue as _, Given, Setting, flag, list, rows, setting};
 use super::types::{Amount, ClassTable, OneOrMany, Shown, TimeoutSetting};
 use super::webhooks;
 
@@ -179,8 +179,18 @@ rows! {
     ///
     /// In the file: `{ gpu = 2 }`. Amounts have up to three decimals.
     RESOURCES: BTreeMap<String, u64> = setting("worker.resources").shown_as(Shown::unless_empty)
-        .flags(JOBS, [pairs("resource", "NAME=N")], resources).place(3)
+        .flags(JOBS, [pairs("resource", "NAME=N"), flag("gpus", "N").help("Short for --resource gpu=N")], resources).place(3)
         .default(BTreeMap::new()).check(check::resources);
+    /// GPUs that the node may use, as a text in the form of that variable [default: $CUDA_VISIBLE_DEVICES]
+    ///
+    /// The variable overrides the file.
+    CUDA_DEVICES: Option<String> = of_variable("worker.cuda_visible_devices", GpuSettings::VISIBLE_DEVICES);
+    /// Order in which CUDA numbers the GPUs, such as `PCI_BUS_ID` [default: $CUDA_DEVICE_ORDER]
+    ///
+    /// The variable overrides the file.
+    CUDA_ORDER: Option<String> = of_variable("worker.cuda_device_order", GpuSettings::DEVICE_ORDER);
+    /// Hide all GPUs from jobs that have reserved none
+    HIDE_GPUS: bool = setting("worker.hide_gpus").flag(JOBS, "hide-gpus", "true|false").place(3).default(false);
     /// Folder with the Apptainer images that jobs can name
     IMAGES: Option<PathBuf> = setting("worker.images").flag(JOBS, "images", "DIR").place(7);
 
@@ -361,7 +371,18 @@ fn headers(given: &Given) -> Option<BTreeMap<String, OneOrMany>> {
 }
 
 fn resources(given: &Given) -> Option<BTreeMap<String, Amount>> {
-    Some(given.many("resource")?.into_iter().map(|(name, number)| (name, Amount::Text(number))).collect())
+    let mut pairs: Vec<(String, String)> = given.many("resource").unwrap_or_default();
+    pairs.extend(given.one("gpus").map(|number| (GpuSettings::RESOURCE.to_string(), number)));
+    if pairs.is_empty() {
+        return None;
+    }
+    Some(pairs.into_iter().map(|(name, number)| (name, Amount::Text(number))).collect())
+}
+
+/// A setting that a variable of another program gives. `init` and `join` write it to the file, so a service and later starts keep it.
+fn of_variable(key: &'static str, name: &'static str) -> Setting<Option<String>> {
+    let read = move |given: &Given| Some((given.variable)(name)?.to_string_lossy().into_owned());
+    setting(key).flags(JOBS, [], read).other_variable(name)
 }
 
 fn script_flags() -> [Arg; 2] {

@@ -165,6 +165,7 @@ fn build(values: &Values, role: Role, is_set_up: bool) -> Result<Settings, Failu
         drain_deadline_ms: values.get(&row::DRAIN_DEADLINE)?,
         headers: values.get(&row::HEADERS)?,
         resources: values.get(&row::RESOURCES)?,
+        gpus: super::gpus::build(values)?,
         allow: values.get(&row::ALLOW)?,
         inherit_env: values.get(&row::INHERIT_ENV)?,
         isolation: super::isolation::build(values)?,
@@ -183,15 +184,19 @@ fn build(values: &Values, role: Role, is_set_up: bool) -> Result<Settings, Failu
         keeps_logs: values.get(&row::KEEP_LOGS)? && values.get(&row::LOG_STORE)?.is_none(),
         retention: retention(values)?,
         files: files(values)?,
-        webhooks: WebhookSettings {
-            allow: values.get(&row::WEBHOOK_ALLOW)?,
-            secrets: values.get(&row::WEBHOOK_SECRETS)?,
-            pages: values.get(&row::WEBHOOK_PAGES)?,
-        },
+        webhooks: webhooks(values)?,
         ended_jobs: values.get(&row::ENDED_JOBS)?,
         snapshot_bytes: values.get(&row::SNAPSHOT_BYTES)?,
         hold_dispatch: values.get(&row::HOLD_DISPATCH)?,
     })?)
+}
+
+fn webhooks(values: &Values) -> Result<WebhookSettings, Failure> {
+    Ok(WebhookSettings {
+        allow: values.get(&row::WEBHOOK_ALLOW)?,
+        secrets: values.get(&row::WEBHOOK_SECRETS)?,
+        pages: values.get(&row::WEBHOOK_PAGES)?,
+    })
 }
 
 /// A machine from `init` or `join` is there to run jobs, also while it leads. No file says so, because 0.5.0 would refuse the value.

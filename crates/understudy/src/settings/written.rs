@@ -150,5 +150,7 @@ pub(crate) fn flags_of_file(file: &Path) -> Result<NodeFlags, Failure> {
     let command = NodeFlags::augment_args(Command::new("node")).mut_args(|flag| flag.env(None));
     let matches = command.try_get_matches_from(["node".as_ref(), "--config".as_ref(), file.as_os_str()]);
     let flags = matches.and_then(|matches| NodeFlags::from_arg_matches(&matches));
-    flags.map_err(|error| Failure::error(error.to_string()))
+    let mut flags = flags.map_err(|error| Failure::error(error.to_string()))?;
+    flags.given.variable = |_| None;
+    Ok(flags)
 }

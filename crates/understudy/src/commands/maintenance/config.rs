@@ -3,12 +3,14 @@
 use clap::{Args, Subcommand};
 use client_cli::exit::{Exit, Failure, Outcome};
 use client_cli::output;
+use executor::GpuSettings;
 
 use crate::commands::setup::machine;
 use crate::settings::{self, NodeFlags, Origin, Role, ValueWithOrigin};
 
-/// Settings of a node that a shell usually has for the commands that ask a cluster.
-const CLIENT_VARIABLES: [&str; 2] = ["UNDERSTUDY_TOKEN_FILE", "UNDERSTUDY_CA_FILE"];
+/// Settings of a node that a shell usually has for the commands that ask a cluster, or for other programs.
+const CLIENT_VARIABLES: [&str; 4] =
+    ["UNDERSTUDY_TOKEN_FILE", "UNDERSTUDY_CA_FILE", GpuSettings::VISIBLE_DEVICES, GpuSettings::DEVICE_ORDER];
 
 /// Subcommands of `config`.
 #[derive(Debug, Subcommand)]

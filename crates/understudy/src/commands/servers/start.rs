@@ -32,6 +32,7 @@ pub(crate) fn run(flags: &NodeFlags, role: Role) -> Outcome {
         machine::prevent_second_cluster(&file, &mut settings)?;
     }
     settings::probe_isolation(&settings)?;
+    settings::limit_gpus(&mut settings);
     for missing in settings.missing_beyond_loopback() {
         output::print_notice(&format!("understudy: --insecure: {missing}"));
     }
