@@ -69,14 +69,21 @@ impl Account {
 
     /// Starts `init` or `join` as the node `nK` in the folder `node`, and waits until it says that it is ready.
     pub async fn start(&self, line: &str, ports: &Ports, k: usize) -> Node {
+        self.start_with(line, ports, k, &[]).await
+    }
+
+    /// The same with further variables.
+    pub async fn start_with(&self, line: &str, ports: &Ports, k: usize, variables: &[(&str, &str)]) -> Node {
         let line = format!("{line} --dir={} {}", self.path("node").display(), flags(ports, k));
         let mut node =
             Node::new(&format!("n{k}"), &format!("127.0.0.1:{}", ports.http(k)), self.0.path(), words(&line));
         node.environment = self.environment();
+        node.environment.extend(variables.iter().map(|(name, value)| (name.to_string(), value.to_string())));
+        let before = node.printed().len();
         node.start();
         eventually("the node is ready", async || {
             assert!(node.runs(), "{}", node.last_lines(10));
-            node.printed().contains("may run scripts").then_some(())
+            node.printed()[before..].contains("may run scripts").then_some(())
         })
         .await;
         node

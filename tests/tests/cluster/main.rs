@@ -27,6 +27,7 @@ mod failures;
 mod file_trees;
 mod files;
 mod following;
+mod gpus;
 mod handover;
 mod history;
 mod holds;

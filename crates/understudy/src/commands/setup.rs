@@ -4,6 +4,7 @@
 //! a running node has the invitation.
 
 pub(crate) mod first_start;
+mod gpu_count;
 pub(crate) mod init;
 pub(crate) mod join;
 pub(crate) mod machine;

@@ -13,7 +13,7 @@ use client_cli::output;
 use client_cli::people::invite;
 use http_service::{ApiClient, ApiRequest};
 use nix::unistd::{User, geteuid};
-use node::settings::Settings;
+use node::settings::{GpuSettings, Settings};
 use system::network::{interfaces, resolve};
 
 use super::machine;
@@ -114,6 +114,9 @@ pub(super) async fn tell(
             "  Pages:    {pages} (token: understudy login --show-token)\n  Settings: {}",
             file.display()
         );
+    }
+    if let Some(milli) = settings.resources.get(GpuSettings::RESOURCE) {
+        let _ = writeln!(text, "  GPUs:     {}", text::text_of_milli(*milli));
     }
     if !settings.allow.is_empty() && settings.isolation.enabled {
         text.push_str(

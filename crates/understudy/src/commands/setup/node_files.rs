@@ -20,7 +20,7 @@ use system::folders::{keep_private, write_private};
 
 use super::first_start::SetUp;
 use super::machine::{self, role_of};
-use super::{new_address, service};
+use super::{gpu_count, new_address, service};
 use crate::settings::{self, HEADER, NodeFlags, Role, SET_UP_FLAG, SettingsFile, host_and_port, host_name};
 
 /// The ports beside HTTP, with their defaults. Other nodes need the first three.
@@ -289,6 +289,7 @@ impl NodeFiles {
 
     /// Writes secrets and settings, checks them, and starts the node.
     pub(super) fn finish(mut self, secrets: &Secrets, set_up: SetUp) -> Outcome {
+        gpu_count::add_to(&mut self.settings);
         self.make_folder(&self.folder.clone())?;
         self.make_folder(&self.data())?;
         self.begin_writing()?;
