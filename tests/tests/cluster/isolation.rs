@@ -34,6 +34,11 @@ fn each_item_of_a_chunk_has_empty_temporary_folders_and_shared_ones_stay() {
 }
 
 #[test]
+fn a_conda_environment_is_activated_inside_and_its_links_show_no_file_of_the_node() {
+    story("conda");
+}
+
+#[test]
 fn a_node_inherits_isolation_and_gets_no_isolated_job_after_giving_it_up() {
     story("mixed");
 }

@@ -100,6 +100,13 @@ async fn a_job_shows_why_it_failed_but_not_its_environment() {
 }
 
 #[tokio::test]
+async fn reserved_cores_set_no_variables_for_threads() {
+    let script =
+        "unset OMP_NUM_THREADS; sbatch -QW -c 1 -o out --wrap 'echo ${OMP_NUM_THREADS-none}'; cat out";
+    Site::start(1, false).await.check(script, "none\n");
+}
+
+#[tokio::test]
 async fn the_jobs_of_a_node_share_their_links() {
     let script = r#"
         for round in 1 2; do

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use system::open_files;
 
 use super::warnings::{environment_missing, interpreter_missing, runs_python};
+use super::{conda, threads};
 use crate::launcher::{Sandbox, resolved};
 use crate::output::step_outputs::MatchedInputs;
 use crate::process::control::{StartOptions, StartRequest};
@@ -81,16 +82,8 @@ impl ExecutorSettings {
         env.insert("UNDERSTUDY_ATTEMPT".to_owned(), attempt.attempt.to_string());
         let (base, interpreter_arg) = match command {
             Some((program, args)) => {
-                let stdin = Some(spec.payload.clone());
-                (
-                    StartRequest {
-                        program: program.clone(),
-                        args: args.to_vec(),
-                        stdin,
-                        ..StartRequest::default()
-                    },
-                    None,
-                )
+                let (program, args, stdin) = (program.clone(), args.to_vec(), Some(spec.payload.clone()));
+                (StartRequest { program, args, stdin, ..StartRequest::default() }, None)
             }
             None => self.script(spec, &folders, sandbox.as_mut())?,
         };
@@ -98,7 +91,12 @@ impl ExecutorSettings {
         if is_of_sbatch && sandbox.is_none() {
             env.extend(self.links_folder().map(|folder| (LINKS_VARIABLE.to_owned(), folder)));
         }
-        let warnings = substitutions(spec, &base, &folders, sandbox.as_ref());
+        let mut warnings = substitutions(spec, &base, &folders, sandbox.as_ref());
+        let activation = conda::activate(spec, class, sandbox.as_ref(), &mut env, &mut warnings);
+        // Slurm sets no such variables.
+        if !is_of_sbatch {
+            threads::add_for_job(&mut env, spec.cpu_milli, &base);
+        }
         let class_memory_bytes = class.and_then(|class| class.memory_bytes).unwrap_or(0);
         let request = StartRequest {
             env,
@@ -118,10 +116,12 @@ impl ExecutorSettings {
             kill_grace_ms: spec.extensions.kill_grace_ms,
             kill_after_ms: spec.extensions.kill_after_ms,
             // The warm interpreter is outside the sandbox.
-            preload: crate::process::preload::key(spec, &request).filter(|_| sandbox.is_none()),
+            preload: crate::process::preload::key(spec, &request, activation.as_ref())
+                .filter(|_| sandbox.is_none()),
             sandbox,
             is_ephemeral: self.is_ephemeral,
             is_reused: crate::process::preload::is_reused(spec, &request),
+            activation,
         };
         let timeout_ms = spec.timeout_ms.or(class.and_then(|class| class.timeout_ms));
         let limits = ProgramLimits { timeout_ms, quiet_ms: spec.extensions.quiet_limit_ms };

@@ -88,6 +88,14 @@ pub(crate) fn environment_missing(programs: &str) -> Warning {
     ))
 }
 
+/// For a job whose node cannot read all that activates the conda environment at `prefix`.
+pub(super) fn not_activated(prefix: &str, error: &std::io::Error) -> Warning {
+    let (folder, error) = (shown(prefix), shown(&error.to_string()));
+    WarningCode::EnvironmentMissing.with(format!(
+        "the job's node could not fully activate your conda environment {folder}, so the job may have lacked variables: {error}"
+    ))
+}
+
 /// Whether the job is a script of Python, a step that names Python, or a typed command that is looked up as Python or pip.
 pub(crate) fn runs_python(spec: &JobSpec) -> bool {
     if spec.class == "python" {

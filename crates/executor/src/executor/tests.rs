@@ -3,6 +3,7 @@
 
 mod built_in;
 mod chunks;
+mod conda;
 mod containers;
 mod forked;
 mod handover;

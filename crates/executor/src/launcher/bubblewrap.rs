@@ -92,6 +92,11 @@ impl Bubblewrap {
         }
     }
 
+    /// Whether this path of a system folder is hidden from programs.
+    pub(super) fn covers(&self, path: &Path) -> bool {
+        self.covered.iter().any(|folder| path.starts_with(folder))
+    }
+
     /// Returns the command up to the program's name, the file with its options, and the file in which it reports.
     pub(super) fn command(&self, sandbox: &Sandbox, inside: &Inside<'_>) -> Result<(Command, File, File)> {
         let mut options = self.common.clone();

@@ -85,16 +85,20 @@ impl Sandbox {
 
     /// Whether this program of the node is there inside.
     pub(crate) fn has_program(&self, path: &str) -> bool {
-        let is_visible = |path: &Path| {
-            SYSTEM.iter().any(|folder| path.starts_with(folder))
-                || self
-                    .shared
-                    .iter()
-                    .any(|mount| path.starts_with(&mount.inside) || path.starts_with(&mount.real))
-        };
-        is_visible(Path::new(path))
+        self.shows(Path::new(path))
             && is_program(path)
-            && fs::canonicalize(path).is_ok_and(|real| is_visible(&real))
+            && fs::canonicalize(path).is_ok_and(|real| self.shows(&real))
+    }
+
+    /// Whether this path of the node is there inside, judged by its name alone.
+    pub(crate) fn shows(&self, path: &Path) -> bool {
+        let is_covered = matches!(&self.tool, Tool::Bubblewrap(tool) if tool.covers(path));
+        let is_of_system = SYSTEM.iter().any(|folder| path.starts_with(folder)) && !is_covered;
+        is_of_system
+            || self
+                .shared
+                .iter()
+                .any(|mount| path.starts_with(&mount.inside) || path.starts_with(&mount.real))
     }
 
     /// Returns the launcher's command for a program, without its streams. `folder` is the attempt's, and contains [`WORK`].
@@ -144,6 +148,9 @@ impl Sandbox {
                 tool.command(self, &inside, options, folder).map(|(command, given)| (command, given, None))
             }
         }?;
+        if let Some(activation) = &options.activation {
+            command.args(activation.words());
+        }
         // By this variable, a node finds the sandboxes of a supervisor that was killed.
         command.env("UNDERSTUDY_DIR", folder.join(WORK)).args(words).args(&request.args);
         Ok((command, Launch { folder: folder.into(), given, status }))

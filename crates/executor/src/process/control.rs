@@ -18,6 +18,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::attempt::conda::Activation;
 use crate::docker::job::DockerJob;
 use crate::launcher::Sandbox;
 use crate::process::preload::PreloadKey;
@@ -79,6 +80,8 @@ pub(crate) struct StartOptions {
     pub(crate) kill_after_ms: Option<u64>,
     /// True if the server for `preload` runs the program in its own process.
     pub(crate) is_reused: bool,
+    /// Set if the scripts of a conda environment run before the program.
+    pub(crate) activation: Option<Activation>,
 }
 
 /// Name of the program's folder within the attempt's folder.

@@ -4,6 +4,7 @@ use protocol::JobSpec;
 use protocol::schedule::TIME_VARIABLE;
 use sha2::{Digest, Sha256};
 
+use crate::attempt::conda::Activation;
 use crate::process::control::StartRequest;
 
 /// First line of a Python script that imports its modules, and does nothing else, if `__name__` is `__preload__`.
@@ -32,13 +33,18 @@ pub(crate) fn is_reused(spec: &JobSpec, request: &StartRequest) -> bool {
 }
 
 /// Returns `None` for a program that needs an interpreter of its own.
-pub(crate) fn key(spec: &JobSpec, request: &StartRequest) -> Option<PreloadKey> {
+pub(crate) fn key(
+    spec: &JobSpec,
+    request: &StartRequest,
+    activation: Option<&Activation>,
+) -> Option<PreloadKey> {
     let script =
         request.script.as_ref().filter(|text| spec.class == "python" && text.starts_with(FIRST_LINE))?;
     let shared = |name: &String| !ATTEMPT_VARIABLES.contains(&name.as_str());
     let env: Vec<_> = request.env.iter().map(|(name, value)| (name, shared(name).then_some(value))).collect();
     let (owner, workdir) = ((&spec.submitter, &spec.extensions.user), &spec.extensions.workdir);
     let is_reused = is_reused(spec, request);
-    let all = postcard::to_allocvec(&(&request.program, script, env, owner, workdir, is_reused)).ok()?;
+    let all = postcard::to_allocvec(&(&request.program, script, env, owner, workdir, is_reused, activation))
+        .ok()?;
     Some(Sha256::digest(all).into())
 }

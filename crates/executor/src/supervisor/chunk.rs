@@ -27,6 +27,7 @@ use self::temporary::TemporaryFolders;
 use super::direct;
 use crate::attempt::command::{ProgramLimits, plan_script, with_unix_line_ends};
 use crate::attempt::program::ended;
+use crate::attempt::threads;
 use crate::attempt::warnings::{files_discarded, interpreter_missing, processes_killed};
 use crate::docker::job::SupervisedJob;
 use crate::output::mask::SecretMask;
@@ -248,6 +249,9 @@ impl<'a> Runner<'a> {
         record.warnings.extend(interpreter_missing(&named, &script.program, "sh"));
         let mut env = self.env.clone();
         env.extend(item.env.clone());
+        if let Some(count) = env.remove(threads::CHUNK_VARIABLE) {
+            threads::add_to(&mut env, count);
+        }
         env.insert("UNDERSTUDY_ATTEMPT".into(), attempt.to_string());
         env.insert(ITEM_VARIABLE.into(), item.number.to_string());
         let request = StartRequest {

@@ -174,7 +174,10 @@ impl ServerProcess {
         // The node removes it with the folder, after this attempt.
         let path = folder.path().join("fork_server.py");
         fs::write(&path, SERVER)?;
-        let mut command = Command::new(&request.program);
+        let mut command = match &start.options.activation {
+            Some(activation) => activation.command(&request.program),
+            None => Command::new(&request.program),
+        };
         command.arg(path).arg(folder.script()).arg(if start.options.is_reused { "reuse" } else { "fork" });
         configure(&mut command, request, folder, streams.try_clone()?)?;
         // No program is in the supervisor's group. By that, measurements tell the server from them.

@@ -90,6 +90,7 @@ fn start_here(
     // After a fork, the C library treats a file that is no program in another way than a shell. After any error, the shell gives
     // its own message and exit code.
     if !needs_fork
+        && options.activation.is_none()
         && let Some(path) = direct::program(request)
         && let Ok(child) =
             streams.try_clone().and_then(|streams| start_without_shell(&path, request, folder, streams))
@@ -97,7 +98,10 @@ fn start_here(
         start.request.script = None;
         return Ok(child);
     }
-    let mut command = command(&request.program, request.env.get("PATH"));
+    let mut command = match &options.activation {
+        Some(activation) => activation.command(&request.program),
+        None => command(&request.program, request.env.get("PATH")),
+    };
     if let Some(script) = &request.script {
         let path = folder.script();
         let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;

@@ -13,7 +13,7 @@ else:
     exec(sys.argv[1])
 ";
 
-fn call(code: &str) -> JobSpec {
+pub(super) fn call(code: &str) -> JobSpec {
     JobSpec { args: vec![code.to_owned()], ..job("python", SCRIPT) }
 }
 
@@ -22,7 +22,7 @@ fn with_variable(name: &str, value: &str, spec: JobSpec) -> JobSpec {
 }
 
 /// Runs a call. Returns the pid of its server or 0, the rest of its output, and its outcome.
-fn run(fixture: &Fixture, job: u128, spec: JobSpec) -> (i32, String, Outcome) {
+pub(super) fn run(fixture: &Fixture, job: u128, spec: JobSpec) -> (i32, String, Outcome) {
     fixture.executor.run(&dispatch(job, spec));
     let outcome = fixture.wait_for_end(attempt(job));
     let text = String::from_utf8(outcome.output.to_vec()).unwrap();

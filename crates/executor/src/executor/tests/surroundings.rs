@@ -68,3 +68,24 @@ fn a_home_folder_may_contain_the_data_folder_unless_it_is_there_for_nothing_else
         );
     }
 }
+
+#[test]
+fn reserved_cores_become_the_threads_of_a_job_and_of_an_item_unless_those_set_them() {
+    let folder = TempDir::new().unwrap();
+    let fixture = Fixture::new(folder.path());
+    let script = "echo $OMP_NUM_THREADS,$OPENBLAS_NUM_THREADS,$MKL_NUM_THREADS";
+    for (cpu_milli, env, expected) in [
+        (0, pairs(&[]), ",,\n"),
+        (500, pairs(&[]), "1,1,1\n"),
+        (2_500, pairs(&[]), "3,3,3\n"),
+        (2_000, pairs(&[("OMP_NUM_THREADS", "8")]), "8,8,8\n"),
+        (2_000, pairs(&[("MKL_NUM_THREADS", "1")]), "2,2,1\n"),
+    ] {
+        let spec = JobSpec { cpu_milli, ..sh(script) };
+        assert_eq!(fixture.run_to_end(1, JobSpec { env: env.clone(), ..spec.clone() }).output, expected);
+        let mut items = chunks::scripts(&[script]);
+        items[0].env = env;
+        let chunk = fixture.run_to_end(2, chunks::chunk_of(&items, &spec));
+        assert_eq!(chunks::records(&chunk)[&1].stdout, expected.as_bytes());
+    }
+}
