@@ -4,6 +4,7 @@ pub(crate) mod after;
 pub mod cache;
 pub(crate) mod client_fields;
 pub(crate) mod each;
+pub(crate) mod environment;
 pub mod files;
 pub(crate) mod job_options;
 pub mod script_name;

@@ -14,6 +14,7 @@ use std::time::Duration;
 use file_store::{CancelFlag, FileStore, ResultFile};
 use node::NodeView;
 use protocol::limits::ANSWER_BYTES;
+use protocol::submit::PACKAGES_VARIABLE;
 use protocol::{FileKind, JobId, Request, Resolution, StoredFile};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
@@ -132,8 +133,15 @@ async fn send(client: &NodeClient, view: &NodeView, all: &[Resolved]) -> Result<
             if let Resolution::Inputs { cache: Some(rule), .. } = &mut resolution
                 && lookup.is_some()
             {
-                rule.answer =
-                    cache::answer(client, rule, &found, (view.ledger.wall_ms(), &mut { ANSWER_BYTES }));
+                let spec = view.ledger.spec(id);
+                let packages = spec.and_then(|spec| spec.extensions.client_env.get(PACKAGES_VARIABLE));
+                rule.answer = cache::answer(
+                    client,
+                    rule,
+                    packages,
+                    &found,
+                    (view.ledger.wall_ms(), &mut { ANSWER_BYTES }),
+                );
             }
             if bytes >= ANSWER_BYTES || jobs >= RESOLVED_JOBS {
                 client.request(Request::Resolve(Arc::new(std::mem::take(&mut command)))).await?;

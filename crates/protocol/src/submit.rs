@@ -39,7 +39,9 @@ mod webhooks;
 pub use batch::common::spread_common;
 pub use batch::parse_batch;
 pub use changes::JobChanges;
-pub use client_fields::{CLIENT_FIELDS, ClientFields, EXCLUDE_FIELD, fits_exclude, remove_client_fields};
+pub use client_fields::{
+    CLIENT_FIELDS, ClientFields, EXCLUDE_FIELD, PACKAGES_VARIABLE, fits_exclude, remove_client_fields,
+};
 pub use fields::{FieldChange, FieldKind, field_kind, field_names, fields_of, fields_with, replaced_by};
 pub use files::is_file_name;
 pub use final_job::{check_batch_name, parse_final};

@@ -96,6 +96,8 @@ codes! {
     StdinNotPassed "stdin-not-passed",
     /// The name of a file is taken for a script, or a script for the name of a program.
     ScriptText "script-text",
+    /// A script starts a program that the active environment has, and does not use that environment.
+    EnvironmentIgnored "environment-ignored",
     /// Something looks like a placeholder, and is not replaced.
     Placeholder "placeholder",
     /// A command would run special characters of a line as code.

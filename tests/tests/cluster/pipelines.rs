@@ -105,6 +105,23 @@ async fn an_applied_file_runs_without_the_client_and_can_be_applied_again() {
 }
 
 #[tokio::test]
+async fn a_changed_program_of_the_environment_runs_again_and_a_script_without_it_is_warned() {
+    let shell = Shell::beside(Plan::of(1)).await;
+    shell.write(
+        "p.yaml",
+        "shell: bash\nsteps:\n  fit: {run: rate > rate.txt, outputs: rate.txt, cache: true}",
+    );
+    shell.printed("mkdir -p env/bin; touch env/bin/rate; chmod +x env/bin/rate");
+    let active = "export XDG_CACHE_HOME=$PWD/.cache VIRTUAL_ENV=$PWD/env";
+    let both = "u pipeline run p.yaml >said 2>&1; cat rate.txt; u run --cache -- rate";
+    for rate in [1, 250] {
+        shell.write("env/bin/rate", &format!("#!/bin/sh\necho {rate}\n"));
+        assert_eq!(shell.printed(&format!("{active}; {both}")), format!("{rate}\n{rate}\n"));
+    }
+    shell.fails(&format!("{active}; u submit sh 'rate | sort'"), 0, "[environment-ignored]");
+}
+
+#[tokio::test]
 async fn local_samples_run_in_the_active_environment_and_only_a_changed_one_runs_again() {
     let shell = Shell::beside(Plan::of(1)).await;
     let steps = "shell: bash

@@ -176,6 +176,20 @@ async fn a_cache_hit_says_what_was_not_compared() {
     }
 }
 
+#[tokio::test]
+async fn a_result_that_was_made_with_other_packages_answers_no_job() {
+    let folder = tempfile::tempdir().unwrap();
+    let (app, node) = start_with_history(folder.path(), 100).await;
+    let job =
+        |sum: &str| json!({"class": "sleep", "cache": true, "client_env": {"_UNDERSTUDY_PACKAGES": sum}});
+    node.run(id(&post(&app, "/jobs", job("1")).await["id"]), b"done");
+    for (job, is_hit) in
+        [(job("1"), true), (json!({"class": "sleep", "cache": true}), true), (job("2"), false)]
+    {
+        assert_eq!(post(&app, "/jobs", job).await["answered_by"].is_string(), is_hit);
+    }
+}
+
 /// A batch in which one job has succeeded, one has failed, and then the final job has succeeded.
 async fn partial_batch(app: &GuardedService, node: &FakeNode) -> JobId {
     let job = json!({"class": "echo", "max_attempts": 1});

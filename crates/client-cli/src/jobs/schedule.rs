@@ -22,7 +22,7 @@ use crate::jobs::submit::{JobFlags, StdinNotice, is_program};
 use crate::output::{self, cell, row, safe};
 use crate::submission::job_options::JobOptions;
 use crate::submission::start_times::parse_until;
-use crate::submission::{client_fields, shell_text};
+use crate::submission::{client_fields, environment, shell_text};
 use crate::warnings;
 
 /// Path of all schedules.
@@ -147,6 +147,7 @@ async fn add(client: &Client, mut flags: AddFlags) -> Outcome {
     let job = flags.into_job();
     let mut fields = job.body(client, StdinNotice::Silent).await?;
     job.options.after.add_to(client, &mut fields).await?;
+    environment::warn_if_ignored(&fields, fields.payload.as_deref());
     let body = ScheduleFields {
         cron,
         job: fields,

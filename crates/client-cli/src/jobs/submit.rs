@@ -22,7 +22,7 @@ use crate::submission::job_options::JobOptions;
 use crate::submission::start_times::start_notice;
 use crate::submission::stdin::{self, Source};
 use crate::submission::webhook::CalledPer;
-use crate::submission::{client_fields, each, script_name, shell_text};
+use crate::submission::{client_fields, each, environment, script_name, shell_text};
 use crate::warnings;
 use crate::{client, notes, output};
 
@@ -127,6 +127,7 @@ pub(crate) async fn submit(
 ) -> Result<Answer<Job>, Failure> {
     let mut body = flags.body(client, notice).await?;
     flags.options.after.add_to(client, &mut body).await?;
+    environment::warn_if_ignored(&body, body.payload.as_deref());
     // Only `run` and `exec` print these notices, and only they pass on the output.
     body.whole_output = notice == StdinNotice::Print;
     let job: Answer<Job> = flags.send(client, "/api/v1/jobs", to_json(&body), None).await?;
@@ -160,8 +161,10 @@ async fn submit_each(
     let copies = packing.map_or(items.count(), |packing| packing.copies_of_inputs(items.count()));
     flags.options.files.add_inputs(client, &mut job, copies).await?;
     let exclude = std::mem::take(&mut job.exclude);
-    let job = to_json(&job).as_object().cloned().unwrap_or_default();
     let script = flags.script.as_deref().map(payload_of_script).transpose()?;
+    let of_file = script.as_ref().and_then(|script| script.get("payload")?.as_str());
+    environment::warn_if_ignored(&job, of_file.or(job.payload.as_deref()));
+    let job = to_json(&job).as_object().cloned().unwrap_or_default();
     let mut jobs = each::Jobs::new(job, script, items, &submission.placeholders)?;
     if !own_inputs.is_empty() {
         jobs.add_inputs(client, own_inputs, &flags.options.files.exclude).await?;
@@ -307,6 +310,7 @@ impl JobFlags {
         let mut job = self.fields();
         // Such a program shall find what it would find without a cluster.
         client_fields::add_to(&mut job, self.is_typed || self.options.files.is_here());
+        environment::add_checksum(&mut job);
         self.options.files.add_to(&mut job)?;
         self.options.webhooks.add_to(&mut job)?;
         Ok(job)

@@ -37,6 +37,7 @@ use table::Table;
 pub(crate) use jobs::Jobs;
 pub(crate) use placeholders::PlaceholderFlags;
 pub(crate) use script::is_shell;
+pub(crate) use shell::programs;
 pub(crate) use step_script::{StepShell, script_of_step, shell_script_of_step, shell_warning};
 pub(crate) use unreplaced::{first_in_field, unreplaced};
 

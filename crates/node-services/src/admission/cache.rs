@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 
 use node::NodeView;
 use protocol::limits::ANSWER_BYTES;
+use protocol::submit::PACKAGES_VARIABLE;
 use protocol::{CacheKey, CacheRule, EarlierResult, Job, JobExtensions, JobSpec, Warning, WarningCode};
 
 use crate::NodeClient;
@@ -33,7 +34,8 @@ pub(crate) async fn add_answers(client: &NodeClient, specs: &mut [Arc<JobSpec>])
     for spec in specs.iter_mut().filter(|spec| spec.extensions.lookup_rule().is_some()) {
         let job = &mut Arc::make_mut(spec).extensions;
         let Some(rule) = &mut job.cache else { continue };
-        rule.answer = answer(client, rule, &found, (now_ms, &mut left_bytes));
+        rule.answer =
+            answer(client, rule, job.client_env.get(PACKAGES_VARIABLE), &found, (now_ms, &mut left_bytes));
         if let Some(earlier) = rule.answer.as_ref().and(found.get(&rule.key)) {
             let warnings = not_compared(job, earlier);
             job.warnings.extend(warnings);
@@ -42,21 +44,31 @@ pub(crate) async fn add_answers(client: &NodeClient, specs: &mut [Arc<JobSpec>])
 }
 
 /// The result that answers a job, if it fits into `left_bytes`. Counts the hit or miss. The ledger's time `now_ms` stands still while
-/// nothing happens, so the age is checked again when the command is applied.
+/// nothing happens, so the age is checked again when the command is applied. `packages` is the job's [`PACKAGES_VARIABLE`].
 pub(crate) fn answer(
     client: &NodeClient,
     rule: &CacheRule,
+    packages: Option<&String>,
     found: &BTreeMap<CacheKey, Arc<Job>>,
     (now_ms, left_bytes): (u64, &mut usize),
 ) -> Option<EarlierResult> {
     let bytes = |answer: &EarlierResult| answer.outcome.as_ref().map_or(0, |outcome| outcome.weight_bytes());
-    let answer = found.get(&rule.key).and_then(|job| earlier_result(job));
+    let earlier = found.get(&rule.key).filter(|job| !had_other_packages(job, packages));
+    let answer = earlier.and_then(|job| earlier_result(job));
     let answer = answer
         .filter(|answer| rule.accepts_age(answer.finished_wall_ms, now_ms) && bytes(answer) <= *left_bytes);
     *left_bytes -= answer.as_ref().map_or(0, bytes);
     let counter = if answer.is_some() { &client.cache.hits } else { &client.cache.misses };
     counter.fetch_add(1, Ordering::Relaxed);
     answer
+}
+
+/// Older clients, and jobs outside an environment, do not say what is installed.
+fn had_other_packages(earlier: &Job, packages: Option<&String>) -> bool {
+    match (earlier.spec.extensions.client_env.get(PACKAGES_VARIABLE), packages) {
+        (Some(before), Some(now)) => before != now,
+        _ => false,
+    }
 }
 
 /// Says what may differ between a job and the earlier one that answers it, although their keys are equal.

@@ -18,6 +18,8 @@ use crate::limits::{EXCLUDE_BYTES, HEADERS_BYTES};
 
 /// The names of these fields.
 pub const CLIENT_FIELDS: [&str; 4] = ["user", "client_env", "home", "whole_output"];
+/// In `client_env`: a checksum of what is installed in the user's environment. A result that was made with another one answers no job.
+pub const PACKAGES_VARIABLE: &str = "_UNDERSTUDY_PACKAGES";
 
 /// The field with the patterns that a client has applied to folders. It is left out like these fields, but changes like any other.
 pub const EXCLUDE_FIELD: &str = "exclude";

@@ -245,7 +245,7 @@ impl PipelineFile {
         if !self.is_new_form {
             return;
         }
-        let environment = Environment::of(client_fields::environment());
+        let environment = Environment::of(client_fields::environment(), &self.path);
         for step in &mut self.steps {
             let has_folders = step.texts("outputs").any(|output| output.contains(['/', '{']));
             if has_folders && !step.fields.contains_key("workdir") {

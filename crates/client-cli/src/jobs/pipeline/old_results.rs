@@ -2,7 +2,7 @@
 //!
 //! The patterns of `outputs` could not tell: `*.txt` also matches the user's own notes, which `--prune` must never delete.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
@@ -27,8 +27,7 @@ type Results = BTreeMap<String, i64>;
 /// Warns of earlier results of this pipeline in the current folder. With `prunes`, deletes those that nobody has edited.
 pub(super) fn handle(pipeline: &Path, made: &[MadeFile<'_>], prunes: bool) -> Result<(), Failure> {
     let Some(record) = record_of(pipeline) else { return Ok(()) };
-    let earlier = fs::read(&record).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
-    let (mut results, mut old) = compare(Path::new(""), earlier.unwrap_or_default(), made);
+    let (mut results, mut old) = compare(Path::new(""), load(&record), made);
     if prunes {
         let removed = prune(Path::new(""), &mut old)?;
         if !removed.is_empty() {
@@ -49,12 +48,28 @@ pub(super) fn handle(pipeline: &Path, made: &[MadeFile<'_>], prunes: bool) -> Re
     Ok(())
 }
 
+/// The files that earlier runs have made in the current folder and that nobody has edited since, as paths without links.
+pub(super) fn unedited(pipeline: &Path) -> BTreeSet<PathBuf> {
+    let mut files = BTreeSet::new();
+    for (name, made_ns) in record_of(pipeline).map(|record| load(&record)).unwrap_or_default() {
+        let name = PathBuf::from(name);
+        if modified(&name) == Some(made_ns) && !name.is_symlink() {
+            files.extend(fs::canonicalize(name));
+        }
+    }
+    files
+}
+
 /// The file for this pipeline and the current folder.
 fn record_of(pipeline: &Path) -> Option<PathBuf> {
     let both = [std::env::current_dir().ok()?, pipeline.canonicalize().ok()?];
     let sum = Hasher::digest(&both.map(|path| path.as_os_str().as_bytes().to_vec()).join(&0));
     let folder = logins::xdg_folder("XDG_CACHE_HOME", ".cache")?.join("results");
     Some(folder.join(format!("{:016x}.json", sum.short())))
+}
+
+fn load(record: &Path) -> Results {
+    fs::read(record).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
 }
 
 fn store(record: &Path, results: &Results) -> io::Result<()> {

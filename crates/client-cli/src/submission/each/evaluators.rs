@@ -239,15 +239,25 @@ impl SimpleCommand {
             .then_some(Refusal::Arithmetic)
     }
 
-    /// The programs among the words that run text, with their arguments.
-    fn evaluators(&self) -> impl Iterator<Item = (&str, &'static Evaluator, &[String])> {
+    /// The program that it starts.
+    pub(super) fn program(&self) -> Option<&String> {
+        self.words.get(self.prefix())
+    }
+
+    /// How many words stand before the program: variables, and commands that only start it.
+    fn prefix(&self) -> usize {
         let is_before_command = |word: &String| {
             WRAPPERS.contains(&name_of(word))
                 || word.starts_with('-')
                 || word.contains('=')
                 || word.starts_with(|c: char| c.is_ascii_digit())
         };
-        let prefix = self.words.iter().take_while(|word| is_before_command(word)).count();
+        self.words.iter().take_while(|word| is_before_command(word)).count()
+    }
+
+    /// The programs among the words that run text, with their arguments.
+    fn evaluators(&self) -> impl Iterator<Item = (&str, &'static Evaluator, &[String])> {
+        let prefix = self.prefix();
         self.words.iter().enumerate().filter_map(move |(at, word)| {
             let (name, arguments, is_command) = (name_of(word), &self.words[at + 1..], at <= prefix);
             let evaluator = match name.strip_prefix(['$', '?']) {

@@ -63,6 +63,11 @@ pub(super) fn syntax(script: &str) -> Syntax {
     Filler::read(script, &Placeholders::of_step()).syntax
 }
 
+/// The programs that the commands of a script name, in their order.
+pub(crate) fn programs(script: &str) -> Vec<String> {
+    Filler::read(script, &Placeholders::of_step()).programs
+}
+
 struct Filler<'a> {
     rest: &'a str,
     filled: String,
@@ -72,6 +77,7 @@ struct Filler<'a> {
     reader: Option<String>,
     refusal: Option<Refusal>,
     syntax: Syntax,
+    programs: Vec<String>,
     depth: usize,
 }
 
@@ -85,6 +91,7 @@ impl<'a> Filler<'a> {
             reader: None,
             refusal: None,
             syntax: Syntax::default(),
+            programs: Vec::new(),
             depth: 0,
         };
         while !filler.rest.is_empty() {
@@ -211,6 +218,7 @@ impl<'a> Filler<'a> {
         if let Some(refusal) = command.refusal() {
             self.refuse(refusal);
         }
+        self.programs.extend(command.program().cloned());
         self.syntax.sets_pipefail |= command.sets_pipefail();
         self.syntax.of_bash = self.syntax.of_bash.or(command.of_bash());
         if let Some(reader) = command.reads_code() {
