@@ -1,8 +1,10 @@
 """A notebook, tokens and TLS, and what the package says about itself."""
 
 import json
+import os
 import re
 import subprocess
+import sys
 from pathlib import Path
 
 import nbclient
@@ -69,3 +71,15 @@ def test_fields_and_version_are_those_of_the_program():
     assert set(JobFields.__annotations__) - {"class_", "name", "key"} == of_api - made_here
     assert understudy.__version__ == description["info"]["version"]
     assert f'version = "{understudy.__version__}"' in (ROOT / "clients/python/pyproject.toml").read_text()
+
+
+def test_a_cached_job_runs_again_after_other_code_was_installed_under_the_same_version(cluster, tmp_path, monkeypatch):
+    record = tmp_path / "lib/python3/site-packages/lab-1.dist-info/RECORD"
+    record.parent.mkdir(parents=True)
+    monkeypatch.setattr(sys, "prefix", str(tmp_path))
+    results = []
+    for seconds, code in enumerate("aab"):
+        record.write_text(f"lab.py,sha256={code},1\nlab-1.dist-info/direct_url.json,sha256={seconds},1\n")
+        os.utime(record, (seconds, seconds))
+        results.append(cluster.submit(f"echo $UNDERSTUDY_JOB # {tmp_path}", cache=True).result())
+    assert results[0] == results[1] != results[2]

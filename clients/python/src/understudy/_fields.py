@@ -14,6 +14,7 @@ from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Any, Literal, TypeAlias, TypedDict
 
+from . import _packages
 from ._batch import Batch
 from ._job import Job
 
@@ -147,6 +148,8 @@ def converted(given: Mapping[str, object]) -> dict[str, Any]:
             raise TypeError(f"{name} is not a field of a job" + (f"; did you mean {close[0]}?" if close else ""))
         if value is not None:
             fields[name] = _converted(name, value)
+    if fields.get("cache") and "client_env" in fields and not given.get("client_env") and "image" not in fields:
+        fields["client_env"][_packages.VARIABLE] = _packages.checksum(sys.prefix)
     if "retry" not in fields:
         fields.setdefault("max_attempts", 1)
     if "name" in fields:
