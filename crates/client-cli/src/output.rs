@@ -57,6 +57,11 @@ pub fn print_notice(text: &str) {
     let _ = writeln!(io::stderr().lock(), "{text}");
 }
 
+/// As [`safe`], for a message of the cluster. The commands that it advises get lines of their own.
+pub(crate) fn with_commands(message: &str) -> String {
+    protocol::closed_folders::lines(&safe(message)).join("\n")
+}
+
 /// Writes a single answer as it is, and several as a list.
 pub(crate) fn json_of<T: Serialize>(answers: &[T], is_one: bool) -> Result<(), Failure> {
     match answers {

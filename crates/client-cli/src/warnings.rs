@@ -49,7 +49,7 @@ pub(crate) fn print_with_older(warnings: &[Warning], older: Option<&String>) {
 
 fn print_lines(code: &str, lines: &[&str]) {
     let Some((first, advice)) = lines.split_first().filter(|_| !is_silenced(code)) else { return };
-    let line = safe(&format!("warning: {first} [{code}]"));
+    let line = output::with_commands(&format!("warning: {first} [{code}]"));
     let mut printed = PRINTED.lock().unwrap_or_else(PoisonError::into_inner);
     if printed.contains(&line) {
         return;

@@ -8,6 +8,7 @@
 //! ```
 //! Reports the end of each attempt once, when its processes and its files are gone. Its slot is taken until then.
 
+mod closed_folders;
 mod handover;
 pub(crate) mod lacks;
 mod launchers;
@@ -356,6 +357,10 @@ impl ExecutorShared {
                     let Some(missing) = found else { return Ok(outcome) };
                     missing
                 }
+                Ok(mut outcome) => {
+                    closed_folders::explain_denial(&mut outcome, spec, &paths).await;
+                    return Ok(outcome);
+                }
                 ended => return ended,
             };
             running.set_storing(false);
@@ -364,7 +369,7 @@ impl ExecutorShared {
                 return Err(NoOutcome::NotStarted(missing));
             }
             // An at-most-once attempt must not move to another node. It fails, or waits until this node can start it.
-            if let Some(error) = final_error(&missing, &mut hung_since) {
+            if let Some(error) = final_error(spec, &missing, &mut hung_since) {
                 return Ok(Outcome::failure(FailureReason::Exit, error));
             }
             tokio::select! {
@@ -376,10 +381,11 @@ impl ExecutorShared {
 }
 
 /// The error of an at-most-once attempt that does not wait for what is missing. `hung_since` is when it first met a hung folder.
-fn final_error(missing: &NotStarted, hung_since: &mut Option<Instant>) -> Option<String> {
+fn final_error(spec: &JobSpec, missing: &NotStarted, hung_since: &mut Option<Instant>) -> Option<String> {
     match missing {
         NotStarted::Protection(what) => Some(format!("its node lacks {what}")),
         NotStarted::Folder(folder) => Some(format!("its node has no folder {folder}")),
+        NotStarted::Closed(_, closed) => Some(closed.advice(spec)),
         NotStarted::Hung { folder, .. } | NotStarted::OwnHung(folder) => {
             if hung_since.get_or_insert_with(Instant::now).elapsed() < HUNG_TIMEOUT {
                 return None;

@@ -2,6 +2,7 @@
 
 pub(crate) mod control;
 pub(crate) mod descriptors;
+pub(crate) mod folder_access;
 pub(crate) mod login_env;
 pub(crate) mod orphans;
 pub(crate) mod pool;

@@ -115,6 +115,7 @@ fn published_headers(offer: &Offer) -> impl Iterator<Item = (&String, &BTreeSet<
         protocol::node_names::HEADERS.contains(&name)
             || protocol::shared_settings::HEADERS.contains(&name)
             || name == protocol::hung_folders::HEADER
+            || name == protocol::closed_folders::HEADER
     };
     offer.headers.iter().filter(move |(name, _)| !is_internal(name))
 }

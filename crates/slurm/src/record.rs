@@ -46,6 +46,8 @@ pub struct Record {
     pub limit_seconds: Option<u64>,
     /// Whether it waits because no node has its folder.
     pub lacks_folder: bool,
+    /// What to do if that is because a node may not enter the folder.
+    pub folder_advice: Option<String>,
     /// The waiting tasks that share its line.
     group: Vec<u32>,
 }
@@ -81,6 +83,7 @@ impl Record {
             task,
             limit_seconds,
             lacks_folder: false,
+            folder_advice: None,
             group: Vec::new(),
         })
     }

@@ -32,6 +32,7 @@
 //! adds what depends on the other nodes, and [`explain`] puts both into words.
 
 mod explain;
+mod explain_closed;
 mod explain_failures;
 mod explain_lifetime;
 mod explain_text;

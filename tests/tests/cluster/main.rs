@@ -11,6 +11,7 @@ mod cached;
 mod chats;
 mod chunk_rounds;
 mod chunks;
+mod closed_folders;
 mod copies;
 mod crontab;
 mod dashboard;

@@ -4,6 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 
+use protocol::closed_folders::{self, ClosedFolder};
 use protocol::placement_hints::PlacementHints;
 use protocol::{
     AttemptRef, FileLack, FileSum, LACKS_FOLDER_HEADER, LACKS_HEADER, LossCause, Offer, hung_folders,
@@ -18,6 +19,8 @@ pub struct MissingResources {
     pub for_all: Option<String>,
     /// Missing working directories. The node accepts no jobs that need them.
     pub folders: BTreeSet<String>,
+    /// Those of them that its account may not enter.
+    pub closed: BTreeMap<String, ClosedFolder>,
     /// Stored files that the node cannot get. It accepts no jobs that need them.
     pub files: BTreeMap<FileSum, FileLack>,
     /// The digests of secrets that the node cannot decrypt. It accepts no jobs that need them.
@@ -38,6 +41,9 @@ impl MissingResources {
     pub fn for_level(mut self, level: u16) -> Self {
         let workdirs = core::mem::take(&mut self.hung_workdirs);
         let programs = self.hung_programs.take();
+        if level < closed_folders::LEVEL {
+            self.closed.clear();
+        }
         if level < hung_folders::LEVEL {
             self.folders.extend(workdirs);
             self.hung.clear();
@@ -55,6 +61,13 @@ impl MissingResources {
         }
         if !self.folders.is_empty() {
             offer.headers.insert(LACKS_FOLDER_HEADER.to_string(), self.folders.clone());
+        }
+        for (workdir, closed) in &self.closed {
+            offer
+                .headers
+                .entry(closed_folders::HEADER.to_string())
+                .or_default()
+                .insert(closed.value(workdir));
         }
         if !self.hung.is_empty() {
             offer.headers.insert(hung_folders::HEADER.to_string(), self.hung.clone());
@@ -118,5 +131,26 @@ mod tests {
         let only = |name: &str, value: &str| BTreeMap::from([(name.to_string(), [value.to_string()].into())]);
         assert_eq!(headers(4), only("lacks-folder", "/share/7"));
         assert_eq!(headers(5), only("understudy.hung-folders", "/share"));
+    }
+
+    #[test]
+    fn an_earlier_level_hears_of_closed_folders_as_missing_ones() {
+        let closed = ClosedFolder {
+            denied: closed_folders::Denied::Enter,
+            uid: 7,
+            account: String::new(),
+            real: "/a/b".into(),
+            refuser: "/a".into(),
+            is_home: false,
+        };
+        let mut lacks = MissingResources::default();
+        lacks.folders.insert("/a/b".into());
+        lacks.closed.insert("/a/b".into(), closed);
+        for (level, is_told) in [(4, false), (5, true)] {
+            let mut offer = Offer::default();
+            lacks.clone().for_level(level).add_to(&mut offer);
+            assert!(offer.lacks_folder("/a/b"));
+            assert_eq!(offer.headers.contains_key("understudy.closed-folders"), is_told);
+        }
     }
 }

@@ -10,6 +10,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use node::NodeView;
 use node_services::admission::feasibility;
+use protocol::closed_folders::ClosedFolder;
 use protocol::{JobSpec, NodeId};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
@@ -79,7 +80,16 @@ pub(super) async fn warning(context: &ApiContext, view: &NodeView, spec: &JobSpe
             let cause = cause.map(|cause| format!("; {cause}")).unwrap_or_default();
             format!("the folder {folder} among the paths that isolation shares with it{cause}")
         }
-        Found::NoFolder => format!("the folder {}", needs.folder?),
+        Found::NoFolder => {
+            let folder = needs.folder?;
+            if nodes.contains(&view.node)
+                && let Ok(Some(closed)) = timeout(ANSWER_TIMEOUT, closed_here(folder.clone())).await
+            {
+                let advice = closed.advice(spec);
+                return Some(format!("no present node can use the folder {folder}: {advice}"));
+            }
+            format!("the folder {folder}")
+        }
         Found::NoProgram => format!("an executable file {}", needs.program?),
         Found::HiddenToken => format!(
             "the token file {} in its sandbox; store the token with `understudy secret set`, and pipe it to --token-file /dev/stdin",
@@ -169,6 +179,16 @@ pub(crate) async fn get(State(context): State<ApiContext>, RawQuery(query): RawQ
         token_file: value("token_file"),
     };
     response::json(&timeout(ANSWER_TIMEOUT, look_up(&context, needs)).await.ok().flatten())
+}
+
+/// Why this node's account may not enter the folder.
+async fn closed_here(folder: String) -> Option<ClosedFolder> {
+    let permit = LOOKUPS.acquire().await.ok()?;
+    let closed = node::on_own_thread(move || {
+        let _permit = permit;
+        node::closed_folder(&folder)
+    });
+    closed.await.ok()?
 }
 
 async fn look_up(context: &ApiContext, needs: Needs) -> Option<Found> {

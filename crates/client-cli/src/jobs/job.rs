@@ -66,7 +66,7 @@ pub(crate) async fn why(client: &Client, job: &OneJob) -> Outcome {
         ended = Some(client.get::<Job>(&format!("/api/v1/jobs/{id}")).await?);
     }
     client.print(&answer, |why: &Why| {
-        output::line(&safe(&format!("{}: {}", why.state, why.text)))?;
+        output::line(&output::with_commands(&format!("{}: {}", why.state, why.text)))?;
         why.suggested_memory_bytes
             .iter()
             .try_for_each(|bytes| output::line(&format!("try {}", memory_flag(*bytes))))?;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use api_types::{Job, Why};
 use protocol::JobId;
 use protocol::WarningCode;
+use protocol::closed_folders::advice_in;
 
 use crate::client::Client;
 use crate::exit::{Exit, Outcome};
@@ -33,6 +34,8 @@ pub(crate) async fn run(client: &Client, flags: &JobFlags) -> Outcome {
     notes::print(&format!("job {id}"));
     print_start(&submitted);
     let follows_output = !client.json && std::io::stdout().is_terminal();
+    let knows_of_rights = submitted.warning.as_deref().and_then(advice_in).is_some();
+    let has_files = flags.options.files.has_files() || flags.options.after.has_inputs();
     let ending = async {
         let followed = if follows_output { Some(follow::both_streams(client, id).await) } else { None };
         if let Some(Err(failure)) = &followed {
@@ -42,7 +45,7 @@ pub(crate) async fn run(client: &Client, flags: &JobFlags) -> Outcome {
     };
     let (followed, ended) = tokio::select! {
         ended = ending => ended,
-        never = print_wait_reason(client, id, flags.options.files.has_files() || flags.options.after.has_inputs()) => match never {},
+        never = print_wait_reason(client, id, has_files, knows_of_rights) => match never {},
     };
     let ended = ended?.unwrap_or(submitted);
     interrupt::has_ended(id);
@@ -82,8 +85,8 @@ pub(crate) async fn run(client: &Client, flags: &JobFlags) -> Outcome {
 }
 
 /// Prints the reason if the job still waits after a while. A job with files can also wait later: for an input, or for room for its
-/// result. Never returns.
-async fn print_wait_reason(client: &Client, id: JobId, has_files: bool) -> Infallible {
+/// result. `knows_of_rights`: the submission has warned that the node may not enter the job's folder. Never returns.
+async fn print_wait_reason(client: &Client, id: JobId, has_files: bool, knows_of_rights: bool) -> Infallible {
     let (mut pause, mut said) = (WAIT_REASON_AFTER, Vec::new());
     loop {
         tokio::time::sleep(pause).await;
@@ -94,7 +97,12 @@ async fn print_wait_reason(client: &Client, id: JobId, has_files: bool) -> Infal
             .unwrap_or_default();
         let about_files =
             FILE_REASONS.into_iter().find(|reason| why.contains(reason) && !said.contains(reason));
-        if about_files.is_some()
+        if why.starts_with("waits") && advice_in(&why).is_some() {
+            // Not a note, because only the user can end this wait.
+            if !knows_of_rights {
+                warnings::warn(WarningCode::Unsatisfiable, format!("the job {}", output::safe(&why)));
+            }
+        } else if about_files.is_some()
             || (pause == WAIT_REASON_AFTER && why.starts_with("waits") && !why.contains("is fetching it"))
         {
             notes::print(&format!("the job {}", output::safe(&why)));
@@ -145,7 +153,7 @@ pub(super) fn print_failure(job: &Job, name: &str) {
             output::cell(job.reason.as_ref()),
             error.unwrap_or_default()
         );
-        output::print_notice(&output::safe(&text));
+        output::print_notice(&output::with_commands(&text));
     }
     if let Some(bytes) = job.suggested_memory_bytes {
         output::print_notice(&format!("try {}", job::memory_flag(bytes)));

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use api_types::{Job, Page, Why};
+use api_types::{Job, Page, Warning, Why};
 use futures_util::{StreamExt as _, stream};
+use protocol::WarningCode;
+use protocol::closed_folders::advice_in;
 use serde_json::Value;
 use slurm::record::{Details, Record};
 
@@ -72,9 +74,10 @@ async fn add_reasons(client: &Client, records: &mut [Record]) {
         let kind = (job.workdir.clone(), job.requires.clone());
         if known.len() < EXPLAINED_KINDS && !known.contains_key(&kind) {
             let Some(why) = why(client, &job.id).await else { return };
-            known.insert(kind.clone(), lacks_folder(client, &why).await);
+            let advice = advice_in(&why.text).map(String::from);
+            known.insert(kind.clone(), (lacks_folder(client, &why).await, advice));
         }
-        record.lacks_folder = known.get(&kind) == Some(&true);
+        (record.lacks_folder, record.folder_advice) = known.get(&kind).cloned().unwrap_or_default();
     }
 }
 
@@ -93,18 +96,21 @@ async fn lacks_folder(client: &Client, why: &Why) -> bool {
         .is_ok_and(|nodes| slurm::nodes::all_lack_folder(why, &nodes))
 }
 
-/// Whether no node turns out to have the folder of the new job with this number. Only the first job in a folder waits for the
-/// answer: for later ones the nodes know it.
-pub(super) async fn is_folder_missing(client: &Client, number: u64, folder: &str) -> bool {
+/// The warning if no node turns out to have the folder of the new job with this number, or the rights for it. Only the first job that
+/// could start in a folder waits for the answer: for later ones the nodes know it.
+pub(super) async fn folder_warning(client: &Client, number: u64, folder: &str) -> Option<Warning> {
     let path = with_query("/api/v1/jobs", [("user", Some(&*user())), ("limit", Some(RECENT_JOBS))]);
-    let Ok(Page::<Job> { items: mut jobs, .. }) = client.get(&path).await else { return false };
+    let Page::<Job> { items: mut jobs, .. } = client.get(&path).await.ok()?;
     jobs.retain(|job| job.workdir.as_deref() == Some(folder) && !job.held);
-    let Some(newest) = jobs.first().filter(|job| job.number >= Some(number)) else { return false };
-    let is_first = jobs.iter().all(|job| job.number >= Some(number));
+    let newest = jobs.first().filter(|job| job.number >= Some(number))?;
+    let is_first = jobs.iter().all(|job| job.number >= Some(number) || was_denied(job));
     let began = Instant::now();
     while let Some(why) = why(client, &newest.id).await {
+        if advice_in(&why.text).is_some() {
+            return Some(WarningCode::Unsatisfiable.with(format!("the job {}", why.text)).into());
+        }
         if lacks_folder(client, &why).await {
-            return true;
+            return Some(slurm::scontrol::folder_warning(folder));
         }
         let may_be_returned = why.state == "queued" || why.state == "running";
         if !is_first || !may_be_returned || began.elapsed() > FOLDER_TIMEOUT {
@@ -112,5 +118,11 @@ pub(super) async fn is_folder_missing(client: &Client, number: u64, folder: &str
         }
         tokio::time::sleep(FOLDER_PAUSE).await;
     }
-    false
+    None
+}
+
+/// Whether a job has failed because the node lacked the rights for its folder.
+fn was_denied(job: &Job) -> bool {
+    let error = job.result.as_ref().and_then(|result| result.error.as_deref());
+    error.and_then(advice_in).is_some()
 }

@@ -98,7 +98,8 @@ fn shows_warnings(options: &Options) -> bool {
 fn warn(command: &str, options: &Options, all: &[Warning]) {
     for warning in all {
         if shows_warnings(options) && !warnings::is_silenced(&warning.code) {
-            output::print_notice(&format!("{command}: warning: {}", slurm::warning_text(warning)));
+            let text = format!("{command}: warning: {}", slurm::warning_text(warning));
+            output::print_notice(&output::with_commands(&text));
         }
     }
 }
@@ -170,9 +171,9 @@ async fn warn_of_folder(client: &Client, command: &str, options: &Options, submi
     if shows_warnings(options)
         && !is_told
         && !warnings::is_silenced(code)
-        && details::is_folder_missing(client, submitted.number, &submitted.folder).await
+        && let Some(warning) = details::folder_warning(client, submitted.number, &submitted.folder).await
     {
-        warn(command, options, &[slurm::scontrol::folder_warning(&submitted.folder)]);
+        warn(command, options, &[warning]);
     }
 }
 
@@ -230,7 +231,11 @@ pub(super) async fn srun(client: &Client, typed: &[String]) -> Outcome {
         warn("srun", options, &of_result);
         if !job.has_succeeded() {
             let why = job.result.as_ref().and_then(|result| result.error.as_ref()).unwrap_or(&job.state);
-            output::print_notice(&format!("srun: error: job {}: {}", submitted.number, output::safe(why)));
+            output::print_notice(&format!(
+                "srun: error: job {}: {}",
+                submitted.number,
+                output::with_commands(why)
+            ));
         }
         Ok(run::exit_of(&job))
     };

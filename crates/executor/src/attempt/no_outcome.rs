@@ -3,8 +3,11 @@
 use std::io::Error;
 
 use nix::libc;
+use protocol::closed_folders::ClosedFolder;
 use protocol::secret::SecretName;
 use protocol::{FileLack, FileSum, JobSpec, LossCause, hung_folders};
+
+use crate::process::folder_access::closed_folder;
 
 /// What a node with a full disk lacks.
 pub const DISK_SPACE: &str = "room on its disk";
@@ -20,6 +23,8 @@ pub(crate) enum NotStarted {
     Lacks(String),
     /// The job's working directory does not exist on this node.
     Folder(String),
+    /// The node's account may not enter the job's working directory.
+    Closed(String, Box<ClosedFolder>),
     /// The node cannot get a stored input of the job.
     File(NeededFile),
     /// The node cannot decrypt this secret, for this reason.
@@ -35,6 +40,14 @@ pub(crate) enum NotStarted {
 }
 
 impl NotStarted {
+    /// For a working directory in which no program can run. Blocks while that does not answer.
+    pub(crate) fn folder(workdir: String) -> Self {
+        match closed_folder(&workdir) {
+            Some(closed) => Self::Closed(workdir, Box::new(closed)),
+            None => Self::Folder(workdir),
+        }
+    }
+
     /// For a job that needs `folder`, which does not answer.
     pub(crate) fn hung(spec: &JobSpec, folder: String) -> Self {
         if hung_folders::needed_path(spec, &folder).is_none() {

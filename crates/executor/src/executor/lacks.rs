@@ -45,6 +45,15 @@ pub(super) struct LackState {
 }
 
 impl LackState {
+    fn add_folder(&mut self, folder: String) {
+        if self.lacks.folders.len() >= MAX_FOLDERS
+            && let Some(first) = self.lacks.folders.pop_first()
+        {
+            self.lacks.closed.remove(&first);
+        }
+        self.lacks.folders.insert(folder);
+    }
+
     fn set_hung(&mut self, hung: &BTreeSet<String>) {
         self.lacks.hung = hung.iter().take(MAX_FOLDERS).cloned().collect();
         self.lacks.hung_workdirs.retain(|path| hung.iter().any(|folder| is_within(path, folder)));
@@ -79,11 +88,10 @@ impl ExecutorShared {
                 state.lacks.for_all = Some(answer_from(&folder));
                 state.own_hung = Some(folder);
             }
-            NotStarted::Folder(folder) => {
-                if state.lacks.folders.len() >= MAX_FOLDERS {
-                    state.lacks.folders.pop_first();
-                }
-                state.lacks.folders.insert(folder);
+            NotStarted::Folder(folder) => state.add_folder(folder),
+            NotStarted::Closed(folder, closed) => {
+                state.add_folder(folder.clone());
+                state.lacks.closed.insert(folder, *closed);
             }
             NotStarted::Secret(secret, why) => {
                 if state.secrets.len() >= MAX_SECRETS {
@@ -135,10 +143,16 @@ impl ExecutorShared {
                 folders.push(folder.clone());
             }
         }
+        let mut closed = self.closed_among(&folders).await;
         self.check_files().await;
         let mut state = self.lacks.lock();
         // Anything reported during this check stays until the next one.
         let folders = state.lacks.folders.difference(&known.folders).cloned().chain(folders).collect();
+        for (folder, why) in &state.lacks.closed {
+            if !known.folders.contains(folder) {
+                closed.insert(folder.clone(), why.clone());
+            }
+        }
         let for_all =
             if state.lacks.for_all == known.for_all { for_all } else { state.lacks.for_all.clone() };
         state.secrets.retain(|_, since| since.elapsed() < SECRET_REMEMBERED);
@@ -147,6 +161,7 @@ impl ExecutorShared {
         let mut now = MissingResources {
             for_all,
             folders,
+            closed,
             secrets,
             files: files.map(|(sum, lack)| (*sum, *lack)).collect(),
             ..MissingResources::default()

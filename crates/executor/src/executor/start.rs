@@ -116,7 +116,7 @@ impl ExecutorShared {
             return Err(InputError::Invalid(format!("this node does not serve the class {:?}", spec.class)));
         };
         if let Some(folder) = spec.extensions.workdir.clone().filter(|folder| !is_folder(folder)) {
-            return Err(InputError::Lacks(NotStarted::Folder(folder)));
+            return Err(InputError::Lacks(NotStarted::folder(folder)));
         }
         if let Some(link) = &self.docker {
             link.give_to(&mut program, attempt);

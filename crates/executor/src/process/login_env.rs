@@ -27,7 +27,7 @@ pub(crate) fn add_to(env: &mut BTreeMap<String, String>) {
     }
 }
 
-fn name_in(passwd: &str, uid: &str) -> Option<String> {
+pub(super) fn name_in(passwd: &str, uid: &str) -> Option<String> {
     let line = passwd.lines().find(|line| line.split(':').nth(2) == Some(uid))?;
     line.split(':').next().map(String::from)
 }

@@ -64,7 +64,11 @@ impl Driver {
 }
 
 fn log_lacks(lacks: &MissingResources) {
-    let folders = lacks.folders.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
+    let with_cause = |folder: &String| match lacks.closed.get(folder) {
+        Some(closed) => format!("{folder} ({})", closed.cause()),
+        None => folder.clone(),
+    };
+    let folders = lacks.folders.iter().map(with_cause).collect::<Vec<_>>().join(", ");
     match &lacks.for_all {
         Some(what) => tracing::warn!(
             name: "lacks",

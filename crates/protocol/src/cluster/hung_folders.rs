@@ -41,7 +41,7 @@ fn program(spec: &JobSpec) -> Option<&str> {
     str::from_utf8(line).ok()?.split_whitespace().next()
 }
 
-fn variable<'a>(spec: &'a JobSpec, name: &str) -> Option<&'a str> {
+pub(crate) fn variable<'a>(spec: &'a JobSpec, name: &str) -> Option<&'a str> {
     if let Some(value) = spec.env.get(name).or(spec.extensions.client_env.get(name)) {
         return Some(value);
     }

@@ -170,6 +170,7 @@ pub(super) fn headers(
             || protocol::placement_hints::HEADERS.contains(&name.as_str())
             || name == protocol::hung_folders::HEADER
             || name == node::settings::ResourceUse::HEADER
+            || name == protocol::closed_folders::HEADER
             || protocol::leader_headers::HEADERS.contains(&name.as_str())
         {
             return Err(format!("{name:?} is reserved"));

@@ -145,7 +145,7 @@ pub fn explain(job: &Job, ledger: &Ledger, cluster: &ClusterView<'_>, wall_ms: u
         None => text,
     };
     let runs_on = chosen.filter(|_| job.state == JobState::Running);
-    let nodes = assessments.iter().map(|assessment| verdict(assessment, runs_on)).collect();
+    let nodes = assessments.iter().map(|assessment| verdict(spec, assessment, runs_on)).collect();
     PlacementReport { state: job.state, text, chosen, nodes }
 }
 
@@ -262,11 +262,14 @@ pub fn placement_warning(spec: &JobSpec, cluster: &ClusterView<'_>) -> Option<St
     Some(format!("no present node could ever run this job: {reason}"))
 }
 
-fn verdict(assessment: &NodeAssessment<'_>, runs_on: Option<NodeId>) -> NodeVerdict {
+fn verdict(spec: &JobSpec, assessment: &NodeAssessment<'_>, runs_on: Option<NodeId>) -> NodeVerdict {
     let NodeAssessment { node, obstacles, score } = assessment;
     let line = |obstacle: &Obstacle<'_>| match (obstacle, node.offer.missing_resource()) {
         (Obstacle::Draining, Some(lacks)) => {
             ReasonLine { code: "lacks", text: format!("can start no programs: it lacks {lacks}") }
+        }
+        (Obstacle::Folder(_), _) if let Some(closed) = node.offer.closed_folder(spec) => {
+            ReasonLine { code: "workdir", text: closed.cause() }
         }
         _ => obstacle.line(),
     };

@@ -13,6 +13,7 @@ use protocol::{
 use text::{text_of_milli, text_of_time};
 
 use super::explain::{ClusterView, NodeAssessment};
+use super::explain_closed;
 use super::explain_lifetime::is_avoided;
 use super::{
     Obstacle, Policy, Resource, RunsJobs, Shortage, could_ever, has_header, reservations, suits_offer,
@@ -110,6 +111,9 @@ pub(super) fn failed_text(job: &Job) -> String {
         return format!("has failed: {error}");
     }
     let reason = job.reason.map_or("unknown", |reason| reason.name());
+    if let Some(advice) = explain_closed::advice_of_failure(job) {
+        return format!("has failed: {reason}; {advice}");
+    }
     let is_retried = |outcome: &&Arc<Outcome>| {
         let rule = job.spec.extensions.retry.clone().unwrap_or_else(RetryRule::default_rule);
         let has_more = job.failures < job.spec.max_attempts && !job.spec.extensions.at_most_once;
@@ -224,7 +228,7 @@ pub(super) fn unservable_text(spec: &JobSpec, cluster: &ClusterView<'_>) -> Opti
         return Some(format!("only {} could run it", listed(&names)));
     }
     let present: Vec<&NodeLoad> = nodes.into_iter().filter(|node| node.alive).collect();
-    Some(unmet_requirement(spec, &present))
+    explain_closed::waiting_text(spec, &present, cluster).or_else(|| Some(unmet_requirement(spec, &present)))
 }
 
 /// The requirement that no present node meets.

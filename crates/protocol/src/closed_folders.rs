@@ -1,0 +1,220 @@
+//! Working folders that the account of a node may not use: a header that no setting can give, and the advice that users get.
+
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use text::quoted;
+
+use crate::hung_folders::{is_within, variable};
+use crate::{JobSpec, Offer};
+
+/// The level from which on nodes report the header.
+pub const LEVEL: u16 = 5;
+/// Each value says why one of the folders in [`crate::LACKS_FOLDER_HEADER`] is there.
+pub const HEADER: &str = "understudy.closed-folders";
+/// Between the parts of a value. No path has it.
+const SEPARATOR: &str = "\0";
+/// Longest path for which commands are given, and most parents that they name. The next advice names further ones.
+const PATH_BYTES: usize = 1_024;
+const MAX_PARENTS: usize = 16;
+/// How the advice begins.
+const BEGINNING: &str = "the node's account ";
+/// The program of the commands.
+const PROGRAM: &str = "setfacl";
+
+/// What an account may not do in a folder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Denied {
+    /// No job can start there.
+    Enter,
+    /// Jobs that only read can run. Such a folder is not in the header.
+    Write,
+}
+
+/// Why the account of a node cannot work in a folder.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClosedFolder {
+    /// What is refused.
+    pub denied: Denied,
+    /// The number of the account.
+    pub uid: u32,
+    /// Its name. Empty if it has none.
+    pub account: String,
+    /// The working folder, with the links resolved that the node can see.
+    pub real: String,
+    /// The folder that refuses the account: `real`, or one above it.
+    pub refuser: String,
+    /// Whether the node knows that `real` is a home folder, or contains one.
+    pub is_home: bool,
+}
+
+impl ClosedFolder {
+    /// How it stands in the header. `workdir` is the path that jobs name.
+    #[must_use]
+    pub fn value(&self, workdir: &str) -> String {
+        let kind = if self.is_home { "home" } else { "" };
+        [workdir, &self.uid.to_string(), &self.account, &self.real, &self.refuser, kind].join(SEPARATOR)
+    }
+
+    fn of_value(value: &str, workdir: &str) -> Option<Self> {
+        let mut parts = value.strip_prefix(workdir)?.strip_prefix(SEPARATOR)?.split(SEPARATOR);
+        Some(Self {
+            denied: Denied::Enter,
+            uid: parts.next()?.parse().ok()?,
+            account: parts.next()?.into(),
+            real: parts.next()?.into(),
+            refuser: parts.next()?.into(),
+            is_home: parts.next()? == "home",
+        })
+    }
+
+    /// Names the account and the folder that refuses it.
+    #[must_use]
+    pub fn cause(&self) -> String {
+        let Self { uid, account, refuser, .. } = self;
+        let account =
+            if account.is_empty() { format!("with uid {uid}") } else { format!("{account} (uid {uid})") };
+        let verb = if self.denied == Denied::Enter { "enter" } else { "write to" };
+        format!("{BEGINNING}{account} may not {verb} {refuser}")
+    }
+
+    /// The cause, and what lets this job run.
+    #[must_use]
+    pub fn advice(&self, spec: &JobSpec) -> String {
+        let cause = self.cause();
+        if self.looks_like_home(spec) {
+            return format!(
+                "{cause}; work in a subfolder, because {} looks like a home folder, which other people's jobs should not get",
+                self.real
+            );
+        }
+        // Messages show a control character as an escape sequence, and the commands are found by the name of their program.
+        if self.real.len() > PATH_BYTES || self.real.contains(char::is_control) || self.real.contains(PROGRAM)
+        {
+            return format!("{cause}; its owner must give the account access");
+        }
+        format!(
+            "{cause}; the folder's owner can let it work there with `{}`, and other people's jobs then have that access too",
+            self.commands().join("; ")
+        )
+    }
+
+    /// Accounts of a directory service are not in the node's `/etc/passwd`, so names count too.
+    fn looks_like_home(&self, spec: &JobSpec) -> bool {
+        let (parent, name) = self.real.rsplit_once('/').unwrap_or_default();
+        let is_of_job = variable(spec, "HOME").is_some_and(|home| is_within(home, &self.real));
+        self.is_home || is_of_job || parent == "/home" || name == "home" || name == spec.extensions.user
+    }
+
+    /// They name the account by its number, which also holds on a machine that shares the folder and lacks the name.
+    fn commands(&self) -> Vec<String> {
+        let Self { uid, real, refuser, .. } = self;
+        let mut commands = Vec::new();
+        // The folder comes first, because a waiting job starts as soon as the way to it is open. The node cannot see behind the
+        // refuser, where `..` or a link may lead to a home folder: -P skips a link, and the next advice names its target.
+        if !real.split('/').any(|name| name == "..") {
+            // The default entries give both accounts what the other one creates.
+            let entries = format!("u:{uid}:rwX,d:u:{uid}:rwX,d:u:$(id -u):rwX");
+            commands.push(format!("{PROGRAM} -R -P -m {entries} {}", quoted(real)));
+        }
+        let mut parents = Vec::new();
+        for (end, _) in real.match_indices('/') {
+            if end >= refuser.len() && parents.len() < MAX_PARENTS {
+                parents.push(quoted(&real[..end]));
+            }
+        }
+        if !parents.is_empty() {
+            commands.push(format!("{PROGRAM} -m u:{uid}:x {}", parents.join(" ")));
+        }
+        commands
+    }
+}
+
+impl Offer {
+    /// Why the node has reported that it may not enter the job's `workdir`.
+    #[must_use]
+    pub fn closed_folder(&self, spec: &JobSpec) -> Option<ClosedFolder> {
+        let workdir = spec.extensions.workdir.as_ref()?;
+        self.headers.get(HEADER)?.iter().find_map(|value| ClosedFolder::of_value(value, workdir))
+    }
+}
+
+/// The end of a message, from a [`ClosedFolder::cause`] on.
+#[must_use]
+pub fn advice_in(message: &str) -> Option<&str> {
+    message.find(BEGINNING).map(|start| &message[start..])
+}
+
+/// A message as lines for a terminal: first its words, then each command of a [`ClosedFolder::advice`].
+#[must_use]
+pub fn lines(message: &str) -> Vec<String> {
+    let start = message.find(&format!("`{PROGRAM} ")).filter(|_| message.contains(BEGINNING));
+    let (Some(start), Some(end)) = (start, message.rfind("`, and other people's")) else {
+        return [message.into()].into();
+    };
+    let Some(commands) = message.get(start + 1..end) else { return [message.into()].into() };
+    let mut lines = Vec::from([format!("{}the commands below{}", &message[..start], &message[end + 1..])]);
+    for command in commands.split(PROGRAM).skip(1) {
+        lines.push(format!("  {PROGRAM}{}", command.trim_end_matches("; ")));
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn closed(real: &str, refuser: &str) -> ClosedFolder {
+        let (real, refuser) = (real.into(), refuser.into());
+        ClosedFolder {
+            denied: Denied::Enter,
+            uid: 998,
+            account: String::new(),
+            real,
+            refuser,
+            is_home: false,
+        }
+    }
+
+    fn job_of_anna(workdir: &str) -> JobSpec {
+        let mut spec = crate::submit::defaults("sh");
+        spec.extensions.user = "anna".into();
+        spec.extensions.workdir = Some(workdir.into());
+        spec.env.insert("HOME".into(), "/u/7/a123".into());
+        spec
+    }
+
+    #[test]
+    fn the_commands_give_only_x_on_parents_and_never_open_a_home_folder() {
+        let open =
+            |folder: &str| format!("  setfacl -R -P -m u:998:rwX,d:u:998:rwX,d:u:$(id -u):rwX {folder}");
+        let pass = |folders: &str| format!("  setfacl -m u:998:x {folders}");
+        for (real, refuser, commands) in [
+            ("/home/bo/a/b", "/home/bo", &[open("/home/bo/a/b"), pass("/home/bo /home/bo/a")][..]),
+            ("/srv/it's; `x`", "/srv/it's; `x`", &[open(r"'/srv/it'\''s; `x`'")]),
+            ("/home/bo/a/..", "/home/bo", &[pass("/home/bo /home/bo/a")]),
+            ("/home/bo/a\nb", "/home/bo", &[]),
+            ("/home/bo/a; setfacl b", "/home/bo", &[]),
+            ("/home/bo", "/home/bo", &[]),
+            ("/nfs/staff/anna", "/nfs/staff", &[]),
+            ("/u/7/a123", "/u/7/a123", &[]),
+            ("/u/7", "/u/7", &[]),
+        ] {
+            let printed = lines(&closed(real, refuser).advice(&job_of_anna(real)));
+            assert!(
+                printed[0].starts_with(&format!("the node's account with uid 998 may not enter {refuser};"))
+            );
+            assert_eq!(printed[1..], *commands, "{real}");
+        }
+    }
+
+    #[test]
+    fn a_job_finds_only_the_report_on_its_own_folder() {
+        let folder = ClosedFolder { account: "understudy".into(), is_home: true, ..closed("/a/b", "/a") };
+        let mut offer = Offer::default();
+        offer.headers.insert(HEADER.into(), [folder.value("/link/b")].into());
+        assert_eq!(offer.closed_folder(&job_of_anna("/link")), None);
+        assert_eq!(offer.closed_folder(&job_of_anna("/link/b")), Some(folder));
+    }
+}
