@@ -17,7 +17,7 @@ use protocol::{FileKind, FileMetadata, FileSum, JobId, Outcome, StoredFile, code
 use crate::content::Hasher;
 use crate::limits::FOLDER_ENTRIES;
 use crate::metadata::{EntryMetadata, read_list};
-use crate::search::{self, Children};
+use crate::search::{self, Child, Children};
 pub use links::BrokenLink;
 
 /// Most names that an error gives as examples.
@@ -193,7 +193,7 @@ impl Listing {
         let (all, folder) = (self.tree(folder), folder.to_path_buf());
         let children = all.filter(move |(path, _)| path.parent() == Some(&folder));
         Box::new(children.filter_map(|(path, listed)| {
-            Some(Ok((path.file_name()?.into(), listed.content == Content::Folder)))
+            Some(Ok((path.file_name()?.into(), Child::of(listed.content == Content::Folder))))
         }))
     }
 

@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use file_store::exclude::Exclusions;
-use file_store::search::{self, Children};
+use file_store::search::{self, Child, Children};
 use protocol::limits::{FILE_NAME_BYTES, STORED_FILES};
 use protocol::submit::is_file_name;
 
@@ -23,9 +23,8 @@ pub(super) fn find(folder: &Path, glob: &str, exclusions: &Exclusions) -> Result
     let (only_folders, pattern) = (glob.ends_with('/'), glob.trim_end_matches('/').trim_start_matches("./"));
     let (base, pattern) = split_outside(pattern);
     let top = folder.join(base);
-    // Samples are often links to a shared disk. Only `**` could run in circles.
-    let follows_links = !pattern.contains("**");
-    let paths = search::matching(pattern, &|below| children(&top.join(below), follows_links));
+    let prefix = if glob.starts_with("./") { "./" } else { base };
+    let paths = search::matching_after(prefix, pattern, &|below| children(&top.join(below)));
     let mut paths = paths.map_err(|cause| format!("{glob}: {cause}"))?;
     paths.retain(|path| (!only_folders || top.join(path).is_dir()) && !is_excluded(&top, path, exclusions));
     let paths: BTreeSet<PathBuf> = paths.into_iter().collect();
@@ -68,15 +67,14 @@ fn split_outside(glob: &str) -> (&str, &str) {
     glob.split_at(literal.rfind('/').map_or(0, |at| at + 1))
 }
 
-fn children(folder: &Path, follows_links: bool) -> io::Result<Children<'static>> {
+fn children(folder: &Path) -> io::Result<Children<'static>> {
     let entries = fs::read_dir(Path::new(".").join(folder))?;
-    Ok(Box::new(entries.map(move |entry| {
+    Ok(Box::new(entries.map(|entry| {
         let entry = entry?;
         let kind = entry.file_type()?;
-        Ok((
-            entry.file_name(),
-            kind.is_dir() || (follows_links && kind.is_symlink() && entry.path().is_dir()),
-        ))
+        // Samples are often links to a shared disk.
+        let is_linked = kind.is_symlink() && entry.path().is_dir();
+        Ok((entry.file_name(), if is_linked { Child::LinkedFolder } else { Child::of(kind.is_dir()) }))
     })))
 }
 
@@ -115,5 +113,36 @@ mod tests {
         assert_eq!(found(&format!("{}/data/x/*", top.path().display()), &[]), "r.fq");
         assert_eq!(found("s/**/*", &[]), "s/**/* matches both s/old and s/old/c.csv");
         assert!(found("s/*.tsv", &[]).starts_with("s/*.tsv matches no file in /"));
+    }
+
+    #[test]
+    fn links_are_followed_as_by_bash_with_globstar() {
+        const TREE: &str = "mkdir -p p/a/b p/.h disk/a/b; touch {p,disk}/{.,a,a/b}/x.f p/.h/x.f; cd p
+            ln -s ../disk l; ln -s ../../disk a/l; ln -s ../../../disk/a a/b/a; ln -s x.f a/file.f
+            ln -s .. a/up; ln -s ../p ../disk/l; ln -s none a/broken; ln -s self a/self";
+        const NAMES: [&str; 5] = ["", "**/", "*/", "a/", "l/"];
+        let top = tempfile::tempdir().unwrap();
+        let mut globs = BTreeSet::new();
+        for prefix in ["", "./", "../p/"] {
+            for number in 0..NAMES.len().pow(3) {
+                let folders = [1, 5, 25].map(|unit| NAMES[number / unit % NAMES.len()]).concat();
+                globs.insert(format!("{prefix}{folders}*.f"));
+            }
+        }
+        let mut script = format!("set -e; {TREE}; shopt -s globstar nullglob\n");
+        for glob in &globs {
+            script += &format!("echo {glob}\n");
+        }
+        let bash = std::process::Command::new("bash").args(["-c", &script]).current_dir(&top).output();
+        let printed = String::from_utf8(bash.unwrap().stdout).unwrap();
+        assert_eq!(printed.lines().count(), globs.len());
+        for (glob, line) in globs.iter().zip(printed.lines()) {
+            let (base, _) = split_outside(glob);
+            let of_bash: BTreeSet<String> =
+                line.split_whitespace().map(|path| path.trim_start_matches("./").into()).collect();
+            let items = find(&top.path().join("p"), glob, &Exclusions::default()).unwrap_or_default();
+            let found: BTreeSet<String> = items.iter().map(|item| format!("{base}{}", item.name)).collect();
+            assert_eq!(found, of_bash, "{glob}");
+        }
     }
 }
