@@ -19,6 +19,7 @@ mod inherited;
 mod isolated;
 mod memory;
 mod reaping;
+mod script_memory;
 pub(crate) mod start;
 mod watch;
 
@@ -41,6 +42,7 @@ use self::folder::AttemptFolder;
 use self::fork_server::ForkServer;
 use self::inherited::{InheritedLimits, TASKS};
 use self::memory::{MemoryMeter, OomKillCounter};
+use self::script_memory::ScriptMemory;
 use self::watch::{WatchEnd, WatchedProgram};
 use crate::attempt::no_outcome::lacking;
 use crate::docker::job::JobFile;
@@ -164,6 +166,7 @@ impl Supervisor {
         let cgroup = cgroup
             .filter(|_| limit_bytes > 0)
             .and_then(|(jobs, name)| AttemptCgroup::create(jobs, name, limit_bytes, TASKS).ok());
+        let script_memory = ScriptMemory::prepare(&mut start, cgroup.as_ref(), self.folder.work());
         let started = (self.limits.limit_open_files(start.options.open_files).map_err(Into::into))
             .and_then(|()| self.folder.prepare())
             .and_then(|()| self.docker.set(start.options.docker.take()))
@@ -197,6 +200,7 @@ impl Supervisor {
         let meter = MemoryMeter::new(measured_bytes, Instant::now());
         let mut program = WatchedProgram::new(pid, self.starts, meter, kill_grace, &mut self.server);
         program.launch = launch;
+        program.script_memory = script_memory;
         program.kill_after = kill_after;
         let has_ended = program.watch(&mut self.node).is_ok_and(|end| end == WatchEnd::Ended);
         program.note_cpu_time();
@@ -228,6 +232,10 @@ fn end_cgroup(cgroup: &AttemptCgroup, program: &mut WatchedProgram<'_>, limit_by
         program.memory = Some(MemoryKill::Limit { bytes: limit_bytes });
     }
     let has_killed = cgroup.has_killed();
+    if has_killed && program.script_memory.is_some() {
+        // The script has outlived the kill, so its exit code does not show it.
+        program.memory.get_or_insert(MemoryKill::Kernel);
+    }
     cgroup.remove();
     has_killed
 }
@@ -267,7 +275,7 @@ fn exit_report(
         1.. if peak_bytes >= limit_bytes => MemoryKill::Limit { bytes: limit_bytes },
         _ => MemoryKill::Kernel,
     };
-    // If the program exits with code 0 although the kernel killed one of its processes, its success counts.
+    // If the program exits with code 0 although the kernel killed one of its processes, its success counts. Not so in Slurm.
     let memory = program.memory.or_else(|| (killed && kernel_killed()).then(by_kernel));
     ExitReport::Ended {
         exit_code,
@@ -275,7 +283,7 @@ fn exit_report(
         term_sent: program.term_sent,
         cpu_ms: program.usage.cpu_ms().max(program.seen_cpu_us / 1_000),
         memory_peak_bytes: peak_bytes,
-        memory: memory.filter(|_| exit_code != Some(0)),
+        memory: memory.filter(|_| exit_code != Some(0) || program.script_memory.is_some()),
         left,
     }
 }

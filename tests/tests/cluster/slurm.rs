@@ -75,6 +75,38 @@ async fn srun_and_requeue_work_in_a_sandbox_that_hides_the_links() {
     }
 }
 
+#[tokio::test]
+async fn a_script_that_runs_out_of_memory_runs_its_trap_and_fails_and_its_error_file_says_why() {
+    let script = r#"
+        cat >job.sh <<'END'
+#!/bin/bash
+trap 'echo "trap after $code"; exit 0' EXIT
+eat() { dd if=/dev/zero bs=300M count=1 > >(exec sleep 600); code=$?; }
+eat
+while [ "$1" = again ]; do eat; done
+END
+        sbatch -W --mem 100M -o out -e err job.sh >job
+        echo "exit $?"
+        job=$(grep -o '[0-9]*' job)
+        state "$job"
+        cat out
+        tail -n 1 err | sed "s/=$job[.]/=JOB./"
+        # A script that goes on is ended after its grace period, which sbatch cannot shorten.
+        id=$("$PROGRAM" job "%$job" --json | grep -o '"id": *"[^"]*' | head -n 1 | cut -d'"' -f4)
+        curl -s "$UNDERSTUDY_SERVER/api/v1/jobs/$id/fields" | sed 's/"kill_grace":"30s"/"kill_grace":"500ms","args":["again"]/' |
+            curl -s -o /dev/null -H 'Content-Type: application/json' --data-binary @- "$UNDERSTUDY_SERVER/api/v1/jobs"
+        ended $((job + 1))
+        state $((job + 1))
+        grep -c 'ran out of memory' err"#;
+    let expected = "exit 1\njob.sh|OUT_OF_MEMORY\ntrap after 137\n\
+                    understudy: error: Detected 1 oom_kill event in StepId=JOB.batch. The job ran out of memory.\n\
+                    job.sh|OUT_OF_MEMORY\n1\n";
+    Site::start(1, false).await.check(script, expected);
+    if tests::needs::bubblewrap() {
+        Site::start(1, true).await.check(script, expected);
+    }
+}
+
 #[test]
 fn install_can_be_repeated_and_overwrites_nothing() {
     let [ours, theirs] = [(); 2].map(|()| tempfile::tempdir().unwrap());

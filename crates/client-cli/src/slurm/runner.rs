@@ -10,7 +10,7 @@ use std::process::{Child, Command, ExitStatus};
 use std::time::Duration;
 
 use jiff::ZonedDateTime;
-use nix::libc::SIGTERM;
+use nix::libc::{SIGKILL, SIGTERM};
 use nix::sys::signal::SigSet;
 use nix::sys::stat::{Mode, umask};
 use nix::unistd::{getgid, getuid};
@@ -25,6 +25,8 @@ use crate::output;
 
 /// The variable with a [`Running`]. Its name does not begin with `SLURM_`, because Snakemake removes those.
 const VARIABLE: &str = "UNDERSTUDY_SLURM_JOB";
+/// By this variable, the node names a file that counts the processes killed for lack of memory, as a cgroup's `memory.events` does.
+const MEMORY_EVENTS_VARIABLE: &str = "UNDERSTUDY_SLURM_MEMORY_EVENTS";
 /// So much of the end of an output file is repeated as the job's output.
 const TAIL_BYTES: u64 = 4 << 10;
 /// The node's time limit begins before the runner does, by at most this.
@@ -92,7 +94,7 @@ impl Running {
         }
         command.envs(self.allocation.variables()).env(VARIABLE, serde_json::to_string(self)?);
         command.env("PATH", format!("{}:{}", self.links().display(), env::var("PATH").unwrap_or_default()));
-        command.env_remove(links::SHARED_VARIABLE);
+        command.env_remove(links::SHARED_VARIABLE).env_remove(MEMORY_EVENTS_VARIABLE);
         command.env("SLURM_JOB_UID", getuid().to_string()).env("SLURM_JOB_GID", getgid().to_string());
         if env::var_os("UNDERSTUDY_RESOURCE_GPU").is_some() {
             command.envs(env::var_os("CUDA_VISIBLE_DEVICES").map(|gpus| ("SLURM_JOB_GPUS", gpus)));
@@ -124,10 +126,16 @@ impl Running {
                 && self.is_node(sender)
                 && let Some(mut file) = errors.take()
             {
-                let _ = file.write_all(self.notice_of_stop().as_bytes());
+                let notice = self.notice_of_memory().unwrap_or_else(|| self.notice_of_stop());
+                let _ = file.write_all(notice.as_bytes());
             }
             if let Some(status) = status {
-                return Ok(status);
+                let Some(notice) = self.notice_of_memory() else { return Ok(status) };
+                if let Some(mut file) = errors {
+                    let _ = file.write_all(notice.as_bytes());
+                }
+                // The job fails, and programs that wait for it look at its exit code.
+                return Ok(if status.success() { ExitStatus::from_raw(SIGKILL) } else { status });
             }
             if let Some((_, signal)) = warning.take_if(|(at, _)| *at <= clock()) {
                 send(script.id().cast_signed(), signal);
@@ -138,6 +146,20 @@ impl Running {
     /// Whether a signal is from the node. A sender outside the sandbox has no number.
     pub(super) fn is_node(&self, sender: u32) -> bool {
         [0, self.supervisor].contains(&sender)
+    }
+
+    /// `None` unless processes were killed for lack of memory. It begins with Slurm's words, which tools search for.
+    fn notice_of_memory(&self) -> Option<String> {
+        let events = fs::read_to_string(self.folder.join(env::var_os(MEMORY_EVENTS_VARIABLE)?)).ok()?;
+        let kills: u64 = events.lines().find_map(|line| line.strip_prefix("oom_kill "))?.parse().ok()?;
+        if kills == 0 {
+            return None;
+        }
+        Some(format!(
+            "understudy: error: Detected {} in StepId={}.batch. The job ran out of memory.\n",
+            text::counted(kills, "oom_kill event"),
+            self.allocation.number
+        ))
     }
 
     fn notice_of_stop(&self) -> String {

@@ -23,7 +23,7 @@ use crate::settings::{ExecutorSettings, SCRIPTS, SHELL};
 /// After `#!`, this names the node's own program, whose path a client cannot know.
 const OWN_NAME: &str = "understudy";
 /// With this argument, the node's own program runs a script of `sbatch`.
-const SLURM_RUNNER: &str = "slurm-job";
+pub(crate) const SLURM_RUNNER: &str = "slurm-job";
 /// Tells that runner the path of [`LINKS_FOLDER`].
 const LINKS_VARIABLE: &str = "UNDERSTUDY_SLURM_LINKS";
 /// The home folder of the user that the package creates. It is meant for the data of nodes alone.

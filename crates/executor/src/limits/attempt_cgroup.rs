@@ -130,7 +130,17 @@ impl AttemptCgroup {
     }
 
     fn has_counted(&self, event: &str) -> bool {
-        field(&self.folder.join("memory.events"), event).is_some_and(|times| times > 0)
+        field(&self.events_file(), event).is_some_and(|times| times > 0)
+    }
+
+    /// Returns the file in which the kernel counts its kills.
+    pub(crate) fn events_file(&self) -> PathBuf {
+        self.folder.join("memory.events")
+    }
+
+    /// Makes the kernel kill only the largest process when memory runs out, not all.
+    pub(crate) fn kill_singly(&self) {
+        let _ = fs::write(self.folder.join("memory.oom.group"), "0");
     }
 
     /// Kills all processes in the cgroup.

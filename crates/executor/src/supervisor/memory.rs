@@ -25,6 +25,19 @@ pub(super) struct MemoryMeter {
     limit_bytes: u64,
     page_bytes: u64,
     next: Instant,
+    /// The last measurement.
+    processes: Vec<MeasuredProcess>,
+}
+
+/// The memory of one process.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct MeasuredProcess {
+    pub(super) pid: i32,
+    pub(super) bytes: u64,
+}
+
+fn total_bytes(processes: &[MeasuredProcess]) -> u64 {
+    processes.iter().map(|process| process.bytes).fold(0, u64::saturating_add)
 }
 
 impl MemoryMeter {
@@ -32,12 +45,27 @@ impl MemoryMeter {
     pub(super) fn new(limit_bytes: u64, now: Instant) -> Option<Self> {
         let page_bytes =
             sysconf(SysconfVar::PAGE_SIZE).ok().flatten().and_then(|bytes| u64::try_from(bytes).ok());
-        (limit_bytes > 0).then(|| Self { limit_bytes, page_bytes: page_bytes.unwrap_or(4096), next: now })
+        (limit_bytes > 0).then(|| Self {
+            limit_bytes,
+            page_bytes: page_bytes.unwrap_or(4096),
+            next: now,
+            processes: Vec::new(),
+        })
     }
 
     /// Returns the time of the next measurement.
     pub(super) fn next(&self) -> Instant {
         self.next
+    }
+
+    /// The processes of the last measurement.
+    pub(super) fn processes(&self) -> &[MeasuredProcess] {
+        &self.processes
+    }
+
+    /// By how much they exceeded the limit.
+    pub(super) fn excess_bytes(&self) -> u64 {
+        total_bytes(&self.processes).saturating_sub(self.limit_bytes)
     }
 
     /// Measures if it is time to do so. Returns the limit if it is exceeded, else `None`. The supervisor and its fork server
@@ -53,14 +81,19 @@ impl MemoryMeter {
         }
         let mut all = tree(proc, supervisor_pid, MEASURED_PROCESSES);
         all.retain(|pid| Some(*pid) != server_pid);
-        let sum = |of: &dyn Fn(&Path) -> u64| {
-            all.iter().skip(1).map(|pid| of(&proc.join(pid.to_string()))).fold(0, u64::saturating_add)
+        let each = |of: &dyn Fn(&Path) -> u64| -> Vec<MeasuredProcess> {
+            all.iter()
+                .skip(1)
+                .map(|&pid| MeasuredProcess { pid, bytes: of(&proc.join(pid.to_string())) })
+                .collect()
         };
         let resident = |process: &Path| resident_pages(process).saturating_mul(self.page_bytes);
-        let mut bytes = sum(&resident);
-        if bytes > self.limit_bytes {
-            bytes = sum(&|process| proportional_bytes(process).unwrap_or_else(|| resident(process)));
+        let mut processes = each(&resident);
+        if total_bytes(&processes) > self.limit_bytes {
+            processes = each(&|process| proportional_bytes(process).unwrap_or_else(|| resident(process)));
         }
+        let bytes = total_bytes(&processes);
+        self.processes = processes;
         let room_ms = self.limit_bytes.saturating_sub(bytes) / BYTES_PER_MS;
         self.next = now + Duration::from_millis(room_ms.clamp(INTERVAL_MS.0, INTERVAL_MS.1));
         (bytes > self.limit_bytes).then_some(MemoryKill::Limit { bytes: self.limit_bytes })

@@ -16,6 +16,7 @@ use super::connection::{NodeConnection, NodeMessage};
 use super::fork_server::ForkServer;
 use super::memory::MemoryMeter;
 use super::reaping::{ProcessUsage, Reaped, reap};
+use super::script_memory::ScriptMemory;
 use super::{GRACE_PERIOD, SWEEP_TIMEOUT, isolated};
 use crate::launcher::Launch;
 use crate::process::control::{KilledProcesses, MemoryKill};
@@ -59,6 +60,8 @@ pub(super) struct WatchedProgram<'a> {
     /// The program and all its processes are reaped.
     is_gone: bool,
     meter: Option<MemoryMeter>,
+    /// Set for a script of `sbatch` with a memory limit.
+    pub(super) script_memory: Option<ScriptMemory>,
     pub(super) term_sent: bool,
     /// Set if the program exceeded its memory limit.
     pub(super) memory: Option<MemoryKill>,
@@ -88,6 +91,7 @@ impl<'a> WatchedProgram<'a> {
             began: Instant::now(),
             is_gone: false,
             meter,
+            script_memory: None,
             term_sent: false,
             memory: None,
             status: None,
@@ -112,9 +116,8 @@ impl<'a> WatchedProgram<'a> {
                 let _ = killpg(self.pid, Signal::SIGKILL);
                 continue;
             }
-            let others = (getpid().as_raw(), self.server.pid().map(Pid::as_raw));
-            self.memory = self.meter.as_mut().and_then(|meter| meter.measure(Path::new(PROC), others, now));
-            if self.memory.is_some() {
+            self.limit_memory(now);
+            if self.memory.is_some() && self.script_memory.is_none() {
                 // `kill_remaining` kills the program at once. During a grace period it could take more memory.
                 return Ok(WatchEnd::Ended);
             }
@@ -130,6 +133,38 @@ impl<'a> WatchedProgram<'a> {
                     Some(NodeMessage::Start(_)) | None => return Ok(WatchEnd::Abandoned),
                 }
             }
+        }
+    }
+
+    /// Measures the memory if it is time to. A script of `sbatch` that takes too much loses its largest processes, and later gets TERM.
+    fn limit_memory(&mut self, now: Instant) {
+        let others = (getpid().as_raw(), self.server.pid().map(Pid::as_raw));
+        if let Some(over) = self.meter.as_mut().and_then(|meter| meter.measure(Path::new(PROC), others, now))
+        {
+            self.memory = Some(over);
+            self.kill_largest(now);
+        }
+        if self.script_memory.as_mut().is_some_and(|script| script.is_overdue(now)) {
+            self.terminate();
+        }
+    }
+
+    fn kill_largest(&mut self, now: Instant) {
+        let (Some(meter), Some(_)) = (&self.meter, &self.script_memory) else { return };
+        // The runner must report the kill, so it stays, and with it the processes of a launcher above it.
+        let runner =
+            if self.launch.is_some() { self.own_processes().first().copied() } else { Some(self.pid) };
+        let mut spared = vec![self.pid.as_raw()];
+        let mut next = runner.map(Pid::as_raw);
+        while let Some(pid) = next.filter(|pid| !spared.contains(pid)) {
+            spared.push(pid);
+            next = stat(Path::new(PROC), pid).map(|stat| stat.parent);
+        }
+        let mut processes = meter.processes().to_vec();
+        processes.retain(|process| !spared.contains(&process.pid));
+        let Some(script) = &mut self.script_memory else { return };
+        for pid in script.choose(processes, meter.excess_bytes(), now) {
+            let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
         }
     }
 
@@ -220,7 +255,8 @@ impl<'a> WatchedProgram<'a> {
     /// Returns the time until the next timer.
     fn timeout(&self, now: Instant) -> Result<PollTimeout> {
         let measure_at = self.meter.as_ref().map(MemoryMeter::next);
-        match self.kill_at.into_iter().chain(measure_at).min() {
+        let script_at = self.script_memory.as_ref().and_then(ScriptMemory::next);
+        match self.kill_at.into_iter().chain(measure_at).chain(script_at).min() {
             // One more millisecond, because waking up too early would cause a busy loop.
             Some(at) => {
                 PollTimeout::try_from(at.saturating_duration_since(now).as_millis() + 1).map_err(Error::other)
