@@ -54,6 +54,8 @@ requests! {
         /// Absolute path of an existing folder of the node to run in; not with `files`. Default: a new
         /// folder.
         workdir: Option<String>,
+        /// Set by the command line: which machine's `workdir` is meant. Default: any.
+        workdir_id: Option<String>,
         /// Files, folders and patterns (`*`, `?`, `**`, `[a-z]`, `{a,b}`) that belong to the result.
         outputs: Vec<String>,
         /// Texts to find the job by. The label `name` is its name.

@@ -8,6 +8,7 @@ use axum::{Extension, Router};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use http_service::{unknown, wrong_method};
+use node_services::admission::workdir::survey;
 
 use crate::batches::retry::retry as retry_batch;
 use crate::batches::summary::summary as summary_of_batch;
@@ -204,6 +205,7 @@ pub(super) fn router(context: ApiContext) -> Router {
         .route(http_service::CERTIFICATE_PATH, post(admission::sign))
         .route(http_service::PEOPLE_PATH, get(people::share))
         .route(schedules::runnable::PATH, get(schedules::runnable::get))
+        .route(survey::PATH, get(schedules::runnable::workdir))
         .route(usage::PATH, get(usage::get))
         .route("/api/{*rest}", any(unknown))
         .method_not_allowed_fallback(wrong_method)

@@ -100,6 +100,9 @@ pub(super) async fn put(context: ApiContext, call: Call, body: Body) -> Reply {
     if let Some(stored) = owned.filter(|_| security.has_role_own(&schedule.job.submitter)) {
         sent_back::complete_limit_keys(&mut schedule, &stored.spec);
     }
+    if let Some(stored) = &stored {
+        sent_back::keep_unbound(&mut schedule, &stored.spec);
+    }
     if matches!(pause, Some(ScheduleOrder::PauseUntil { .. })) {
         check_pause_end(&context, "paused_until").await?;
     }

@@ -386,6 +386,10 @@ fn final_error(spec: &JobSpec, missing: &NotStarted, hung_since: &mut Option<Ins
         NotStarted::Protection(what) => Some(format!("its node lacks {what}")),
         NotStarted::Folder(folder) => Some(format!("its node has no folder {folder}")),
         NotStarted::Closed(_, closed) => Some(closed.advice(spec)),
+        NotStarted::OtherFolder(meant) => Some(format!(
+            "the folder {} of its node is not that of the machine {}",
+            meant.path, meant.id.host
+        )),
         NotStarted::Hung { folder, .. } | NotStarted::OwnHung(folder) => {
             if hung_since.get_or_insert_with(Instant::now).elapsed() < HUNG_TIMEOUT {
                 return None;

@@ -37,3 +37,4 @@ pub use process::folder_access::closed_folder;
 pub use process::search::{has_program, is_folder};
 pub use settings::{ExecutorSettings, ProgramClass};
 pub use shares::threads::on_own_thread;
+pub use shares::very_folder::FolderMatch;

@@ -28,6 +28,8 @@ pub struct ProgramClass {
 /// Settings of an executor.
 #[derive(Clone, Debug)]
 pub struct ExecutorSettings {
+    /// The name of the node.
+    pub node_name: String,
     /// Script classes that the node may serve: `sh`, `python`.
     pub allow: BTreeSet<String>,
     /// Program classes from the configuration.

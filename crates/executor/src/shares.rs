@@ -11,6 +11,7 @@
 mod probe;
 pub(crate) mod threads;
 mod touch;
+pub(crate) mod very_folder;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

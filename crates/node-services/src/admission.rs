@@ -7,6 +7,7 @@ mod level;
 mod parents;
 pub mod secrets;
 pub mod warnings;
+pub mod workdir;
 
 use http_service::{Problem, ProblemKind};
 use node::JobSnapshot;
@@ -39,6 +40,9 @@ pub async fn submit(client: &NodeClient, mut request: Request, with_job: bool) -
     let starts_now = !matches!(request, Request::Schedule(_));
     if starts_now && cache::is_wanted(request.jobs()) {
         Box::pin(cache::add_answers(client, request.jobs_mut())).await;
+    }
+    if workdir::has_ids(&request) {
+        Box::pin(workdir::bind(client, &mut request)).await;
     }
     let mut warnings = RequestWarnings::default();
     if warnings::are_possible(&request) {

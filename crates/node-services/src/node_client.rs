@@ -37,6 +37,8 @@ pub struct SharedState {
     pub node: NodeContext,
     /// Hits and misses of the result cache.
     pub cache: CacheCounters,
+    /// Asks other nodes about folders.
+    pub(crate) peers: http_service::ClusterClient,
     /// The highest level of the cluster that this node has seen.
     pub(crate) level: AtomicU16,
     cached_view: Mutex<Option<(Instant, Arc<CachedView>)>>,
@@ -65,6 +67,7 @@ impl NodeClient {
     /// The client of this node. A process has one, and clones it.
     pub fn new(node: NodeContext) -> Self {
         let shared = SharedState {
+            peers: http_service::ClusterClient::new(&node.settings.security, |limits| limits),
             node,
             cache: CacheCounters::default(),
             level: AtomicU16::new(0),

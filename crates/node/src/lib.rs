@@ -47,8 +47,8 @@ pub use broker::DropReason;
 pub use error::NodeError;
 pub use executor::supervisor::lower_thread_priority;
 pub use executor::{
-    CapturedOutput, DISK_SPACE, MEASURED_AFTER, OutputFollower, SecretsKey, closed_folder, has_program,
-    is_folder, on_own_thread,
+    CapturedOutput, DISK_SPACE, FolderMatch, MEASURED_AFTER, OutputFollower, SecretsKey, closed_folder,
+    has_program, is_folder, on_own_thread,
 };
 pub use handle::{NodeContext, NodeHandle};
 pub use link_notes::LinkNotes;

@@ -28,6 +28,7 @@ mod mutant;
 pub mod prefer;
 pub mod submit;
 pub mod warning;
+pub mod workdir_id;
 
 pub use absence::{LostAfter, Silence};
 pub use adjustment::Adjustment;

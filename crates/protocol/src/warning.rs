@@ -70,6 +70,8 @@ codes! {
     EnvironmentMissing "environment-missing",
     /// A job succeeded in a `workdir` in which a failed attempt had run before.
     RepeatedInWorkdir "repeated-in-workdir",
+    /// A job for the current folder runs in the folder that another machine has under that path.
+    OtherFolder "other-folder",
     /// A folder among the inputs has a file that usually holds passwords or keys.
     SecretFile "secret-file",
     /// A link leads out of its folder.

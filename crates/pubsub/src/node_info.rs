@@ -116,6 +116,7 @@ fn published_headers(offer: &Offer) -> impl Iterator<Item = (&String, &BTreeSet<
             || protocol::shared_settings::HEADERS.contains(&name)
             || name == protocol::hung_folders::HEADER
             || name == protocol::closed_folders::HEADER
+            || name == protocol::workdir_id::HEADER
     };
     offer.headers.iter().filter(move |(name, _)| !is_internal(name))
 }

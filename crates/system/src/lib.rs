@@ -3,6 +3,7 @@
 
 mod backoff;
 pub mod clock;
+mod folder_facts;
 pub mod folders;
 mod free_space;
 mod histogram;
@@ -20,6 +21,7 @@ pub mod threads;
 mod waker;
 
 pub use backoff::Backoff;
+pub use folder_facts::FolderFacts;
 pub use free_space::{FreeSpace, free_space};
 pub use histogram::Histogram;
 pub use ids::{IdError, IdGenerator};

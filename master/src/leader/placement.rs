@@ -120,6 +120,10 @@ pub(crate) enum Obstacle<'a> {
     Unprotected(protocol::Unprotected<'a>),
     /// The node does not have the job's working directory.
     Folder(&'a str),
+    /// The node does not have the very folder that the machine `host` has under the job's `workdir`.
+    OtherFolder {
+        host: &'a str,
+    },
     /// This path of the job does not answer on the node.
     Hung(&'a str),
     /// The node cannot decrypt this secret.
@@ -262,6 +266,8 @@ fn check_offer<'a>(spec: &'a JobSpec, offer: &Offer, found: &mut impl FnMut(Obst
     }
     if let Some(folder) = spec.extensions.workdir.as_deref().filter(|folder| offer.lacks_folder(folder)) {
         found(Obstacle::Folder(folder));
+    } else if let Some(id) = offer.lacks_very_folder(spec) {
+        found(Obstacle::OtherFolder { host: &id.host });
     }
     if let Some(folder) = offer.hung_folder(spec) {
         found(Obstacle::Hung(folder));
@@ -310,6 +316,18 @@ pub(crate) fn could_after_hangs(spec: &JobSpec, node: &NodeLoad) -> bool {
     let mut is_suitable = true;
     check_offer(spec, &node.offer, &mut |obstacle| is_suitable &= matches!(obstacle, Obstacle::Hung(_)));
     is_suitable && reservations(spec, node).all(|(_, wanted, total)| wanted <= total)
+}
+
+/// Returns true if the node fits the job's class, nodes, requirements and resources, whichever folders, files and secrets it has.
+#[must_use]
+pub fn fits_apart_from_files(spec: &JobSpec, node: &NodeLoad) -> bool {
+    use Obstacle::{Class, Name, NoSlots, Requires, Unprotected};
+
+    let mut fits = true;
+    check_offer(spec, &node.offer, &mut |obstacle| {
+        fits &= !matches!(obstacle, Class(_) | Name | Requires { .. } | Unprotected(_) | NoSlots);
+    });
+    fits && reservations(spec, node).all(|(_, wanted, total)| wanted <= total)
 }
 
 /// Returns true if [`check_offer`] finds no obstacle.

@@ -94,6 +94,7 @@ mod top;
 mod typed;
 mod upgrade;
 mod usage;
+mod very_folder;
 mod views;
 mod warnings;
 mod webhooks;

@@ -21,6 +21,8 @@ pub struct MissingResources {
     pub folders: BTreeSet<String>,
     /// Those of them that its account may not enter.
     pub closed: BTreeMap<String, ClosedFolder>,
+    /// The digests of working directories for whose paths the node has another folder. It accepts no jobs that mean them.
+    pub other_folders: BTreeSet<String>,
     /// Stored files that the node cannot get. It accepts no jobs that need them.
     pub files: BTreeMap<FileSum, FileLack>,
     /// The digests of secrets that the node cannot decrypt. It accepts no jobs that need them.
@@ -68,6 +70,9 @@ impl MissingResources {
                 .entry(closed_folders::HEADER.to_string())
                 .or_default()
                 .insert(closed.value(workdir));
+        }
+        if !self.other_folders.is_empty() {
+            offer.headers.insert(protocol::workdir_id::HEADER.to_string(), self.other_folders.clone());
         }
         if !self.hung.is_empty() {
             offer.headers.insert(hung_folders::HEADER.to_string(), self.hung.clone());

@@ -91,6 +91,7 @@ fn is_shown(name: &str) -> bool {
         && name != protocol::quota::HEADER
         && name != ResourceUse::HEADER
         && name != protocol::hung_folders::HEADER
+        && name != protocol::workdir_id::HEADER
         && name != protocol::closed_folders::HEADER
         && name != node::settings::LOG_STORE_HEADER
 }

@@ -10,6 +10,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use node::NodeView;
 use node_services::admission::feasibility;
+use node_services::admission::workdir::survey::Question;
 use protocol::closed_folders::ClosedFolder;
 use protocol::{JobSpec, NodeId};
 use serde::{Deserialize, Serialize};
@@ -189,6 +190,14 @@ async fn closed_here(folder: String) -> Option<ClosedFolder> {
         node::closed_folder(&folder)
     });
     closed.await.ok()?
+}
+
+/// `GET /internal/v1/workdir`.
+pub(crate) async fn workdir(State(context): State<ApiContext>, RawQuery(query): RawQuery) -> &'static str {
+    match Question::parse(&query.unwrap_or_default()) {
+        Some(question) => question.answer_text(&context).await,
+        None => "",
+    }
 }
 
 async fn look_up(context: &ApiContext, needs: Needs) -> Option<Found> {

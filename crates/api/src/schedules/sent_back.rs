@@ -60,6 +60,14 @@ pub(super) fn complete_limit_keys(schedule: &mut ScheduleSpec, stored: &Schedule
     }
 }
 
+/// A schedule that runs in any folder with its path goes on doing so: its owner may rely on the other machines.
+pub(super) fn keep_unbound(schedule: &mut ScheduleSpec, stored: &ScheduleSpec) {
+    let old = &stored.job.extensions;
+    if old.workdir_id.is_none() && old.workdir == schedule.job.extensions.workdir {
+        Arc::make_mut(&mut schedule.job).extensions.workdir_id = None;
+    }
+}
+
 /// Completes the addresses of the job, or those of the pipeline and of each step.
 pub(super) fn complete_all_addresses(
     fields: &mut Map<String, Value>,

@@ -132,3 +132,17 @@ async fn a_retry_keeps_the_user_unless_it_names_another() {
         ((422, "invalid".into()), &json!("payload"))
     );
 }
+
+#[tokio::test]
+async fn the_id_of_a_folder_is_left_out_until_all_nodes_know_it() {
+    use protocol::workdir_id::{FileSystem, LEVEL, SeenFolder, WorkdirId};
+
+    let (app, _) = start_at_level(LEVEL - 1);
+    let folder =
+        SeenFolder { machine: "a".into(), file_system: FileSystem::Local, inode: 7, kernel_stamp: 1 };
+    let id = WorkdirId::new("/code", "a".into(), folder).text();
+    let job = submit(&app, &json!({"class": "sh", "workdir": "/code", "workdir_id": id}).to_string()).await;
+    assert_eq!(job.status.as_u16(), 201, "{}", job.text());
+    let fields = get(&app, &format!("/api/v1/jobs/{}/fields", job.json()["id"].as_str().unwrap())).await;
+    assert_eq!(fields.json(), json!({"class": "sh", "workdir": "/code"}));
+}

@@ -11,6 +11,7 @@ use http_service::{ApiError, ApiRequest};
 use protocol::JobId;
 use protocol::WarningCode;
 use protocol::submit::{FieldChange, fields_with};
+use protocol::workdir_id;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
@@ -123,6 +124,15 @@ impl JobChangeFlags {
             if let Some(value) = fields.get_mut(name).filter(|value| **value == "none") {
                 *value = Value::Null;
             }
+        }
+        if options.files.anywhere {
+            fields.insert(workdir_id::FIELD.to_string(), Value::Null);
+        }
+        // Older nodes refuse the field, and their jobs are not bound.
+        if fields.contains_key(workdir_id::FIELD)
+            && client.get::<api_types::Status>("/api/v1/status").await?.level < workdir_id::LEVEL
+        {
+            fields.remove(workdir_id::FIELD);
         }
         // A job has files or a folder, so the new one takes the place of the other.
         match (&job.workdir, job.files.is_empty()) {

@@ -20,6 +20,7 @@ use crate::exit::{Exit, Failure, Outcome};
 use crate::jobs::exec;
 use crate::jobs::submit::{JobFlags, StdinNotice, is_program};
 use crate::output::{self, cell, row, safe};
+use crate::submission::files::current_folder;
 use crate::submission::job_options::JobOptions;
 use crate::submission::start_times::parse_until;
 use crate::submission::{client_fields, environment, shell_text};
@@ -169,7 +170,7 @@ async fn add(client: &Client, mut flags: AddFlags) -> Outcome {
         }
         _ => error.into(),
     })?;
-    print_with_warning(client, &schedule, print_times)
+    print_with_warning(client, &schedule, print_times_and_folder)
 }
 
 /// Prints a schedule, and then why its job cannot run.
@@ -315,10 +316,15 @@ pub(super) fn print_times(schedule: &Schedule) -> Result<(), Failure> {
     output::line(&next_times(schedule))
 }
 
+fn print_times_and_folder(schedule: &Schedule) -> Result<(), Failure> {
+    print_times(schedule)?;
+    current_folder::binding_text(schedule).map_or(Ok(()), |text| output::line(&text))
+}
+
 /// Prints everything about a schedule.
 fn show(schedule: &Schedule) -> Result<(), Failure> {
     let Schedule { cron, overlap, catch_up, missed, recent, .. } = schedule;
-    print_times(schedule)?;
+    print_times_and_folder(schedule)?;
     output::line(&safe(&format!("  cron {cron}, overlap {overlap}, catch up {catch_up}")))?;
     output::line(&format!("  missed {missed}"))?;
     let mut rows = vec![row!["TIME", if schedule.pipeline.is_some() { "BATCH" } else { "JOB" }, "NOTE"]];

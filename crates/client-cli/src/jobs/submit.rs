@@ -17,7 +17,7 @@ use crate::exit::{Failure, Outcome};
 use crate::submission::after::blocked_notice;
 use crate::submission::cache::answer_notice;
 use crate::submission::each::chunks::{self, ChunkSize};
-use crate::submission::files::{inputs, read_script};
+use crate::submission::files::{current_folder, inputs, read_script};
 use crate::submission::job_options::JobOptions;
 use crate::submission::start_times::start_notice;
 use crate::submission::stdin::{self, Source};
@@ -161,6 +161,7 @@ async fn submit_each(
     let copies = packing.map_or(items.count(), |packing| packing.copies_of_inputs(items.count()));
     flags.options.files.add_inputs(client, &mut job, copies).await?;
     let exclude = std::mem::take(&mut job.exclude);
+    let workdir_id = job.workdir_id.take();
     let script = flags.script.as_deref().map(payload_of_script).transpose()?;
     let of_file = script.as_ref().and_then(|script| script.get("payload")?.as_str());
     environment::warn_if_ignored(&job, of_file.or(job.payload.as_deref()));
@@ -184,6 +185,9 @@ async fn submit_each(
         older = if has_key { jobs.as_older(&batch)? } else { None };
     }
     each::add_exclude(&mut batch, &exclude);
+    if let Some(id) = workdir_id {
+        current_folder::add_id(&mut batch, &id);
+    }
     let response: Answer<AcceptedBatch> = flags.send(client, "/api/v1/jobs/batch", batch, older).await?;
     flags.print_warnings(&response.warnings, response.warning.as_ref());
     if called_per == Some(CalledPer::Job) && submission.webhook_per.is_none() && !differ && items.count() > 1

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use api_types::JobFields;
 use http_service::{ApiError, ApiRequest};
-use protocol::file_metadata;
 use protocol::submit::{CLIENT_FIELDS, EXCLUDE_FIELD, remove_client_fields};
+use protocol::{file_metadata, workdir_id};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -84,7 +84,7 @@ pub(crate) async fn send_as<'a, T: DeserializeOwned>(
             if is_refused(file_metadata::FIELD) {
                 remove_from(&mut body, remove_metadata);
             }
-            remove_from(&mut body, remove_exclude);
+            remove_from(&mut body, remove_newest);
             post(&body).await
         }
         answered => answered,
@@ -95,15 +95,20 @@ pub(crate) fn remove_metadata(job: &mut Value) {
     job.as_object_mut().and_then(|fields| fields.remove(file_metadata::FIELD));
 }
 
-fn remove_exclude(job: &mut Value) {
-    job.as_object_mut().and_then(|fields| fields.remove(EXCLUDE_FIELD));
+/// Removes the fields that 0.5.0 does not know.
+fn remove_newest(job: &mut Value) {
+    if let Some(fields) = job.as_object_mut() {
+        fields.remove(EXCLUDE_FIELD);
+        fields.remove(workdir_id::FIELD);
+    }
 }
 
 /// Returns true if a refusal names only these fields, such as `user` or `[17].home`.
 fn is_about_them<'a>(mut refused: impl Iterator<Item = &'a str>) -> bool {
     let is_one = |field: &str| {
         field.rsplit('.').next().is_some_and(|name| {
-            CLIENT_FIELDS.contains(&name) || [file_metadata::FIELD, EXCLUDE_FIELD].contains(&name)
+            CLIENT_FIELDS.contains(&name)
+                || [file_metadata::FIELD, EXCLUDE_FIELD, workdir_id::FIELD].contains(&name)
         })
     };
     refused.next().is_some_and(is_one) && refused.all(is_one)

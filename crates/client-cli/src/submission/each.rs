@@ -34,7 +34,7 @@ use crate::warnings;
 use placeholders::Placeholders;
 use table::Table;
 
-pub(crate) use jobs::Jobs;
+pub(crate) use jobs::{Jobs, json_bytes};
 pub(crate) use placeholders::PlaceholderFlags;
 pub(crate) use script::is_shell;
 pub(crate) use shell::programs;
@@ -178,7 +178,7 @@ pub(crate) fn add_exclude(batch: &mut Value, patterns: &[String]) {
         return;
     }
     let count = batch["jobs"].as_array().map_or(0, Vec::len);
-    if jobs::json_bytes(batch) + count * jobs::json_bytes(&json!({"exclude": patterns})) > BATCH_BODY_BYTES {
+    if json_bytes(batch) + count * json_bytes(&json!({"exclude": patterns})) > BATCH_BODY_BYTES {
         return exclude::warn_not_stored();
     }
     for job in batch["jobs"].as_array_mut().into_iter().flatten() {

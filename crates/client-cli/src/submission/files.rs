@@ -1,6 +1,7 @@
 //! Files of a job: files sent with the job and returned from it (`--input`, `--output`), or an existing folder of its node
 //! (`--workdir`, `--here`).
 
+pub(crate) mod current_folder;
 pub mod download;
 pub(crate) mod exclude;
 pub(crate) mod guards;
@@ -41,12 +42,15 @@ pub(crate) struct FileFlags {
     /// File, folder or pattern such as 'frames/*.png' to keep with the result; `run` writes it to this folder (repeatable)
     #[arg(long = "output", value_name = "PATH")]
     outputs: Vec<String>,
-    /// Run in this folder, on a node that has it [default: a new, empty folder]
+    /// Run in this folder, on any node that has the path [default: a new, empty folder]
     #[arg(long, value_name = "DIR", conflicts_with = "inputs")]
     workdir: Option<PathBuf>,
     /// Run in the current folder, on a node that has it
     #[arg(long, conflicts_with_all = ["inputs", "workdir"])]
     here: bool,
+    /// Accept another machine's folder with the path of the current one
+    #[arg(long)]
+    pub(crate) anywhere: bool,
     #[arg(skip)]
     sent: OnceLock<Arc<SentFiles>>,
     /// Whether small inputs are stored files too. The cache tells those from files in the submission.
@@ -88,7 +92,7 @@ impl FileFlags {
         self.inputs.iter().map(|path| Ok(Input::of(path)?.name)).collect()
     }
 
-    /// Adds the fields `outputs` and `workdir` to a submission, and checks that the inputs exist.
+    /// Adds the outputs and the folder to a submission, and checks that the inputs exist.
     pub(crate) fn add_to(&self, job: &mut JobFields) -> Result<(), Failure> {
         self.inputs.iter().try_for_each(|path| Input::of(path).map(drop))?;
         for name in &self.outputs {
@@ -98,6 +102,9 @@ impl FileFlags {
             job.outputs.push(check_name("output", plain)?.to_string());
         }
         job.workdir = self.folder()?;
+        if self.here && !self.anywhere {
+            job.workdir_id = job.workdir.as_deref().and_then(current_folder::id);
+        }
         Ok(())
     }
 
@@ -127,7 +134,7 @@ impl FileFlags {
     fn folder(&self) -> Result<Option<String>, Failure> {
         let folder = match &self.workdir {
             Some(folder) => std::path::absolute(folder),
-            None if self.here => current_folder(),
+            None if self.here => current_folder::path(),
             None => return Ok(None),
         };
         let folder =
@@ -171,13 +178,6 @@ fn is_in(path: &str, input: &str) -> bool {
 /// Returns true for characters that separate file names in a script.
 fn is_between_names(c: char) -> bool {
     c.is_whitespace() || "'\"`;|&<>(){}[]$=,*?".contains(c)
-}
-
-/// The current folder as the shell names it. Behind a symbolic link or a mount, the real path may not exist on other nodes.
-fn current_folder() -> std::io::Result<PathBuf> {
-    let real = std::env::current_dir()?;
-    let named = std::env::var_os("PWD").map(PathBuf::from).filter(|folder| folder.is_absolute());
-    Ok(named.filter(|folder| folder.canonicalize().is_ok_and(|same| same == real)).unwrap_or(real))
 }
 
 /// Reads a script. Converts UTF-16 to UTF-8 and removes a byte order mark.

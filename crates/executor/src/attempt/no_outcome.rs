@@ -1,10 +1,12 @@
 //! Why an attempt does not start, or ends without an outcome.
 
 use std::io::Error;
+use std::sync::Arc;
 
 use nix::libc;
 use protocol::closed_folders::ClosedFolder;
 use protocol::secret::SecretName;
+use protocol::workdir_id::WorkdirId;
 use protocol::{FileLack, FileSum, JobSpec, LossCause, hung_folders};
 
 use crate::process::folder_access::closed_folder;
@@ -25,6 +27,8 @@ pub(crate) enum NotStarted {
     Folder(String),
     /// The node's account may not enter the job's working directory.
     Closed(String, Box<ClosedFolder>),
+    /// This node has another folder under that path than the one that the job means.
+    OtherFolder(MeantFolder),
     /// The node cannot get a stored input of the job.
     File(NeededFile),
     /// The node cannot decrypt this secret, for this reason.
@@ -56,6 +60,13 @@ impl NotStarted {
         let workdir = spec.extensions.workdir.clone().filter(|path| hung_folders::is_within(path, &folder));
         Self::Hung { folder, workdir }
     }
+}
+
+/// The working directory of a job that is bound to it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct MeantFolder {
+    pub(crate) path: String,
+    pub(crate) id: Arc<WorkdirId>,
 }
 
 /// A stored input that a node cannot get.

@@ -13,11 +13,12 @@ use tokio::sync::watch;
 use worker::MissingResources;
 
 use crate::attempt::no_outcome::{
-    DISK_SPACE, FREE_THREAD, NeededFile, NotStarted, STUCK_ROOM, without_supervisor,
+    DISK_SPACE, FREE_THREAD, MeantFolder, NeededFile, NotStarted, STUCK_ROOM, without_supervisor,
 };
 use crate::executor::{ExecutorEvent, ExecutorShared};
 use crate::process::search::is_folder;
 use crate::shares::threads;
+use crate::shares::very_folder::FolderMatch;
 
 /// Free disk space below which a node starts no programs. It starts programs again when twice as much is free.
 pub const MIN_FREE_BYTES: u64 = 4 << 20;
@@ -36,6 +37,8 @@ pub(super) struct LackState {
     lacks: MissingResources,
     /// For each of its files, what cannot be fetched, the size of the folder that needs it, and when it was found lacking.
     files: BTreeMap<FileSum, (FileSum, u64, Instant)>,
+    /// The folders of which the node has another copy, by their digests.
+    other_folders: BTreeMap<String, MeantFolder>,
     /// When each of its secrets was found lacking.
     secrets: BTreeMap<String, Instant>,
     /// The hung folder that the node itself needs to start programs.
@@ -52,6 +55,17 @@ impl LackState {
             self.lacks.closed.remove(&first);
         }
         self.lacks.folders.insert(folder);
+    }
+
+    fn add_other_folder(&mut self, meant: MeantFolder) {
+        if self.other_folders.len() >= MAX_FOLDERS {
+            self.other_folders.pop_first();
+        }
+        if !self.other_folders.contains_key(&meant.id.digest()) {
+            tracing::info!(name: "lacks", "Takes no jobs for {} of the machine {}: this is another folder", meant.path, meant.id.host);
+        }
+        self.other_folders.insert(meant.id.digest(), meant);
+        self.lacks.other_folders = self.other_folders.keys().cloned().collect();
     }
 
     fn set_hung(&mut self, hung: &BTreeSet<String>) {
@@ -93,6 +107,7 @@ impl ExecutorShared {
                 state.add_folder(folder.clone());
                 state.lacks.closed.insert(folder, *closed);
             }
+            NotStarted::OtherFolder(meant) => state.add_other_folder(meant),
             NotStarted::Secret(secret, why) => {
                 if state.secrets.len() >= MAX_SECRETS {
                     state.secrets.pop_first();
@@ -145,6 +160,7 @@ impl ExecutorShared {
         }
         let mut closed = self.closed_among(&folders).await;
         self.check_files().await;
+        self.check_other_folders().await;
         let mut state = self.lacks.lock();
         // Anything reported during this check stays until the next one.
         let folders = state.lacks.folders.difference(&known.folders).cloned().chain(folders).collect();
@@ -162,6 +178,7 @@ impl ExecutorShared {
             for_all,
             folders,
             closed,
+            other_folders: state.other_folders.keys().cloned().collect(),
             secrets,
             files: files.map(|(sum, lack)| (*sum, *lack)).collect(),
             ..MissingResources::default()
@@ -180,6 +197,19 @@ impl ExecutorShared {
             state.backoff.recovered();
         }
         !is_complete
+    }
+
+    /// Forgets the folders that this node has now, because a share was mounted.
+    async fn check_other_folders(&self) {
+        let others = self.lacks.lock().other_folders.clone();
+        for (digest, MeantFolder { path, id }) in others {
+            let watched = self.shares.watch(vec![path.clone()]);
+            let node = self.settings.node_name.clone();
+            let found = watched.look(move || FolderMatch::of(&path, &id, &node)).await;
+            if matches!(found, Ok(FolderMatch::Local | FolderMatch::Shared)) {
+                self.lacks.lock().other_folders.remove(&digest);
+            }
+        }
     }
 
     /// Forgets the stored files that this node could get now.

@@ -10,7 +10,7 @@ use protocol::{AttemptRef, Dispatch, FailureReason, JobSpec, Outcome};
 
 use super::ExecutorShared;
 use crate::attempt::command::ProgramSpec;
-use crate::attempt::no_outcome::{FREE_THREAD, InputError, NoOutcome, NotStarted, STUCK_ROOM};
+use crate::attempt::no_outcome::{FREE_THREAD, InputError, MeantFolder, NoOutcome, NotStarted, STUCK_ROOM};
 use crate::attempt::program::Held;
 use crate::attempt::running::RunningAttempt;
 use crate::inputs::input_files::{self, PreparedFolder};
@@ -18,6 +18,7 @@ use crate::inputs::{secrets, shared_inputs};
 use crate::launcher::Refusal;
 use crate::output::OutputCapture;
 use crate::process::search::is_folder;
+use crate::shares::very_folder::FolderMatch;
 use crate::shares::{Unanswered, WatchedPaths};
 
 impl ExecutorShared {
@@ -120,6 +121,12 @@ impl ExecutorShared {
         }
         if let Some(link) = &self.docker {
             link.give_to(&mut program, attempt);
+        }
+        if let (Some(path), Some(id)) = (&spec.extensions.workdir, &spec.extensions.workdir_id)
+            && FolderMatch::of(path, id, &self.settings.node_name) == FolderMatch::Other
+        {
+            let meant = MeantFolder { path: path.clone(), id: Arc::clone(id) };
+            return Err(InputError::Lacks(NotStarted::OtherFolder(meant)));
         }
         if let Some(jobs) = &self.scratch.cgroups {
             // The serial number makes each name unique, even if an attempt is started again and its old cgroup could not be removed.

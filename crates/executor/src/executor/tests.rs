@@ -180,6 +180,7 @@ impl Fixture {
 fn settings(scratch: &Path, classes: BTreeMap<String, ProgramClass>) -> ExecutorSettings {
     let allow = BTreeSet::from(["sh".to_owned(), "python".to_owned()]);
     ExecutorSettings {
+        node_name: "b".to_owned(),
         secrets_key_file: None,
         isolation: crate::IsolationSettings::default(),
         docker: None,

@@ -17,7 +17,8 @@ const KINDS: usize = 100;
 pub fn kind(spec: &JobSpec) -> impl Ord {
     let evaluation = spec.extensions.recodex.as_ref().map(|recodex| &recodex.headers);
     let protection = (spec.extensions.isolated, &spec.extensions.image);
-    let more = (&spec.extensions.resources, &spec.extensions.workdir, evaluation);
+    let folder = (&spec.extensions.workdir, &spec.extensions.workdir_id);
+    let more = (&spec.extensions.resources, folder, evaluation);
     let names = (&spec.extensions.nodes, &spec.extensions.exclude_nodes);
     (&spec.class, &spec.requires, spec.cpu_milli, spec.memory_bytes, more, protection, names)
 }
@@ -39,6 +40,7 @@ pub async fn of_one(client: &NodeClient, spec: &JobSpec) -> Option<String> {
         extensions: JobExtensions {
             resources: spec.extensions.resources.clone(),
             workdir: spec.extensions.workdir.clone(),
+            workdir_id: spec.extensions.workdir_id.clone(),
             isolated: spec.extensions.isolated,
             image: spec.extensions.image.clone(),
             nodes: spec.extensions.nodes.clone(),

@@ -159,6 +159,7 @@ pub(crate) fn offer(settings: &Settings) -> Offer {
 
 pub(crate) fn executor_settings(settings: &Settings) -> ExecutorSettings {
     ExecutorSettings {
+        node_name: settings.name.clone(),
         allow: settings.allow.clone(),
         classes: settings.classes.clone(),
         gpus: settings.gpus.clone(),

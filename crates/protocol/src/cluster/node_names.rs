@@ -22,12 +22,18 @@ impl JobSpec {
             return true;
         }
         // A node that has not reported its name yet may be an excluded one.
-        let Some(name) = offer.first_of(NAME) else { return false };
+        let Some(name) = offer.name() else { return false };
         (wanted.is_empty() || wanted.contains(name)) && !excluded.contains(name)
     }
 }
 
 impl Offer {
+    /// The name of the node.
+    #[must_use]
+    pub fn name(&self) -> Option<&String> {
+        self.first_of(NAME)
+    }
+
     /// The host name of the node's machine.
     #[must_use]
     pub fn host(&self) -> Option<&String> {

@@ -45,6 +45,7 @@ use crate::step::{ListedItem, Step};
 use crate::stored_file::{FileKind, StoredFile};
 use crate::warning::{self, Warning};
 use crate::webhook::Webhook;
+use crate::workdir_id::{self, WorkdirId};
 use encoding::{Stored, Wire};
 use private_env::PrivateEnv;
 
@@ -157,6 +158,8 @@ extensions! {
     Exclude exclude: Vec<String>, level crate::level::EXCLUDE_LEVEL, cached false;
     /// In an open chunk: the outcome of its last round. Set by the ledger.
     Carried carried: Option<Arc<Outcome>>, level chunk_rounds::LEVEL, cached false;
+    /// Which of the folders with the path `workdir` the job means. `None`: any.
+    WorkdirId workdir_id: Option<Arc<WorkdirId>>, level workdir_id::LEVEL, cached false;
     /// Any text.
     [feature "next-level"]
     Note note: Option<String>, level crate::LEVEL, cached false;
@@ -270,6 +273,7 @@ impl JobExtensions {
             + self.failed_on.len() * 8
             + self.exclude.iter().map(|pattern| pattern.len() + 24).sum::<usize>()
             + self.carried_bytes()
+            + self.workdir_id.as_ref().map_or(0, |id| id.weight_bytes())
             + self.nodes.iter().chain(&self.exclude_nodes).map(|name| name.len() + 24).sum::<usize>()
             + self.image.iter().chain(&self.secrets).map(|name| name.len() + 24).sum::<usize>()
     }

@@ -15,6 +15,7 @@ use super::FieldError;
 use super::reader::FieldReader;
 use crate::job_extensions::JobExtensions;
 use crate::limits::{EXCLUDE_BYTES, HEADERS_BYTES};
+use crate::workdir_id::{self, WorkdirId};
 
 /// The names of these fields.
 pub const CLIENT_FIELDS: [&str; 4] = ["user", "client_env", "home", "whole_output"];
@@ -27,11 +28,13 @@ pub const EXCLUDE_FIELD: &str = "exclude";
 /// The value of `home` for the home folder of the node's user.
 pub(super) const NODE_HOME: &str = "node";
 
-/// Removes these fields, [`EXCLUDE_FIELD`] and the [metadata of files](crate::file_metadata) from a job, for the
-/// [fingerprint](super::fingerprint) of its request.
+/// Removes these fields, [`EXCLUDE_FIELD`], the [id of the folder](workdir_id) and the [metadata of files](crate::file_metadata) from a
+/// job, for the [fingerprint](super::fingerprint) of its request.
 pub fn remove_client_fields(job: &mut Value) {
     if let Value::Object(fields) = job {
-        for name in CLIENT_FIELDS.into_iter().chain([EXCLUDE_FIELD, crate::file_metadata::FIELD]) {
+        for name in
+            CLIENT_FIELDS.into_iter().chain([EXCLUDE_FIELD, workdir_id::FIELD, crate::file_metadata::FIELD])
+        {
             fields.remove(name);
         }
     }
@@ -123,6 +126,18 @@ impl FieldReader<'_> {
                 self.add_error(EXCLUDE_FIELD, detail, Some(EXCLUDE_BYTES as u64));
                 Vec::new()
             }
+        }
+    }
+
+    /// Reads `workdir_id`, after `workdir`. An id of another path is left out.
+    pub(super) fn workdir_id(&mut self, job: &mut JobExtensions) {
+        let Some(text) = self.text(workdir_id::FIELD) else { return };
+        let Some(id) = WorkdirId::parse(&text) else {
+            let detail = "must be a value that the command line has made, or be left out";
+            return self.add_error(workdir_id::FIELD, detail.into(), None);
+        };
+        if job.workdir.as_ref().is_some_and(|path| id.is_for(path)) {
+            job.workdir_id = Some(id.into());
         }
     }
 

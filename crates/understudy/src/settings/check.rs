@@ -171,6 +171,7 @@ pub(super) fn headers(
             || name == protocol::hung_folders::HEADER
             || name == node::settings::ResourceUse::HEADER
             || name == protocol::closed_folders::HEADER
+            || name == protocol::workdir_id::HEADER
             || protocol::leader_headers::HEADERS.contains(&name.as_str())
         {
             return Err(format!("{name:?} is reserved"));

@@ -353,6 +353,7 @@ impl Obstacle<'_> {
                 ("isolated", "has only attached workers for it, which are not isolated".to_string())
             }
             Self::Folder(folder) => ("workdir", format!("has no folder {folder}")),
+            Self::OtherFolder { host } => ("workdir", format!("does not share the job's folder with {host}")),
             Self::Hung(folder) => ("hung", format!("{folder} does not answer")),
             Self::Secret(name) => ("secrets", format!("has no key for the secret {name}")),
             Self::File(name, protocol::FileLack::Missing) => {

@@ -4,11 +4,11 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use protocol::{Job, NodeLoad};
+use protocol::{Job, JobSpec, NodeLoad};
 
-use super::Obstacle;
 use super::explain::{ClusterView, NodeAssessment};
 use super::explain_text::listed;
+use super::{Obstacle, fits_apart_from_files};
 use crate::limits::RETRY_WAIT_MS;
 
 pub(super) const NOT_ADMITTED: &str =
@@ -38,4 +38,19 @@ pub(super) fn remark(job: &Job, assessments: &[NodeAssessment<'_>], cluster: &Cl
         text += &format!("; for up to {seconds} s it avoids {}, where it has failed", listed(&failed));
     }
     text
+}
+
+/// Says that none of the present nodes that fit a job has the very folder to which it is bound. `None` if one may have it.
+pub(super) fn very_folder_text(spec: &JobSpec, present: &[&NodeLoad]) -> Option<String> {
+    let path = spec.extensions.workdir.as_ref()?;
+    let id = present.iter().find_map(|node| node.offer.lacks_very_folder(spec))?;
+    for node in present.iter().filter(|node| fits_apart_from_files(spec, node)) {
+        if !node.offer.lacks_folder(path) && node.offer.lacks_very_folder(spec).is_none() {
+            return None;
+        }
+    }
+    Some(format!(
+        "it is bound to the folder {path} of the machine {}, which no present node has; --anywhere accepts any folder with that path",
+        id.host
+    ))
 }

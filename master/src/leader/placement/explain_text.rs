@@ -14,6 +14,7 @@ use text::{text_of_milli, text_of_time};
 
 use super::explain::{ClusterView, NodeAssessment};
 use super::explain_closed;
+use super::explain_failures::very_folder_text;
 use super::explain_lifetime::is_avoided;
 use super::{
     Obstacle, Policy, Resource, RunsJobs, Shortage, could_ever, has_header, reservations, suits_offer,
@@ -282,6 +283,9 @@ fn unmet_among(spec: &JobSpec, present: &[&NodeLoad]) -> String {
         && serving.iter().all(|node| node.offer.lacks_folder(folder))
     {
         return format!("no present node that serves class {class} has the folder {folder}");
+    }
+    if let Some(text) = very_folder_text(spec, &serving) {
+        return text;
     }
     if let Some(folder) = serving.iter().find_map(|node| node.offer.hung_folder(spec))
         && serving.iter().all(|node| !suits_offer(spec, node))

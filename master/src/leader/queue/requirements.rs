@@ -9,6 +9,7 @@ use super::{JobQueue, QueuedJob, RequirementsEntry, Subgroup, starts_at_once};
 use crate::leader::feasibility::nodes_without_command;
 use crate::leader::placement::nodes_that_lost;
 use protocol::secret::SecretName;
+use protocol::workdir_id::WorkdirId;
 use protocol::{Job, JobId, JobSpec, KeyLimits, NodeId};
 
 /// Everything that decides on which nodes a job may run, and whether it may start.
@@ -24,6 +25,7 @@ pub(super) struct Requirements {
     /// See [`timeout_class`].
     timeout: Option<u32>,
     workdir: Option<String>,
+    workdir_id: Option<Arc<WorkdirId>>,
     isolated: bool,
     image: Option<String>,
     nodes: Vec<String>,
@@ -68,6 +70,7 @@ impl Requirements {
             resources: spec.extensions.resources.clone(),
             timeout: timeout_class(spec.timeout_ms),
             workdir: spec.extensions.workdir.clone(),
+            workdir_id: spec.extensions.workdir_id.clone(),
             isolated: spec.extensions.isolated,
             image: spec.extensions.image.clone(),
             nodes: spec.extensions.nodes.clone(),
@@ -97,6 +100,7 @@ impl Requirements {
             resources,
             timeout,
             workdir,
+            workdir_id,
             isolated,
             image,
             nodes: wanted_nodes,
@@ -116,6 +120,7 @@ impl Requirements {
             && *resources == spec.extensions.resources
             && *timeout == timeout_class(spec.timeout_ms)
             && *workdir == spec.extensions.workdir
+            && *workdir_id == spec.extensions.workdir_id
             && (*isolated, image) == (spec.extensions.isolated, &spec.extensions.image)
             && (wanted_nodes, exclude_nodes) == (&spec.extensions.nodes, &spec.extensions.exclude_nodes)
             && files.iter().copied().eq(spec.extensions.stored_files.iter().map(|file| file.sum.short()))

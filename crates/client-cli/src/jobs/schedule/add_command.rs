@@ -83,14 +83,19 @@ fn text(schedule: &Schedule) -> String {
         && command.job.get("payload").is_some_and(|payload| payload == protocol::EXEC_SCRIPT)
         && has("args")
         && (has("workdir") || has("files"));
+    let is_bound = has("workdir_id");
     // Only `--here` gives a script the home folder.
-    let folder = if has("home") && !is_typed { command.take("workdir").as_str().map(word) } else { None };
+    let is_here = is_bound || (has("home") && !is_typed);
+    let folder = if is_here { command.take("workdir").as_str().map(word) } else { None };
     if is_typed {
         command.fit_attempts();
     } else {
         command.add_payload();
     }
-    command.words.extend(folder.is_some().then(|| "--here".to_string()));
+    if folder.is_some() {
+        command.words.push("--here".to_string());
+        command.words.extend((!is_bound).then(|| "--anywhere".to_string()));
+    }
     command.add_stdin();
     command.add_variables();
     command.add_flags();
@@ -261,7 +266,7 @@ impl AddCommand {
     /// Names the fields that no flag has written.
     fn note_the_rest(&mut self, is_typed: bool) {
         let is_implied = |field: &str| {
-            matches!(field, "user" | "home" | "whole_output")
+            matches!(field, "user" | "home" | "whole_output" | "workdir_id")
                 || is_typed && matches!(field, "class" | "payload")
         };
         for (field, value) in &self.job {
@@ -349,7 +354,7 @@ mod tests {
     #[test]
     fn every_field_of_a_job_has_its_flag_or_is_known_to_have_none() {
         let written_by_hand = "class payload payload_base64 stdin stdin_base64 args env client_env files file_metadata exclude isolated \
-            if_unsatisfiable at_most_once webhook user home whole_output";
+            if_unsatisfiable at_most_once webhook user home whole_output workdir_id";
         let without_flag = "max_lost private_env credential";
         let not_in_schedules = "run_at after input_from ref held cache";
         let mut known: Vec<&str> = FLAGS.iter().filter_map(|(path, _)| path.split('.').next()).collect();

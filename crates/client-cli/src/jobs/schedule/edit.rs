@@ -10,7 +10,7 @@ use http_service::{ApiError, ApiRequest};
 use protocol::submit::{EXCLUDE_FIELD, replaced_by};
 use serde_json::{Map, Value};
 
-use super::{SCHEDULES, add_command, print_times, print_with_warning};
+use super::{SCHEDULES, add_command, print_times_and_folder, print_with_warning};
 use crate::client::{Client, encoded};
 use crate::exit::{Failure, Outcome};
 use crate::jobs::submit::{JobFlags, StdinNotice, is_program};
@@ -74,7 +74,7 @@ pub(super) async fn run(client: &Client, flags: EditFlags) -> Outcome {
     let body = flags.applied_to(client, stored).await?;
     let sent = client_fields::send_as(client, || ApiRequest::put(&path), body).await;
     print_with_warning(client, &sent.map_err(explained)?, |schedule| {
-        print_times(schedule)?;
+        print_times_and_folder(schedule)?;
         add_command::print(schedule)
     })
 }
@@ -155,7 +155,11 @@ impl EditFlags {
         if self.options.work.no_stdin {
             job.retain(|field, _| !field.starts_with("stdin"));
         }
-        let is_named = is_named || !self.unset.is_empty() || self.options.work.no_stdin;
+        let is_anywhere = self.options.files.anywhere;
+        if is_anywhere {
+            job.remove(protocol::workdir_id::FIELD);
+        }
+        let is_named = is_named || !self.unset.is_empty() || self.options.work.no_stdin || is_anywhere;
         let named = self.named_fields(client, &mut job).await?;
         if !is_named && named.is_empty() {
             let name = safe(&quoted(&stored.name));
@@ -183,7 +187,10 @@ impl EditFlags {
             job.remove("args");
         }
         if is_typed && !was_typed && !job.contains_key("workdir") && !job.contains_key("files") {
+            let was_here = options.files.is_here();
             options.files = options.files.or_here();
+            // Only `--here` binds a schedule that exists.
+            options.files.anywhere |= !was_here;
         }
         if options.files.needs_stored_exclude() {
             let stored = job.get(EXCLUDE_FIELD).cloned().unwrap_or_default();

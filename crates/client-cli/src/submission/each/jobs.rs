@@ -296,7 +296,7 @@ pub(super) fn too_large() -> Failure {
     ))
 }
 
-pub(super) fn json_bytes(value: &impl serde::Serialize) -> usize {
+pub(crate) fn json_bytes(value: &impl serde::Serialize) -> usize {
     serde_json::to_vec(value).unwrap_or_default().len()
 }
 

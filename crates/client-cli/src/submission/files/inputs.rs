@@ -311,7 +311,7 @@ impl Added<'_> {
     async fn folder(&mut self, input: &Input, exclusions: &Exclusions) -> Result<(), Failure> {
         let (folder, failed) = (Path::new(&input.path), |cause: io::Error| unusable(&input.path, &cause));
         let absolute: PathBuf =
-            super::current_folder().unwrap_or_default().join(folder).components().collect();
+            super::current_folder::path().unwrap_or_default().join(folder).components().collect();
         let names = [&*input.name, &*input.path, &*absolute.to_string_lossy()];
         let excluded = RefCell::new(Vec::new());
         let is_excluded = |path: &Path, is_folder| {

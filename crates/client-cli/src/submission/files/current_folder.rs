@@ -1,0 +1,62 @@
+//! The current folder as the place of a job: its path, and the id that tells it from the copies on other machines.
+
+use std::path::{Path, PathBuf};
+
+use api_types::Schedule;
+use protocol::WarningCode;
+use protocol::limits::BATCH_BODY_BYTES;
+use protocol::workdir_id::{FIELD, FileSystem, SeenFolder, WorkdirId};
+use serde_json::{Value, json};
+use system::FolderFacts;
+
+use crate::output::safe;
+use crate::submission::each::json_bytes;
+use crate::warnings;
+
+/// The current folder as the shell names it. Behind a symbolic link or a mount, the real path may not exist on other nodes.
+pub(super) fn path() -> std::io::Result<PathBuf> {
+    let real = std::env::current_dir()?;
+    let named = std::env::var_os("PWD").map(PathBuf::from).filter(|folder| folder.is_absolute());
+    Ok(named.filter(|folder| folder.canonicalize().is_ok_and(|same| same == real)).unwrap_or(real))
+}
+
+/// The id of the current folder, whose [`path`] is given. `None` if the system does not tell enough.
+pub(super) fn id(path: &str) -> Option<String> {
+    let facts = FolderFacts::of(Path::new(".")).ok()?;
+    let folder = SeenFolder {
+        machine: system::machine::identity(),
+        file_system: FileSystem::of(facts.file_system),
+        inode: facts.inode,
+        kernel_stamp: facts.kernel_stamp,
+    };
+    Some(WorkdirId::new(path, system::machine::host_name(), folder).text())
+}
+
+/// Gives the id to each job of a batch. This comes last, so that it changes nothing else of the request.
+pub(crate) fn add_id(batch: &mut Value, id: &str) {
+    let bytes = json_bytes(batch);
+    let Some(jobs) = batch["jobs"].as_array_mut() else { return };
+    let added_bytes = json_bytes(&json!({FIELD: id}));
+    if bytes + jobs.len() * added_bytes > BATCH_BODY_BYTES {
+        let text = "the batch is too large to say which machine's folder it means, so its jobs run in any folder with this path; \
+                    split it, or accept that with --anywhere";
+        return warnings::warn(WarningCode::OtherFolder, text);
+    }
+    for job in jobs {
+        job[FIELD] = json!(id);
+    }
+}
+
+/// Says to which machines a schedule is bound. `None` if it runs by its path.
+pub(crate) fn binding_text(schedule: &Schedule) -> Option<String> {
+    let job = schedule.job.as_ref()?;
+    let id = WorkdirId::parse(job.get(FIELD)?.as_str()?)?;
+    let path = job.get("workdir")?.as_str()?;
+    let names: Vec<&str> = id.holders.iter().map(|holder| holder.node.as_str()).collect();
+    let nodes = match names.as_slice() {
+        [] => "the nodes that have it, and waits while they are down".to_string(),
+        [only] => format!("{only}, and waits while that node is down"),
+        all => format!("{}, and waits while all of them are down", all.join(", ")),
+    };
+    Some(safe(&format!("  bound to the folder {path} of {}: it runs on {nodes}", id.host)))
+}
