@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
+use std::process::Command;
 
 use reqwest::Method;
 use serde_json::json;
@@ -24,6 +25,11 @@ async fn init_counts_the_allowed_gpus_and_a_later_start_keeps_to_them() {
     let mut node = account.start_with("init", &ports, 1, &variables).await;
     assert!(node.printed().contains("GPUs:     2\n"), "{}", node.printed());
     node.kill();
+    // 0.5.0 would refuse these settings.
+    let search =
+        Command::new("grep").args(["-rl", "--include=*.toml", "cuda_"]).arg(account.path("")).output();
+    let files = String::from_utf8(search.expect("grep runs").stdout).expect("a text");
+    assert!(files.ends_with("/cuda.toml\n") && !files.contains("node.toml"), "{files}");
 
     // As systemd starts it: without the variables of the shell.
     let _node = account.start_with("join", &ports, 1, &variables[..1]).await;

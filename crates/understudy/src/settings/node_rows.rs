@@ -379,7 +379,7 @@ fn resources(given: &Given) -> Option<BTreeMap<String, Amount>> {
     Some(pairs.into_iter().map(|(name, number)| (name, Amount::Text(number))).collect())
 }
 
-/// A setting that a variable of another program gives. `init` and `join` write it to the file, so a service and later starts keep it.
+/// A setting that a variable of another program gives. `init` and `join` write it to `cuda.toml`, so a service and later starts keep it.
 fn of_variable(key: &'static str, name: &'static str) -> Setting<Option<String>> {
     let read = move |given: &Given| Some((given.variable)(name)?.to_string_lossy().into_owned());
     setting(key).flags(JOBS, [], read).other_variable(name)

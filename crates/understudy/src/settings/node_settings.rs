@@ -87,12 +87,17 @@ pub(super) fn checked(
     may_serve: fn(&RecodexSettings) -> Result<(), Failure>,
 ) -> Result<(Settings, Values), Failure> {
     let listen = if role == Role::Master { "127.0.0.1:3002" } else { "127.0.0.1:3004" };
-    let defaults: Layer = vec![(row::LISTEN.row.key.into(), listen.into())];
-    let values = flags.values(defaults.clone())?;
     let is_set_up = super::written::is_set_up(flags);
+    let cuda_file = flags.file().unwrap_or_default().with_file_name(super::CUDA_FILE);
+    let cuda = if is_set_up { super::gpus::saved_cuda(&cuda_file)? } else { Layer::new() };
+    let mut defaults: Layer = vec![(row::LISTEN.row.key.into(), listen.into())];
+    defaults.extend(cuda.clone());
+    let mut values = flags.values(defaults.clone())?;
+    values.name_file_of(&cuda, &cuda_file);
     let with_broker_file = |file: &Path, is_required: bool| {
         let broker_yaml = recodex::read(file)?;
         let mut values = flags.values([defaults, broker_yaml.values.clone()].concat())?;
+        values.name_file_of(&cuda, &cuda_file);
         values.name_file_of(&broker_yaml.values, file);
         let mut settings = build(&values, role, is_set_up)?;
         if let Some(recodex) = &mut settings.recodex {

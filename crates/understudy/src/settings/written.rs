@@ -113,6 +113,12 @@ impl SettingsFile {
         set_in(&mut self.0, key, value.into());
     }
 
+    /// Removes a key of the form `table.name`.
+    pub(super) fn remove(&mut self, key: &str) -> Option<Value> {
+        let (table, name) = key.split_once('.')?;
+        self.0.get_mut(table)?.as_table_mut()?.remove(name)
+    }
+
     /// Sets a key that has no value yet.
     pub(crate) fn set_default(&mut self, key: &str, value: impl Into<Value>) {
         if self.get(key).is_none() {

@@ -315,6 +315,11 @@ impl NodeFiles {
             self.set_aside = Some((earlier, file.clone()));
         }
         self.write_guess()?;
+        // One from an earlier node must not count.
+        let _ = fs::remove_file(self.file(settings::CUDA_FILE));
+        if let Some(text) = settings::take_cuda(&mut self.settings) {
+            self.write_file(settings::CUDA_FILE, &text)?;
+        }
         let note = if self.guess.is_some() { GUESS_NOTE } else { "" };
         self.write_file("node.toml", &format!("{HEADER}{note}\n{}", self.settings.to_toml()))?;
         let settings = settings::read_file(&file, role_of(&self.settings))?;
