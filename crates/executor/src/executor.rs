@@ -221,6 +221,13 @@ impl Executor {
         state.running.iter().map(|(attempt, running)| (*attempt, running.began.elapsed())).collect()
     }
 
+    /// To be called after a handover to an earlier release, which would take the calls of `docker` for commands of its own.
+    pub fn bypass_docker_link(&self) {
+        if let Some(Err(error)) = self.shared.docker.as_ref().map(DockerLink::bypass) {
+            tracing::warn!(%error, "running jobs may be unable to call docker");
+        }
+    }
+
     /// Kills all attempts at once and waits up to 5 s until they are gone. Sends no events afterwards. Must not be
     /// called on the only thread of the runtime.
     pub fn kill_all(self) {

@@ -61,7 +61,8 @@ impl Image {
 
 impl Drop for Image {
     fn drop(&mut self) {
-        let remove = r#"docker ps -aq --filter "ancestor=$0" | xargs -r docker rm -f; docker rmi -f "$0""#;
+        let remove = r#"images=$(docker ps -a --filter "ancestor=$0" --format '{{.Image}}')
+            docker ps -aq --filter "ancestor=$0" | xargs -r docker rm -f; docker rmi -f $images "$0""#;
         let _ = Command::new("sh").args(["-c", remove, &self.0]).output();
     }
 }
@@ -101,6 +102,11 @@ async fn containers_end_before_the_slot_is_free_however_their_job_ends() {
         "docker run -dit $RUN sleep 600; mkfifo up; docker run $RUN sh -c 'echo; sleep 600' >up & read _ <up";
     assert_eq!(client.run(&image.job(script)).await["state"], "succeeded");
     assert_eq!(image.states(), ["exited", "running"], "only the detached one runs");
+
+    let script = r#"docker run --cidfile id $RUN true; made=$(docker commit "$(cat id)")
+        docker run -d --rm --network none "$made" sleep 600"#;
+    assert_eq!(client.run(&image.job(script)).await["state"], "succeeded");
+    assert_eq!(image.states(), ["exited", "exited", "running", "running"], "an image passes no label on");
 }
 
 #[tokio::test]
@@ -117,13 +123,25 @@ async fn a_step_of_sbatch_finds_the_link_without_a_path() {
 async fn a_container_gets_the_memory_limit_of_its_job_unless_it_has_one() {
     let Some(image) = Image::new() else { return };
     let cluster = Cluster::start(Plan::of(1)).await;
-    for (options, reason) in [("", json!("memory")), ("-m 400m", Value::Null), ("-m 100m", json!("exit"))] {
+    for (options, reason) in [
+        ("", json!("memory")),
+        ("-m 400m", Value::Null),
+        ("-m 100m", json!("exit")),
+        ("--memory-reservation 300m", Value::Null),
+    ] {
         let mut job = image
             .job(&format!("docker run --rm {options} $RUN dd if=/dev/zero of=/dev/null bs=200M count=1"));
         job["memory"] = json!("100MiB");
         let ended = cluster.client(1).run(&job).await;
         assert_eq!(ended["reason"], reason, "{options}: {ended}");
     }
+    let step =
+        format!("docker run --rm --network none {} dd if=/dev/zero of=/dev/null bs=200M count=1", image.0);
+    let script = format!(
+        "u slurm install bin >&2; bin/sbatch --wait --mem 100M -o out --wrap '{step}; true' >&2 || cat out; bin/sacct -o state%20"
+    );
+    let printed = typed(&cluster, &script);
+    assert!(printed.contains("oom_kill event") && printed.contains("OUT_OF_MEMORY"), "{printed}");
 }
 
 #[tokio::test]

@@ -27,6 +27,8 @@ use crate::output;
 const VARIABLE: &str = "UNDERSTUDY_SLURM_JOB";
 /// By this variable, the node names a file that counts the processes killed for lack of memory, as a cgroup's `memory.events` does.
 const MEMORY_EVENTS_VARIABLE: &str = "UNDERSTUDY_SLURM_MEMORY_EVENTS";
+/// By this one, it names a folder that exists once the job has started a Docker container.
+const CONTAINERS_VARIABLE: &str = "UNDERSTUDY_SLURM_CONTAINERS";
 /// So much of the end of an output file is repeated as the job's output.
 const TAIL_BYTES: u64 = 4 << 10;
 /// The node's time limit begins before the runner does, by at most this.
@@ -94,7 +96,10 @@ impl Running {
         }
         command.envs(self.allocation.variables()).env(VARIABLE, serde_json::to_string(self)?);
         command.env("PATH", format!("{}:{}", self.links().display(), env::var("PATH").unwrap_or_default()));
-        command.env_remove(links::SHARED_VARIABLE).env_remove(MEMORY_EVENTS_VARIABLE);
+        command
+            .env_remove(links::SHARED_VARIABLE)
+            .env_remove(MEMORY_EVENTS_VARIABLE)
+            .env_remove(CONTAINERS_VARIABLE);
         command.env("SLURM_JOB_UID", getuid().to_string()).env("SLURM_JOB_GID", getgid().to_string());
         if env::var_os("UNDERSTUDY_RESOURCE_GPU").is_some() {
             command.envs(env::var_os("CUDA_VISIBLE_DEVICES").map(|gpus| ("SLURM_JOB_GPUS", gpus)));
@@ -119,18 +124,19 @@ impl Running {
     /// Waits for the script. It shares the process group, so the node's signals reach it directly.
     fn wait(&self, mut script: Child, mut errors: Option<&File>) -> Result<ExitStatus, Failure> {
         let (signals, mut warning) = (Signals::catch()?, self.warning(true));
+        let mut was_stopped = false;
         loop {
             let status = script.try_wait().map_err(about("the script"))?;
             let until = if status.is_some() { Some(Duration::ZERO) } else { warning.map(|(at, _)| at) };
-            if let Some((SIGTERM, sender)) = signals.next(until)
-                && self.is_node(sender)
-                && let Some(mut file) = errors.take()
-            {
-                let notice = self.notice_of_memory().unwrap_or_else(|| self.notice_of_stop());
+            was_stopped |= matches!(signals.next(until), Some((SIGTERM, sender)) if self.is_node(sender));
+            if was_stopped && let Some(mut file) = errors.take() {
+                let notice = self.notice_of_memory(0).unwrap_or_else(|| self.notice_of_stop());
                 let _ = file.write_all(notice.as_bytes());
             }
             if let Some(status) = status {
-                let Some(notice) = self.notice_of_memory() else { return Ok(status) };
+                // A job that was stopped has that as its reason, whatever its containers did.
+                let in_containers = if was_stopped { 0 } else { kills_in_containers().unwrap_or(0) };
+                let Some(notice) = self.notice_of_memory(in_containers) else { return Ok(status) };
                 if let Some(mut file) = errors {
                     let _ = file.write_all(notice.as_bytes());
                 }
@@ -148,10 +154,14 @@ impl Running {
         [0, self.supervisor].contains(&sender)
     }
 
-    /// `None` unless processes were killed for lack of memory. It begins with Slurm's words, which tools search for.
-    fn notice_of_memory(&self) -> Option<String> {
+    fn own_kills(&self) -> Option<u64> {
         let events = fs::read_to_string(self.folder.join(env::var_os(MEMORY_EVENTS_VARIABLE)?)).ok()?;
-        let kills: u64 = events.lines().find_map(|line| line.strip_prefix("oom_kill "))?.parse().ok()?;
+        events.lines().find_map(|line| line.strip_prefix("oom_kill "))?.parse().ok()
+    }
+
+    /// `None` unless processes were killed for lack of memory. It begins with Slurm's words, which tools search for.
+    fn notice_of_memory(&self, kills_in_containers: u64) -> Option<String> {
+        let kills = self.own_kills().unwrap_or(0) + kills_in_containers;
         if kills == 0 {
             return None;
         }
@@ -217,6 +227,13 @@ pub(super) fn run(words: &[String]) -> Outcome {
         let _ = output::error_bytes(&error.as_deref().and_then(tail).unwrap_or_default());
     }
     end_like(status)
+}
+
+/// How often the job's containers have run out of memory. The node's part of this program asks Docker, with a timeout.
+fn kills_in_containers() -> Option<u64> {
+    fs::metadata(env::var_os(CONTAINERS_VARIABLE)?).ok()?;
+    let printed = Command::new("/proc/self/exe").arg("docker-oom-kills").output().ok()?;
+    str::from_utf8(&printed.stdout).ok()?.parse().ok()
 }
 
 /// The last lines of an ordinary file.

@@ -2,6 +2,8 @@
 
 use std::ffi::OsString;
 
+use super::is_link;
+
 /// The options before the subcommand that take no value, from `docker --help`.
 const GLOBAL_SWITCHES: [&str; 8] =
     ["-D", "-h", "-v", "--debug", "--help", "--tls", "--tlsverify", "--version"];
@@ -30,6 +32,25 @@ const RUN_SWITCHES: [&str; 20] = [
 ];
 /// The values that turn a switch off.
 const OFF: [&str; 6] = ["0", "f", "F", "false", "False", "FALSE"];
+/// The prefixes of Docker's sizes. Each is 1024 times the one before.
+const SIZE_PREFIXES: [&str; 6] = ["", "k", "m", "g", "t", "p"];
+
+/// The subcommand of a call. `container run` counts as `run`.
+pub(super) struct Subcommand<'a> {
+    pub(super) name: &'a str,
+    /// Number of the arguments before it.
+    global_count: usize,
+    /// Position of the first argument after it.
+    pub(super) options_at: usize,
+}
+
+impl<'a> Subcommand<'a> {
+    pub(super) fn find(args: &'a [OsString]) -> Option<Self> {
+        let global_count = read_options(args, &GLOBAL_SWITCHES).count;
+        let at = if args.get(global_count)? == "container" { global_count + 1 } else { global_count };
+        Some(Self { name: args.get(at)?.to_str()?, global_count, options_at: at + 1 })
+    }
+}
 
 /// A `docker run` that waits for its container.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -38,8 +59,9 @@ pub(super) struct AttachedRun {
     pub(super) global_count: usize,
     /// Position of the first argument after `run`.
     pub(super) options_at: usize,
-    pub(super) has_memory: bool,
-    pub(super) has_memory_swap: bool,
+    has_memory: bool,
+    pub(super) memory_swap: Option<String>,
+    memory_reservation: Option<String>,
     /// It has `--rm`.
     pub(super) is_temporary: bool,
 }
@@ -47,33 +69,90 @@ pub(super) struct AttachedRun {
 impl AttachedRun {
     /// Returns `None` for any other call.
     pub(super) fn parse(args: &[OsString]) -> Option<Self> {
-        let global_count = read_options(args, &GLOBAL_SWITCHES).count;
-        let options_at = match &args[global_count..] {
-            [first, ..] if first == "run" => global_count + 1,
-            [first, second, ..] if first == "container" && second == "run" => global_count + 2,
-            _ => return None,
-        };
+        let Subcommand { global_count, options_at, .. } =
+            Subcommand::find(args).filter(|found| found.name == "run")?;
         let mut run = Self { global_count, options_at, ..Self::default() };
         let mut is_detached = false;
-        for GivenOption { name, is_on } in read_options(&args[options_at..], &RUN_SWITCHES).given {
-            match name.as_str() {
-                "-d" | "--detach" => is_detached = is_on,
+        for option in read_options(&args[options_at..], &RUN_SWITCHES).given {
+            match option.name.as_str() {
+                "-d" | "--detach" => is_detached = option.is_on(),
                 "-m" | "--memory" => run.has_memory = true,
-                "--memory-swap" => run.has_memory_swap = true,
-                "--rm" => run.is_temporary = is_on,
-                "--help" if is_on => return None,
+                "--memory-swap" => run.memory_swap = option.value,
+                "--memory-reservation" => run.memory_reservation = option.value,
+                "--rm" => run.is_temporary = option.is_on(),
+                "--help" if option.is_on() => return None,
                 _ => {}
             }
         }
         (!is_detached).then_some(run)
     }
+
+    /// False if the call has its own memory limit, or options with which Docker would refuse this one.
+    pub(super) fn accepts_limit(&self, bytes: u64) -> bool {
+        let limit = bytes as f64;
+        let fits_reservation = |text| size(text).is_some_and(|reserved| reserved <= limit);
+        let fits_swap = |text| text == "-1" || size(text).is_some_and(|total| total >= limit);
+        !self.has_memory
+            && self.memory_reservation.as_deref().is_none_or(fits_reservation)
+            && self.memory_swap.as_deref().is_none_or(fits_swap)
+    }
+}
+
+/// The bytes of a size such as `1.5g` or `300MiB`.
+fn size(text: &str) -> Option<f64> {
+    let text = text.to_ascii_lowercase();
+    let number = text.trim_end_matches(char::is_alphabetic);
+    let prefix = text[number.len()..].trim_end_matches(['i', 'b']);
+    let power = SIZE_PREFIXES.iter().position(|known| *known == prefix)?;
+    Some(number.trim_end().parse::<f64>().ok()? * (1u64 << (10 * power)) as f64)
+}
+
+/// Lets `run` and `create` mount the real program where they name the link, as in `-v $(which docker):/bin/docker`.
+pub(super) fn mount_real_program(args: &mut [OsString], program: &str) {
+    let Some(Subcommand { name: "run" | "create", options_at, .. }) = Subcommand::find(args) else { return };
+    let args = &mut args[options_at..];
+    for option in read_options(args, &RUN_SWITCHES).given {
+        let Some(value) = &option.value else { continue };
+        let replaced = match option.name.as_str() {
+            "-v" | "--volume" => match value.split_once(':') {
+                Some((source, rest)) if is_link(source) => format!("{program}:{rest}"),
+                _ => continue,
+            },
+            "--mount" => with_real_source(value, program),
+            _ => continue,
+        };
+        if let Some(start) = args[option.value_at].to_str().and_then(|word| word.strip_suffix(value)) {
+            args[option.value_at] = format!("{start}{replaced}").into();
+        }
+    }
+}
+
+fn with_real_source(mount: &str, program: &str) -> String {
+    let mut fields = Vec::new();
+    for field in mount.split(',') {
+        match field.split_once('=') {
+            Some((key @ ("source" | "src"), path)) if is_link(path) => {
+                fields.push(format!("{key}={program}"))
+            }
+            _ => fields.push(field.to_owned()),
+        }
+    }
+    fields.join(",")
 }
 
 struct GivenOption {
     /// With its dashes.
     name: String,
+    value: Option<String>,
+    /// Position of the argument that ends with the value.
+    value_at: usize,
+}
+
+impl GivenOption {
     /// False for a switch that is turned off, as by `--rm=false`.
-    is_on: bool,
+    fn is_on(&self) -> bool {
+        !self.value.as_deref().is_some_and(|value| OFF.contains(&value))
+    }
 }
 
 #[derive(Default)]
@@ -81,6 +160,17 @@ struct Options {
     given: Vec<GivenOption>,
     /// Number of the arguments that they take up.
     count: usize,
+}
+
+impl Options {
+    /// Adds an option of the last argument that was counted.
+    fn add(&mut self, name: &str, value: Option<&str>) {
+        self.given.push(GivenOption {
+            name: name.into(),
+            value: value.map(String::from),
+            value_at: self.count - 1,
+        });
+    }
 }
 
 /// Reads options up to the first argument that is none: the subcommand, or the image.
@@ -95,44 +185,48 @@ fn read_options(args: &[OsString], switches: &[&str]) -> Options {
         if word == "--" {
             break;
         }
-        let takes_next = if word.starts_with("--") {
-            read_long(&word, switches, &mut options.given)
+        let unfinished = if word.starts_with("--") {
+            read_long(&word, switches, &mut options)
         } else {
-            read_short(&word[1..], switches, &mut options.given)
+            read_short(&word[1..], switches, &mut options)
         };
-        if takes_next && options.count < args.len() {
+        if let Some(name) = unfinished
+            && let Some(value) = args.get(options.count)
+        {
             options.count += 1;
+            options.add(&name, Some(&value.to_string_lossy()));
         }
     }
     options
 }
 
-/// Returns true if the next argument is the option's value.
-fn read_long(word: &str, switches: &[&str], given: &mut Vec<GivenOption>) -> bool {
-    if let Some((name, value)) = word.split_once('=') {
-        given.push(GivenOption { name: name.to_owned(), is_on: !OFF.contains(&value) });
-        return false;
+/// Returns the option's name if the next argument is its value.
+fn read_long(word: &str, switches: &[&str], options: &mut Options) -> Option<String> {
+    match word.split_once('=') {
+        Some((name, value)) => options.add(name, Some(value)),
+        None if switches.contains(&word) => options.add(word, None),
+        None => return Some(word.to_owned()),
     }
-    given.push(GivenOption { name: word.to_owned(), is_on: true });
-    !switches.contains(&word)
+    None
 }
 
 /// The same for letters after one dash, as in `-itm1g`. The first that is no switch has the rest as its value.
-fn read_short(letters: &str, switches: &[&str], given: &mut Vec<GivenOption>) -> bool {
-    let mut rest = letters.chars();
-    while let Some(letter) = rest.next() {
+fn read_short(letters: &str, switches: &[&str], options: &mut Options) -> Option<String> {
+    let mut letters = letters.chars();
+    while let Some(letter) = letters.next() {
         let name = format!("-{letter}");
-        if let Some(value) = rest.as_str().strip_prefix('=') {
-            given.push(GivenOption { name, is_on: !OFF.contains(&value) });
-            return false;
+        let rest = letters.as_str();
+        if switches.contains(&name.as_str()) && !rest.starts_with('=') {
+            options.add(&name, None);
+            continue;
         }
-        let is_switch = switches.contains(&name.as_str());
-        given.push(GivenOption { name, is_on: true });
-        if !is_switch {
-            return rest.as_str().is_empty();
+        if rest.is_empty() {
+            return Some(name);
         }
+        options.add(&name, Some(rest.strip_prefix('=').unwrap_or(rest)));
+        break;
     }
-    false
+    None
 }
 
 #[cfg(test)]
@@ -189,7 +283,45 @@ mod tests {
             ("-e -m --entrypoint --rm", [false; 3]),
         ] {
             let run = parsed(&format!("run {options} image python -m venv --rm")).unwrap();
-            assert_eq!([run.has_memory, run.has_memory_swap, run.is_temporary], expected, "{options}");
+            assert_eq!([run.has_memory, run.memory_swap.is_some(), run.is_temporary], expected, "{options}");
+        }
+    }
+
+    #[test]
+    fn no_limit_is_added_that_docker_would_refuse() {
+        for (options, expected) in [
+            ("--memory-reservation 200m", true),
+            ("--memory-reservation=0.1GiB --memory-swap 1G", true),
+            ("--memory-swap -1", true),
+            ("--memory-reservation 300m", false),
+            ("--memory-reservation=209715201", false),
+            ("--memory-swap 100mb", false),
+            ("--memory-swap much", false),
+        ] {
+            let run = parsed(&format!("run {options} image")).unwrap();
+            assert_eq!(run.accepts_limit(200 << 20), expected, "{options}");
+        }
+    }
+
+    #[test]
+    fn the_link_is_replaced_only_as_the_source_of_a_mount() {
+        // `@` is replaced, and `%` stays.
+        for line in [
+            "run -d -v @:/d -itv@:%:ro -v=@:/d --volume @:/d --volume=@:/d -v % -e A=% image -v %:/d",
+            "-H a container create --mount type=bind,src=@,dst=% --mount=source=@,target=/d -v /a/docker:/d image",
+            "exec -v %:/d",
+        ] {
+            let link = "/data/docker-link/docker";
+            let words = |source| {
+                line.replace('@', source)
+                    .replace('%', link)
+                    .split(' ')
+                    .map(OsString::from)
+                    .collect::<Vec<_>>()
+            };
+            let mut args = words(link);
+            mount_real_program(&mut args, "/bin/docker");
+            assert_eq!(args, words("/bin/docker"));
         }
     }
 }

@@ -9,9 +9,12 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use nix::unistd::{getppid, getsid};
-use protocol::{AttemptRef, ClusterId};
+use protocol::{AttemptRef, ClusterId, EXEC_SCRIPT};
 use serde::{Deserialize, Serialize};
 use system::processes::{PROC, stat};
+
+use super::{LINK_FOLDER, NODE_DOCKER, without_links};
+use crate::process::control::StartRequest;
 
 /// Name of the file in memory.
 const FILE_NAME: &str = "understudy-docker-job";
@@ -31,10 +34,30 @@ pub(crate) struct DockerJob {
     pub(super) records: PathBuf,
 }
 
+impl DockerJob {
+    pub(crate) fn records_of(&self, supervisor: i32) -> PathBuf {
+        self.records.join(supervisor.to_string())
+    }
+
+    /// Puts the link first in a program's `PATH`, and in the place of the node's `docker` in a typed command.
+    pub(crate) fn add_link(&self, request: &mut StartRequest) {
+        let folder = self.records.with_file_name(LINK_FOLDER);
+        if let Some(path) = request.env.get_mut("PATH") {
+            *path = format!("{}:{}", folder.display(), without_links(path));
+        }
+        if let Some(program) = request.args.first_mut()
+            && self.program == Path::new(program)
+            && request.script.as_deref() == Some(EXEC_SCRIPT.as_bytes())
+        {
+            *program = folder.join(NODE_DOCKER).to_string_lossy().into_owned();
+        }
+    }
+}
+
 /// A job, and the supervisor that runs it.
 #[derive(Debug, Serialize)]
 pub(crate) struct SupervisedJob {
-    pub(super) job: DockerJob,
+    pub(crate) job: DockerJob,
     supervisor: i32,
 }
 
@@ -72,7 +95,7 @@ impl SupervisedJob {
 
     /// The folder of the job's records. It exists only once the job has started a container.
     pub(crate) fn records(&self) -> PathBuf {
-        self.job.records.join(self.supervisor.to_string())
+        self.job.records_of(self.supervisor)
     }
 
     pub(crate) fn memory_bytes(&self) -> u64 {

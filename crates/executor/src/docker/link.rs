@@ -9,11 +9,11 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
-use super::arguments::AttachedRun;
+use super::arguments::{AttachedRun, Subcommand, mount_real_program};
 use super::client::DockerClient;
 use super::job::SupervisedJob;
-use super::records::Record;
-use super::{DOCKER, is_link_folder};
+use super::records::{self, RECORD_LABEL, Record};
+use super::{DOCKER, LINK_ARGUMENT, NODE_DOCKER, is_link, is_link_folder};
 use crate::process::search::{OWN_PROGRAM, is_program};
 
 /// Docker refuses a lower limit.
@@ -22,18 +22,26 @@ const MIN_MEMORY_BYTES: u64 = 6 << 20;
 const NOT_STARTED: u8 = 125;
 /// A shell's exit code for a program that is missing.
 const NOT_FOUND: u8 = 127;
+/// With this argument, the program prints how often its job's containers have run out of memory. The runner of `sbatch` asks so.
+const COUNT_ARGUMENT: &str = "docker-oom-kills";
 
-/// Runs as the link, if this program was called by that name. Then it returns only after a failure.
+/// Runs as the link, if this program was called by one. Then it returns only after a failure.
 #[must_use]
 pub fn run_if_called() -> Option<ExitCode> {
-    let mut words = env::args_os();
-    if !Path::new(&words.next()?).ends_with(DOCKER) {
-        return None;
+    let mut words = env::args_os().peekable();
+    let mut link = PathBuf::from(words.next()?);
+    if link.ends_with(DOCKER) || link.ends_with(NODE_DOCKER) {
+        // It is a symbolic link.
+    } else if words.next_if(|word| word == LINK_ARGUMENT).is_some() {
+        link = words.next()?.into();
+    } else {
+        return words.next_if(|word| word == COUNT_ARGUMENT).map(|_| print_oom_kills());
     }
     let mut args: Vec<OsString> = words.collect();
     let job = SupervisedJob::around_this_process();
     let folders: Vec<PathBuf> = env::var_os("PATH").iter().flat_map(env::split_paths).collect();
-    let Some(program) = real_program(&folders, job.as_ref()) else {
+    let searched = if link.ends_with(NODE_DOCKER) { &[] } else { &folders[..] };
+    let Some(program) = real_program(searched, job.as_ref()) else {
         return Some(fail(NOT_FOUND, "docker is not in PATH"));
     };
     let mut command = Command::new(&program);
@@ -44,6 +52,11 @@ pub fn run_if_called() -> Option<ExitCode> {
         Some(path) => command.env("PATH", path),
         None => command.env_remove("PATH"),
     };
+    mount_real_program(&mut args, &program.to_string_lossy());
+    if let Some(Subcommand { name: "commit", options_at, .. }) = Subcommand::find(&args) {
+        // All containers of the image would inherit the label, and end with the job.
+        args.insert(options_at, format!("--change=LABEL {RECORD_LABEL}=\"\"").into());
+    }
     if let Some(job) = &job
         && let Some(run) = AttachedRun::parse(&args)
     {
@@ -58,6 +71,12 @@ pub fn run_if_called() -> Option<ExitCode> {
     }
     let error = command.args(args).exec();
     Some(fail(NOT_FOUND, &format!("cannot start {}: {error}", program.display())))
+}
+
+fn print_oom_kills() -> ExitCode {
+    let kills = SupervisedJob::around_this_process().map_or(0, |job| records::count_oom_kills(&job));
+    let _ = write!(io::stdout(), "{kills}");
+    ExitCode::SUCCESS
 }
 
 fn fail(code: u8, message: &str) -> ExitCode {
@@ -75,22 +94,23 @@ fn real_program(folders: &[PathBuf], job: Option<&SupervisedJob>) -> Option<Path
     };
     for folder in later.iter().filter(|folder| !is_link_folder(folder)) {
         let Ok(path) = std::path::absolute(folder.join(DOCKER)) else { continue };
-        if path.to_str().is_some_and(is_program) && !is_this_program(&path) {
+        if path.to_str().is_some_and(is_program) && !leads_to_link(&path) {
             return Some(path);
         }
     }
     of_node
 }
 
-fn is_this_program(path: &Path) -> bool {
+fn leads_to_link(path: &Path) -> bool {
     let identity = |path: &Path| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
-    identity(path) == identity(Path::new(OWN_PROGRAM))
+    identity(path) == identity(Path::new(OWN_PROGRAM)) || path.canonicalize().is_ok_and(is_link)
 }
 
 /// Records the container before it exists. Returns the options to add.
 fn register(supervised: &SupervisedJob, run: &AttachedRun, client: DockerClient) -> Result<Vec<String>> {
     let job = &supervised.job;
-    let has_job_limit = job.memory_bytes > 0 && !run.has_memory;
+    let bytes = job.memory_bytes.max(MIN_MEMORY_BYTES);
+    let has_job_limit = job.memory_bytes > 0 && run.accepts_limit(bytes);
     let record = Record::new(supervised, client, run.is_temporary, has_job_limit)?;
     record.write(&supervised.records())?;
     let mut options = vec![
@@ -100,9 +120,8 @@ fn register(supervised: &SupervisedJob, run: &AttachedRun, client: DockerClient)
         format!("--label={}", record.label()),
     ];
     if has_job_limit {
-        let bytes = job.memory_bytes.max(MIN_MEMORY_BYTES);
         options.push(format!("--memory={bytes}"));
-        if !run.has_memory_swap {
+        if run.memory_swap.is_none() {
             // No swap, as in the job's own cgroup.
             options.push(format!("--memory-swap={bytes}"));
         }

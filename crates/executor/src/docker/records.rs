@@ -16,6 +16,8 @@ use super::job::SupervisedJob;
 
 /// Longest time for which a job's own processes try to end its containers. It is less than the node waits for their report.
 pub(crate) const END_TIMEOUT: Duration = Duration::from_secs(4);
+/// Name of the label.
+pub(super) const RECORD_LABEL: &str = "understudy.record";
 /// Most records of one folder that are read at once.
 pub(super) const MAX_RECORDS: usize = 1_024;
 /// Most bytes read of a record.
@@ -50,7 +52,7 @@ impl Record {
     }
 
     pub(super) fn label(&self) -> String {
-        format!("understudy.record={}", self.name)
+        format!("{RECORD_LABEL}={}", self.name)
     }
 
     /// Writes it anew at each call, so that the file has the time of the last.
@@ -98,14 +100,19 @@ impl Record {
     }
 
     /// Asks for events, because a container with `--rm` is gone.
-    fn has_reached_limit(&self, since: SystemTime, deadline: Instant) -> bool {
+    fn oom_kills(&self, since: SystemTime, deadline: Instant) -> usize {
         let since = timestamp(since);
         let until = timestamp(SystemTime::now());
         let label = format!("label={}", self.label());
         let events =
             ["events", "--since", &since, "--until", &until, "--filter", &label, "--filter", "event=oom"];
-        self.client.call(&events, deadline).is_ok_and(|listed| !listed.is_empty())
+        self.client.call(&events, deadline).map_or(0, |listed| listed.lines().count())
     }
+}
+
+/// A time before all events of an attempt. No other has had its labels.
+pub(crate) fn before_any_attempt() -> SystemTime {
+    UNIX_EPOCH + Duration::from_secs(1)
 }
 
 fn timestamp(time: SystemTime) -> String {
@@ -136,6 +143,20 @@ pub(super) fn end(path: &Path, was_interrupted: bool, deadline: Instant) -> Resu
         }
     }
     fs::remove_file(path)
+}
+
+/// How often the containers of a running job have reached its memory limit.
+pub(super) fn count_oom_kills(job: &SupervisedJob) -> usize {
+    let deadline = Instant::now() + END_TIMEOUT;
+    let mut kills = 0;
+    for path in list(&job.records()) {
+        if let Ok(Some(record)) = Record::read(&path)
+            && record.has_job_limit
+        {
+            kills += record.oom_kills(before_any_attempt(), deadline);
+        }
+    }
+    kills
 }
 
 /// How a job, or an item of a chunk, has ended. All its processes are gone.
@@ -175,8 +196,7 @@ pub(crate) fn end_all(job: &SupervisedJob, program: ProgramEnd, timeout: Duratio
     }
     ended.are_left = fs::remove_dir(&folder).is_err();
     if program.has_failed {
-        ended.has_reached_limit =
-            limited.iter().any(|record| record.has_reached_limit(program.began, deadline));
+        ended.has_reached_limit = limited.iter().any(|record| record.oom_kills(program.began, deadline) > 0);
     }
     ended
 }

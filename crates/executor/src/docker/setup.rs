@@ -2,15 +2,16 @@
 
 use std::fs;
 use std::io::{Error, Result};
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
+use nix::unistd::{AccessFlags, access};
 use protocol::{AttemptRef, ClusterId};
 use system::processes::PROC;
 
 use super::job::DockerJob;
 use super::leftovers::{RECORDS_FOLDER, RetryThread};
-use super::{DOCKER, LINK_FOLDER, is_link_folder};
+use super::{DOCKER, LINK_ARGUMENT, LINK_FOLDER, NODE_DOCKER, without_links};
 use crate::attempt::command::ProgramSpec;
 use crate::process::search::{find_program_in, search_path};
 
@@ -36,7 +37,7 @@ impl DockerSettings {
 #[derive(Debug)]
 pub(crate) struct DockerLink {
     settings: DockerSettings,
-    folder: String,
+    folder: PathBuf,
     records: PathBuf,
     _retries: RetryThread,
 }
@@ -59,21 +60,15 @@ impl DockerLink {
     fn create(settings: &DockerSettings, scratch: &Path) -> Result<Self> {
         let scratch = scratch.canonicalize()?;
         let folder = scratch.join(LINK_FOLDER);
-        let Some(name) = folder.to_str().filter(|name| !name.contains(':')) else {
+        if folder.to_str().is_none_or(|name| name.contains(':')) {
             return Err(Error::other(format!("{} cannot be a part of PATH", folder.display())));
-        };
-        // This leads to the running program even after its file is replaced, and to the next one after a restart.
-        let program = PathBuf::from(format!("{PROC}/{}/exe", std::process::id()));
-        let link = folder.join(DOCKER);
-        // Jobs use it during a restart.
-        if fs::read_link(&link).ok().as_ref() != Some(&program) {
-            system::folders::remove(&folder)?;
-            fs::create_dir(&folder)?;
-            symlink(program, link)?;
         }
+        fs::create_dir_all(&folder)?;
+        write_link(&folder.join(DOCKER))?;
+        write_link(&folder.join(NODE_DOCKER))?;
         let records = scratch.join(RECORDS_FOLDER);
         let retries = RetryThread::start(&records)?;
-        Ok(Self { settings: settings.clone(), folder: name.to_owned(), records, _retries: retries })
+        Ok(Self { settings: settings.clone(), folder, records, _retries: retries })
     }
 
     /// Puts the link first in the program's `PATH`. A sandbox hides both the link and the daemon's socket.
@@ -81,20 +76,44 @@ impl DockerLink {
         if program.options.sandbox.is_some() {
             return;
         }
-        if let Some(path) = program.request.env.get_mut("PATH") {
-            *path = format!("{}:{}", self.folder, without_links(path));
-        }
-        program.options.docker = Some(DockerJob {
+        let job = DockerJob {
             cluster: self.settings.cluster,
             attempt,
             memory_bytes: program.request.memory_bytes,
             program: self.settings.program.clone(),
             records: self.records.clone(),
-        });
+        };
+        job.add_link(&mut program.request);
+        program.options.docker = Some(job);
+    }
+
+    /// Makes the link the real `docker`, for the jobs that continue under a release without links.
+    pub(crate) fn bypass(&self) -> Result<()> {
+        let link = self.folder.join(DOCKER);
+        let draft = new_draft(&link);
+        symlink(&self.settings.program, &draft)?;
+        fs::rename(draft, link)
     }
 }
 
-fn without_links(search_path: &str) -> String {
-    let folders: Vec<&str> = search_path.split(':').filter(|folder| !is_link_folder(folder)).collect();
-    folders.join(":")
+/// Replaces a link in one step, because jobs use it during a restart.
+fn write_link(link: &Path) -> Result<()> {
+    // This leads to the running program even after its file is replaced, and to the next one after a restart.
+    let program = format!("{PROC}/{}/exe", std::process::id());
+    // A script stays `docker` for a caller that resolves symbolic links. A shell as its interpreter would drop some variables.
+    let draft = new_draft(link);
+    fs::write(&draft, format!("#!{program} {LINK_ARGUMENT}\n"))?;
+    fs::set_permissions(&draft, fs::Permissions::from_mode(0o755))?;
+    if access(&draft, AccessFlags::X_OK).is_err() {
+        // The disk is mounted with `noexec`.
+        fs::remove_file(&draft)?;
+        symlink(program, &draft)?;
+    }
+    fs::rename(draft, link)
+}
+
+fn new_draft(link: &Path) -> PathBuf {
+    let draft = link.with_extension("new");
+    let _ = fs::remove_file(&draft);
+    draft
 }

@@ -1,6 +1,6 @@
 //! The supervisor's part in [ending the containers of a job](crate::docker).
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use super::watch::WatchedProgram;
 use crate::docker::job::JobFile;
@@ -22,8 +22,7 @@ pub(super) fn end(
     let was_stopped = !has_ended || program.term_sent || program.memory.is_some();
     let exit_code = program.status.and_then(|status| status.code());
     let end = ProgramEnd {
-        // No other program has had the labels of this attempt.
-        began: SystemTime::UNIX_EPOCH + Duration::from_secs(1),
+        began: records::before_any_attempt(),
         has_failed: !was_stopped && exit_code != Some(0),
         was_interrupted: was_stopped || had_others || exit_code.is_none(),
     };

@@ -20,7 +20,9 @@ use crate::process::search::OWN_PROGRAM;
 
 /// Tells the runner the path of that file, which may be relative to the program's folder.
 const EVENTS_VARIABLE: &str = "UNDERSTUDY_SLURM_MEMORY_EVENTS";
-/// Its name if the supervisor writes it.
+/// Tells the runner the folder that exists once the job has started a container. Then it must ask for the kills in those too.
+const CONTAINERS_VARIABLE: &str = "UNDERSTUDY_SLURM_CONTAINERS";
+/// The name of the file with the kills, if the supervisor writes it.
 const OWN_EVENTS: &str = ".memory.events";
 /// Time between two looks at the kills in a cgroup.
 const CGROUP_PAUSE: Duration = Duration::from_millis(500);
@@ -57,6 +59,10 @@ impl ScriptMemory {
             events = cgroup.events_file();
         }
         start.request.env.insert(EVENTS_VARIABLE.into(), events.to_string_lossy().into_owned());
+        if let Some(job) = &start.options.docker {
+            let records = job.records_of(std::process::id().cast_signed());
+            start.request.env.insert(CONTAINERS_VARIABLE.into(), records.to_string_lossy().into_owned());
+        }
         Some(Self {
             events: work.join(events),
             look_at: cgroup.map(|_| Instant::now()),

@@ -53,6 +53,8 @@ pub struct Restarts {
     /// Where the program is installed.
     program: OnceLock<PathBuf>,
     is_wanted: AtomicBool,
+    /// The program that was last checked is of an earlier release.
+    goes_back: AtomicBool,
     /// The attempts, between the run that hands them over and the one that takes them.
     work: Mutex<Option<HandedWork>>,
     /// Clients of [`local`] that wait for the end of the restart.
@@ -85,6 +87,10 @@ impl Restarts {
 
     pub(crate) fn is_wanted(&self) -> bool {
         self.is_wanted.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn goes_back(&self) -> bool {
+        self.goes_back.load(Ordering::Relaxed)
     }
 
     pub(crate) fn put_work(&self, work: HandedWork) {
@@ -154,6 +160,9 @@ async fn check(context: &NodeContext) -> Result<(), RestartError> {
 
 async fn check_program(context: &NodeContext, level: u16) -> Result<(), RestartError> {
     let plan = StartPlan::ask(context.handle.restarts.program()).await;
+    if let Ok(plan) = &plan {
+        context.handle.restarts.goes_back.store(plan.is_older(), Ordering::Relaxed);
+    }
     plan.and_then(|plan| plan.may_follow(&context.settings, level)).map_err(|why| {
         tracing::warn!(name: "restart", "is not restarted: {why}");
         RestartError::Invalid(why)

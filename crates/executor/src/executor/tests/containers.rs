@@ -94,6 +94,41 @@ fn containers_get_labels_and_the_limit_and_other_calls_stay_as_they_are() {
 }
 
 #[test]
+fn the_link_is_docker_when_it_is_resolved_or_mounted_and_images_do_not_get_its_label() {
+    let docker = Docker::new();
+    let script = r#"link=$(readlink -f "$(command -v docker)"); "$link" --version; docker create -v "$link:/d" a
+        docker commit a image"#;
+    docker.node("scratch").run_to_end(1, docker.job(script));
+    let create = format!("create -v {}:/d a", docker.path("docker").display());
+    assert_eq!(
+        docker.calls(),
+        ["--version", &create, r#"commit --change=LABEL understudy.record="" a image"#]
+    );
+}
+
+#[test]
+fn a_typed_command_with_the_path_of_docker_gets_the_link_also_in_a_chunk() {
+    let docker = Docker::new();
+    let node = docker.node("scratch");
+    let mut items = scripts(&[protocol::EXEC_SCRIPT]);
+    items[0].args = vec![docker.path("docker").to_str().unwrap().into(), "run".into(), "image".into()];
+    node.run_to_end(1, JobSpec { args: items[0].args.clone(), ..sh(protocol::EXEC_SCRIPT) });
+    node.run_to_end(2, chunk_of(&items, &sh("")));
+    assert_eq!(docker.states("usual"), ["exited", "exited"]);
+}
+
+#[test]
+fn a_bypassed_link_is_the_real_docker_until_the_next_start() {
+    let docker = Docker::new();
+    let node = docker.node("scratch");
+    node.executor.bypass_docker_link();
+    assert_eq!(fs::read_link(node.scratch.join("docker-link/docker")).unwrap(), docker.path("docker"));
+    drop(node);
+    docker.node("scratch").run_to_end(1, docker.job("docker run image"));
+    assert_eq!(docker.states("usual"), ["exited"]);
+}
+
+#[test]
 fn containers_end_at_the_daemon_that_their_job_has_named() {
     let docker = Docker::new();
     let script = "docker -H one run --rm image; DOCKER_HOST=two docker run image";
