@@ -26,6 +26,8 @@ const OWN_NAME: &str = "understudy";
 pub(crate) const SLURM_RUNNER: &str = "slurm-job";
 /// Tells that runner the path of [`LINKS_FOLDER`].
 const LINKS_VARIABLE: &str = "UNDERSTUDY_SLURM_LINKS";
+/// Tells the runner of a chunk which variables its items cannot override. Their names are separated by `=`.
+pub(crate) const FIXED_VARIABLE: &str = "_UNDERSTUDY_FIXED";
 /// The home folder of the user that the package creates. It is meant for the data of nodes alone.
 const SERVICE_HOME: &str = "/var/lib/understudy";
 
@@ -76,10 +78,16 @@ impl ExecutorSettings {
         env.extend(spec.env.clone());
         self.gpus.add_to(&mut env, spec, sandbox.is_some());
         // The operator's variables override the job's.
-        env.extend(class.map(|class| class.env.clone()).unwrap_or_default());
-        env.extend(units);
-        env.insert("UNDERSTUDY_JOB".to_owned(), attempt.job.to_string());
-        env.insert("UNDERSTUDY_ATTEMPT".to_owned(), attempt.attempt.to_string());
+        let mut fixed = class.map(|class| class.env.clone()).unwrap_or_default();
+        fixed.extend(units);
+        fixed.insert("UNDERSTUDY_JOB".to_owned(), attempt.job.to_string());
+        fixed.insert("UNDERSTUDY_ATTEMPT".to_owned(), attempt.attempt.to_string());
+        if spec.payload.starts_with(chunk::FIRST_LINE.as_bytes()) {
+            let names: Vec<&str> =
+                fixed.keys().map(String::as_str).chain(self.gpus.fixed_name(spec)).collect();
+            env.insert(FIXED_VARIABLE.to_owned(), names.join("="));
+        }
+        env.extend(fixed);
         let (base, interpreter_arg) = match command {
             Some((program, args)) => {
                 let (program, args, stdin) = (program.clone(), args.to_vec(), Some(spec.payload.clone()));

@@ -50,17 +50,26 @@ impl GpuSettings {
         names.join(",")
     }
 
+    /// The variable of [`Self::add_to`] that a job's `env` does not override.
+    pub(crate) fn fixed_name(&self, spec: &JobSpec) -> Option<&'static str> {
+        if spec.extensions.resources.contains_key(Self::RESOURCE) {
+            // In another order, the index of a reserved GPU would mean another one.
+            self.device_order.is_some().then_some(Self::DEVICE_ORDER)
+        } else {
+            self.hides_unreserved.then_some(Self::VISIBLE_DEVICES)
+        }
+    }
+
     /// Adds the node's variables to those of a job. Only the job's `env` overrides them: the other variables, such as those of
     /// `sbatch`, describe the submitter's machine.
     pub(crate) fn add_to(&self, env: &mut BTreeMap<String, String>, spec: &JobSpec, is_isolated: bool) {
-        let has_reserved = spec.extensions.resources.contains_key(Self::RESOURCE);
-        // In another order, the index of a reserved GPU would mean another one.
+        let fixed = self.fixed_name(spec);
         if let Some(order) = &self.device_order
-            && (has_reserved || !spec.env.contains_key(Self::DEVICE_ORDER))
+            && (fixed == Some(Self::DEVICE_ORDER) || !spec.env.contains_key(Self::DEVICE_ORDER))
         {
             env.insert(Self::DEVICE_ORDER.into(), order.clone());
         }
-        if self.hides_unreserved && !has_reserved {
+        if fixed == Some(Self::VISIBLE_DEVICES) {
             env.insert(Self::VISIBLE_DEVICES.into(), String::new());
         } else if let Some(list) = &self.visible_devices
             && !is_isolated

@@ -19,13 +19,13 @@ use ::chunk::{ITEM_VARIABLE, Item, ItemEnd, OVERFLOW, Plan, Record, Retries};
 use bytes::Bytes;
 use protocol::chunk_rounds::{MOVES_VARIABLE, ROUND_VARIABLE};
 use protocol::limits::OUTPUT_HEAD_BYTES;
-use protocol::{AttemptEnd, FailureReason};
+use protocol::{AttemptEnd, FailureReason, numbering};
 
 use self::folder::ChunkFolder;
 use self::process::{ItemProcess, Signals};
 use self::temporary::TemporaryFolders;
 use super::direct;
-use crate::attempt::command::{ProgramLimits, plan_script, with_unix_line_ends};
+use crate::attempt::command::{FIXED_VARIABLE, ProgramLimits, plan_script, with_unix_line_ends};
 use crate::attempt::program::ended;
 use crate::attempt::threads;
 use crate::attempt::warnings::{files_discarded, interpreter_missing, processes_killed};
@@ -60,6 +60,8 @@ struct Runner<'a> {
     signals: Signals,
     /// The variables of the job, for an item's folder.
     env: BTreeMap<String, String>,
+    /// The value of [`FIXED_VARIABLE`].
+    fixed: String,
     temporary: TemporaryFolders,
     /// Set if items have the link for `docker`.
     docker: Option<SupervisedJob>,
@@ -105,6 +107,7 @@ impl<'a> Runner<'a> {
             plan,
             folder,
             signals,
+            fixed: env.remove(FIXED_VARIABLE).unwrap_or_default(),
             temporary,
             docker: SupervisedJob::of_this_program(),
             job_attempt: attempt.unwrap_or(1),
@@ -248,19 +251,22 @@ impl<'a> Runner<'a> {
         let named = plan_script(self.shell.clone(), &text, |_| true).program;
         record.warnings.extend(interpreter_missing(&named, &script.program, "sh"));
         let mut env = self.env.clone();
-        env.extend(item.env.clone());
+        env.extend(item.env.clone().into_iter().filter(|(name, _)| !self.is_fixed(name)));
         if let Some(count) = env.remove(threads::CHUNK_VARIABLE) {
             threads::add_to(&mut env, count);
         }
         env.insert("UNDERSTUDY_ATTEMPT".into(), attempt.to_string());
         env.insert(ITEM_VARIABLE.into(), item.number.to_string());
-        let request = StartRequest {
+        let mut request = StartRequest {
             program: script.program,
             args: item.args.clone(),
             script: Some(script.text),
             env,
             ..StartRequest::default()
         };
+        if let Some(docker) = &self.docker {
+            docker.job.add_link(&mut request);
+        }
         let command = |program: &str| {
             let mut command = Command::new(program);
             command.env_clear().envs(&request.env).current_dir(self.folder.current());
@@ -268,15 +274,22 @@ impl<'a> Runner<'a> {
         };
         if let Some(path) = direct::program(&request) {
             let mut direct = command(&path);
-            direct.arg0(&item.args[0]).args(&item.args[1..]).env("PWD", self.folder.current());
+            direct.arg0(&request.args[0]).args(&request.args[1..]).env("PWD", self.folder.current());
             // After any error, the shell gives its own message and exit code.
             if let Ok(process) = ItemProcess::start(direct, &self.mask) {
                 return Ok(process);
             }
         }
         let mut interpreter = command(&request.program);
-        interpreter.args(script.first_arg).arg(self.folder.write_script(&text)?).args(&item.args);
+        interpreter.args(script.first_arg).arg(self.folder.write_script(&text)?).args(&request.args);
         ItemProcess::start(interpreter, &self.mask)
+    }
+
+    /// Whether the node would override this variable in the `env` of a job.
+    fn is_fixed(&self, name: &str) -> bool {
+        // These are not set with the others.
+        let is_own = ["UNDERSTUDY_DIR", numbering::VARIABLE, numbering::ORIGINAL_VARIABLE].contains(&name);
+        (is_own && self.env.contains_key(name)) || self.fixed.split('=').any(|fixed| fixed == name)
     }
 
     /// Prints a record, or moves it to the overflow file.

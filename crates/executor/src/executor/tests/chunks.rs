@@ -182,3 +182,22 @@ fn a_later_attempt_runs_only_the_open_items_and_keeps_the_records_of_the_others(
     let attempts: Vec<Option<u32>> = records.values().map(|record| record.attempt).collect();
     assert_eq!(attempts, [None, None, None, Some(2), Some(3)]);
 }
+
+#[test]
+fn an_item_overrides_only_the_variables_that_its_own_job_would() {
+    let scratch = TempDir::new().unwrap();
+    let gpus = crate::GpuSettings {
+        visible_devices: Some("4,6".into()),
+        device_order: Some("node".into()),
+        hides_unreserved: true,
+    };
+    let node =
+        Fixture::with_settings(ExecutorSettings { gpus, ..settings(scratch.path(), BTreeMap::new()) }, None);
+    let names = ["CUDA_VISIBLE_DEVICES", "CUDA_DEVICE_ORDER", "UNDERSTUDY_RESOURCE_GPU", "OTHER"];
+    let mut items = scripts(&[&format!("echo ${}$_UNDERSTUDY_FIXED", names.join("/$"))]);
+    items[0].env = names.map(|name| (name.to_owned(), "own".to_owned())).into();
+    let mut like = sh("");
+    assert_eq!(records(&node.run_to_end(1, chunk_of(&items, &like)))[&1].stdout[..], b"/own/own/own\n"[..]);
+    like.extensions.resources.insert("gpu".into(), 1_000);
+    assert_eq!(records(&node.run_to_end(2, chunk_of(&items, &like)))[&1].stdout[..], b"4/node/0/own\n"[..]);
+}
