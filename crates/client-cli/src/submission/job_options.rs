@@ -114,7 +114,7 @@ struct PlacementFlags {
     /// Memory to reserve, such as 512MiB; a program over it is killed
     #[arg(long, value_name = "SIZE")]
     memory: Option<String>,
-    /// GPUs to reserve, short for --resource gpu=N
+    /// GPUs to reserve; the job finds its cards in CUDA_VISIBLE_DEVICES
     #[arg(long, value_name = "N")]
     gpus: Option<String>,
     /// Resource to reserve, such as gpu=1 or licence=0.5 (repeatable)
