@@ -67,6 +67,13 @@ impl Step {
         Ok(())
     }
 
+    /// The variables that name its environment.
+    fn environment(&self) -> Option<Fields> {
+        let mut variables = self.fields.get("client_env")?.as_object()?.clone();
+        variables.remove(protocol::submit::PACKAGES_VARIABLE);
+        Some(variables)
+    }
+
     /// What `--dry-run --json` says of it. `items` is null while another step has yet to make them.
     pub(super) fn plan(&self) -> Value {
         let each = self.fields.get("each");
@@ -75,7 +82,7 @@ impl Step {
             "items": each.filter(|each| each.is_array()),
             "items_from": each.filter(|each| each.is_string()),
             "inputs": self.inputs.iter().map(|input| &input.name).collect::<Vec<_>>(),
-            "environment": self.fields.get("client_env"),
+            "environment": self.environment(),
         });
         for key in ["needs", "after", "outputs"] {
             plan[key] = self.texts(key).collect();
@@ -92,17 +99,14 @@ impl Step {
             None => "1 job".to_string(),
         };
         let more = (items.len() > SHOWN_ITEMS).then(|| format!("and {} more", items.len() - SHOWN_ITEMS));
-        let environment = self.fields.get("client_env").and_then(Value::as_object);
+        let environment = self.environment();
         let rows: [(&str, Vec<&str>); 6] = [
             ("items", items.iter().copied().take(SHOWN_ITEMS).chain(more.as_deref()).collect()),
             ("inputs", self.inputs.iter().map(|input| input.name.as_str()).collect()),
             ("needs", self.texts("needs").collect()),
             ("after", self.texts("after").collect()),
             ("outputs", self.texts("outputs").collect()),
-            (
-                "environment",
-                environment.into_iter().flat_map(Fields::values).filter_map(Value::as_str).collect(),
-            ),
+            ("environment", environment.iter().flat_map(Fields::values).filter_map(Value::as_str).collect()),
         ];
         let mut lines = vec![format!("{}: {jobs}", self.name)];
         for (label, values) in rows.into_iter().filter(|(_, values)| !values.is_empty()) {
