@@ -8,6 +8,7 @@ mod lineage;
 mod planner;
 mod reader;
 
+pub use crate::admission::cache::forget_packages;
 pub use late_result::{LateResults, wait_for_late_results};
 pub use lineage::Lineage;
 pub use planner::{Plan, PlanOptions, Selection, is_unmet, plan};

@@ -225,6 +225,7 @@ fn retry_spec(job: &Job, fields: &ClientFields) -> JobSpec {
         ..spec.extensions.clone()
     };
     extensions.clear_resolution();
+    node_services::retry::forget_packages(&mut extensions);
     fields.replace_in(&mut extensions);
     JobSpec { extensions, ..spec.clone() }
 }

@@ -190,6 +190,27 @@ async fn a_result_that_was_made_with_other_packages_answers_no_job() {
     }
 }
 
+#[tokio::test]
+async fn a_result_of_an_environment_with_unknown_packages_answers_no_job_that_names_them() {
+    let folder = tempfile::tempdir().unwrap();
+    let (app, node) = start_with_history(folder.path(), 100).await;
+    let job = |name: &str, variables: &Value| json!({"class": "sleep", "args": [name], "cache": true, "max_attempts": 1, "client_env": variables});
+    let is_hit = async |job: Value| post(&app, "/jobs", job).await["answered_by"].is_string();
+    let of_0_5_0 = json!({"VIRTUAL_ENV": "/env"});
+    let with_sum = json!({"VIRTUAL_ENV": "/env", "_UNDERSTUDY_PACKAGES": "1"});
+    for (name, variables, expected) in [("old", &of_0_5_0, false), ("outside", &json!({}), true)] {
+        node.run(id(&post(&app, "/jobs", job(name, variables)).await["id"]), b"done");
+        assert!(is_hit(job(name, variables)).await);
+        assert_eq!(is_hit(job(name, &with_sum)).await, expected, "{name}");
+    }
+
+    let failed = id(&post(&app, "/jobs", job("retried", &with_sum)).await["id"]);
+    fail(&node, failed);
+    node.run(id(&post(&app, &format!("/jobs/{failed}/retry"), json!({})).await["id"]), b"done");
+    assert!(is_hit(job("retried", &of_0_5_0)).await);
+    assert!(!is_hit(job("retried", &with_sum)).await);
+}
+
 /// A batch in which one job has succeeded, one has failed, and then the final job has succeeded.
 async fn partial_batch(app: &GuardedService, node: &FakeNode) -> JobId {
     let job = json!({"class": "echo", "max_attempts": 1});

@@ -12,6 +12,11 @@ use protocol::{CacheKey, CacheRule, EarlierResult, Job, JobExtensions, JobSpec, 
 use crate::NodeClient;
 use crate::limits::{ANSWERS_READ_BYTES, CONFIRM_PATIENCE};
 
+/// The variables of `client_env` that name an environment.
+const ENVIRONMENTS: [&str; 2] = ["VIRTUAL_ENV", "CONDA_PREFIX"];
+/// A value of [`PACKAGES_VARIABLE`] that matches no other, not even itself.
+const UNKNOWN_PACKAGES: &str = "unknown";
+
 /// Whether a job accepts an earlier result.
 pub(super) fn is_wanted(specs: &[Arc<JobSpec>]) -> bool {
     specs.iter().any(|spec| spec.extensions.lookup_rule().is_some())
@@ -53,7 +58,7 @@ pub(crate) fn answer(
     (now_ms, left_bytes): (u64, &mut usize),
 ) -> Option<EarlierResult> {
     let bytes = |answer: &EarlierResult| answer.outcome.as_ref().map_or(0, |outcome| outcome.weight_bytes());
-    let earlier = found.get(&rule.key).filter(|job| !had_other_packages(job, packages));
+    let earlier = found.get(&rule.key).filter(|job| !may_have_other_packages(job, packages));
     let answer = earlier.and_then(|job| earlier_result(job));
     let answer = answer
         .filter(|answer| rule.accepts_age(answer.finished_wall_ms, now_ms) && bytes(answer) <= *left_bytes);
@@ -64,10 +69,19 @@ pub(crate) fn answer(
 }
 
 /// Older clients, and jobs outside an environment, do not say what is installed.
-fn had_other_packages(earlier: &Job, packages: Option<&String>) -> bool {
-    match (earlier.spec.extensions.client_env.get(PACKAGES_VARIABLE), packages) {
-        (Some(before), Some(now)) => before != now,
-        _ => false,
+fn may_have_other_packages(earlier: &Job, packages: Option<&String>) -> bool {
+    let Some(now) = packages else { return false };
+    let variables = &earlier.spec.extensions.client_env;
+    match variables.get(PACKAGES_VARIABLE) {
+        Some(before) => before != now || before == UNKNOWN_PACKAGES,
+        None => ENVIRONMENTS.iter().any(|name| variables.contains_key(*name)),
+    }
+}
+
+/// For the copy of a job that runs again: its packages may have changed since it was submitted.
+pub fn forget_packages(job: &mut JobExtensions) {
+    if let Some(checksum) = job.client_env.get_mut(PACKAGES_VARIABLE) {
+        *checksum = UNKNOWN_PACKAGES.into();
     }
 }
 
@@ -82,7 +96,7 @@ fn not_compared(job: &JobExtensions, earlier: &Job) -> Vec<Warning> {
         );
         warnings.push(WarningCode::CacheWorkdir.with(text));
     }
-    for name in ["VIRTUAL_ENV", "CONDA_PREFIX"] {
+    for name in ENVIRONMENTS {
         let before = earlier.spec.extensions.client_env.get(name);
         if before != job.client_env.get(name) {
             let text = format!("{used}, which ran with another {name}; --cache=0s runs it again");
