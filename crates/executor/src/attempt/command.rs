@@ -103,7 +103,7 @@ impl ExecutorSettings {
         let activation = conda::activate(spec, class, sandbox.as_ref(), &mut env, &mut warnings);
         // Slurm sets no such variables.
         if !is_of_sbatch {
-            threads::add_for_job(&mut env, spec.cpu_milli, &base);
+            threads::add_for_job(&mut env, spec, &base, activation.is_some());
         }
         let class_memory_bytes = class.and_then(|class| class.memory_bytes).unwrap_or(0);
         let request = StartRequest {

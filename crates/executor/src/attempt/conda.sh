@@ -33,4 +33,9 @@ unset IFS
 for _understudy_name in $_understudy_names; do
   eval "export $_understudy_name=\"\$_understudy_kept_$_understudy_name\"" 2>/dev/null
 done
+# See threads.rs.
+if [ "${_UNDERSTUDY_ADD_THREADS-}" ] && [ "${OMP_NUM_THREADS-}" ]; then
+  export OPENBLAS_NUM_THREADS="${OPENBLAS_NUM_THREADS-$OMP_NUM_THREADS}" MKL_NUM_THREADS="${MKL_NUM_THREADS-$OMP_NUM_THREADS}"
+fi
+unset _UNDERSTUDY_ADD_THREADS
 exec "$@" 7>&-

@@ -253,7 +253,7 @@ impl<'a> Runner<'a> {
         let mut env = self.env.clone();
         env.extend(item.env.clone().into_iter().filter(|(name, _)| !self.is_fixed(name)));
         if let Some(count) = env.remove(threads::CHUNK_VARIABLE) {
-            threads::add_to(&mut env, count);
+            threads::add_to(&mut env, count, &text, &item.args);
         }
         env.insert("UNDERSTUDY_ATTEMPT".into(), attempt.to_string());
         env.insert(ITEM_VARIABLE.into(), item.number.to_string());

@@ -76,6 +76,24 @@ fn a_program_starts_and_ends_as_it_would_without_a_careless_script() {
 }
 
 #[test]
+fn the_threads_that_an_environment_sets_hold_for_all_libraries() {
+    let conda = Conda::new();
+    let spec = JobSpec { cpu_milli: 2_000, ..sh(surroundings::PRINT_THREADS) };
+    for (name, text, expected) in [
+        ("etc/conda/activate.d/a.sh", "", "2,2,2\n"),
+        ("conda-meta/state", r#"{"env_vars": {"OMP_NUM_THREADS": "3"}}"#, "3,3,3\n"),
+        ("etc/conda/activate.d/a.sh", "export OMP_NUM_THREADS=1", "1,1,1\n"),
+        ("etc/conda/activate.d/b.sh", "export MKL_NUM_THREADS=4", "1,1,4\n"),
+    ] {
+        conda.write(name, text);
+        assert_eq!(conda.run(spec.clone()).output, expected);
+        let items = chunks::scripts(&[surroundings::PRINT_THREADS]);
+        let records = chunks::records(&conda.run(chunks::chunk_of(&items, &spec)));
+        assert_eq!(records[&1].stdout, expected.as_bytes());
+    }
+}
+
+#[test]
 fn an_activation_that_goes_wrong_is_reported() {
     let conda = Conda::new();
     conda.write("conda-meta/state", "{");

@@ -69,11 +69,32 @@ fn a_home_folder_may_contain_the_data_folder_unless_it_is_there_for_nothing_else
     }
 }
 
+/// Prints the three variables without mentioning them.
+pub(super) const PRINT_THREADS: &str =
+    "for name in OMP OPENBLAS MKL; do printenv ${name}_NUM_THREADS || echo; done | paste -sd,";
+
+#[test]
+fn nothing_overrides_the_threads_that_a_script_or_its_arguments_set() {
+    let folder = TempDir::new().unwrap();
+    let fixture = Fixture::new(folder.path());
+    let script = format!("export ${{1-OTHER=1}}; {PRINT_THREADS}");
+    let own = format!("export OMP_NUM_THREADS=1; {PRINT_THREADS}");
+    let args = vec!["OMP_NUM_THREADS=1".to_string()];
+    for spec in [sh(&own), JobSpec { args: args.clone(), ..sh(&script) }] {
+        assert_eq!(fixture.run_to_end(1, JobSpec { cpu_milli: 2_000, ..spec }).output, "1,,\n");
+    }
+    let mut items = chunks::scripts(&[&own, &script, &script]);
+    items[1].args = args;
+    let chunk = fixture.run_to_end(2, chunks::chunk_of(&items, &JobSpec { cpu_milli: 2_000, ..sh("") }));
+    let records = chunks::records(&chunk);
+    assert_eq!([1, 2, 3].map(|item| &records[&item].stdout[..]), [&b"1,,\n"[..], b"1,,\n", b"2,2,2\n"]);
+}
+
 #[test]
 fn reserved_cores_become_the_threads_of_a_job_and_of_an_item_unless_those_set_them() {
     let folder = TempDir::new().unwrap();
     let fixture = Fixture::new(folder.path());
-    let script = "echo $OMP_NUM_THREADS,$OPENBLAS_NUM_THREADS,$MKL_NUM_THREADS";
+    let script = PRINT_THREADS;
     for (cpu_milli, env, expected) in [
         (0, pairs(&[]), ",,\n"),
         (500, pairs(&[]), "1,1,1\n"),
