@@ -13,7 +13,7 @@ import pytest
 from conftest import Nodes, eventually
 
 import understudy
-from understudy import Cluster, JobFields, Unauthorized, Unavailable
+from understudy import Cluster, JobFields, Unauthorized, Unavailable, _packages
 
 ROOT = Path(__file__).parents[3]
 
@@ -84,3 +84,26 @@ def test_a_cached_job_runs_again_after_other_code_was_installed_under_the_same_v
         os.utime(record, (seconds, seconds))
         results.append(cluster.submit(f"echo $UNDERSTUDY_JOB # {tmp_path}", cache=True).result())
     assert results[0] == results[1] != results[2]
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("lab.pth", "import os\nTOP/my lab/src\n"),
+        ("__editable___lab_finder.py", "MAPPING: dict = {'lab': 'TOP/my lab/src/lab', 'one': 'TOP/my lab/src/one'}"),
+        ("lab-1.dist-info/direct_url.json", '{"url": "file://TOP/my%20lab", "dir_info": {"editable": true}}'),
+    ],
+)
+def test_the_source_of_an_editable_package_counts_for_the_cache_and_results_do_not(tmp_path, monkeypatch, name, text):
+    def changes(name, text):
+        before = _packages.checksum(str(tmp_path / "env"))
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(text)
+        return _packages.checksum(str(tmp_path / "env")) != before
+
+    monkeypatch.setattr(sys, "path", [])
+    changes(f"env/lib/python3/site-packages/{name}", text.replace("TOP", str(tmp_path)))
+    for source in ("lab/fit.py", "lab/tables/rates.csv", "one.py"):
+        assert [changes(f"my lab/src/{source}", code) for code in ("1", "1", "250")] == [True, False, True], source
+    for other in ("rate.txt", "out/a.csv", "src/lab/__pycache__/a", ".git/a.py"):
+        assert not changes(f"my lab/{other}", ""), other
