@@ -227,6 +227,8 @@ impl PipelineFile {
             }
             Ok(items) => {
                 self.is_new_form = true;
+                let advice = local_items::link_left_out(self.folder(), &glob, &exclusions, &items);
+                self.add_mistake(at, advice.map(|advice| mistakes::of_value("each", advice)));
                 step.set_items(items);
                 self.add_mistake(at, mistakes::items_among_inputs(step));
             }

@@ -20,16 +20,12 @@ const WILDCARDS: [char; 4] = ['*', '?', '[', '{'];
 /// An item below `folder` keeps its path. One from elsewhere is named from the glob's first wildcard on, so that
 /// `/data/*/reads.fq` gives different names.
 pub(super) fn find(folder: &Path, glob: &str, exclusions: &Exclusions) -> Result<Vec<Input>, String> {
-    let (only_folders, pattern) = (glob.ends_with('/'), glob.trim_end_matches('/').trim_start_matches("./"));
-    let (base, pattern) = split_outside(pattern);
-    let top = folder.join(base);
-    let prefix = if glob.starts_with("./") { "./" } else { base };
-    let paths = search::matching_after(prefix, pattern, &|below| children(&top.join(below)));
-    let mut paths = paths.map_err(|cause| format!("{glob}: {cause}"))?;
-    paths.retain(|path| (!only_folders || top.join(path).is_dir()) && !is_excluded(&top, path, exclusions));
-    let paths: BTreeSet<PathBuf> = paths.into_iter().collect();
+    let Matches { top, paths } = matches(folder, glob, exclusions)?;
     if paths.is_empty() {
         let place = std::path::absolute(Path::new(".").join(folder)).unwrap_or_default();
+        if let Some(advice) = link_left_out(folder, glob, exclusions, &[]) {
+            return Err(format!("{glob} matches no file in {}; {advice}", place.display()));
+        }
         let hint = match glob {
             _ if glob.contains('\\') => "; write / between folders",
             _ if glob.contains([',', ' ']) => "; write a list of values as [a, b]",
@@ -56,6 +52,58 @@ pub(super) fn find(folder: &Path, glob: &str, exclusions: &Exclusions) -> Result
         items.push(Input::below(&top, name).map_err(|failure| failure.message.replace("--input ", ""))?);
     }
     Ok(items)
+}
+
+/// Names a linked folder that has a further match, and that the glob leaves out because it begins with `**`.
+pub(super) fn link_left_out(
+    folder: &Path,
+    glob: &str,
+    exclusions: &Exclusions,
+    items: &[Input],
+) -> Option<String> {
+    if !glob.starts_with("**") {
+        return None;
+    }
+    let with_links = format!("./{glob}");
+    let Matches { top, paths } = matches(folder, &with_links, exclusions).ok()?;
+    // A link such as `latest` leads to files that are items already.
+    let real = |path: &Path| top.join(path).canonicalize().ok();
+    let known: BTreeSet<PathBuf> = items.iter().filter_map(|item| real(Path::new(&item.name))).collect();
+    let further = paths.iter().find(|path| real(path).is_some_and(|real| !known.contains(&real)))?;
+    let link = folders_above(further).filter(|above| top.join(above).is_symlink()).last()?;
+    Some(format!(
+        "as in bash, a glob that begins with ** leaves out the linked folder {}; {with_links} includes it",
+        link.display()
+    ))
+}
+
+/// What a glob matches.
+struct Matches {
+    top: PathBuf,
+    /// Relative to `top`.
+    paths: BTreeSet<PathBuf>,
+}
+
+fn matches(folder: &Path, glob: &str, exclusions: &Exclusions) -> Result<Matches, String> {
+    let (only_folders, pattern) = (glob.ends_with('/'), glob.trim_end_matches('/').trim_start_matches("./"));
+    let (base, pattern) = split_outside(pattern);
+    let top = folder.join(base);
+    let prefix = if glob.starts_with("./") { "./" } else { base };
+    let paths = search::matching_after(prefix, pattern, &|below| children(&top.join(below)));
+    let mut paths = paths.map_err(|cause| format!("{glob}: {cause}"))?;
+    paths.retain(|path| (!only_folders || top.join(path).is_dir()) && !is_excluded(&top, path, exclusions));
+    let all: BTreeSet<PathBuf> = paths.iter().cloned().collect();
+    if pattern.contains("**") {
+        // A linked folder that matches is one item, with all that is in it.
+        let is_linked_item = |above: &Path| all.contains(above) && top.join(above).is_symlink();
+        paths.retain(|path| !folders_above(path).any(is_linked_item));
+    }
+    Ok(Matches { top, paths: paths.into_iter().collect() })
+}
+
+/// The folders in a relative path, the innermost first.
+fn folders_above(path: &Path) -> impl Iterator<Item = &Path> {
+    path.ancestors().skip(1).filter(|above| !above.as_os_str().is_empty())
 }
 
 /// Splits a glob that leads out of its folder before the name with its first wildcard.
@@ -113,6 +161,26 @@ mod tests {
         assert_eq!(found(&format!("{}/data/x/*", top.path().display()), &[]), "r.fq");
         assert_eq!(found("s/**/*", &[]), "s/**/* matches both s/old and s/old/c.csv");
         assert!(found("s/*.tsv", &[]).starts_with("s/*.tsv matches no file in /"));
+    }
+
+    #[test]
+    fn a_linked_folder_is_one_item_if_it_matches_and_is_named_if_its_matches_are_left_out() {
+        let top = tempfile::tempdir().unwrap();
+        for name in ["p/d/a.fq", "p/d/a.csv", "disk/b.fq", "disk/b.txt"] {
+            fs::create_dir_all(top.path().join(name).parent().unwrap()).unwrap();
+            fs::write(top.path().join(name), "").unwrap();
+        }
+        let (folder, none) = (top.path().join("p"), Exclusions::default());
+        std::os::unix::fs::symlink("../../disk", folder.join("d/l")).unwrap();
+        std::os::unix::fs::symlink("d", folder.join("latest")).unwrap();
+        let names: Vec<_> =
+            find(&folder, "d/**/*", &none).unwrap().into_iter().map(|item| item.name).collect();
+        assert_eq!(names, ["d/a.csv", "d/a.fq", "d/l"]);
+
+        let advice = |glob| link_left_out(&folder, glob, &none, &find(&folder, glob, &none).unwrap());
+        assert!(advice("**/*.fq").unwrap().ends_with("folder d/l; ./**/*.fq includes it"));
+        assert_eq!([advice("./**/*.fq"), advice("**/*.csv")], [None, None]);
+        assert!(find(&folder, "**/*.txt", &none).err().unwrap().ends_with("./**/*.txt includes it"));
     }
 
     #[test]

@@ -21,7 +21,7 @@ pub(super) struct Mistake {
     pub(super) detail: String,
 }
 
-fn of_value(key: &'static str, detail: String) -> Mistake {
+pub(super) fn of_value(key: &'static str, detail: String) -> Mistake {
     Mistake { code: WarningCode::StepValue, key, detail }
 }
 
