@@ -148,7 +148,7 @@ async fn add(client: &Client, mut flags: AddFlags) -> Outcome {
     let job = flags.into_job();
     let mut fields = job.body(client, StdinNotice::Silent).await?;
     job.options.after.add_to(client, &mut fields).await?;
-    environment::warn_if_ignored(&fields, fields.payload.as_deref());
+    environment::warn_if_ignored(&fields, fields.payload.as_deref(), job.options.files.allows_here());
     let body = ScheduleFields {
         cron,
         job: fields,

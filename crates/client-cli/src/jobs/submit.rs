@@ -127,7 +127,7 @@ pub(crate) async fn submit(
 ) -> Result<Answer<Job>, Failure> {
     let mut body = flags.body(client, notice).await?;
     flags.options.after.add_to(client, &mut body).await?;
-    environment::warn_if_ignored(&body, body.payload.as_deref());
+    environment::warn_if_ignored(&body, body.payload.as_deref(), flags.options.files.allows_here());
     // Only `run` and `exec` print these notices, and only they pass on the output.
     body.whole_output = notice == StdinNotice::Print;
     let job: Answer<Job> = flags.send(client, "/api/v1/jobs", to_json(&body), None).await?;
@@ -164,7 +164,8 @@ async fn submit_each(
     let workdir_id = job.workdir_id.take();
     let script = flags.script.as_deref().map(payload_of_script).transpose()?;
     let of_file = script.as_ref().and_then(|script| script.get("payload")?.as_str());
-    environment::warn_if_ignored(&job, of_file.or(job.payload.as_deref()));
+    let allows_here = own_inputs.is_empty() && flags.options.files.allows_here();
+    environment::warn_if_ignored(&job, of_file.or(job.payload.as_deref()), allows_here);
     let job = to_json(&job).as_object().cloned().unwrap_or_default();
     let mut jobs = each::Jobs::new(job, script, items, &submission.placeholders)?;
     if !own_inputs.is_empty() {

@@ -2,6 +2,7 @@
 
 mod editable;
 mod packages;
+mod sites;
 #[cfg(test)]
 mod tests;
 
@@ -31,13 +32,18 @@ pub(crate) fn add_checksum(job: &mut JobFields) {
 }
 
 /// Warns if the job does not use the active environment, and starts a program that this has. `script` is the job's payload.
-pub(crate) fn warn_if_ignored(job: &JobFields, script: Option<&str>) {
-    if let Some(text) = ignored(job, script.unwrap_or_default(), &client_fields::environment()) {
+pub(crate) fn warn_if_ignored(job: &JobFields, script: Option<&str>, allows_here: bool) {
+    if let Some(text) = ignored(job, script.unwrap_or_default(), &client_fields::environment(), allows_here) {
         warnings::warn(WarningCode::EnvironmentIgnored, text);
     }
 }
 
-fn ignored(job: &JobFields, script: &str, active: &BTreeMap<String, String>) -> Option<String> {
+fn ignored(
+    job: &JobFields,
+    script: &str,
+    active: &BTreeMap<String, String>,
+    allows_here: bool,
+) -> Option<String> {
     if active.is_empty() || !job.client_env.is_empty() || job.image.is_some() || job.env.contains_key("PATH")
     {
         return None;
@@ -46,9 +52,10 @@ fn ignored(job: &JobFields, script: &str, active: &BTreeMap<String, String>) -> 
         // A virtual environment comes before the conda environment below it.
         for folder in active.values().rev().map(Path::new) {
             if folder.is_absolute() && folder.join("bin").join(&program).is_file() {
+                let here = if allows_here { "add --here, or " } else { "" };
                 return Some(safe(&format!(
-                    "the job looks for {program} in its node's PATH, not in your active environment {}; to use that, add --here, \
-                     or write the command after `--`, such as: -- {program} …",
+                    "the job looks for {program} in its node's PATH, which may lack your active environment {} unless the node was \
+                     started from it; to use it on any node, {here}write the command after `--`, such as: -- {program} …",
                     folder.display()
                 )));
             }

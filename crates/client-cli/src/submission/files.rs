@@ -64,9 +64,14 @@ impl FileFlags {
         self.here
     }
 
+    /// Returns false if these flags name files or a folder, beside which `--here` is refused.
+    pub(crate) fn allows_here(&self) -> bool {
+        self.inputs.is_empty() && self.workdir.is_none()
+    }
+
     /// Uses the current folder, unless these flags name files or a folder.
     pub(crate) fn or_here(self) -> Self {
-        let here = self.inputs.is_empty() && self.workdir.is_none();
+        let here = self.allows_here();
         Self { here, ..self }
     }
 

@@ -17,6 +17,8 @@ pub(super) struct Sources {
     pub(super) packages: BTreeSet<PathBuf>,
     /// Folders that have packages and modules among other things.
     pub(super) folders: BTreeSet<PathBuf>,
+    /// Folders such as `src`, which a project keeps for its packages.
+    pub(super) package_folders: BTreeSet<PathBuf>,
 }
 
 /// The sources that the entries of a folder `site-packages` name.
@@ -37,9 +39,16 @@ pub(super) fn sources(site: &Path, installed: &[PathBuf]) -> Sources {
         }
     }
     sources.folders.retain(|folder| !folder.starts_with(site));
+    for folder in &sources.folders {
+        let is_in_project = projects.iter().any(|project| folder != project && folder.starts_with(project));
+        if !projects.contains(folder) && (is_in_project || folder.ends_with("src")) {
+            sources.package_folders.insert(folder.clone());
+        }
+    }
     for project in projects {
         // The other scripts of a project cannot be imported.
         if !sources.packages.iter().chain(&sources.folders).any(|source| source.starts_with(&project)) {
+            sources.package_folders.insert(project.join("src"));
             sources.folders.insert(project);
         }
     }

@@ -11,7 +11,7 @@ use file_store::{Hasher, metadata};
 use protocol::WarningCode;
 use serde::Deserialize;
 
-use super::editable;
+use super::{editable, sites};
 use crate::warnings;
 
 /// Most files and folders of packages that are looked at.
@@ -85,12 +85,7 @@ impl Checksum<'_> {
         for record in paths_in(&prefix.join("conda-meta")) {
             self.add_conda_record(prefix, &record);
         }
-        // Conda has links such as `python3.1`.
-        let mut sites = BTreeSet::new();
-        for folder in paths_in(&prefix.join("lib")) {
-            sites.extend(folder.join("site-packages").canonicalize());
-        }
-        for site in &sites {
+        for site in &sites::of(prefix, sites::user_base().as_deref()) {
             let installed = paths_in(site);
             for folder in installed.iter().filter(|path| has_ending(path, "dist-info")) {
                 self.add_record(site, folder);
@@ -98,7 +93,9 @@ impl Checksum<'_> {
             self.add_package(site);
             let sources = editable::sources(site, &installed);
             sources.packages.iter().for_each(|package| self.add_package(package));
-            sources.folders.iter().for_each(|folder| self.add_project(folder));
+            for folder in &sources.folders {
+                self.add_project(folder, &sources.package_folders);
+            }
         }
         for name in INSTALLED {
             self.add_package(&prefix.join(name));
@@ -168,8 +165,9 @@ impl Checksum<'_> {
         }
     }
 
-    /// Adds the packages below a folder, and the code beside them. What is near the top comes first.
-    fn add_project(&mut self, top: &Path) {
+    /// Adds the packages below a folder, and the code beside them. What is near the top comes first. All folders in
+    /// `package_folders` are packages, even without `__init__.py`.
+    fn add_project(&mut self, top: &Path, package_folders: &BTreeSet<PathBuf>) {
         let mut folders = VecDeque::from([top.to_path_buf()]);
         for _ in 0..MAX_PLAIN_FOLDERS {
             let Some(folder) = folders.pop_front() else { return };
@@ -182,6 +180,7 @@ impl Checksum<'_> {
                 match folder_of(entry) {
                     Some(inner) if is_package(&inner) => self.add_package(&inner),
                     Some(inner) if is_environment(&inner) => {}
+                    Some(inner) if package_folders.contains(&folder) => self.add_package(&inner),
                     Some(inner) => folders.push_back(inner),
                     None if CODE.iter().any(|ending| has_ending(&entry.path(), ending)) => {
                         self.add_file(&entry.path());
@@ -260,7 +259,7 @@ fn entries_of(folder: &Path, most: usize) -> Vec<DirEntry> {
     entries
 }
 
-fn paths_in(folder: &Path) -> Vec<PathBuf> {
+pub(super) fn paths_in(folder: &Path) -> Vec<PathBuf> {
     entries_of(folder, MAX_ENTRIES).iter().map(DirEntry::path).collect()
 }
 

@@ -118,11 +118,47 @@ fn the_source_of_an_editable_package_counts_and_what_else_its_project_has_does_n
 }
 
 #[test]
+fn the_data_of_a_namespace_package_counts_if_its_project_has_a_folder_for_packages() {
+    let origin = (
+        "SITE/lab-1.dist-info/direct_url.json",
+        r#"{"url": "file://TOP/lab", "dir_info": {"editable": true}}"#,
+    );
+    for (folder, links) in [
+        ("src", &[("SITE/lab.pth", "TOP/lab/src")][..]),
+        ("src", &[origin]),
+        ("python", &[origin, ("SITE/lab.pth", "TOP/lab/python")]),
+    ] {
+        let mut disk = Disk::new();
+        disk.changes(links);
+        disk.changes(&[(&format!("lab/{folder}/space/fit.py"), "")]);
+        assert!(disk.changes(&[(&format!("lab/{folder}/space/tables/rates.csv"), "")]), "{links:?}");
+        assert!(!disk.changes(&[("lab/out/a.csv", "")]), "{links:?}");
+    }
+}
+
+#[test]
+fn the_packages_of_the_interpreter_and_of_the_user_count_if_the_environment_includes_them() {
+    for is_included in [false, true] {
+        let mut disk = Disk::new();
+        let settings = format!("home = TOP/base/bin\ninclude-system-site-packages = {is_included}\n");
+        disk.changes(&[("env/pyvenv.cfg", &settings), ("base/bin/python3", "")]);
+        for site in ["lib/python3.11/site-packages", "lib/python3/dist-packages"] {
+            assert_eq!(disk.changes(&[(&format!("base/{site}/lab.py"), "")]), is_included, "{site}");
+        }
+        assert!(!disk.changes(&[("base/lib/python3.9/site-packages/lab.py", "")]));
+        let of_user = disk.top.join("user/lib/python3.11/site-packages");
+        fs::create_dir_all(&of_user).unwrap();
+        let found = sites::of(&disk.top.join("env"), Some(&disk.top.join("user")));
+        assert_eq!(found.contains(&of_user), is_included);
+    }
+}
+
+#[test]
 fn only_a_job_that_looks_for_a_program_of_the_environment_elsewhere_is_warned() {
     let mut disk = Disk::new();
     disk.changes(&[("env/bin/python3", ""), ("env/bin/fit", ""), ("env/bin/echo", "")]);
     let job = |class: &str| JobFields { class: class.into(), ..JobFields::default() };
-    let is_warned = |job: &JobFields, script: &str| ignored(job, script, &disk.active()).is_some();
+    let is_warned = |job: &JobFields, script: &str| ignored(job, script, &disk.active(), true).is_some();
     for (class, script, expected) in [
         ("sh", "python3 fit.py", true),
         ("sh", "#!/bin/bash\ncd a && A=1 timeout 5 fit | sort", true),
@@ -140,6 +176,9 @@ fn only_a_job_that_looks_for_a_program_of_the_environment_elsewhere_is_warned() 
     ] {
         assert_eq!(is_warned(&job(class), script), expected, "{script}");
     }
+    let advises_here =
+        |allows| ignored(&job("sh"), "fit", &disk.active(), allows).unwrap().contains("--here");
+    assert_eq!([true, false].map(advises_here), [true, false]);
     let with_path = JobFields { env: [("PATH".into(), "/bin".into())].into(), ..job("sh") };
     let typed = JobFields { client_env: disk.active(), ..job("sh") };
     let in_image = JobFields { image: Some("box".into()), ..job("sh") };
