@@ -47,6 +47,8 @@ pub struct ClosedFolder {
     pub refuser: String,
     /// Whether the node knows that `real` is a home folder, or contains one.
     pub is_home: bool,
+    /// The three bits of the group in the mode of `refuser`. With an access control list they are its mask.
+    pub group_bits: u8,
 }
 
 impl ClosedFolder {
@@ -54,7 +56,9 @@ impl ClosedFolder {
     #[must_use]
     pub fn value(&self, workdir: &str) -> String {
         let kind = if self.is_home { "home" } else { "" };
-        [workdir, &self.uid.to_string(), &self.account, &self.real, &self.refuser, kind].join(SEPARATOR)
+        let group_bits = self.group_bits.to_string();
+        [workdir, &self.uid.to_string(), &self.account, &self.real, &self.refuser, kind, &group_bits]
+            .join(SEPARATOR)
     }
 
     fn of_value(value: &str, workdir: &str) -> Option<Self> {
@@ -66,6 +70,7 @@ impl ClosedFolder {
             real: parts.next()?.into(),
             refuser: parts.next()?.into(),
             is_home: parts.next()? == "home",
+            group_bits: parts.next()?.parse().ok()?,
         })
     }
 
@@ -120,12 +125,17 @@ impl ClosedFolder {
         }
         let mut parents = Vec::new();
         for (end, _) in real.match_indices('/') {
-            if end >= refuser.len() && parents.len() < MAX_PARENTS {
+            if end > refuser.len() && parents.len() < MAX_PARENTS {
                 parents.push(quoted(&real[..end]));
             }
         }
         if !parents.is_empty() {
             commands.push(format!("{PROGRAM} -m u:{uid}:x {}", parents.join(" ")));
+        }
+        if refuser != real {
+            // Without a mask of its own, setfacl would revive entries that `chmod` has disabled.
+            let mask = self.group_bits | 1;
+            commands.push(format!("{PROGRAM} -m u:{uid}:x,m::{mask} {}", quoted(refuser)));
         }
         commands
     }
@@ -174,6 +184,7 @@ mod tests {
             real,
             refuser,
             is_home: false,
+            group_bits: 4,
         }
     }
 
@@ -190,10 +201,11 @@ mod tests {
         let open =
             |folder: &str| format!("  setfacl -R -P -m u:998:rwX,d:u:998:rwX,d:u:$(id -u):rwX {folder}");
         let pass = |folders: &str| format!("  setfacl -m u:998:x {folders}");
+        let enter = || "  setfacl -m u:998:x,m::5 /home/bo".to_string();
         for (real, refuser, commands) in [
-            ("/home/bo/a/b", "/home/bo", &[open("/home/bo/a/b"), pass("/home/bo /home/bo/a")][..]),
+            ("/home/bo/a/b", "/home/bo", &[open("/home/bo/a/b"), pass("/home/bo/a"), enter()][..]),
             ("/srv/it's; `x`", "/srv/it's; `x`", &[open(r"'/srv/it'\''s; `x`'")]),
-            ("/home/bo/a/..", "/home/bo", &[pass("/home/bo /home/bo/a")]),
+            ("/home/bo/a/..", "/home/bo", &[pass("/home/bo/a"), enter()]),
             ("/home/bo/a\nb", "/home/bo", &[]),
             ("/home/bo/a; setfacl b", "/home/bo", &[]),
             ("/home/bo", "/home/bo", &[]),

@@ -48,14 +48,17 @@ rm -r new
 getfacl -pn ~ | grep -qx 'user:61001:--x'
 getfacl -pn "$HOME/my work" | grep -qx 'user:61001:--x'
 
+# An entry that chmod has disabled does not come back.
+chmod 700 ~
 cd ~/second
 sbatch -W -o out --wrap 'echo waited' >/dev/null &
-soon why_has "may not enter $HOME/second;"
+soon why_has "may not enter $HOME;"
 scontrol show job | grep "AdminComment=.*setfacl" >/dev/null
 understudy why latest >~/said
 obey
 wait $!
 [ "$(cat out)" = waited ]
+getfacl -pn ~ | grep -qx 'mask::--x'
 
 chmod 755 ~/third
 cd ~/third

@@ -147,6 +147,7 @@ mod tests {
             real: "/a/b".into(),
             refuser: "/a".into(),
             is_home: false,
+            group_bits: 0,
         };
         let mut lacks = MissingResources::default();
         lacks.folders.insert("/a/b".into());

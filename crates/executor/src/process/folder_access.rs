@@ -62,6 +62,7 @@ fn describe(denied: Denied, real: &Path, refuser: &Path) -> Option<ClosedFolder>
         account: name_in(&passwd, &uid.to_string()).unwrap_or_default(),
         real: real.to_str()?.into(),
         refuser: refuser.to_str()?.into(),
+        group_bits: (fs::metadata(refuser).ok()?.mode() >> 3) as u8 & 7,
         is_home: homes.any(|home| Path::new(home).starts_with(real)) || is_given_to_owner(real),
     })
 }

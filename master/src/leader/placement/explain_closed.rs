@@ -7,7 +7,7 @@ use protocol::closed_folders::advice_in;
 use protocol::{Job, JobSpec, NodeLoad};
 
 use super::explain::ClusterView;
-use super::{Obstacle, check_offer, reservations};
+use super::{Obstacle, check_offer, fits_apart_from_files, reservations};
 
 /// Names a node that would run the job if it might enter the job's folder, and what lets it.
 pub(super) fn waiting_text(
@@ -16,7 +16,12 @@ pub(super) fn waiting_text(
     cluster: &ClusterView<'_>,
 ) -> Option<String> {
     let workdir = spec.extensions.workdir.as_ref()?;
-    for node in present {
+    // Another machine's account would be the wrong one, and so would its folder.
+    let machine = spec.bound_folder().map(|id| &id.folder.machine);
+    let is_beside_client = |node: &NodeLoad| machine.is_some() && node.offer.machine() == machine;
+    let has_own_node =
+        cluster.roster.iter().any(|node| is_beside_client(node) && fits_apart_from_files(spec, node));
+    for node in present.iter().filter(|node| !has_own_node || is_beside_client(node)) {
         let Some(closed) = node.offer.closed_folder(spec) else { continue };
         let mut fits = reservations(spec, node).all(|(_, wanted, total)| wanted <= total);
         check_offer(spec, &node.offer, &mut |obstacle| fits &= matches!(obstacle, Obstacle::Folder(_)));
