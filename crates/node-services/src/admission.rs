@@ -36,13 +36,13 @@ pub struct Admitted {
 /// The steps are boxed to keep this future small, because thousands of requests may run at once.
 pub async fn submit(client: &NodeClient, mut request: Request, with_job: bool) -> Result<Admitted, Problem> {
     client.confine(request.jobs_mut());
+    if workdir::has_ids(&request) {
+        Box::pin(workdir::bind(client, &mut request)).await;
+    }
     // Today's results and parents say nothing about the jobs that a schedule makes later.
     let starts_now = !matches!(request, Request::Schedule(_));
     if starts_now && cache::is_wanted(request.jobs()) {
         Box::pin(cache::add_answers(client, request.jobs_mut())).await;
-    }
-    if workdir::has_ids(&request) {
-        Box::pin(workdir::bind(client, &mut request)).await;
     }
     let mut warnings = RequestWarnings::default();
     if warnings::are_possible(&request) {

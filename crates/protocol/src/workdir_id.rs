@@ -3,6 +3,7 @@
 
 use alloc::format;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use base64::Engine as _;
@@ -113,13 +114,22 @@ pub struct WorkdirId {
     pub holders: Vec<Holder>,
     /// The names of nodes that the job is not sent to.
     pub excluded: Vec<String>,
+    /// No member that fits the job had the folder, so the job runs by its path. The id stays, because a retry or an edit may change that.
+    pub is_by_path: bool,
 }
 
 impl WorkdirId {
     /// The id of the folder that a client on `host` sees under `path`.
     #[must_use]
     pub fn new(path: &str, host: String, folder: SeenFolder) -> Self {
-        Self { path_sum: path_sum(path), host, folder, holders: Vec::new(), excluded: Vec::new() }
+        Self {
+            path_sum: path_sum(path),
+            host,
+            folder,
+            holders: Vec::new(),
+            excluded: Vec::new(),
+            is_by_path: false,
+        }
     }
 
     /// Reads [`Self::text`]. `None` for any other text.
@@ -191,14 +201,22 @@ fn path_sum(path: &str) -> u32 {
     u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]])
 }
 
+impl JobSpec {
+    /// The id of the folder, if the job runs only in that very folder.
+    #[must_use]
+    pub fn bound_folder(&self) -> Option<&Arc<WorkdirId>> {
+        self.extensions.workdir_id.as_ref().filter(|id| !id.is_by_path)
+    }
+}
+
 impl Offer {
     /// The id of the job's folder, if this node is known not to have that very folder.
     #[must_use]
     pub fn lacks_very_folder<'a>(&self, spec: &'a JobSpec) -> Option<&'a WorkdirId> {
-        let id = spec.extensions.workdir_id.as_deref()?;
+        let id = spec.bound_folder()?;
         let is_excluded = self.name().is_some_and(|name| id.excluded.contains(name));
         let is_reported = || self.headers.get(HEADER).is_some_and(|digests| digests.contains(&id.digest()));
-        (is_excluded || is_reported()).then_some(id)
+        (is_excluded || is_reported()).then_some(&**id)
     }
 }
 
@@ -286,7 +304,7 @@ mod tests {
         id.excluded.push("c".into());
         id.path_sum = 5;
         let job = crate::JobExtensions { workdir_id: Some(id.clone().into()), ..Default::default() };
-        let bytes = vec![2, 1, 52, 5, 1, b'a', 1, b'a', 1, 7, 1, 1, 1, b'b', 1, 1, 1, b'c'];
+        let bytes = vec![2, 1, 52, 5, 1, b'a', 1, b'a', 1, 7, 1, 1, 1, b'b', 1, 1, 1, b'c', 0];
         assert_eq!((codec::encode(&job), job.level()), (bytes, 5));
         id.excluded = vec!["c".to_string(); LISTED_NODES + 1];
         assert_eq!(WorkdirId::parse(&id.text()), None);

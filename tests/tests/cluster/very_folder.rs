@@ -142,7 +142,7 @@ async fn on_any_node(person: &Person<'_>, has_other_folder: bool) {
 fn uses_all_machines(person: &Person<'_>) {
     let script = "touch began/{}; until [ $(ls began | wc -l) = 3 ]; do sleep 0.1; done";
     let said = person.must(&format!(
-        "rm -rf began; mkdir -m 777 began; ids=$(seq 3 | understudy submit --here --each - sh '{script}' 2>said); \
+        "cd $(mktemp -d -p .); chmod 777 .; mkdir -m 777 began; ids=$(seq 3 | understudy submit --here --each - sh '{script}' 2>said); \
          understudy wait --timeout 60s $ids >/dev/null; cat said"
     ));
     assert_eq!(said, "");
@@ -152,7 +152,9 @@ async fn a_schedule_keeps_its_folder(person: &Person<'_>, other: &Person<'_>) {
     let added = person.must("understudy schedule add @yearly --timezone UTC --name nightly -- true");
     assert!(added.contains("it runs on a.example, and waits while that node is down"), "{added}");
     person.must("cd ..; mv code old; mkdir -m 777 code");
-    other.must("understudy schedule edit nightly --cron @monthly; understudy drain a.example");
+    // The binding outlasts a mistake that no node fits.
+    other.must("understudy schedule edit nightly --cpu 640; understudy schedule edit nightly --unset cpu");
+    other.must("understudy drain a.example");
     let job = other.submit("understudy schedule run nightly").await;
     other.waits_for(&job.id, "only a.example (draining) could run it").await;
     other.must(&format!("understudy cancel {}", job.id));

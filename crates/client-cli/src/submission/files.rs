@@ -45,7 +45,7 @@ pub(crate) struct FileFlags {
     /// Run in this folder, on any node that has the path [default: a new, empty folder]
     #[arg(long, value_name = "DIR", conflicts_with = "inputs")]
     workdir: Option<PathBuf>,
-    /// Run in the current folder, on a node that has it
+    /// Run in the current folder, on this machine or one that shares it
     #[arg(long, conflicts_with_all = ["inputs", "workdir"])]
     here: bool,
     /// Accept another machine's folder with the path of the current one

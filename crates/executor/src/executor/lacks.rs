@@ -24,7 +24,9 @@ use crate::shares::very_folder::FolderMatch;
 pub const MIN_FREE_BYTES: u64 = 4 << 20;
 /// Most missing folders that a node remembers, and most hung ones that it reports. If it forgets one, the next attempt that needs the folder reveals it again.
 const MAX_FOLDERS: usize = 256;
-/// The same for stored files, and how long it remembers one: no job may need it any more.
+/// How long it remembers that it has another folder than a job means. Each time that it forgets, a waiting job comes once more.
+const OTHER_FOLDER_REMEMBERED: Duration = Duration::from_secs(24 * 3_600);
+/// Most stored files that it remembers, and for how long: no job may need it any more.
 const MAX_FILES: usize = 256;
 const FILE_REMEMBERED: Duration = Duration::from_secs(3_600);
 /// The same for secrets. Only the next attempt shows whether one has been set again, or the key has arrived.
@@ -37,8 +39,8 @@ pub(super) struct LackState {
     lacks: MissingResources,
     /// For each of its files, what cannot be fetched, the size of the folder that needs it, and when it was found lacking.
     files: BTreeMap<FileSum, (FileSum, u64, Instant)>,
-    /// The folders of which the node has another copy, by their digests.
-    other_folders: BTreeMap<String, MeantFolder>,
+    /// The folders of which the node has another copy, by their digests, and when each was found.
+    other_folders: BTreeMap<String, (MeantFolder, Instant)>,
     /// When each of its secrets was found lacking.
     secrets: BTreeMap<String, Instant>,
     /// The hung folder that the node itself needs to start programs.
@@ -59,12 +61,13 @@ impl LackState {
 
     fn add_other_folder(&mut self, meant: MeantFolder) {
         if self.other_folders.len() >= MAX_FOLDERS {
-            self.other_folders.pop_first();
+            let oldest = self.other_folders.values().map(|(_, since)| *since).min();
+            self.other_folders.retain(|_, (_, since)| Some(*since) != oldest);
         }
         if !self.other_folders.contains_key(&meant.id.digest()) {
             tracing::info!(name: "lacks", "Takes no jobs for {} of the machine {}: this is another folder", meant.path, meant.id.host);
         }
-        self.other_folders.insert(meant.id.digest(), meant);
+        self.other_folders.insert(meant.id.digest(), (meant, Instant::now()));
         self.lacks.other_folders = self.other_folders.keys().cloned().collect();
     }
 
@@ -199,14 +202,16 @@ impl ExecutorShared {
         !is_complete
     }
 
-    /// Forgets the folders that this node has now, because a share was mounted.
+    /// Forgets the folders that this node has now, because a share was mounted, and the old ones.
     async fn check_other_folders(&self) {
         let others = self.lacks.lock().other_folders.clone();
-        for (digest, MeantFolder { path, id }) in others {
+        for (digest, (MeantFolder { path, id }, since)) in others {
             let watched = self.shares.watch(vec![path.clone()]);
             let node = self.settings.node_name.clone();
             let found = watched.look(move || FolderMatch::of(&path, &id, &node)).await;
-            if matches!(found, Ok(FolderMatch::Local | FolderMatch::Shared)) {
+            if since.elapsed() >= OTHER_FOLDER_REMEMBERED
+                || matches!(found, Ok(FolderMatch::Local | FolderMatch::Shared))
+            {
                 self.lacks.lock().other_folders.remove(&digest);
             }
         }

@@ -122,7 +122,7 @@ impl ExecutorShared {
         if let Some(link) = &self.docker {
             link.give_to(&mut program, attempt);
         }
-        if let (Some(path), Some(id)) = (&spec.extensions.workdir, &spec.extensions.workdir_id)
+        if let (Some(path), Some(id)) = (&spec.extensions.workdir, spec.bound_folder())
             && FolderMatch::of(path, id, &self.settings.node_name) == FolderMatch::Other
         {
             let meant = MeantFolder { path: path.clone(), id: Arc::clone(id) };

@@ -1,5 +1,5 @@
 //! Decides whether a job is bound to the very folder of its client ([`protocol::workdir_id`]). It is, if a member that fits the job has
-//! that folder. Otherwise it loses the id, and runs by its path.
+//! that folder. Otherwise it runs by its path.
 
 pub mod survey;
 
@@ -37,7 +37,7 @@ struct Candidate {
 /// What the jobs of one folder and kind need of a decision.
 #[derive(Clone, Copy, Debug, Default)]
 struct Needs {
-    /// The id must last through reboots, and nodes may get the folder later.
+    /// The id must last through reboots.
     is_schedule: bool,
     /// The job would fail at a node without the folder, and not go on to another one.
     is_at_most_once: bool,
@@ -46,17 +46,16 @@ struct Needs {
     jobs: usize,
 }
 
-#[derive(Debug, PartialEq, Eq)]
-enum Decision {
-    Bound(Arc<WorkdirId>),
-    ByPath { warns: bool },
+struct Decision {
+    id: WorkdirId,
+    warns: bool,
 }
 
 pub(super) fn has_ids(request: &Request) -> bool {
     request.jobs().iter().any(|job| job.extensions.workdir_id.is_some())
 }
 
-/// Completes or removes the ids of all jobs.
+/// Completes the ids of all jobs, or removes them while some node does not know them.
 pub(super) async fn bind(client: &NodeClient, request: &mut Request) {
     if !client.allows(workdir_id::LEVEL).await {
         for job in request.jobs_mut() {
@@ -79,18 +78,18 @@ pub(super) async fn bind(client: &NodeClient, request: &mut Request) {
         };
         let mut question =
             Question { submitter: spec.submitter.clone(), path: path.clone(), id: (**id).clone() };
-        // A retry finds out anew.
+        // A retry or an edit finds out anew.
         question.id.excluded.clear();
         let candidates = ask_candidates(client, &view, &spec, &question, needs).await;
-        let decision = decide(question.id, &candidates, needs);
+        let Decision { id, warns } = decide(question.id, &candidates, needs);
+        let id = Arc::new(id);
         let jobs = request.jobs_mut();
         for position in &positions {
-            Arc::make_mut(&mut jobs[*position]).extensions.workdir_id = match &decision {
-                Decision::Bound(id) => Some(Arc::clone(id)),
-                Decision::ByPath { .. } => None,
-            };
+            let job = &mut Arc::make_mut(&mut jobs[*position]).extensions;
+            job.workdir_id = Some(Arc::clone(&id));
+            job.warnings.retain(|warning| warning.code != WarningCode::OtherFolder.name());
         }
-        if decision == (Decision::ByPath { warns: true }) {
+        if warns {
             Arc::make_mut(&mut jobs[positions[0]]).extensions.warnings.push(warning(path, &id.host));
         }
     }
@@ -200,24 +199,26 @@ fn decide(mut id: WorkdirId, candidates: &[Candidate], needs: Needs) -> Decision
             FolderMatch::Other | FolderMatch::Missing => without.push(candidate),
         }
     }
-    if !has_holder && found.is_empty() {
-        // The warning `unsatisfiable` tells of a job that no node fits, and of a schedule whose path none has.
-        let is_news = |candidate: &&Candidate| !needs.is_schedule || candidate.answer == FolderMatch::Other;
-        let may_differ = without.iter().any(is_news) || (is_local && !unknown.is_empty());
-        return Decision::ByPath { warns: may_differ && !needs.names_nodes };
+    id.is_by_path = !has_holder && found.is_empty();
+    if id.is_by_path {
+        // Nodes that did not answer or have not joined yet are likely to have a share, and unlikely to have a local folder.
+        let may_differ = is_local || !without.is_empty();
+        // The warning `unsatisfiable` tells of a schedule whose path no node has.
+        let is_missing = |candidate: &Candidate| candidate.answer == FolderMatch::Missing;
+        let is_told = needs.is_schedule && !candidates.is_empty() && candidates.iter().all(is_missing);
+        return Decision { id, warns: may_differ && !is_told && !needs.names_nodes };
     }
     if needs.is_at_most_once && (is_local || !without.is_empty()) {
         without.append(&mut unknown);
     }
     let excluded_bytes: usize = without.iter().map(|candidate| candidate.name.len() + 24).sum();
-    if needs.is_at_most_once || (!needs.is_schedule && excluded_bytes * needs.jobs <= EXCLUDED_BYTES) {
+    if needs.is_at_most_once || excluded_bytes * needs.jobs <= EXCLUDED_BYTES {
         id.excluded = without.iter().take(LISTED_NODES).map(|candidate| candidate.name.clone()).collect();
     }
     if !needs.is_schedule {
-        // One node that has the folder for certain keeps a job from waiting for ever. The client's machine is such a one.
-        let is_enough = has_holder || found.iter().any(|candidate| candidate.is_beside_client);
-        found.sort_by_key(|candidate| &candidate.name);
-        found.truncate(usize::from(!is_enough));
+        // One holder keeps a job from waiting for ever, and each name adds to every job of a batch.
+        found.sort_by_key(|candidate| (!candidate.is_beside_client, &candidate.name));
+        found.truncate(usize::from(!has_holder));
     }
     for candidate in found {
         id.holders
@@ -225,7 +226,7 @@ fn decide(mut id: WorkdirId, candidates: &[Candidate], needs: Needs) -> Decision
     }
     id.holders.truncate(LISTED_NODES);
     id.holders.sort();
-    Decision::Bound(Arc::new(id))
+    Decision { id, warns: false }
 }
 
 fn warning(path: &str, host: &str) -> Warning {
@@ -263,30 +264,29 @@ mod tests {
                 answer: *answer,
             });
         }
-        match decide(id, &candidates, needs) {
-            Decision::ByPath { warns } => format!("by path, warns: {warns}"),
-            Decision::Bound(id) => {
-                let holders: String = id.holders.iter().map(|holder| holder.node.as_str()).collect();
-                format!("holders: {holders}, excluded: {}", id.excluded.concat())
-            }
+        let Decision { id, warns } = decide(id, &candidates, needs);
+        if id.is_by_path {
+            return format!("by path, warns: {warns}");
         }
+        let holders: String = id.holders.iter().map(|holder| holder.node.as_str()).collect();
+        format!("holders: {holders}, excluded: {}", id.excluded.concat())
     }
 
     #[test]
     fn a_job_is_bound_if_a_member_has_its_folder() {
         let separate = [("a", Local), ("b", Other), ("c", Missing), ("d", Unknown)];
         let cases: [(&[(&str, FolderMatch)], Needs, &str); 11] = [
-            (&separate, JOB, "holders: , excluded: bc"),
-            (&separate, Needs { jobs: 10_000, ..JOB }, "holders: , excluded: "),
-            (&separate, Needs { jobs: 10_000, is_at_most_once: true, ..JOB }, "holders: , excluded: bcd"),
-            (&separate, SCHEDULE, "holders: a, excluded: "),
+            (&separate, JOB, "holders: a, excluded: bc"),
+            (&separate, Needs { jobs: 10_000, ..JOB }, "holders: a, excluded: "),
+            (&separate, Needs { jobs: 10_000, is_at_most_once: true, ..JOB }, "holders: a, excluded: bcd"),
+            (&separate, SCHEDULE, "holders: a, excluded: bc"),
             (&[("c", Shared), ("b", Shared)], JOB, "holders: b, excluded: "),
             (&[("c", Shared), ("b", Shared)], SCHEDULE, "holders: bc, excluded: "),
             (&[("b", Other)], JOB, "by path, warns: true"),
             (&[("b", Other)], Needs { names_nodes: true, ..JOB }, "by path, warns: false"),
             (&[("b", Unknown)], JOB, "by path, warns: true"),
             (&[("b", Missing)], SCHEDULE, "by path, warns: false"),
-            (&[], JOB, "by path, warns: false"),
+            (&[], JOB, "by path, warns: true"),
         ];
         for (answers, needs, expected) in cases {
             assert_eq!(decided(FileSystem::Local, answers, needs, None), expected, "{answers:?} {needs:?}");
@@ -297,8 +297,8 @@ mod tests {
     fn silent_nodes_neither_free_a_schedule_nor_cause_a_warning_about_a_share() {
         let shared =
             |answers: &[(&str, FolderMatch)], holder| decided(FileSystem::Shared, answers, SCHEDULE, holder);
-        assert_eq!(shared(&[("b", Unknown), ("c", Other)], Some("b")), "holders: b, excluded: ");
-        assert_eq!(shared(&[("a", Unknown), ("c", Other)], None), "holders: a, excluded: ");
+        assert_eq!(shared(&[("b", Unknown), ("c", Other)], Some("b")), "holders: b, excluded: c");
+        assert_eq!(shared(&[("a", Unknown), ("c", Other)], None), "holders: a, excluded: c");
         assert_eq!(shared(&[("b", Unknown)], None), "by path, warns: false");
     }
 }

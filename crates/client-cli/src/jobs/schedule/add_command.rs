@@ -3,6 +3,7 @@
 use api_types::Schedule;
 use protocol::submit::HIDDEN_VALUE;
 use protocol::submit::defaults;
+use protocol::workdir_id::WorkdirId;
 use serde_json::{Map, Value};
 use text::exact_size;
 
@@ -83,7 +84,8 @@ fn text(schedule: &Schedule) -> String {
         && command.job.get("payload").is_some_and(|payload| payload == protocol::EXEC_SCRIPT)
         && has("args")
         && (has("workdir") || has("files"));
-    let is_bound = has("workdir_id");
+    let id = command.job.get("workdir_id").and_then(|id| WorkdirId::parse(id.as_str()?));
+    let is_bound = id.is_some();
     // Only `--here` gives a script the home folder.
     let is_here = is_bound || (has("home") && !is_typed);
     let folder = if is_here { command.take("workdir").as_str().map(word) } else { None };
@@ -95,6 +97,11 @@ fn text(schedule: &Schedule) -> String {
     if folder.is_some() {
         command.words.push("--here".to_string());
         command.words.extend((!is_bound).then(|| "--anywhere".to_string()));
+    }
+    if let Some(id) = id {
+        command
+            .notes
+            .push(format!("Run it on {}: it means the folder of the machine where it is typed.", id.host));
     }
     command.add_stdin();
     command.add_variables();

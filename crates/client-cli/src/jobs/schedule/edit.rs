@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use api_types::ErrorCode;
-use api_types::{Schedule, ScheduleFields, to_json};
+use api_types::{Answer, Schedule, ScheduleFields, to_json};
 use calendar::split_zone;
 use clap::Args;
 use http_service::{ApiError, ApiRequest};
@@ -14,8 +14,8 @@ use super::{SCHEDULES, add_command, print_times_and_folder, print_with_warning};
 use crate::client::{Client, encoded};
 use crate::exit::{Failure, Outcome};
 use crate::jobs::submit::{JobFlags, StdinNotice, is_program};
-use crate::output::{quoted, safe};
-use crate::submission::files::exclude;
+use crate::output::{print_notice, quoted, safe};
+use crate::submission::files::{current_folder, exclude};
 use crate::submission::job_options::JobOptions;
 use crate::submission::{client_fields, shell_text};
 
@@ -71,9 +71,16 @@ pub(super) async fn run(client: &Client, flags: EditFlags) -> Outcome {
     if let Some(hint) = flags.mistake(class.unwrap_or_default()) {
         return Err(Failure::usage(hint));
     }
+    let is_here = flags.options.files.is_here() && !flags.options.files.anywhere;
     let body = flags.applied_to(client, stored).await?;
     let sent = client_fields::send_as(client, || ApiRequest::put(&path), body).await;
-    print_with_warning(client, &sent.map_err(explained)?, |schedule| {
+    let schedule: Answer<Schedule> = sent.map_err(explained)?;
+    if is_here && current_folder::binding_text(&schedule).is_none() {
+        print_notice(
+            "the schedule still runs in any folder with this path; to bind it to this machine's, remove it and add it again",
+        );
+    }
+    print_with_warning(client, &schedule, |schedule| {
         print_times_and_folder(schedule)?;
         add_command::print(schedule)
     })
@@ -189,7 +196,7 @@ impl EditFlags {
         if is_typed && !was_typed && !job.contains_key("workdir") && !job.contains_key("files") {
             let was_here = options.files.is_here();
             options.files = options.files.or_here();
-            // Only `--here` binds a schedule that exists.
+            // A schedule that was free to run on any machine stays so, unless the user names this folder.
             options.files.anywhere |= !was_here;
         }
         if options.files.needs_stored_exclude() {

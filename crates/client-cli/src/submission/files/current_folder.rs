@@ -47,11 +47,15 @@ pub(crate) fn add_id(batch: &mut Value, id: &str) {
     }
 }
 
-/// Says to which machines a schedule is bound. `None` if it runs by its path.
+/// Says to which machines a schedule is bound. `None` if it was not made for the current folder.
 pub(crate) fn binding_text(schedule: &Schedule) -> Option<String> {
     let job = schedule.job.as_ref()?;
     let id = WorkdirId::parse(job.get(FIELD)?.as_str()?)?;
     let path = job.get("workdir")?.as_str()?;
+    if id.is_by_path {
+        let cause = format!("no node for its job has the folder {path} of {}", id.host);
+        return Some(safe(&format!("  not bound: {cause}, so it runs in any folder with this path")));
+    }
     let names: Vec<&str> = id.holders.iter().map(|holder| holder.node.as_str()).collect();
     let nodes = match names.as_slice() {
         [] => "the nodes that have it, and waits while they are down".to_string(),
