@@ -191,6 +191,14 @@ async fn each_way_of_naming_a_folder_runs_where_it_should() {
 
     with_separate_disks(&person(0, "own/code")).await;
     a_schedule_keeps_its_folder(&person(0, "own/code"), &person(1, "own/code")).await;
+    for number in [0, 1] {
+        let script = format!("echo {number} >version; understudy exec --cache cat version </dev/null");
+        assert_eq!(
+            person(number, "own/code").must(&script),
+            format!("{number}\n"),
+            "the cache tells the folders apart"
+        );
+    }
     on_any_node(&person(3, "own/code"), true).await;
     on_any_node(&person(3, "share"), false).await;
     for number in [0, 1, 3] {

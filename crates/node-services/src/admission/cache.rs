@@ -37,6 +37,11 @@ pub(crate) async fn add_answers(client: &NodeClient, specs: &mut [Arc<JobSpec>])
     };
     let mut left_bytes = ANSWER_BYTES;
     for spec in specs.iter_mut().filter(|spec| spec.extensions.lookup_rule().is_some()) {
+        let earlier = spec.extensions.lookup_rule().and_then(|rule| found.get(&rule.key));
+        if earlier.is_some_and(|earlier| may_have_other_folder(&earlier.spec, spec)) {
+            client.cache.misses.fetch_add(1, Ordering::Relaxed);
+            continue;
+        }
         let job = &mut Arc::make_mut(spec).extensions;
         let Some(rule) = &mut job.cache else { continue };
         rule.answer =
@@ -66,6 +71,15 @@ pub(crate) fn answer(
     let counter = if answer.is_some() { &client.cache.hits } else { &client.cache.misses };
     counter.fetch_add(1, Ordering::Relaxed);
     answer
+}
+
+/// The key has only the path of a folder, under which machines may have different ones.
+fn may_have_other_folder(earlier: &JobSpec, job: &JobSpec) -> bool {
+    let Some(id) = job.bound_folder() else { return false };
+    match earlier.bound_folder() {
+        Some(before) => !id.matches("", &before.folder),
+        None => !id.excluded.is_empty(),
+    }
 }
 
 /// Older clients, and jobs outside an environment, do not say what is installed.
