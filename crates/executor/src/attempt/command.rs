@@ -77,17 +77,7 @@ impl ExecutorSettings {
         let mut env = self.surroundings(spec, &folders, sandbox.as_ref());
         env.extend(spec.env.clone());
         self.gpus.add_to(&mut env, spec, sandbox.is_some());
-        // The operator's variables override the job's.
-        let mut fixed = class.map(|class| class.env.clone()).unwrap_or_default();
-        fixed.extend(units);
-        fixed.insert("UNDERSTUDY_JOB".to_owned(), attempt.job.to_string());
-        fixed.insert("UNDERSTUDY_ATTEMPT".to_owned(), attempt.attempt.to_string());
-        if spec.payload.starts_with(chunk::FIRST_LINE.as_bytes()) {
-            let names: Vec<&str> =
-                fixed.keys().map(String::as_str).chain(self.gpus.fixed_name(spec)).collect();
-            env.insert(FIXED_VARIABLE.to_owned(), names.join("="));
-        }
-        env.extend(fixed);
+        self.add_fixed_variables(&mut env, attempt, spec, units);
         let (base, interpreter_arg) = match command {
             Some((program, args)) => {
                 let (program, args, stdin) = (program.clone(), args.to_vec(), Some(spec.payload.clone()));
@@ -146,6 +136,27 @@ impl ExecutorSettings {
             store,
             warnings,
         })
+    }
+
+    /// Adds the variables of the operator and of the attempt, which override those of the job and of its items.
+    fn add_fixed_variables(
+        &self,
+        env: &mut BTreeMap<String, String>,
+        attempt: AttemptRef,
+        spec: &JobSpec,
+        units: impl Iterator<Item = (String, String)>,
+    ) {
+        let class = self.classes.get(&spec.class);
+        let mut fixed = class.map(|class| class.env.clone()).unwrap_or_default();
+        fixed.extend(units);
+        fixed.insert("UNDERSTUDY_JOB".to_owned(), attempt.job.to_string());
+        fixed.insert("UNDERSTUDY_ATTEMPT".to_owned(), attempt.attempt.to_string());
+        if spec.payload.starts_with(chunk::FIRST_LINE.as_bytes()) {
+            let names: Vec<&str> =
+                fixed.keys().map(String::as_str).chain(self.gpus.fixed_name(spec)).collect();
+            env.insert(FIXED_VARIABLE.to_owned(), names.join("="));
+        }
+        env.extend(fixed);
     }
 
     /// The absolute paths that must answer for the job to start: those that it names, then those of this node. Touches none of them.
