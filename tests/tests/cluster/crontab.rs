@@ -18,6 +18,8 @@ async fn lines_write_what_they_write_under_cron() {
         understudy wait --class sh > /dev/null; tail -n +1 *.out"#,
         home.path()
     );
+    // Where Docker is installed, its link comes first in a job's PATH.
+    let script = script + " | sed 's|/[^][]*/docker-link:||'";
     assert_eq!(said(&cluster, &script), include_str!("../../crontab/expected").trim());
 }
 
