@@ -115,7 +115,7 @@ async fn a_changed_program_of_the_environment_runs_again_and_a_script_without_it
     let active = "export XDG_CACHE_HOME=$PWD/.cache VIRTUAL_ENV=$PWD/env";
     let both = "u pipeline run p.yaml >said 2>&1; cat rate.txt; u run --cache -- rate";
     for rate in [1, 250] {
-        shell.write("env/bin/rate", &format!("#!/bin/sh\necho {rate}\n"));
+        shell.write("env/bin/rate", format!("#!/bin/sh\necho {rate}\n"));
         assert_eq!(shell.printed(&format!("{active}; {both}")), format!("{rate}\n{rate}\n"));
     }
     shell.fails(&format!("{active}; u submit sh 'rate | sort'"), 0, "[environment-ignored]");

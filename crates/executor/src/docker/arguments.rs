@@ -99,6 +99,7 @@ impl AttachedRun {
 }
 
 /// The bytes of a size such as `1.5g` or `300MiB`.
+#[expect(clippy::float_arithmetic, reason = "Docker reads sizes as floating-point numbers too")]
 fn size(text: &str) -> Option<f64> {
     let text = text.to_ascii_lowercase();
     let number = text.trim_end_matches(char::is_alphabetic);

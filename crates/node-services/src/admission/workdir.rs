@@ -231,7 +231,7 @@ fn decide(mut id: WorkdirId, candidates: &[Candidate], needs: Needs) -> Decision
 
 fn warning(path: &str, host: &str) -> Warning {
     WarningCode::OtherFolder.with(format!(
-        "no node for this job was found to have the folder {path} of the machine {host}, so it runs in another machine's folder with \
+        "no node for this job was found to have the folder {path} of the machine {host}, so it may run in another machine's folder with \
          that path, whose files may differ; --input sends files along, and --anywhere accepts any copy"
     ))
 }
@@ -275,8 +275,8 @@ mod tests {
     #[test]
     fn a_job_is_bound_if_a_member_has_its_folder() {
         let separate = [("a", Local), ("b", Other), ("c", Missing), ("d", Unknown)];
-        let cases: [(&[(&str, FolderMatch)], Needs, &str); 11] = [
-            (&separate, JOB, "holders: a, excluded: bc"),
+        let cases = [
+            (&separate[..], JOB, "holders: a, excluded: bc"),
             (&separate, Needs { jobs: 10_000, ..JOB }, "holders: a, excluded: "),
             (&separate, Needs { jobs: 10_000, is_at_most_once: true, ..JOB }, "holders: a, excluded: bcd"),
             (&separate, SCHEDULE, "holders: a, excluded: bc"),
