@@ -2,6 +2,7 @@
 //! space, processes, ids, the limit of open files, name look-up, pauses between retries, and measurements for metrics.
 
 mod backoff;
+pub mod child;
 pub mod clock;
 mod folder_facts;
 pub mod folders;

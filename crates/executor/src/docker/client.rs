@@ -7,12 +7,13 @@ use std::fs::File;
 use std::io::{Error, ErrorKind, Read as _, Result, Seek as _};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
+use system::child::wait_until;
 
 /// The variables that choose the daemon. Others are not written to disk, because they may be secrets.
 const VARIABLES: [&str; 11] = [
@@ -30,8 +31,6 @@ const VARIABLES: [&str; 11] = [
 ];
 /// Most bytes read of an answer.
 const ANSWER_BYTES: u64 = 1 << 20;
-/// Pause between two checks whether `docker` has exited.
-const EXIT_PAUSE: Duration = Duration::from_millis(5);
 /// Longest wait for a killed `docker`.
 const KILL_TIMEOUT: Duration = Duration::from_millis(200);
 
@@ -88,16 +87,6 @@ impl DockerClient {
         let kind =
             if said.contains("permission denied") { ErrorKind::PermissionDenied } else { ErrorKind::Other };
         Err(Error::new(kind, said.lines().next().unwrap_or("docker has failed")))
-    }
-}
-
-fn wait_until(child: &mut Child, deadline: Instant) -> Result<Option<ExitStatus>> {
-    loop {
-        let status = child.try_wait()?;
-        if status.is_some() || Instant::now() >= deadline {
-            return Ok(status);
-        }
-        std::thread::sleep(EXIT_PAUSE);
     }
 }
 

@@ -1,11 +1,12 @@
 //! Counts the GPUs of a new node with `nvidia-smi`.
 
 use std::io::{self, Read as _, Seek as _};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use client_cli::output;
 use executor::GpuSettings;
+use system::child::wait_until;
 
 use crate::settings::SettingsFile;
 
@@ -14,7 +15,6 @@ const KEY: &str = "worker.resources.gpu";
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// Time for a killed program to end. One that hangs in the driver does not.
 const KILL_TIMEOUT: Duration = Duration::from_secs(1);
-const POLL_PAUSE: Duration = Duration::from_millis(10);
 /// Most bytes of its output that are read.
 const OUTPUT_BYTES: u64 = 256 << 10;
 /// What it prints on a machine that has the driver and no card.
@@ -72,26 +72,15 @@ fn run(command: &mut Command, timeout: Duration) -> io::Result<(Option<ExitStatu
     let mut file = system::memory_file("nvidia-smi")?;
     let mut child =
         command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file.try_clone()?).spawn()?;
-    let status = wait(&mut child, timeout)?;
+    let status = wait_until(&mut child, Instant::now() + timeout)?;
     if status.is_none() {
         child.kill()?;
-        wait(&mut child, KILL_TIMEOUT)?;
+        wait_until(&mut child, Instant::now() + KILL_TIMEOUT)?;
     }
     let mut bytes = Vec::new();
     file.rewind()?;
     file.take(OUTPUT_BYTES).read_to_end(&mut bytes)?;
     Ok((status, String::from_utf8_lossy(&bytes).into_owned()))
-}
-
-fn wait(child: &mut Child, timeout: Duration) -> io::Result<Option<ExitStatus>> {
-    let deadline = Instant::now() + timeout;
-    loop {
-        let status = child.try_wait()?;
-        if status.is_some() || Instant::now() >= deadline {
-            return Ok(status);
-        }
-        std::thread::sleep(POLL_PAUSE);
-    }
 }
 
 /// The UUID in a line about a card or a MIG instance.
