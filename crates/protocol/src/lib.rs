@@ -25,6 +25,7 @@ pub mod ids;
 pub mod job;
 pub mod limits;
 mod mutant;
+pub mod packages;
 pub mod prefer;
 pub mod submit;
 pub mod warning;
@@ -67,6 +68,7 @@ pub use message::{
 };
 pub use mutant::Mutant;
 pub use numbering::JobNumbering;
+pub use packages::Packages;
 pub use parents::{Parent, ParentsVerdict, WantedEnd};
 pub use pipeline::{Pipeline, inputs, item, step};
 pub use quota::{Quota, Quotas};

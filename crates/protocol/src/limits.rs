@@ -24,6 +24,8 @@ pub const HEADERS_BYTES: usize = 16 << 10;
 pub const EXCLUDE_BYTES: usize = 16 << 10;
 /// Names and values of `private_env` together.
 pub const PRIVATE_ENV_BYTES: usize = 256 << 10;
+/// The requirements in `packages`. With hashes, a package takes up to 10 KiB.
+pub const PACKAGES_BYTES: usize = 1 << 20;
 /// Name and value of one variable. Linux starts no program with a longer one.
 pub const VARIABLE_BYTES: usize = (128 << 10) - 2;
 /// Maximum length of a class name.

@@ -20,10 +20,10 @@ mod changes;
 mod client_fields;
 mod fields;
 mod files;
-mod final_job;
 mod input_from;
 mod key_limits;
 mod listed_items;
+mod packages;
 mod parents;
 mod pipeline;
 mod placement;
@@ -37,6 +37,7 @@ mod variables;
 mod webhooks;
 
 pub use batch::common::spread_common;
+pub use batch::final_job::{check_batch_name, parse_final};
 pub use batch::parse_batch;
 pub use changes::JobChanges;
 pub use client_fields::{
@@ -44,7 +45,6 @@ pub use client_fields::{
 };
 pub use fields::{FieldChange, FieldKind, field_kind, field_names, fields_of, fields_with, replaced_by};
 pub use files::is_file_name;
-pub use final_job::{check_batch_name, parse_final};
 pub use pipeline::{parse_pipeline, pipeline_fields};
 pub use placement::{check_resource, resource_range};
 pub use variables::{HIDDEN_VALUE, hide_variables};

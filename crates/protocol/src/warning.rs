@@ -134,6 +134,12 @@ codes! {
     ModuleEdited "module-edited",
     /// A Python package that looks for its data has run without it.
     PackageData "package-data",
+    /// A function has used another version of a package than its caller has.
+    PackageVersion "package-version",
+    /// A script names its packages in a block that the job does not follow.
+    PackagesIgnored "packages-ignored",
+    /// Nodes may install different versions for the requirements of a job.
+    PackagesUnpinned "packages-unpinned",
     /// A step without `shell` has a pipe, whose failures `sh` hides, or syntax that only bash knows.
     StepShell "step-shell",
     /// A value in a pipeline's file is valid, and probably means something else than its author thinks.

@@ -1,4 +1,4 @@
-//! What a node offers to jobs that are `isolated` or have an `image`. It travels in headers that no setting can give.
+//! What a node offers to jobs that are `isolated`, or have an `image` or `packages`. It travels in headers that no setting can give.
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -9,8 +9,10 @@ use crate::{BUILT_IN_CLASSES, JobSpec, Offer};
 pub const LEVEL: u16 = 3;
 const ISOLATES: &str = "understudy.isolates";
 const IMAGES: &str = "understudy.images";
+/// Only from [`crate::packages::LEVEL`] on.
+const UV: &str = "understudy.uv";
 /// The names of the headers.
-pub const HEADERS: [&str; 2] = [ISOLATES, IMAGES];
+pub const HEADERS: [&str; 3] = [ISOLATES, IMAGES, UV];
 
 /// Why a node cannot protect a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,15 +21,17 @@ pub enum Unprotected<'a> {
     Isolation,
     /// It does not have this image.
     Image(&'a str),
+    /// It cannot install packages.
+    Uv,
     /// Only attached workers could run the job there.
     Attached,
 }
 
 impl JobSpec {
-    /// Whether the job must run in a sandbox of a node, and so never on an attached worker.
+    /// Whether the job must run in a sandbox or an environment of a node, and so never on an attached worker.
     #[must_use]
     pub fn needs_protection(&self) -> bool {
-        self.extensions.isolated || self.extensions.image.is_some()
+        self.extensions.isolated || self.extensions.image.is_some() || self.extensions.packages.is_some()
     }
 
     /// Whether the job starts a program, and lets that run on a node without isolation.
@@ -63,9 +67,21 @@ impl Offer {
 
     /// Sets whether the node isolates, and its images.
     pub fn set_protection(&mut self, isolates: bool, images: BTreeSet<String>) {
-        self.headers.retain(|name, _| !HEADERS.contains(&name.as_str()));
+        self.headers.retain(|name, _| name != ISOLATES && name != IMAGES);
         self.headers.extend(isolates.then(|| (ISOLATES.into(), ["on".into()].into())));
         self.headers.extend((!images.is_empty()).then(|| (IMAGES.into(), images)));
+    }
+
+    /// Whether the node has the program uv, which builds the environments of `packages`.
+    #[must_use]
+    pub fn has_uv(&self) -> bool {
+        self.headers.contains_key(UV)
+    }
+
+    /// Sets whether the node has uv.
+    pub fn set_uv(&mut self, has_uv: bool) {
+        self.headers.remove(UV);
+        self.headers.extend(has_uv.then(|| (UV.into(), ["on".into()].into())));
     }
 
     /// Returns `None` if the job would run here with all protection that it asks for.
@@ -76,6 +92,7 @@ impl Offer {
             _ if !spec.needs_protection() => None,
             _ if spec.extensions.isolated && !self.isolates() => Some(Unprotected::Isolation),
             Some(image) if !self.images().any(|name| name == image) => Some(Unprotected::Image(image)),
+            _ if spec.extensions.packages.is_some() && !self.has_uv() => Some(Unprotected::Uv),
             _ => (self.workers_for(&spec.class) > 0 && !is_own()).then_some(Unprotected::Attached),
         }
     }

@@ -39,6 +39,7 @@ use crate::job::evaluation::Evaluation;
 use crate::job::outcome::Outcome;
 use crate::job::states::{FailureReason, JobState};
 use crate::level::{CLIENT_FIELDS_LEVEL, CORRECTION_LEVEL};
+use crate::packages::{self, Packages};
 use crate::parents::{Parent, ParentsVerdict, WantedEnd};
 use crate::start_time::StartTime;
 use crate::step::{ListedItem, Step};
@@ -160,6 +161,10 @@ extensions! {
     Carried carried: Option<Arc<Outcome>>, level chunk_rounds::LEVEL, cached false;
     /// Which of the folders with the path `workdir` the job means. `None`: any.
     WorkdirId workdir_id: Option<Arc<WorkdirId>>, level workdir_id::LEVEL, cached false;
+    /// The Python packages that the node installs for the program.
+    Packages packages: Option<Arc<Packages>>, level packages::LEVEL, cached true;
+    /// Whether they are those of the batch ([`crate::sharing`]).
+    SharesPackages shares_packages: bool, level packages::LEVEL, cached false, as "packages";
     /// Any text.
     [feature "next-level"]
     Note note: Option<String>, level crate::LEVEL, cached false;
@@ -274,6 +279,7 @@ impl JobExtensions {
             + self.exclude.iter().map(|pattern| pattern.len() + 24).sum::<usize>()
             + self.carried_bytes()
             + self.workdir_id.as_ref().map_or(0, |id| id.weight_bytes())
+            + self.packages.as_ref().map_or(0, |packages| packages.weight_bytes())
             + self.nodes.iter().chain(&self.exclude_nodes).map(|name| name.len() + 24).sum::<usize>()
             + self.image.iter().chain(&self.secrets).map(|name| name.len() + 24).sum::<usize>()
     }

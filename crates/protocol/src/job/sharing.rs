@@ -1,4 +1,4 @@
-//! Writes the common payload and `private_env` of a batch once, in messages, in the log and in snapshots.
+//! Writes the common payload, `private_env` and `packages` of a batch once, in messages, in the log and in snapshots.
 //!
 //! A job that has such a value is marked, and the value is never empty. So in a sequence of jobs, a mark with an empty value can stand
 //! for the value of the last marked job. Jobs without marks keep the bytes of earlier levels.
@@ -11,6 +11,7 @@ use serde::{Deserialize, Deserializer, Serializer};
 
 use crate::job::JobSpec;
 use crate::job_extensions::private_env::PrivateEnv;
+use crate::packages::Packages;
 
 /// The level of the cluster from which a batch can have common fields.
 pub const LEVEL: u16 = 3;
@@ -20,25 +21,35 @@ pub const LEVEL: u16 = 3;
 pub struct SharedValues {
     pub(crate) payload: Bytes,
     pub(crate) private_env: Option<PrivateEnv>,
+    pub(crate) packages: Option<Arc<Packages>>,
+}
+
+/// Which values of a job are those of the job before.
+struct Repeated {
+    payload: bool,
+    private_env: bool,
+    packages: bool,
 }
 
 impl SharedValues {
     /// The next job of a sequence as it is written. `None`: as it is.
     pub fn shorten(&mut self, job: &JobSpec) -> Option<JobSpec> {
-        let (payload, private_env) = self.repeats(job);
-        let mut short = (payload || private_env).then(|| job.clone())?;
+        let Repeated { payload, private_env, packages } = self.repeats(job);
+        let mut short = (payload || private_env || packages).then(|| job.clone())?;
         if payload {
             short.payload = Bytes::new();
         }
         short.extensions.private_env.take_if(|_| private_env);
+        short.extensions.packages.take_if(|_| packages);
         Some(short)
     }
 
     /// The bytes that [`Self::shorten`] would leave out.
     pub(crate) fn repeated_bytes(&mut self, job: &JobSpec) -> u64 {
-        let (payload, private_env) = self.repeats(job);
+        let Repeated { payload, private_env, packages } = self.repeats(job);
         let of_env = self.private_env.as_ref().filter(|_| private_env).map_or(0, PrivateEnv::bytes);
-        (of_env + if payload { self.payload.len() } else { 0 }) as u64
+        let of_packages = self.packages.as_ref().filter(|_| packages).map_or(0, |one| one.weight_bytes());
+        (of_env + of_packages + if payload { self.payload.len() } else { 0 }) as u64
     }
 
     /// Completes the next job of a sequence that was read.
@@ -49,18 +60,24 @@ impl SharedValues {
         if job.extensions.shares_private_env && job.extensions.private_env.is_none() {
             Arc::make_mut(job).extensions.private_env.clone_from(&self.private_env);
         }
+        if job.extensions.shares_packages && job.extensions.packages.is_none() {
+            Arc::make_mut(job).extensions.packages.clone_from(&self.packages);
+        }
         self.repeats(job);
     }
 
-    /// Remembers the shared values of a job. Returns whether its payload and its `private_env` are the ones before.
-    fn repeats(&mut self, job: &JobSpec) -> (bool, bool) {
+    /// Remembers the shared values of a job.
+    fn repeats(&mut self, job: &JobSpec) -> Repeated {
         use core::mem::replace;
-        let (payload, env) = (&job.payload, &job.extensions.private_env);
+        let (payload, env, packages) = (&job.payload, &job.extensions.private_env, &job.extensions.packages);
         let is_same = |before: Bytes| core::ptr::eq(&before[..], &payload[..]) || before == *payload;
-        (
-            job.extensions.shares_payload && is_same(replace(&mut self.payload, payload.clone())),
-            job.extensions.shares_private_env && replace(&mut self.private_env, env.clone()) == *env,
-        )
+        Repeated {
+            payload: job.extensions.shares_payload && is_same(replace(&mut self.payload, payload.clone())),
+            private_env: job.extensions.shares_private_env
+                && replace(&mut self.private_env, env.clone()) == *env,
+            packages: job.extensions.shares_packages
+                && replace(&mut self.packages, packages.clone()) == *packages,
+        }
     }
 }
 

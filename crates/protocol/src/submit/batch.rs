@@ -1,6 +1,7 @@
 //! Reads the jobs of a batch. They can name each other by `ref`, and so form a graph, which must have no cycle.
 
 pub(super) mod common;
+pub(super) mod final_job;
 
 use alloc::collections::BTreeMap;
 use alloc::format;

@@ -1,7 +1,7 @@
 //! Changes the fields of a job that is submitted again. The changes are a JSON merge patch (RFC 7396) of its
 //! [fields](super::fields_of), and the result is checked like any submission.
 
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use serde_json::{Map, Value};
@@ -9,6 +9,7 @@ use serde_json::{Map, Value};
 use super::{FieldChange, FieldError, defaults, fields_of, fields_with, parse, replaced_by};
 use crate::JobExtensions;
 use crate::job::JobSpec;
+use crate::packages;
 use crate::stored_file::{FileKind, is_within, overlap};
 
 /// Fields that the worker of an evaluation gets as they came.
@@ -78,6 +79,12 @@ impl JobChanges {
         fields.extend(
             old.extensions.private_env.iter().map(|env| ("private_env".into(), env.variables().collect())),
         );
+        // New packages replace the old ones as a whole.
+        fields.remove(packages::FIELD);
+        if let Some(kept) = old.extensions.packages.as_ref().filter(|_| !self.0.contains_key(packages::FIELD))
+        {
+            fields.insert(packages::FIELD.into(), super::packages::written(kept, str::to_string));
+        }
         for name in fields_with(FieldChange::Fixed).chain(replaced_by(&self.0)) {
             fields.remove(name);
         }
@@ -102,6 +109,7 @@ impl JobChanges {
         extensions.original_number = kept.original_number;
         extensions.overlays = overlays(&kept.overlays, &inputs, extensions);
         extensions.shares_payload = kept.shares_payload && !new.payload.is_empty();
+        extensions.shares_packages = kept.shares_packages && extensions.packages.is_some();
         extensions.shares_private_env = kept.shares_private_env && extensions.private_env.is_some();
         extensions.after.clone_from(&kept.after);
         extensions.input_from.clone_from(&kept.input_from);

@@ -80,6 +80,7 @@ const FIELDS: &[Field] = &[
         |job| json!(job.extensions.workdir_id.as_ref().map(|id| id.text()))),
     Field("isolated", Boolean, Changes, |r, job| job.extensions.isolated = r.flag("isolated"), |job| json!(job.extensions.isolated)),
     Field("image", Text, Changes, |r, job| job.extensions.image = r.text("image"), |job| json!(job.extensions.image)),
+    Field("packages", Object, Changes, |r, job| r.packages(job), super::packages::shown),
     Field("outputs", List, Changes, |r, job| { job.extensions.outputs = r.outputs(); r.check_payload(job) }, |job| json!(job.extensions.outputs)),
     Field("args", Words, Changes, |r, job| job.args = r.list("args"), |job| json!(job.args)),
     Field("env", Pairs, Changes, |r, job| job.env = r.variables("env"), |job| json!(job.env)),
@@ -166,7 +167,8 @@ impl FieldReader<'_> {
 }
 
 /// The fields of a submission that [`super::parse`] reads as this job. Fields with default values are left out, and those that no
-/// submission has, and `private_env`. Addresses of webhooks lack their path, which may contain a secret.
+/// submission has, and `private_env`. Addresses of webhooks lack their path, and those in `packages` their login, because these may be
+/// secret.
 #[must_use]
 pub fn fields_of(job: &JobSpec) -> Map<String, Value> {
     let usual = defaults("");
@@ -302,6 +304,7 @@ mod tests {
                 "files": {"run.sh": {"base64": "aGk=", "executable": true}, "in/a.txt": "aGk="}, "cache": true, "exclude": ["b", "!a"],
                 "file_metadata": {"run.sh": {"mode": "750", "mtime": "1.500000000"}}}),
             json!({"class": "sh", "payload_base64": "//4=", "stdin_base64": "//4=", "at_most_once": true, "lost_after": "auto",
+                "packages": {"requirements": ["a==1", "--no-index"], "python": ">=3.9", "preferred_python": "3.12"},
                 "workdir": "/srv", "after": [{"job": "01ARZ3NDEKTSV4RRFFQ69G5FAV", "on": "ended"}],
                 "run_at": "2027-03-01T02:30:00Z", "expires": "2027-03-01T03:30:00Z"}),
         ] {

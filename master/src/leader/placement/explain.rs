@@ -349,6 +349,7 @@ impl Obstacle<'_> {
             Self::Unprotected(Unprotected::Image(name)) => {
                 ("image", format!("does not have the image {name}"))
             }
+            Self::Unprotected(Unprotected::Uv) => ("packages", "does not have the program uv".to_string()),
             Self::Unprotected(Unprotected::Attached) => {
                 ("isolated", "has only attached workers for it, which are not isolated".to_string())
             }

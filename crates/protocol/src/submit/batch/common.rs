@@ -15,7 +15,7 @@ use crate::sharing::SharedValues;
 use crate::submit::reader::FieldReader;
 use crate::submit::{FieldError, field_names, replaced_by, unknown};
 
-const SHARED: [&str; 3] = ["payload", "payload_base64", "private_env"];
+const SHARED: [&str; 4] = ["payload", "payload_base64", "private_env", "packages"];
 /// Fields whose members are added to those of a job.
 const MERGED: [&str; 2] = ["env", "labels"];
 
@@ -35,7 +35,8 @@ pub fn spread_common(
         reader.add_error(name, unknown(name), None);
     }
     let payload = reader.bytes("payload", "payload_base64").unwrap_or_default();
-    let shared = SharedValues { payload, private_env: reader.own_private_env() };
+    let shared =
+        SharedValues { payload, private_env: reader.own_private_env(), packages: reader.own_packages() };
     let within = |error: FieldError| FieldError { field: format!("common.{}", error.field), ..error };
     let mut errors: Vec<FieldError> = reader.errors.into_iter().map(within).collect();
     let copied = || fields.iter().filter(|(name, _)| !SHARED.contains(&name.as_str()));
@@ -82,7 +83,7 @@ fn add(job: &mut Map<alloc::string::String, Value>, name: &str, common: &Value) 
 
 impl<'a> FieldReader<'a> {
     /// The values of the batch, unless the job has one of these fields.
-    fn shared_unless(&self, own: &[&str]) -> Option<&'a SharedValues> {
+    pub(in crate::submit) fn shared_unless(&self, own: &[&str]) -> Option<&'a SharedValues> {
         self.batch
             .map(|batch| batch.shared)
             .filter(|_| !own.iter().any(|name| self.fields.contains_key(*name)))

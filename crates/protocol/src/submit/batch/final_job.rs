@@ -7,10 +7,10 @@ use alloc::vec::Vec;
 
 use serde_json::Value;
 
-use super::{FieldError, parse};
 use crate::ids::JobId;
 use crate::job::JobSpec;
 use crate::parents::{Parent, WantedEnd};
+use crate::submit::{FieldError, parse};
 
 /// Fields of a job that say when it starts. The batch decides that here.
 const DECIDED: [&str; 5] = ["after", "input_from", "delay", "run_at", "ref"];
