@@ -34,7 +34,7 @@ pub use output::captured::CapturedOutput;
 pub use output::{AttemptOutputs, OutputFollower};
 pub use process::descriptors::Descriptor;
 pub use process::folder_access::closed_folder;
-pub use process::search::{has_program, is_folder};
+pub use process::search::{find_uv, has_program, is_folder};
 pub use settings::{ExecutorSettings, ProgramClass};
 pub use shares::threads::on_own_thread;
 pub use shares::very_folder::FolderMatch;

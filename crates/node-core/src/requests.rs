@@ -81,6 +81,9 @@ impl NodeCore {
                     if self.level() < protocol::protection::LEVEL {
                         report.offer.set_protection(false, [].into());
                     }
+                    if self.level() < protocol::packages::LEVEL {
+                        report.offer.set_uv(false);
+                    }
                     if self.level() < protocol::node_names::LEVEL {
                         report.offer.remove_names();
                     }

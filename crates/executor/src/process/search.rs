@@ -27,6 +27,13 @@ pub(crate) fn find_program_in(search_path: &str, name: &str) -> Option<String> {
         .find(|path| is_program(path))
 }
 
+/// Returns the path of uv. The `PATH` of a service lacks `~/.local/bin`, where pipx and uv's own installer put it.
+#[must_use]
+pub fn find_uv() -> Option<String> {
+    let of_user = || Some(format!("{}/.local/bin/uv", std::env::home_dir()?.to_str()?));
+    find_program("uv").or_else(|| of_user().filter(|path| is_program(path)))
+}
+
 /// Returns true if the path is an executable file.
 pub(crate) fn is_program(path: &str) -> bool {
     fs::metadata(path).is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
