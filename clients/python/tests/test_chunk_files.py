@@ -150,13 +150,13 @@ def test_the_runner_of_single_calls_is_that_of_the_keys_of_0_5_0():
 
 
 def test_a_key_finds_chunks_that_share_their_folder(plain, monkeypatch):
-    def as_released(submission, submit, _):
+    def as_released(submission, submit):
         submission._program.shares_folder = True
         return submit()
 
     fields = {"chunksize": 2, "outputs": "*.txt", "key": "released"}
     with monkeypatch.context() as patch:
-        patch.setattr(_submission.Submission, "in_either_chunk_form", as_released)
+        patch.setattr(_submission.Submission, "in_this_or_last_form", as_released)
         first = plain.batch(write_own, range(3), **fields)
     again = plain.batch(write_own, range(3), **fields)
     assert (again.ids, len(again.save())) == (first.ids, 3)

@@ -181,7 +181,7 @@ class Cluster(concurrent.futures.Executor):
                 raise
             return batch, chunks.size > 1
 
-        return submission.in_either_form(submit, size)
+        return submission.in_either_form(submit)
 
     @overload  # type: ignore[override]
     def map(
@@ -246,7 +246,7 @@ class Cluster(concurrent.futures.Executor):
 
         def submitted() -> Iterator[Job[Any]]:
             for calls, items in _in_chunks(zip(*iterables, strict=False), chunks.size):
-                info = submission.in_either_chunk_form(functools.partial(send, calls, items), chunks.size)
+                info = submission.in_this_or_last_form(functools.partial(send, calls, items))
                 submission.warner.warn_of_answers(info)
                 yield from self._follow([info["id"]], submission, submission.warner, iter([items]))
 

@@ -85,7 +85,7 @@ class Function:
         self.modules_sum = ""
         #: The runner of the client 0.4.0, if the jobs have to equal those that it has submitted.
         self.old_runner = ""
-        #: Whether the calls of a chunk share a folder, as in the jobs of the client 0.5.0.
+        #: Whether the jobs have to equal those of the client 0.5.0, in which the calls of a chunk share a folder.
         self.shares_folder = False
         self._outputs = [name.removesuffix("/") for name in fields.get("outputs", [])]
         self._has_key, self._is_cached = "key" in fields, bool(fields.get("cache"))

@@ -8,6 +8,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from . import _packages
 from ._errors import Invalid, Refused
 from ._exclude import Exclusions
 from ._files import Sender
@@ -80,24 +81,26 @@ class Submission:
         is_possible = self.is_live and isinstance(self._program, Function) and self._program.allows_chunks
         return wanted if is_possible else 1
 
-    def in_either_chunk_form(self, submit: Callable[[], T], wanted_size: int) -> T:
-        """If the key belongs to another request, that may have the same chunks from the client 0.5.0."""
+    def in_this_or_last_form(self, submit: Callable[[], T]) -> T:
+        """If the key belongs to another request, that may have the same calls from the client 0.5.0."""
         try:
             return submit()
         except Invalid as refused:
-            if refused.type != "key-reused" or not self.is_live or wanted_size == 1:
+            if refused.type != "key-reused" or not self.is_live:
                 raise
         # The source text of the one before has the definitions that its last job needed.
         self._program = self._new_function()
         self._program.shares_folder = True
         self._program.prepare(*self._preparation)
         self.classes = self._program.classes
+        # Its bytes would divide a large batch in other places.
+        self.shared.get("client_env", {}).pop(_packages.VARIABLE, None)
         return submit()
 
-    def in_either_form(self, submit: Callable[[], T], wanted_size: int = 1) -> T:
+    def in_either_form(self, submit: Callable[[], T]) -> T:
         """If the key belongs to another request, that may be the same function from an older client."""
         try:
-            return self.in_either_chunk_form(submit, wanted_size)
+            return self.in_this_or_last_form(submit)
         except Invalid as refused:
             if refused.type != "key-reused" or not self.is_live:
                 raise
