@@ -10,7 +10,7 @@ use crate::process::control::StartRequest;
 /// First line of a Python script that imports its modules, and does nothing else, if `__name__` is `__preload__`.
 const FIRST_LINE: &[u8] = b"# understudy: preload\n";
 /// Variables that differ between the attempts of a fork server.
-pub(crate) const ATTEMPT_VARIABLES: [&str; 7] = [
+pub(crate) const ATTEMPT_VARIABLES: [&str; 8] = [
     "UNDERSTUDY_JOB",
     protocol::numbering::VARIABLE,
     protocol::numbering::ORIGINAL_VARIABLE,
@@ -18,7 +18,10 @@ pub(crate) const ATTEMPT_VARIABLES: [&str; 7] = [
     "UNDERSTUDY_ATTEMPT",
     TIME_VARIABLE,
     crate::inputs::shared_inputs::VARIABLE,
+    CALLER_VARIABLE,
 ];
+/// In `client_env`: the Python caller's versions and log levels. The runner reads it for each call, so a change needs no new process.
+const CALLER_VARIABLE: &str = "_UNDERSTUDY_CALLER";
 /// In `client_env`, where it counts for neither key nor cache: calls with the same value may share a process.
 const REUSE_VARIABLE: &str = "_UNDERSTUDY_REUSE";
 
