@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from conftest import Nodes
 
-from understudy import Cluster, Invalid, JobFailed, _function, _submission
+from understudy import Cluster, Invalid, JobFailed, _runner_text, _submission
 
 
 @pytest.fixture(scope="module")
@@ -144,7 +144,7 @@ def test_each_call_has_what_its_imports_made_and_can_start_processes(plain):
 
 def test_the_runner_of_single_calls_is_that_of_the_keys_of_0_5_0():
     assert (
-        hashlib.sha256(_function._runner_text()).hexdigest()
+        hashlib.sha256(_runner_text.released_runner()).hexdigest()
         == "5d13e0c050d2ea7f2eead0662341c01115b8d7730169c1f8d50ce1cc79fcc2e8"
     )
 

@@ -1,7 +1,6 @@
 """Gives each call of a chunk what a job has: a new folder with the inputs, its own result files, and an empty `/tmp`.
 
-The text of a chunk's runner is that of `_runner`, followed by this one. So other jobs stay as the client 0.5.0 sent
-them, and fit its keys and cached results.
+It is the last part of the runner, and only chunks have it.
 
     the job's folder          the result files of all calls, each under its own name
       .understudy-results/N   those of call N whose name is taken by other content, and those of a failed call
@@ -15,6 +14,7 @@ them, and fit its keys and cached results.
 
 from __future__ import annotations
 
+import contextlib
 import filecmp
 import json
 import os
@@ -26,7 +26,9 @@ import time
 import zlib
 from typing import Any
 
-from ._runner import Call, report
+from ._runner import report
+from ._runner_call import FullCall
+from ._runner_imports import import_effects
 
 #: Has the result files that cannot have their own name in the job's folder.
 ASIDE = ".understudy-results"
@@ -38,6 +40,8 @@ TEMPORARY_VARIABLE = "_UNDERSTUDY_TEMPORARY"
 CACHE = ".cache"
 #: The largest list of result files that is printed. The recorded output has room for it beside the other reports.
 PRINTED_LIST_BYTES = 32 << 10
+#: So many names of discarded files are reported.
+DISCARDED_NAMES = 20
 #: The clock that gives files their times makes a step in this time.
 CLOCK_STEP_NS = 20_000_000
 
@@ -46,7 +50,7 @@ class OutputError(Exception):
     """Fails a call whose function has returned."""
 
 
-class Chunk(Call):
+class Chunk(FullCall):
     def run(self) -> None:
         #: For each of the `outputs`: its name, and the patterns that are tried one after the other.
         self.outputs = self.main["_understudy_outputs"]
@@ -58,6 +62,9 @@ class Chunk(Call):
         #: For each call, the entries of each of its results.
         self.kept: list[list[Any]] = []
         self.has_called = False
+        #: The names in the folder that are inputs or results of the last call. `None` if that has failed.
+        self.expected_names: set[str] | None = None
+        self.discarded: set[str] = set()
         pid = os.getpid()
         try:
             super().run()
@@ -77,7 +84,12 @@ class Chunk(Call):
         self.temporary_names = set(os.listdir("/tmp")) if self.has_own_tmp else None
         if self.folder and len(calls) > 1:
             self.folder.save_start()
+        # A function may import a module itself.
+        import_effects.watch(self.emptied_folders())
         return (self.call_alone, *arguments), calls
+
+    def emptied_folders(self) -> list[str]:
+        return [*super().emptied_folders(), *(["/tmp"] if self.has_own_tmp else [])]
 
     def call_alone(self, /, *args: Any, **keywords: Any) -> Any:
         if self.outputs:
@@ -85,6 +97,7 @@ class Chunk(Call):
         if self.has_called:
             self.clean_up()
         self.has_called = True
+        self.expected_names = None
         try:
             value = self.function(*args, **keywords)
             if hasattr(value, "__await__"):
@@ -94,13 +107,23 @@ class Chunk(Call):
             raise
         if self.outputs:
             self.keep_results(has_succeeded=True)
+        elif self.folder:
+            self.expected_names = self.folder.inputs
         return value
+
+    def note_discarded(self) -> None:
+        """By the rules of a node for a job."""
+        if self.folder and self.expected_names is not None and len(self.discarded) < DISCARDED_NAMES:
+            with contextlib.suppress(OSError):
+                names = set(os.listdir(self.folder.own)) - self.expected_names - {"__pycache__"}
+                self.discarded.update(name for name in names if not name.startswith(".") and "\n" not in name)
 
     def clean_up(self) -> None:
         if not self.folder:
             os.chdir(self.first_folder)
         # Most calls use no files. They pay for one system call, which also shows that they have stayed in the folder.
         elif stamp_of(".") != self.folder.empty_stamp:
+            self.note_discarded()
             self.folder.reset()
             os.chdir(self.first_folder)
         if self.temporary_names is not None:
@@ -109,6 +132,8 @@ class Chunk(Call):
                 # `multiprocessing` makes its folder once in a process.
                 if not name.startswith("pymp-"):
                     remove(f"/tmp/{name}")
+        if import_effects.files or import_effects.folder:
+            import_effects.restore_files()
 
     def keep_results(self, has_succeeded: bool) -> None:
         """After a failure, what exists is kept for who looks for the cause."""
@@ -123,9 +148,14 @@ class Chunk(Call):
                 error = error or f'its output file "{path}" cannot be read: {cause}'
         if error and has_succeeded:
             raise OutputError(error)
+        if has_succeeded:
+            self.expected_names = self.folder.inputs | {path.partition("/")[0] for path in paths}
 
     def pickled_values(self, values: list[Any], failures: dict[int, Exception]) -> bytes:
         """First reports the files of each call."""
+        self.note_discarded()
+        if self.discarded:
+            report("files-discarded", json.dumps(sorted(self.discarded)[:DISCARDED_NAMES]).encode())
         if self.folder and self.outputs:
             listed = zlib.compress(json.dumps(self.kept).encode())
             if len(listed) > PRINTED_LIST_BYTES:
@@ -151,10 +181,13 @@ class CallFolder:
         self.empty_stamp: object = ()
         #: The results in the job's folder that are no folders.
         self.leaves: set[str] = set()
+        #: The names that the job has begun with.
+        self.inputs: set[str] = set()
 
     def enter(self) -> None:
         """Moves the inputs, and all that points to them."""
         names = os.listdir(self.top)
+        self.inputs = set(names)
         os.mkdir(self.own, 0o700)
         for name in names:
             path = f"{self.top}/{name}"

@@ -167,7 +167,7 @@ class Cluster(concurrent.futures.Executor):
             made = [(submission.job(chunk, chunks), items) for chunk, items in _in_chunks(calls, chunks.size)]
             items = (items for _, items in made)
             answers = []
-            for number, jobs in enumerate(list(in_batches(job for job, _ in made))):
+            for number, jobs in enumerate(list(in_batches((job for job, _ in made), bool(submission.key)))):
                 key = submission.key and f"{submission.key}/{number}"
                 accepted = submission.send("POST", "/api/v1/jobs/batch", {**common, "jobs": jobs}, key=key)
                 answers.append(accepted)

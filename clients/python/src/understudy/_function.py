@@ -9,20 +9,21 @@ import importlib.util
 import inspect
 import math
 import pickle
-import re
 import sys
 import warnings
 from collections.abc import Mapping, Sequence
 from types import CodeType, FunctionType, ModuleType
 from typing import TYPE_CHECKING, Any
 
-from . import _chunk_runner, _runner, _source_runner, _stub
+from . import _runner_text, _source_runner, _stub
+from ._caller import is_package_name
 from ._errors import UnderstudyError
 from ._exclude import output_patterns
 from ._files import Sender
 from ._generators import is_generator
 from ._maps import writable_map_of
-from ._modules import OwnModules, is_used_by_others
+from ._module_top import top_to_run
+from ._modules import OwnCode, OwnModules, is_used_by_others
 from ._parts import NamingPickler, Parts, Pickled, separated
 from ._pickles import PROTOCOL, RESULT_FILE, pickled
 from ._preload import FIRST_LINE, Preload
@@ -83,6 +84,8 @@ class Function:
         self.generators: list[object] = []
         #: Differs if the last job needs other modules of the user.
         self.modules_sum = ""
+        #: The installed packages that the code of the last job names.
+        self.named_packages: list[str] = []
         #: The runner of the client 0.4.0, if the jobs have to equal those that it has submitted.
         self.old_runner = ""
         #: Whether the jobs have to equal those of the client 0.5.0, in which the calls of a chunk share a folder.
@@ -112,6 +115,7 @@ class Function:
         self._own_module = None if self.module == "__main__" or is_used_by_others(self.module) else self.module
         self._definitions = _live.Definitions(self._own_module, self._is_compared, not self._is_cached)
         self.classes = self._definitions.classes
+        self._top = top_to_run(self._own_module) if self._own_module and not self.shares_folder else None
         self._picklers: list[LivePickler] = []
         # A job with a working directory can have no inputs.
         self._sender = sender if self._result_file else None
@@ -150,18 +154,28 @@ class Function:
         calls = separated(calls, self._is_portable)
         live, last = parts.pickled(calls, self._pickler), self._picklers[-1]
         self.generators = last.generators
-        own = self._modules.needed_by(frozenset(last.modules | last.uses.imports), self._own_module)
+        used = frozenset(last.modules | last.uses.imports)
+        needed = self._modules.needed_by(used, self._own_module)
+        with_top = self._with_top(used)
+        own = with_top or needed
         modules = [(parts.add(data, self._archive_bytes), is_complete) for data, is_complete in own.archives]
         call: dict[str, Any] = {**self._common, "live": live, "lines": last.lines, "modules": modules}
         call.update(source=self._source_form(calls, parts), is_chunk=chunks.size > 1)
         # A restarted script gets its jobs back although it has written into its package.
         if own.other_files and not self._has_key:
             call["other_files"] = parts.add(pickle.dumps(own.other_files, PROTOCOL), self._inline_bytes)
-            call["reads_own_files"] = not own.uses.names.isdisjoint(OWN_FILE_NAMES)
+            call["reads_own_files"] = bool(needed.other_files) and not needed.uses.names.isdisjoint(OWN_FILE_NAMES)
         if chunks.keeps_going and chunks.size > 1:
             call["keeps_going"] = True
+        needs_client = False
+        if with_top and self._top:
+            needs_client = any(name.partition(".")[0] == "understudy" for name in own.uses.imports)
+            call["top"] = (self._top.last_setup_line, needs_client)
+        self.named_packages = self._packages_among(used, own)
+        if self.named_packages and not self.shares_folder:
+            call["packages"] = self.named_packages
         self.modules_sum = hashlib.sha256(repr((modules, call.get("other_files"))).encode()).hexdigest()[:16]
-        names = self._preload.modules(last.modules, last.uses, own, self._is_compared)
+        names = self._preload.modules(last.modules, last.uses, own, self._is_compared, needs_client)
         # A reused process keeps what its calls import, and each list of modules would need another process.
         is_chunk = chunks.size > 1 and not self.shares_folder
         payload = self._payload([] if self._is_reused and names else names, parts, is_chunk)
@@ -171,6 +185,17 @@ class Function:
             job["outputs"] = [*self._outputs, f"{RESULT_FILE}*"]
         return job
 
+    def _with_top(self, used: frozenset[str]) -> OwnCode | None:
+        """The modules of a job that runs the top of the function's module. As in loky, a lambda alone needs none."""
+        if self._top and self._definitions.replaces_import:
+            return self._modules.with_top_of(self.module, used)
+        return None
+
+    def _packages_among(self, used: frozenset[str], own: OwnCode) -> list[str]:
+        modules = used | own.uses.imports | self._definitions.further_modules
+        packages = {name.partition(".")[0] for name in modules if name} - own.packages.keys()
+        return sorted(filter(is_package_name, packages - {self.module.partition(".")[0]}))
+
     def _payload(self, preloaded_modules: list[str] | None, parts: Parts, is_chunk: bool) -> str:
         stored = self._common["cloudpickle"] if isinstance(self._common["cloudpickle"], str) else ""
         preloaded = None if preloaded_modules is None else (stored, preloaded_modules)
@@ -178,7 +203,7 @@ class Function:
         arguments = f"{self._result_file!r}, {self._threads}, {preloaded!r}"
         if self.old_runner:
             return f"{first_line}\n{HEAD}\n{self.old_runner}\n\n_understudy_run({arguments})\n"
-        runner = parts.add(_chunk_runner_text() if is_chunk else _runner_text(), 0)
+        runner = parts.add(_runner_text.released_runner() if self.shares_folder else _runner_text.runner(is_chunk), 0)
         runner = runner if isinstance(runner, str) else runner.decode()
         head = HEAD
         if is_chunk:
@@ -245,18 +270,6 @@ def _threads(cpu: Any) -> int:
         return max(1, math.ceil(float(cpu or 1)))
     except (ValueError, OverflowError):
         return 1
-
-
-@functools.cache
-def _runner_text() -> bytes:
-    """Keys and cached results of the client 0.5.0 depend on this exact text."""
-    return inspect.getsource(_runner).encode()
-
-
-@functools.cache
-def _chunk_runner_text() -> bytes:
-    addition = re.sub(r"^from (__future__|\._runner) import .*", "", inspect.getsource(_chunk_runner), flags=re.M)
-    return _runner_text() + f"{addition}\nCall = Chunk\n".encode()
 
 
 @functools.cache

@@ -9,7 +9,7 @@ import linecache
 import marshal
 import sys
 from pathlib import Path
-from types import CodeType, FunctionType, ModuleType
+from types import BuiltinFunctionType, CodeType, FunctionType, ModuleType
 from typing import Any, NewType, TypeVar
 from weakref import WeakKeyDictionary
 
@@ -39,6 +39,10 @@ class Definitions:
         self.opens_maps = opens_maps
         #: The classes that were sent, by the names under which results refer to them.
         self.classes: dict[str, type] = {}
+        #: Whether something was sent that `pickle` would find by importing `own_module`.
+        self.replaces_import = False
+        #: Modules that unpickling imports, and that `LivePickler.modules` lacks because keys of 0.5.0 cover that.
+        self.further_modules: set[str] = set()
 
     def name_of(self, kind: type) -> str:
         name = f"{kind.__module__}:{kind.__qualname__}"
@@ -81,6 +85,10 @@ class LivePickler(cloudpickle.Pickler):  # type: ignore[misc]
             if reduced is NotImplemented:
                 self.modules.add(item.__module__)
             return reduced
+        if callable(item):
+            # Such as a `ufunc` of NumPy, which is pickled as its name alone.
+            owner = item if isinstance(item, BuiltinFunctionType) else type(item)
+            self._definitions.further_modules.add(owner.__module__ or "")
         reduced = random_function(item) or writable_map(item, self._definitions.opens_maps)
         if not reduced and is_generator(item):
             self.generators.append(item)
@@ -88,11 +96,14 @@ class LivePickler(cloudpickle.Pickler):  # type: ignore[misc]
 
     def _definition(self, item: Any) -> Any:
         is_own = item.__module__ in ("__main__", self._definitions.own_module)
+        if is_own and item.__module__ != "__main__" and "<" not in getattr(item, "__qualname__", "<"):
+            self._definitions.replaces_import = True
         if isinstance(item, FunctionType):
             reduced = self._dynamic_function_reduce(item) if is_own else super().reducer_override(item)
             if reduced is not NotImplemented:
                 names = reduced[2][1]["__globals__"]
-                names.update({name: _imported_or_value(name, value) for name, value in names.items()})
+                further = self._definitions.further_modules
+                names.update({name: _imported_or_value(name, value, further) for name, value in names.items()})
             return reduced
         if isinstance(item, type):
             reduced = _dynamic_class_reduce(item) if is_own else super().reducer_override(item)
@@ -133,12 +144,15 @@ class LivePickler(cloudpickle.Pickler):  # type: ignore[misc]
         return moved(code)
 
 
-def _imported_or_value(name: str, value: object) -> object:
-    """What came from an installed module, such as `environ`, is the node's own."""
+def _imported_or_value(name: str, value: object, modules: set[str]) -> object:
+    """What came from an installed module, such as `environ`, is the node's own. That is added to `modules`."""
     if isinstance(value, (ModuleType, type, FunctionType)) or is_plain(value):
         return value
     found = find_import(name, value, None)
-    return imported(*found) if found and not is_local(sys.modules[found[0]]) else value
+    if not found or is_local(sys.modules[found[0]]):
+        return value
+    modules.add(found[0])
+    return imported(*found)
 
 
 @functools.cache

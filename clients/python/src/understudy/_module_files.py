@@ -41,9 +41,22 @@ def source_of(path: Path, module_name: str, warner: Warner) -> bytes:
     text = path.read_bytes()
     _sources[path] = _Source(stamp, text, spec)
     if name := module and _differing_function(module, text):
-        said = f"{path} was edited after its import, so nodes run another {name} than this program"
+        said = f"{path} was edited after its import, so nodes import it with another {name} than this program has"
         warner.warn_once("module-edited", f"{said}; call importlib.reload({module_name})")
     return text
+
+
+def imported_text(module_name: str) -> bytes:
+    """That of an imported module as far as it is known, without a warning. Empty if there is no such file."""
+    module = sys.modules.get(module_name)
+    path = Path(getattr(module, "__file__", None) or "")
+    known = _sources.get(path)
+    if known and known.spec is getattr(module, "__spec__", None):
+        return known.text
+    try:
+        return path.read_bytes()
+    except OSError:
+        return b""
 
 
 def description_of(path: Path) -> tuple[int, bytes]:

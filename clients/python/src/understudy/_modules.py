@@ -131,6 +131,7 @@ class OwnModules:
         self._warner = warner
         self._packages: dict[str, Package] = {}
         self._found: dict[frozenset[str], OwnCode] = {}
+        self._found_with_top: dict[frozenset[str], OwnCode | None] = {}
 
     def needed_by(self, modules: frozenset[str], sent_module: str | None) -> OwnCode:
         """The definitions of `sent_module` travel with their values."""
@@ -138,6 +139,17 @@ class OwnModules:
             self._found[modules] = code = self._find(modules)
             code.warn_of_changed_constants(None if sent_module in modules else sent_module)
         return self._found[modules]
+
+    def with_top_of(self, sent_module: str, modules: frozenset[str]) -> OwnCode | None:
+        """Also what the import of `sent_module` needs. `None` if that cannot be sent: the function may do without."""
+        if modules not in self._found_with_top:
+            try:
+                self._found_with_top[modules] = self._find(modules | {sent_module})
+            except (OSError, ValueError) as error:
+                said = f"the top of the module {sent_module} does not run on the nodes: {error}"
+                self._warner.warn_once("package-data", said)
+                self._found_with_top[modules] = None
+        return self._found_with_top[modules]
 
     def _find(self, modules: frozenset[str]) -> OwnCode:
         code = OwnCode({}, Uses())

@@ -29,7 +29,9 @@ class Preload:
         self._packages = _STANDARD | _PACKAGES | {name.partition(".")[0] for name in further}
         self._so_far: frozenset[str] = frozenset()
 
-    def modules(self, loaded: set[str], sent: Uses, own: OwnCode, is_compared: bool) -> list[str] | None:
+    def modules(
+        self, loaded: set[str], sent: Uses, own: OwnCode, is_compared: bool, needs_client: bool
+    ) -> list[str] | None:
         """Unpickling imports `loaded`, and the code in the pickle uses `sent`. `None` if nothing may be preloaded."""
         local = own.uses
         if not self._is_on or not self._packages.isdisjoint(own.packages):
@@ -43,6 +45,8 @@ class Preload:
             for package in {name.partition(".")[0] for name in names}.intersection(_LAZY):
                 names.update(f"{package}.{name}" for name in _submodules(package) & (sent.names | local.names))
         chosen = frozenset(name for name in names if name.partition(".")[0] in self._packages)
+        if needs_client:
+            chosen |= {"understudy"}
         if not is_compared and not sent.prepares_imports:
             self._so_far = chosen = self._so_far | chosen
         return sorted(chosen)

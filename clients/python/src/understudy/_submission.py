@@ -8,13 +8,15 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from . import _packages
+from . import _caller, _packages
 from ._errors import Invalid, Refused
 from ._exclude import Exclusions
 from ._files import Sender
 from ._function import Chunks, Function
 from ._http import encode
 from ._programs import Script
+from ._runner_call import REUSE_VARIABLE
+from ._runner_caller import CALLER_VARIABLE
 from ._warnings import Warner
 
 if TYPE_CHECKING:
@@ -30,8 +32,6 @@ EXCLUDE_BYTES = 16 << 10
 #: Files up to this size are part of their job. Those of a batch would be repeated in each job.
 JOB_INLINE_BYTES = 256 << 10
 BATCH_INLINE_BYTES = 1 << 10
-#: Calls with the same value may share a process. In `client_env` it counts for neither `key` nor `cache`.
-REUSE_VARIABLE = "_UNDERSTUDY_REUSE"
 #: The SHA-256 of the runner in the jobs of the client 0.4.0.
 OLD_RUNNER_SUM = "0c42b4d75a0a5d4dafae4ecdde4ea030e22c4e45b496a6e441823f616fbb9919"
 
@@ -74,6 +74,7 @@ class Submission:
         self._new_function: Callable[[], Function] = lambda: Function(program, keywords, dict(given))
         #: Whether a function travels as the live object, and not only as source text.
         self.is_live = isinstance(self._program, Function) and self._program.prepare(*self._preparation)
+        self._logging = _caller.logging_line() if self.is_live else ""
         self.classes = self._program.classes if isinstance(self._program, Function) else {}
 
     def chunk_size(self, wanted: int) -> int:
@@ -165,19 +166,29 @@ class Submission:
         own = self._program.job(calls, chunks, sender)
         if not self._program.old_runner and not self._program.shares_folder:
             self._generators.add_job(self._program.generators, self.warner)
-        if self.reuse_id:
-            reuse = {REUSE_VARIABLE: f"{self.reuse_id} {self._program.modules_sum}"}
-            own["client_env"] = {**self.shared.get("client_env", {}), **reuse}
+        if variables := self._client_env(self._program):
+            own["client_env"] = variables
         files = {**self.shared.get("files", {}), **own.pop("files")}
         return {**self.shared, **own, **({"files": files} if files else {})}
 
+    def _client_env(self, function: Function) -> dict[str, str]:
+        variables: dict[str, str] = dict(self.shared.get("client_env", {}))
+        if self.reuse_id:
+            variables[REUSE_VARIABLE] = f"{self.reuse_id} {function.modules_sum}"
+        if not function.shares_folder and _caller.has_room(variables):
+            variables[CALLER_VARIABLE] = f"{_caller.versions.line(function.named_packages)}\n{self._logging}"
+        return variables
 
-def in_batches(jobs: Iterable[dict[str, Any]]) -> Iterator[list[dict[str, Any]]]:
+
+def in_batches(jobs: Iterable[dict[str, Any]], has_key: bool) -> Iterator[list[dict[str, Any]]]:
     """Divides jobs into batches that the cluster takes."""
     part: list[dict[str, Any]] = []
     part_bytes = 0
     for job in jobs:
         job_bytes = len(encode(job)) + 1
+        if has_key and (said := job.get("client_env", {}).get(CALLER_VARIABLE)):
+            # Each batch has a key, so a restarted script must divide them alike, whatever its packages are then.
+            job_bytes += _caller.CALLER_BYTES - len(encode(said))
         if part and (len(part) == BATCH_JOBS or part_bytes + job_bytes > BATCH_BYTES):
             yield part
             part, part_bytes = [], 0

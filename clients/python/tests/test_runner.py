@@ -1,0 +1,364 @@
+"""What a call finds on its node: the effects of imports, the top of its module, packages and log levels."""
+
+import importlib
+import json
+import logging
+import os
+import pickle
+import subprocess
+import sys
+import textwrap
+import warnings
+from pathlib import Path
+
+import pytest
+from conftest import Nodes, eventually
+
+from understudy import Cluster, _caller, _submission
+from understudy._job import recorded_output
+from understudy._reports import split_report
+
+#: With `reuse`, and the `chunksize`.
+MODES = [(False, 1), (True, 1), (False, 2), (True, 2)]
+QUIET = "files-discarded,package-version"
+
+
+@pytest.fixture(scope="module")
+def url(tmp_path_factory):
+    """One slot, so that all calls go to the same interpreter."""
+    nodes = Nodes(tmp_path_factory.mktemp("node"), 1, slots=1)
+    try:
+        url = nodes.leader()
+        eventually("the node has reported its classes", lambda: Cluster(url).status()["nodes"][0]["classes"])
+        yield url
+    finally:
+        nodes.end()
+
+
+@pytest.fixture(autouse=True)
+def own_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setenv("UNDERSTUDY_NO_WARN", QUIET)
+    yield
+    for name, module in list(sys.modules.items()):
+        if str(getattr(module, "__dict__", {}).get("__file__")).startswith(str(tmp_path)):
+            del sys.modules[name]
+
+
+def write(path, text):
+    Path(path).parent.mkdir(parents=True, exist_ok=True)
+    Path(path).write_text(textwrap.dedent(text))
+    importlib.invalidate_caches()
+
+
+def imported(name, text):
+    write(f"{name.replace('.', '/')}.py", text)
+    return importlib.import_module(name)
+
+
+def reported(job, word):
+    job.exception()
+    return split_report(recorded_output(job.info()), word)[1]
+
+
+@pytest.mark.parametrize(("reuse", "chunksize"), MODES[1:])
+def test_what_an_import_has_done_lasts_as_long_as_the_module(url, reuse, chunksize):
+    text = """
+        import os, sys, tempfile
+        os.environ["UNITS"] = "metric"
+        del os.environ["GONE"]
+        sys.path.insert(0, "/first")
+        sys.path.append("/last")
+        os.umask(0o027)
+        os.mkdir("out")
+        os.chdir("out")
+        with open("header", "w") as file:
+            file.write("a,b")
+        SCRATCH = tempfile.mkdtemp()
+        """
+    write("settings.py", text)
+
+    def look(_):
+        import settings
+
+        is_clean = os.listdir() == ["header"] and not os.listdir(settings.SCRATCH)  # noqa: PTH208
+        Path("own").touch()
+        paths = [path for path in sys.path if path in ("/first", "/last")], sys.path[-1]
+        found = os.environ["UNITS"], os.environ.get("GONE"), paths, os.umask(0o027), Path("header").read_text()
+        Path(settings.SCRATCH, "own").touch(), Path(settings.SCRATCH, "own").unlink()
+        return os.getpid(), (*found, is_clean)
+
+    results = list(Cluster(url, reuse=reuse).map(look, range(4), chunksize=chunksize, env={"GONE": 1}))
+    assert [found for _, found in results] == [("metric", None, (["/first", "/last"], "/last"), 0o027, "a,b", True)] * 4
+    assert len({pid for pid, _ in results}) == (1 if reuse else 2)
+
+
+def test_what_a_call_sets_around_an_import_ends_with_it(url):
+    write("settings.py", "import os\nos.environ['UNITS'] = 'metric'\nos.environ['UNDERSTUDY_JOB'] = 'first'")
+
+    def call():
+        found = [os.environ.get(name) for name in ("BEFORE", "UNITS", "AFTER", "UNDERSTUDY_JOB")]
+        os.environ["BEFORE"] = "1"
+        import settings  # noqa: F401
+
+        os.environ["AFTER"] = os.environ["UNITS"] = "1"
+        return found
+
+    cluster = Cluster(url, reuse=True)
+    cluster.submit(call).result()
+    job = cluster.submit(call)
+    assert job.result() == [None, "metric", None, job.id]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "LOG = open('log', 'w')\ndef add(line): LOG.write(line)",
+        "import atexit\nL = []\nadd = L.append\natexit.register(lambda: open('log', 'w').write(L[-1]))",
+        "open('large', 'w').write('x' * 5_000_000)\ndef add(line): open('large'); open('log', 'w').write(line)",
+    ],
+    ids=["buffer", "atexit", "large file"],
+)
+def test_no_file_of_a_reused_call_is_lost(url, text):
+    write("journal.py", text)
+
+    def call(line):
+        import journal
+
+        journal.add(line)
+
+    jobs = Cluster(url, reuse=True).batch(call, ["a", "b"], outputs="log")
+    assert [job.save()[0].read_text() for job in jobs] == ["a", "b"]
+
+
+MODEL = """
+    import codecs, dataclasses, os, pickle, random
+    {first}
+    print("loading")
+    random.seed(1)
+    codecs.register(lambda name: codecs.lookup("ascii") if name == "{codec}" else None)
+    os.environ["RUNS"] = os.environ.get("RUNS", "") + "x"
+    RATE = 1
+    {last}
+    @dataclasses.dataclass
+    class Cost:
+        value: int
+    def cost(count):
+        return Cost(count * RATE), b"a".decode("{codec}"), os.environ["RUNS"]
+    def copied(count):
+        return pickle.loads(pickle.dumps(Cost(count * RATE))), random.random()
+    """
+
+
+@pytest.fixture
+def model(monkeypatch):
+    monkeypatch.setenv("RUNS", "")
+    return lambda first="", last="": imported("study.model", MODEL.format(first=first, last=last, codec="own"))
+
+
+@pytest.mark.parametrize(("reuse", "chunksize"), MODES)
+def test_the_top_of_the_module_runs_once_and_the_function_has_its_current_values(url, model, reuse, chunksize):
+    module, cluster = model(), Cluster(url, reuse=reuse)
+    for module.RATE in (2, 3):
+        jobs = cluster.batch(module.cost, range(2), chunksize=chunksize)
+        assert jobs.results() == [module.cost(count) for count in range(2)]
+    assert (jobs[0].output, jobs[0].stderr) == (b"", "")
+    copies, numbers = zip(*cluster.map(module.copied, [1] * 3, chunksize=chunksize), strict=True)
+    assert copies == (module.Cost(3),) * 3 and len(set(numbers)) == 3
+
+
+def test_the_top_also_runs_for_another_python(url, model, monkeypatch):
+    module = model()
+    monkeypatch.setattr(importlib.util, "MAGIC_NUMBER", b"none")
+    assert Cluster(url).submit(module.cost, 2).result() == module.cost(2)
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "import pytest_only_here",
+        "DATA = open('data.csv').read()",
+        "import sys; ARGUMENTS = sys.argv[0].endswith('script') and sys.exit(2)",
+    ],
+)
+def test_a_function_works_although_its_module_cannot_be_imported(url, model, monkeypatch, line):
+    monkeypatch.setitem(sys.modules, "pytest_only_here", type(sys)("pytest_only_here"))
+    write("data.csv", "1")
+    module, cluster = model(last=line), Cluster(url, reuse=True)
+    jobs = [cluster.submit(module.cost, 2), cluster.submit(module.cost, 2), cluster.submit(module.copied, 2)]
+    assert [job.result()[0] for job in jobs] == [module.Cost(2)] * 3 and jobs[1].result() == module.cost(2)
+    assert jobs[0].stderr == ""
+    assert "the top of the module study.model stopped in line 9" in str(cluster.submit(module.cost, None).exception())
+
+
+def test_a_call_says_that_setup_was_left_out(url, model):
+    write("data.csv", "1")
+    job = Cluster(url).submit(model(first="DATA = open('data.csv').read()").copied, 1)
+    job.result()
+    assert "stopped in line 3" in job.stderr and "data.csv" in job.stderr
+
+
+@pytest.mark.parametrize("has_client", [False, True])
+def test_a_module_that_submits_at_its_top_does_so_only_here(url, has_client):
+    # The folder comes first, also if the node's Python has the client installed.
+    write("node/understudy.py", "raise ImportError")
+    path = Path(_caller.__file__).parents[1] if has_client else Path("node").absolute()
+    text = f"""
+        import os
+        from understudy import Cluster
+        os.environb[b"_SWEEP"] = b"set"
+        def run():
+            return os.environ["_SWEEP"]
+        job = Cluster({url!r}).submit(run, name="sweep {has_client}", env={{"PYTHONPATH": {str(path)!r}}})
+        RESULT = job.result(60)
+        """
+    module = imported("sweep", text)
+    del os.environ["_SWEEP"]
+    assert (module.RESULT, module.job.stderr) == ("set", "")
+    assert len(Cluster(url)._nodes.json("GET", f"/api/v1/jobs?label=name=sweep%20{has_client}")["items"]) == 1
+
+
+def test_the_text_of_a_module_counts_for_the_cache_only_if_its_top_runs(url, monkeypatch):
+    monkeypatch.setattr(sys, "dont_write_bytecode", True)
+    monkeypatch.setenv("_UNITS", "")
+
+    def call(line):
+        sys.modules.pop("units", None)
+        module = imported("units", f"import os\n{line}\ndef units(): return os.environ.get('_UNITS')")
+        job = Cluster(url).submit(module.units, cache=True)
+        return job.result(), bool(job.info().get("answered_by"))
+
+    lines = ["A = 1", "A = 22", "os.environ['_UNITS'] = 'm'", "os.environ['_UNITS'] = 'km'"]
+    assert list(map(call, lines)) == [(None, False), (None, True), ("m", False), ("km", False)]
+
+
+def install(site, name, version, module, text="", requires=""):
+    write(f"{site}/{module}/__init__.py", text)
+    write(f"{site}/{name}-{version}.dist-info/RECORD", f"{module}/__init__.py,,\n")
+    write(f"{site}/{name}-{version}.dist-info/METADATA", f"Requires-Dist: {requires}\n" if requires else "")
+
+
+@pytest.fixture
+def other_packages(monkeypatch):
+    """The fields of a job whose node has another `base-rates`, and lacks `extra`."""
+    for site, version in (("site-packages", "2.0"), ("node", "1.0")):
+        install(site, "Base_Rates", version, "rates")
+        install(site, "tables", "5", "tables", "import rates", requires="base.rates>=1")
+    install("site-packages", "extra", "1", "space/extra")
+    monkeypatch.syspath_prepend(Path("site-packages").absolute())
+    monkeypatch.setattr(_caller, "versions", _caller.Versions())
+    return {"env": {"PYTHONPATH": Path("node").absolute()}}
+
+
+def test_a_call_reports_the_other_versions_that_it_has_used(url, other_packages):
+    def indirect(divisor):
+        import tables  # noqa: F401
+
+        return 1 / divisor
+
+    def unrelated(_):
+        return "rates" in sys.modules
+
+    expected = [["base-rates", "2.0", "1.0"]]
+    for cluster in (Cluster(url), Cluster(url, reuse=True), Cluster(url, preload=["tables"])):
+        jobs = [cluster.submit(indirect, divisor, **other_packages) for divisor in (1, 1, 0)]
+        jobs.append(cluster.batch(indirect, [1, 0], chunksize=2, **other_packages)[0])
+        assert [json.loads(reported(job, "package-version")) for job in jobs] == [expected] * 4
+    job = cluster.submit(unrelated, 1, **other_packages)
+    assert job.result() is True and reported(job, "package-version") is None
+
+
+def test_a_missing_module_is_reported_if_the_caller_has_it(url, other_packages):
+    def needs(is_known):
+        if is_known:
+            import space.extra  # noqa: F401
+        import nowhere  # noqa: F401
+
+    jobs = Cluster(url).batch(needs, [True, False], **other_packages)
+    assert [reported(job, "missing-module") for job in jobs] == [b"space", None]
+
+
+def test_what_a_call_is_told_never_fails_a_submission_or_moves_the_end_of_a_batch(url):
+    assert Cluster(url).submit(abs, -1, client_env={"A": "x" * (_caller.CLIENT_ENV_BYTES - 1)}).result() == 1
+    sizes = []
+    for said in ("\n", "numpy=2 " * 100):
+        jobs = [{"payload": "x" * 10_000, "client_env": {_submission.CALLER_VARIABLE: said}}] * 1_000
+        sizes.append([len(part) for part in _submission.in_batches(jobs, has_key=True)])
+    assert sizes[0] == sizes[1] and len(sizes[0]) == 2
+
+
+@pytest.fixture
+def console():
+    handler = logging.StreamHandler()
+    handler.setFormatter(logging.Formatter("%(name)s says %(message)s"))
+    logging.root.addHandler(handler)
+    yield
+    logging.root.removeHandler(handler)
+
+
+@pytest.mark.parametrize("reuse", [False, True])
+def test_a_call_logs_at_the_levels_of_its_caller(url, console, caplog, reuse):
+    def call(is_own=False):
+        if is_own:
+            logging.basicConfig(level=logging.DEBUG, format="own %(message)s")
+        logging.getLogger("fit").info("step")
+        logging.getLogger("fit.inner").debug("detail")
+
+    def said(*args):
+        job = cluster.submit(call, *args)
+        job.result()
+        return job.stderr
+
+    cluster = Cluster(url, reuse=reuse)
+    with caplog.at_level(logging.INFO):
+        assert said() == "fit says step\n"
+        with caplog.at_level(logging.DEBUG, "fit.inner"):
+            assert said() == "fit says step\nfit.inner says detail\n"
+    assert said() == ""
+    assert said(True) == "own step\nown detail\n"
+    job = cluster.submit(lambda: warnings.warn("did not converge", stacklevel=1))
+    assert job.result() is None and "UserWarning: did not converge" in job.stderr
+
+
+def test_a_chunk_reports_the_files_that_its_calls_have_left(url):
+    def call(name):
+        for one in (name, "kept", ".hidden", "input"):
+            Path(one).touch()
+        assert name != "failed"
+
+    fields = {"chunksize": 3, "files": {"input": b""}}
+    jobs = Cluster(url).batch(call, ["a", "failed", "b", "kept"], outputs="kept", **fields)
+    assert json.loads(reported(jobs[0], "files-discarded")) == ["a", "b"]
+    assert reported(jobs[3], "files-discarded") is None
+    assert json.loads(reported(Cluster(url).batch(call, ["a"], **fields)[0], "files-discarded")) == ["a", "kept"]
+
+
+def test_an_exception_brings_all_its_own_values(url):
+    class Slotted(Exception):
+        __slots__ = ("node", "unset")
+
+    def fail(kind):
+        if kind == "slots":
+            error = Slotted(1)
+            error.node, error.large = None, "x" * 200_000
+            raise error
+        if kind == "process":
+            raise subprocess.CalledProcessError(3, "make", stderr=b"no rule")
+        return b"\xff".decode() if kind == "text" else __import__("nowhere")
+
+    def values(data):
+        return {name: pickle.loads(value) for name, value in pickle.loads(data).items()}
+
+    expected = {
+        "slots": {"node": None},
+        "process": {"returncode": 3, "cmd": "make", "output": None, "stderr": b"no rule"},
+        "text": {"encoding": "utf-8", "object": b"\xff", "start": 0, "end": 1, "reason": "invalid start byte"},
+        "import": {"msg": "No module named 'nowhere'", "name": "nowhere"},
+    }
+    jobs = Cluster(url).batch(fail, expected)
+    assert [values(reported(job, "attributes")) for job in jobs] == list(expected.values())
+    assert pickle.loads(reported(jobs[0], "arguments")) == (1,)
+    _, items = pickle.loads(reported(Cluster(url).batch(fail, expected, chunksize=4)[0], "partial"))
+    assert values(items[0][3]) == {"node": None, "__args__": (1,)}
+    assert values(items[2][3]).items() > expected["text"].items()
