@@ -18,9 +18,10 @@ from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypeVar, overload
 from urllib.parse import quote
 
 from ._batch import Batch
+from ._capture import is_stable
 from ._chunks import Hint, auto_size, items_of, results
 from ._errors import NotFound, UnderstudyError
-from ._fields import JobFields, StrPath, converted, split_keywords, takes_keyword
+from ._fields import JobFields, StrPath, converted, split_keywords, take_size
 from ._function import Chunks
 from ._generators import Generators
 from ._http import Nodes, read_token
@@ -128,8 +129,7 @@ class Cluster(concurrent.futures.Executor):
 
         With `chunksize`, a job makes several calls of a function, and the batch still has a future for each item.
         """
-        is_of_function = "chunksize" in fields and takes_keyword(program, "chunksize")
-        chunksize = 1 if is_of_function else fields.pop("chunksize", 1)
+        chunksize = take_size(program, fields, "chunksize", 1)
         batch, is_chunked = self._batch(program, iterables, chunksize, fields, keeps_going=True)
         if is_chunked:
             batch._jobs = [item for chunk in batch._jobs for item in items_of(chunk)]
@@ -150,10 +150,10 @@ class Cluster(concurrent.futures.Executor):
         submission = self._submission(program, fields, BATCH_INLINE_BYTES)
         name = submission.shared.get("labels", {}).get("name", "")
         common = {"name": name or None, "webhook": submission.shared.pop("webhook", None)}
-        calls: Iterable[tuple[Any, ...]] = zip(*iterables, strict=False)
-        is_stable = all(type(items) in (list, tuple, range) for items in iterables)
+        calls: Iterable[tuple[Any, ...]] = submission.calls(iterables)
+        are_stable = all(map(is_stable, iterables))
         if submission.key or (chunksize == "auto" and submission.is_live):
-            calls, is_stable = list(calls), True
+            calls, are_stable = list(calls), True
             if chunksize == "auto":
                 # A restarted script must make the same jobs, whatever the cluster has then.
                 is_compared = submission.key or submission.shared.get("cache")
@@ -162,7 +162,7 @@ class Cluster(concurrent.futures.Executor):
 
         def submit() -> tuple[Batch[Any], bool]:
             batch: Batch[Any] = Batch(self._nodes, name, submission.warner)
-            chunks = Chunks(submission.chunk_size(size), keeps_going, is_stable)
+            chunks = Chunks(submission.chunk_size(size), keeps_going, are_stable)
             # All jobs are made first, so that a wrong argument leaves nothing submitted.
             made = [(submission.job(chunk, chunks), items) for chunk, items in _in_chunks(calls, chunks.size)]
             items = (items for _, items in made)
@@ -215,10 +215,9 @@ class Cluster(concurrent.futures.Executor):
         is_timed = isinstance(fields.get("timeout"), (int, float))
         deadline = time.monotonic() + fields.pop("timeout") if is_timed else None
         size = 1 if chunksize is None else chunksize
-        if "buffersize" in fields and not takes_keyword(program, "buffersize"):
-            buffersize = fields.pop("buffersize")
-            if buffersize is not None:
-                return self._buffered_map(program, iterables, size, buffersize, fields, deadline)
+        buffersize = take_size(program, fields, "buffersize", None)
+        if buffersize is not None:
+            return self._buffered_map(program, iterables, size, buffersize, fields, deadline)
         batch, is_chunked = self._batch(program, iterables, size, fields, keeps_going=False)
         wants_hint = chunksize is None and callable(program) and not self._reuse_id
         return _results(batch, is_chunked, deadline, Hint() if wants_hint else None)
@@ -245,7 +244,7 @@ class Cluster(concurrent.futures.Executor):
             return submission.send("POST", "/api/v1/jobs", submission.job(calls, chunks), key=key)
 
         def submitted() -> Iterator[Job[Any]]:
-            for calls, items in _in_chunks(zip(*iterables, strict=False), chunks.size):
+            for calls, items in _in_chunks(submission.calls(iterables), chunks.size):
                 info = submission.in_this_or_last_form(functools.partial(send, calls, items))
                 submission.warner.warn_of_answers(info)
                 yield from self._follow([info["id"]], submission, submission.warner, iter([items]))

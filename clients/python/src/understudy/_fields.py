@@ -116,9 +116,20 @@ def split_keywords(program: object, given: Mapping[str, object]) -> tuple[dict[s
     return fields, {name: fields.pop(name) for name in own}
 
 
-def takes_keyword(program: object, name: str) -> bool:
+def take_size(program: object, fields: dict[str, Any], name: str, default: int | None) -> Any:
+    """Removes `chunksize` or `buffersize` from the keywords, unless the function takes it as it did before 0.5.0."""
+    if name not in fields:
+        return default
     named, takes_all = _parameters(program) if callable(program) else ((), False)
-    return takes_all or name in named
+    if name in named:
+        return default
+    if not takes_all:
+        return fields.pop(name)
+    if fields[name] is not None:
+        advice = f"to set the {name} of the jobs, submit a function without **kwargs, such as lambda item: f(item)"
+        said = f"{name} is given to the function; {advice}. If it is meant for the function, use functools.partial"
+        warnings.warn(said, RuntimeWarning, stacklevel=3)
+    return default
 
 
 def _parameters(function: Any) -> tuple[set[str], bool]:

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 from . import _runner_text, _source_runner, _stub
 from ._caller import is_package_name
+from ._capture import Capture
 from ._errors import UnderstudyError
 from ._exclude import output_patterns
 from ._files import Sender
@@ -121,7 +122,7 @@ class Function:
         self._sender = sender if self._result_file else None
         self._shared_parts = parts = Parts(self._sender)
         try:
-            function = parts.pickled((self._function, self._args, self._keywords), self._pickler)
+            self._pickled = function = parts.pickled((self._function, self._args, self._keywords), self._pickler)
         except UnderstudyError:
             raise
         except Exception as error:
@@ -134,6 +135,17 @@ class Function:
             "cloudpickle": parts.add(_live.cloudpickle_archive(), 0),
         }
         return True
+
+    def capture(self) -> Capture:
+        """For the items of a live function. The pickle of a job refers to the objects in that of the function."""
+        return Capture(self._picklers[0].memo.copy(), self._has_changed)
+
+    def _has_changed(self) -> bool:
+        from ._live import LivePickler
+
+        parts = Parts(self._sender, self._shared_parts)
+        pickler = functools.partial(LivePickler, self._definitions, None)
+        return parts.pickled((self._function, self._args, self._keywords), pickler) != self._pickled
 
     @property
     def allows_chunks(self) -> bool:

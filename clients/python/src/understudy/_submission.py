@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from . import _caller, _packages
+from ._capture import Capture, is_stable, originals
 from ._errors import Invalid, Refused
 from ._exclude import Exclusions
 from ._files import Sender
@@ -76,6 +77,14 @@ class Submission:
         self.is_live = isinstance(self._program, Function) and self._program.prepare(*self._preparation)
         self._logging = _caller.logging_line() if self.is_live else ""
         self.classes = self._program.classes if isinstance(self._program, Function) else {}
+        self._capture: Capture | None = None
+
+    def calls(self, iterables: Sequence[Iterable[Any]]) -> Iterator[tuple[Any, ...]]:
+        """The arguments of each call for `job`, which sends them as they were yielded."""
+        if isinstance(self._program, Script) or all(map(is_stable, iterables)):
+            return zip(*iterables, strict=False)
+        self._capture = self._program.capture() if self.is_live else Capture((), lambda: False)
+        return self._capture.calls(iterables)
 
     def chunk_size(self, wanted: int) -> int:
         """How many calls a job makes."""
@@ -161,6 +170,8 @@ class Submission:
         sender = Sender(self._nodes, JOB_INLINE_BYTES)
         if isinstance(self._program, Script):
             return {**self.shared, **self._program.job(calls[0])}
+        if self._capture:
+            calls = originals(calls) if self._program.shares_folder else self._capture.values(calls)
         if not self.is_live:
             return {**self.shared, **self._program.source_job(calls[0], sender)}
         own = self._program.job(calls, chunks, sender)
