@@ -28,6 +28,7 @@ from ._http import Nodes, read_token
 from ._job import Job
 from ._logins import find_login
 from ._preload import Preload
+from ._requirements import BUILT_IN_CLASSES, GivenPackages, read_packages
 from ._schedule import Schedule, local_zone
 from ._submission import BATCH_INLINE_BYTES, JOB_INLINE_BYTES, Submission, in_batches
 from ._waiter import Waiter
@@ -58,7 +59,8 @@ class Cluster(concurrent.futures.Executor):
     `trust_results`, or else UNDERSTUDY_TRUST_RESULTS=1, lets functions return objects of any class, and so lets the
     cluster run code in this program. `preload` names further packages that nodes import once for many calls; with
     `False`, each call starts Python. With `reuse`, the calls of this object share interpreters, as in Dask and loky.
-    `no_warn` and UNDERSTUDY_NO_WARN name codes of `ClusterWarning` to silence.
+    `packages` gives the jobs an environment: a list of requirements, a file with them, or `"same"` for those that are
+    installed here. `no_warn` and UNDERSTUDY_NO_WARN name codes of `ClusterWarning` to silence.
     """
 
     def __init__(
@@ -73,6 +75,7 @@ class Cluster(concurrent.futures.Executor):
         trust_results: bool | None = None,
         preload: bool | Iterable[str] = True,
         reuse: bool = False,
+        packages: GivenPackages | None = None,
         no_warn: str | Iterable[str] = (),
     ) -> None:
         if reuse and preload is False:
@@ -93,6 +96,7 @@ class Cluster(concurrent.futures.Executor):
         self._trusts_results = is_set if trust_results is None else trust_results
         self._preload = Preload(preload)
         self._reuse_id = uuid.uuid4().hex if reuse else ""
+        self._packages = read_packages(packages)
         self._generators = Generators()
         self._remembered: dict[bytes, str] = {}
         self._silenced = silenced_codes(no_warn)
@@ -167,7 +171,8 @@ class Cluster(concurrent.futures.Executor):
             made = [(submission.job(chunk, chunks), items) for chunk, items in _in_chunks(calls, chunks.size)]
             items = (items for _, items in made)
             answers = []
-            for number, jobs in enumerate(list(in_batches((job for job, _ in made), bool(submission.key)))):
+            parts = in_batches((job for job, _ in made), bool(submission.key), bool(submission.packages))
+            for number, jobs in enumerate(list(parts)):
                 key = submission.key and f"{submission.key}/{number}"
                 accepted = submission.send("POST", "/api/v1/jobs/batch", {**common, "jobs": jobs}, key=key)
                 answers.append(accepted)
@@ -357,6 +362,10 @@ class Cluster(concurrent.futures.Executor):
         if self._is_shut_down:
             raise RuntimeError("cannot submit jobs after shutdown")
         fields, keywords = split_keywords(program, fields)
+        if fields.get("packages") is not None:
+            fields["packages"] = read_packages(fields["packages"])
+        elif fields.get("class_") not in BUILT_IN_CLASSES:
+            fields["packages"] = self._packages
         return Submission(self, program, keywords, converted(fields), inline_bytes)
 
     def _accept(self, info: Mapping[str, Any], submission: Submission, warner: Warner) -> Job[Any]:

@@ -17,6 +17,7 @@ from typing import Any, Literal, TypeAlias, TypedDict
 from . import _packages
 from ._batch import Batch
 from ._job import Job
+from ._requirements import GivenPackages
 
 StrPath: TypeAlias = "str | os.PathLike[str]"
 #: Seconds, or a text such as `10m`.
@@ -26,8 +27,8 @@ ParentEnd: TypeAlias = "Parent | tuple[Parent, Literal['succeeded', 'failed', 'u
 Source: TypeAlias = "Parent | tuple[Parent, StrPath]"
 
 _NODE_FIELDS = ("nodes", "exclude_nodes")
-#: Fields whose names functions got as keywords before 0.5.0, and still get if they take them.
-_NEWER_FIELDS = (*_NODE_FIELDS, "exclude")
+#: Fields whose names functions got as keywords in earlier versions, and still get if they take them.
+_NEWER_FIELDS = (*_NODE_FIELDS, "exclude", "packages")
 
 
 class JobFields(TypedDict, total=False):
@@ -77,6 +78,8 @@ class JobFields(TypedDict, total=False):
     nice: int
     isolated: bool
     image: str
+    #: In place of those of the `Cluster`.
+    packages: GivenPackages
     #: Names of stored secrets, which the program gets as variables.
     secrets: Sequence[str]
     #: Variables that no answer shows. `env` wins.
@@ -112,6 +115,10 @@ def split_keywords(program: object, given: Mapping[str, object]) -> tuple[dict[s
     if takes_all and "exclude" not in named and "files" in fields and _are_names(fields.get("exclude")):
         advice = "to leave files out with it, submit a function without **kwargs"
         warnings.warn(f"exclude is given to the function; {advice}", RuntimeWarning, stacklevel=4)
+    packages = fields.get("packages")
+    if takes_all and "packages" not in named and (_are_names(packages) or isinstance(packages, os.PathLike)):
+        advice = "to install them for the job, use Cluster(packages=…)"
+        warnings.warn(f"packages is given to the function; {advice}", RuntimeWarning, stacklevel=4)
     own = [name for name in fields if name not in of_job and (takes_all or name in named)]
     return fields, {name: fields.pop(name) for name in own}
 
@@ -151,6 +158,9 @@ def _are_names(value: object) -> bool:
 def converted(given: Mapping[str, object]) -> dict[str, Any]:
     """The fields for the API, with the defaults of this client. `class_`, `key` and the inputs stay as given."""
     fields: dict[str, Any] = {"whole_output": True, **_of_user()}
+    # The job does not run in the environment of this program, so that must not count for the cache either.
+    if given.get("packages"):
+        fields.pop("client_env", None)
     for name, value in given.items():
         if name not in JobFields.__annotations__:
             close = difflib.get_close_matches(name, JobFields.__annotations__, 1, 0.75)

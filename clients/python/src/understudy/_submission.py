@@ -16,6 +16,7 @@ from ._files import Sender
 from ._function import Chunks, Function
 from ._http import encode
 from ._programs import Script
+from ._requirements import REQUIREMENTS_BYTES, Packages
 from ._runner_call import REUSE_VARIABLE
 from ._runner_caller import CALLER_VARIABLE
 from ._warnings import Warner
@@ -28,11 +29,15 @@ T = TypeVar("T")
 #: The limits of one batch of the cluster, with room for its name.
 BATCH_JOBS = 10_000
 BATCH_BYTES = (8 << 20) - (64 << 10)
+#: For the packages of a batch as JSON. With their real size, an installation could change how a batch is divided.
+PACKAGES_ROOM_BYTES = REQUIREMENTS_BYTES * 5 // 4
 #: The limit of the patterns that a job keeps.
 EXCLUDE_BYTES = 16 << 10
 #: Files up to this size are part of their job. Those of a batch would be repeated in each job.
 JOB_INLINE_BYTES = 256 << 10
 BATCH_INLINE_BYTES = 1 << 10
+#: How older nodes refuse the field `packages`.
+PACKAGES_REFUSAL = re.compile(r"\bpackages\W+is not a field|\bcommon\W+(is not supported|works only after)")
 #: The SHA-256 of the runner in the jobs of the client 0.4.0.
 OLD_RUNNER_SUM = "0c42b4d75a0a5d4dafae4ecdde4ea030e22c4e45b496a6e441823f616fbb9919"
 
@@ -50,6 +55,8 @@ class Submission:
     ) -> None:
         self._nodes, self._generators, self.reuse_id = cluster._nodes, cluster._generators, cluster._reuse_id
         self.warner = Warner(cluster._silenced)
+        packages: Packages | None = fields.pop("packages", None)
+        self.packages = packages.for_program(program) if packages else None
         outputs = fields.get("outputs", [])
         given = dict(fields)
         self._program = Function(program, keywords, fields) if callable(program) else Script(program, fields)
@@ -124,19 +131,42 @@ class Submission:
 
     def _old_runner_in(self, id: str) -> str:
         """The runner of the client 0.4.0, if this job or batch has it."""
+        payload = self._fields_of(id).get("payload")
+        found = re.search(r"^def _understudy_run\(.*\n(?=\n\n_understudy_run\()", payload or "", re.M | re.S)
+        return found[0] if found and hashlib.sha256(found[0].encode()).hexdigest() == OLD_RUNNER_SUM else ""
+
+    def _fields_of(self, id: str) -> dict[str, Any]:
+        """Those of a job, or of one job of a batch. Empty if it is forgotten."""
         try:
             jobs = self._nodes.json("GET", f"/api/v1/jobs?batch={id}&limit=1")["items"]
         except Refused:
             jobs = []
         try:
-            payload = self._nodes.json("GET", f"/api/v1/jobs/{jobs[0]['id'] if jobs else id}/fields").get("payload")
+            return self._nodes.json("GET", f"/api/v1/jobs/{jobs[0]['id'] if jobs else id}/fields")
         except Refused:
-            return ""
-        found = re.search(r"^def _understudy_run\(.*\n(?=\n\n_understudy_run\()", payload or "", re.M | re.S)
-        return found[0] if found and hashlib.sha256(found[0].encode()).hexdigest() == OLD_RUNNER_SUM else ""
+            return {}
 
     def send(self, method: str, path: str, body: dict[str, Any], key: str | None = None) -> dict[str, Any]:
-        """Sends a job, batch or schedule, without the optional fields that an older node refuses by name."""
+        """Sends a job, batch or schedule."""
+        if not self.packages:
+            return self._send(method, path, body, key)
+        try:
+            return self._send(method, path, self.packages.added_to(body), key)
+        except Invalid as refused:
+            if PACKAGES_REFUSAL.search(str(refused)):
+                said = "packages works only after all nodes are updated to version 0.6.0"
+                raise Invalid(said, refused.type, refused.status) from None
+            if refused.type != "key-reused" or not self.packages.installed:
+                raise
+            earlier = (self._fields_of(refused._about).get("packages") or {}).get("requirements", [])
+            if gone := self.packages.lacking(earlier):
+                refused.args = (f"{refused}; that has {gone}, which is no longer installed here",)
+                raise
+        # A restarted script gets its jobs back although further packages have been installed here since.
+        return self._send(method, path, self.packages.without_newer(earlier).added_to(body), key)
+
+    def _send(self, method: str, path: str, body: dict[str, Any], key: str | None) -> dict[str, Any]:
+        """Leaves out the optional fields that an older node refuses by name."""
         jobs = body.get("jobs") or [body.get("job", body)]
         self._add_exclude(jobs, body)
         while True:
@@ -191,8 +221,11 @@ class Submission:
         return variables
 
 
-def in_batches(jobs: Iterable[dict[str, Any]], has_key: bool) -> Iterator[list[dict[str, Any]]]:
+def in_batches(
+    jobs: Iterable[dict[str, Any]], has_key: bool, has_packages: bool = False
+) -> Iterator[list[dict[str, Any]]]:
     """Divides jobs into batches that the cluster takes."""
+    most_bytes = BATCH_BYTES - PACKAGES_ROOM_BYTES if has_packages else BATCH_BYTES
     part: list[dict[str, Any]] = []
     part_bytes = 0
     for job in jobs:
@@ -200,7 +233,7 @@ def in_batches(jobs: Iterable[dict[str, Any]], has_key: bool) -> Iterator[list[d
         if has_key and (said := job.get("client_env", {}).get(CALLER_VARIABLE)):
             # Each batch has a key, so a restarted script must divide them alike, whatever its packages are then.
             job_bytes += _caller.CALLER_BYTES - len(encode(said))
-        if part and (len(part) == BATCH_JOBS or part_bytes + job_bytes > BATCH_BYTES):
+        if part and (len(part) == BATCH_JOBS or part_bytes + job_bytes > most_bytes):
             yield part
             part, part_bytes = [], 0
         part.append(job)
