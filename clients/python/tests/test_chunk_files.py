@@ -151,7 +151,7 @@ def test_the_runner_of_single_calls_is_that_of_the_keys_of_0_5_0():
 
 def test_a_key_finds_chunks_that_share_their_folder(plain, monkeypatch):
     def as_released(submission, submit):
-        submission._program.shares_folder = True
+        submission._program = submission._last_form
         return submit()
 
     fields = {"chunksize": 2, "outputs": "*.txt", "key": "released"}

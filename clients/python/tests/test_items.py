@@ -65,14 +65,19 @@ def test_an_item_that_the_function_refers_to_is_its_own_once_it_has_changed(plai
 def test_the_calls_of_a_chunk_share_what_has_not_changed(plain):
     model, words, table, missing = [1], ["word"] * 200_000, np.ones(50_000), object()
 
+    class Rate:
+        def __init__(self, value):
+            self.value = value
+
     def look(words, item):
+        assert type(item["rate"]) is Rate
         assert item["model"] is model and item["missing"] is missing
-        return id(words), id(item["table"]), item["settings"].rate
+        return id(words), id(item["table"]), item["rate"].value
 
     def items():
         item = {"model": model, "table": table, "missing": missing}
         for rate in range(3):
-            item["settings"] = Settings(rate)
+            item["rate"] = Rate(rate)
             yield item
 
     found = list(plain.map(look, itertools.repeat(words), items(), chunksize=3))
@@ -93,7 +98,7 @@ def test_a_large_repeated_argument_that_the_generator_changes_is_warned_of(plain
 
 def test_a_key_finds_the_items_as_the_last_release_has_sent_them(plain, monkeypatch):
     def as_released(submission, submit):
-        submission._program.shares_folder = True
+        submission._program = submission._last_form
         return submit()
 
     fields = {"chunksize": 2, "key": "released", "held": True}

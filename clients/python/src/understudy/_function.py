@@ -114,7 +114,9 @@ class Function:
         # A node would write an archive into the job's folder. Keys of 0.4.0 need that form.
         self._archive_bytes = inline_bytes if self._has_key and not is_reused else 0
         self._own_module = None if self.module == "__main__" or is_used_by_others(self.module) else self.module
-        self._definitions = _live.Definitions(self._own_module, self._is_compared, not self._is_cached)
+        self._definitions = _live.Definitions(
+            self._own_module, self._is_compared, not self._is_cached, self.shares_folder
+        )
         self.classes = self._definitions.classes
         self._top = top_to_run(self._own_module) if self._own_module and not self.shares_folder else None
         self._picklers: list[LivePickler] = []

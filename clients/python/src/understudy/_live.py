@@ -30,13 +30,15 @@ _CACHED_FUNCTION = type(functools.cache(print))
 class Definitions:
     """What the picklers of one submission share."""
 
-    def __init__(self, own_module: str | None, is_compared: bool, opens_maps: bool) -> None:
+    def __init__(self, own_module: str | None, is_compared: bool, opens_maps: bool, is_last_form: bool) -> None:
         #: Its functions and classes are sent although a node could import them.
         self.own_module = own_module
         #: For `key` and `cache`, the place of a function in its file must not count.
         self.is_compared = is_compared
         #: A result from the cache would not write to them.
         self.opens_maps = opens_maps
+        #: Whether the bytes must be those of the client 0.5.0.
+        self.is_last_form = is_last_form
         #: The classes that were sent, by the names under which results refer to them.
         self.classes: dict[str, type] = {}
         #: Whether something was sent that `pickle` would find by importing `own_module`.
@@ -111,6 +113,9 @@ class LivePickler(cloudpickle.Pickler):  # type: ignore[misc]
                 return reduced
             # In place of a random identifier.
             make, (*args, _, extra), *rest = reduced
+            if not self._definitions.is_last_form:
+                # Python notes them in the class when it first pickles an instance. That is no change of the function.
+                rest[0][0].pop("__slotnames__", None)
             return make, (*args, self._definitions.name_of(item), extra), *rest
         if isinstance(item, TypeVar):
             return (TypeVar, (item.__name__, *item.__constraints__)) if is_own else NotImplemented

@@ -78,13 +78,23 @@ class Submission:
             fields.update(sender.stdin(fields.pop("stdin")))
         self.shared = fields
         self.sent = sender.sent
-        self._preparation = (sender, inline_bytes, cluster._preload, self.warner, bool(self.reuse_id))
-        self._new_function: Callable[[], Function] = lambda: Function(program, keywords, dict(given))
+        preparation = (sender, inline_bytes, cluster._preload, self.warner, bool(self.reuse_id))
+        self._this_form = self._program
+        #: The function as the client 0.5.0 sent it. It is made first, because generators and pickling change objects.
+        self._last_form: Function | None = None
+        if self.key and callable(program) and not self.packages:
+            self._last_form = Function(program, keywords, given)
+            self._last_form.shares_folder = True
+            self._last_form.prepare(*preparation)
         #: Whether a function travels as the live object, and not only as source text.
-        self.is_live = isinstance(self._program, Function) and self._program.prepare(*self._preparation)
+        self.is_live = isinstance(self._program, Function) and self._program.prepare(*preparation)
         self._logging = _caller.logging_line() if self.is_live else ""
-        self.classes = self._program.classes if isinstance(self._program, Function) else {}
         self._capture: Capture | None = None
+
+    @property
+    def classes(self) -> dict[str, type]:
+        """Those that were sent as they are now."""
+        return self._program.classes if isinstance(self._program, Function) else {}
 
     def calls(self, iterables: Sequence[Iterable[Any]]) -> Iterator[tuple[Any, ...]]:
         """The arguments of each call for `job`, which sends them as they were yielded."""
@@ -100,16 +110,14 @@ class Submission:
 
     def in_this_or_last_form(self, submit: Callable[[], T]) -> T:
         """If the key belongs to another request, that may have the same calls from the client 0.5.0."""
+        # With `buffersize`, that client may have submitted only the first jobs.
+        self._program = self._this_form
         try:
             return submit()
         except Invalid as refused:
-            if refused.type != "key-reused" or not self.is_live:
+            if refused.type != "key-reused" or not self.is_live or not self._last_form:
                 raise
-        # The source text of the one before has the definitions that its last job needed.
-        self._program = self._new_function()
-        self._program.shares_folder = True
-        self._program.prepare(*self._preparation)
-        self.classes = self._program.classes
+            self._program = self._last_form
         # Its bytes would divide a large batch in other places.
         self.shared.get("client_env", {}).pop(_packages.VARIABLE, None)
         return submit()
@@ -119,7 +127,7 @@ class Submission:
         try:
             return self.in_this_or_last_form(submit)
         except Invalid as refused:
-            if refused.type != "key-reused" or not self.is_live:
+            if refused.type != "key-reused" or not self.is_live or not self._last_form:
                 raise
             assert isinstance(self._program, Function)
             self._program.old_runner = self._old_runner_in(refused._about)
