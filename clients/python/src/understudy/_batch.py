@@ -9,12 +9,14 @@ import os
 import sys
 import time
 from collections.abc import Generator, Iterator, Sequence
+from contextlib import AbstractContextManager
 from pathlib import Path
-from typing import Any, TypeVar, overload
+from typing import Any, TypeVar, cast, overload
 
 from . import _chunk_files, _saving
 from ._chunks import with_own_files
 from ._errors import Refused
+from ._feedback import Feedback, telling_of_open_jobs
 from ._http import Nodes
 from ._job import Job
 from ._warnings import Warner
@@ -28,12 +30,14 @@ SHOWN_FAILURES = 3
 class Batch(Sequence[Job[T]]):
     """The jobs in the order of their arguments. One that fails does not affect the others."""
 
-    def __init__(self, nodes: Nodes, name: str, warner: Warner) -> None:
+    def __init__(self, nodes: Nodes, name: str, warner: Warner, feedback: Feedback) -> None:
         self.name = name
         #: The ids of the cluster's batches. One has at most 10,000 jobs and 8 MiB, so there may be several.
         self.ids: list[str] = []
         self._nodes = nodes
         self._warner = warner
+        self._feedback = feedback
+        feedback.batch_ids = self.ids
         self._jobs: list[Job[T]] = []
 
     def __len__(self) -> int:
@@ -48,23 +52,33 @@ class Batch(Sequence[Job[T]]):
 
     def as_completed(self, timeout: float | None = None) -> Iterator[Job[T]]:
         """The jobs in the order in which they end."""
-        return concurrent.futures.as_completed(self._jobs, timeout)  # type: ignore[return-value]
+        with self._telling_of_open_jobs():
+            yield from concurrent.futures.as_completed(self._jobs, timeout)  # type: ignore[misc]
 
     def wait(self, timeout: float | None = None, *, progress: bool = False) -> None:
         """Waits until all jobs have ended, whichever way. `progress` shows a bar on standard error."""
+        with self._telling_of_open_jobs():
+            self._wait(timeout, progress)
+        self._warner.warn_of_all_results()
+        self._feedback.group.caller.warn_of_pending(self._feedback.group)
+
+    def _telling_of_open_jobs(self) -> AbstractContextManager[None]:
+        return telling_of_open_jobs(self._feedback.group.caller, self._jobs)
+
+    def _wait(self, timeout: float | None, progress: bool) -> None:
         failed, shown_at = 0, 0.0
         try:
             if progress:
                 self._show_bar(0, 0)
-            for ended, job in enumerate(self.as_completed(timeout), 1):
-                failed += _outcome(job) != "succeeded"
+            for ended, job in enumerate(concurrent.futures.as_completed(self._jobs, timeout), 1):
+                failed += _outcome(cast(Job[T], job)) != "succeeded"
                 if progress and (ended == len(self) or time.monotonic() - shown_at > BAR_PAUSE_S):
                     self._show_bar(ended, failed)
                     shown_at = time.monotonic()
         finally:
             if progress:
                 print(file=sys.stderr)
-        self._warner.warn_of_all_results()
+                self._feedback.group.echo.is_after_bar = False
 
     def results(self, timeout: float | None = None, *, progress: bool = False) -> list[T]:
         """Waits for all jobs, and returns their results in order. Raises the failure of the first that has none."""
@@ -79,6 +93,7 @@ class Batch(Sequence[Job[T]]):
             except Refused as refused:
                 if refused.type not in ("ended", "forgotten"):
                     raise
+        self._feedback.is_cancelled = True
 
     def save(self, folder: str | os.PathLike[str] = ".") -> list[Path]:
         """Waits for all jobs, and writes their `outputs` to this folder: to one for each job if two of a name differ.
@@ -125,6 +140,7 @@ class Batch(Sequence[Job[T]]):
         bar = ("#" * (ended * BAR_WIDTH // (len(self) or 1))).ljust(BAR_WIDTH, ".")
         rest = f", {failed} of them did not succeed" if failed else ""
         print(f"\r[{bar}] {ended} of {len(self)} have ended{rest}", end="", file=sys.stderr, flush=True)
+        self._feedback.group.echo.is_after_bar = True
 
 
 def _outcome(job: Job[Any]) -> str:

@@ -19,8 +19,8 @@ from urllib.parse import quote
 from . import _saving
 from ._errors import NotFound, UnreadableResult
 from ._files import sum_of
-from ._job import Job, recorded_output
-from ._reports import split_report
+from ._job import Job
+from ._reports import recorded_output, split_report
 
 #: Up to so many files are fetched one by one, and not with all files of their chunk.
 SINGLE_FILES = 20

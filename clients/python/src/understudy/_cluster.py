@@ -7,7 +7,6 @@ import concurrent.futures
 import contextlib
 import functools
 import itertools
-import logging
 import operator
 import os
 import time
@@ -17,10 +16,13 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypeVar, overload
 from urllib.parse import quote
 
+from . import _dask
 from ._batch import Batch
 from ._capture import is_stable
 from ._chunks import Hint, auto_size, items_of, results
+from ._echo import Show
 from ._errors import NotFound, UnderstudyError
+from ._feedback import Caller, Feedback, Group, chosen_group, telling_of_open_jobs
 from ._fields import JobFields, StrPath, converted, split_keywords, take_size
 from ._function import Chunks
 from ._generators import Generators
@@ -61,6 +63,8 @@ class Cluster(concurrent.futures.Executor):
     `False`, each call starts Python. With `reuse`, the calls of this object share interpreters, as in Dask and loky.
     `packages` gives the jobs an environment: a list of requirements, a file with them, or `"same"` for those that are
     installed here. `no_warn` and UNDERSTUDY_NO_WARN name codes of `ClusterWarning` to silence.
+    What functions write to standard error appears in this program's. `show="all"` adds their standard output, and
+    `show="nothing"` leaves out both.
     """
 
     def __init__(
@@ -77,10 +81,12 @@ class Cluster(concurrent.futures.Executor):
         reuse: bool = False,
         packages: GivenPackages | None = None,
         no_warn: str | Iterable[str] = (),
+        show: Show = "stderr",
     ) -> None:
         if reuse and preload is False:
             raise ValueError("reuse=True keeps an interpreter, and preload=False asks for a new one for each call")
         named = [one for given in servers for one in ([given] if isinstance(given, str) else given)]
+        flags = {"server": ",".join(named), "login": login, "token-file": token_file, "ca-file": ca_file}
         named = named or os.environ.get("UNDERSTUDY_SERVER", "").split(",")
         token_file = token_file or os.environ.get("UNDERSTUDY_TOKEN_FILE")
         ca_file = ca_file or os.environ.get("UNDERSTUDY_CA_FILE")
@@ -99,7 +105,7 @@ class Cluster(concurrent.futures.Executor):
         self._packages = read_packages(packages)
         self._generators = Generators()
         self._remembered: dict[bytes, str] = {}
-        self._silenced = silenced_codes(no_warn)
+        self._caller = Caller(silenced_codes(no_warn), show, flags)
         self._open_jobs: set[Job[Any]] = set()
         self._is_shut_down = False
 
@@ -111,11 +117,14 @@ class Cluster(concurrent.futures.Executor):
     def submit(self, program: Program, /, *args: Argument, **fields: Unpack[JobFields]) -> Job[str]: ...
     def submit(self, program: object, /, *args: object, **fields: Any) -> Job[Any]:
         """Submits one job. It is on the disks of a majority when this returns."""
-        submission = self._submission(program, fields, JOB_INLINE_BYTES)
+        group = chosen_group.get() or _dask.group_for(program, self._caller) or self._caller.single_calls
+        submission = self._submission(program, fields, JOB_INLINE_BYTES, group)
         info = submission.in_either_form(
             lambda: submission.send("POST", "/api/v1/jobs", submission.job([args], Chunks()), key=submission.key)
         )
-        return self._accept(info, submission, submission.warner)
+        job = self._accept(info, submission, submission.warner)
+        _dask.add(job)
+        return job
 
     @overload
     def batch(
@@ -165,7 +174,7 @@ class Cluster(concurrent.futures.Executor):
         size = 1 if chunksize == "auto" else int(chunksize)
 
         def submit() -> tuple[Batch[Any], bool]:
-            batch: Batch[Any] = Batch(self._nodes, name, submission.warner)
+            batch: Batch[Any] = Batch(self._nodes, name, submission.warner, submission.feedback)
             chunks = Chunks(submission.chunk_size(size), keeps_going, are_stable)
             # All jobs are made first, so that a wrong argument leaves nothing submitted.
             made = [(submission.job(chunk, chunks), items) for chunk, items in _in_chunks(calls, chunks.size)]
@@ -256,7 +265,7 @@ class Cluster(concurrent.futures.Executor):
 
         further = submitted()
         first = collections.deque(itertools.islice(further, buffersize))
-        return _buffered_results(first, further, chunks.size > 1, deadline)
+        return _buffered_results(first, further, chunks.size > 1, deadline, self._caller)
 
     @overload
     def schedule(
@@ -289,7 +298,9 @@ class Cluster(concurrent.futures.Executor):
             raise TypeError("a schedule needs a name: name=…")
         options = {option: fields.pop(option, None) for option in ("timezone", "overlap", "catch_up")}
         options["timezone"] = options["timezone"] or (None if "TZ=" in cron else local_zone())
-        submission = self._submission(program, {"whole_output": False, **fields}, JOB_INLINE_BYTES)
+        submission = self._submission(
+            program, {"whole_output": False, **fields}, JOB_INLINE_BYTES, self._caller.single_calls
+        )
         warner = submission.warner
         schedule = Schedule(self._nodes, name, lambda info: self._accept(info, submission, warner.for_another_job()))
         # Its jobs outlast this client.
@@ -307,9 +318,12 @@ class Cluster(concurrent.futures.Executor):
             id = self._id_of(str(id).removeprefix("%"))
         path = f"/api/v1/jobs/{quote(id, safe='')}"
         info = self._nodes.json("GET", path)
-        is_function = "\ndef _understudy_run(" in (self._nodes.json("GET", f"{path}/fields").get("payload") or "")
-        module = "__main__" if is_function else None
-        job: Job[Any] = Job(self._nodes, info["id"], module, self._trusts_results, Warner(self._silenced))
+        fields = self._nodes.json("GET", f"{path}/fields")
+        module = "__main__" if "\ndef _understudy_run(" in (fields.get("payload") or "") else None
+        # Its output was for the program that has submitted it.
+        group = Group(Caller(self._caller.silenced, "nothing", {}))
+        feedback = Feedback(group, None, bool(fields.get("packages")))
+        job: Job[Any] = Job(self._nodes, info["id"], module, self._trusts_results, group.warner, feedback)
         job._end(info)
         self._waiter.add([] if job.done() else [job])
         return job
@@ -327,6 +341,7 @@ class Cluster(concurrent.futures.Executor):
     @property
     def _max_workers(self) -> int:
         """Dask keeps so many calls open."""
+        _dask.watch()
         return max(1, self._slots())
 
     def _slots(self) -> int:
@@ -343,8 +358,11 @@ class Cluster(concurrent.futures.Executor):
             if not job.running():
                 job.cancel()
         if wait:
-            concurrent.futures.wait(jobs)
+            with telling_of_open_jobs(self._caller, jobs):
+                concurrent.futures.wait(jobs)
         self._nodes.close()
+        if wait:
+            self._caller.warn_of_pending()
 
     def __enter__(self) -> Self:
         return self
@@ -353,12 +371,16 @@ class Cluster(concurrent.futures.Executor):
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
         # After Ctrl-C the program ends at once, and the jobs go on.
+        if isinstance(error, KeyboardInterrupt):
+            self._caller.tell_of_open_jobs(error, list(self._open_jobs))
         self.shutdown(wait=kind is None or issubclass(kind, Exception))
 
     def __repr__(self) -> str:
         return f"Cluster({', '.join(map(repr, self._nodes.servers))})"
 
-    def _submission(self, program: object, fields: Mapping[str, object], inline_bytes: int) -> Submission:
+    def _submission(
+        self, program: object, fields: Mapping[str, object], inline_bytes: int, group: Group | None = None
+    ) -> Submission:
         if self._is_shut_down:
             raise RuntimeError("cannot submit jobs after shutdown")
         fields, keywords = split_keywords(program, fields)
@@ -366,7 +388,7 @@ class Cluster(concurrent.futures.Executor):
             fields["packages"] = read_packages(fields["packages"])
         elif fields.get("class_") not in BUILT_IN_CLASSES:
             fields["packages"] = self._packages
-        return Submission(self, program, keywords, converted(fields), inline_bytes)
+        return Submission(self, program, keywords, converted(fields), inline_bytes, group or Group(self._caller))
 
     def _accept(self, info: Mapping[str, Any], submission: Submission, warner: Warner) -> Job[Any]:
         warner.warn_of_answers(info)
@@ -375,7 +397,9 @@ class Cluster(concurrent.futures.Executor):
     def _follow(
         self, ids: Sequence[str], submission: Submission, warner: Warner, items: Iterator[range] | None = None
     ) -> list[Job[Any]]:
-        jobs: list[Job[Any]] = [Job(self._nodes, id, submission.module, self._trusts_results, warner) for id in ids]
+        jobs: list[Job[Any]] = [
+            Job(self._nodes, id, submission.module, self._trusts_results, warner, submission.feedback) for id in ids
+        ]
         self._open_jobs.update(jobs)
         for job in jobs:
             job._sent, job._classes = submission.sent, submission.classes
@@ -404,10 +428,8 @@ def _results(batch: Batch[Any], is_chunked: bool, deadline: float | None, hint: 
             job = jobs.pop()
             if hint:
                 hint.add(job)
-    except KeyboardInterrupt:
-        advice = "; ".join(f"understudy batch cancel {id}" for id in batch.ids)
-        left = sum(not job.done() for job in jobs)
-        logging.getLogger("understudy").warning("unfinished jobs continue: %d. To cancel them: %s", left, advice)
+    except KeyboardInterrupt as interrupt:
+        batch._feedback.group.caller.tell_of_open_jobs(interrupt, jobs)
         raise
     except (Exception, GeneratorExit):
         with contextlib.suppress(UnderstudyError):
@@ -416,7 +438,11 @@ def _results(batch: Batch[Any], is_chunked: bool, deadline: float | None, hint: 
 
 
 def _buffered_results(
-    open_jobs: collections.deque[Job[Any]], further: Iterator[Job[Any]], is_chunked: bool, deadline: float | None
+    open_jobs: collections.deque[Job[Any]],
+    further: Iterator[Job[Any]],
+    is_chunked: bool,
+    deadline: float | None,
+    caller: Caller,
 ) -> Iterator[Any]:
     """Submits one of `further` for each job that has ended."""
     try:
@@ -424,6 +450,9 @@ def _buffered_results(
             yield from results(open_jobs[0], is_chunked, deadline)
             open_jobs.popleft()
             open_jobs.extend(itertools.islice(further, 1))
+    except KeyboardInterrupt as interrupt:
+        caller.tell_of_open_jobs(interrupt, open_jobs)
+        raise
     except (Exception, GeneratorExit):
         for job in open_jobs:
             with contextlib.suppress(UnderstudyError):

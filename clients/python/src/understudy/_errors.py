@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+import builtins
+import contextlib
+from typing import TYPE_CHECKING, Any, TypeVar
 
 if TYPE_CHECKING:
     from ._job import Job
 
+E = TypeVar("E", bound=Exception)
 SHOWN_STDERR_LINES = 20
 
 
@@ -47,7 +50,10 @@ class UnreadableResult(UnderstudyError):
 
 
 class JobFailed(UnderstudyError):
-    """A job has failed. That of a function is also an instance of the class that the function has raised."""
+    """A job has failed. That of a function is also an instance of the class that the function has raised.
+
+    The fields below hide those of the same names in that class. `__cause__` is the exception with its own values.
+    """
 
     job: Job[Any]
     #: `exit`, `signal`, `timeout`, `quiet`, `memory`, `lost`, `unsatisfiable`, `expired`, `dependency` or `input`.
@@ -76,14 +82,48 @@ def refusal(status: int, problem: dict[str, Any]) -> Refused:
     return refused
 
 
-def job_failure(job: Job[Any], info: dict[str, Any], raised: tuple[type[Exception], ...], items: str) -> JobFailed:
+def without_own_code(kind: type[E], args: tuple[Any, ...]) -> E:
+    """An exception that only the constructors of built-in classes have seen."""
+    bases: list[Any] = [base for base in kind.__mro__ if vars(builtins).get(base.__name__) is base]
+    try:
+        error: E = bases[0].__new__(kind, *args)
+    except TypeError:
+        # That of `MemoryError` refuses a class with two bases.
+        error = Exception.__new__(kind, *args)
+    # That sets such fields as the `reason` of a `UnicodeDecodeError`.
+    with contextlib.suppress(TypeError):
+        bases[0].__init__(error, *args)
+    vars(BaseException)["args"].__set__(error, args)
+    return error
+
+
+def safe_getattr(base: Any) -> dict[str, Any]:
+    """Members for a subclass. `base` may ask an object that has not arrived, also while a traceback is printed."""
+
+    def get(error: Exception, name: str) -> Any:
+        try:
+            return base.__getattr__(error, name)
+        except Exception:
+            raise AttributeError(name) from None
+
+    return {"__getattr__": get} if hasattr(base, "__getattr__") else {}
+
+
+def job_failure(
+    job: Job[Any], info: dict[str, Any], raised: list[type[Exception]], items: str, advice: str
+) -> JobFailed:
     """The exception for a failed job. It gets the first class of `raised` that can be a base of it."""
     failure = JobFailed()
+    # A property of the base, such as the `reason` of an `HTTPError`, could not be set.
+    members: dict[str, Any] = {"__module__": "understudy", **dict.fromkeys(JobFailed.__annotations__)}
+    members["__setattr__"] = BaseException.__setattr__
     for base in raised:
+        # The one would end a loop over results silently, and the other is printed without its message.
+        if issubclass(base, (StopIteration, SyntaxError)):
+            continue
         try:
-            kind: type[JobFailed] = type("JobFailed", (JobFailed, base), {"__module__": "understudy"})
-            # The constructor of the base wants arguments that only the worker has.
-            failure = kind.__new__(kind)
+            kind: type[JobFailed] = type("JobFailed", (JobFailed, base), {**members, **safe_getattr(base)})
+            failure = without_own_code(kind, ())
             break
         except TypeError:
             continue
@@ -93,5 +133,6 @@ def job_failure(job: Job[Any], info: dict[str, Any], raised: tuple[type[Exceptio
     failure.node = info["attempts"][-1]["node"] if info.get("attempts") else None
     place = f" on {failure.node}" if failure.node else ""
     first_line = f"job {job.id} failed{place}: {result.get('error') or failure.reason}{items and f' ({items})'}"
-    failure.args = ("\n".join([first_line, *failure.stderr.splitlines()[-SHOWN_STDERR_LINES:]]),)
+    lines = [first_line, *failure.stderr.splitlines()[-SHOWN_STDERR_LINES:]]
+    failure.args = ("\n".join([*lines, advice] if advice else lines),)
     return failure

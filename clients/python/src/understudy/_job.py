@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import contextlib
 import functools
 import html
@@ -18,9 +17,11 @@ from typing import Any, TypeVar, cast
 
 from . import _files, _saving
 from ._errors import JobFailed, Refused, UnderstudyError, UnreadableResult, job_failure
+from ._feedback import Feedback, Finding
 from ._http import Nodes
 from ._pickles import RESULT_FILE
-from ._reports import raised_classes, split_report
+from ._raised import Raised, Reports
+from ._reports import recorded_output, split_report, text_of_report
 from ._results import unpickled
 from ._warnings import Warner
 
@@ -29,7 +30,8 @@ SHOWN_OUTPUT_BYTES = 2_000
 #: So much of the end of a long output is recorded.
 RECORDED_END_BYTES = 256 << 10
 #: The words under which the runner reports, in the output of a function.
-REPORTS = ("result", "partial", "raised", "attributes", "package-data", "from-source", "files")
+REPORTS: tuple[str, ...] = ("result", "partial", "raised", "attributes", "package-data", "from-source", "files")
+REPORTS += ("arguments", "package-version", "missing-module", "files-discarded")
 END_STATES = ("succeeded", "failed", "cancelled")
 
 
@@ -40,7 +42,9 @@ class Job(Future[T]):
     It raises `JobFailed`, or `CancelledError`.
     """
 
-    def __init__(self, nodes: Nodes, id: str, module: str | None, trusts_results: bool, warner: Warner) -> None:
+    def __init__(
+        self, nodes: Nodes, id: str, module: str | None, trusts_results: bool, warner: Warner, feedback: Feedback
+    ) -> None:
         """`module` is that of the job's function, if it runs one."""
         super().__init__()
         self.id = id
@@ -56,19 +60,21 @@ class Job(Future[T]):
         self._ending = threading.Lock()
         self._warner = warner
         self._warning_codes: tuple[str, ...] = ()
+        self._feedback = feedback
+        self._findings: list[Finding] = []
         warner.record_start()
 
     def result(self, timeout: float | None = None) -> T:
         try:
             return super().result(timeout)
         finally:
-            self._warner.warn_of_results(self._warning_codes)
+            self._warn()
 
     def exception(self, timeout: float | None = None) -> BaseException | None:
         try:
             return super().exception(timeout)
         finally:
-            self._warner.warn_of_results(self._warning_codes)
+            self._warn()
 
     def info(self) -> dict[str, Any]:
         """The job as the HTTP API shows it now: attempts, times, progress."""
@@ -162,6 +168,10 @@ class Job(Future[T]):
         """As `exception` of an ended job, for who only shows it: that raises no warning."""
         return super().exception()
 
+    def _warn(self) -> None:
+        self._warner.warn_of_results(self._warning_codes)
+        self._feedback.group.warn(self._findings)
+
     def _read(self, part: str) -> bytes:
         content = io.BytesIO()
         self._nodes.download(self._path + part, content)
@@ -199,6 +209,8 @@ class Job(Future[T]):
             self.set_running_or_notify_cancel()
         else:
             try:
+                if self._module:
+                    self._findings = self._feedback.on_end(self, info)
                 value = self._value(info)
             except Exception as error:
                 # The lines of this thread say nothing about a failed job.
@@ -227,11 +239,7 @@ class Job(Future[T]):
 
     def _note(self, info: dict[str, Any], word: str) -> str:
         """A text of the runner. Standard error would not do, because only a failed job's is in its record."""
-        try:
-            report = split_report(recorded_output(info), word)[1] if self._module else None
-        except ValueError:
-            return ""
-        return (report or b"").decode(errors="replace")
+        return text_of_report(recorded_output(info), word) if self._module else ""
 
     def _report(self, info: dict[str, Any], word: str) -> bytes | None:
         """What the runner has printed under this word, or has left in the result file."""
@@ -250,41 +258,43 @@ class Job(Future[T]):
             found: list[tuple[Any, BaseException | None]] = [(value, None) for value in self._unpickled(data)]
         except (UnderstudyError, EOFError, pickle.UnpicklingError, ImportError, AttributeError):
             return []
-        for index, (arguments, traceback, raised, attributes) in failures.items():
+        tracebacks = []
+        for index, (arguments, traceback, *reports) in failures.items():
             own = {**info, "result": {**info["result"], "stderr_tail": traceback}}
-            found[index] = (
-                None,
-                self._exception_of(own, raised, attributes, f"item {self._items[index]}: {arguments}"),
-            )
+            found[index] = (None, self._exception_of(own, Reports(*reports), f"item {self._items[index]}: {arguments}"))
+            tracebacks.append(traceback)
+        if found:
+            self._feedback.show_stderr(self, info, tracebacks)
         return found
 
-    def _unpickled(self, data: bytes) -> Any:
-        return unpickled(data, self._module or "", self._trusts_results, self._classes)
+    def _unpickled(self, data: bytes, is_of_exception: bool = False) -> Any:
+        return unpickled(data, self._module or "", self._trusts_results, self._classes, is_of_exception)
 
-    def _failure(self, info: dict[str, Any]) -> JobFailed:
+    def _failure(self, info: dict[str, Any]) -> Exception:
         output = recorded_output(info) if self._module else b""
         items = "" if not self._items else f"item {self._items[0]}"
         if len(self._items) > 1:
             items = f"one of the items {self._items[0]} to {self._items[-1]}"
-        return self._exception_of(info, split_report(output, "raised")[1], split_report(output, "attributes")[1], items)
+        return self._exception_of(info, Reports(*(split_report(output, word)[1] for word in Reports._fields)), items)
 
-    def _exception_of(
-        self, info: dict[str, Any], raised: bytes | None, attributes: bytes | None, items: str
-    ) -> JobFailed:
-        failure = job_failure(self, info, raised_classes(raised, self._module or "", self._classes.values()), items)
-        for name, data in self._unpickled(attributes).items() if attributes else ():
-            # The failure matters more than an attribute that cannot be read.
+    def _exception_of(self, info: dict[str, Any], reports: Reports, items: str) -> Exception:
+        traceback = (info["result"] or {}).get("stderr_tail") or ""
+        read = functools.partial(self._unpickled, is_of_exception=True)
+        raised = Raised(reports, traceback, self._module or "", list(self._classes.values()), read)
+        # The report is that of the whole job, in which other items may have failed in other ways.
+        is_of_import = any(issubclass(kind, ImportError) for kind in raised.classes) or len(self._items) <= 1
+        advice = self._feedback.advice_for_failure(recorded_output(info)) if self._module and is_of_import else ""
+        failure = job_failure(self, info, raised.classes, items, advice)
+        for name, value in raised.attributes.items():
             with contextlib.suppress(Exception):
-                if name not in JobFailed.__annotations__ and not (name.startswith("__") and name != "__notes__"):
-                    setattr(failure, name, self._unpickled(data))
+                if name not in (*JobFailed.__annotations__, "args"):
+                    setattr(failure, name, value)
+        if self._feedback.group.library:
+            return raised.for_library(failure)
+        failure.__cause__ = raised.original()
         return failure
 
 
 @functools.lru_cache(maxsize=16)
 def _log_once(text: str) -> None:
     logging.getLogger("understudy").warning("%s", text)
-
-
-def recorded_output(info: dict[str, Any]) -> bytes:
-    result = info["result"] or {}
-    return base64.b64decode(result.get("output_base64") or "") or str(result.get("output") or "").encode()

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import base64
-import json
 import sys
 from collections.abc import Iterable
+from typing import Any
 
 
 def split_report(output: bytes, word: str) -> tuple[bytes, bytes | None]:
@@ -15,17 +15,22 @@ def split_report(output: bytes, word: str) -> tuple[bytes, bytes | None]:
     return (printed + later, base64.b64decode(line)) if mark else (output, None)
 
 
-def raised_classes(report: bytes | None, own_module: str, sent: Iterable[type]) -> tuple[type[Exception], ...]:
-    """The classes of a function's exception that are known here. Nothing is imported for them."""
-    found, known = [], {(kind.__module__, kind.__name__): kind for kind in sent}
-    for module, name in json.loads(report or "[]"):
-        kind = getattr(sys.modules.get(own_module if module == "__main__" else module), "__dict__", {}).get(name)
-        kind = known.get((module, name), kind)
-        # The one would end a loop over results silently, and the other is printed without its message.
-        if (
-            isinstance(kind, type)
-            and issubclass(kind, Exception)
-            and not issubclass(kind, (StopIteration, SyntaxError))
-        ):
-            found.append(kind)
-    return tuple(found)
+def text_of_report(output: bytes, word: str) -> str:
+    """Empty also if the function itself has printed such a line."""
+    try:
+        report = split_report(output, word)[1]
+    except ValueError:
+        return ""
+    return (report or b"").decode(errors="replace")
+
+
+def recorded_output(info: dict[str, Any]) -> bytes:
+    result = info["result"] or {}
+    return base64.b64decode(result.get("output_base64") or "") or str(result.get("output") or "").encode()
+
+
+def known_class(module: str, name: str, own_module: str, sent: Iterable[type]) -> type[Exception] | None:
+    """The class of a function's exception, if it is known here. Nothing is imported for it."""
+    kind = getattr(sys.modules.get(own_module if module == "__main__" else module), "__dict__", {}).get(name)
+    kind = {(one.__module__, one.__name__): one for one in sent}.get((module, name), kind)
+    return kind if isinstance(kind, type) and issubclass(kind, Exception) else None

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import builtins
 import collections
 import dataclasses
 import enum
@@ -41,6 +42,8 @@ _FURTHER = {
     "scipy.optimize._optimize": "OptimizeResult",
     "zoneinfo": "ZoneInfo",
 }
+#: Exceptions that are written in C, besides the built-in ones. They can be values of another, as in a `URLError`.
+_EXCEPTIONS = {"socket": "gaierror herror", "ssl": "SSLError SSLCertVerificationError SSLEOFError"}
 #: Their modules differ between the versions of pandas.
 _PANDAS = """
     DataFrame Series BlockManager SingleBlockManager _unpickle_block NA Interval Period Categorical IntIndex
@@ -61,7 +64,9 @@ _PANDAS_STATE = """
 """
 
 
-def unpickled(data: bytes, own_module: str, is_trusted: bool, classes: Mapping[str, type]) -> Any:
+def unpickled(
+    data: bytes, own_module: str, is_trusted: bool, classes: Mapping[str, type], is_of_exception: bool = False
+) -> Any:
     """The worker may know `own_module` as `__main__`. `classes` are those that it has got from here."""
     # Python 3.13 alone has paths in a module of that name.
     renamed = {"__main__": own_module, "pathlib._local": "pathlib"}
@@ -77,7 +82,7 @@ def unpickled(data: bytes, own_module: str, is_trusted: bool, classes: Mapping[s
     try:
         return Unpickler(io.BytesIO(data)).load()
     except _NotBasic:
-        return _CheckingUnpickler(data, renamed, classes).load()
+        return _CheckingUnpickler(data, renamed, classes, is_of_exception).load()
 
 
 class _NotBasic(Exception):
@@ -110,6 +115,13 @@ def _is_record(kind: object) -> bool:
     )
 
 
+def _is_plain_exception(module: str, name: str) -> bool:
+    if module != "builtins":
+        return name in _EXCEPTIONS.get(module, "").split()
+    kind = vars(builtins).get(name)
+    return isinstance(kind, type) and issubclass(kind, Exception) and kind.__module__ == "builtins"
+
+
 def _attribute(owner: Any, name: str) -> Any:
     """Stands for `getattr`, by which members of enums and time zones are pickled."""
     if isinstance(owner, enum.EnumMeta) and name in owner.__members__:
@@ -139,9 +151,11 @@ class _CheckingUnpickler(pickle._Unpickler):
     stack: list[Any]
     metastack: list[list[Any]]
 
-    def __init__(self, data: bytes, renamed: Mapping[str, str], classes: Mapping[str, type]) -> None:
+    def __init__(
+        self, data: bytes, renamed: Mapping[str, str], classes: Mapping[str, type], is_of_exception: bool
+    ) -> None:
         super().__init__(io.BytesIO(data))
-        self._renamed, self._classes = renamed, classes
+        self._renamed, self._classes, self._is_of_exception = renamed, classes, is_of_exception
         #: What the pickle may call, by id.
         self._callable: dict[int, object] = {}
 
@@ -151,7 +165,7 @@ class _CheckingUnpickler(pickle._Unpickler):
         allowed = _PANDAS if is_pandas else f"{_BASIC.get(module, '')} {_FURTHER.get(module, '')}"
         if (module, name) == ("pkgutil", "resolve_name"):
             found: Any = self._own_class
-        elif name in allowed.split():
+        elif name in allowed.split() or (self._is_of_exception and _is_plain_exception(module, name)):
             found = _attribute if name == "getattr" else super().find_class(module, name)
         else:
             return self._own_class(f"{module}:{name}")
@@ -193,6 +207,9 @@ class _CheckingUnpickler(pickle._Unpickler):
             for name in (name for part in parts for name in part):
                 if name.startswith("__") or isinstance(getattr(type(item), name, None), property):
                     _refuse(f"{_name_of(item)} with the attribute {name}")
+        elif isinstance(item, Exception) and _is_plain_exception(package, type(item).__name__):
+            if not isinstance(state, dict) or any(name.startswith("__") and name != "__notes__" for name in state):
+                _refuse(f"{_name_of(item)} with unusual attributes")
         elif package != "numpy":
             _refuse(f"{_name_of(item)} with attributes")
         _STEPS[pickle.BUILD[0]](self)

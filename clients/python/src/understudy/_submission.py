@@ -12,6 +12,7 @@ from . import _caller, _packages
 from ._capture import Capture, is_stable, originals
 from ._errors import Invalid, Refused
 from ._exclude import Exclusions
+from ._feedback import Feedback, Group
 from ._files import Sender
 from ._function import Chunks, Function
 from ._http import encode
@@ -19,7 +20,6 @@ from ._programs import Script
 from ._requirements import REQUIREMENTS_BYTES, Packages
 from ._runner_call import REUSE_VARIABLE
 from ._runner_caller import CALLER_VARIABLE
-from ._warnings import Warner
 
 if TYPE_CHECKING:
     from ._cluster import Cluster
@@ -52,11 +52,13 @@ class Submission:
         keywords: Mapping[str, object],
         fields: dict[str, Any],
         inline_bytes: int,
+        group: Group,
     ) -> None:
         self._nodes, self._generators, self.reuse_id = cluster._nodes, cluster._generators, cluster._reuse_id
-        self.warner = Warner(cluster._silenced)
         packages: Packages | None = fields.pop("packages", None)
         self.packages = packages.for_program(program) if packages else None
+        self.warner = group.warner_for_submission()
+        self.feedback = Feedback(group, program, self.packages is not None)
         outputs = fields.get("outputs", [])
         given = dict(fields)
         self._program = Function(program, keywords, fields) if callable(program) else Script(program, fields)

@@ -12,6 +12,8 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
+#: A warning points at the line that has called these.
+SKIPPED_PACKAGES = (__name__.partition(".")[0], "joblib", "dask", "contextlib")
 #: How the cluster begins a text that stands for several jobs.
 COUNTED = re.compile(r"(\d+) jobs: (.*)", re.DOTALL)
 
@@ -55,14 +57,30 @@ class Warner:
         #: The first text of each code among the ended jobs, and how many of them have it.
         self._texts: dict[str, str] = {}
         self._counts: collections.Counter[str] = collections.Counter()
+        #: If set, the warnings of other threads wait for `warn_of_deferred`, one for each code.
+        self.user_thread: threading.Thread | None = None
+        self._deferred: dict[str, str] = {}
 
     def for_another_job(self) -> Warner:
         """For a job with the same inputs."""
         return Warner(self._silenced, self.outside_link)
 
     def warn(self, code: str, text: str) -> None:
-        if code not in self._silenced:
+        if code in self._silenced:
+            return
+        if self.user_thread in (None, threading.current_thread()):
             warnings.warn(ClusterWarning(text, code), stacklevel=level_of_user())
+        else:
+            with self._lock:
+                self._deferred.setdefault(code, text)
+
+    def warn_of_deferred(self) -> None:
+        """Makes this thread the user's."""
+        self.user_thread = threading.current_thread()
+        with self._lock:
+            deferred, self._deferred = self._deferred, {}
+        for code, text in deferred.items():
+            self.warn(code, text)
 
     def warn_once(self, code: str, text: str) -> None:
         with self._lock:
@@ -133,9 +151,9 @@ def _summed(texts: list[str]) -> str:
 
 
 def level_of_user() -> int:
-    """The `stacklevel` of the nearest line outside this package, for the caller of this function."""
+    """The `stacklevel` of the nearest line outside `SKIPPED_PACKAGES`, for the caller of this function."""
     frame, level = inspect.currentframe(), 0
-    while frame and frame.f_globals.get("__package__") == __package__:
+    while frame and str(frame.f_globals.get("__name__")).partition(".")[0] in SKIPPED_PACKAGES:
         frame = frame.f_back
         level += 1
     return level
