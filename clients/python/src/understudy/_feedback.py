@@ -157,9 +157,10 @@ class Feedback:
             note = text_of_report(recorded_output(info), "from-source")
             self.group.echo.stderr(job, [*tracebacks, f"understudy: {note}\n"] if note else tracebacks)
 
-    def advice_for_failure(self, output: bytes) -> str:
+    def advice_for_failure(self, output: bytes, traceback: str) -> str:
         module = _shown(text_of_report(output, "missing-module"))
-        if not module:
+        # The other items of a chunk may have failed in other ways.
+        if not module or module not in traceback:
             return ""
         if self._has_packages:
             return f"understudy: the job's packages lack the module {module}; add its package to packages=[…]"

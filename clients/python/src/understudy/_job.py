@@ -281,9 +281,7 @@ class Job(Future[T]):
         traceback = (info["result"] or {}).get("stderr_tail") or ""
         read = functools.partial(self._unpickled, is_of_exception=True)
         raised = Raised(reports, traceback, self._module or "", list(self._classes.values()), read)
-        # The report is that of the whole job, in which other items may have failed in other ways.
-        is_of_import = any(issubclass(kind, ImportError) for kind in raised.classes) or len(self._items) <= 1
-        advice = self._feedback.advice_for_failure(recorded_output(info)) if self._module and is_of_import else ""
+        advice = self._feedback.advice_for_failure(recorded_output(info), traceback) if self._module else ""
         failure = job_failure(self, info, raised.classes, items, advice)
         for name, value in raised.attributes.items():
             with contextlib.suppress(Exception):

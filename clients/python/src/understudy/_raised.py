@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 
 from ._errors import JobFailed, safe_getattr, without_own_code
 from ._reports import known_class
+from ._runner_call import ARGUMENTS
 
 
 class Reports(NamedTuple):
@@ -37,12 +38,15 @@ class Raised:
         self._message = _message_in(traceback, self._name)
         self._args: tuple[Any, ...] = (self._message,) if self._message else ()
         #: Whether the class can make its own message from the values that have arrived.
-        self._is_whole = bool(found and found[0] and reports.arguments and not _has_hidden_values(found[0]))
+        self._is_whole = bool(found and found[0])
         pickles: dict[str, bytes] = {}
         with self._if_readable():
-            self._args = tuple(read(reports.arguments)) if reports.arguments else self._args
-        with self._if_readable():
             pickles = dict(read(reports.attributes)) if reports.attributes else {}
+        if arguments := reports.arguments or pickles.get(ARGUMENTS):
+            with self._if_readable():
+                self._args = tuple(read(arguments))
+        else:
+            self._is_whole = False
         for name, data in pickles.items():
             with self._if_readable():
                 if not name.startswith("__") or name == "__notes__":
@@ -104,15 +108,10 @@ class Raised:
             if not isinstance(field, (MemberDescriptorType, GetSetDescriptorType)):
                 vars(error)[name] = value
             # An `OSError` would print a `None` that was assigned.
-            elif value is not None:
+            elif value is not None or field.__objclass__ is not OSError:
                 with contextlib.suppress(TypeError, AttributeError):
                     field.__set__(error, value)
         return error
-
-
-def _has_hidden_values(kind: type) -> bool:
-    """The runner does not read slots."""
-    return any(vars(base).get("__slots__") for base in kind.__mro__)
 
 
 def _message_in(traceback: str, name: str) -> str:
