@@ -1,10 +1,13 @@
 """Libraries as their manuals show them, each while the leader is killed. The right values are those of loky."""
 
 import os
+import pickle
 import subprocess
 import sys
 import venv
+import warnings
 import zipfile
+from pathlib import Path
 
 import dask
 import joblib
@@ -12,14 +15,15 @@ import loky
 import numpy as np
 import pandas as pd
 import pytest
-from conftest import Nodes
+from conftest import Nodes, eventually
+from interrupts import cancel_as_advised, interrupted
 from scipy.optimize import differential_evolution, rosen
 from sklearn.datasets import load_digits
 from sklearn.model_selection import GridSearchCV
 from sklearn.svm import SVC
 
 import understudy.joblib  # noqa: F401
-from understudy import Cluster
+from understudy import Cluster, ClusterWarning, JobFailed
 
 
 @pytest.fixture(scope="module")
@@ -49,6 +53,65 @@ def test_dask_delayed(cluster, pool):
 
     graph = means([draw(seed) for seed in range(30)])
     assert dask.compute(graph, scheduler=cluster) == dask.compute(graph, scheduler=pool)
+
+
+@pytest.fixture(scope="module")
+def url(tmp_path_factory):
+    """A node that stays."""
+    nodes = Nodes(tmp_path_factory.mktemp("node"), 1)
+    try:
+        url = nodes.leader()
+        eventually("the node has reported its classes", lambda: Cluster(url).status()["nodes"][0]["classes"])
+        yield url
+    finally:
+        nodes.end()
+
+
+def test_each_compute_of_dask_gives_a_warning_and_a_message_once(url, capsys):
+    @dask.delayed
+    def save(number):
+        Path(f"part{number}").touch()
+        warnings.warn("no minimum", stacklevel=1)
+
+    cluster = Cluster(url)
+    for _ in range(2):
+        with pytest.warns(ClusterWarning, match="files-discarded") as caught:
+            dask.compute(*map(save, range(9)), scheduler=cluster)
+        assert [one.filename for one in caught] == [__file__]
+        assert capsys.readouterr().err.count("UserWarning: no minimum") == 1
+    with pytest.raises(ClusterWarning):
+        save(1).compute(scheduler=cluster)
+
+
+@pytest.mark.parametrize("library", ["dask", "joblib"])
+@pytest.mark.parametrize("is_trusted", [False, True])
+def test_exceptions_arrive_as_with_loky(url, pool, library, is_trusted):
+    def fail(is_of_process):
+        if is_of_process:
+            subprocess.run("echo no >&2; exit 3", shell=True, capture_output=True, check=True)
+        b"\xff".decode()
+
+    def error_of(executor, argument):
+        try:
+            if library == "dask":
+                dask.delayed(fail)(argument).compute(scheduler=executor)
+            chosen = {"backend": "loky"} if executor is pool else {"backend": "understudy", "cluster": executor}
+            with joblib.parallel_config(**chosen):
+                joblib.Parallel(2)([joblib.delayed(fail)(argument)])
+        except Exception as error:
+            return error
+
+    for argument, field in [(True, "stderr"), (False, "reason")]:
+        ours, theirs = (error_of(one, argument) for one in (Cluster(url, trust_results=is_trusted), pool))
+        assert isinstance(ours, type(theirs)) and isinstance(ours, JobFailed)
+        assert (str(ours), repr(ours), getattr(ours, field)) == (str(theirs), repr(theirs), getattr(theirs, field))
+        assert type(pickle.loads(pickle.dumps(ours))) is type(theirs)
+
+
+@pytest.mark.parametrize("start", ["", "with cluster: "])
+def test_ctrl_c_in_dask_says_how_to_cancel_the_jobs(url, start):
+    text = f"import dask\n{start}dask.compute(*map(dask.delayed(nap), 'abc'), scheduler=cluster)"
+    cancel_as_advised(url, interrupted(url, text), 3)
 
 
 def test_scipy_workers(cluster, pool):
