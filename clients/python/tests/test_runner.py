@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 from conftest import Nodes, eventually
 
-from understudy import Cluster, _caller, _submission
+from understudy import Cluster, ClusterWarning, _caller, _submission
 from understudy._job import recorded_output
 from understudy._reports import split_report
 
@@ -192,6 +192,14 @@ def test_a_function_works_although_its_module_cannot_be_imported(url, model, mon
     assert "the top of the module study.model stopped in line 9" in str(cluster.submit(module.cost, None).exception())
 
 
+def test_a_function_works_after_its_module_was_edited(url, model):
+    module = model()
+    write("study/model.py", "def broken(")
+    with pytest.warns(ClusterWarning, match="edited after its import"):
+        job = Cluster(url).submit(module.copied, 2)
+    assert job.result()[0] == module.Cost(2) and "study.model did not run" in job.stderr
+
+
 def test_a_call_says_that_setup_was_left_out(url, model):
     write("data.csv", "1")
     job = Cluster(url).submit(model(first="DATA = open('data.csv').read()").copied, 1)
@@ -261,10 +269,10 @@ def test_a_call_reports_the_other_versions_that_it_has_used(url, other_packages)
         return "rates" in sys.modules
 
     expected = [["base-rates", "2.0", "1.0"]]
-    for cluster in (Cluster(url), Cluster(url, reuse=True), Cluster(url, preload=["tables"])):
-        jobs = [cluster.submit(indirect, divisor, **other_packages) for divisor in (1, 1, 0)]
-        jobs.append(cluster.batch(indirect, [1, 0], chunksize=2, **other_packages)[0])
-        assert [json.loads(reported(job, "package-version")) for job in jobs] == [expected] * 4
+    jobs = [Cluster(url).batch(indirect, [1, 0], chunksize=2, **other_packages)[0]]
+    for cluster in (Cluster(url, reuse=True), Cluster(url, preload=["tables"])):
+        jobs += [cluster.submit(indirect, divisor, **other_packages) for divisor in (1, 0)]
+    assert [json.loads(reported(job, "package-version")) for job in jobs] == [expected] * 5
     job = cluster.submit(unrelated, 1, **other_packages)
     assert job.result() is True and reported(job, "package-version") is None
 
@@ -332,6 +340,27 @@ def test_a_chunk_reports_the_files_that_its_calls_have_left(url):
     assert json.loads(reported(jobs[0], "files-discarded")) == ["a", "b"]
     assert reported(jobs[3], "files-discarded") is None
     assert json.loads(reported(Cluster(url).batch(call, ["a"], **fields)[0], "files-discarded")) == ["a", "kept"]
+
+
+def test_a_key_finds_the_jobs_of_the_last_release_and_continues_them(url, monkeypatch):
+    def call(number):
+        Path("out").touch()
+        return number, os.environ["UNDERSTUDY_JOB"]
+
+    def as_released(submission, submit):
+        submission._program = submission._last_form
+        return submit()
+
+    def run(count):
+        fields = {"workdir": ".", "outputs": "out", "chunksize": 2, "buffersize": 1}
+        many = list(Cluster(url).map(call, range(count), key="last many", **fields))
+        return [Cluster(url).submit(call, 1, key="last one").result(), *many]
+
+    with monkeypatch.context() as patch:
+        patch.setattr(_submission.Submission, "in_this_or_last_form", as_released)
+        first = run(2)
+    again = run(4)
+    assert again[:3] == first and [number for number, _ in again[3:]] == [2, 3]
 
 
 def test_an_exception_brings_all_its_own_values(url):

@@ -251,21 +251,26 @@ class Cluster(concurrent.futures.Executor):
         if chunksize == "auto" or "webhook" in fields:
             raise ValueError('chunksize="auto" and webhook need all items at once, so they do not go with buffersize')
         submission = self._submission(program, fields, BATCH_INLINE_BYTES)
-        chunks = Chunks(submission.chunk_size(chunksize), is_stable=False)
+        # A key may belong to a chunk of the client 0.5.0 where this one makes a job for each call.
+        taken = chunksize if submission.key and submission.is_live else submission.chunk_size(chunksize)
 
         def send(calls: list[tuple[Any, ...]], items: range) -> dict[str, Any]:
+            chunks = Chunks(submission.chunk_size(chunksize), is_stable=False)
             key = submission.key and f"{submission.key}/{items.start}"
-            return submission.send("POST", "/api/v1/jobs", submission.job(calls, chunks), key=key)
+            return submission.send("POST", "/api/v1/jobs", submission.job(calls[: chunks.size], chunks), key=key)
 
-        def submitted() -> Iterator[Job[Any]]:
-            for calls, items in _in_chunks(submission.calls(iterables), chunks.size):
-                info = submission.in_this_or_last_form(functools.partial(send, calls, items))
-                submission.warner.warn_of_answers(info)
-                yield from self._follow([info["id"]], submission, submission.warner, iter([items]))
+        def submitted() -> Iterator[tuple[Job[Any], bool]]:
+            for calls, items in _in_chunks(submission.calls(iterables), taken):
+                while calls:
+                    info = submission.in_this_or_last_form(functools.partial(send, calls, items))
+                    submission.warner.warn_of_answers(info)
+                    size = submission.chunk_size(chunksize)
+                    yield self._follow([info["id"]], submission, submission.warner, iter([items[:size]]))[0], size > 1
+                    calls, items = calls[size:], items[size:]
 
         further = submitted()
         first = collections.deque(itertools.islice(further, buffersize))
-        return _buffered_results(first, further, chunks.size > 1, deadline, self._caller)
+        return _buffered_results(first, further, deadline, self._caller)
 
     @overload
     def schedule(
@@ -438,23 +443,22 @@ def _results(batch: Batch[Any], is_chunked: bool, deadline: float | None, hint: 
 
 
 def _buffered_results(
-    open_jobs: collections.deque[Job[Any]],
-    further: Iterator[Job[Any]],
-    is_chunked: bool,
+    open_jobs: collections.deque[tuple[Job[Any], bool]],
+    further: Iterator[tuple[Job[Any], bool]],
     deadline: float | None,
     caller: Caller,
 ) -> Iterator[Any]:
-    """Submits one of `further` for each job that has ended."""
+    """Submits one of `further` for each job that has ended. Each comes with whether it is a chunk."""
     try:
         while open_jobs:
-            yield from results(open_jobs[0], is_chunked, deadline)
+            yield from results(*open_jobs[0], deadline)
             open_jobs.popleft()
             open_jobs.extend(itertools.islice(further, 1))
     except KeyboardInterrupt as interrupt:
-        caller.tell_of_open_jobs(interrupt, open_jobs)
+        caller.tell_of_open_jobs(interrupt, [job for job, _ in open_jobs])
         raise
     except (Exception, GeneratorExit):
-        for job in open_jobs:
+        for job, _ in open_jobs:
             with contextlib.suppress(UnderstudyError):
                 job.cancel()
         raise

@@ -36,7 +36,7 @@ STANDARD_FILES = 4
 def start_process() -> None:
     """A fork server runs this once for all its calls."""
     atexit.register(flush_open_files, STANDARD_FILES)
-    caller.follow()
+    caller.start()
 
 
 @functools.lru_cache(maxsize=1)

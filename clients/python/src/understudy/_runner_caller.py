@@ -65,15 +65,15 @@ def with_requirements(distributions: list[str], installed: dict[str, tuple[str, 
 
 
 class CallerPackages:
-    def __init__(self, line: str) -> None:
-        self.line = line
+    def __init__(self, line: str, installed: dict[str, tuple[str, str]]) -> None:
+        """`installed` are the node's."""
+        self.line, self.installed = line, installed
         self.versions: dict[str, str] = {}
         self.modules: dict[str, list[str]] = {}
         for word in line.split():
             name, _, rest = word.partition("=")
             self.versions[name], _, modules = rest.partition(":")
             self.modules[name] = (modules or name.replace("-", "_")).split(",")
-        self.installed = installed_in(sys.path) if line else {}
         both = [name for name in self.versions if name in self.installed]
         self.differing = [name for name in both if self.installed[name][0] != self.versions[name]]
         if self.differing:
@@ -170,8 +170,13 @@ class CallerLogging:
 class Caller:
     def __init__(self) -> None:
         self.text = ""
-        self.packages = CallerPackages("")
+        self.packages = CallerPackages("", {})
         self.logging = CallerLogging()
+
+    def start(self) -> None:
+        """A fork server ends when a package is installed."""
+        self.packages = CallerPackages("", installed_in(sys.path))
+        self.follow()
 
     def follow(self) -> None:
         text = os.environ.get(CALLER_VARIABLE, "")
@@ -180,7 +185,7 @@ class Caller:
         self.text = text
         packages, _, logging = text.partition("\n")
         if packages != self.packages.line:
-            self.packages = CallerPackages(packages)
+            self.packages = CallerPackages(packages, self.packages.installed)
         if logging != self.logging.line:
             self.logging.follow(logging)
 
