@@ -4,6 +4,7 @@ import os
 import pickle
 import subprocess
 import sys
+import urllib.error
 import venv
 import warnings
 import zipfile
@@ -85,27 +86,31 @@ def test_each_compute_of_dask_gives_a_warning_and_a_message_once(url, capsys):
 
 @pytest.mark.parametrize("library", ["dask", "joblib"])
 @pytest.mark.parametrize("is_trusted", [False, True])
-def test_exceptions_arrive_as_with_loky(url, pool, library, is_trusted):
-    def fail(is_of_process):
-        if is_of_process:
+def test_exceptions_arrive_with_their_own_values(url, library, is_trusted):
+    def fail(kind):
+        if kind == "process":
             subprocess.run("echo no >&2; exit 3", shell=True, capture_output=True, check=True)
+        if kind == "url":
+            raise urllib.error.URLError(ConnectionRefusedError(111, "refused"))
         b"\xff".decode()
 
-    def error_of(executor, argument):
-        try:
-            if library == "dask":
-                dask.delayed(fail)(argument).compute(scheduler=executor)
-            chosen = {"backend": "loky"} if executor is pool else {"backend": "understudy", "cluster": executor}
-            with joblib.parallel_config(**chosen):
-                joblib.Parallel(2)([joblib.delayed(fail)(argument)])
-        except Exception as error:
-            return error
+    def through_library(kind):
+        cluster = Cluster(url, trust_results=is_trusted)
+        if library == "dask":
+            dask.delayed(fail)(kind).compute(scheduler=cluster)
+        with joblib.parallel_config("understudy", cluster=cluster):
+            joblib.Parallel(2)([joblib.delayed(fail)(kind)])
 
-    for argument, field in [(True, "stderr"), (False, "reason")]:
-        ours, theirs = (error_of(one, argument) for one in (Cluster(url, trust_results=is_trusted), pool))
-        assert isinstance(ours, type(theirs)) and isinstance(ours, JobFailed)
-        assert (str(ours), repr(ours), getattr(ours, field)) == (str(theirs), repr(theirs), getattr(theirs, field))
-        assert type(pickle.loads(pickle.dumps(ours))) is type(theirs)
+    # Not compared with loky: beside Dask, tblib pickles its exceptions, and loses the fields of a UnicodeDecodeError.
+    for kind, field in [("process", "stderr"), ("url", "reason"), ("text", "reason")]:
+        with pytest.raises((subprocess.SubprocessError, OSError, ValueError)) as local:
+            fail(kind)
+        with pytest.raises(local.type) as remote:
+            through_library(kind)
+        ours, right = remote.value, local.value
+        assert (str(ours), repr(ours)) == (str(right), repr(right))
+        assert repr(getattr(ours, field)) == repr(getattr(right, field))
+        assert isinstance(ours, JobFailed) and type(pickle.loads(pickle.dumps(ours))) is type(right)
 
 
 @pytest.mark.parametrize("start", ["", "with cluster: "])

@@ -47,6 +47,7 @@ class Raised:
                 self._args = tuple(read(arguments))
         else:
             self._is_whole = False
+        self._own_names = set(pickles)
         for name, data in pickles.items():
             with self._if_readable():
                 if not name.startswith("__") or name == "__notes__":
@@ -77,8 +78,8 @@ class Raised:
             with contextlib.suppress(Exception):
                 error = self._made(self._subclass(kind, JobFailed))
                 for name in JobFailed.__annotations__:
-                    if not hasattr(kind, name):
-                        vars(error).setdefault(name, getattr(failure, name))
+                    if name not in self._own_names and not hasattr(kind, name):
+                        vars(error)[name] = getattr(failure, name)
                 # That has the traceback from the node.
                 BaseException.__setattr__(error, "__cause__", failure)
                 return error

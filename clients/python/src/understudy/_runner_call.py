@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import atexit
 import contextlib
+import copyreg
 import functools
 import json
 import os
@@ -171,7 +172,7 @@ class FullCall(Call):
         """As many as the recorded output has room for, the small ones first."""
         pickles = {}
         for name, value in own_values(error).items():
-            with contextlib.suppress(TypeError):
+            with contextlib.suppress(TypeError), without_tblib():
                 pickles[name] = self.pickled(value)
         left_bytes = PRINTED_BYTES
         for name in sorted(pickles, key=lambda name: len(pickles[name])):
@@ -179,6 +180,19 @@ class FullCall(Call):
             if left_bytes < 0:
                 del pickles[name]
         return pickles
+
+
+@contextlib.contextmanager
+def without_tblib() -> Any:
+    """Dask lets tblib pickle all exceptions, and the caller reads none that needs a function of that package."""
+    table = copyreg.dispatch_table
+    taken = {kind: how for kind, how in table.items() if str(getattr(how, "__module__", "")).startswith("tblib.")}
+    for kind in taken:
+        del table[kind]
+    try:
+        yield
+    finally:
+        table.update(taken)
 
 
 def own_values(error: Exception) -> dict[str, Any]:
