@@ -8,10 +8,12 @@
 //! ```
 //! Reports the end of each attempt once, when its processes and its files are gone. Its slot is taken until then.
 
+mod builds;
 mod closed_folders;
 mod handover;
 pub(crate) mod lacks;
 mod launchers;
+mod packages;
 mod start;
 #[cfg(test)]
 mod tests;
@@ -32,6 +34,7 @@ use crate::attempt::no_outcome::{DISK_SPACE, NoOutcome, NotStarted};
 use crate::attempt::program::StartedProgram;
 use crate::attempt::running::{RunningAttempt, StopLevel};
 use crate::docker::setup::DockerLink;
+use crate::environments::{Environments, without_user_environment};
 use crate::inputs::shared_inputs;
 use crate::launcher::{Launchers, NOT_LAUNCHED};
 use crate::limits::resource_units::ResourceUnits;
@@ -88,6 +91,8 @@ struct ExecutorShared {
     launchers: Launchers,
     docker: Option<DockerLink>,
     images: Mutex<ImageState>,
+    environments: Arc<Environments>,
+    builds: Mutex<packages::Builds>,
     state: Mutex<ExecutorState>,
     attempt_ended: Condvar,
     next_serial: AtomicU64,
@@ -99,9 +104,17 @@ struct ExecutorState {
     running: BTreeMap<AttemptRef, Arc<RunningAttempt>>,
     /// Calls of `on_event` that are running now.
     running_callbacks: usize,
+    /// Builds of environments that may have processes.
+    running_builds: usize,
     /// The attempts that have left `running` for a handover.
     handed: Vec<HandedAttempt>,
     stopped: bool,
+}
+
+impl ExecutorState {
+    fn is_busy(&mut self) -> bool {
+        !self.running.is_empty() || self.running_callbacks > 0 || self.running_builds > 0
+    }
 }
 
 impl Executor {
@@ -128,14 +141,17 @@ impl Executor {
                 format!("preparing the scratch folder {}: {error}", settings.scratch.display()),
             )
         })?;
+        let supervisors = Arc::new(SupervisorPool::new(
+            settings.supervisor.clone(),
+            scratch.attempts.clone(),
+            scratch.records.clone(),
+        ));
         let shared = Arc::new(ExecutorShared {
             handle,
             units: Arc::new(ResourceUnits::new(&settings.resources)),
-            supervisors: Arc::new(SupervisorPool::new(
-                settings.supervisor.clone(),
-                scratch.attempts.clone(),
-                scratch.records.clone(),
-            )),
+            environments: Arc::new(Environments::open(&settings.environments, Arc::clone(&supervisors))),
+            builds: Mutex::default(),
+            supervisors,
             launchers: Launchers::new(&settings.isolation),
             docker: DockerLink::open(settings.docker.as_ref(), &settings.scratch),
             images: Mutex::default(),
@@ -153,6 +169,7 @@ impl Executor {
         shared.handle.spawn(lacks::report_hung_folders(Arc::downgrade(&shared), shared.shares.hung()));
         handover.into_iter().for_each(|handover| shared.adopt(handover));
         shared.handle.spawn(measure_programs(Arc::downgrade(&shared)));
+        shared.handle.spawn(packages::keep_limit(Arc::downgrade(&shared)));
         if shared.settings.isolation.images.is_some() {
             shared.handle.spawn(launchers::watch_images(Arc::downgrade(&shared)));
         }
@@ -190,6 +207,12 @@ impl Executor {
             .map(|outcome| without_files(spec, outcome))
     }
 
+    /// The environments of jobs with packages.
+    #[must_use]
+    pub fn environments(&self) -> Arc<Environments> {
+        Arc::clone(&self.shared.environments)
+    }
+
     /// Reports that the disk is too full to start programs.
     pub fn disk_is_full(&self) {
         self.shared.report_lack(NotStarted::Lacks(DISK_SPACE.to_owned()));
@@ -203,7 +226,7 @@ impl Executor {
             self.shared.finish(attempt, ExecutorEvent::Ended(attempt, outcome));
             return;
         }
-        self.shared.launch(dispatch.clone(), RunningAttempt::new(), None);
+        self.shared.launch(without_user_environment(dispatch.clone()), RunningAttempt::new(), None);
     }
 
     /// Stops an attempt with TERM, and with KILL after its grace period. The attempt still reports its end. If the program
@@ -233,8 +256,7 @@ impl Executor {
     pub fn kill_all(self) {
         self.shared.stop();
         let mut state = self.shared.state.lock();
-        let is_busy = |state: &mut ExecutorState| !state.running.is_empty() || state.running_callbacks > 0;
-        self.shared.attempt_ended.wait_while_for(&mut state, is_busy, STOP_TIMEOUT);
+        self.shared.attempt_ended.wait_while_for(&mut state, ExecutorState::is_busy, STOP_TIMEOUT);
         if !state.running.is_empty() {
             tracing::warn!(attempts = state.running.len(), "attempts were still there when the node stopped");
         }
@@ -294,6 +316,7 @@ impl ExecutorShared {
     }
 
     fn stop(&self) {
+        self.environments.close();
         let mut state = self.state.lock();
         state.stopped = true;
         for attempt in state.running.values() {

@@ -23,7 +23,7 @@ use protocol::JobSpec;
 use self::bubblewrap::Bubblewrap;
 pub(crate) use self::paths::resolved;
 use self::sandbox::Tool;
-pub(crate) use self::sandbox::{Launch, NOT_LAUNCHED, Sandbox, private_folders};
+pub(crate) use self::sandbox::{ENVIRONMENT_INSIDE, Launch, NOT_LAUNCHED, Sandbox, private_folders};
 use crate::limits::gpu_settings::GpuSettings;
 use crate::process::search::find_program;
 
@@ -103,6 +103,25 @@ impl Launchers {
             })?);
         }
         Ok(Some(sandbox))
+    }
+
+    /// Lets a sandbox read a file or folder of the node, and returns its path inside. `None` if it is missing or hidden.
+    pub(crate) fn lend(&self, sandbox: &mut Sandbox, path: &str, name: &str) -> Option<String> {
+        let real = Path::new(path).canonicalize().ok()?;
+        let is_covered = self
+            .hidden
+            .iter()
+            .filter_map(|hidden| paths::cover_of(hidden))
+            .any(|cover| real.starts_with(cover));
+        if is_covered || paths::forbidden(&real, &self.hidden).is_some() {
+            return None;
+        }
+        if !sandbox.has_image() && sandbox.shows(Path::new(path)) && sandbox.shows(&real) {
+            return Some(path.to_owned());
+        }
+        let inside = format!("/understudy/node/{name}");
+        sandbox.mount(real, &inside, false);
+        Some(inside)
     }
 
     /// The sandbox of a program without GPUs in its own folder. The error is what the node lacks.

@@ -8,6 +8,7 @@
 
 mod attempt;
 mod docker;
+mod environments;
 mod executor;
 mod inputs;
 mod launcher;
@@ -22,6 +23,7 @@ pub mod supervisor;
 pub use attempt::no_outcome::DISK_SPACE;
 pub use docker::link::run_if_called as run_if_called_as_docker;
 pub use docker::setup::DockerSettings;
+pub use environments::{ENVIRONMENTS_FOLDER, EnvironmentSettings, EnvironmentUsage, Environments};
 pub use executor::lacks::MIN_FREE_BYTES;
 pub use executor::{Executor, ExecutorEvent, ExecutorHandover};
 pub use inputs::secrets::SecretsKey;

@@ -105,8 +105,14 @@ impl AttemptOutputs {
 
     /// Starts to capture the output of an attempt. With a folder, all of it is kept.
     pub(super) fn open(&self, attempt: AttemptRef, whole: Option<PathBuf>) -> Arc<OutputCapture> {
+        let mut open = self.open.lock();
+        // An attempt that tries again to start its program keeps those who follow it.
+        if let Some(unused) = open.get(&attempt).filter(|capture| !*capture.updates.borrow()) {
+            return Arc::clone(unused);
+        }
         let capture = Arc::new(OutputCapture::new(whole));
-        self.open.lock().insert(attempt, Arc::clone(&capture));
+        open.insert(attempt, Arc::clone(&capture));
+        drop(open);
         self.started.send_modify(|begun| *begun += 1);
         capture
     }
@@ -248,7 +254,7 @@ impl Stream {
 }
 
 impl OutputCapture {
-    fn new(whole: Option<PathBuf>) -> Self {
+    pub(super) fn new(whole: Option<PathBuf>) -> Self {
         Self {
             stdout: Stream::new(OUTPUT_HEAD_BYTES, OUTPUT_TAIL_BYTES, whole.clone()),
             stderr: Stream::new(0, STDERR_TAIL_BYTES, whole),
@@ -263,9 +269,12 @@ impl OutputCapture {
 
     /// Masks the secrets of a job that has them among its variables.
     pub(super) fn mask_secrets(&self, job: &protocol::JobSpec) {
-        let mask = SecretMask::new(
-            job.extensions.secrets.iter().filter_map(|name| Some(job.env.get(name)?.as_str())),
-        );
+        self.mask(job.extensions.secrets.iter().filter_map(|name| Some(job.env.get(name)?.as_str())));
+    }
+
+    /// Masks these values.
+    pub(super) fn mask<'a>(&self, values: impl Iterator<Item = &'a str>) {
+        let mask = SecretMask::new(values);
         *self.masks.lock() = [mask.clone(), mask];
     }
 

@@ -4,13 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use crate::docker::setup::DockerSettings;
+use crate::environments::EnvironmentSettings;
 use crate::launcher::IsolationSettings;
 use crate::limits::gpu_settings::GpuSettings;
 
 /// Class of shell scripts.
 pub(crate) const SHELL: &str = "sh";
+/// Class of Python scripts.
+pub(crate) const PYTHON: &str = "python";
 /// Script classes and their interpreters.
-pub(crate) const SCRIPTS: [(&str, &str); 2] = [(SHELL, "sh"), ("python", "python3")];
+pub(crate) const SCRIPTS: [(&str, &str); 2] = [(SHELL, "sh"), (PYTHON, "python3")];
 
 /// A job class that is served by running a program.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -47,6 +50,8 @@ pub struct ExecutorSettings {
     /// Folder for the attempts' folders and the records of running supervisors. No other process may use it. It lies
     /// directly in the node's data folder.
     pub scratch: PathBuf,
+    /// For jobs with packages.
+    pub environments: EnvironmentSettings,
     /// This program's executable, which is started as `EXE keeper`.
     pub supervisor: PathBuf,
     /// Without it, the containers of jobs are not limited or ended.

@@ -365,6 +365,7 @@ pub fn settings(chaos: bool, logdb: Option<String>) -> Settings {
         isolation: node::settings::IsolationSettings::default(),
         gpus: Default::default(),
         inherit_env: Vec::new(),
+        packages_disk_bytes: 0,
         classes: BTreeMap::new(),
         runs_jobs: RunsJobs::Auto,
         policy: node::settings::Policy::Single,

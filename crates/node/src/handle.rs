@@ -36,6 +36,8 @@ pub struct NodeHandle {
     pub transfers: Arc<http_service::progress::LastProgress>,
     /// Output of the running attempts.
     pub outputs: executor::AttemptOutputs,
+    /// The environments of jobs with packages. `None` before the first run of the node.
+    pub environments: Arc<parking_lot::Mutex<Option<Arc<executor::Environments>>>>,
     /// Job history, for jobs that have ended.
     pub history: storage::CurrentHistory,
     /// The numbers of the jobs.
@@ -78,6 +80,7 @@ impl NodeHandle {
             lab: zmq_ports::LabStats::default(),
             broker: broker::BrokerLinkStats::default(),
             outputs: executor::AttemptOutputs::default(),
+            environments: Arc::default(),
             history: storage::CurrentHistory::default(),
             files: crate::CurrentFiles::default(),
             members: crate::log_lines::KnownMembers::default(),

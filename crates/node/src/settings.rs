@@ -95,6 +95,8 @@ pub struct Settings {
     pub allow: BTreeSet<String>,
     /// Environment variables that programs inherit: names, or prefixes followed by `*`.
     pub inherit_env: Vec<String>,
+    /// Disk space for the environments of jobs with packages.
+    pub packages_disk_bytes: u64,
     /// Whether and how programs are isolated.
     pub isolation: IsolationSettings,
     /// Job classes from the configuration, and settings for the script classes.

@@ -147,9 +147,9 @@ fn exchange_part(data: &Path, work: &Path, new: &Path, name: &str) -> Result<(),
 
 /// The file that says that the node's address was guessed. It is about the machine, so it stays when the state goes.
 pub const ADDRESS_FILE: &str = "address.json";
-/// Entries that are not part of the state: lock, log lines, scratch files, sockets, the file system's own directory.
-const NOT_STATE: [&str; 7] =
-    ["lock", "logging", file_store::FOLDER, "scratch", "gate", "lost+found", ADDRESS_FILE];
+/// Entries that are not part of the state: lock, log lines, scratch files, environments of jobs, sockets, the file system's own directory.
+const NOT_STATE: [&str; 8] =
+    ["lock", "logging", file_store::FOLDER, "scratch", "environments", "gate", "lost+found", ADDRESS_FILE];
 /// Prefix of the directories for state that was set aside.
 const ASIDE_PREFIX: &str = "set-aside-";
 /// Moved last, in this order. After a crash half-way, a start still finds them and refuses the incomplete state.

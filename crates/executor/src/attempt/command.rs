@@ -18,7 +18,7 @@ use crate::process::control::{StartOptions, StartRequest};
 use crate::process::login_env;
 use crate::process::scratch::LINKS_FOLDER;
 use crate::process::search::{OWN_PROGRAM, find_program, is_folder, is_program, search_path};
-use crate::settings::{ExecutorSettings, SCRIPTS, SHELL};
+use crate::settings::{ExecutorSettings, PYTHON, SCRIPTS, SHELL};
 
 /// After `#!`, this names the node's own program, whose path a client cannot know.
 const OWN_NAME: &str = "understudy";
@@ -284,17 +284,38 @@ fn plan_isolated(sandbox: &mut Sandbox, name: &str, folders: &[String], text: &B
         sandbox.set_interpreter(name);
         return plan_script(name.into(), text, |_| true);
     }
+    let found = find_isolated(sandbox, name, folders);
+    plan_script(found.unwrap_or_else(|| name.into()), text, |path| sandbox.has_program(path))
+}
+
+/// Returns the first program with this name that a sandbox shows, in `folders` or in the node's `PATH`.
+fn find_isolated(sandbox: &Sandbox, name: &str, folders: &[String]) -> Option<String> {
     let of_node = search_path();
     let folders = folders.iter().map(String::as_str).chain(of_node.split(':'));
-    let found = folders.map(|folder| format!("{folder}/{name}")).find(|path| sandbox.has_program(path));
-    plan_script(found.unwrap_or_else(|| name.into()), text, |path| sandbox.has_program(path))
+    folders.map(|folder| format!("{folder}/{name}")).find(|path| sandbox.has_program(path))
+}
+
+/// The interpreter of the class `python` for a job without an environment. `None` in an image.
+pub(crate) fn node_python(sandbox: Option<&Sandbox>) -> Option<String> {
+    let index = SCRIPTS.iter().position(|(class, _)| *class == PYTHON)?;
+    match sandbox {
+        Some(sandbox) if sandbox.has_image() => None,
+        Some(sandbox) => find_isolated(sandbox, SCRIPTS[index].1, &[]),
+        None => interpreter(index),
+    }
+}
+
+/// Where that was found first, outside a sandbox. Touches no file.
+pub(crate) fn known_python() -> Option<&'static String> {
+    INTERPRETERS[SCRIPTS.iter().position(|(class, _)| *class == PYTHON)?].get()
 }
 
 /// Looks up once what the starts of all programs need, so that a share that hangs later in `PATH` or as `HOME` stops none of them.
 pub(crate) fn remember_own_paths(settings: &ExecutorSettings) {
     real_home();
-    for (index, (class, _)) in SCRIPTS.iter().enumerate() {
-        if settings.allow.contains(*class) {
+    // A shell script with packages needs Python too.
+    if !settings.allow.is_empty() {
+        for index in 0..SCRIPTS.len() {
             interpreter(index);
         }
     }
@@ -312,7 +333,7 @@ fn interpreter(index: usize) -> Option<String> {
 
 /// Returns the variables that every program gets: `PATH`, language, time zone, proxies, those named by the operator in
 /// `inherited`, those of a login, and `PYTHONUNBUFFERED`, so that Python's output is visible at once.
-fn base_env(inherited: &[String]) -> BTreeMap<String, String> {
+pub(crate) fn base_env(inherited: &[String]) -> BTreeMap<String, String> {
     let mut env: BTreeMap<String, String> = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .filter(|(name, _)| is_inherited(name) || inherited.iter().any(|pattern| is_named(pattern, name)))
@@ -325,7 +346,7 @@ fn base_env(inherited: &[String]) -> BTreeMap<String, String> {
 }
 
 /// A job that is submitted from within another one may bring variables that describe that one.
-fn private_env(spec: &JobSpec) -> impl Iterator<Item = (String, String)> {
+pub(crate) fn private_env(spec: &JobSpec) -> impl Iterator<Item = (String, String)> {
     let variables = spec.extensions.private_env.iter().flat_map(protocol::PrivateEnv::variables);
     variables
         .filter(|(name, _)| !name.starts_with("UNDERSTUDY_JOB_"))
@@ -428,7 +449,7 @@ fn first_line(text: &Bytes) -> Option<(String, Option<String>)> {
         .map(|(program, arg)| (program.into(), arg))
 }
 
-fn named_program(text: &[u8]) -> Option<(&str, Option<String>)> {
+pub(crate) fn named_program(text: &[u8]) -> Option<(&str, Option<String>)> {
     let line = text.split(|byte| *byte == b'\n').next()?.strip_prefix(b"#!")?;
     let line = str::from_utf8(line).ok()?.trim();
     let (program, arg) = line.split_once([' ', '\t']).unwrap_or((line, ""));

@@ -12,6 +12,7 @@ use tokio::sync::watch;
 
 use crate::attempt::no_outcome::NoOutcome;
 use crate::attempt::program::HandedProgram;
+use crate::environments::Environment;
 use crate::moment::Moment;
 
 /// Error text of a cancelled attempt.
@@ -41,6 +42,8 @@ pub(crate) struct RunningAttempt {
     is_storing: AtomicBool,
     /// Its program, once that is not watched any more.
     pub(crate) handed_program: Mutex<Option<HandedProgram>>,
+    /// Keeps the environments that its program may use, if an earlier executor has started that.
+    pub(crate) adopted_environments: Vec<Arc<Environment>>,
     /// Socket of the supervisor, while it runs the attempt's program.
     supervisor: Mutex<Option<Arc<UnixStream>>>,
 }
@@ -59,6 +62,7 @@ impl RunningAttempt {
             is_handed_over: watch::Sender::default(),
             is_storing: AtomicBool::new(false),
             handed_program: Mutex::default(),
+            adopted_environments: Vec::new(),
             supervisor: Mutex::default(),
         }
     }

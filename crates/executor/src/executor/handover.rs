@@ -73,13 +73,17 @@ impl Executor {
             if state.running.values().any(|running| running.is_storing()) {
                 return None;
             }
+            // The environments of the programs will look unused.
+            self.shared.environments.close();
             state.running.values().for_each(|running| running.request_handover());
         }
         let shared = Arc::clone(&self.shared);
         let waited = self.shared.handle.spawn_blocking(move || {
-            let is_busy =
-                |state: &mut ExecutorState| !state.running.is_empty() || state.running_callbacks > 0;
-            shared.attempt_ended.wait_while_for(&mut shared.state.lock(), is_busy, HANDOVER_TIMEOUT);
+            shared.attempt_ended.wait_while_for(
+                &mut shared.state.lock(),
+                ExecutorState::is_busy,
+                HANDOVER_TIMEOUT,
+            );
         });
         let _ = waited.await;
         // An idle supervisor would run the next programs with the code of this one.
@@ -122,7 +126,10 @@ impl ExecutorShared {
         self.outputs.adopt(handover.outputs, &self.settings.scratch);
         // All programs have their units before another attempt can take any.
         let adopt = |HandedAttempt { dispatch, began, is_cancelled, program }| {
-            let running = RunningAttempt::adopted(began);
+            let mut running = RunningAttempt::adopted(began);
+            if let Some(packages) = dispatch.spec.extensions.packages.as_ref().filter(|_| program.is_some()) {
+                running.adopted_environments = self.environments.find_all(packages);
+            }
             if is_cancelled {
                 running.request_stop(StopLevel::Cancel);
             }

@@ -21,6 +21,15 @@ use crate::process::search::is_folder;
 use crate::shares::very_folder::FolderMatch;
 use crate::shares::{Unanswered, WatchedPaths};
 
+/// What the node lacks if a path that the job needs has not answered.
+pub(super) fn unanswered(spec: &JobSpec, why: Unanswered) -> InputError {
+    InputError::Lacks(match why {
+        Unanswered::Hung(folder) => NotStarted::hung(spec, folder),
+        Unanswered::Slow => NotStarted::Slow,
+        Unanswered::NoThread => NotStarted::Lacks(FREE_THREAD.to_owned()),
+    })
+}
+
 impl ExecutorShared {
     /// Starts the program of an attempt and runs it to its end. `paths` are those that it needs.
     pub(super) async fn program(
@@ -44,12 +53,20 @@ impl ExecutorShared {
             units = self.units.take(&spec.extensions.resources) => units,
             ended = running.interrupted() => return ended,
         };
+        // It is not removed before the program has ended.
+        let mut environment = None;
         let prepare = async {
+            let mut capture = None;
+            if let Some(packages) = &spec.extensions.packages {
+                let capture = capture.insert(self.open_capture(attempt, &spec));
+                environment = Some(self.environment(attempt, &spec, packages, paths, capture).await?);
+            }
             let variables = units.variables(&self.settings.gpus);
             let mut program = self.plan_apart(attempt, &spec, variables, paths).await?;
-            let whole = spec.extensions.whole_output.then(|| self.settings.scratch.clone());
-            let capture = self.outputs.open(attempt, whole);
-            capture.mask_secrets(&spec);
+            if let Some(environment) = &environment {
+                environment.activate(&mut program, &spec).map_err(InputError::Invalid)?;
+            }
+            let capture = capture.unwrap_or_else(|| self.open_capture(attempt, &spec));
             let prepared = self.provide_inputs(&spec, &mut program, &capture).await?;
             Ok::<_, InputError>((program, capture, prepared))
         };
@@ -58,7 +75,11 @@ impl ExecutorShared {
             done = prepare => match done {
                 Ok(done) => done,
                 Err(InputError::Lacks(what)) => return Err(NoOutcome::NotStarted(what)),
-                Err(InputError::Invalid(error)) => return Ok(Outcome::failure(FailureReason::Exit, error)),
+                Err(InputError::Invalid(error)) => {
+                    // A build that has failed leaves its message there.
+                    let stderr = self.outputs.read(attempt).map(|output| output.stderr).unwrap_or_default();
+                    return Ok(Outcome { stderr, ..Outcome::failure(FailureReason::Exit, error) });
+                }
             },
             ended = running.interrupted() => return ended,
         };
@@ -68,8 +89,15 @@ impl ExecutorShared {
             .await
     }
 
+    fn open_capture(&self, attempt: AttemptRef, spec: &JobSpec) -> Arc<OutputCapture> {
+        let whole = spec.extensions.whole_output.then(|| self.settings.scratch.clone());
+        let capture = self.outputs.open(attempt, whole);
+        capture.mask_secrets(spec);
+        capture
+    }
+
     /// Runs [`Self::plan`] on a thread of its own, unless the job needs only an interpreter of the system.
-    async fn plan_apart(
+    pub(super) async fn plan_apart(
         self: &Arc<Self>,
         attempt: AttemptRef,
         spec: &Arc<JobSpec>,
@@ -84,17 +112,10 @@ impl ExecutorShared {
         let executor = Arc::clone(self);
         let own_spec = Arc::clone(spec);
         let began = Instant::now();
-        let missing = match paths.look(move || executor.plan(attempt, &own_spec, units)).await {
-            Ok(Ok(program)) => {
-                paths.note_start(began.elapsed());
-                return Ok(program);
-            }
-            Ok(Err(error)) => return Err(error),
-            Err(Unanswered::Hung(folder)) => NotStarted::hung(spec, folder),
-            Err(Unanswered::Slow) => NotStarted::Slow,
-            Err(Unanswered::NoThread) => NotStarted::Lacks(FREE_THREAD.to_owned()),
-        };
-        Err(InputError::Lacks(missing))
+        let planned = paths.look(move || executor.plan(attempt, &own_spec, units)).await;
+        let program = planned.map_err(|why| unanswered(spec, why))??;
+        paths.note_start(began.elapsed());
+        Ok(program)
     }
 
     /// Chooses the sandbox and the program. Blocks while a path of the job does not answer. `units` are the variables that name its

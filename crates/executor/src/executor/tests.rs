@@ -11,6 +11,7 @@ mod hung_shares;
 mod killed_node;
 mod lacking;
 mod limits;
+mod packages;
 mod reuse;
 mod scripts;
 mod surroundings;
@@ -44,6 +45,8 @@ use crate::settings::{ExecutorSettings, ProgramClass};
 /// Long enough for a busy machine. An event that has not arrived by then is missing.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const TEST_NODE: &str = "node-of-test";
+/// A variable with the requirements of that node's job.
+const TEST_PACKAGES: &str = "PACKAGES_OF_TEST";
 
 /// Runs before the `main` of the tests and takes over if the process was started as a supervisor or node.
 #[used]
@@ -83,7 +86,11 @@ fn run_test_node(args: &[OsString]) -> ! {
         let children = tree(Path::new(PROC), nix::unistd::getpid().as_raw(), 100).len() - 1;
         std::process::exit(i32::try_from(children).unwrap());
     }
-    fixture.executor.run(&dispatch(1, sh(script)));
+    let spec = match std::env::var(TEST_PACKAGES) {
+        Ok(lines) => packages::with_packages(&lines, sh(script)),
+        Err(_) => sh(script),
+    };
+    fixture.executor.run(&dispatch(1, spec));
     loop {
         std::thread::park();
     }
@@ -192,6 +199,11 @@ fn settings(scratch: &Path, classes: BTreeMap<String, ProgramClass>) -> Executor
         resources: BTreeMap::from([("gpu".to_owned(), 2_000)]),
         gpus: crate::GpuSettings::default(),
         scratch: scratch.to_path_buf(),
+        environments: crate::EnvironmentSettings {
+            folder: scratch.join(crate::ENVIRONMENTS_FOLDER),
+            limit_bytes: u64::MAX,
+            find_uv: packages::uv,
+        },
         supervisor: std::env::current_exe().unwrap(),
     }
 }

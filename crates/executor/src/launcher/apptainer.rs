@@ -12,7 +12,7 @@ use std::process::Command;
 use serde::{Deserialize, Serialize};
 
 use super::paths::Mount;
-use super::sandbox::{Inside, OWN_FOLDER, Sandbox, inherited_file, launcher};
+use super::sandbox::{ENVIRONMENT_INSIDE, Inside, OWN_FOLDER, Sandbox, inherited_file, launcher};
 use crate::process::control::StartOptions;
 
 /// Without what `apptainer.conf` would add. Its `/sys` is writable, and with it the node's cgroups.
@@ -80,6 +80,12 @@ impl Apptainer {
     /// Shell commands that set the interpreter, the folder and the variables.
     fn preparation(&self, inside: &Inside<'_>, options: &StartOptions) -> Result<String> {
         let mut lines = Vec::new();
+        if inside.env.get("VIRTUAL_ENV") == Some(&ENVIRONMENT_INSIDE) {
+            // The job's packages go before those of the image.
+            lines.push(format!(
+                r#"export PATH="{ENVIRONMENT_INSIDE}/bin:$PATH"; unset PYTHONHOME PYTHONPATH"#
+            ));
+        }
         if let Some(name) = &self.interpreter {
             let words = 1 + usize::from(options.interpreter_arg.is_some());
             lines.push(format!(

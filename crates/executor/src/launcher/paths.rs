@@ -231,6 +231,6 @@ impl IsolationSettings {
 }
 
 /// What sharing this path would show of the node.
-fn forbidden<'a>(real: &Path, hidden: &'a [PathBuf]) -> Option<&'a Path> {
+pub(super) fn forbidden<'a>(real: &Path, hidden: &'a [PathBuf]) -> Option<&'a Path> {
     hidden.iter().map(PathBuf::as_path).chain(PRIVATE.map(Path::new)).find(|path| overlap(real, path))
 }

@@ -23,6 +23,8 @@ pub(super) const GPUS: &str = crate::GpuSettings::VISIBLE_DEVICES;
 /// Where a program finds its folder and its script.
 pub(super) const OWN_FOLDER: &str = "/understudy/work";
 const OWN_SCRIPT: &str = "/understudy/script";
+/// Where a job with packages finds its environment.
+pub(crate) const ENVIRONMENT_INSIDE: &str = "/understudy/environment";
 /// Where a script that names the node's program finds it.
 const NODE_PROGRAM: &str = "/understudy/understudy";
 /// Temporary folders: their names in the attempt's folder, and inside. They are on disk, because a tmpfs escapes a measured memory limit.
@@ -74,6 +76,33 @@ impl Sandbox {
 
     pub(crate) fn has_image(&self) -> bool {
         matches!(self.tool, Tool::Apptainer(_))
+    }
+
+    pub(crate) fn image(&self) -> Option<&Path> {
+        match &self.tool {
+            Tool::Apptainer(apptainer) => Some(&apptainer.image),
+            Tool::Bubblewrap(_) => None,
+        }
+    }
+
+    pub(crate) fn has_network(&self) -> bool {
+        self.network
+    }
+
+    /// Adds a path of the node, which must have no links.
+    pub(crate) fn mount(&mut self, real: PathBuf, inside: &str, is_writable: bool) {
+        self.shared.push(Mount { inside: inside.into(), is_writable, real });
+    }
+
+    /// The sandbox in which the environment of this job is built. It changes no shared path, and has nothing that only this job has.
+    pub(crate) fn for_build(mut self) -> Self {
+        for mount in &mut self.shared {
+            mount.is_writable = false;
+        }
+        if let Tool::Apptainer(apptainer) = &mut self.tool {
+            apptainer.interpreter = None;
+        }
+        Self { workdir: None, gpus: None, ..self }
     }
 
     /// Names the interpreter for a script whose first line names one that the image lacks.

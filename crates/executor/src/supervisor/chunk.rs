@@ -30,6 +30,7 @@ use crate::attempt::program::ended;
 use crate::attempt::threads;
 use crate::attempt::warnings::{files_discarded, interpreter_missing, processes_killed};
 use crate::docker::job::SupervisedJob;
+use crate::environments::{Venv, is_python};
 use crate::output::mask::SecretMask;
 use crate::process::control::StartRequest;
 use crate::process::search::{find_program, is_program};
@@ -63,6 +64,8 @@ struct Runner<'a> {
     /// The value of [`FIXED_VARIABLE`].
     fixed: String,
     temporary: TemporaryFolders,
+    /// Set if the job has packages.
+    venv: Option<Venv>,
     /// Set if items have the link for `docker`.
     docker: Option<SupervisedJob>,
     /// The number of this attempt of the job.
@@ -109,6 +112,7 @@ impl<'a> Runner<'a> {
             signals,
             fixed: env.remove(FIXED_VARIABLE).unwrap_or_default(),
             temporary,
+            venv: Venv::take_from(&mut env),
             docker: SupervisedJob::of_this_program(),
             job_attempt: attempt.unwrap_or(1),
             recorded_attempt: attempt.filter(|number| *number > 1 && round.is_some()),
@@ -247,9 +251,11 @@ impl<'a> Runner<'a> {
     /// Starts an item as the supervisor would start its job: a typed command without a shell if that makes no difference.
     fn start(&self, item: &Item, attempt: u32, record: &mut Record) -> Result<ItemProcess> {
         let text = with_unix_line_ends(&Bytes::copy_from_slice(self.plan.script_of(item).as_bytes()));
-        let script = plan_script(self.shell.clone(), &text, is_program);
+        let mut script = plan_script(self.shell.clone(), &text, is_program);
         let named = plan_script(self.shell.clone(), &text, |_| true).program;
-        record.warnings.extend(interpreter_missing(&named, &script.program, "sh"));
+        if self.venv.is_none() || !is_python(&named) {
+            record.warnings.extend(interpreter_missing(&named, &script.program, "sh"));
+        }
         let mut env = self.env.clone();
         env.extend(item.env.clone().into_iter().filter(|(name, _)| !self.is_fixed(name)));
         if let Some(count) = env.remove(threads::CHUNK_VARIABLE) {
@@ -257,10 +263,15 @@ impl<'a> Runner<'a> {
         }
         env.insert("UNDERSTUDY_ATTEMPT".into(), attempt.to_string());
         env.insert(ITEM_VARIABLE.into(), item.number.to_string());
+        let mut args = item.args.clone();
+        if let Some(venv) = &self.venv {
+            venv.add_to(&mut env);
+            venv.redirect(&mut script, &mut args).map_err(Error::other)?;
+        }
         let mut request = StartRequest {
             program: script.program,
-            args: item.args.clone(),
-            script: Some(script.text),
+            args,
+            script: Some(script.text.clone()),
             env,
             ..StartRequest::default()
         };
@@ -281,7 +292,7 @@ impl<'a> Runner<'a> {
             }
         }
         let mut interpreter = command(&request.program);
-        interpreter.args(script.first_arg).arg(self.folder.write_script(&text)?).args(&request.args);
+        interpreter.args(script.first_arg).arg(self.folder.write_script(&script.text)?).args(&request.args);
         ItemProcess::start(interpreter, &self.mask)
     }
 

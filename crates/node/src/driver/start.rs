@@ -169,6 +169,11 @@ pub(crate) fn executor_settings(settings: &Settings) -> ExecutorSettings {
         isolation: settings.isolation.clone(),
         resources: settings.resources.clone(),
         scratch: settings.data.join(SCRATCH_FOLDER),
+        environments: executor::EnvironmentSettings {
+            folder: settings.data.join(executor::ENVIRONMENTS_FOLDER),
+            limit_bytes: settings.packages_disk_bytes,
+            find_uv: executor::find_uv,
+        },
         // The running program itself, not a newer file at its path: both sides of the supervisor's protocol must match.
         supervisor: Path::new("/proc/self/exe").to_path_buf(),
         docker: None,
@@ -206,6 +211,7 @@ pub(crate) fn open_executor(
             let _ = events.try_send(event);
         },
     )
+    .inspect(|executor| *context.handle.environments.lock() = Some(executor.environments()))
     .map_err(|cause| NodeError::Executor { folder, cause })
 }
 

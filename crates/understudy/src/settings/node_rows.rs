@@ -324,6 +324,11 @@ rows! {
     /// Most disk space for stored files, such as `200GiB`. Uploads get nine tenths of it [default: no limit]
     FILES_DISK: Option<u64> = setting("files.disk").check_if_set(bytes(1, "200GiB"));
 
+    /// Disk space for the Python environments of jobs with packages, and for uv's caches [default: 20GiB]
+    ///
+    /// Beyond it, those that were used longest ago are removed. Those in use and the one used last stay.
+    PACKAGES_DISK: u64 = setting("packages.disk").check_if_set(bytes(0, "20GiB")).default(20 << 30);
+
     /// Hosts and networks that webhooks may call [default: none]
     WEBHOOK_ALLOW: AllowList = setting("webhooks.allow").flag(WEBHOOKS, "webhook-allow", "HOST,…")
         .default(Vec::new()).check(webhooks::allow_list);

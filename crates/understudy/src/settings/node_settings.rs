@@ -173,6 +173,7 @@ fn build(values: &Values, role: Role, is_set_up: bool) -> Result<Settings, Failu
         gpus: super::gpus::build(values)?,
         allow: values.get(&row::ALLOW)?,
         inherit_env: values.get(&row::INHERIT_ENV)?,
+        packages_disk_bytes: values.get(&row::PACKAGES_DISK)?,
         isolation: super::isolation::build(values)?,
         classes: values.get(&row::CLASSES)?,
         runs_jobs: runs_jobs(values, is_set_up)?,

@@ -3,7 +3,7 @@
 use super::*;
 
 /// Hands everything over. `meanwhile` runs while no executor watches the programs.
-fn restarted(fixture: Fixture, meanwhile: impl FnOnce()) -> Fixture {
+pub(super) fn restarted(fixture: Fixture, meanwhile: impl FnOnce()) -> Fixture {
     let handover = eventually(|| fixture.runtime.block_on(fixture.executor.hand_over()));
     let bytes = postcard::to_allocvec(&handover).unwrap();
     // Its files stay open, as they do when another program is executed.
@@ -16,7 +16,7 @@ fn restarted(fixture: Fixture, meanwhile: impl FnOnce()) -> Fixture {
 }
 
 /// A command that waits until the file exists.
-fn until(file: &Path) -> String {
+pub(super) fn until(file: &Path) -> String {
     format!("until [ -e '{}' ]; do sleep 0.02; done", file.display())
 }
 

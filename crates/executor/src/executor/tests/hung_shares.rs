@@ -12,13 +12,17 @@ const BINDFS: [&str; 3] = ["bindfs", "-f", "-oattr_timeout=600,entry_timeout=600
 
 /// Runs the calling test again with mounts of its own, so that nothing else meets its share. Returns true in that run.
 fn has_own_mounts() -> bool {
+    has_own_mounts_if("command -v bindfs && : </dev/fuse", "no root, bindfs or /dev/fuse")
+}
+
+/// The same if the script `check` succeeds there. Otherwise the test is not run, for the reason `lack`.
+pub(super) fn has_own_mounts_if(check: &str, lack: &str) -> bool {
     if std::env::var_os(IS_APART).is_some() {
         return true;
     }
-    let tried =
-        Command::new("unshare").args(["--mount", "sh", "-c", "command -v bindfs && : </dev/fuse"]).output();
+    let tried = Command::new("unshare").args(["--mount", "sh", "-c", check]).output();
     if !tried.is_ok_and(|tried| tried.status.success()) {
-        println!("not run: no root, bindfs or /dev/fuse");
+        println!("not run: {lack}");
         return false;
     }
     let mut again = Command::new("unshare");

@@ -10,8 +10,8 @@ use storage::{RecoveryError, RecoveryPlan, recover, would_recover};
 
 use crate::commands::maintenance::restore::{describe, into_folder};
 
-/// What a node has in its data folder only while it runs.
-const TRANSIENT: [&str; 3] = ["gate", "parts", "scratch"];
+/// What a node has in its data folder only while it runs, or can build again.
+const TRANSIENT: [&str; 4] = [executor::ENVIRONMENTS_FOLDER, "gate", "parts", "scratch"];
 
 /// Fills an empty data folder from a backup, a data folder, or the folder of `up`.
 pub(super) fn copy(source: &Path, data: &Path) -> Result<(), Failure> {

@@ -1,0 +1,195 @@
+//! Builds one environment. Each call of uv runs under a supervisor, as the program of a job does, so that it ends with the node.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use protocol::{AttemptEnd, AttemptRef, FailureReason};
+use tokio::task::spawn_blocking;
+
+use super::ExecutorShared;
+use crate::attempt::command::ProgramSpec;
+use crate::attempt::no_outcome::{DISK_SPACE, NoOutcome, NotStarted, lacking};
+use crate::attempt::program::{self, Held};
+use crate::attempt::running::{RunningAttempt, StopLevel};
+use crate::environments::{BUILD_TIMEOUT, Draft, Environment, Recipe, Uv, UvMessage};
+use crate::inputs::input_files::has_room;
+use crate::launcher::{NOT_LAUNCHED, Sandbox};
+use crate::output::OutputCapture;
+
+/// Time between two looks at the free disk space while uv runs.
+const ROOM_INTERVAL: Duration = Duration::from_millis(100);
+
+/// What a build needs.
+pub(super) struct Build {
+    /// The first one that has asked for it.
+    pub(super) attempt: AttemptRef,
+    pub(super) submitter: String,
+    pub(super) recipe: Recipe,
+    pub(super) uv: Uv,
+}
+
+/// Why there is no environment.
+#[derive(Clone, Debug)]
+pub(super) enum BuildError {
+    /// The jobs fail.
+    Failed(UvMessage),
+    FullDisk,
+    Lacks(NotStarted),
+}
+
+impl BuildError {
+    pub(super) fn other(why: &str) -> Self {
+        Self::Failed(UvMessage::new(why, true))
+    }
+}
+
+impl From<io::Error> for BuildError {
+    fn from(error: io::Error) -> Self {
+        match lacking(&error) {
+            Some(DISK_SPACE) => Self::FullDisk,
+            Some(what) => Self::Lacks(NotStarted::Lacks(what.to_owned())),
+            None => Self::other(&error.to_string()),
+        }
+    }
+}
+
+/// While it lives, a stop and a handover wait for the processes of a build.
+pub(super) struct CountedBuild(Arc<ExecutorShared>);
+
+impl Drop for CountedBuild {
+    fn drop(&mut self) {
+        self.0.state.lock().running_builds -= 1;
+        self.0.attempt_ended.notify_all();
+    }
+}
+
+impl ExecutorShared {
+    pub(super) fn count_build(self: &Arc<Self>) -> CountedBuild {
+        self.state.lock().running_builds += 1;
+        CountedBuild(Arc::clone(self))
+    }
+
+    /// After an error, nothing is left of the environment.
+    pub(super) async fn build(
+        &self,
+        build: Arc<Build>,
+        running: &RunningAttempt,
+        counted: CountedBuild,
+    ) -> Result<Arc<Environment>, BuildError> {
+        let began = Instant::now();
+        let (job, submitter) = (build.attempt.job, build.submitter.clone());
+        tracing::info!(name: "packages", "Builds an environment with the packages of job {job} of {submitter:?}");
+        let (environments, own_build) = (Arc::clone(&self.environments), Arc::clone(&build));
+        let draft = spawn_blocking(move || environments.begin(&own_build.recipe))
+            .await
+            .map_err(io::Error::from)??;
+        let installed = self.install(&build, &draft, running).await;
+        drop(counted);
+        let environments = Arc::clone(&self.environments);
+        let end = move || {
+            let result =
+                installed.and_then(|()| Ok(environments.finish(&draft, &build.recipe, &build.uv)?));
+            if result.is_err() {
+                environments.abandon(&draft, &build.recipe);
+            }
+            result
+        };
+        let result = spawn_blocking(end).await.map_err(io::Error::from)?;
+        let took = text::exact_duration(began.elapsed().as_secs().max(1) * 1_000);
+        match &result {
+            Ok(_) => tracing::info!(name: "packages", "Has built the environment of job {job} in {took}"),
+            Err(BuildError::FullDisk) => {
+                tracing::warn!(name: "packages", "Has no room on its disk for the environment of job {job}");
+            }
+            Err(_) if running.is_stopped() => {
+                tracing::info!(name: "packages", "Has stopped building the environment of job {job}: no job waits for it");
+            }
+            // uv's message is for those who may see the job.
+            Err(_) => tracing::warn!(name: "packages", "Could not build the environment of job {job}"),
+        }
+        result
+    }
+
+    async fn install(
+        &self,
+        build: &Build,
+        draft: &Draft,
+        running: &RunningAttempt,
+    ) -> Result<(), BuildError> {
+        let Build { recipe, uv, .. } = build;
+        let mut is_created = false;
+        if let Some(program) = uv.create_preferred(draft, recipe) {
+            match self.call(program, uv, running).await {
+                Ok(()) => is_created = true,
+                Err(BuildError::Failed(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        if !is_created {
+            self.call(uv.create(draft, recipe), uv, running).await?;
+        }
+        if draft.has_isolated_download() {
+            self.call(uv.compile_library(draft), uv, running).await?;
+        }
+        self.call(uv.install(draft), uv, running).await
+    }
+
+    /// Runs one program of a build. Ends it before the disk is so full that the node cannot write its own data.
+    async fn call(
+        &self,
+        mut program: ProgramSpec,
+        uv: &Uv,
+        running: &RunningAttempt,
+    ) -> Result<(), BuildError> {
+        let has_room = || has_room(self.environments.folder(), 0);
+        if !has_room() {
+            return Err(BuildError::FullDisk);
+        }
+        if running.is_stopped() {
+            return Err(BuildError::other("the build was stopped"));
+        }
+        let left = BUILD_TIMEOUT.saturating_sub(running.began.elapsed());
+        program.limits.timeout_ms = u64::try_from(left.as_millis()).ok();
+        let capture = Arc::new(OutputCapture::new(None));
+        capture.mask(uv.passwords());
+        let held = Held { units: self.units.take(&BTreeMap::new()).await, prepared: None, capture };
+        let mut run =
+            std::pin::pin!(program::run(&self.supervisors, &self.shares, program, running, held, || true));
+        let ended = loop {
+            if let Ok(ended) = tokio::time::timeout(ROOM_INTERVAL, &mut run).await {
+                break ended;
+            }
+            if !has_room() {
+                running.request_stop(StopLevel::Cancel);
+                let _ = run.await;
+                return Err(BuildError::FullDisk);
+            }
+        };
+        let outcome = match ended {
+            Ok(outcome) => outcome,
+            Err(NoOutcome::NotStarted(what)) => return Err(BuildError::Lacks(what)),
+            Err(_) => {
+                return Err(BuildError::other("uv was killed, perhaps because the node had no memory left"));
+            }
+        };
+        let error = outcome.error.unwrap_or_default();
+        let printed = String::from_utf8_lossy(&outcome.stderr);
+        let message = match outcome.end {
+            AttemptEnd::Success => return Ok(()),
+            AttemptEnd::Failure(FailureReason::Timeout) => {
+                let limit = text::exact_duration(BUILD_TIMEOUT.as_secs() * 1_000);
+                UvMessage::new(&format!("uv has not finished within {limit}"), true)
+            }
+            _ if error.starts_with(NOT_LAUNCHED) => UvMessage { error, whole: Some(printed.into_owned()) },
+            _ if printed.trim().is_empty() => UvMessage::new(&format!("uv: {error}"), true),
+            _ => UvMessage::new(&printed, uv.sandbox().is_none_or(Sandbox::has_network)),
+        };
+        // uv has removed its temporary files by now, so there may be room again.
+        if message.tells_of_full_disk() || !has_room() {
+            return Err(BuildError::FullDisk);
+        }
+        Err(BuildError::Failed(message))
+    }
+}
