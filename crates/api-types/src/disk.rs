@@ -23,6 +23,10 @@ objects! {
         pub incomplete: bool,
         /// Stored files, also in a folder of their own.
         pub files_bytes: u64,
+        /// The Python environments of jobs with `packages`, with uv's caches and the Pythons that it has downloaded.
+        pub environments_bytes: u64,
+        /// The number of such environments.
+        pub environments: u64,
     }
 
     /// The disk of a node.

@@ -71,7 +71,14 @@ async fn own(context: &ApiContext, request: DiskRequest) -> Result<NodeDisk, Pro
     // Read first: once it says that the work is done, the sizes are those after it.
     let ShrinkState { is_running, error, .. } = context.state.shrink.lock().clone();
     let data = context.node.settings.data.clone();
-    let measured = tokio::task::spawn_blocking(move || (usage::measure(&data), system::free_space(&data)));
+    let environments = context.node.handle.environments.lock().clone();
+    let measured = tokio::task::spawn_blocking(move || {
+        let mut usage = usage::measure(&data);
+        let found = environments.map(|environments| environments.usage()).unwrap_or_default();
+        usage.environments = found.count;
+        usage.environments_bytes = found.bytes;
+        (usage, system::free_space(&data))
+    });
     let (mut usage, space) =
         measured.await.map_err(|error| Problem::new(ProblemKind::Internal, error.to_string()))?;
     let files = match context.node.handle.files.now() {
@@ -79,7 +86,7 @@ async fn own(context: &ApiContext, request: DiskRequest) -> Result<NodeDisk, Pro
         None => None,
     };
     usage.files_bytes = files.map_or(0, |files| files.used_bytes);
-    usage.used_bytes += usage.files_bytes;
+    usage.used_bytes += usage.files_bytes + usage.environments_bytes;
     Ok(NodeDisk {
         node: context.node.settings.name.clone(),
         files: files.map(|files| NodeFiles {

@@ -1,5 +1,6 @@
 //! Gives the room of deleted jobs back to the disk. They are in three places: the history, both snapshots, and the log since the older
 //! snapshot. So a node shrinks its history, makes two snapshots, and deletes the files of the log that it would use again.
+//! It also removes the environments of packages that no job uses.
 
 use http_service::Problem;
 use node::NodeRequest;
@@ -48,6 +49,10 @@ async fn serve(context: ApiContext) {
 
 async fn shrink(context: &ApiContext) -> Result<(), String> {
     let history = context.node.handle.history.now().ok_or("the node is stopped")?;
+    let environments = context.node.handle.environments.lock().clone();
+    if let Some(environments) = environments {
+        environments.remove_unused().await;
+    }
     let cleaned = match context.node.handle.files.now() {
         Some(store) => store.clean().await,
         None => Ok(()),

@@ -11,6 +11,7 @@ use crate::limits::MEASURE_TIME;
 
 const BLOCK_BYTES: u64 = 512;
 const SCRATCH: &str = "scratch";
+const ENVIRONMENTS: &str = "environments";
 
 /// Blocks for at most [`MEASURE_TIME`]. Files that go away meanwhile do not count.
 pub(super) fn measure(data: &Path) -> DiskUsage {
@@ -21,8 +22,9 @@ pub(super) fn measure(data: &Path) -> DiskUsage {
     let mut entries: Vec<fs::DirEntry> = fs::read_dir(data).into_iter().flatten().flatten().collect();
     // Jobs may have any number of files, so they come last.
     entries.sort_by_key(|entry| entry.file_name() == SCRATCH);
-    // The file store knows its size.
-    for entry in entries.iter().filter(|entry| entry.file_name() != file_store::FOLDER) {
+    // These know their sizes.
+    entries.retain(|entry| entry.file_name() != file_store::FOLDER && entry.file_name() != ENVIRONMENTS);
+    for entry in &entries {
         let (bytes, is_whole) = tree_bytes(&entry.path(), deadline);
         let part = match &*entry.file_name().to_string_lossy() {
             "log" => &mut usage.log_bytes,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api_types::{Answer, DiskCleaning, Disks, FileOwner, NodeDisk, ProblemKind};
+use api_types::{Answer, DiskCleaning, DiskUsage, Disks, FileOwner, NodeDisk, ProblemKind};
 use clap::{Args, Subcommand};
 use http_service::{ApiError, ApiRequest};
 use text::counted;
@@ -30,7 +30,7 @@ pub struct DiskFlags {
 enum DiskCommand {
     /// Show the disk usage of each node (the default)
     Show,
-    /// Delete finished jobs by age, and free their disk space
+    /// Delete finished jobs by age and unused environments of packages, and free their disk space
     Clean(CleanFlags),
 }
 
@@ -93,7 +93,8 @@ fn show(disks: &Disks) -> Result<(), Failure> {
             remarks.extend(
                 usage.incomplete.then(|| format!("{name} has more files in job folders than were counted")),
             );
-            let other = usage.other_bytes + usage.set_aside_bytes;
+            remarks.extend(environments(&name, usage));
+            let other = usage.other_bytes + usage.set_aside_bytes + usage.environments_bytes;
             let jobs = (usage.job_folders_bytes, usage.job_output_bytes);
             [
                 usage.log_bytes,
@@ -122,6 +123,15 @@ fn show(disks: &Disks) -> Result<(), Failure> {
         ));
     }
     remarks.iter().try_for_each(|remark| output::line(remark))
+}
+
+/// The remark on a node's environments of packages, if it has some or their caches.
+fn environments(node: &str, usage: &DiskUsage) -> Option<String> {
+    let count = counted(usage.environments, "environment");
+    let bytes = size(usage.environments_bytes);
+    (usage.environments_bytes > 0).then(|| {
+        format!("{node} has {count} of packages, {bytes} with caches, under OTHER; `disk clean` removes the unused ones")
+    })
 }
 
 /// Says who keeps stored files, and how much room is left for more.
