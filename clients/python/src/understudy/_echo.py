@@ -163,8 +163,8 @@ class Echo:
             return
         text = "\n" * self.is_after_bar + text.removesuffix("\n") + "\n"
         self.is_after_bar = False
-        # A closed stream must not cost the result.
-        with contextlib.suppress(OSError, ValueError, LookupError):
+        # A stream that is closed, or that the program has replaced, must not cost the result.
+        with contextlib.suppress(Exception):
             encoding = getattr(stream, "encoding", None) or "utf-8"
             stream.write(text.encode(encoding, "backslashreplace").decode(encoding))
             stream.flush()

@@ -289,7 +289,9 @@ class Job(Future[T]):
                     setattr(failure, name, value)
         if self._feedback.group.library:
             return raised.for_library(failure)
-        failure.__cause__ = raised.original()
+        original = raised.original()
+        if original is not None:
+            failure.__cause__ = original
         return failure
 
 
