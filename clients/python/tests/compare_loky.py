@@ -25,14 +25,18 @@ HAS_ROOT = subprocess.call(["unshare", "--net", "--mount", "true"], stderr=subpr
 MODES = {"default": (False, 1), "reuse": (True, 1), "chunks": (False, 3), "both": (True, 3)}
 TIMEOUT_S = 300
 WITH_LOKY = """
-import joblib, loky
+import loky
 pool, SIZE = loky.get_reusable_executor(2), {size}
-parallel = lambda: joblib.parallel_config("loky", n_jobs=2)
+def parallel():
+    import joblib
+    return joblib.parallel_config("loky", n_jobs=2)
 """
 WITH_CLUSTER = """
-import joblib, understudy.joblib
+import understudy
 pool, SIZE = understudy.Cluster(packages={requirements!r}, reuse={reuse}), {size}
-parallel = lambda: joblib.parallel_config("understudy", cluster=pool)
+def parallel():
+    import joblib, understudy.joblib
+    return joblib.parallel_config("understudy", cluster=pool)
 """
 
 pytestmark = pytest.mark.skipif(not HAS_ROOT, reason="scripts/machines needs root")
