@@ -100,6 +100,7 @@ def test_same_pins_what_a_node_can_get(install, monkeypatch):
     install("appnope", "1", "Classifier: Operating System :: MacOS")
     install("own", "1", direct={"url": "file:///home/anna/own", "dir_info": {"editable": True}})
     install("own", "0.9", site="second")
+    install("built", "1", direct={"url": "file:///home/anna/built.whl", "archive_info": {}})
     install("pure", "1", installer="conda", direct={"url": "file:///home/conda/work", "dir_info": {}})
     install("fork", "1+g5", direct={"url": "https://git.example/f", "vcs_info": {"vcs": "git", "commit_id": "5e"}})
     assert lines_of("same") == [
@@ -118,6 +119,10 @@ def test_same_needs_an_index_or_a_line_for_builds_that_pypi_lacks(install):
         Cluster(packages="same")
     assert lines_of(["same", "-f /wheels"]) == ["-f /wheels", "gdal==3", "torch==2.5.1+cu121"]
     assert lines_of(["same", "Torch==2.5.1", "gdal==3"]) == ["Torch==2.5.1", "gdal==3"]
+    install("patched", "1", direct={"url": "file:///home/anna/patched", "dir_info": {}})
+    install("lab", "1", "Requires-Dist: patched")
+    with pytest.raises(ValueError, match=r"patched==1 \(from a local file"):
+        lines_of(["same", "torch", "gdal"])
 
 
 def test_a_key_finds_its_jobs_after_another_package_was_installed(url, install):

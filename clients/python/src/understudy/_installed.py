@@ -14,7 +14,6 @@ from typing import Any
 
 from ._modules import is_local_path
 
-#: They are left out unless another package requires them.
 TOOLS = ("pip", "setuptools", "wheel", "uv", "understudy-client")
 #: An error names so many packages.
 SHOWN_PACKAGES = 5
@@ -32,6 +31,8 @@ class Installed:
     requires: frozenset[str]
     #: Says where it is from if PyPI would have no such package, or another build of it.
     origin: str
+    #: Whether it is left out unless another package requires it.
+    is_optional: bool
 
 
 def name_in(line: str) -> str:
@@ -43,8 +44,8 @@ def name_in(line: str) -> str:
 def same_packages(replaced: Collection[str], has_index: bool) -> list[str]:
     """The requirements in the order of their names, without those that the user has written."""
     kept = [package for package in _installed(tuple(map(_stamp, sys.path))) if package.name not in replaced]
-    required = {name for package in kept if package.name not in TOOLS for name in package.requires}
-    kept = [package for package in kept if package.name not in TOOLS or package.name in required]
+    required = {name for package in kept if not package.is_optional for name in package.requires}
+    kept = [package for package in kept if not package.is_optional or package.name in required]
     foreign = [f"{package.line} ({package.origin})" for package in kept if package.origin]
     if foreign and not has_index:
         more = f" and {len(foreign) - SHOWN_PACKAGES} more" if len(foreign) > SHOWN_PACKAGES else ""
@@ -79,7 +80,7 @@ def _installed(stamps: tuple[tuple[str, int], ...]) -> list[Installed]:
 
 
 def _package(name: str, distribution: importlib.metadata.Distribution, metadata: Any) -> Installed | None:
-    """`None` for one that was installed from files of this machine."""
+    """`None` for a project of the user, whose source travels with a function."""
     installer = (distribution.read_text("INSTALLER") or "").strip().lower()
     folder = str(distribution.locate_file(""))
     # A build leaves such metadata in the folder of a project.
@@ -87,13 +88,16 @@ def _package(name: str, distribution: importlib.metadata.Distribution, metadata:
         return None
     manager = _manager(installer, folder)
     # conda records the folder in which it has built the package.
-    direct = None if manager else distribution.read_text("direct_url.json")
+    direct = {} if manager else json.loads(distribution.read_text("direct_url.json") or "{}")
+    if direct.get("dir_info", {}).get("editable"):
+        return None
+    is_of_file = direct.get("url", "").startswith("file:")
     line, origin = f"{name}=={metadata['Version']}", ""
-    if direct:
-        address = _address(json.loads(direct))
-        if not address:
-            return None
-        line = f"{name} @ {address}"
+    if is_of_file:
+        # For a package that requires it, a node would take the one of this name from PyPI.
+        origin = "from a local file"
+    elif direct:
+        line = f"{name} @ {_address(direct)}"
     elif "+" in line:
         origin = "a local version"
     # Without compiled code, a package of conda equals that of PyPI.
@@ -102,7 +106,7 @@ def _package(name: str, distribution: importlib.metadata.Distribution, metadata:
     if sys.platform == "darwin" and _is_only_for_macos(metadata.get_all("Classifier") or []):
         line += ' ; sys_platform == "darwin"'
     always = [one for one in metadata.get_all("Requires-Dist") or [] if not re.search(r";.*\bextra\b", one)]
-    return Installed(name, line, frozenset(map(name_in, always)), origin)
+    return Installed(name, line, frozenset(map(name_in, always)), origin, is_of_file or name in TOOLS)
 
 
 def _manager(installer: str, folder: str) -> str:
@@ -115,10 +119,8 @@ def _manager(installer: str, folder: str) -> str:
 
 
 def _address(direct: dict[str, Any]) -> str:
-    """What `direct_url.json` names, with its commit or checksum. Empty if that is on this machine."""
+    """What `direct_url.json` names, with its commit or checksum."""
     address: str = direct["url"]
-    if address.startswith("file:"):
-        return ""
     fragments = []
     if repository := direct.get("vcs_info"):
         address = f"{repository['vcs']}+{address}@{repository['commit_id']}"
