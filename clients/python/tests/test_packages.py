@@ -10,7 +10,7 @@ from conftest import Nodes, eventually
 from wheels import pack_installed, write_wheel
 
 import understudy.joblib  # noqa: F401
-from understudy import Cluster, Invalid, _http, _packages
+from understudy import Cluster, Invalid, JobFailed, _http, _packages
 from understudy._requirements import read_packages
 
 
@@ -123,6 +123,19 @@ def test_same_needs_an_index_or_a_line_for_builds_that_pypi_lacks(install):
     install("lab", "1", "Requires-Dist: patched")
     with pytest.raises(ValueError, match=r"patched==1 \(from a local file"):
         lines_of(["same", "torch", "gdal"])
+
+
+def test_same_of_packages_that_conflict_fails_with_a_remedy_that_works(url, install, tmp_path):
+    metadata = "Metadata-Version: 2.1\nName: lab\nVersion: 1\nRequires-Dist: base>=2\n"
+    write_wheel(tmp_path, "lab", "1", {"lab-1.dist-info/METADATA": metadata, "lab.py": "from base import VERSION"})
+    for version in "12":
+        write_wheel(tmp_path, "base", version, {"base.py": f"VERSION = {version}"})
+    install("lab", "1")
+    install("base", "1")
+    same, script = ["same", "--no-index", f"-f {tmp_path}"], "python -c 'import lab; print(lab.VERSION)'"
+    with pytest.raises(JobFailed, match=r"(?s)base>=2.*replace a pin"):
+        Cluster(url, packages=same).submit(script).result()
+    assert Cluster(url, packages=[*same, "base==2"]).submit(script).result() == "2"
 
 
 def test_a_key_finds_its_jobs_after_another_package_was_installed(url, install):

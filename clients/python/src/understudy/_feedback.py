@@ -30,6 +30,12 @@ NAME_CHARACTERS = 200
 #: Folders that tools fill in `HOME`. A test compares them with the list of the nodes.
 CACHES = ("go", "nltk_data", "node_modules", "scikit_learn_data", "snap")
 SAME_PACKAGES = 'Cluster(packages="same")'
+#: In the error of a job whose environment uv has not built.
+NOT_INSTALLED = "its packages could not be installed"
+SAME_ADVICE = (
+    'understudy: packages="same" pins all that is installed here, and `pip check` shows conflicts in it. List only '
+    'what the jobs need, or replace a pin with a line of that name, as in packages=["same", "numpy==2.4.6"]'
+)
 
 #: The group for `submit`, while joblib calls that.
 chosen_group: contextvars.ContextVar[Group | None] = contextvars.ContextVar("understudy_group", default=None)
@@ -132,6 +138,8 @@ class Feedback:
             program = program.func
         self._function_name = str(getattr(program, "__qualname__", type(program).__qualname__))
         self._has_packages = has_packages
+        #: Whether the packages are those of this program.
+        self.has_same_packages = False
         #: The batches that have the jobs, and whether they were cancelled. Their futures learn that later.
         self.batch_ids: list[str] = []
         self.is_cancelled = False
@@ -165,6 +173,9 @@ class Feedback:
         if self._has_packages:
             return f"understudy: the job's packages lack the module {module}; add its package to packages=[…]"
         return f"understudy: the node lacks the module {module}; {SAME_PACKAGES} or packages=[…] installs it for jobs"
+
+    def advice_for_packages(self, error: str) -> str:
+        return SAME_ADVICE if self.has_same_packages and NOT_INSTALLED in error else ""
 
     def _versions(self, reported: list[Any], node: str) -> Finding | None:
         rows = sorted([_shown(part) for part in row] for row in reported if isinstance(row, list) and len(row) == 3)

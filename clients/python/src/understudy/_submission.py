@@ -59,6 +59,7 @@ class Submission:
         self.packages = packages.for_program(program) if packages else None
         self.warner = group.warner_for_submission()
         self.feedback = Feedback(group, program, self.packages is not None)
+        self.feedback.has_same_packages = bool(packages and packages.installed)
         outputs = fields.get("outputs", [])
         given = dict(fields)
         self._program = Function(program, keywords, fields) if callable(program) else Script(program, fields)
