@@ -263,9 +263,12 @@ pub(super) fn tree_bytes(top: &Path) -> u64 {
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
             let Ok(found) = entry.metadata() else { continue };
-            bytes += found.blocks() * BLOCK_BYTES;
             if found.is_dir() {
+                bytes += found.blocks() * BLOCK_BYTES;
                 folders.push(entry.path());
+            } else {
+                // A file in uv's cache has several names.
+                bytes += found.blocks() * BLOCK_BYTES / found.nlink().max(1);
             }
         }
     }

@@ -25,7 +25,6 @@ const ROOM_INTERVAL: Duration = Duration::from_millis(100);
 pub(super) struct Build {
     /// The first one that has asked for it.
     pub(super) attempt: AttemptRef,
-    pub(super) submitter: String,
     pub(super) recipe: Recipe,
     pub(super) uv: Uv,
 }
@@ -79,8 +78,8 @@ impl ExecutorShared {
         counted: CountedBuild,
     ) -> Result<Arc<Environment>, BuildError> {
         let began = Instant::now();
-        let (job, submitter) = (build.attempt.job, build.submitter.clone());
-        tracing::info!(name: "packages", "Builds an environment with the packages of job {job} of {submitter:?}");
+        let job = build.attempt.job;
+        tracing::info!(name: "packages", "Builds an environment with the packages of job {job}");
         let (environments, own_build) = (Arc::clone(&self.environments), Arc::clone(&build));
         let draft = spawn_blocking(move || environments.begin(&own_build.recipe))
             .await

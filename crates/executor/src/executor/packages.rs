@@ -141,7 +141,7 @@ impl ExecutorShared {
         let prepare = move || {
             let program = (executor.settings.environments.find_uv)()?;
             let uv = Uv::new(program, (&executor.settings, &executor.launchers), &own_spec, &recipe, sandbox);
-            Some(Build { attempt, submitter: own_spec.submitter.clone(), recipe, uv })
+            Some(Build { attempt, recipe, uv })
         };
         let build = paths.look(prepare).await.map_err(|why| unanswered(spec, why))?;
         // The offer of the node will say so in a moment.
