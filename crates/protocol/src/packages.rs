@@ -3,8 +3,11 @@
 
 mod addresses;
 pub mod requirements;
+pub mod script;
 
-use alloc::string::String;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
 use core::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -15,6 +18,12 @@ pub use addresses::{credentials, without_credentials};
 pub const LEVEL: u16 = 5;
 /// The name of the field in a submission.
 pub const FIELD: &str = "packages";
+/// What makes requirements short enough, in messages about their size.
+pub const SHORTER: &str = "`uv export --no-hashes` writes shorter requirements";
+/// Most requirements that a [`summary`] names.
+const SUMMARY_NAMES: usize = 5;
+/// Longest requirement in a summary or a warning.
+const NAME_BYTES: usize = 80;
 
 /// What an environment is made of.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,9 +43,9 @@ impl Packages {
         self.requirements.lines()
     }
 
-    /// The lines that may give another version on another day.
+    /// The requirements that may give another version on another day, without their markers.
     pub fn unpinned(&self) -> impl Iterator<Item = &str> {
-        self.lines().filter(|line| !requirements::is_pinned(line))
+        self.lines().filter(|line| !requirements::is_pinned(line)).map(name_and_version)
     }
 
     /// Approximate size in memory and in the log.
@@ -47,6 +56,31 @@ impl Packages {
     }
 }
 
+/// The first of these stored lines and the versions of Python, for people: `numpy==2.4.6, six and 3 more; Python >=3.11`.
+#[must_use]
+pub fn summary<'a>(lines: impl Iterator<Item = &'a str>, python: Option<&str>) -> String {
+    let mut named = lines.filter(|line| !line.starts_with('-'));
+    let first: Vec<&str> = named.by_ref().take(SUMMARY_NAMES).map(name_and_version).collect();
+    let mut summary = if first.is_empty() { "none".to_string() } else { first.join(", ") };
+    let more = named.count();
+    if more > 0 {
+        summary.push_str(&format!(" and {more} more"));
+    }
+    if let Some(python) = python {
+        summary.push_str(&format!("; Python {python}"));
+    }
+    summary
+}
+
+/// A requirement without its address, marker and hashes, and so without a password.
+fn name_and_version(line: &str) -> &str {
+    let requirement = line.split(['@', ';']).next().unwrap_or_default();
+    if requirement.contains("://") {
+        return "an address";
+    }
+    text::truncated(requirement.split(" -").next().unwrap_or_default().trim_end(), NAME_BYTES)
+}
+
 impl fmt::Debug for Packages {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Packages")
@@ -54,5 +88,21 @@ impl fmt::Debug for Packages {
             .field("python", &self.python)
             .field("preferred_python", &self.preferred_python)
             .finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_summary_is_short_and_has_no_address() {
+        let lines = "--index-url https://s3cret@host\na==1 --hash=sha256:aa\nb ; os_name == 'nt'\n\
+            c @ https://s3cret@host/c.whl\ngit+https://ann:s3cret@host/d.git\ne>=1\nf\ng\n";
+        assert_eq!(
+            summary(lines.lines(), Some(">=3.11")),
+            "a==1, b, c, an address, e>=1 and 2 more; Python >=3.11"
+        );
+        assert_eq!(summary("--no-index".lines(), None), "none");
     }
 }

@@ -45,6 +45,7 @@ pub use client_fields::{
 };
 pub use fields::{FieldChange, FieldKind, field_kind, field_names, fields_of, fields_with, replaced_by};
 pub use files::is_file_name;
+pub use packages::check_packages_bytes;
 pub use pipeline::{parse_pipeline, pipeline_fields};
 pub use placement::{check_resource, resource_range};
 pub use variables::{HIDDEN_VALUE, hide_variables};

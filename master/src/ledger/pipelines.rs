@@ -70,7 +70,15 @@ impl Ledger {
         }
         let longest = items.iter().max_by_key(|item| item.len())?;
         let bytes = protocol::item::ItemJobs::of(job).job(longest).weight_bytes() * count as u64;
-        (bytes > STEP_BYTES).then(|| format!("the {count} jobs of each would have {bytes} bytes, the limit is {STEP_BYTES}; send its script and inputs as stored files"))
+        let remedy = match &job.extensions.packages {
+            Some(packages) if 2 * (packages.weight_bytes() * count) as u64 > bytes => {
+                protocol::packages::SHORTER
+            }
+            _ => "send its script and inputs as stored files",
+        };
+        (bytes > STEP_BYTES).then(|| {
+            format!("the {count} jobs of each would have {bytes} bytes, the limit is {STEP_BYTES}; {remedy}")
+        })
     }
 
     /// Counts an open job as a reader of the results of its sources, or stops that.

@@ -30,6 +30,7 @@ mod losses;
 mod node_names;
 mod numbers;
 mod owners;
+mod packages;
 mod pipelines;
 mod placing;
 mod preferences;

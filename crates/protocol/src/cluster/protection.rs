@@ -25,6 +25,8 @@ pub enum Unprotected<'a> {
     Uv,
     /// Only attached workers could run the job there.
     Attached,
+    /// The same for a job that needs only packages.
+    AttachedWithPackages,
 }
 
 impl JobSpec {
@@ -46,10 +48,7 @@ impl JobSpec {
             return;
         }
         self.extensions.isolated = true;
-        if let Some(mut rule) = self.extensions.cache.take() {
-            rule.key = self.cache_key();
-            self.extensions.cache = Some(rule);
-        }
+        self.update_cache_key();
     }
 }
 
@@ -93,7 +92,9 @@ impl Offer {
             _ if spec.extensions.isolated && !self.isolates() => Some(Unprotected::Isolation),
             Some(image) if !self.images().any(|name| name == image) => Some(Unprotected::Image(image)),
             _ if spec.extensions.packages.is_some() && !self.has_uv() => Some(Unprotected::Uv),
-            _ => (self.workers_for(&spec.class) > 0 && !is_own()).then_some(Unprotected::Attached),
+            _ if self.workers_for(&spec.class) == 0 || is_own() => None,
+            None if !spec.extensions.isolated => Some(Unprotected::AttachedWithPackages),
+            _ => Some(Unprotected::Attached),
         }
     }
 }

@@ -50,6 +50,14 @@ impl JobSpec {
         }
         hash.finalize().into()
     }
+
+    /// Computes the key in `cache` again, after a change of the job.
+    pub(crate) fn update_cache_key(&mut self) {
+        if let Some(mut rule) = self.extensions.cache.take() {
+            rule.key = self.cache_key();
+            self.extensions.cache = Some(rule);
+        }
+    }
 }
 
 impl Job {

@@ -163,7 +163,7 @@ extensions! {
     WorkdirId workdir_id: Option<Arc<WorkdirId>>, level workdir_id::LEVEL, cached false;
     /// The Python packages that the node installs for the program.
     Packages packages: Option<Arc<Packages>>, level packages::LEVEL, cached true;
-    /// Whether they are those of the batch ([`crate::sharing`]).
+    /// Whether other jobs of the batch are likely to have the same ([`crate::sharing`]).
     SharesPackages shares_packages: bool, level packages::LEVEL, cached false, as "packages";
     /// Any text.
     [feature "next-level"]
@@ -176,6 +176,7 @@ impl JobExtensions {
         let is_at = matches!(self.start, Some(StartTime::At(_)));
         let is_newer = self.after.iter().any(|parent| parent.on == WantedEnd::Unsuccessful);
         let mut newer = self.levels();
+        newer.dedup();
         newer.extend(is_newer.then_some(("after", 3)));
         for step in &self.steps {
             newer.extend(step.extensions.levels().into_iter().filter(|(_, level)| *level > inputs::LEVEL));

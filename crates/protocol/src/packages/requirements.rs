@@ -137,6 +137,10 @@ fn check_option(name: &str, value: &str) -> Result<(), String> {
         if value.is_empty() || value.starts_with('-') || value.contains(" -") {
             return Err("needs one value; put each option on a line of its own".into());
         }
+        // The part of a password behind a space would not be hidden.
+        if value.contains("://") && value.contains(' ') {
+            return Err("has a space in its address; write it as %20".into());
+        }
         let is_portable = value.contains("://") || value.starts_with('/') || value.starts_with("${");
         if SOURCE_OPTIONS.contains(&name) && !is_portable {
             return Err(
@@ -151,8 +155,10 @@ fn check_option(name: &str, value: &str) -> Result<(), String> {
         "--editable" => "is an editable install, which does not travel with the job; remove the line, \
             or write the file with `uv export --no-emit-project` or `pip freeze --exclude-editable`"
             .into(),
-        "--requirement" | "--constraint" => {
-            "names another file, which does not travel with the job; copy its lines".into()
+        "--requirement" => "names another file, which does not travel with the job; copy its lines".into(),
+        "--constraint" => {
+            "names another file, which does not travel with the job; `uv pip compile` makes one file of both"
+                .into()
         }
         _ => format!(
             "is not supported; the options are {}",
@@ -240,6 +246,7 @@ mod tests {
             ("six @ file:///home/conda/feedstock_root/work", "package of conda"),
             ("numpy=1.26=py311_0", "written for conda"),
             ("-f wheels", "folder of your machine"),
+            ("-i https://ann:a b@host", "space in its address"),
             ("--python /bin/sh", "not supported"),
             ("--no-index -e .", "not supported"),
             ("-i https://host -r /etc/passwd", "line of its own"),

@@ -1,15 +1,17 @@
 //! Changes the fields of a job that is submitted again. The changes are a JSON merge patch (RFC 7396) of its
 //! [fields](super::fields_of), and the result is checked like any submission.
 
-use alloc::string::{String, ToString};
+use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use serde_json::{Map, Value};
 
+use super::reader::FieldReader;
 use super::{FieldChange, FieldError, defaults, fields_of, fields_with, parse, replaced_by};
 use crate::JobExtensions;
 use crate::job::JobSpec;
-use crate::packages;
+use crate::packages::{self, Packages};
 use crate::stored_file::{FileKind, is_within, overlap};
 
 /// Fields that the worker of an evaluation gets as they came.
@@ -19,7 +21,11 @@ const FILE_FIELDS: [&str; 2] = ["files", crate::file_metadata::FIELD];
 
 /// Changes of the fields of jobs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct JobChanges(Map<String, Value>);
+pub struct JobChanges {
+    fields: Map<String, Value>,
+    /// New packages, which replace the old ones as a whole. They are read once, and all changed jobs share them.
+    packages: Option<Arc<Packages>>,
+}
 
 impl JobChanges {
     /// Checks changes as far as that is possible without the job. `now_ms` is the time since 1970.
@@ -27,11 +33,21 @@ impl JobChanges {
     /// # Errors
     /// All errors found, each with its field.
     pub fn parse(fields: Map<String, Value>, now_ms: u64) -> Result<Self, Vec<FieldError>> {
-        let changes = Self(fields);
+        let mut reader = FieldReader { fields: &fields, now_ms, batch: None, errors: Vec::new() };
+        let packages = reader.own_packages();
+        if !reader.errors.is_empty() {
+            return Err(reader.errors);
+        }
+        let mut changes = Self { fields, packages };
+        // The patch only removes the old packages.
+        if let Some(field) = changes.fields.get_mut(packages::FIELD) {
+            *field = Value::Null;
+        }
         changes.refuse(fields_with(FieldChange::Fixed), "cannot be changed; submit a new job")?;
         // Members of `limits` may rely on the key that the job has.
         let mut alone = changes.clone();
-        alone.0.remove("limits");
+        alone.fields.remove("limits");
+        alone.packages = None;
         alone.apply(&defaults("echo"), now_ms)?;
         Ok(changes)
     }
@@ -39,7 +55,7 @@ impl JobChanges {
     /// Returns true if nothing changes.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.fields.is_empty()
     }
 
     /// Only the changes that replace inputs of this job, or parts of them.
@@ -50,12 +66,12 @@ impl JobChanges {
             .filter(|new| job.extensions.input_names().any(|old| overlap(old, new)))
             .collect();
         let part = |field: &str| {
-            let mut files = self.0.get(field)?.as_object()?.clone();
+            let mut files = self.fields.get(field)?.as_object()?.clone();
             // The large files of a folder have entries of their own.
             files.retain(|name, _| shared.iter().any(|input| is_within(name, input)));
             (!files.is_empty()).then(|| (field.into(), files.into()))
         };
-        Self(FILE_FIELDS.into_iter().filter_map(part).collect())
+        Self { fields: FILE_FIELDS.into_iter().filter_map(part).collect(), packages: None }
     }
 
     /// The names of the inputs that get new content.
@@ -63,7 +79,7 @@ impl JobChanges {
         let has_content = |file: &Value| {
             file.is_string() || ["base64", "file", "archive"].iter().any(|member| file.get(member).is_some())
         };
-        let files = self.0.get("files").and_then(Value::as_object).into_iter().flatten();
+        let files = self.fields.get("files").and_then(Value::as_object).into_iter().flatten();
         files.filter(move |(_, file)| has_content(file)).map(|(name, _)| name.as_str())
     }
 
@@ -75,20 +91,17 @@ impl JobChanges {
         if old.extensions.recodex.is_some() {
             self.refuse(FIXED_OF_EVALUATION.into_iter(), "cannot be changed in an evaluation of ReCodEx")?;
         }
-        let mut fields = fields_of(old);
+        // Packages may be large, so they are not written and read again for each job.
+        let mut bare = old.clone();
+        bare.extensions.packages = None;
+        let mut fields = fields_of(&bare);
         fields.extend(
             old.extensions.private_env.iter().map(|env| ("private_env".into(), env.variables().collect())),
         );
-        // New packages replace the old ones as a whole.
-        fields.remove(packages::FIELD);
-        if let Some(kept) = old.extensions.packages.as_ref().filter(|_| !self.0.contains_key(packages::FIELD))
-        {
-            fields.insert(packages::FIELD.into(), super::packages::written(kept, str::to_string));
-        }
-        for name in fields_with(FieldChange::Fixed).chain(replaced_by(&self.0)) {
+        for name in fields_with(FieldChange::Fixed).chain(replaced_by(&self.fields)) {
             fields.remove(name);
         }
-        if self.0.get("at_most_once") == Some(&Value::Bool(true)) {
+        if self.fields.get("at_most_once") == Some(&Value::Bool(true)) {
             fields.retain(|name, _| !["max_attempts", "max_lost", "cache"].contains(&name.as_str()));
         }
         // A file is replaced as a whole: the members of the old one may not fit the new one.
@@ -101,15 +114,15 @@ impl JobChanges {
                 });
             }
         }
-        merge(&mut fields, &self.0);
+        merge(&mut fields, &self.fields);
         let mut new = parse(&fields, now_ms)?;
+        self.add_packages(old, &mut new).map_err(|error| alloc::vec![error])?;
         // No submission has these as the job has them.
         let (kept, extensions) = (&old.extensions, &mut new.extensions);
         (extensions.retry_of, extensions.batch) = (kept.retry_of, kept.batch);
         extensions.original_number = kept.original_number;
         extensions.overlays = overlays(&kept.overlays, &inputs, extensions);
         extensions.shares_payload = kept.shares_payload && !new.payload.is_empty();
-        extensions.shares_packages = kept.shares_packages && extensions.packages.is_some();
         extensions.shares_private_env = kept.shares_private_env && extensions.private_env.is_some();
         extensions.after.clone_from(&kept.after);
         extensions.input_from.clone_from(&kept.input_from);
@@ -129,8 +142,23 @@ impl JobChanges {
         Ok(new)
     }
 
+    /// Gives a job that was just read its new packages, or the old ones.
+    fn add_packages(&self, old: &JobSpec, new: &mut JobSpec) -> Result<(), FieldError> {
+        if self.fields.contains_key(packages::FIELD) {
+            new.extensions.packages.clone_from(&self.packages);
+            new.extensions.shares_packages = self.packages.is_some();
+        } else {
+            new.extensions.packages.clone_from(&old.extensions.packages);
+            new.extensions.shares_packages = old.extensions.shares_packages;
+        }
+        if new.extensions.packages.is_some() {
+            new.update_cache_key();
+        }
+        super::packages::check_class(new)
+    }
+
     fn refuse(&self, names: impl Iterator<Item = &'static str>, detail: &str) -> Result<(), Vec<FieldError>> {
-        let named = names.filter(|name| self.0.contains_key(*name));
+        let named = names.filter(|name| self.fields.contains_key(*name));
         let errors: Vec<FieldError> = named.map(|name| FieldError::new(name, detail)).collect();
         if errors.is_empty() { Ok(()) } else { Err(errors) }
     }
@@ -221,5 +249,20 @@ mod tests {
             assert_eq!(changed(&old, changes), Err([field.into()].into()));
         }
         assert!(changed(&old, json!({"workdir": "/srv", "files": null, "at_most_once": true})).is_ok());
+    }
+
+    #[test]
+    fn packages_stay_with_their_password_or_are_replaced_as_a_whole() {
+        let with = |packages: Value| job(json!({"class": "sh", "cache": true, "packages": packages}));
+        let old = with(json!({"requirements": ["-i https://ann:s3cret@host", "a"], "python": "3.12"}));
+        let kept = changed(&old, json!({"timeout": "1s"})).unwrap();
+        assert_eq!(kept.extensions, old.extensions);
+        let mut replaced = with(json!(["b"]));
+        replaced.extensions.shares_packages = true;
+        assert_eq!(changed(&old, json!({"packages": {"requirements": "b"}})), Ok(replaced));
+        assert_eq!(changed(&old, json!({"packages": null})), Ok(with(Value::Null)));
+        for changes in [json!({"class": "echo"}), json!({"packages": "-e ."})] {
+            assert_eq!(changed(&old, changes), Err(["packages".into()].into()));
+        }
     }
 }

@@ -8,10 +8,11 @@ use alloc::vec::Vec;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
+use super::FieldError;
 use super::reader::FieldReader;
 use crate::job::{BUILT_IN_CLASSES, JobSpec};
-use crate::limits::PACKAGES_BYTES;
-use crate::packages::{FIELD, Packages, requirements, without_credentials};
+use crate::limits::{BATCH_SHARED_BYTES, PACKAGES_BYTES};
+use crate::packages::{FIELD, Packages, SHORTER, requirements, without_credentials};
 
 const MEMBERS: [&str; 3] = ["requirements", "python", "preferred_python"];
 /// Most lines that are refused by name.
@@ -25,10 +26,7 @@ impl FieldReader<'_> {
         let shared = self.shared_unless(&[FIELD]).and_then(|shared| shared.packages.clone());
         job.extensions.shares_packages = shared.is_some();
         job.extensions.packages = shared.or_else(|| self.own_packages());
-        if job.extensions.packages.is_some() && BUILT_IN_CLASSES.contains(&job.class.as_str()) {
-            let detail = format!("cannot be used by the class {}, which starts no program", job.class);
-            self.add_error(FIELD, detail, None);
-        }
+        self.errors.extend(check_class(job).err());
     }
 
     /// Reads requirements, or an object with them and versions of Python.
@@ -66,10 +64,7 @@ impl FieldReader<'_> {
             return String::new();
         };
         if file.len() > PACKAGES_BYTES {
-            let detail = format!(
-                "has {} bytes, the limit is {PACKAGES_BYTES}; `uv export --no-hashes` writes a shorter file",
-                file.len()
-            );
+            let detail = format!("has {} bytes, the limit is {PACKAGES_BYTES}; {SHORTER}", file.len());
             self.add_error(FIELD, detail, Some(PACKAGES_BYTES as u64));
             return String::new();
         }
@@ -101,14 +96,32 @@ impl FieldReader<'_> {
     }
 }
 
-/// The field as people see it: without passwords.
-pub(super) fn shown(job: &JobSpec) -> Value {
-    job.extensions.packages.as_ref().map_or(Value::Null, |packages| written(packages, without_credentials))
+/// Refuses packages for a class that starts no program.
+pub(super) fn check_class(job: &JobSpec) -> Result<(), FieldError> {
+    if job.extensions.packages.is_none() || !BUILT_IN_CLASSES.contains(&job.class.as_str()) {
+        return Ok(());
+    }
+    Err(FieldError::new(FIELD, format!("cannot be used by the class {}, which starts no program", job.class)))
 }
 
-/// The field, with each line as `write_line` gives it.
-pub(super) fn written(packages: &Packages, write_line: fn(&str) -> String) -> Value {
-    let lines: Vec<String> = packages.lines().map(write_line).collect();
+/// Refuses packages of this size for all jobs of a request together. The job history has a copy for each.
+///
+/// # Errors
+/// If they are too large.
+pub fn check_packages_bytes(bytes: usize) -> Result<(), FieldError> {
+    if bytes <= BATCH_SHARED_BYTES {
+        return Ok(());
+    }
+    let detail = format!(
+        "have {bytes} bytes for all jobs together, the limit is {BATCH_SHARED_BYTES}; {SHORTER}, and chunks need fewer jobs"
+    );
+    Err(FieldError::new(FIELD, detail).over(BATCH_SHARED_BYTES))
+}
+
+/// The field as people see it: without passwords.
+pub(super) fn shown(job: &JobSpec) -> Value {
+    let Some(packages) = &job.extensions.packages else { return Value::Null };
+    let lines: Vec<String> = packages.lines().map(without_credentials).collect();
     let mut field = json!({"requirements": lines});
     for (name, versions) in [("python", &packages.python), ("preferred_python", &packages.preferred_python)] {
         if let Some(versions) = versions {

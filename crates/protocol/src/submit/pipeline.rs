@@ -64,6 +64,8 @@ pub fn parse_pipeline(fields: &Map<String, Value>, now_ms: u64) -> Result<Pipeli
         let mut job = reader.job_of_step();
         job.extensions.step = Some(Box::new(reader.step(position, all)));
         job.extensions.items = reader.listed_items(&job);
+        // The jobs of its items have the same, and so have most other steps.
+        job.extensions.shares_packages = job.extensions.packages.is_some();
         job.extensions.create_folders = reader.flag("create_folders");
         if errors.is_empty()
             && reader.errors.is_empty()

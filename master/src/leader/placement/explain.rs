@@ -350,6 +350,9 @@ impl Obstacle<'_> {
                 ("image", format!("does not have the image {name}"))
             }
             Self::Unprotected(Unprotected::Uv) => ("packages", "does not have the program uv".to_string()),
+            Self::Unprotected(Unprotected::AttachedWithPackages) => {
+                ("packages", "has only attached workers for it, which install no packages".to_string())
+            }
             Self::Unprotected(Unprotected::Attached) => {
                 ("isolated", "has only attached workers for it, which are not isolated".to_string())
             }

@@ -340,6 +340,17 @@ fn unprotected_text(spec: &JobSpec, serving: &[&NodeLoad]) -> Option<String> {
         _ if reasons.contains(&Unprotected::Attached) => {
             "can protect it: attached workers are not isolated".to_string()
         }
+        // These nodes lack nothing else of what protects the job.
+        _ if reasons.contains(&Unprotected::Uv) => {
+            let others = if reasons.iter().all(|why| *why == Unprotected::Uv) { "" } else { "suits it and " };
+            format!(
+                "{others}has the program uv, which installs packages; on a node, run `pipx install uv` as the node's user, \
+                 or put uv into the node's PATH. The node needs no restart"
+            )
+        }
+        _ if reasons.contains(&Unprotected::AttachedWithPackages) => {
+            "can install its packages: attached workers install none".to_string()
+        }
         Some(name) if reasons.contains(&Unprotected::Image(name)) => {
             let isolates = if spec.extensions.isolated { "isolates jobs and " } else { "" };
             format!("{isolates}has the image {name} (setting worker.images)")

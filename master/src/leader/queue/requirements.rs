@@ -28,6 +28,7 @@ pub(super) struct Requirements {
     workdir_id: Option<Arc<WorkdirId>>,
     isolated: bool,
     image: Option<String>,
+    has_packages: bool,
     nodes: Vec<String>,
     exclude_nodes: Vec<String>,
     /// Stored inputs, which a node may lack.
@@ -73,6 +74,7 @@ impl Requirements {
             workdir_id: spec.extensions.workdir_id.clone(),
             isolated: spec.extensions.isolated,
             image: spec.extensions.image.clone(),
+            has_packages: spec.extensions.packages.is_some(),
             nodes: spec.extensions.nodes.clone(),
             exclude_nodes: spec.extensions.exclude_nodes.clone(),
             files: spec.extensions.stored_files.iter().map(|file| file.sum.short()).collect(),
@@ -103,6 +105,7 @@ impl Requirements {
             workdir_id,
             isolated,
             image,
+            has_packages,
             nodes: wanted_nodes,
             exclude_nodes,
             files,
@@ -122,6 +125,7 @@ impl Requirements {
             && *workdir == spec.extensions.workdir
             && *workdir_id == spec.extensions.workdir_id
             && (*isolated, image) == (spec.extensions.isolated, &spec.extensions.image)
+            && *has_packages == spec.extensions.packages.is_some()
             && (wanted_nodes, exclude_nodes) == (&spec.extensions.nodes, &spec.extensions.exclude_nodes)
             && files.iter().copied().eq(spec.extensions.stored_files.iter().map(|file| file.sum.short()))
             && *key_limits == spec.extensions.limits

@@ -292,3 +292,13 @@ fn the_patterns_of_exclude_keep_their_bytes() {
     let job = JobExtensions { exclude: vec!["a".into()], ..JobExtensions::default() };
     assert_eq!((codec::encode(&job), job.level()), (vec![2, 1, 50, 1, 1, b'a'], 5));
 }
+
+#[test]
+fn packages_keep_their_bytes() {
+    let packages = Packages { requirements: "a\n".into(), python: Some("3".into()), preferred_python: None };
+    let job =
+        JobExtensions { packages: Some(packages.into()), shares_packages: true, ..JobExtensions::default() };
+    let bytes = vec![2, 2, 53, 2, b'a', b'\n', 1, 1, b'3', 0, 54];
+    assert_eq!((codec::encode(&job), job.newer_fields().collect()), (bytes.clone(), vec![("packages", 5)]));
+    assert_eq!(codec::decode(&bytes), Ok(job));
+}

@@ -13,7 +13,7 @@ use crate::job_extensions::private_env::PrivateEnv;
 use crate::limits::{BATCH_BODY_BYTES, BATCH_SHARED_BYTES, PRIVATE_ENV_BYTES, VARIABLE_BYTES};
 use crate::sharing::SharedValues;
 use crate::submit::reader::FieldReader;
-use crate::submit::{FieldError, field_names, replaced_by, unknown};
+use crate::submit::{FieldError, check_packages_bytes, field_names, replaced_by, unknown};
 
 const SHARED: [&str; 4] = ["payload", "payload_base64", "private_env", "packages"];
 /// Fields whose members are added to those of a job.
@@ -37,6 +37,9 @@ pub fn spread_common(
     let payload = reader.bytes("payload", "payload_base64").unwrap_or_default();
     let shared =
         SharedValues { payload, private_env: reader.own_private_env(), packages: reader.own_packages() };
+    // Checked before the jobs are read, because each key of the cache covers them.
+    let packages_bytes = shared.packages.as_ref().map_or(0, |packages| packages.weight_bytes());
+    reader.errors.extend(check_packages_bytes(packages_bytes.saturating_mul(jobs.len())).err());
     let within = |error: FieldError| FieldError { field: format!("common.{}", error.field), ..error };
     let mut errors: Vec<FieldError> = reader.errors.into_iter().map(within).collect();
     let copied = || fields.iter().filter(|(name, _)| !SHARED.contains(&name.as_str()));
@@ -179,6 +182,7 @@ mod tests {
             (json!({"stdin": long[..1_000]}), "common"),
             (json!({"private_env": {"A": long, "B": long, "C": long}}), "common.private_env"),
             (json!({"private_env": {"A": long.repeat(2)}}), "common.private_env.A"),
+            (json!({"packages": long}), "common.packages"),
             (json!({"timout": "1s"}), "common.timout"),
             (json!([]), "common"),
         ] {
