@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use protocol::{Job, PrivateEnv, codec};
+use protocol::{Job, Packages, PrivateEnv, codec};
 use serde::{Deserialize, Serialize};
 
 use super::cause::Cause;
@@ -39,7 +39,8 @@ struct RowBody {
     stderr: Bytes,
 }
 
-/// Files of the job and of its result. Follows [`RowBody`] if there are any, or if a [`PrivateEnv`] comes after it.
+/// Files of the job and of its result. Follows [`RowBody`] if there are any, or if more comes after it: the requirements,
+/// if the head has packages, and then a [`PrivateEnv`].
 #[derive(Serialize, Deserialize)]
 struct RowFiles {
     job_files: BTreeMap<String, Bytes>,
@@ -91,6 +92,7 @@ impl JobRow {
         }
         let format = LEVEL_0_FORMAT + level as u8;
         let (files, private_env) = (files_of(job), &job.spec.extensions.private_env);
+        let packages = &job.spec.extensions.packages;
         let body = body_of(job, files.is_some());
         let job = if body.is_some() { Cow::Owned(shortened(job)) } else { Cow::Borrowed(job) };
         let payload_bytes = body.as_ref().map_or(job.spec.payload.len(), |body| body.payload.len()) as u64;
@@ -100,11 +102,16 @@ impl JobRow {
             let stdin_bytes = stdin.as_ref().map_or(0, Bytes::len);
             let bytes = payload.len() + stdin_bytes + output.len() + stderr.len() + USUAL_BYTES;
             match files {
-                Some(files) => private_env
-                    .iter()
-                    .fold(codec::append(&files, encode(format, &body, bytes)), |row, env| {
-                        codec::append(env, row)
-                    }),
+                Some(files) => {
+                    let mut row = codec::append(&files, encode(format, &body, bytes));
+                    if let Some(packages) = packages {
+                        row = codec::append(&packages.requirements, row);
+                    }
+                    if let Some(env) = private_env {
+                        row = codec::append(env, row);
+                    }
+                    row
+                }
                 None => encode(format, &body, bytes),
             }
         });
@@ -116,12 +123,12 @@ impl JobRow {
         let RowHead { job, .. } = decode(head)?;
         let mut job = job.into_owned();
         if let Some(body) = body {
+            let spec = Arc::make_mut(&mut job.spec);
             let (
                 RowBody { payload, stdin, output, stderr },
                 RowFiles { job_files, result_files },
                 private_env,
-            ) = decode_body(body)?;
-            let spec = Arc::make_mut(&mut job.spec);
+            ) = decode_body(body, spec.extensions.packages.as_mut())?;
             (spec.payload, spec.stdin, spec.extensions.files) = (payload, stdin, job_files);
             spec.extensions.private_env = private_env;
             if let Some(result) = &mut job.result {
@@ -160,7 +167,8 @@ fn files_of(job: &Job) -> Option<RowFiles> {
     let (job_files, result_files) =
         (&job.spec.extensions.files, job.result.as_ref().map(|result| &result.files));
     let has_some = !job_files.is_empty() || result_files.is_some_and(|result_files| !result_files.is_empty());
-    (has_some || job.spec.extensions.private_env.is_some()).then(|| RowFiles {
+    let has_more = job.spec.extensions.private_env.is_some() || job.spec.extensions.packages.is_some();
+    (has_some || has_more).then(|| RowFiles {
         job_files: job_files.clone(),
         result_files: result_files.cloned().unwrap_or_default(),
     })
@@ -172,6 +180,10 @@ fn shortened(job: &Job) -> Job {
     spec.extensions.files.clear();
     spec.payload.truncate(EXCERPT_BYTES);
     (spec.stdin, spec.extensions.private_env) = (None, None);
+    if let Some(packages) = &mut spec.extensions.packages {
+        let (python, preferred_python) = (packages.python.clone(), packages.preferred_python.clone());
+        *packages = Arc::new(Packages { requirements: String::new(), python, preferred_python });
+    }
     if let Some(result) = &mut job.result {
         let result = Arc::make_mut(result);
         result.output.truncate(SHOWN_OUTPUT_BYTES);
@@ -193,14 +205,22 @@ fn decode<T: for<'de> Deserialize<'de>>(bytes: &[u8]) -> Option<T> {
     (OLDEST_FORMAT..=NEWEST_FORMAT).contains(format).then(|| codec::decode(rest).ok())?
 }
 
-fn decode_body(bytes: &[u8]) -> Option<(RowBody, RowFiles, Option<PrivateEnv>)> {
+/// Also completes the `packages` of the head.
+fn decode_body(
+    bytes: &[u8],
+    packages: Option<&mut Arc<Packages>>,
+) -> Option<(RowBody, RowFiles, Option<PrivateEnv>)> {
     let (format, rest) = bytes.split_first()?;
     if !(OLDEST_FORMAT..=NEWEST_FORMAT).contains(format) {
         return None;
     }
     let (body, rest) = postcard::take_from_bytes(rest).ok()?;
     let none = RowFiles { job_files: BTreeMap::new(), result_files: BTreeMap::new() };
-    let (files, rest) = if rest.is_empty() { (none, rest) } else { postcard::take_from_bytes(rest).ok()? };
+    let (files, mut rest) =
+        if rest.is_empty() { (none, rest) } else { postcard::take_from_bytes(rest).ok()? };
+    if let Some(packages) = packages {
+        (Arc::make_mut(packages).requirements, rest) = postcard::take_from_bytes(rest).ok()?;
+    }
     Some((body, files, if rest.is_empty() { None } else { Some(codec::decode(rest).ok()?) }))
 }
 
@@ -255,6 +275,23 @@ pub(super) mod tests {
         let listed = listed(&row.head).unwrap();
         let shown = listed.job.result.as_ref().map_or(0, |result| result.output.len());
         assert_eq!((listed.payload_bytes, shown), (50_000, SHOWN_OUTPUT_BYTES));
+    }
+
+    #[test]
+    fn requirements_are_whole_in_the_body_and_not_in_lists() {
+        for private_env in [None, PrivateEnv::of(&[("A".into(), "b".into())].into())] {
+            let mut job = ended(3, 2);
+            let extensions = &mut Arc::make_mut(&mut job.spec).extensions;
+            let packages = Packages {
+                requirements: "a\n".repeat(9_000),
+                python: Some("3".into()),
+                preferred_python: None,
+            };
+            (extensions.packages, extensions.private_env) = (Some(packages.into()), private_env);
+            let row = JobRow::of(&job);
+            assert!(row.head.len() < USUAL_BYTES, "{} bytes", row.head.len());
+            assert_eq!(JobRow::read(&row.head, row.body.as_deref()), Some(job));
+        }
     }
 
     #[test]
