@@ -76,6 +76,8 @@ pub enum ExecutorEvent {
     Lacks(MissingResources),
     /// The node has these images now.
     Images(BTreeSet<String>),
+    /// Whether the node has uv now. Only after [`Executor::watch_uv`].
+    Uv(bool),
 }
 
 struct ExecutorShared {

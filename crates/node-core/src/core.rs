@@ -240,6 +240,7 @@ impl NodeCore {
             Input::SnapshotLost { index } => self.consensus.snapshot_failed(index),
             Input::BatchReady => self.batch_ready(),
             Input::Images(images) => self.worker.set_images(images),
+            Input::Uv(has_uv) => self.worker.set_uv(has_uv),
             Input::Hints(hints) => self.worker.set_hints(hints),
             Input::Load(load) => self.worker.set_load(load),
             Input::CertificateExpiry(expiry_ms) => self.worker.set_certificate_expiry(expiry_ms),

@@ -141,6 +141,8 @@ pub enum Input {
     Lacks(worker::MissingResources),
     /// This node has these images now.
     Images(std::collections::BTreeSet<String>),
+    /// Whether this node has uv now.
+    Uv(bool),
     /// How long this node stays, and which large files it has.
     Hints(protocol::placement_hints::PlacementHints),
     /// An event of a worker that is attached to this node.

@@ -323,6 +323,23 @@ fn a_program_ends_on_the_log_of_a_higher_level_and_says_why() {
 }
 
 #[test]
+fn uv_is_reported_while_the_node_has_it_and_only_from_its_level_on() {
+    for (level, is_reported) in [(4, false), (5, true)] {
+        let mut settings = settings();
+        (settings.master.level, settings.offer.slots) = (level, 1);
+        let mut core = leader_with(settings);
+        for has_uv in [true, false] {
+            core.handle(Input::Uv(has_uv), WALL_MS);
+            for _ in 0..100 {
+                core.handle(Input::Tick, WALL_MS);
+                process(&mut core);
+            }
+            assert_eq!(core.roster()[0].offer.has_uv(), has_uv && is_reported);
+        }
+    }
+}
+
+#[test]
 fn isolation_and_images_are_reported_only_from_their_level_on() {
     for (level, is_reported) in [(2, false), (3, true)] {
         let mut settings = settings();

@@ -93,6 +93,14 @@ impl Worker {
         self.report();
     }
 
+    /// Updates whether the node has uv.
+    pub fn set_uv(&mut self, has_uv: bool) {
+        if self.offer.has_uv() != has_uv {
+            self.offer.set_uv(has_uv);
+            self.report();
+        }
+    }
+
     /// Updates what the next reports say of the node's lifetime and its large files.
     pub fn set_hints(&mut self, hints: PlacementHints) {
         self.hints = hints;

@@ -1,14 +1,15 @@
-//! Tells the node which launchers and images work.
+//! Tells the node which launchers and images work, and whether it has uv.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use super::{ExecutorEvent, ExecutorShared};
+use super::{Executor, ExecutorEvent, ExecutorShared};
 use crate::attempt::no_outcome::NotStarted;
+use crate::process::search::find_uv;
 use crate::shares::threads::on_own_thread;
 
-/// Time between two looks at the folder.
+/// Time between two looks for images or uv.
 const LIST_INTERVAL: Duration = Duration::from_secs(2);
 /// How long an image that does not start is not offered.
 const WITHDRAWN: Duration = Duration::from_secs(60);
@@ -56,6 +57,29 @@ impl ExecutorShared {
 pub(super) async fn watch_images(executor: Weak<ExecutorShared>) {
     while let Some(executor) = executor.upgrade().filter(|executor| !executor.has_stopped()) {
         let _ = on_own_thread(move || executor.update_images(None)).await;
+        tokio::time::sleep(LIST_INTERVAL).await;
+    }
+}
+
+impl Executor {
+    /// Reports whether the node has uv: at once, and then each change until the executor stops.
+    pub fn watch_uv(&self) {
+        self.shared.handle.spawn(report_uv(Arc::downgrade(&self.shared)));
+    }
+}
+
+async fn report_uv(executor: Weak<ExecutorShared>) {
+    let mut reported = None;
+    loop {
+        // A folder in `PATH` may hang. That keeps one thread, and not the executor.
+        let found = on_own_thread(|| find_uv().is_some()).await;
+        let Some(running) = executor.upgrade().filter(|executor| !executor.has_stopped()) else { return };
+        if let Ok(has_uv) = found
+            && reported.replace(has_uv) != Some(has_uv)
+        {
+            (running.on_event)(ExecutorEvent::Uv(has_uv));
+        }
+        drop(running);
         tokio::time::sleep(LIST_INTERVAL).await;
     }
 }

@@ -25,6 +25,7 @@ impl Driver {
             }
             ExecutorEvent::Killed(attempt, cause) => inputs.push(Input::Returned { attempt, cause }),
             ExecutorEvent::Images(images) => inputs.push(Input::Images(images)),
+            ExecutorEvent::Uv(has_uv) => inputs.push(Input::Uv(has_uv)),
             ExecutorEvent::Lacks(lacks) => {
                 log_lacks(&lacks);
                 inputs.push(Input::Lacks(lacks.for_level(core.level())));

@@ -151,7 +151,6 @@ pub(crate) fn offer(settings: &Settings) -> Offer {
         pools: BTreeMap::new(),
     };
     offer.set_protection(settings.isolation.enabled, settings.isolation.find_images().into_keys().collect());
-    offer.set_uv(executor::find_uv().is_some());
     offer.set_name(settings.name.clone());
     offer.set_shared_settings(&settings.shared_words());
     offer.set_machine(system::machine::host_name(), system::machine::identity());
@@ -212,6 +211,7 @@ pub(crate) fn open_executor(
         },
     )
     .inspect(|executor| *context.handle.environments.lock() = Some(executor.environments()))
+    .inspect(Executor::watch_uv)
     .map_err(|cause| NodeError::Executor { folder, cause })
 }
 
