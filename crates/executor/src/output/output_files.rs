@@ -110,7 +110,7 @@ impl ExpectedFiles {
         }
         let is_wanted = match has_succeeded {
             true => has_left_files || !names.is_empty(),
-            false => has_left_files && !names.is_empty() && !running.is_stopped(),
+            false => has_left_files && !(is_chunk && names.is_empty()) && !running.is_stopped(),
         };
         if !is_wanted {
             return outcome;
@@ -154,8 +154,11 @@ impl ExpectedFiles {
             outcome.lasting_files = lasting::names(&outcome.stored_files);
         }
         match error {
-            _ if !has_succeeded => outcome,
+            // What a failed chunk leaves is its runner's. Its items have their own lists.
+            _ if !has_succeeded && is_chunk => outcome,
+            _ if !has_succeeded => outcome.with_left_behind(&left_behind),
             Some(error) => {
+                let outcome = outcome.with_left_behind(&left_behind);
                 Outcome { end: AttemptEnd::Failure(FailureReason::Exit), error: Some(error), ..outcome }
             }
             None => {

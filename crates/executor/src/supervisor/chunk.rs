@@ -242,7 +242,7 @@ impl<'a> Runner<'a> {
         if let Some(error) = self.folder.keep_results(item, record) {
             fail(record, FailureReason::Exit, error);
         }
-        if item.outputs.is_empty() && record.stdout.is_empty() {
+        if record.end == ItemEnd::Succeeded && item.outputs.is_empty() && record.stdout.is_empty() {
             record.warnings.extend(files_discarded(&record.left_behind));
         }
         Ok(())

@@ -112,7 +112,9 @@ impl Gaps {
             }
         };
         let result = item.job.result.as_ref();
-        if let Some(name) = result.and_then(|result| result.left_behind.first()) {
+        if let Some(name) = result.and_then(|result| result.left_behind.first())
+            && item.job.has_succeeded()
+        {
             keep_first(&mut self.left_behind, name);
         }
         if !item.job.has_ended() {

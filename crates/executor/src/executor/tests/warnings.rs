@@ -78,3 +78,16 @@ fn a_missing_environment_is_named_if_the_job_runs_python() {
     fs::create_dir(venv.path().join("bin")).unwrap();
     assert_silent(&fixture, in_venv(job("python", "pass")));
 }
+
+#[test]
+fn a_failed_job_names_what_it_left_behind_without_a_warning() {
+    let folder = TempDir::new().unwrap();
+    let fixture = Fixture::new(folder.path());
+    let mut misspelt = sh("touch model.bin");
+    misspelt.extensions.outputs.push("modle.bin".into());
+    for spec in [sh("touch model.bin; exit 1"), misspelt] {
+        let outcome = fixture.run_to_end(1, spec);
+        assert_eq!(outcome.end, AttemptEnd::Failure(FailureReason::Exit));
+        assert_eq!((outcome.left_behind(), outcome.warnings), (vec!["model.bin".to_string()], vec![]));
+    }
+}

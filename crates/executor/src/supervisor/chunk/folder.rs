@@ -124,7 +124,9 @@ impl ChunkFolder {
         }
         let tree = self.workdir.clone().map_or_else(|| Tree::from(&self.own), Tree::guarded);
         let (entries, mut error) = output_names::find(&tree, &item.outputs, &Reader::default());
-        if has_succeeded && error.is_none() && self.workdir.is_none() && !self.is_unused {
+        // An earlier attempt of the item may have left others.
+        record.left_behind.clear();
+        if self.workdir.is_none() && !self.is_unused {
             record.left_behind = output_names::left_behind(&tree, &entries, &self.given);
         }
         for entry in entries {
