@@ -18,13 +18,14 @@ const SHOWN: [&str; 9] = [
     "after",
 ];
 /// Fields that are part of the input, with their words. All others are details.
-const INPUTS: [(&str, &str); 11] = [
+const INPUTS: [(&str, &str); 12] = [
     ("args", "Arguments"),
     ("env", "Environment"),
     ("stdin", "Standard input"),
     ("stdin_base64", "Standard input (base64)"),
     ("exclude", "Left out of folders"),
     ("workdir", "Runs in"),
+    ("packages", "Packages"),
     ("nodes", "Only on nodes"),
     ("exclude_nodes", "Not on nodes"),
     ("requires", "Requires"),
@@ -58,7 +59,11 @@ impl Input {
         let shown = if is_whole { payload.to_string() } else { text::cut(&payload, PAYLOAD_CHARS) };
         let value =
             |value: &Value| if is_whole { screen::line(&words(value)) } else { text::excerpt(&words(value)) };
-        let input = |(name, word): &(&str, &str)| Some((word.to_string(), value(fields.get(*name)?)));
+        let input = |(name, word): &(&str, &str)| {
+            let field = fields.get(*name)?;
+            let shown = if *name == "packages" { screen::line(&packages(field)) } else { value(field) };
+            Some((word.to_string(), shown))
+        };
         let detail = |name: &str, field: &Value| match field.as_u64().filter(|_| name == "memory") {
             Some(bytes) => text::bytes(bytes),
             None => value(field),
@@ -81,6 +86,11 @@ fn file((name, content): (&String, &Value)) -> (String, String) {
         name.clone(),
         text::bytes(content["bytes"].as_u64().unwrap_or(base64.trim_end_matches('=').len() as u64 * 3 / 4)),
     )
+}
+
+fn packages(field: &Value) -> String {
+    let lines = field["requirements"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    protocol::packages::summary(lines, field["python"].as_str())
 }
 
 fn detail_word(name: &str) -> String {

@@ -215,7 +215,7 @@ pub(super) fn kept(job: &JobFields) -> Vec<String> {
         ("file_metadata", _) => None,
         ("files", _) => Some(format!("files {}", names(value))),
         ("input_from", _) => Some("files from other jobs".to_string()),
-        ("webhook" | "after", _) | (_, Value::Bool(_)) => Some(name.clone()),
+        ("webhook" | "after" | "packages", _) | (_, Value::Bool(_)) => Some(name.clone()),
         (_, Value::String(text)) => Some(format!("{name} {text}")),
         _ => Some(format!("{name} {}", value.to_string().replace(['"', '{', '}'], "").replace(':', " "))),
     });

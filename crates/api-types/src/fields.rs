@@ -112,6 +112,10 @@ requests! {
         isolated: bool,
         /// Name of the image to run in.
         image: Option<String>,
+        /// Python packages that the node installs with uv, into an environment that the program runs in: the text of a
+        /// requirements file, a list of its lines, or an object with `requirements` and versions of Python. Answers have
+        /// `****` in place of the login and the query of an address.
+        packages: Option<Packages>,
         /// Run only on a node with one of these names.
         nodes: Vec<String>,
         /// Never run on a node with one of these names.
@@ -312,7 +316,7 @@ objects! {
 }
 
 /// Fields of a job that differ from the old one, as a JSON merge patch (RFC 7396): objects such as `env` are merged, and null removes
-/// a field or a member. All fields of a job but `after`, `input_from`, `ref` and `webhook`.
+/// a field or a member. `packages` is replaced as a whole. All fields of a job but `after`, `input_from`, `ref` and `webhook`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ChangedFields(pub serde_json::Map<String, Value>);
@@ -324,6 +328,34 @@ pub struct ChangedFields(pub serde_json::Map<String, Value>);
 pub enum Amount {
     Number(Number),
     Text(String),
+}
+
+/// Requirements, alone or with the versions of Python that the job accepts and prefers.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(untagged)]
+pub enum Packages {
+    Text(String),
+    Lines(Vec<String>),
+    WithPython {
+        #[serde(default, skip_serializing_if = "is_default")]
+        requirements: Option<Requirements>,
+        /// Such as `3.12` or `>=3.11`.
+        #[serde(default, skip_serializing_if = "is_default")]
+        python: Option<String>,
+        /// The version to take if uv has it or can get it.
+        #[serde(default, skip_serializing_if = "is_default")]
+        preferred_python: Option<String>,
+    },
+}
+
+/// The text of a requirements file, or its lines.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(untagged)]
+pub enum Requirements {
+    Text(String),
+    Lines(Vec<String>),
 }
 
 /// Standard input: text, or a stored file.

@@ -54,6 +54,9 @@ objects! {
         /// The patterns by which files were left out of its input folders.
         #[serde(skip_serializing_if = "is_default")]
         pub exclude: Vec<String>,
+        /// The first of its packages, in one line. Not in lists.
+        #[serde(skip_serializing_if = "is_default")]
+        pub packages: Option<String>,
         pub batch: Option<String>,
         /// The job that this one repeats.
         pub retry_of: Option<String>,

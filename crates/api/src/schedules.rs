@@ -10,7 +10,7 @@ mod sent_back;
 
 use std::sync::Arc;
 
-use api_types::{PAGE_SCHEDULES, Page, RemovedSchedule};
+use api_types::{PAGE_SCHEDULES, Page, RemovedSchedule, Warning};
 use axum::body::Body;
 use axum::http::HeaderMap;
 use axum::response::Response;
@@ -62,8 +62,9 @@ pub(super) async fn create(context: ApiContext, call: Call, body: Body) -> Reply
     let schedule = parse(&context, &fields, None).await.map_err(Problem::not_accepted)?;
     definition::jobs(&mut fields).iter_mut().for_each(protocol::submit::remove_client_fields);
     let (name, request) = (schedule.name.clone(), key.map(|key| fingerprint(&key, &Value::Object(fields))));
-    send(&context, ScheduleOrder::Put { schedule: Arc::new(schedule), is_new: true, request }).await?;
-    let response = shown(&context, call.caller(), &name).await?;
+    let warnings =
+        send(&context, ScheduleOrder::Put { schedule: Arc::new(schedule), is_new: true, request }).await?;
+    let response = shown(&context, call.caller(), &name, warnings).await?;
     Ok(created(response, &name))
 }
 
@@ -110,12 +111,13 @@ pub(super) async fn put(context: ApiContext, call: Call, body: Body) -> Reply {
         context.confine(schedule.jobs_mut());
         return shown_unstored(&context, caller, schedule).await;
     }
-    send(&context, ScheduleOrder::Put { schedule: Arc::new(schedule), is_new, request: None }).await?;
+    let warnings =
+        send(&context, ScheduleOrder::Put { schedule: Arc::new(schedule), is_new, request: None }).await?;
     if let Some(order) = pause {
         let sent = send(&context, order).await;
         sent.map_err(|problem| problem.in_part("the definition is stored; repeat the request for `paused`"))?;
     }
-    let response = shown(&context, call.caller(), &name).await?;
+    let response = shown(&context, call.caller(), &name, warnings).await?;
     Ok(if stored.is_some() { response } else { created(response, &name) })
 }
 
@@ -153,7 +155,7 @@ pub(super) async fn set_paused(context: ApiContext, call: Call) -> Reply {
         None => ScheduleOrder::Resume { name },
     };
     send(&context, order).await?;
-    shown(&context, call.caller(), call.name()).await
+    shown(&context, call.caller(), call.name(), Vec::new()).await
 }
 
 /// Reads the parameter `until`: a time that is still to come, or a duration. Rounds up to a second, as times are shown.
@@ -253,13 +255,14 @@ async fn parse(
     Ok(schedule)
 }
 
-/// Sends a change to the leader.
-async fn send(context: &ApiContext, order: ScheduleOrder) -> Result<(), Problem> {
+/// Sends a change to the leader. Returns the warnings of admission.
+async fn send(context: &ApiContext, order: ScheduleOrder) -> Result<Vec<Warning>, Problem> {
     let view = context.view().await?;
     check_level(&view)?;
     let name = order.name().to_string();
     let sent = admission::submit(context, Request::Schedule(order), false).await;
-    sent.map(|_| ()).map_err(|problem| about_schedule(context, problem, &view, &name))
+    sent.map(|admitted| admitted.warnings.all)
+        .map_err(|problem| about_schedule(context, problem, &view, &name))
 }
 
 /// Refuses schedules while some node may run a program that does not know them.
@@ -292,11 +295,17 @@ pub(crate) fn unknown(context: &ApiContext, ledger: &master::Ledger, name: &str)
     Problem::new(ProblemKind::NotFound, format!("no schedule has the name {name:?}{meant}"))
 }
 
-/// The schedule after a change that the leader has confirmed.
-async fn shown(context: &ApiContext, caller: &Caller, name: &str) -> Reply {
+/// The schedule after a change that the leader has confirmed, with the warnings of that change.
+async fn shown(context: &ApiContext, caller: &Caller, name: &str, mut warnings: Vec<Warning>) -> Reply {
     let view = context.confirmed_view(APPLY_PATIENCE).await.ok_or_else(|| problem::outcome_unknown(None))?;
     let schedule = view.ledger.schedule(name).ok_or_else(|| unknown(context, &view.ledger, name))?;
-    Ok(response::json(&schedule_json::whole(context, caller, &view, schedule).await))
+    let mut shown = schedule_json::whole(context, caller, &view, schedule).await;
+    // An older node refuses a schedule that is sent back with warnings.
+    if view.ledger.level() >= protocol::warning::LEVEL {
+        warnings.retain(|new| shown.warnings.iter().all(|stored| stored.code != new.code));
+        shown.warnings.extend(warnings);
+    }
+    Ok(response::json(&shown))
 }
 
 /// Answers with a definition as a new schedule would be shown.

@@ -13,6 +13,7 @@ mod jobs;
 mod late_results;
 mod logs;
 mod losses;
+mod packages;
 mod parents;
 mod retries;
 mod retry_graphs;

@@ -4,6 +4,7 @@ pub(crate) mod cache;
 pub mod feasibility;
 mod files;
 mod level;
+pub mod packages;
 mod parents;
 pub mod secrets;
 pub mod warnings;
@@ -35,6 +36,7 @@ pub struct Admitted {
 ///
 /// The steps are boxed to keep this future small, because thousands of requests may run at once.
 pub async fn submit(client: &NodeClient, mut request: Request, with_job: bool) -> Result<Admitted, Problem> {
+    packages::check_size(request.jobs())?;
     client.confine(request.jobs_mut());
     if workdir::has_ids(&request) {
         Box::pin(workdir::bind(client, &mut request)).await;

@@ -14,7 +14,6 @@ use std::time::Duration;
 use file_store::{CancelFlag, FileStore, ResultFile};
 use node::NodeView;
 use protocol::limits::ANSWER_BYTES;
-use protocol::submit::PACKAGES_VARIABLE;
 use protocol::{FileKind, JobId, Request, Resolution, StoredFile};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
@@ -134,7 +133,7 @@ async fn send(client: &NodeClient, view: &NodeView, all: &[Resolved]) -> Result<
                 && lookup.is_some()
             {
                 let spec = view.ledger.spec(id);
-                let packages = spec.and_then(|spec| spec.extensions.client_env.get(PACKAGES_VARIABLE));
+                let packages = spec.and_then(|spec| cache::packages_checksum(&spec.extensions));
                 rule.answer = cache::answer(
                     client,
                     rule,

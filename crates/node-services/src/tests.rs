@@ -309,7 +309,8 @@ fn decided(effects: Vec<Effect>) -> Answer {
 
 fn node_load(id: NodeId) -> NodeLoad {
     let classes: BTreeSet<String> = ["echo".to_string(), "sleep".to_string()].into();
-    let offer = Offer { slots: 4, classes, ..Offer::default() };
+    let mut offer = Offer { slots: 4, classes, ..Offer::default() };
+    offer.set_uv(true);
     let load = Load {
         cpu_used_milli: 500,
         cpu_total_milli: 2_000,

@@ -133,6 +133,7 @@ pub(crate) fn job_named(
     detail: JobDetail,
 ) -> api::Job {
     let spec = &job.spec;
+    let packages = spec.extensions.packages.as_ref().filter(|_| detail == JobDetail::Whole);
     api::Job {
         id: job.id.to_string(),
         number,
@@ -159,6 +160,8 @@ pub(crate) fn job_named(
             .then(|| protocol::submit::shown_webhooks(&spec.extensions.webhooks)),
         workdir: spec.extensions.workdir.clone(),
         exclude: spec.extensions.exclude.clone(),
+        packages: packages
+            .map(|packages| protocol::packages::summary(packages.lines(), packages.python.as_deref())),
         batch: spec.extensions.batch.map(|id| id.to_string()),
         retry_of: spec.extensions.retry_of.map(|id| id.to_string()),
         answered_by: job.answered_by().map(|id| id.to_string()),

@@ -163,7 +163,8 @@ impl RetryOptions {
 /// Warns if a job of a batch gets other code or inputs than the others had. For a pipeline, the command line names the steps.
 fn mixed_results(old: &JobSpec, new: &JobSpec) -> Option<Warning> {
     let (before, now) = (&old.extensions, &new.extensions);
-    let is_same = old.payload == new.payload && before.files == now.files && before.image == now.image;
+    let has_same_programs = before.image == now.image && before.packages == now.packages;
+    let is_same = old.payload == new.payload && before.files == now.files && has_same_programs;
     let sums = |job: &JobExtensions| {
         job.stored_files.iter().filter(|file| file.is_in_folder()).map(|file| file.sum).collect::<Vec<_>>()
     };

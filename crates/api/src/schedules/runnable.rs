@@ -106,7 +106,7 @@ pub(super) async fn warning(context: &ApiContext, view: &NodeView, spec: &JobSpe
     })
 }
 
-/// The program of a typed command. `None` for a script, and if the job brings the program or has an image or a `PATH` of its own.
+/// The program of a typed command. `None` for a script, and if the job brings the program or has an image, packages or a `PATH` of its own.
 fn program_of(spec: &JobSpec) -> Option<String> {
     let is_typed = spec.class == "sh" && spec.payload == protocol::EXEC_SCRIPT;
     let program = spec.args.first().filter(|_| is_typed && spec.extensions.image.is_none())?;
@@ -117,6 +117,7 @@ fn program_of(spec: &JobSpec) -> Option<String> {
             spec.extensions.workdir.as_ref()?.trim_end_matches('/'),
             program.trim_start_matches("./")
         )),
+        None if spec.extensions.packages.is_some() => None,
         None => {
             (!spec.env.contains_key("PATH") && spec.extensions.client_env.is_empty()).then(|| program.clone())
         }

@@ -1,11 +1,13 @@
 //! Turns a schedule that was read with `GET` into a definition again.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use http_service::Problem;
 use protocol::limits::WEBHOOKS;
+use protocol::packages::{credentials, without_credentials};
 use protocol::webhook::HIDDEN_PATH;
-use protocol::{ScheduleOrder, ScheduleSpec, Webhook};
+use protocol::{JobSpec, ScheduleOrder, ScheduleSpec, Webhook};
 use serde_json::{Map, Value};
 
 /// Fields that only the cluster sets.
@@ -75,15 +77,43 @@ pub(super) fn complete_all_addresses(
 ) -> Result<(), Problem> {
     for (_, holder) in fields.iter_mut().filter(|(name, _)| *name == "job" || *name == "pipeline") {
         complete_addresses(holder, &stored.job.extensions.webhooks)?;
+        complete_passwords(holder, &stored.job);
         for step in crate::submit::pipeline::steps(holder) {
             let same = stored
                 .jobs()
                 .iter()
                 .find(|job| job.extensions.step.as_ref().is_some_and(|old| step["name"] == old.name));
-            same.map_or(Ok(()), |job| complete_addresses(step, &job.extensions.webhooks))?;
+            if let Some(job) = same {
+                complete_addresses(step, &job.extensions.webhooks)?;
+                complete_passwords(step, job);
+            }
         }
     }
     Ok(())
+}
+
+/// Replaces each line of `packages` that is as it was shown by the stored one. A changed line gets no password, so that none goes to
+/// another host. Lines that are shown alike count in their order. The definition refuses those that stay hidden.
+fn complete_passwords(job: &mut Value, stored: &JobSpec) {
+    let Some(packages) = &stored.extensions.packages else { return };
+    let Some(Value::Array(lines)) = job.pointer_mut("/packages/requirements") else { return };
+    let mut hidden: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for line in packages.lines().filter(|line| credentials(line).next().is_some()) {
+        hidden.entry(without_credentials(line)).or_default().push(line);
+    }
+    let mut sent: BTreeMap<&String, Vec<&mut Value>> = BTreeMap::new();
+    for line in lines {
+        if let Some((shown, _)) = line.as_str().and_then(|text| hidden.get_key_value(text)) {
+            sent.entry(shown).or_default().push(line);
+        }
+    }
+    for (shown, lines) in sent {
+        if lines.len() == hidden[shown].len() {
+            for (line, whole) in lines.into_iter().zip(&hidden[shown]) {
+                *line = Value::from(*whole);
+            }
+        }
+    }
 }
 
 /// Replaces each address that is shortened as it is shown by the stored one. Several of one host count in their order.

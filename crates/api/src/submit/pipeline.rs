@@ -55,7 +55,9 @@ async fn dry_run(context: &ApiContext, pipeline: &Pipeline) -> Reply {
         return Err(Problem::fields(ProblemKind::Invalid, errors));
     }
     let warning = admission::feasibility::of_batch(context, &pipeline.steps).await;
-    let warnings = warning.iter().map(|text| WarningCode::Unsatisfiable.with(text).into()).collect();
+    let mut warnings = admission::packages::warnings(context, &pipeline.steps, false).await;
+    warnings.extend(warning.iter().map(|text| WarningCode::Unsatisfiable.with(text)));
+    let warnings = warnings.into_iter().map(Into::into).collect();
     Ok(response::json(&AcceptedBatch { warning, warnings, ..AcceptedBatch::default() }))
 }
 

@@ -43,9 +43,9 @@ pub(crate) async fn add_answers(client: &NodeClient, specs: &mut [Arc<JobSpec>])
             continue;
         }
         let job = &mut Arc::make_mut(spec).extensions;
+        let checksum = packages_checksum(job).cloned();
         let Some(rule) = &mut job.cache else { continue };
-        rule.answer =
-            answer(client, rule, job.client_env.get(PACKAGES_VARIABLE), &found, (now_ms, &mut left_bytes));
+        rule.answer = answer(client, rule, checksum.as_ref(), &found, (now_ms, &mut left_bytes));
         if let Some(earlier) = rule.answer.as_ref().and(found.get(&rule.key)) {
             let warnings = not_compared(job, earlier);
             job.warnings.extend(warnings);
@@ -54,7 +54,7 @@ pub(crate) async fn add_answers(client: &NodeClient, specs: &mut [Arc<JobSpec>])
 }
 
 /// The result that answers a job, if it fits into `left_bytes`. Counts the hit or miss. The ledger's time `now_ms` stands still while
-/// nothing happens, so the age is checked again when the command is applied. `packages` is the job's [`PACKAGES_VARIABLE`].
+/// nothing happens, so the age is checked again when the command is applied. `packages` is the job's [`packages_checksum`].
 pub(crate) fn answer(
     client: &NodeClient,
     rule: &CacheRule,
@@ -80,6 +80,11 @@ fn may_have_other_folder(earlier: &JobSpec, job: &JobSpec) -> bool {
         Some(before) => !id.matches("", &before.folder),
         None => !id.excluded.is_empty(),
     }
+}
+
+/// The checksum of the client's environment, if the job runs in that. One with `packages` does not, and has those in its key.
+pub(crate) fn packages_checksum(job: &JobExtensions) -> Option<&String> {
+    job.client_env.get(PACKAGES_VARIABLE).filter(|_| job.packages.is_none())
 }
 
 /// Older clients, and jobs outside an environment, do not say what is installed.
@@ -112,7 +117,7 @@ fn not_compared(job: &JobExtensions, earlier: &Job) -> Vec<Warning> {
     }
     for name in ENVIRONMENTS {
         let before = earlier.spec.extensions.client_env.get(name);
-        if before != job.client_env.get(name) {
+        if job.packages.is_none() && before != job.client_env.get(name) {
             let text = format!("{used}, which ran with another {name}; --cache=0s runs it again");
             warnings.push(WarningCode::CacheEnvironment.with(text));
             break;

@@ -16,7 +16,7 @@ const KINDS: usize = 100;
 /// The parts of a job that decide which nodes could run it.
 pub fn kind(spec: &JobSpec) -> impl Ord {
     let evaluation = spec.extensions.recodex.as_ref().map(|recodex| &recodex.headers);
-    let protection = (spec.extensions.isolated, &spec.extensions.image);
+    let protection = (spec.extensions.isolated, &spec.extensions.image, spec.extensions.packages.is_some());
     let folder = (&spec.extensions.workdir, &spec.extensions.workdir_id);
     let more = (&spec.extensions.resources, folder, evaluation);
     let names = (&spec.extensions.nodes, &spec.extensions.exclude_nodes);
@@ -43,6 +43,7 @@ pub async fn of_one(client: &NodeClient, spec: &JobSpec) -> Option<String> {
             workdir_id: spec.extensions.workdir_id.clone(),
             isolated: spec.extensions.isolated,
             image: spec.extensions.image.clone(),
+            packages: spec.extensions.packages.clone(),
             nodes: spec.extensions.nodes.clone(),
             exclude_nodes: spec.extensions.exclude_nodes.clone(),
             ..JobExtensions::default()

@@ -9,7 +9,7 @@ use protocol::{
     BUILT_IN_CLASSES, BatchRecord, FileSum, JobExtensions, JobSpec, JobState, Request, Warning, WarningCode,
 };
 
-use super::feasibility;
+use super::{feasibility, packages};
 use crate::NodeClient;
 use crate::limits::SEARCHED_SIBLINGS;
 
@@ -25,7 +25,10 @@ pub struct RequestWarnings {
 /// Whether [`collect`] could find anything. For most single jobs it cannot.
 pub(super) fn are_possible(request: &Request) -> bool {
     let may_have = |job: &Arc<JobSpec>| {
-        !job.extensions.warnings.is_empty() || job.extensions.retry_of.is_some() || ignores_files(job)
+        !job.extensions.warnings.is_empty()
+            || job.extensions.retry_of.is_some()
+            || ignores_files(job)
+            || packages::are_ignored(job)
     };
     !matches!(request, Request::Submit { .. }) || request.jobs().iter().any(may_have)
 }
@@ -44,6 +47,7 @@ pub(super) async fn collect(client: &NodeClient, request: &mut Request) -> Reque
     for job in request.jobs() {
         counts.add(job.extensions.warnings.iter().cloned());
     }
+    counts.add(packages::warnings(client, request.jobs(), matches!(request, Request::Schedule(_))).await);
     let mut unsatisfiable = None;
     if matches!(request, Request::SubmitAll(_) | Request::SubmitBatch(_)) {
         unsatisfiable = feasibility::of_batch(client, request.jobs()).await;
@@ -98,7 +102,8 @@ async fn changes_shared(
     retry: &JobSpec,
 ) -> Option<bool> {
     let old = client.job(view, retry.extensions.retry_of?).await.ok()??;
-    if old.spec.payload != retry.payload || old.spec.extensions.image != retry.extensions.image {
+    let (before, now) = (&old.spec.extensions, &retry.extensions);
+    if old.spec.payload != retry.payload || before.image != now.image || before.packages != now.packages {
         return Some(true);
     }
     // The ids of the first round follow that of the batch.

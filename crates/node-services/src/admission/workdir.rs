@@ -177,8 +177,7 @@ fn fits(spec: &JobSpec, id: &WorkdirId, name: &String, node: Option<&NodeLoad>) 
     }
     let job = &spec.extensions;
     let is_allowed = (job.nodes.is_empty() || job.nodes.contains(name)) && !job.exclude_nodes.contains(name);
-    let asks_little =
-        spec.requires.is_empty() && job.resources.is_empty() && job.image.is_none() && !job.isolated;
+    let asks_little = spec.requires.is_empty() && job.resources.is_empty() && !spec.needs_protection();
     is_allowed && (asks_little || id.holders.iter().any(|holder| holder.node == *name))
 }
 
