@@ -7,6 +7,7 @@ pub(crate) mod each;
 pub(crate) mod environment;
 pub mod files;
 pub(crate) mod job_options;
+pub(crate) mod packages;
 pub mod script_name;
 pub(crate) mod shell_text;
 pub(crate) mod start_times;

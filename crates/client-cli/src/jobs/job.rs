@@ -115,6 +115,7 @@ fn print(job: &Job) -> Result<(), Failure> {
         ("class", job.class.clone()),
         ("command", cell(job.command.as_ref())),
         ("runs in", cell(job.workdir.as_ref())),
+        ("packages", cell(job.packages.as_ref())),
         ("files from", job.files_from.join(", ")),
         ("state", format!("{}{}", job.state, if job.held { " (held)" } else { "" })),
         ("priority", cell(Some(job.priority).filter(|priority| *priority != DEFAULT_PRIORITY))),
@@ -135,6 +136,7 @@ fn print(job: &Job) -> Result<(), Failure> {
         ("error", cell(result.and_then(|result| result.error.as_ref()))),
         ("suggested", cell(job.suggested_memory_bytes.map(memory_flag))),
         ("files kept until", local_time(job.files_kept_until.as_ref())),
+        ("left behind", cell(result.map(|result| result.left_behind.join(", ")))),
         ("output bytes", cell(result.map(|result| result.output_bytes))),
     ])?;
     let mut rows =

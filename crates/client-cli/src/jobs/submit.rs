@@ -4,7 +4,8 @@ use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 
 use api_types::{
-    AcceptedBatch, Answer, Job, JobFields, ProblemKind, StandardInput, Status, text_or_base64, to_json,
+    AcceptedBatch, Answer, Job, JobFields, Packages, ProblemKind, StandardInput, Status, text_or_base64,
+    to_json,
 };
 use clap::Args;
 use protocol::WarningCode;
@@ -22,7 +23,7 @@ use crate::submission::job_options::JobOptions;
 use crate::submission::start_times::start_notice;
 use crate::submission::stdin::{self, Source};
 use crate::submission::webhook::CalledPer;
-use crate::submission::{client_fields, each, environment, script_name, shell_text};
+use crate::submission::{client_fields, each, environment, packages, script_name, shell_text};
 use crate::warnings;
 use crate::{client, notes, output};
 
@@ -166,17 +167,19 @@ async fn submit_each(
     let of_file = script.as_ref().and_then(|script| script.get("payload")?.as_str());
     let allows_here = own_inputs.is_empty() && flags.options.files.allows_here();
     environment::warn_if_ignored(&job, of_file.or(job.payload.as_deref()), allows_here);
+    // The cluster does not see the script of a chunk as a payload.
+    if let Some((path, text)) = flags.script.as_ref().zip(of_file)
+        && packing.is_some()
+        && job.packages.is_none()
+        && protocol::packages::script::ignores_dependencies(text, false)
+    {
+        packages::ignored::warn_of(&path.to_string_lossy());
+    }
+    let mut batch = empty_batch(flags, job.packages.take(), of_batch);
     let job = to_json(&job).as_object().cloned().unwrap_or_default();
     let mut jobs = each::Jobs::new(job, script, items, &submission.placeholders)?;
     if !own_inputs.is_empty() {
         jobs.add_inputs(client, own_inputs, &flags.options.files.exclude).await?;
-    }
-    let mut batch = json!({"jobs": []});
-    if let Some(name) = &flags.options.work.name {
-        batch["name"] = json!(batch_name(name));
-    }
-    if let Some(webhooks) = of_batch {
-        batch["webhook"] = webhooks;
     }
     let mut older = None;
     if let Some(packing) = packing {
@@ -196,6 +199,21 @@ async fn submit_each(
         notes::print("the webhook is called for each job; with --webhook-per batch once for all");
     }
     Ok(response)
+}
+
+/// A batch without its jobs. It has their packages once, and without placeholders.
+fn empty_batch(flags: &JobFlags, packages: Option<Packages>, webhooks: Option<Value>) -> Value {
+    let mut batch = json!({"jobs": []});
+    if let Some(name) = &flags.options.work.name {
+        batch["name"] = json!(batch_name(name));
+    }
+    if let Some(packages) = packages {
+        batch["common"] = json!({"packages": packages});
+    }
+    if let Some(webhooks) = webhooks {
+        batch["webhook"] = webhooks;
+    }
+    batch
 }
 
 /// The field of a job that holds this file.
@@ -312,7 +330,7 @@ impl JobFlags {
 
     /// The fields that do not depend on standard input or the cluster.
     fn with_files(&self) -> Result<JobFields, Failure> {
-        let mut job = self.fields();
+        let mut job = JobFields { packages: self.options.packages()?, ..self.fields() };
         // Such a program shall find what it would find without a cluster.
         client_fields::add_to(&mut job, self.is_typed || self.options.files.is_here());
         environment::add_checksum(&mut job);

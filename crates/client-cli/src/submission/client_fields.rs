@@ -34,6 +34,9 @@ pub(crate) fn add_to(job: &mut JobFields, is_typed: bool) {
     job.user = user();
     if is_typed {
         job.home = Some("node".to_string());
+    }
+    // A job with packages has an environment of its own.
+    if is_typed && job.packages.is_none() {
         job.client_env = environment();
     }
 }

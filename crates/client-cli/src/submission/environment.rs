@@ -31,8 +31,10 @@ pub(crate) fn add_checksum(job: &mut JobFields) {
     }
 }
 
-/// Warns if the job does not use the active environment, and starts a program that this has. `script` is the job's payload.
+/// Warns if the job does not use the active environment, and starts a program that this has. Also warns if it runs a local script
+/// without the packages that this names. `script` is the job's payload.
 pub(crate) fn warn_if_ignored(job: &JobFields, script: Option<&str>, allows_here: bool) {
+    super::packages::ignored::warn(job, script.unwrap_or_default());
     if let Some(text) = ignored(job, script.unwrap_or_default(), &client_fields::environment(), allows_here) {
         warnings::warn(WarningCode::EnvironmentIgnored, text);
     }
@@ -44,8 +46,8 @@ fn ignored(
     active: &BTreeMap<String, String>,
     allows_here: bool,
 ) -> Option<String> {
-    if active.is_empty() || !job.client_env.is_empty() || job.image.is_some() || job.env.contains_key("PATH")
-    {
+    let has_own_programs = job.image.is_some() || job.packages.is_some() || job.env.contains_key("PATH");
+    if active.is_empty() || !job.client_env.is_empty() || has_own_programs {
         return None;
     }
     for program in programs(&job.class, script) {

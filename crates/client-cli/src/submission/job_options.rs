@@ -1,11 +1,15 @@
 //! The flags that describe a job, for all commands that submit one. `submit` adds the class and the payload.
 
+use std::path::PathBuf;
+
 use api_types::{Amount, JobFields, RetryFields, SharedLimits};
 use clap::Args;
 
+use crate::exit::Failure;
 use crate::submission::after::AfterFlags;
 use crate::submission::cache::CacheFlags;
 use crate::submission::files::FileFlags;
+use crate::submission::packages;
 use crate::submission::start_times::StartFlags;
 use crate::submission::webhook::WebhookFlags;
 
@@ -126,6 +130,9 @@ struct PlacementFlags {
     /// Image to run in, one of those that the nodes offer
     #[arg(long, value_name = "NAME")]
     image: Option<String>,
+    /// Python packages that the node installs with uv: a requirements file, or a script with a `# /// script` block
+    #[arg(long, value_name = "FILE")]
+    packages: Option<PathBuf>,
     /// Fail at once if no present node could ever run the job
     #[arg(long)]
     fail_if_unsatisfiable: bool,
@@ -222,6 +229,11 @@ impl JobOptions {
         if !self.has_retry_flags() {
             self.retries.max_attempts = Some(1);
         }
+    }
+
+    /// Reads the file of `--packages`.
+    pub(crate) fn packages(&self) -> Result<Option<api_types::Packages>, Failure> {
+        self.placement.packages.as_deref().map(packages::of_flag).transpose()
     }
 
     /// The fields of a submission that were given, except those that need a file or the cluster.

@@ -57,7 +57,7 @@ pub(super) async fn run(client: &Client, flags: &ApplyFlags) -> Outcome {
     let result = changes
         .as_ref()
         .map_or("created", |changes| if changes.is_empty() { "unchanged" } else { "updated" });
-    let has_webhook = has_webhook(&definition);
+    let hidden = hidden_part(&definition);
     // Patterns that leave out nothing yet change no run, but a retry needs them.
     let has_new_patterns =
         stored.as_ref().is_some_and(|old| patterns(&to_json(old)) != patterns(&definition));
@@ -66,7 +66,7 @@ pub(super) async fn run(client: &Client, flags: &ApplyFlags) -> Outcome {
         let checked = file.check(client).await?;
         warnings::print(&checked.warnings);
     }
-    if !flags.dry_run && (result != "unchanged" || has_webhook || has_new_patterns) {
+    if !flags.dry_run && (result != "unchanged" || hidden.is_some() || has_new_patterns) {
         let earlier =
             stored.as_deref().and_then(Schedule::inputs_copied_at).filter(|_| result == "unchanged");
         note_copy_time(&mut file, &earlier.map_or_else(|| text::text_of_time(wall_ms()), String::from));
@@ -83,8 +83,10 @@ pub(super) async fn run(client: &Client, flags: &ApplyFlags) -> Outcome {
             &json!({"name": name, "result": result, "changes": changes, "dry_run": flags.dry_run, "schedule": stored}),
         )?;
     } else {
-        let unseen =
-            if has_webhook && result == "unchanged" { ", unless the path of a webhook differs" } else { "" };
+        let unseen = match hidden {
+            Some(part) if result == "unchanged" => format!(", unless {part} differs"),
+            _ => String::new(),
+        };
         output::line(&safe(&format!(
             "{name}: {result}{unseen}{}",
             if flags.dry_run { " (dry run)" } else { "" }
@@ -169,7 +171,24 @@ fn steps(schedule: &Value) -> BTreeMap<&str, &Value> {
     steps.map(|step| (step["name"].as_str().unwrap_or_default(), step)).collect()
 }
 
-/// The cluster shows only the host of an address, so a change of its path cannot be seen.
+/// What the cluster does not show of this schedule, so that a change of it cannot be seen.
+fn hidden_part(schedule: &Value) -> Option<&'static str> {
+    match (has_webhook(schedule), has_password(schedule)) {
+        (true, true) => Some("the path of a webhook or a password in packages"),
+        (true, false) => Some("the path of a webhook"),
+        (false, true) => Some("a password in packages"),
+        (false, false) => None,
+    }
+}
+
+fn has_password(schedule: &Value) -> bool {
+    let lines = steps(schedule)
+        .into_values()
+        .filter_map(|step| step["packages"]["requirements"].as_array())
+        .flatten();
+    lines.filter_map(Value::as_str).any(|line| protocol::packages::credentials(line).next().is_some())
+}
+
 fn has_webhook(schedule: &Value) -> bool {
     steps(schedule).into_values().chain([&schedule["pipeline"]]).any(|part| !part["webhook"][0].is_null())
 }

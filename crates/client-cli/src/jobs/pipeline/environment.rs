@@ -38,7 +38,7 @@ impl<'a> Environment<'a> {
     /// Adds it to a step, unless that chooses its programs in another way.
     pub(super) fn add_to(&self, step: &mut Fields) {
         let is_script = step.get("class").is_some_and(|class| class == "sh" || class == "python");
-        if !is_script || step.contains_key("image") || step.contains_key("client_env") {
+        if !is_script || ["image", "packages", "client_env"].iter().any(|key| step.contains_key(*key)) {
             return;
         }
         let mut variables = self.variables.clone();

@@ -1,6 +1,7 @@
 //! Turns the file of a pipeline into the fields of the API.
 
 mod errors;
+mod packages;
 mod values;
 
 use std::collections::BTreeMap;
@@ -49,6 +50,8 @@ pub(super) struct PipelineFile {
     warnings: Vec<FieldWarning>,
     /// That of the file.
     shell: StepShell,
+    /// Those of the file, for the steps without their own.
+    packages: Option<Value>,
     /// The file has `shell`, or `each` with local files or values. Files of 0.4.0 have neither, and keep their meaning.
     is_new_form: bool,
 }
@@ -80,9 +83,10 @@ impl PipelineFile {
         let mut file = Self { path: path.to_path_buf(), ..Self::default() };
         let entries =
             if let Some(Node { content: Content::Map(entries), .. }) = root { entries } else { Vec::new() };
-        let keys = || OTHER_KEYS.into_iter().chain(SCHEDULE_KEYS).chain(["shell"]);
+        let keys = || OTHER_KEYS.into_iter().chain(SCHEDULE_KEYS).chain(["shell", "packages"]);
         file.note_keys(&entries, |_, key| key.to_string());
         file.shell = file.read_shell("shell", &entries).unwrap_or_default();
+        file.packages = file.read_packages("packages", &entries);
         for Entry { key, value, .. } in &entries {
             match (key.as_str(), &value.content) {
                 ("steps", Content::Map(steps)) if steps.len() > PIPELINE_STEPS => {
@@ -93,7 +97,7 @@ impl PipelineFile {
                     file.note_keys(steps, |index, _| format!("steps[{index}]"));
                     steps.iter().for_each(|step| file.add_step(step, steps));
                 }
-                ("steps" | "shell", _) => {}
+                ("steps" | "shell" | "packages", _) => {}
                 _ if keys().all(|known| known != key) => {
                     file.add_error(key, format!("is not a key of a pipeline{}", suggestion(key, keys())))
                 }
@@ -107,6 +111,7 @@ impl PipelineFile {
         }
         file.check_schedule();
         file.finish_steps();
+        file.check_packages_size();
         if file.steps.is_empty() {
             file.add_error("steps", "must have steps by their names, such as `build: {run: make}`");
         } else if let Err(errors) = submit::parse_pipeline(&file.submission(), wall_ms()) {
@@ -154,7 +159,8 @@ impl PipelineFile {
         let (mut fields, keys) = (Fields::new(), || STEP_KEYS.into_iter().chain(submit::field_names()));
         self.note_keys(entries, |_, key| format!("{at}.{key}"));
         let shell = self.read_shell(&format!("{at}.shell"), entries).unwrap_or(self.shell);
-        for entry @ Entry { key, value, .. } in entries.iter().filter(|entry| entry.key != "shell") {
+        let is_plain = |entry: &&Entry| entry.key != "shell" && entry.key != "packages";
+        for entry @ Entry { key, value, .. } in entries.iter().filter(is_plain) {
             let field = format!("{at}.{key}");
             if keys().all(|known| known != key) {
                 let hint = match suggestion(key, keys()) {
@@ -193,6 +199,7 @@ impl PipelineFile {
             fields.insert("max_attempts".into(), json!(1));
         }
         fields.entry("class").or_insert(json!("sh"));
+        self.add_packages(&at, entries, &mut fields);
         fields.entry("user").or_insert(json!(client_fields::user()));
         fields.insert("name".into(), json!(step.key));
         let mut step = Step { name: step.key.clone(), fields, inputs, exclude, item_files: Vec::new() };

@@ -20,7 +20,7 @@ use crate::submission::each::{self, StepShell};
 use crate::warnings;
 
 /// Fields beside `files` whose change gives other results.
-const WORK: [&str; 5] = ["payload", "payload_base64", "args", "env", "outputs"];
+const WORK: [&str; 6] = ["payload", "payload_base64", "args", "env", "outputs", "packages"];
 
 pub(crate) fn change_results(changes: &Fields) -> bool {
     changes.contains_key("files") || changes_work(changes)

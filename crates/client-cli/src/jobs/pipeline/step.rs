@@ -74,6 +74,14 @@ impl Step {
         Some(variables)
     }
 
+    /// The first of its packages, without addresses.
+    fn packages(&self) -> Option<String> {
+        let fields = ["class", "packages"].map(|key| Some((key.to_string(), self.fields.get(key)?.clone())));
+        let job = protocol::submit::parse(&fields.into_iter().collect::<Option<Fields>>()?, 0).ok()?;
+        let packages = job.extensions.packages?;
+        Some(protocol::packages::summary(packages.lines(), packages.python.as_deref()))
+    }
+
     /// What `--dry-run --json` says of it. `items` is null while another step has yet to make them.
     pub(super) fn plan(&self) -> Value {
         let each = self.fields.get("each");
@@ -84,6 +92,9 @@ impl Step {
             "inputs": self.inputs.iter().map(|input| &input.name).collect::<Vec<_>>(),
             "environment": self.environment(),
         });
+        if let Some(packages) = self.packages() {
+            plan["packages"] = packages.into();
+        }
         for key in ["needs", "after", "outputs"] {
             plan[key] = self.texts(key).collect();
         }
@@ -100,12 +111,14 @@ impl Step {
         };
         let more = (items.len() > SHOWN_ITEMS).then(|| format!("and {} more", items.len() - SHOWN_ITEMS));
         let environment = self.environment();
-        let rows: [(&str, Vec<&str>); 6] = [
+        let packages = self.packages();
+        let rows: [(&str, Vec<&str>); 7] = [
             ("items", items.iter().copied().take(SHOWN_ITEMS).chain(more.as_deref()).collect()),
             ("inputs", self.inputs.iter().map(|input| input.name.as_str()).collect()),
             ("needs", self.texts("needs").collect()),
             ("after", self.texts("after").collect()),
             ("outputs", self.texts("outputs").collect()),
+            ("packages", packages.as_deref().into_iter().collect()),
             ("environment", environment.iter().flat_map(Fields::values).filter_map(Value::as_str).collect()),
         ];
         let mut lines = vec![format!("{}: {jobs}", self.name)];

@@ -106,6 +106,7 @@ fn text(schedule: &Schedule) -> String {
     command.add_stdin();
     command.add_variables();
     command.add_flags();
+    command.add_packages();
     command.add_webhooks();
     let arguments = values(&command.take("args"));
     command.words.extend((!arguments.is_empty()).then(|| "--".to_string()));
@@ -247,6 +248,18 @@ impl AddCommand {
         }
     }
 
+    fn add_packages(&mut self) {
+        let packages = self.take("packages");
+        let Some(lines) = packages["requirements"].as_array() else { return };
+        let python = packages["python"].as_str();
+        let file = if python.is_some() { "script.py" } else { "requirements.txt" };
+        self.add("packages", file);
+        let summary = protocol::packages::summary(lines.iter().filter_map(Value::as_str), python);
+        self.notes.push(format!(
+            "It needs the file {file} with the packages ({summary}), which --json shows as job.packages, without passwords."
+        ));
+    }
+
     fn add_webhooks(&mut self) {
         let Value::Array(webhooks) = self.take("webhook") else { return };
         let Some(first) = webhooks.first() else { return };
@@ -349,11 +362,14 @@ mod tests {
     #[test]
     fn what_the_command_lacks_is_said() {
         let job = json!({"class": "sh", "payload_base64": "//4=", "max_lost": 2, "files": {"in.txt": "aGk="},
+            "packages": {"requirements": ["six==1"]},
             "env": {"DB": "postgres://anna:hidden@db", "api_token": "hidden"},
             "webhook": [{"url": "https://a.test/…", "body": {"a": 1}}, {"url": "https://b.test/…"}]});
         let text = of_job(&job);
         let notes: String = text.lines().filter(|line| line.starts_with("# ")).collect();
-        for named in ["payload_base64", "max_lost", "job.files", "DB", "api_token", "body.json", "differ"] {
+        for named in
+            ["payload_base64", "max_lost", "job.files", "DB", "api_token", "body.json", "differ", "six==1"]
+        {
             assert!(notes.contains(named) && !text.contains("hidden"), "{named}: {text}");
         }
     }
@@ -361,7 +377,7 @@ mod tests {
     #[test]
     fn every_field_of_a_job_has_its_flag_or_is_known_to_have_none() {
         let written_by_hand = "class payload payload_base64 stdin stdin_base64 args env client_env files file_metadata exclude isolated \
-            if_unsatisfiable at_most_once webhook user home whole_output workdir_id";
+            if_unsatisfiable at_most_once webhook user home whole_output workdir_id packages";
         let without_flag = "max_lost private_env credential";
         let not_in_schedules = "run_at after input_from ref held cache";
         let mut known: Vec<&str> = FLAGS.iter().filter_map(|(path, _)| path.split('.').next()).collect();

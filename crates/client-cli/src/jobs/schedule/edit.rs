@@ -261,6 +261,10 @@ fn merge(job: &mut Fields, mut named: Fields) {
     for (_, replaced) in REPLACED.iter().filter(|(field, _)| named.contains_key(*field)) {
         job.remove(*replaced);
     }
+    // The old version of Python belongs to the old packages.
+    if named.contains_key(protocol::packages::FIELD) {
+        job.remove(protocol::packages::FIELD);
+    }
     // A new address is called like the first old one, unless flags say otherwise.
     let old = job.get("webhook").and_then(|webhooks| webhooks[0].as_object());
     let new = named.get_mut("webhook").and_then(Value::as_array_mut).into_iter().flatten();

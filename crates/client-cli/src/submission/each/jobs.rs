@@ -258,7 +258,9 @@ impl<'a> Jobs<'a> {
         let mut bytes = sizes.whole;
         let mut copied = self.shared_payload();
         if let Some(payload) = copied.take_if(|_| bytes > BATCH_BODY_BYTES) {
-            batch["common"] = payload.clone().into();
+            for (name, value) in payload {
+                batch["common"][name] = value.clone();
+            }
             bytes = bytes - sizes.payloads + json_bytes(&json!({"common": payload})) - 1;
         }
         if bytes > BATCH_BODY_BYTES {
@@ -352,6 +354,15 @@ pub(super) mod tests {
         let shared = batch(11);
         assert!(shared["common"] == json!({"payload": script}));
         assert_eq!(shared["jobs"][0], json!({"class": "sh", "args": ["1"], "labels": {"item": "1"}}));
+    }
+
+    #[test]
+    fn a_common_script_joins_the_common_packages() {
+        let (items, script) = (lines(11), "x".repeat(BATCH_BODY_BYTES / 10));
+        let job = json!({"class": "sh", "payload": script}).as_object().unwrap().clone();
+        let jobs = Jobs::new(job, None, &items, &PlaceholderFlags::default()).unwrap();
+        let batch = jobs.in_batch(json!({"jobs": [], "common": {"packages": "a"}}), true).unwrap();
+        assert!(batch["common"] == json!({"packages": "a", "payload": script}));
     }
 
     #[test]

@@ -200,3 +200,31 @@ fn a_file_is_read_as_editors_of_windows_save_it() {
         assert_eq!(PipelineFile::read(&path).unwrap().submission(), parse(&text).unwrap().submission());
     }
 }
+
+#[test]
+fn a_step_has_its_own_packages_or_those_of_the_file() {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("r.txt"), "-i https://ann:${TOKEN}@host\na==1.10").unwrap();
+    std::fs::write(folder.path().join("x.py"), "# /// script\n# dependencies = ['c']\n# ///\n").unwrap();
+    let parse = |text: &str| {
+        PipelineFile::parse(&folder.path().join("p.yaml"), text).map_err(|failure| failure.message)
+    };
+    let file = parse(
+        "packages: r.txt\nsteps:\n  a: {run: python x.py, each: [1]}\n  b: {run: x, packages: [b>=2]}\n  c: {run: x, packages: x.py}\n  \
+         d: {class: echo}\n  e: {run: python x.py, packages: null}\n",
+    )
+    .unwrap();
+    let packages: Vec<_> = file.steps().iter().map(|step| step.fields.get("packages")).collect();
+    assert_eq!(
+        json!(packages),
+        json!(["--index-url https://ann:${TOKEN}@host\na==1.10\n", ["b>=2"], "c\n", null, null])
+    );
+    let warnings: Vec<_> = file.warnings.iter().map(|warning| (warning.code, &*warning.field)).collect();
+    assert_eq!(warnings, [(WarningCode::PackagesIgnored, "steps[4].run")]);
+
+    let said = parse("steps:\n  a: {run: x}\n  b: {run: x}\npackages: [a, -e .]").err().unwrap();
+    assert!(said.contains("p.yaml:4: packages: line 2, `-e .`") && said.lines().count() == 1, "{said}");
+    std::fs::write(folder.path().join("r.txt"), "a".repeat(JSON_BODY_BYTES / 3)).unwrap();
+    let said = parse("packages: r.txt\nsteps: {a: {run: x}, b: {run: x}, c: {run: x}}").err().unwrap();
+    assert!(said.contains("--no-hashes"), "{said}");
+}
