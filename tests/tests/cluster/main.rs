@@ -51,6 +51,7 @@ mod numbers;
 mod order;
 mod origins;
 mod owners;
+mod packages;
 mod parameters;
 mod patterns;
 mod people;
