@@ -16,7 +16,9 @@ use node::{JobSnapshot, NodeView};
 use node_services::admission::{self, Admitted, feasibility};
 use node_services::problem;
 use protocol::submit::{self};
-use protocol::{Answer, Job, JobId, JobSpec, JobState, Refusal, Request, Revision, WarningCode, limits};
+use protocol::{
+    Answer, FailureReason, Job, JobId, JobSpec, JobState, Refusal, Request, Revision, WarningCode, limits,
+};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use system::clock::wall_ms;
@@ -145,10 +147,10 @@ pub(super) async fn reply(
     if context.is_stopped() {
         return Err(unknown());
     }
-    let warning = match snapshot.job.state {
-        JobState::Queued => feasibility::of_one(context, &snapshot.job.spec).await,
-        _ => None,
-    };
+    // With `if_unsatisfiable`, the job may have failed already, and its failure does not say what the nodes lack.
+    let has_no_node =
+        snapshot.job.state == JobState::Queued || snapshot.job.reason == Some(FailureReason::Unsatisfiable);
+    let warning = if has_no_node { feasibility::of_one(context, &snapshot.job.spec).await } else { None };
     let number = context.node.handle.numbering.of(&snapshot.job);
     let dependents = dependents.iter().map(|(old, new)| (old.to_string(), new.to_string())).collect();
     let mut shown = api_types::Job { dependents, ..json::job_snapshot(&snapshot, number) };
