@@ -86,8 +86,10 @@ pub const REF_BYTES: usize = 200;
 pub const BATCH_ERRORS: usize = 100;
 /// Maximum size of a request with a batch. Its commands fit into one log entry.
 pub const BATCH_BODY_BYTES: usize = 8 << 20;
-/// The common payload and `private_env` of a batch, times its jobs, and likewise its `packages`. The job history has a copy for each.
+/// The common payload and `private_env` of a batch, times its jobs. The job history has a copy for each.
 pub const BATCH_SHARED_BYTES: usize = 512 << 20;
+/// The `packages` of all jobs of a batch, or of a step. When these are cancelled, the job history writes all copies at once.
+pub const BATCH_PACKAGES_BYTES: usize = 128 << 20;
 /// How long a write request waits for a leader with a majority before it is answered with 503.
 pub const WRITE_TIMEOUT_MS: u64 = 10_000;
 /// How much longer a request waits while data travels between the nodes.

@@ -68,17 +68,14 @@ impl Ledger {
                 "each has {count} items, but {why}; make fewer, larger parts, or retry later"
             ));
         }
+        if let Some(packages) = &job.extensions.packages
+            && let Err(error) = protocol::submit::check_packages_bytes(packages.weight_bytes() * count)
+        {
+            return Some(format!("each has {count} items, whose packages {}", error.detail));
+        }
         let longest = items.iter().max_by_key(|item| item.len())?;
         let bytes = protocol::item::ItemJobs::of(job).job(longest).weight_bytes() * count as u64;
-        let remedy = match &job.extensions.packages {
-            Some(packages) if 2 * (packages.weight_bytes() * count) as u64 > bytes => {
-                protocol::packages::SHORTER
-            }
-            _ => "send its script and inputs as stored files",
-        };
-        (bytes > STEP_BYTES).then(|| {
-            format!("the {count} jobs of each would have {bytes} bytes, the limit is {STEP_BYTES}; {remedy}")
-        })
+        (bytes > STEP_BYTES).then(|| format!("the {count} jobs of each would have {bytes} bytes, the limit is {STEP_BYTES}; send its script and inputs as stored files"))
     }
 
     /// Counts an open job as a reader of the results of its sources, or stops that.

@@ -121,12 +121,12 @@ async fn a_retry_of_a_batch_holds_new_packages_once_and_refuses_too_many_copies(
     let refused = send(&app, &line, &json!({"packages": "a".repeat(1_000_000)})).await;
     assert!(refused.text().contains("--no-hashes"), "{}", refused.text());
 
-    let round = accepted(&app, &line, &json!({"packages": "a".repeat(300_000)})).await;
+    let round = accepted(&app, &line, &json!({"packages": "a".repeat(100_000)})).await;
     let view = node.view();
     let ids = round["ids"].as_array().unwrap();
     let specs = ids.iter().map(|job| view.ledger.job(id(job)).unwrap().spec.clone()).collect();
     let written = protocol::Batch { first: id(&ids[0]), specs, key: None, fingerprint: [0; 32] };
-    assert!(protocol::codec::encode(&written).len() < 400_000);
+    assert!(protocol::codec::encode(&written).len() < 200_000);
 }
 
 #[tokio::test]

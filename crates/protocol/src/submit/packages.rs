@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::FieldError;
 use super::reader::FieldReader;
 use crate::job::{BUILT_IN_CLASSES, JobSpec};
-use crate::limits::{BATCH_SHARED_BYTES, PACKAGES_BYTES};
+use crate::limits::{BATCH_PACKAGES_BYTES, PACKAGES_BYTES};
 use crate::packages::{FIELD, Packages, SHORTER, requirements, without_credentials};
 
 const MEMBERS: [&str; 3] = ["requirements", "python", "preferred_python"];
@@ -109,13 +109,13 @@ pub(super) fn check_class(job: &JobSpec) -> Result<(), FieldError> {
 /// # Errors
 /// If they are too large.
 pub fn check_packages_bytes(bytes: usize) -> Result<(), FieldError> {
-    if bytes <= BATCH_SHARED_BYTES {
+    if bytes <= BATCH_PACKAGES_BYTES {
         return Ok(());
     }
     let detail = format!(
-        "have {bytes} bytes for all jobs together, the limit is {BATCH_SHARED_BYTES}; {SHORTER}, and chunks need fewer jobs"
+        "have {bytes} bytes for all jobs together, the limit is {BATCH_PACKAGES_BYTES}; {SHORTER}, or make fewer, larger jobs"
     );
-    Err(FieldError::new(FIELD, detail).over(BATCH_SHARED_BYTES))
+    Err(FieldError::new(FIELD, detail).over(BATCH_PACKAGES_BYTES))
 }
 
 /// The field as people see it: without passwords.

@@ -85,7 +85,7 @@ const SECTIONS: &[(&str, &[Limit])] = &[
         Limit("Items of a list with `--chunk`", "crates/chunk/src/lib.rs", "LIST_ITEMS", ""),
         Limit("Request with a batch", PROTOCOL, "BATCH_BODY_BYTES", ""),
         Limit("Common payload and `private_env` of a batch, times its jobs", PROTOCOL, "BATCH_SHARED_BYTES", ""),
-        Limit("`packages` of all jobs of a batch together, also if they are common", PROTOCOL, "BATCH_SHARED_BYTES", ""),
+        Limit("`packages` of all jobs of a batch or step together, also if they are common", PROTOCOL, "BATCH_PACKAGES_BYTES", ""),
         Limit("Dependencies in a batch", PROTOCOL, "BATCH_EDGES", ""),
         Limit("Ended batches that are kept", PROTOCOL, "ENDED_BATCHES", "The oldest is forgotten; its jobs stay"),
         Limit("Size of the records of batches", PROTOCOL, "BATCHES_BYTES", "Fewer ended ones are kept"),
