@@ -23,6 +23,9 @@ const WAIT_REASON_AFTER: Duration = Duration::from_secs(2);
 /// Time between later questions about a job with files, and the words of the reasons that are told, each once.
 const FILE_REASON_EVERY: Duration = Duration::from_secs(5);
 const FILE_REASONS: [&str; 2] = ["room for", "no present node has"];
+/// Time between two questions whether the node of a job installs its packages, and the progress by which it says so.
+const INSTALLING_EVERY: Duration = Duration::from_secs(2);
+const INSTALLING: &str = "installing packages";
 
 /// Runs a job like a local program.
 pub(crate) async fn run(client: &Client, flags: &JobFlags) -> Outcome {
@@ -46,6 +49,7 @@ pub(crate) async fn run(client: &Client, flags: &JobFlags) -> Outcome {
     let (followed, ended) = tokio::select! {
         ended = ending => ended,
         never = print_wait_reason(client, id, has_files, knows_of_rights) => match never {},
+        never = print_installing(client, id), if submitted.packages.is_some() => match never {},
     };
     let ended = ended?.unwrap_or(submitted);
     interrupt::has_ended(id);
@@ -112,6 +116,22 @@ async fn print_wait_reason(client: &Client, id: JobId, has_files: bool, knows_of
             return std::future::pending().await;
         }
         pause = FILE_REASON_EVERY;
+    }
+}
+
+/// Says once that the job waits for its packages, if it does. Never returns.
+async fn print_installing(client: &Client, id: JobId) -> Infallible {
+    loop {
+        tokio::time::sleep(INSTALLING_EVERY).await;
+        let Ok(job) = client.get::<Job>(&format!("/api/v1/jobs/{id}")).await else { continue };
+        if job.progress.text.as_deref() == Some(INSTALLING) {
+            notes::print("the job's node is installing its packages, and keeps them for later jobs");
+            return std::future::pending().await;
+        }
+        // Its program runs.
+        if job.usage.is_some() {
+            return std::future::pending().await;
+        }
     }
 }
 
