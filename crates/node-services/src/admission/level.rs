@@ -1,5 +1,6 @@
 //! What the level of the cluster allows ([`protocol::level`]). Until all nodes are updated, what a newer version adds is refused.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -29,7 +30,10 @@ pub(super) fn newer_fields(request: &Request) -> Vec<NewerField> {
         // The request itself needs this level already.
         Request::SubmitBatch(round) => of_batch(&round.jobs, BATCH_LEVEL),
         Request::Schedule(ScheduleOrder::Put { schedule, .. }) => {
-            let newer = asked_fields(&schedule.job).filter(|(_, level)| *level > CLIENT_FIELDS_LEVEL);
+            // Several steps of a pipeline may have the same field.
+            let mut seen = BTreeSet::new();
+            let newer = asked_fields(&schedule.job)
+                .filter(|&(name, level)| level > CLIENT_FIELDS_LEVEL && seen.insert((name, level)));
             newer.map(|(name, level)| NewerField { name: format!("job.{name}"), level }).collect()
         }
         _ => Vec::new(),
