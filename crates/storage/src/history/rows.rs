@@ -279,7 +279,9 @@ pub(super) mod tests {
 
     #[test]
     fn requirements_are_whole_in_the_body_and_not_in_lists() {
-        for private_env in [None, PrivateEnv::of(&[("A".into(), "b".into())].into())] {
+        let fields = serde_json::json!({"class": "sh", "private_env": {"A": "b"}});
+        let with_variable = submit::parse(fields.as_object().unwrap(), 0).unwrap();
+        for private_env in [None, with_variable.extensions.private_env] {
             let mut job = ended(3, 2);
             let extensions = &mut Arc::make_mut(&mut job.spec).extensions;
             let packages = Packages {
