@@ -417,13 +417,32 @@ MESSAGES = {
         """),
     "an exception through Dask": Program("""
         import dask
+        class Rejected(Exception):
+            def __init__(self, reason, node):
+                super().__init__(reason, node)
+                self.reason, self.node = reason, node
+        def check(n):
+            raise Rejected("too small", n)
+        try:
+            dask.delayed(check)(7).compute(scheduler=pool)
+        except Rejected as error:
+            print(error.reason, error.node, error.args)
+        """),
+    "a built-in exception through Dask": Program(
+        """
+        import dask
         def decode(data):
             return data.decode()
         try:
             dask.delayed(decode)(b"a\\xff").compute(scheduler=pool)
         except UnicodeDecodeError as error:
             print(error.reason, error.start, error.object)
-        """),
+        """,
+        difference=Difference(
+            "Dask with loky loses these fields; they are those of the local call",
+            printed="invalid start byte 1 b'a\\xff'\n",
+        ),
+    ),
     "Ctrl-C in map": Program(
         INTERRUPTED.format("list(pool.map(time.sleep, [2] * 2, chunksize=SIZE))"), difference=CONTINUES
     ),
