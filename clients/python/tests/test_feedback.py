@@ -205,13 +205,15 @@ def test_output_is_bounded_and_costs_requests_only_until_then(cluster, capsys, m
     assert cluster.job(re.search(r'cluster.job\("(.*)"\).stderr', notice)[1]).stderr.endswith("step 1999\n")
 
 
-def test_repeats_cost_requests_only_for_a_time(cluster, capsys, monkeypatch):
+def test_only_long_repeats_cost_requests_and_only_for_a_time(cluster, capsys, monkeypatch):
     for name, value in {"UNTIMED_REQUESTS": 2, "REQUESTS_S": 0, "REQUESTS_SHARE": 0}.items():
         monkeypatch.setattr(_echo, name, value)
     paths = count_requests(cluster, monkeypatch)
-    list(cluster.map(lambda text: print(text, file=sys.stderr), "aaaaa"))
+    list(cluster.map(lambda text: print(text, file=sys.stderr), "aaaab"))
+    assert (capsys.readouterr().err, paths) == ("a\nb\n", [])
+    list(cluster.map(lambda text: print(f"{text}\n" * 10_000, file=sys.stderr), "aaaaa"))
     line, notice = capsys.readouterr().err.splitlines()
-    assert (line, len(paths)) == ("a", 2) and "not all standard error" in notice
+    assert (line, len({path.partition("?")[0] for path in paths})) == ("a", 2) and "not all standard error" in notice
 
 
 def test_a_traceback_is_one_message_with_the_line_before_it():

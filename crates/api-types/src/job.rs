@@ -202,6 +202,9 @@ objects! {
         /// The last 4 KiB that a failed program wrote to standard error; in lists 512 bytes.
         #[serde(skip_serializing_if = "is_default")]
         pub stderr_tail: Option<String>,
+        /// All standard error, if it has less than 16 KiB. Only from `/jobs/wait`, and for the class `python`.
+        #[serde(skip_serializing_if = "is_default")]
+        pub stderr: Option<String>,
         /// Not in lists.
         #[serde(skip_serializing_if = "is_default")]
         pub files: Option<Vec<ResultFile>>,

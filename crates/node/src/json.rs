@@ -275,6 +275,7 @@ fn result(job: &Job, detail: JobDetail) -> api::Outcome {
         exit_code: outcome.exit_code,
         error,
         stderr_tail: if job.state == JobState::Failed { stderr_tail(&outcome.stderr, detail) } else { None },
+        stderr: None,
         files: (detail == JobDetail::Whole).then(|| files(outcome)),
         left_behind: if detail == JobDetail::Whole { outcome.left_behind() } else { Vec::new() },
         // Without a result, the node that ran the job may still have what it printed.

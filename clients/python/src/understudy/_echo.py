@@ -25,7 +25,8 @@ SHOWN_CHARACTERS = 256 << 10
 RECORDED_STDERR_BYTES = 16 << 10
 #: So much of the beginning of a longer one is read.
 READ_STDERR_BYTES = 1 << 20
-#: Each job's standard error takes a request. After so many, they may take only this time and this share of all time.
+#: A long standard error takes a request, and so does each at a node of 0.5.0. After so many, they may take only this
+#: time and this share of all time.
 UNTIMED_REQUESTS = 20
 REQUESTS_S = 2.0
 REQUESTS_SHARE = 0.1
@@ -109,13 +110,15 @@ class Echo:
             if self._stdout.is_exceeded or is_truncated:
                 self._tell_of_rest(job, "standard output", "output")
 
-    def stderr(self, job: Job[Any], known: list[str]) -> None:
-        """For a job that has written any. `known` are texts in it that the caller gets in another way."""
+    def stderr(self, job: Job[Any], given: str | None, known: list[str]) -> None:
+        """For a job that has written any. `given` came with its end. The caller gets `known` in another way."""
         if self._show == "nothing":
             return
         with self._lock:
             self._renew_if_due()
-            text, is_whole = self._fetch(job) if self._may_fetch() else ("", False)
+            text, is_whole = given or "", given is not None
+            if given is None and self._may_fetch():
+                text, is_whole = self._fetch(job)
             for part in known:
                 text = text.replace(part, "", 1)
             self._write(sys.stderr, self._without_repeats(text))

@@ -163,7 +163,8 @@ class Feedback:
         """Leaves out these tracebacks, which exceptions have."""
         if info["result"].get("has_stderr"):
             note = text_of_report(recorded_output(info), "from-source")
-            self.group.echo.stderr(job, [*tracebacks, f"understudy: {note}\n"] if note else tracebacks)
+            known = [*tracebacks, f"understudy: {note}\n"] if note else tracebacks
+            self.group.echo.stderr(job, info["result"].get("stderr"), known)
 
     def advice_for_failure(self, output: bytes, traceback: str) -> str:
         module = _shown(text_of_report(output, "missing-module"))

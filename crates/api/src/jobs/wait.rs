@@ -12,7 +12,7 @@ use node::json::{self, JobDetail};
 use node::{NodeEvent, NodeView};
 use node_services::problem;
 use node_services::retry::add_runs;
-use protocol::{JobId, limits};
+use protocol::{Job, JobId, limits};
 use tokio::sync::broadcast::{Receiver, error::RecvError};
 use tokio::time::{Instant, timeout_at};
 
@@ -83,13 +83,24 @@ async fn ended(context: &ApiContext, view: &NodeView, ids: &BTreeSet<JobId>) -> 
             Some(job) => {
                 bytes += ENDED_JOB_BYTES
                     + job.result.as_ref().map_or(0, |result| result.output.len() + result.stderr.len());
-                found.items.push(json::job(&job, &view.ledger, JobDetail::Whole));
+                let mut shown = json::job(&job, &view.ledger, JobDetail::Whole);
+                if let Some(result) = &mut shown.result {
+                    result.stderr = whole_stderr(&job);
+                }
+                found.items.push(shown);
             }
             None => found.unknown.push(id.to_string()),
         }
     }
     add_runs(context, view, found.items.iter_mut().collect()).await;
     Ok(found)
+}
+
+/// The Python client shows what its calls have written, and would otherwise need a request for each.
+fn whole_stderr(job: &Job) -> Option<String> {
+    let stderr = &job.result.as_ref()?.stderr;
+    let is_wanted = job.spec.class == "python" && (1..limits::STDERR_TAIL_BYTES).contains(&stderr.len());
+    is_wanted.then(|| String::from_utf8_lossy(stderr).into_owned())
 }
 
 /// Waits until one of the jobs may have ended. Returns false when the time is over.
