@@ -154,10 +154,10 @@ def test_a_key_finds_its_jobs_after_another_package_was_installed(url, install):
 
 def test_each_kind_of_submission_has_the_packages_of_its_cluster_or_its_own(url):
     cluster = Cluster(url, packages=["a==1"])
-    field = {"requirements": ["a==1"], "preferred_python": "{}.{}".format(*sys.version_info)}
+    field = {"requirements": ["b==1"], "preferred_python": "{}.{}".format(*sys.version_info)}
     job = cluster.submit("true", held=True, cache=True)
-    assert stored_packages(job) == field and _packages.VARIABLE not in json.dumps(job.info())
-    assert stored_packages(cluster.submit(lambda: 1, held=True, packages=["b==1"]))["requirements"] == ["b==1"]
+    assert stored_packages(job) == {"requirements": ["a==1"]} and _packages.VARIABLE not in json.dumps(job.info())
+    assert stored_packages(cluster.submit(lambda: 1, held=True, packages=["b==1"])) == field
     assert not stored_packages(cluster.submit("true", held=True, packages=False))
     assert not stored_packages(cluster.submit("1", class_="echo", held=True))
     schedule = cluster.schedule("0 0 29 2 *", "true", name="leap")

@@ -89,8 +89,8 @@ class Function:
         self.named_packages: list[str] = []
         #: The runner of the client 0.4.0, if the jobs have to equal those that it has submitted.
         self.old_runner = ""
-        #: Whether the jobs have to equal those of the client 0.5.0, in which the calls of a chunk share a folder.
-        self.shares_folder = False
+        #: Whether the jobs are made as the client 0.5.0 made them.
+        self.is_last_form = False
         self._outputs = [name.removesuffix("/") for name in fields.get("outputs", [])]
         self._has_key, self._is_cached = "key" in fields, bool(fields.get("cache"))
         self._is_compared = self._has_key or self._is_cached
@@ -115,10 +115,10 @@ class Function:
         self._archive_bytes = inline_bytes if self._has_key and not is_reused else 0
         self._own_module = None if self.module == "__main__" or is_used_by_others(self.module) else self.module
         self._definitions = _live.Definitions(
-            self._own_module, self._is_compared, not self._is_cached, self.shares_folder
+            self._own_module, self._is_compared, not self._is_cached, self.is_last_form
         )
         self.classes = self._definitions.classes
-        self._top = top_to_run(self._own_module) if self._own_module and not self.shares_folder else None
+        self._top = top_to_run(self._own_module) if self._own_module and not self.is_last_form else None
         self._picklers: list[LivePickler] = []
         # A job with a working directory can have no inputs.
         self._sender = sender if self._result_file else None
@@ -152,7 +152,7 @@ class Function:
     @property
     def allows_chunks(self) -> bool:
         """A node takes the outputs from a `workdir` only at the end of a job that has succeeded."""
-        return self.shares_folder or bool(self._result_file) or not self._outputs
+        return self.is_last_form or bool(self._result_file) or not self._outputs
 
     def _pickler(self, *args: Any, **keywords: Any) -> LivePickler:
         """The first one is for the function. Each later one continues its stream."""
@@ -186,12 +186,12 @@ class Function:
             needs_client = any(name.partition(".")[0] == "understudy" for name in own.uses.imports)
             call["top"] = (self._top.last_setup_line, needs_client)
         self.named_packages = self._packages_among(used, own)
-        if self.named_packages and not self.shares_folder:
+        if self.named_packages and not self.is_last_form:
             call["packages"] = self.named_packages
         self.modules_sum = hashlib.sha256(repr((modules, call.get("other_files"))).encode()).hexdigest()[:16]
         names = self._preload.modules(last.modules, last.uses, own, self._is_compared, needs_client)
         # A reused process keeps what its calls import, and each list of modules would need another process.
-        is_chunk = chunks.size > 1 and not self.shares_folder
+        is_chunk = chunks.size > 1 and not self.is_last_form
         payload = self._payload([] if self._is_reused and names else names, parts, is_chunk)
         job = {"payload": payload, **sender.stdin(pickle.dumps(call, PROTOCOL)), "files": parts.files}
         if is_chunk and self._outputs:
@@ -217,7 +217,7 @@ class Function:
         arguments = f"{self._result_file!r}, {self._threads}, {preloaded!r}"
         if self.old_runner:
             return f"{first_line}\n{HEAD}\n{self.old_runner}\n\n_understudy_run({arguments})\n"
-        runner = parts.add(_runner_text.released_runner() if self.shares_folder else _runner_text.runner(is_chunk), 0)
+        runner = parts.add(_runner_text.released_runner() if self.is_last_form else _runner_text.runner(is_chunk), 0)
         runner = runner if isinstance(runner, str) else runner.decode()
         head = HEAD
         if is_chunk:

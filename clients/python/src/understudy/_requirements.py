@@ -51,11 +51,16 @@ class Packages:
         return {**body, "job": {**body["job"], **field}} if "job" in body else {**body, **field}
 
     def for_program(self, program: object) -> Packages:
-        """Adds this program's version of joblib or Dask for a call of that library."""
-        library = str(getattr(program, "__module__", "")).partition(".")[0]
-        if library not in LIBRARIES or library in map(name_in, [*self.lines, *self.installed]):
+        """Adds this program's version of Python for a function, and that of joblib or Dask for a call of theirs."""
+        if not callable(program):
             return self
-        return dataclasses.replace(self, lines=[*self.lines, f"{library}=={sys.modules[library].__version__}"])
+        # A function travels as the live object only to the same version. A node also knows a function by this.
+        versions = {"preferred_python": "{}.{}".format(*sys.version_info), **self.versions}
+        lines = list(self.lines)
+        library = str(getattr(program, "__module__", "")).partition(".")[0]
+        if library in LIBRARIES and library not in map(name_in, [*self.lines, *self.installed]):
+            lines.append(f"{library}=={sys.modules[library].__version__}")
+        return Packages(lines, self.installed, versions)
 
     def lacking(self, earlier_lines: Sequence[str]) -> str:
         """The first version among the lines of an earlier job that these do not have."""
@@ -71,8 +76,7 @@ class Packages:
 def read_packages(given: Any) -> Packages | None:
     if given is None or given is False:
         return None
-    # A function travels as the live object only to the same version.
-    versions: dict[str, object] = {"preferred_python": "{}.{}".format(*sys.version_info)}
+    versions: dict[str, object] = {}
     if isinstance(given, Mapping):
         versions.update(given)
         given = versions.pop("requirements", [])

@@ -87,7 +87,7 @@ class Submission:
         self._last_form: Function | None = None
         if self.key and callable(program) and not self.packages:
             self._last_form = Function(program, keywords, given)
-            self._last_form.shares_folder = True
+            self._last_form.is_last_form = True
             self._last_form.prepare(*preparation)
         #: Whether a function travels as the live object, and not only as source text.
         self.is_live = isinstance(self._program, Function) and self._program.prepare(*preparation)
@@ -212,11 +212,11 @@ class Submission:
         if isinstance(self._program, Script):
             return {**self.shared, **self._program.job(calls[0])}
         if self._capture:
-            calls = originals(calls) if self._program.shares_folder else self._capture.values(calls)
+            calls = originals(calls) if self._program.is_last_form else self._capture.values(calls)
         if not self.is_live:
             return {**self.shared, **self._program.source_job(calls[0], sender)}
         own = self._program.job(calls, chunks, sender)
-        if not self._program.old_runner and not self._program.shares_folder:
+        if not self._program.old_runner and not self._program.is_last_form:
             self._generators.add_job(self._program.generators, self.warner)
         if variables := self._client_env(self._program):
             own["client_env"] = variables
@@ -227,7 +227,7 @@ class Submission:
         variables: dict[str, str] = dict(self.shared.get("client_env", {}))
         if self.reuse_id:
             variables[REUSE_VARIABLE] = f"{self.reuse_id} {function.modules_sum}"
-        if not function.shares_folder and _caller.has_room(variables):
+        if not function.is_last_form and _caller.has_room(variables):
             variables[CALLER_VARIABLE] = f"{_caller.versions.line(function.named_packages)}\n{self._logging}"
         return variables
 
