@@ -1,6 +1,6 @@
 """What a call finds on its node: the effects of imports, the top of its module, packages and log levels."""
 
-import importlib
+import importlib.util
 import json
 import logging
 import os
@@ -8,6 +8,8 @@ import pickle
 import subprocess
 import sys
 import textwrap
+import traceback
+import urllib.error
 import warnings
 from pathlib import Path
 
@@ -391,3 +393,20 @@ def test_an_exception_brings_all_its_own_values(url):
     _, items = pickle.loads(reported(Cluster(url).batch(fail, expected, chunksize=4)[0], "partial"))
     assert values(items[0][3]) == {"node": None, "__args__": (1,)}
     assert values(items[2][3]).items() > expected["text"].items()
+
+
+def test_a_submission_loads_no_lazy_module(url):
+    write("heavy.py", "open('loaded', 'w').close()")
+    spec = importlib.util.find_spec("heavy")
+    spec.loader = importlib.util.LazyLoader(spec.loader)
+    sys.modules["heavy"] = importlib.util.module_from_spec(spec)
+    spec.loader.exec_module(sys.modules["heavy"])
+    assert Cluster(url).submit(lambda: 1).result() == 1
+    assert not Path("loaded").exists()
+
+
+def test_an_exception_that_has_lost_its_file_can_be_printed(url):
+    def fail():
+        raise urllib.error.HTTPError("u", 404, "not found", {}, Path(os.devnull).open("rb"))  # noqa: SIM115
+
+    assert "404" in "".join(traceback.format_exception(Cluster(url).submit(fail).exception()))

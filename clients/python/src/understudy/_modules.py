@@ -61,7 +61,11 @@ def is_local_path(path: str) -> bool:
 
 
 def is_local(module: object) -> bool:
-    file = getattr(module, "__dict__", {}).get("__file__")
+    try:
+        # Any ordinary access would load a lazy module.
+        file = object.__getattribute__(module, "__dict__").get("__file__")
+    except (AttributeError, TypeError):
+        return False
     return isinstance(file, str) and is_local_path(file)
 
 
@@ -70,7 +74,7 @@ def is_used_by_others(name: str) -> bool:
     own = sys.modules.get(name)
     for other_name, other in list(sys.modules.items()):
         if other is not own and other_name not in ("__main__", "__mp_main__") and is_local(other):
-            for value in list(vars(other).values()):
+            for value in list(object.__getattribute__(other, "__dict__").values()):
                 # `isinstance` would evaluate a lazy proxy.
                 is_defined_there = issubclass(type(value), (type, FunctionType)) and value.__module__ == name
                 if is_defined_there or (value is own and not name.startswith(f"{other_name}.")):

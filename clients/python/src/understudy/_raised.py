@@ -65,7 +65,8 @@ class Raised:
         """If values are missing, it is of a subclass that has the message from the traceback."""
         for kind in self.classes:
             with contextlib.suppress(Exception):
-                is_exact = self._is_whole and kind is self.classes[0]
+                # A `__getattr__` may ask an object that has not arrived.
+                is_exact = self._is_whole and kind is self.classes[0] and not hasattr(kind, "__getattr__")
                 return self._made(kind if is_exact else self._subclass(kind))
         return None
 
