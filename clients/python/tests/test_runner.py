@@ -410,3 +410,19 @@ def test_an_exception_that_has_lost_its_file_can_be_printed(url):
         raise urllib.error.HTTPError("u", 404, "not found", {}, Path(os.devnull).open("rb"))  # noqa: SIM115
 
     assert "404" in "".join(traceback.format_exception(Cluster(url).submit(fail).exception()))
+
+
+def test_the_logging_of_the_caller_leaves_the_log_file_of_a_call_alone(url, console, caplog):
+    def call(way):
+        log = logging.getLogger(way)
+        if way == "quiet":
+            logging.basicConfig(filename="log", level=logging.INFO, format="%(message)s")
+        elif not log.hasHandlers():
+            log.addHandler(logging.FileHandler("log"))
+        log.warning("step")
+        return Path("log").read_text()
+
+    with caplog.at_level(logging.ERROR, "quiet"):
+        assert list(Cluster(url).map(call, ["quiet", "asking"])) == ["step\n"] * 2
+    job = Cluster(url).submit(lambda: logging.warning("step"))
+    assert job.result() is None and job.stderr == "root says step\n"

@@ -114,7 +114,9 @@ class CallerLogging:
         self.line = ""
         #: By logger. The root has no name.
         self.levels: dict[str, int] = {}
+        self.disabled = 0
         self.handler: Any = None
+        self.is_of_root = False
         self.is_prepared = False
 
     def follow(self, line: str) -> None:
@@ -129,39 +131,47 @@ class CallerLogging:
         self.levels = settings.get("levels", {})
         for name, level in self.levels.items():
             logging.getLogger(name).setLevel(level)
-        logging.disable(settings.get("disabled", logging.NOTSET))
+        self.disabled = settings.get("disabled", logging.NOTSET)
+        logging.disable(self.disabled)
         logging.root.removeHandler(self.handler)
-        logging.lastResort = self.last_resort
+        logging.lastResort, self.is_of_root = self.last_resort, False
         if "handler" not in settings:
             return
-        is_of_root, level, text_format, date_format = settings["handler"]
-        self.handler = logging.StreamHandler()
-        self.handler.setLevel(level)
+        self.is_of_root, level, text_format, date_format = settings["handler"]
+        # It follows `sys.stderr`. As a handler of the root, it would keep a call from adding its own.
+        logging.lastResort = self.handler = logging._StderrHandler(level)  # type: ignore[attr-defined]
         self.handler.setFormatter(logging.Formatter(text_format, date_format))
-        if is_of_root:
-            self.handler.addFilter(self.is_only_console)
-            logging.root.addHandler(self.handler)
-        else:
-            logging.lastResort = self.handler
 
     def prepare(self, logging: Any) -> None:
-        """`basicConfig` does nothing if there is a handler, so the caller's gives way to it."""
+        """The caller's settings give way to those of a call."""
         self.is_prepared, self.last_resort, configure = True, logging.lastResort, logging.basicConfig
 
         @functools.wraps(configure)
         def configure_anew(**options: Any) -> None:
+            # `logging.info` and its like call it if the root has no handler.
+            if self.is_of_root and sys._getframe(1).f_globals is vars(logging):
+                logging.root.addHandler(self.handler)
+                return
             logging.root.removeHandler(self.handler)
+            if options.get("filename") or options.get("handlers"):
+                self.drop_levels(logging)
             configure(**options)
 
         logging.basicConfig = configure_anew
 
-    def is_only_console(self, _record: object) -> bool:
-        """The caller's handler may be one that a module adds here too."""
-        others = [one for one in sys.modules["logging"].root.handlers if one is not self.handler]
-        return not any(getattr(one, "stream", None) in (sys.stdout, sys.stderr) for one in others)
+    def drop_levels(self, logging: Any) -> None:
+        """What the caller keeps from its console belongs in the log file of a call."""
+        if logging.root.manager.disable == self.disabled:
+            logging.disable(logging.NOTSET)
+        for name, level in self.levels.items():
+            logger = logging.getLogger(name)
+            if logger.level == level:
+                logger.setLevel(logging.NOTSET if name else min(level, logging.WARNING))
 
     def renew_named_levels(self) -> None:
         """The caller has set them after its imports."""
+        if self.disabled:
+            sys.modules["logging"].disable(self.disabled)
         for name, level in self.levels.items():
             if name:
                 sys.modules["logging"].getLogger(name).setLevel(level)
