@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 from conftest import Nodes, eventually
 
-from understudy import Cluster, ClusterWarning, _caller, _submission
+from understudy import Cluster, ClusterWarning, Invalid, _caller, _submission
 from understudy._job import recorded_output
 from understudy._reports import split_report
 
@@ -426,3 +426,115 @@ def test_the_logging_of_the_caller_leaves_the_log_file_of_a_call_alone(url, cons
         assert list(Cluster(url).map(call, ["quiet", "asking"])) == ["step\n"] * 2
     job = Cluster(url).submit(lambda: logging.warning("step"))
     assert job.result() is None and job.stderr == "root says step\n"
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "shutil.rmtree(OUT); os.makedirs(OUT)",
+        "open(OUT + '/kept', 'w').close()",
+        "open(OUT + '/new', 'a').close(); os.replace(OUT + '/new', OUT + '/kept')",
+        "os.system(f'rm -f {OUT}/kept')",
+    ],
+)
+def test_the_top_destroys_no_file_outside_its_job(url, model, tmp_path, line):
+    write("out/kept", "")
+    own = "open('own', 'w').close(); os.remove('own')"
+    module = model(first=f"import shutil; OUT = {str(tmp_path / 'out')!r}; {line}", last=own)
+    write("out/kept", "result")
+    job = Cluster(url).submit(module.cost, 2)
+    assert job.result() == module.cost(2) and Path("out/kept").read_text() == "result"
+    assert "ran without line 3 on" in job.stderr
+
+
+def test_the_top_can_be_turned_off(url, model):
+    assert isinstance(Cluster(url, run_module_top=False).submit(model().cost, 2).exception(), LookupError)
+
+
+def test_the_classes_of_the_top_exist_once_and_have_their_current_values(url):
+    base = """
+        import functools
+        ALL = []
+        class Plugin:
+            def __init_subclass__(cls): ALL.append(cls.__name__)
+        size = functools.singledispatch(lambda _: 0)
+        """
+    write("base.py", base)
+    text = """
+        import base, enum
+        class A(base.Plugin): pass
+        class Unit(enum.Enum): M = 1
+        base.size.register(A, lambda _: 7)
+        base.size.register(Unit, lambda _: 8)
+        def look(): return base.ALL, base.size(A()), base.size(Unit.M), getattr(A, "rate", None), Unit.M
+        """
+    module, cluster = imported("plugins", text), Cluster(url, reuse=True)
+    module.A.rate = 2
+    assert cluster.submit(module.look).result() == module.look()
+    del module.A.rate
+    assert cluster.submit(module.look).result() == module.look()
+
+
+@pytest.mark.parametrize("line", ["gen.R.seed(0)", "def setup(): gen.R.seed(0)\nsetup()", "gen.R = random.Random(0)"])
+def test_jobs_draw_other_numbers_after_any_seed_at_the_top(url, line):
+    write("gen.py", "import random\nR = random.Random()")
+    module = imported("seeded", f"import gen, random\n{line}\ndef draw(_): return gen.R.random()")
+    assert len(set(Cluster(url).map(module.draw, range(2)))) == 2
+
+
+@pytest.mark.parametrize("fields", [{}, {"workdir": "."}])
+def test_a_key_finds_its_jobs_after_an_edit_of_the_rest_of_the_module(url, monkeypatch, fields):
+    monkeypatch.setattr(sys, "dont_write_bytecode", True)
+    monkeypatch.setenv("_UNITS", "")
+
+    def ids(other, factor=1):
+        for name in ("units", "factor"):
+            sys.modules.pop(name, None)
+        write("factor.py", f"VALUE = {factor}")
+        top = f"import os, factor\n{other}\nos.putenv('_UNITS', 'm')"
+        module = imported("units", f"{top}\ndef units(_): return os.popen('echo $_UNITS').read() * factor.VALUE")
+        cluster, key = Cluster(url), f"edit {len(fields)}"
+        jobs = [cluster.submit(module.units, 1, key=key, **fields)]
+        jobs += cluster.batch(module.units, [1, 2], key=key, **fields)
+        assert [job.result() for job in jobs] == ["m\n"] * 3
+        return [job.id for job in jobs]
+
+    assert ids("") == ids("# A comment.\ndef other(): import csv, tables")
+    with pytest.raises(Invalid, match="another request"):
+        ids("", factor=22)
+
+
+@pytest.mark.parametrize(("reuse", "chunksize"), MODES)
+def test_a_job_with_inputs_stays_in_its_folder(url, tmp_path, reuse, chunksize):
+    write("in", "stale")
+    module = imported("moving", f"import os\nos.chdir({str(tmp_path)!r})\ndef read(_): return open('in').read()")
+    cluster = Cluster(url, reuse=reuse)
+    assert list(cluster.map(module.read, "abc", chunksize=chunksize, files={"in": b"sent"})) == ["sent"] * 3
+    assert list(cluster.map(module.read, "ab", chunksize=chunksize)) == ["stale"] * 2
+
+
+@pytest.mark.parametrize("reuse", [False, True])
+def test_the_top_may_start_a_thread_and_detach_the_output(url, model, reuse):
+    thread = "threading.Thread(target=threading.Event().wait).start()"
+    detach = "sys.stdout = io.TextIOWrapper(sys.stdout.detach(), encoding='utf-8')"
+    module = model(first="import io, sys, threading", last=f"if 'UNDERSTUDY_JOB' in os.environ: {thread}; {detach}")
+    assert list(Cluster(url, reuse=reuse).map(module.cost, [2, 2], timeout=60)) == [module.cost(2)] * 2
+
+
+@pytest.mark.parametrize(("reuse", "chunksize"), MODES[1:])
+def test_only_files_of_the_call_count_as_discarded(url, monkeypatch, reuse, chunksize):
+    monkeypatch.delenv("UNDERSTUDY_NO_WARN")
+    text = """
+        import os
+        os.makedirs("results", exist_ok=True)
+        open("results/log", "w").close()
+        def call(line):
+            os.mkdir("empty")
+            with open("results/log", "a") as log: log.write(line)
+        """
+    module, cluster = imported("tidy", text), Cluster(url, reuse=reuse)
+    job = cluster.submit(module.call, "")
+    assert (job.result(), job.output) == (None, b"")
+    list(cluster.map(module.call, ["", ""], chunksize=chunksize))
+    with pytest.warns(ClusterWarning, match='left "results" in'):
+        list(cluster.map(module.call, ["", "a"], chunksize=chunksize))

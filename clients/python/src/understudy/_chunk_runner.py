@@ -116,7 +116,8 @@ class Chunk(FullCall):
         if self.folder and self.expected_names is not None and len(self.discarded) < DISCARDED_NAMES:
             with contextlib.suppress(OSError):
                 names = set(os.listdir(self.folder.own)) - self.expected_names - {"__pycache__"}
-                self.discarded.update(name for name in names if not name.startswith(".") and "\n" not in name)
+                names = {name for name in names if not name.startswith(".") and "\n" not in name}
+                self.discarded.update(name for name in names if not self.is_unused(f"{self.folder.own}/{name}"))
 
     def clean_up(self) -> None:
         if not self.folder:

@@ -64,7 +64,7 @@ class Cluster(concurrent.futures.Executor):
     `packages` gives the jobs an environment: a list of requirements, a file with them, or `"same"` for those that are
     installed here. `no_warn` and UNDERSTUDY_NO_WARN name codes of `ClusterWarning` to silence.
     What functions write to standard error appears in this program's. `show="all"` adds their standard output, and
-    `show="nothing"` leaves out both.
+    `show="nothing"` leaves out both. With `run_module_top=False`, nodes do not run the top of a function's module.
     """
 
     def __init__(
@@ -82,6 +82,7 @@ class Cluster(concurrent.futures.Executor):
         packages: GivenPackages | None = None,
         no_warn: str | Iterable[str] = (),
         show: Show = "stderr",
+        run_module_top: bool = True,
     ) -> None:
         if reuse and preload is False:
             raise ValueError("reuse=True keeps an interpreter, and preload=False asks for a new one for each call")
@@ -103,6 +104,7 @@ class Cluster(concurrent.futures.Executor):
         self._preload = Preload(preload)
         self._reuse_id = uuid.uuid4().hex if reuse else ""
         self._packages = read_packages(packages)
+        self._runs_module_top = run_module_top
         self._generators = Generators()
         self._remembered: dict[bytes, str] = {}
         self._caller = Caller(silenced_codes(no_warn), show, flags)

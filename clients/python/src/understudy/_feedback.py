@@ -154,6 +154,8 @@ class Feedback:
             self.show_stderr(job, info, [])
         node = f"the node {_shown(info['attempts'][-1]['node'])}" if info.get("attempts") else "its node"
         left_behind = [*info["result"].get("left_behind", ()), *_list_in(output, "files-discarded")]
+        unused = _list_in(output, "files-unused")
+        left_behind = [name for name in left_behind if name not in unused]
         found = [self._versions(_list_in(output, "package-version"), node), self._files(left_behind, node)]
         findings = [finding for finding in found if finding]
         self.group.record(findings)

@@ -38,6 +38,8 @@ if TYPE_CHECKING:
 SECOND_LINE = "# understudy: shared inputs"
 #: Tells a node to keep the small results of the job's calls as long as those of jobs.
 CHUNK_LINE = "# understudy: chunk"
+#: The largest archives in the payload of a job that can have no inputs.
+TOP_LINE_BYTES = 64 << 10
 #: Names by which a package finds its data.
 OWN_FILE_NAMES = ("__file__", "__path__", "resources", "pkgutil")
 #: Calls what has no definition of its own, and is found by its name or its object as an argument is.
@@ -58,7 +60,9 @@ class Chunks:
 class Function:
     """Makes the jobs of one submission."""
 
-    def __init__(self, function: Any, keywords: Mapping[str, object], fields: dict[str, Any]) -> None:
+    def __init__(
+        self, function: Any, keywords: Mapping[str, object], fields: dict[str, Any], runs_top: bool = True
+    ) -> None:
         if "stdin" in fields:
             raise TypeError("a function has no stdin: pass the data as an argument")
         self._args: tuple[object, ...] = ()
@@ -92,6 +96,8 @@ class Function:
         #: Whether the jobs are made as the client 0.5.0 made them.
         self.is_last_form = False
         self._outputs = [name.removesuffix("/") for name in fields.get("outputs", [])]
+        self._runs_top = runs_top
+        self._needs_folder = any(fields.get(name) for name in ("files", "outputs", "workdir"))
         self._has_key, self._is_cached = "key" in fields, bool(fields.get("cache"))
         self._is_compared = self._has_key or self._is_cached
         self._threads = _threads(fields.get("cpu"))
@@ -118,7 +124,7 @@ class Function:
             self._own_module, self._is_compared, not self._is_cached, self.is_last_form
         )
         self.classes = self._definitions.classes
-        self._top = top_to_run(self._own_module) if self._own_module and not self.is_last_form else None
+        self._top = top_to_run(self._own_module) if self._own_module and self._runs_top else None
         self._picklers: list[LivePickler] = []
         # A job with a working directory can have no inputs.
         self._sender = sender if self._result_file else None
@@ -172,7 +178,9 @@ class Function:
         needed = self._modules.needed_by(used, self._own_module)
         with_top = self._with_top(used)
         own = with_top or needed
-        modules = [(parts.add(data, self._archive_bytes), is_complete) for data, is_complete in own.archives]
+        top_line = self._top_line(parts) if with_top and self._has_key else ""
+        listed = needed if top_line else own
+        modules = [(parts.add(data, self._archive_bytes), is_complete) for data, is_complete in listed.archives]
         call: dict[str, Any] = {**self._common, "live": live, "lines": last.lines, "modules": modules}
         call.update(source=self._source_form(calls, parts), is_chunk=chunks.size > 1)
         # A restarted script gets its jobs back although it has written into its package.
@@ -181,18 +189,20 @@ class Function:
             call["reads_own_files"] = bool(needed.other_files) and not needed.uses.names.isdisjoint(OWN_FILE_NAMES)
         if chunks.keeps_going and chunks.size > 1:
             call["keeps_going"] = True
-        needs_client = False
-        if with_top and self._top:
-            needs_client = any(name.partition(".")[0] == "understudy" for name in own.uses.imports)
+        needs_client = with_top is not None and _uses_client(with_top)
+        if with_top and self._top and not top_line:
             call["top"] = (self._top.last_setup_line, needs_client)
+        if with_top and self._needs_folder:
+            call["needs_folder"] = True
         self.named_packages = self._packages_among(used, own)
-        if self.named_packages and not self.is_last_form:
-            call["packages"] = self.named_packages
-        self.modules_sum = hashlib.sha256(repr((modules, call.get("other_files"))).encode()).hexdigest()[:16]
+        packages = self._packages_among(used, listed) if top_line else self.named_packages
+        if packages and not self.is_last_form:
+            call["packages"] = packages
+        self.modules_sum = hashlib.sha256(repr((modules, call.get("other_files"), top_line)).encode()).hexdigest()[:16]
         names = self._preload.modules(last.modules, last.uses, own, self._is_compared, needs_client)
         # A reused process keeps what its calls import, and each list of modules would need another process.
         is_chunk = chunks.size > 1 and not self.is_last_form
-        payload = self._payload([] if self._is_reused and names else names, parts, is_chunk)
+        payload = self._payload([] if self._is_reused and names else names, parts, is_chunk, top_line)
         job = {"payload": payload, **sender.stdin(pickle.dumps(call, PROTOCOL)), "files": parts.files}
         if is_chunk and self._outputs:
             # The pattern also takes the folder for results whose names collide.
@@ -205,12 +215,26 @@ class Function:
             return self._modules.with_top_of(self.module, used)
         return None
 
+    def _top_line(self, parts: Parts) -> str:
+        """All that only the top needs, in one line of the payload. An earlier job's line can then take its place."""
+        code = self._modules.with_top_of(self.module, frozenset())
+        if not code or not self._top:
+            return ""
+        if not self._sender and sum(len(data) for data, _ in code.archives) > TOP_LINE_BYTES:
+            return ""
+        top = {
+            "modules": [(parts.add(data, 0), is_complete) for data, is_complete in code.archives],
+            "top": (self._top.last_setup_line, _uses_client(code)),
+            "packages": self._packages_among(frozenset(), code),
+        }
+        return f"\n_understudy_top = {top!r}\n"
+
     def _packages_among(self, used: frozenset[str], own: OwnCode) -> list[str]:
         modules = used | own.uses.imports | self._definitions.further_modules
         packages = {name.partition(".")[0] for name in modules if name} - own.packages.keys()
         return sorted(filter(is_package_name, packages - {self.module.partition(".")[0]}))
 
-    def _payload(self, preloaded_modules: list[str] | None, parts: Parts, is_chunk: bool) -> str:
+    def _payload(self, preloaded_modules: list[str] | None, parts: Parts, is_chunk: bool, top_line: str) -> str:
         stored = self._common["cloudpickle"] if isinstance(self._common["cloudpickle"], str) else ""
         preloaded = None if preloaded_modules is None else (stored, preloaded_modules)
         first_line = FIRST_LINE if preloaded else ""
@@ -223,6 +247,7 @@ class Function:
         if is_chunk:
             outputs = [(name, output_patterns(name)) for name in sorted(self._outputs)]
             head = f"{CHUNK_LINE}\n{HEAD}\n_understudy_outputs = {outputs!r}\n"
+        head += top_line
         return f"{first_line}\n{SECOND_LINE}\n{head}\n{_text_of(_stub)}\n_understudy_run({runner!r}, {arguments})\n"
 
     def source_job(self, args: Sequence[object], sender: Sender) -> dict[str, Any]:
@@ -271,6 +296,10 @@ class Function:
             outer, _, rest = item.__qualname__.partition(".")
             is_member = rest and "<locals>" not in rest
             self._source.add_definition(getattr(sys.modules[self.module], outer) if is_member else item)
+
+
+def _uses_client(code: OwnCode) -> bool:
+    return any(name.partition(".")[0] == "understudy" for name in code.uses.imports)
 
 
 def _has_placeholder(function: functools.partial[Any]) -> bool:

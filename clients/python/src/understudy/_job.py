@@ -31,7 +31,7 @@ SHOWN_OUTPUT_BYTES = 2_000
 RECORDED_END_BYTES = 256 << 10
 #: The words under which the runner reports, in the output of a function.
 REPORTS: tuple[str, ...] = ("result", "partial", "raised", "attributes", "package-data", "from-source", "files")
-REPORTS += ("arguments", "package-version", "missing-module", "files-discarded")
+REPORTS += ("arguments", "package-version", "missing-module", "files-discarded", "files-unused")
 END_STATES = ("succeeded", "failed", "cancelled")
 
 

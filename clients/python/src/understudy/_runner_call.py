@@ -22,7 +22,7 @@ from typing import Any, ClassVar
 from ._runner import PRINTED_BYTES, Call, classes_of, report
 from ._runner_caller import caller
 from ._runner_imports import count_open_files, flush_open_files, import_effects
-from ._runner_top import ModuleTop
+from ._runner_top import ModuleTop, TopUnpickler, files_below, visible_names
 
 #: Calls with the same value may share a process. In `client_env` it counts for neither `key` nor `cache`.
 REUSE_VARIABLE = "_UNDERSTUDY_REUSE"
@@ -32,6 +32,8 @@ ARGUMENTS = "__args__"
 ATTRIBUTE_BYTES = 32
 #: The three streams, and the folder that lists them.
 STANDARD_FILES = 4
+#: So many names in the job's folder are examined for whether the call has used them.
+UNUSED_NAMES = 50
 
 
 def start_process() -> None:
@@ -62,6 +64,12 @@ class FullCall(Call):
         self.stand_ins: list[str] = []
         self.imported_before: list[str] = []
         self.has_reported_versions = False
+        TopUnpickler.top, TopUnpickler.taken = None, []
+        if top := main.get("_understudy_top"):
+            # A job with a key has it there.
+            call["modules"] = [*call["modules"], *top["modules"]]
+            call["packages"] = [*call.get("packages", []), *top["packages"]]
+            call["top"] = top["top"]
 
     def run(self) -> None:
         caller.follow()
@@ -86,10 +94,13 @@ class FullCall(Call):
             import_effects.watch(self.emptied_folders())
         if "top" in self.call:
             name = self.shared["module"]
+            last_setup_line, uses_client = self.call["top"]
             if name not in self.tops:
-                self.tops[name] = ModuleTop(name, *self.call["top"])
+                self.tops[name] = ModuleTop(name, last_setup_line, uses_client, self.emptied_folders())
                 caller.logging.renew_named_levels()
-            self.top = self.tops[name]
+            TopUnpickler.top = self.top = self.tops[name]
+            if self.top.folder and not self.call.get("needs_folder"):
+                os.chdir(self.top.folder)
 
     def emptied_folders(self) -> list[str]:
         """Those that the next call finds without the files of this one. A `TMPDIR` of the user has files of others."""
@@ -123,6 +134,7 @@ class FullCall(Call):
 
     def forget(self) -> None:
         super().forget()
+        TopUnpickler.restore_classes()
         if self.replaced and self.shared["module"] in sys.modules:
             vars(sys.modules[self.shared["module"]]).update(self.replaced)
         for name in self.stand_ins:
@@ -130,10 +142,24 @@ class FullCall(Call):
 
     def report_large(self, word: str, data: bytes, printed_bytes: int) -> None:
         self.report_versions()
+        self.report_unused()
         # After a failure, the traceback has it.
         if word == "result" and self.top and self.top.has_missed_setup:
             print(f"understudy: {self.top.note}", file=sys.stderr)
         super().report_large(word, data, printed_bytes)
+
+    def is_unused(self, path: str) -> bool:
+        """Whether it has no files but those that the top has made."""
+        made = self.top.files if self.top else {}
+        return all(made.get(file) == size for file, size in files_below(path))
+
+    def report_unused(self) -> None:
+        """The node lists them among what the job has left behind."""
+        own = os.environ.get("UNDERSTUDY_DIR", "")
+        if not self.call["is_chunk"] and self.result_file:
+            names = [name for name in visible_names(own)[:UNUSED_NAMES] if self.is_unused(f"{own}/{name}")]
+            if names:
+                report("files-unused", json.dumps(names).encode())
 
     def report_versions(self) -> None:
         if caller.packages.differing and not self.has_reported_versions:
@@ -151,6 +177,7 @@ class FullCall(Call):
     def report_failure(self, error: Exception) -> None:
         sys.stderr.write(self.traceback_of(error))
         self.report_versions()
+        self.report_unused()
         if missing := caller.packages.missing_module(error):
             report("missing-module", missing.encode())
         values = self.pickled_attributes(error)

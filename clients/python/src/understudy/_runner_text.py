@@ -6,7 +6,16 @@ import functools
 import inspect
 import re
 
-from . import _chunk_runner, _runner, _runner_call, _runner_caller, _runner_imports, _runner_top
+from . import (
+    _chunk_runner,
+    _runner,
+    _runner_call,
+    _runner_caller,
+    _runner_guard,
+    _runner_imports,
+    _runner_loader,
+    _runner_top,
+)
 
 
 @functools.cache
@@ -18,7 +27,9 @@ def released_runner() -> bytes:
 @functools.cache
 def runner(is_chunk: bool) -> bytes:
     """The released text, followed by the parts that extend it."""
-    parts = [_runner_imports, _runner_caller, _runner_top, _runner_call, *([_chunk_runner] if is_chunk else [])]
+    parts = [_runner_imports, _runner_caller, _runner_guard, _runner_loader, _runner_top, _runner_call]
+    parts += [_chunk_runner] if is_chunk else []
     text = "".join(map(inspect.getsource, parts))
     text = re.sub(r"^from (__future__|\._runner\w*) import .*", "", text, flags=re.M)
+    text += "\nLiveUnpickler = TopUnpickler"
     return released_runner() + f"{text}\nCall = {'Chunk' if is_chunk else 'FullCall'}\nstart_process()\n".encode()

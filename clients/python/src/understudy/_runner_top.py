@@ -1,14 +1,25 @@
 """Part of the runner: runs the top of the function's module, which the function itself travels without."""
 
+# Each call would pay for the objects of pathlib.
+# ruff: noqa: PTH109, PTH208
+
 from __future__ import annotations
 
 import contextlib
 import importlib
+import io
 import os
+import stat
 import sys
+import threading
 import traceback
 from collections.abc import Iterator
 from typing import Any
+
+from ._runner import MAKERS, LiveUnpickler
+from ._runner_guard import LeftOut, file_guard
+from ._runner_imports import SEARCHED_NAMES, import_effects
+from ._runner_loader import TopLoader
 
 #: The methods of `Cluster` that ask a node.
 REQUESTS = ("submit", "map", "batch", "schedule", "job", "status")
@@ -23,32 +34,158 @@ class TopSubmits(BaseException):
 class ModuleTop:
     """The one attempt of a process to import the module."""
 
-    def __init__(self, name: str, last_setup_line: int, uses_client: bool) -> None:
-        #: Why the import has failed.
+    def __init__(self, name: str, last_setup_line: int, uses_client: bool, own_folders: list[str]) -> None:
+        #: What has not run, and why.
         self.note = ""
         #: Whether that has left out a line which may change what the function returns.
         self.has_missed_setup = False
+        #: Where it has gone, if that is outside the folder in which it began.
+        self.folder = ""
+        #: The sizes of the files that it has made in the job's folder.
+        self.files: dict[str, int] = {}
+        self.name = name
+        self.variables: dict[str, Any] = getattr(sys.modules.get(name), "__dict__", {})
         if name in sys.modules:
             return
+        start, folder_of_imports, own = os.getcwd(), import_effects.folder, own_folders[0]
+        inputs = set(visible_names(own))
+        requests = without_requests() if uses_client else contextlib.nullcontext()
+        with without_output(), requests, file_guard.outside(own_folders), with_daemon_threads():
+            self.load(last_setup_line)
+        # A helper of the module may have seeded them.
+        for seeded in SEEDED_MODULES:
+            with contextlib.suppress(Exception):
+                sys.modules[seeded].seed()
+        for made in set(visible_names(own)) - inputs:
+            self.files.update(files_below(f"{own}/{made}"))
+        if not f"{os.getcwd()}/".startswith(f"{start}/"):
+            # Each job decides whether it goes there.
+            self.folder, import_effects.folder = os.getcwd(), folder_of_imports
+            os.chdir(start)
+
+    def load(self, last_setup_line: int) -> None:
+        loader: Any = TopLoader(self.name)
+        sys.meta_path.insert(0, loader)
+        places = []
         try:
-            with without_output(), without_requests() if uses_client else contextlib.nullcontext():
-                importlib.import_module(name)
-        except (Exception, SystemExit, TopSubmits) as error:
+            importlib.import_module(self.name)
+        except (Exception, SystemExit, TopSubmits, LeftOut) as error:
             line = 0
             for frame, number in traceback.walk_tb(error.__traceback__):
-                if frame.f_globals.get("__name__") == name and frame.f_code.co_name == "<module>":
+                if frame.f_globals.get("__name__") == self.name and frame.f_code.co_name == "<module>":
                     line = number
-            place = f"stopped in line {line}" if line else "did not run"
             cause = traceback.format_exception_only(type(error), error)[-1].strip()
             if isinstance(error, TopSubmits):
                 cause = 'it uses the cluster outside `if __name__ == "__main__":`'
             else:
                 self.has_missed_setup = 0 < last_setup_line >= line
-            self.note = f"the top of the module {name} {place} on the node, so what it sets up may be missing: {cause}"
-        # After a seed at the top, all jobs would draw the same numbers.
-        for seeded in SEEDED_MODULES:
-            with contextlib.suppress(Exception):
-                sys.modules[seeded].seed()
+            places.append((f"stopped in line {line}" if line else "did not run", cause))
+        finally:
+            sys.meta_path.remove(loader)
+        self.variables = loader.variables or getattr(sys.modules.get(self.name), "__dict__", {})
+        if loader.left_out:
+            lines = sorted({line for line, _ in loader.left_out})
+            self.has_missed_setup = self.has_missed_setup or not loader.setup_lines.isdisjoint(lines)
+            places.insert(0, (f"ran without line {', '.join(map(str, lines))}", loader.left_out[0][1]))
+        if places:
+            place, cause = " and ".join(place for place, _ in places), "; ".join(cause for _, cause in places)
+            self.note = (
+                f"the top of the module {self.name} {place} on the node, so what it sets up may be missing: {cause}"
+            )
+
+    def class_like(self, maker: str, args: tuple[Any, ...]) -> Any:
+        """The class of the module that cloudpickle is about to make again, unless an edit has changed its kind."""
+        module, _, qualname = str(args[-2]).partition(":")
+        found: Any = None
+        variables = self.variables if module == self.name else {}
+        for part in qualname.split("."):
+            found = variables.get(part)
+            if not issubclass(type(found), type):
+                return None
+            variables = vars(found)
+        if (found.__module__, found.__qualname__) != (module, qualname):
+            return None
+        if maker == "_make_skeleton_class":
+            return found if type(found) is args[0] and found.__bases__ == tuple(args[2]) else None
+        with contextlib.suppress(Exception):
+            members = {one.name: one.value for one in found}
+            return found if found.__bases__ == tuple(args[0]) and members == args[3] else None
+        return None
+
+
+class TopUnpickler(LiveUnpickler):
+    """Gives the sent state to the classes that the top has made. A second class would register itself again."""
+
+    #: That of the current call.
+    top: ModuleTop | None = None
+    #: Those classes, with the members that they had.
+    taken: list[tuple[Any, dict[str, Any]]]
+
+    def find_class(self, module: str, name: str) -> Any:
+        make, top, made = super().find_class(module, name), self.top, self.made
+        if not top or name not in MAKERS[1:] or not module.startswith("cloudpickle"):
+            return make
+
+        def take(*args: Any) -> Any:
+            found = top.class_like(name, args)
+            if found is None:
+                return make(*args)
+            TopUnpickler.taken.append((found, dict(vars(found))))
+            made.append(sys.modules["cloudpickle.cloudpickle"]._lookup_class_or_track(args[-2], found))
+            return made[-1]
+
+        return take
+
+    @staticmethod
+    def restore_classes() -> None:
+        for kind, members in TopUnpickler.taken:
+            for name in {*vars(kind), *members}:
+                with contextlib.suppress(Exception):
+                    if name not in members:
+                        delattr(kind, name)
+                    elif vars(kind).get(name, kind) is not members[name]:
+                        setattr(kind, name, members[name])
+
+
+def visible_names(folder: str) -> list[str]:
+    try:
+        return [name for name in os.listdir(folder) if not name.startswith(".")]
+    except OSError:
+        return []
+
+
+def files_below(path: str) -> Iterator[tuple[str, int]]:
+    """Path and size of all that is no folder. What is not searched counts as a file."""
+    waiting, left = [path], SEARCHED_NAMES
+    while waiting:
+        path, left = waiting.pop(), left - 1
+        try:
+            found = os.lstat(path)
+            if stat.S_ISDIR(found.st_mode) and left > 0:
+                waiting += [f"{path}/{name}" for name in os.listdir(path)]
+            else:
+                yield path, found.st_size
+        except OSError:
+            yield path, 0
+
+
+@contextlib.contextmanager
+def with_daemon_threads() -> Iterator[None]:
+    """The job would wait for a thread that only the main script ends."""
+    kind: Any = threading.Thread
+    start = kind.start
+
+    def start_as_daemon(thread: threading.Thread) -> None:
+        if kind.start is start_as_daemon:
+            thread.daemon = True
+        start(thread)
+
+    kind.start = start_as_daemon
+    try:
+        yield
+    finally:
+        if kind.start is start_as_daemon:
+            kind.start = start
 
 
 @contextlib.contextmanager
@@ -68,6 +205,12 @@ def without_output() -> Iterator[None]:
         for number, copy in copies.items():
             os.dup2(copy, number)
             os.close(copy)
+        for number, name in ((1, "__stdout__"), (2, "__stderr__")):
+            try:
+                getattr(sys, name).flush()
+            except ValueError:
+                # The top has detached it, and the reports need it.
+                setattr(sys, name, io.TextIOWrapper(io.FileIO(number, "w", closefd=False), write_through=True))
 
 
 def refuse_request(*_args: Any, **_keywords: Any) -> None:

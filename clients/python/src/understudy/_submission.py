@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from . import _caller, _packages
 from ._capture import Capture, is_stable, originals
+from ._earlier_top import has_top, with_earlier_top
 from ._errors import Invalid, Refused
 from ._exclude import Exclusions
 from ._feedback import Feedback, Group
@@ -62,7 +63,8 @@ class Submission:
         self.feedback.has_same_packages = bool(packages and packages.installed)
         outputs = fields.get("outputs", [])
         given = dict(fields)
-        self._program = Function(program, keywords, fields) if callable(program) else Script(program, fields)
+        runs_top = cluster._runs_module_top
+        self._program = Function(program, keywords, fields, runs_top) if callable(program) else Script(program, fields)
         self.module = self._program.module if isinstance(self._program, Function) else None
         self.key: str | None = fields.pop("key", None)
         if self.key is not None and not (self.key and self.key.isascii() and self.key.isprintable()):
@@ -86,7 +88,7 @@ class Submission:
         #: The function as the client 0.5.0 sent it. It is made first, because generators and pickling change objects.
         self._last_form: Function | None = None
         if self.key and callable(program) and not self.packages:
-            self._last_form = Function(program, keywords, given)
+            self._last_form = Function(program, keywords, given, runs_top=False)
             self._last_form.is_last_form = True
             self._last_form.prepare(*preparation)
         #: Whether a function travels as the live object, and not only as source text.
@@ -177,6 +179,19 @@ class Submission:
         return self._send(method, path, self.packages.without_newer(earlier).added_to(body), key)
 
     def _send(self, method: str, path: str, body: dict[str, Any], key: str | None) -> dict[str, Any]:
+        """A restarted script gets its jobs back although other parts of the function's module have been edited."""
+        try:
+            return self._request(method, path, body, key)
+        except Invalid as refused:
+            jobs = body.get("jobs") or [body]
+            if refused.type != "key-reused" or not any(map(has_top, jobs)):
+                raise
+            as_earlier = with_earlier_top(jobs, self._fields_of(refused._about))
+            if as_earlier == jobs:
+                raise
+        return self._request(method, path, {**body, "jobs": as_earlier} if "jobs" in body else as_earlier[0], key)
+
+    def _request(self, method: str, path: str, body: dict[str, Any], key: str | None) -> dict[str, Any]:
         """Leaves out the optional fields that an older node refuses by name."""
         jobs = body.get("jobs") or [body.get("job", body)]
         self._add_exclude(jobs, body)

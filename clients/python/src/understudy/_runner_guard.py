@@ -1,0 +1,104 @@
+"""Part of the runner: keeps the top of a module from destroying files. The caller's import has done that already.
+
+Each job would otherwise empty the folder or the log that the earlier ones have written to.
+"""
+
+# Each call would pay for the objects of pathlib.
+# ruff: noqa: PTH113, PTH118, PTH120
+
+from __future__ import annotations
+
+import contextlib
+import os
+import sys
+from _thread import get_ident
+from collections.abc import Iterator
+from typing import Any
+
+#: For each audit event: the places of its paths among the arguments, each with that of its `dir_fd`.
+DESTROYING_EVENTS: dict[str, list[tuple[int, int | None]]] = {
+    "open": [(0, None)],
+    "os.remove": [(0, 1)],
+    "os.rmdir": [(0, 1)],
+    "os.rename": [(0, 2), (1, 3)],
+    "os.truncate": [(0, None)],
+    "shutil.rmtree": [(0, 1)],
+    "sqlite3.connect": [(0, None)],
+}
+#: Nothing tells what another program does.
+PROGRAM_EVENTS = ("os.system", "subprocess.Popen")
+WATCHED_EVENTS = {*DESTROYING_EVENTS, *PROGRAM_EVENTS, "os.mkdir"}
+
+
+class LeftOut(BaseException):
+    """Ends a statement at the top of a module."""
+
+
+class FileGuard:
+    def __init__(self) -> None:
+        self.has_hook = False
+        #: The one that runs a top.
+        self.thread: int | None = None
+        #: The job's folders, and what the top itself has made.
+        self.own_paths: set[str] = set()
+
+    @contextlib.contextmanager
+    def outside(self, folders: list[str]) -> Iterator[None]:
+        # A hook cannot be removed, so only a process that runs a top gets it.
+        if not self.has_hook:
+            self.has_hook = True
+            sys.addaudithook(self.on_event)
+        self.own_paths = {os.path.realpath(folder) for folder in folders if folder}
+        self.thread = get_ident()
+        try:
+            yield
+        finally:
+            self.thread = None
+
+    def on_event(self, event: str, args: tuple[Any, ...]) -> None:
+        if self.thread is None or event not in WATCHED_EVENTS or self.thread != get_ident():
+            return
+        if event == "open" and (not args[2] & (os.O_WRONLY | os.O_RDWR | os.O_TRUNC) or args[2] & os.O_APPEND):
+            return
+        frame = sys._getframe(1)
+        if is_import_of_library(frame):
+            return
+        if event in PROGRAM_EVENTS:
+            while frame.f_back and frame.f_globals.get("__name__") in ("subprocess", "os"):
+                frame = frame.f_back
+            if not is_library_file(frame.f_code.co_filename):
+                raise LeftOut("it starts a program")
+            return
+        for path_index, folder_index in DESTROYING_EVENTS.get(event, [(0, 2)]):
+            if isinstance(args[path_index], (str, bytes, os.PathLike)):
+                folder = args[folder_index] if folder_index and folder_index < len(args) else None
+                self.check(event, os.fsdecode(args[path_index]), folder)
+
+    def check(self, event: str, path: str, folder: int | None) -> None:
+        if folder is not None and folder >= 0:
+            path = os.path.join(f"/proc/self/fd/{folder}", path)
+        is_write = event in ("open", "os.truncate", "sqlite3.connect")
+        # To remove or rename a link leaves its target alone.
+        above, name = os.path.split(path.rstrip("/"))
+        path = os.path.realpath(path) if is_write else os.path.normpath(os.path.join(os.path.realpath(above), name))
+        if not os.path.lexists(path):
+            self.own_paths.add(path)
+            return
+        is_own = any(f"{path}/".startswith(f"{own}/") for own in self.own_paths)
+        is_cache = "/.cache/" in path or "/__pycache__/" in path or path.endswith(".lock")
+        if not is_own and not is_cache and event != "os.mkdir" and (not is_write or os.path.isfile(path)):
+            raise LeftOut(f"it could change {path}")
+
+
+def is_library_file(file: str) -> bool:
+    return "-packages/" in file or file.startswith((os.path.dirname(os.__file__), "<frozen"))
+
+
+def is_import_of_library(frame: Any) -> bool:
+    """Whether the innermost module that is being imported is an installed one."""
+    while frame and (frame.f_code.co_name != "<module>" or frame.f_code.co_filename == "<string>"):
+        frame = frame.f_back
+    return bool(frame) and is_library_file(frame.f_code.co_filename)
+
+
+file_guard = FileGuard()

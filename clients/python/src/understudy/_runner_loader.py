@@ -1,0 +1,118 @@
+"""Part of the runner: imports the function's module so that single statements can be left out, and renews its seeds."""
+
+from __future__ import annotations
+
+import ast
+import contextlib
+import os
+import sys
+from collections.abc import Iterator
+from typing import Any
+
+from ._runner_guard import LeftOut
+
+#: Functions that seed a generator, and those that make one.
+SEEDING_CALLS = (
+    "seed",
+    "manual_seed",
+    "manual_seed_all",
+    "seed_everything",
+    "seed_instance",
+    "set_random_seed",
+    "set_seed",
+)
+GENERATOR_CALLS = ("Random", "RandomState", "default_rng")
+#: The variable of the module under which its statements find the loader.
+LOADER_VARIABLE = "__understudy_loader__"
+
+
+class TopLoader:
+    """Also the finder of the module, and the context of each of its statements."""
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+        self.loader: Any = None
+        #: The variables of the module, also after its import has failed.
+        self.variables: dict[str, Any] = {}
+        #: The lines that were left out, each with the cause.
+        self.left_out: list[tuple[int, str]] = []
+        #: The lines that do more than assign variables, whose values travel with the function.
+        self.setup_lines: set[int] = set()
+        self.line = 0
+
+    def find_spec(self, name: str, path: Any, target: Any = None) -> Any:
+        if name != self.name:
+            return None
+        specs = (finder.find_spec(name, path) for finder in sys.meta_path if finder is not self)
+        spec: Any = next(filter(None, specs), None)
+        if spec and hasattr(spec.loader, "get_data") and str(spec.origin).endswith(".py"):
+            self.loader, spec.loader = spec.loader, self
+        return spec
+
+    def create_module(self, spec: Any) -> None:
+        return None
+
+    def exec_module(self, module: Any) -> None:
+        module.__loader__ = module.__spec__.loader = self.loader
+        self.variables, file = vars(module), module.__spec__.origin
+        tree = ast.parse(self.loader.get_data(file), file)
+        seedings = list(seeding_statements(tree))
+        tree.body = [self.guarded(statement) for statement in tree.body]
+        self.variables[LOADER_VARIABLE] = self
+        try:
+            exec(compile(ast.fix_missing_locations(tree), file, "exec", dont_inherit=True), self.variables)
+        finally:
+            del self.variables[LOADER_VARIABLE]
+            # After a seed at the top, all jobs would draw the same numbers.
+            for statement in seedings:
+                statement.value.args = [ast.Constant(int.from_bytes(os.urandom(4), "little") >> 1)]
+                statement.value.keywords = []
+                with contextlib.suppress(Exception, LeftOut):
+                    again = ast.fix_missing_locations(ast.Module([statement], []))
+                    exec(compile(again, file, "exec", dont_inherit=True), self.variables)
+
+    def guarded(self, statement: ast.stmt) -> ast.stmt:
+        is_text = isinstance(statement, ast.Expr) and isinstance(statement.value, ast.Constant)
+        if is_text or getattr(statement, "module", "") == "__future__":
+            return statement
+        if not isinstance(statement, ast.Assign) or not all(isinstance(one, ast.Name) for one in statement.targets):
+            self.setup_lines.add(statement.lineno)
+        context = ast.Call(ast.Name(LOADER_VARIABLE, ast.Load()), [ast.Constant(statement.lineno)], [])
+        return ast.copy_location(ast.With([ast.withitem(context, None)], [statement]), statement)
+
+    def __call__(self, line: int) -> TopLoader:
+        self.line = line
+        return self
+
+    def __enter__(self) -> None:
+        return None
+
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> bool:
+        """A later statement may need one that was left out, as `makedirs` after `rmtree`."""
+        if isinstance(error, LeftOut) or (self.left_out and isinstance(error, Exception)):
+            self.left_out.append((self.line, str(error)))
+            return True
+        return False
+
+
+def seeding_statements(tree: ast.Module) -> Iterator[Any]:
+    """Those of the top, and of the functions of the module that it calls."""
+    functions = {one.name: one for one in tree.body if isinstance(one, ast.FunctionDef)}
+    waiting: list[Any] = list(tree.body)
+    while waiting:
+        node = waiting.pop()
+        if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)):
+            continue
+        if isinstance(node, ast.If) and "'__main__'" in ast.dump(node.test):
+            waiting += node.orelse
+            continue
+        waiting += [one for field in ("body", "orelse", "finalbody") for one in getattr(node, field, ())]
+        call = getattr(node, "value", None)
+        if not isinstance(call, ast.Call):
+            continue
+        name = getattr(call.func, "id", getattr(call.func, "attr", ""))
+        if isinstance(call.func, ast.Name) and name in functions:
+            waiting += functions.pop(name).body
+        is_of_other = isinstance(node, ast.Assign) and isinstance(node.targets[0], ast.Attribute)
+        if (isinstance(node, ast.Expr) and name in SEEDING_CALLS) or (is_of_other and name in GENERATOR_CALLS):
+            yield node
