@@ -10,6 +10,8 @@ use super::addresses::{HIDDEN, credentials, without_credentials};
 
 /// Longest part of a line in an error.
 const SHOWN_BYTES: usize = 200;
+/// Shortest name of a commit.
+const COMMIT_DIGITS: usize = 7;
 /// Options whose value is an address, or a folder that the nodes have.
 const SOURCE_OPTIONS: [&str; 3] = ["--index-url", "--extra-index-url", "--find-links"];
 /// Options with any other value.
@@ -121,9 +123,15 @@ pub fn read(file: &str) -> Result<String, Vec<String>> {
     if errors.is_empty() { Ok(stored) } else { Err(errors) }
 }
 
-/// Whether a stored line is an option, names an address, or allows only one version.
+/// Whether a stored line is an option, names a file or a commit by its address, or allows only one version.
 pub(super) fn is_pinned(line: &str) -> bool {
     let requirement = line.split(';').next().unwrap_or(line);
+    if requirement.contains("git+") {
+        // A tag cannot be told from a branch.
+        let revision = requirement.split('#').next().and_then(|address| address.rsplit('@').next());
+        let revision = revision.unwrap_or_default().trim_end();
+        return revision.len() >= COMMIT_DIGITS && revision.bytes().all(|byte| byte.is_ascii_hexdigit());
+    }
     line.starts_with('-')
         || line.contains("://")
         || (requirement.contains("==") && !requirement.contains('*'))
@@ -270,6 +278,9 @@ mod tests {
 
     #[test]
     fn only_one_version_is_pinned() {
+        assert!(
+            is_pinned("a @ git+https://b/a@0123abc#subdirectory=c") && !is_pinned("a @ git+https://b/a@main")
+        );
         assert!(["a==1", "a==1 ; b", "--no-index", "a @ https://b/a.whl"].into_iter().all(is_pinned));
         assert!(!["a", "a>=1", "a==1.*", "a ; os_name == 'posix'"].into_iter().any(is_pinned));
     }
