@@ -3,7 +3,7 @@
 use api_types::to_json;
 use protocol::limits::JSON_BODY_BYTES;
 use protocol::packages::{FIELD, SHORTER};
-use protocol::{BUILT_IN_CLASSES, WarningCode, submit};
+use protocol::{WarningCode, submit};
 use serde_json::{Value, json};
 
 use super::super::step::Fields;
@@ -38,7 +38,7 @@ impl PipelineFile {
         let packages = if has_own {
             self.read_packages(&format!("{at}.{FIELD}"), step)
         } else {
-            self.packages.clone().filter(|_| BUILT_IN_CLASSES.iter().all(|class| fields["class"] != *class))
+            self.packages.clone().filter(|_| fields["class"] == "sh" || fields["class"] == "python")
         };
         if let Some(packages) = packages {
             fields.insert(FIELD.into(), packages);
