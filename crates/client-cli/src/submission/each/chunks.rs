@@ -154,6 +154,11 @@ impl Packing {
 
     /// Adds chunks that do what these jobs do to a batch without jobs.
     pub(crate) fn pack(self, jobs: &Jobs<'_>, mut batch: Value, now_ms: u64) -> Result<Value, Failure> {
+        if let Some(name) = jobs.own_variable_of(&batch["common"]["packages"]) {
+            return Err(refusal(&format!(
+                "cannot be used with a placeholder in {name}: that chooses packages, and the items of a chunk share them"
+            )));
+        }
         let has_labels = jobs.are_labelled_in_chunks(&batch)?;
         let template = Template::of(jobs, json_bytes(&batch), now_ms)?;
         let may_estimate = self.may_be_compact && jobs.items.count() > BATCH_JOBS;

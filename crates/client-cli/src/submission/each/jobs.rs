@@ -118,6 +118,21 @@ impl<'a> Jobs<'a> {
         })
     }
 
+    /// A variable that differs between the jobs, and that the build of these packages would read.
+    pub(super) fn own_variable_of(&self, packages: &Value) -> Option<&str> {
+        if packages.is_null() {
+            return None;
+        }
+        let requirements = packages.to_string();
+        for (name, value) in self.template.get("env")?.as_object()? {
+            let is_read = name.starts_with("UV_") || requirements.contains(&format!("${{{name}}}"));
+            if is_read && are_in(&self.placeholders, value) {
+                return Some(name);
+            }
+        }
+        None
+    }
+
     /// Gives each job the files that these paths name for its item, and sends them.
     pub(crate) async fn add_inputs(
         &mut self,
@@ -354,6 +369,16 @@ pub(super) mod tests {
         let shared = batch(11);
         assert!(shared["common"] == json!({"payload": script}));
         assert_eq!(shared["jobs"][0], json!({"class": "sh", "args": ["1"], "labels": {"item": "1"}}));
+    }
+
+    #[test]
+    fn only_a_variable_that_uv_reads_makes_the_packages_of_items_differ() {
+        let items = lines(2);
+        let job = json!({"class": "sh", "payload": "x", "env": {"V": "{}", "UV_OFFLINE": "1"}});
+        let jobs =
+            Jobs::new(job.as_object().unwrap().clone(), None, &items, &PlaceholderFlags::default()).unwrap();
+        assert_eq!(jobs.own_variable_of(&json!("rates==${V}")), Some("V"));
+        assert_eq!(jobs.own_variable_of(&json!("rates==1")), None);
     }
 
     #[test]
