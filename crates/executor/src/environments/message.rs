@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::JobSpec;
 use protocol::packages::{Packages, credentials, without_credentials};
 
-use super::recipe::expanded;
+use super::recipe::{expanded, references};
 
 /// Most of uv's message in the error of a job, which is one line.
 const ERROR_BYTES: usize = 600;
 /// How the names of uv's variables with passwords end.
-const PASSWORD_ENDS: [&str; 2] = ["_PASSWORD", "_TOKEN"];
+pub(super) const PASSWORD_ENDS: [&str; 2] = ["_PASSWORD", "_TOKEN"];
 /// How the system says that a disk is full.
 const FULL_DISK: [&str; 2] = ["No space left on device", "Disk quota exceeded"];
 
@@ -56,6 +56,10 @@ pub(super) fn passwords(spec: &JobSpec, packages: &Packages, env: &BTreeMap<Stri
         if spec.extensions.secrets.contains(name) || PASSWORD_ENDS.iter().any(|end| name.ends_with(end)) {
             found.insert(value.clone());
         }
+    }
+    // A variable in an address may be a token, wherever it stands.
+    for line in packages.lines().filter(|line| line.contains("://")) {
+        found.extend(references(line).filter_map(|name| env.get(name)).cloned());
     }
     let lines = packages.lines().map(|line| expanded(line, env));
     for text in lines.chain(env.values().cloned()) {

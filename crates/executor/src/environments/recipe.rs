@@ -138,7 +138,7 @@ pub(super) fn is_reserved(name: &str) -> bool {
 }
 
 /// The names in `${NAME}`. pip and uv know only those in capitals.
-fn references(text: &str) -> impl Iterator<Item = &str> {
+pub(super) fn references(text: &str) -> impl Iterator<Item = &str> {
     let is_of_name = |byte: u8| byte.is_ascii_uppercase() || byte.is_ascii_digit() || byte == b'_';
     let names = text.split("${").skip(1).filter_map(|rest| Some(rest.split_once('}')?.0));
     names.filter(move |name| !name.is_empty() && name.bytes().all(is_of_name))

@@ -5,11 +5,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use protocol::JobSpec;
-use protocol::packages::Packages;
+use protocol::packages::{Packages, without_credentials};
 use system::open_files;
 
 use super::folders::{Draft, PYTHONS_INSIDE};
-use super::message::passwords;
+use super::message::{PASSWORD_ENDS, passwords};
 use super::recipe::{Recipe, expanded, is_reserved};
 use crate::attempt::command::{ProgramLimits, ProgramSpec, base_env, node_python};
 use crate::launcher::{ENVIRONMENT_INSIDE, Launchers, Sandbox, resolved};
@@ -26,11 +26,13 @@ const CACHE_INSIDE: &str = "/understudy/cache";
 const REQUIREMENTS_FILE: &str = "requirements.txt";
 const SYSTEM_CONFIG: &str = "/etc/uv/uv.toml";
 const CONFIG_VARIABLE: &str = "UV_CONFIG_FILE";
+/// Its file has a private key.
+const CLIENT_CERTIFICATE: &str = "SSL_CLIENT_CERT";
 /// The variables of the node that name certificates for uv, Git and the programs that build packages.
 const CERTIFICATES: [&str; 6] = [
     "SSL_CERT_FILE",
     "SSL_CERT_DIR",
-    "SSL_CLIENT_CERT",
+    CLIENT_CERTIFICATE,
     "REQUESTS_CA_BUNDLE",
     "CURL_CA_BUNDLE",
     "GIT_SSL_CAINFO",
@@ -199,8 +201,10 @@ fn variables_of_node(settings: &ExecutorSettings, sandbox: Option<&Sandbox>) -> 
     for (name, value) in std::env::vars_os() {
         if let (Some(name), Some(value)) = (name.to_str(), value.to_str())
             && (name.starts_with("UV_") || CERTIFICATES.contains(&name))
+            && !env.contains_key(name)
+            && let Some(value) = for_build(name, value, sandbox.is_some())
         {
-            set(&mut env, name, value);
+            env.insert(name.to_owned(), value);
         }
     }
     if !env.contains_key("UV_NO_CONFIG") && Path::new(SYSTEM_CONFIG).is_file() {
@@ -213,6 +217,16 @@ fn variables_of_node(settings: &ExecutorSettings, sandbox: Option<&Sandbox>) -> 
         name => !is_reserved(name),
     });
     env
+}
+
+/// An isolated build runs code of its submitter, so it gets the node's logins only by `inherit_env`, as jobs do. An index keeps its
+/// address, so that uv fails instead of asking another one.
+fn for_build(name: &str, value: &str, is_isolated: bool) -> Option<String> {
+    if !is_isolated {
+        return Some(value.to_owned());
+    }
+    let is_secret = name == CLIENT_CERTIFICATE || PASSWORD_ENDS.iter().any(|end| name.ends_with(end));
+    (!is_secret).then(|| without_credentials(value))
 }
 
 /// Returns the file for uv, and sets variables for the options that uv would follow in another way than pip, or not at all.
@@ -258,4 +272,18 @@ fn as_range(versions: &str) -> String {
         return format!("=={}.*", versions.trim_end_matches(".*"));
     }
     versions.to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_isolated_build_gets_no_login_of_the_node() {
+        let index = "https://lab:s3cret@mirror/simple";
+        assert_eq!(for_build("UV_DEFAULT_INDEX", index, false).as_deref(), Some(index));
+        assert_eq!(for_build("UV_DEFAULT_INDEX", index, true).as_deref(), Some("https://****@mirror/simple"));
+        assert_eq!(for_build("UV_INDEX_LAB_PASSWORD", "s3cret", true), None);
+        assert_eq!(for_build("SSL_CLIENT_CERT", "/etc/lab.pem", true), None);
+    }
 }
