@@ -20,6 +20,8 @@ use crate::output::OutputCapture;
 
 /// Time between two looks at the free disk space while uv runs.
 const ROOM_INTERVAL: Duration = Duration::from_millis(100);
+/// More than a build can write in that time. With so much room, a message about a full disk means another one.
+const AMPLE_BYTES: u64 = 2 << 30;
 
 /// What a build needs.
 pub(super) struct Build {
@@ -156,7 +158,9 @@ impl ExecutorShared {
         let held = Held { units: self.units.take(&BTreeMap::new()).await, prepared: None, capture };
         let mut run =
             std::pin::pin!(program::run(&self.supervisors, &self.shares, program, running, held, || true));
+        let mut least_free_bytes = u64::MAX;
         let ended = loop {
+            least_free_bytes = least_free_bytes.min(self.free_bytes());
             if let Ok(ended) = tokio::time::timeout(ROOM_INTERVAL, &mut run).await {
                 break ended;
             }
@@ -186,7 +190,7 @@ impl ExecutorShared {
             _ => UvMessage::new(&printed, uv.sandbox().is_none_or(Sandbox::has_network)),
         };
         // uv has removed its temporary files by now, so there may be room again.
-        if message.tells_of_full_disk() || !has_room() {
+        if (message.tells_of_full_disk() && least_free_bytes < AMPLE_BYTES) || !has_room() {
             return Err(BuildError::FullDisk);
         }
         Err(BuildError::Failed(message))

@@ -167,7 +167,7 @@ impl ExecutorShared {
                 return Ok(found);
             }
             let running = match builds.get(&key) {
-                Some(BuildState::Failed { error, .. }) => return Err(error.clone()),
+                Some(BuildState::Failed { error, .. }) => return Err(remembered(error)),
                 Some(BuildState::Running(awaited)) => awaited.upgrade(),
                 None => None,
             };
@@ -213,9 +213,18 @@ impl ExecutorShared {
         awaited
     }
 
-    fn free_bytes(&self) -> u64 {
+    pub(super) fn free_bytes(&self) -> u64 {
         free_space(self.environments.folder()).map_or(0, |space| space.free_bytes)
     }
+}
+
+/// The user may have repaired the cause since.
+fn remembered(error: &BuildError) -> BuildError {
+    let mut error = error.clone();
+    if let BuildError::Failed(message) = &mut error {
+        message.error.push_str(" (from an earlier build; the node tries again after a minute)");
+    }
+    error
 }
 
 /// Removes the environments that were in use when the limit was exceeded, and what earlier runs have left, until the executor stops.
