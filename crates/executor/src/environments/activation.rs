@@ -14,7 +14,7 @@ use crate::launcher::ENVIRONMENT_INSIDE;
 
 /// Tells the runner of a chunk that the job has an environment, and [`Venv::python`].
 const CHUNK_VARIABLE: &str = "_UNDERSTUDY_VENV";
-/// Takes the place of [`EXEC_SCRIPT`] for a file, whose first line only the job can read.
+/// Takes the place of [`EXEC_SCRIPT`] for a command, whose first line only the job can read.
 const EXEC_FILE: &str = include_str!("exec_file.sh");
 /// The programs there belong to the system, and need its Python.
 const SYSTEM_FOLDERS: [&str; 3] = ["/bin/", "/sbin/", "/usr/"];
@@ -109,9 +109,7 @@ impl Venv {
         if let Some(command) = args.first_mut().filter(|_| script.text == EXEC_SCRIPT) {
             if is_python(command) {
                 *command = self.own_python(command)?;
-            } else if command.contains('/')
-                && !SYSTEM_FOLDERS.iter().any(|folder| command.starts_with(folder))
-            {
+            } else if !SYSTEM_FOLDERS.iter().any(|folder| command.starts_with(folder)) {
                 script.text = Bytes::from_static(EXEC_FILE.as_bytes());
             }
             return Ok(());

@@ -51,6 +51,8 @@ pub(super) struct Marker {
     /// The interpreter that the environment links to, or the image that has it.
     base: String,
     base_stamp: Stamp,
+    /// When a package was last installed or removed. `None` if jobs cannot do that.
+    packages_changed_at: Option<SystemTime>,
 }
 
 /// Differs when a file has been replaced.
@@ -95,10 +97,14 @@ impl Environment {
         &self.marker.base
     }
 
-    /// Whether it is still there, and [`Self::base`] is the same.
+    /// Whether it is still there, [`Self::base`] is the same, and no job has installed or removed a package.
     pub(crate) fn is_intact(&self) -> bool {
         let has_base = Stamp::of(Path::new(self.base())).is_ok_and(|stamp| stamp == self.marker.base_stamp);
-        has_base && self.folder.join(MARKER).exists()
+        let is_unchanged = match self.marker.packages_changed_at {
+            Some(changed_at) => modified(&site_packages(&self.venv(), &self.marker.python)) == changed_at,
+            None => true,
+        };
+        has_base && is_unchanged && self.folder.join(MARKER).exists()
     }
 
     pub(super) fn saved_use(&self) -> SystemTime {
@@ -151,11 +157,20 @@ impl Draft {
     /// Writes the marker. No process of the build may be left.
     pub(super) fn seal(&self, key: Key, sandbox: Option<&Sandbox>) -> Result<Environment> {
         let base = self.base(sandbox)?;
+        let python = self.python_name()?;
+        let mut packages_changed_at = None;
+        if sandbox.is_none() {
+            let packages = site_packages(&self.venv(), &python);
+            // Otherwise the first import would look like a change.
+            fs::create_dir_all(packages.join("__pycache__"))?;
+            packages_changed_at = Some(modified(&packages));
+        }
         let marker = Marker {
             key,
             built_at: Some(SystemTime::now()),
             bytes: tree_bytes(&self.folder),
-            python: self.python_name()?,
+            python,
+            packages_changed_at,
             base_stamp: Stamp::of(&base)?,
             base: base.to_string_lossy().into_owned(),
         };
@@ -196,6 +211,10 @@ impl Draft {
         let _ = self.sync();
         remove(&self.folder);
     }
+}
+
+fn site_packages(venv: &Path, python: &str) -> PathBuf {
+    venv.join("lib").join(python).join("site-packages")
 }
 
 fn random() -> Result<u64> {

@@ -166,6 +166,25 @@ fn submitters_share_nothing_and_a_changed_file_reaches_no_later_environment() {
 }
 
 #[test]
+fn other_packages_than_the_named_ones_are_not_used_in_silence() {
+    let Some(lab) = Lab::new() else { return };
+    lab.add_wheel("2.0", 0);
+    let fixture = lab.start();
+    let wheels = lab.path("wheels");
+    let install =
+        format!("'{}' pip install -qn --no-index -f '{}' rates==2.0; rate", uv().unwrap(), wheels.display());
+    assert_eq!(printed(&fixture.outcome(lab.needing("rates==1.0", sh(&install)))), "2.0\n");
+    let typed = |command: &str| {
+        let mut spec = JobSpec { args: vec![command.into()], ..sh(protocol::EXEC_SCRIPT) };
+        spec.extensions.files.insert("tool".into(), format!("#!{SYSTEM_PYTHON}\n").into());
+        spec.env.insert("PATH".into(), ".:/usr/bin:/bin".into());
+        fixture.outcome(lab.needing("rates==1.0", spec))
+    };
+    assert_eq!(printed(&typed("rate")), "1.0\n");
+    assert!(typed("tool").stderr.starts_with(b"understudy: the packages of the job lack tool, so "));
+}
+
+#[test]
 fn a_failure_has_the_message_of_uv_without_passwords_and_is_remembered() {
     let Some(lab) = Lab::new() else { return };
     let classes =
@@ -179,7 +198,12 @@ fn a_failure_has_the_message_of_uv_without_passwords_and_is_remembered() {
         "{first}"
     );
     lab.add_wheel("2.0", 0);
-    assert_eq!(error(lab.needing("rates==2.0", sh("true"))), first);
+    let again = error(lab.needing("rates==2.0", sh("true")));
+    assert_eq!(again, format!("{first} (from an earlier build; the node tries again after a minute)"));
+    let mut with_token = lab.needing("rates @ http://127.0.0.1:1/${KEY}/rates-1.0-py3-none-any.whl", sh(""));
+    with_token.env.extend([("KEY".into(), "t0ken".into()), ("UV_OFFLINE".into(), "1".into())]);
+    let masked = error(with_token);
+    assert!(masked.contains("127.0.0.1:1/***") && !masked.contains("t0ken"), "{masked}");
     // uv repeats a line that it cannot read.
     let broken =
         error(lab.needing("--extra-index-url https://ann:s3%2Dcret@localhost\nrates==s3-cret", sh("true")));
