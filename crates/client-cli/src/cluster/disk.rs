@@ -18,6 +18,8 @@ use crate::terminal::question;
 const POLL_PAUSE: Duration = Duration::from_millis(300);
 /// Most nodes whose room for files is told: the first ones, which keep the files of all.
 const NAMED_NODES: usize = 5;
+/// No job has finished before this time.
+const BEFORE_ALL_JOBS: &str = "2000-01-01T00:00:00Z";
 
 /// Without a subcommand, the disks are shown.
 #[derive(Debug, Args)]
@@ -36,11 +38,11 @@ enum DiskCommand {
 
 #[derive(Debug, Args)]
 struct CleanFlags {
-    /// Jobs that finished longer ago than this, or before this time: 2d, 0s, yesterday, 2027-03-01
+    /// Jobs that finished longer ago than this, or before this time: 2d, 0s, yesterday, 2027-03-01 [default: keep all jobs]
     #[arg(long, visible_alias = "older-than", value_name = "TIME", value_parser = parse_since)]
-    before: String,
+    before: Option<String>,
     /// Keep the jobs, and delete only their stored files: inputs and results over 1 MiB
-    #[arg(long)]
+    #[arg(long, requires = "before")]
     files_only: bool,
     /// Delete them without a question
     #[arg(long)]
@@ -203,7 +205,7 @@ async fn request(
 }
 
 async fn clean(client: &Client, flags: &CleanFlags) -> Outcome {
-    let plan = request(client, flags, &flags.before, true).await?;
+    let plan = request(client, flags, flags.before.as_deref().unwrap_or(BEFORE_ALL_JOBS), true).await?;
     let before = output::local_time(Some(&plan.before));
     let describe = |cleaning: &DiskCleaning| {
         let (jobs, files) = (
@@ -233,7 +235,7 @@ async fn clean(client: &Client, flags: &CleanFlags) -> Outcome {
         cleaning =
             DiskCleaning { jobs: cleaning.jobs + next.jobs, bytes: cleaning.bytes + next.bytes, ..next };
     }
-    if !client.json {
+    if !client.json && flags.before.is_some() {
         let deleted = if cleaning.jobs > 0 {
             describe(&cleaning)
         } else {
@@ -308,6 +310,12 @@ fn report(client: &Client, earlier: &[NodeDisk], now: &[NodeDisk]) -> Outcome {
                 })
                 .unwrap_or_default();
             output::line(&format!("{name} used {before}, and uses {after} now; {free} are free{due}"))?;
+            let count = |disk: &NodeDisk| disk.usage.as_ref().map_or(0, |usage| usage.environments);
+            let had = earlier.iter().find(|first| first.node == disk.node).map_or(0, count);
+            if had > count(disk) {
+                let removed = counted(had - count(disk), "unused environment");
+                output::line(&format!("{name} has removed {removed} of packages"))?;
+            }
         }
         if let Some(error) = &disk.shrink_error {
             output::print_notice(&format!("{name} could not free all disk space: {}", safe(error)));
