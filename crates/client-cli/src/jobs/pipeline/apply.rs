@@ -87,10 +87,8 @@ pub(super) async fn run(client: &Client, flags: &ApplyFlags) -> Outcome {
             Some(part) if result == "unchanged" => format!(", unless {part} differs"),
             _ => String::new(),
         };
-        output::line(&safe(&format!(
-            "{name}: {result}{unseen}{}",
-            if flags.dry_run { " (dry run)" } else { "" }
-        )))?;
+        let dry_run = if flags.dry_run { " (dry run)" } else { "" };
+        output::line(&safe(&format!("{name}: {result}{unseen}{dry_run}")))?;
         changes.iter().try_for_each(|change| output::line(&format!("  {}", safe(change))))?;
         if let Some(stored) = stored.as_deref() {
             schedule::print_times(stored)?;
