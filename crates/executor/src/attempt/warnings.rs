@@ -84,7 +84,7 @@ pub(crate) fn environment_missing(programs: &str) -> Warning {
     let folder = shown(programs.strip_suffix("/bin").unwrap_or(programs));
     WarningCode::EnvironmentMissing.with(format!(
         "the job's node does not have your environment {folder}, so it used its own Python and packages; \
-         create the environment there under the same path, or submit from outside it"
+         give the job --packages requirements.txt, create the environment there under the same path, or submit from outside it"
     ))
 }
 

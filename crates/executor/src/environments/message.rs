@@ -11,6 +11,8 @@ use super::recipe::{expanded, references};
 const ERROR_BYTES: usize = 600;
 /// How the names of uv's variables with passwords end.
 pub(super) const PASSWORD_ENDS: [&str; 2] = ["_PASSWORD", "_TOKEN"];
+/// How uv says that it has not reached a server.
+const NO_CONNECTION: &str = "error sending request";
 /// How the system says that a disk is full.
 const FULL_DISK: [&str; 2] = ["No space left on device", "Disk quota exceeded"];
 
@@ -39,6 +41,11 @@ impl UvMessage {
         error.extend([": ", shown]);
         if is_cut {
             error.push_str("… (standard error has the rest)");
+        }
+        if line.contains(NO_CONNECTION) {
+            error.push_str(
+                "; a line with --index-url or --find-links in the requirements names another source",
+            );
         }
         Self { error, whole: is_cut.then(|| format!("{}\n", printed.trim_end())) }
     }
