@@ -126,7 +126,7 @@ class LivePickler(cloudpickle.Pickler):  # type: ignore[misc]
         return NotImplemented
 
     def _note_uses(self, code: CodeType) -> None:
-        imports = {one.argval for one in dis.get_instructions(code) if one.opname == "IMPORT_NAME"}
+        imports = set(_imports_of(code))
         names = set(code.co_names)
         self.uses.add(Uses(imports, names, {"sys", "path"} <= names or not names.isdisjoint(ENVIRONMENT_NAMES)))
         for inner in code.co_consts:
@@ -147,6 +147,12 @@ class LivePickler(cloudpickle.Pickler):  # type: ignore[misc]
             return one.replace(co_filename=file, co_firstlineno=one.co_firstlineno + shift, co_consts=consts)
 
         return moved(code)
+
+
+@functools.lru_cache(maxsize=1024)
+def _imports_of(code: CodeType) -> tuple[str, ...]:
+    """Reading the instructions would take a tenth of each `submit`."""
+    return tuple(one.argval for one in dis.get_instructions(code) if one.opname == "IMPORT_NAME")
 
 
 def _imported_or_value(name: str, value: object, modules: set[str]) -> object:
