@@ -26,6 +26,8 @@ def url(tmp_path_factory):
 @pytest.fixture
 def plain(url, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
+    # The calls here leave files on purpose.
+    monkeypatch.setenv("UNDERSTUDY_NO_WARN", "files-discarded")
     return Cluster(url)
 
 

@@ -156,7 +156,7 @@ MODEL = """
 @pytest.fixture
 def model(monkeypatch):
     monkeypatch.setenv("RUNS", "")
-    return lambda first="", last="": imported("study.model", MODEL.format(first=first, last=last, codec="own"))
+    return lambda first="", last="": imported("survey.model", MODEL.format(first=first, last=last, codec="own"))
 
 
 @pytest.mark.parametrize(("reuse", "chunksize"), MODES)
@@ -191,15 +191,15 @@ def test_a_function_works_although_its_module_cannot_be_imported(url, model, mon
     jobs = [cluster.submit(module.cost, 2), cluster.submit(module.cost, 2), cluster.submit(module.copied, 2)]
     assert [job.result()[0] for job in jobs] == [module.Cost(2)] * 3 and jobs[1].result() == module.cost(2)
     assert jobs[0].stderr == ""
-    assert "the top of the module study.model stopped in line 9" in str(cluster.submit(module.cost, None).exception())
+    assert "the top of the module survey.model stopped in line 9" in str(cluster.submit(module.cost, None).exception())
 
 
 def test_a_function_works_after_its_module_was_edited(url, model):
     module = model()
-    write("study/model.py", "def broken(")
+    write("survey/model.py", "def broken(")
     with pytest.warns(ClusterWarning, match="edited after its import"):
         job = Cluster(url).submit(module.copied, 2)
-    assert job.result()[0] == module.Cost(2) and "study.model did not run" in job.stderr
+    assert job.result()[0] == module.Cost(2) and "survey.model did not run" in job.stderr
 
 
 def test_a_call_says_that_setup_was_left_out(url, model):
