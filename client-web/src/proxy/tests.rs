@@ -20,6 +20,8 @@ enum Behaviour {
     Accept,
     /// Answers 503 with this problem.
     Refuse(Value),
+    /// Says that it knows no leader, and refuses.
+    Leaderless,
     /// Receives the request and closes the connection.
     Cut,
     /// Sends one event, then nothing more.
@@ -61,6 +63,11 @@ fn respond(behaviour: &Behaviour) -> Response {
             (StatusCode::CREATED, headers, json!({"id": ID}).to_string()).into_response()
         }
         Behaviour::Refuse(problem) => (StatusCode::SERVICE_UNAVAILABLE, problem.to_string()).into_response(),
+        Behaviour::Leaderless => {
+            let problem = json!({"type": "/problems/no-quorum", "accepted": false, "detail": "no majority"});
+            (StatusCode::SERVICE_UNAVAILABLE, [("x-understudy-leader", "")], problem.to_string())
+                .into_response()
+        }
         // The body fails at once, so the connection is closed without a complete response.
         Behaviour::Cut => {
             let parts = futures_util::stream::iter([Err::<String, _>(std::io::Error::other("cut"))]);
@@ -140,9 +147,20 @@ async fn a_write_that_may_have_been_heard_is_repeated_with_the_same_key() {
     for first in [Behaviour::Cut, Behaviour::Refuse(json!({"type": "/problems/outcome-unknown", "id": ID}))] {
         let (first, second) = (node(first).await, node(Behaviour::Accept).await);
         assert_eq!(test_proxy(&[&first.url, &second.url]).submit().await.0, StatusCode::CREATED);
-        let key = |node: &Node| node.received.lock().unwrap()[0].1["idempotency-key"].clone();
+        let key = |node: &Node| node.received.lock().unwrap().last().unwrap().1["idempotency-key"].clone();
         assert_eq!(key(&first), key(&second));
     }
+}
+
+#[tokio::test]
+async fn only_one_node_without_a_leader_holds_a_write_and_one_with_a_leader_still_gets_it() {
+    let (first, second) = (node(Behaviour::Leaderless).await, node(Behaviour::Leaderless).await);
+    let (_, problem) = test_proxy(&[&first.url, &second.url]).submit().await;
+    assert_eq!((&problem["detail"], &problem["accepted"]), (&json!("no majority"), &json!(false)));
+    let good = node(Behaviour::Accept).await;
+    assert_eq!(test_proxy(&[&first.url, &second.url, &good.url]).submit().await.0, StatusCode::CREATED);
+    let received = second.received.lock().unwrap();
+    assert!(received.iter().all(|(line, ..)| line == "HEAD /api/v1/leader"), "{received:?}");
 }
 
 #[tokio::test]

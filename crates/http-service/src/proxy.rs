@@ -7,6 +7,9 @@
 //!                                             node k+1 … ─ none ─▶ no-quorum (no effect) or outcome-unknown
 //! ```
 //! A write is repeated only with the same `Idempotency-Key`, so it takes effect once even if several nodes receive it.
+//!
+//! A node without a leader holds a write for ten seconds, and clients wait only a little longer. So after one node has done that,
+//! the write goes only to nodes that know a leader.
 
 mod answer;
 mod limits;
@@ -18,9 +21,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::extract::Request;
+use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
 use tokio::sync::Semaphore;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 pub use answer::CallResult;
 pub use limits::{CONNECT_PATIENCE, READ_PATIENCE};
@@ -29,7 +33,7 @@ pub(crate) use request::goes_by_node;
 pub use upload::is_upload;
 
 use crate::{ClusterClient, Problem, ProblemKind, StopSwitch, progress};
-use limits::{BODY_UNITS, CALL_PATIENCE, CALLS};
+use limits::{BODY_UNITS, CALL_PATIENCE, CALLS, LEADER_CHECK_TIMEOUT};
 
 /// Sends requests on, and limits how many are open.
 #[derive(Debug)]
@@ -47,11 +51,22 @@ struct Attempts {
     uncertain: usize,
     ids: BTreeSet<String>,
     declined: Option<Response>,
+    /// A node has held the write, and has not got it decided.
+    is_undecided: bool,
+    /// Why a node does not know the outcome, in its words.
+    cause: Option<String>,
 }
 
 impl Attempts {
     fn new() -> Self {
-        Self { began: Instant::now(), uncertain: 0, ids: BTreeSet::new(), declined: None }
+        Self {
+            began: Instant::now(),
+            uncertain: 0,
+            ids: BTreeSet::new(),
+            declined: None,
+            is_undecided: false,
+            cause: None,
+        }
     }
 }
 
@@ -92,6 +107,9 @@ impl Forwarder {
 
     /// Sends a request to the node at this address, see [`ClusterClient`].
     pub async fn send(&self, base: &str, call: &mut ProxiedCall) -> CallResult {
+        if call.attempts.is_undecided && Box::pin(self.lacks_leader(base, &call.headers)).await {
+            return CallResult::Unreachable;
+        }
         let request = self
             .client
             .request(call.method.clone(), format!("{base}{}", call.path))
@@ -107,6 +125,15 @@ impl Forwarder {
             Some(Err(error)) if error.is_connect() || error.is_builder() => CallResult::Unreachable,
             Some(Err(_)) | None => call.unanswered(),
         }
+    }
+
+    /// Returns true if the node says that it knows no leader, or does not answer.
+    async fn lacks_leader(&self, base: &str, headers: &HeaderMap) -> bool {
+        // Every answer of the API names the leader, and a 404 costs the node least.
+        let question = self.client.request(reqwest::Method::HEAD, format!("{base}/api/v1/leader"));
+        let question = question.headers(headers.clone()).send();
+        let Ok(Ok(answer)) = timeout(LEADER_CHECK_TIMEOUT, question).await else { return true };
+        answer.headers().get("x-understudy-leader").is_some_and(|leader| leader.is_empty())
     }
 }
 
@@ -144,7 +171,8 @@ impl ProxiedCall {
         if self.is_write() && self.may_have_effect() {
             // If several attempts may have taken effect, the job's id is uncertain.
             let id = self.attempts.ids.pop_first().filter(|_| self.attempts.uncertain == 1);
-            return problem::outcome_unknown(id, self.key.as_deref()).into_response();
+            let problem = problem::outcome_unknown(id, self.key.as_deref(), self.attempts.cause.take());
+            return problem.into_response();
         }
         match self.attempts.declined.take() {
             Some(response) => response,

@@ -302,13 +302,14 @@ impl NodeClient {
             RequestOutcome::NoQuorum { handed_over } if was_too_slow() => {
                 Err(problem::too_slow(id, handed_over))
             }
-            RequestOutcome::NoQuorum { handed_over: true } => Err(problem::outcome_unknown(id)),
+            RequestOutcome::NoQuorum { handed_over: true } => Err(problem::undecided(id)),
             RequestOutcome::NoQuorum { handed_over: false } if requests.is_closed() => {
                 Err(self.no_view().not_accepted())
             }
             RequestOutcome::NoQuorum { handed_over: false } => {
-                Err(Problem::new(ProblemKind::NoQuorum, "no leader could be reached; repeating is safe")
-                    .not_accepted())
+                let detail =
+                    "no leader could be reached that has a majority of the voters; repeating is safe";
+                Err(Problem::new(ProblemKind::NoQuorum, detail).not_accepted())
             }
             RequestOutcome::Busy => {
                 Err(Problem::new(ProblemKind::Full, "too many requests wait at this node").not_accepted())

@@ -14,13 +14,22 @@ pub fn submission(errors: Vec<FieldError>) -> Problem {
 
 /// The request may have been carried out, or may still be.
 pub fn outcome_unknown(id: Option<JobId>) -> Problem {
-    let detail = match id {
+    Problem::new(ProblemKind::OutcomeUnknown, unknown_outcome_text(id)).about(id)
+}
+
+/// The same for a request that a leader has got, but could not decide.
+pub(crate) fn undecided(id: Option<JobId>) -> Problem {
+    let detail = format!("no leader with a majority has answered in time, and {}", unknown_outcome_text(id));
+    Problem::new(ProblemKind::OutcomeUnknown, detail).about(id)
+}
+
+fn unknown_outcome_text(id: Option<JobId>) -> &'static str {
+    match id {
         Some(_) => {
             "the request may have been accepted: ask for this id, or repeat it with the same Idempotency-Key"
         }
         None => "the request may have been carried out: check that, or repeat it",
-    };
-    Problem::new(ProblemKind::OutcomeUnknown, detail).about(id)
+    }
 }
 
 /// A request has waited for transfers between the nodes as long as it may. `was_sent`: the leader may have it.

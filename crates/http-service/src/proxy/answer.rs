@@ -60,6 +60,11 @@ pub(super) async fn evaluate(
     let bytes = bytes.ok().flatten().unwrap_or_default();
     let problem: Problem = serde_json::from_slice(&bytes).unwrap_or_default();
     let is_refused = !call.is_write() || problem.accepted == Some(false);
+    let is_undecided = matches!(problem.kind(), Some(ProblemKind::NoQuorum | ProblemKind::OutcomeUnknown));
+    call.attempts.is_undecided |= call.is_write() && is_undecided;
+    if problem.kind() == Some(ProblemKind::OutcomeUnknown) && !problem.detail.is_empty() {
+        call.attempts.cause = Some(problem.detail.clone());
+    }
     match problem.kind() {
         Some(ProblemKind::Stopped) if is_refused => CallResult::Declined(None),
         Some(ProblemKind::Starting | ProblemKind::NoQuorum) if is_refused => {

@@ -18,6 +18,8 @@ pub const CONNECT_PATIENCE: Duration = Duration::from_millis(1_500);
 pub const READ_PATIENCE: Duration = Duration::from_secs(8);
 /// How long a node may take to start its response to a write. Longer than a node waits for a majority.
 pub(super) const WRITE_PATIENCE: Duration = Duration::from_secs(20);
+/// Time limit for asking a node whether it knows a leader. A distant node with TLS needs several round trips.
+pub(super) const LEADER_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time after which no further node is tried, in addition to the caller's own wait.
 pub(super) const CALL_PATIENCE: Duration = Duration::from_secs(60);
 /// Maximum time without data on an event stream. Nodes send a comment every 15 s.

@@ -7,13 +7,15 @@ pub(super) fn no_node() -> Problem {
     Problem::new(ProblemKind::NoQuorum, "no node answers; repeating is safe")
 }
 
-/// A node received the request, but its outcome is unknown. `key` makes it safe to repeat.
-pub(super) fn outcome_unknown(id: Option<String>, key: Option<&str>) -> Problem {
-    let detail = match key {
-        Some(key) => format!(
+/// A node received the request, but its outcome is unknown. `key` makes it safe to repeat. `cause` is what the node has said.
+pub(super) fn outcome_unknown(id: Option<String>, key: Option<&str>, cause: Option<String>) -> Problem {
+    let detail = match (cause, key) {
+        (Some(cause), Some(key)) => format!("{cause} (Idempotency-Key: {key})"),
+        (Some(cause), None) => cause,
+        (None, Some(key)) => format!(
             "the request may have been carried out: repeat it with the Idempotency-Key {key}, or ask for the id if there is one"
         ),
-        None => "the request may have been carried out: look before repeating it".to_string(),
+        (None, None) => "the request may have been carried out: look before repeating it".to_string(),
     };
     Problem::new(ProblemKind::OutcomeUnknown, detail).about(id)
 }
