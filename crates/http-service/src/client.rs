@@ -9,12 +9,13 @@ use api_types::{Answer, Job, ProblemKind};
 use protocol::JobId;
 use reqwest::{Method, Response, Url, header};
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 
 pub use error::ApiError;
 use error::sentence;
 pub use forward_proxy::ForwardProxy;
-use refusal::{PROXY_LOGIN, READINESS, is_gateway_error, problem_of};
+use refusal::{PROXY_LOGIN, is_gateway_error, problem_of};
+pub use request::ApiRequest;
+use unknown_outcome::UnknownOutcome;
 
 use crate::progress;
 use crate::proxy::goes_by_node;
@@ -33,116 +34,18 @@ const ROUND_PAUSE: Duration = Duration::from_millis(200);
 const WAIT_SLICE: Duration = Duration::from_secs(20);
 /// Shortest interval between two such requests, for servers that answer without waiting.
 const WAIT_PAUSE: Duration = Duration::from_millis(100);
-/// How long a request without a patience of its own is retried while a proxy answers in place of the nodes.
-const GATEWAY_PATIENCE: Duration = Duration::from_secs(10);
 const TIMED_OUT: &str = "no answer in time";
 /// Beginning of the line of a failed check in the answer of `/readyz?verbose`.
 pub const FAILED_CHECK: &str = "[-] ";
 /// How long writes (with the same key) and waiting reads are retried while no node can answer.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A request to the API. A write with a key may be repeated: the same key means the same job.
-#[derive(Debug)]
-pub struct ApiRequest<'a> {
-    method: Method,
-    path: &'a str,
-    body: Option<&'a Value>,
-    key: Option<&'a str>,
-    wait: Duration,
-    patience: Duration,
-    without_timeout: bool,
-    may_be_stale: bool,
-}
-
-impl<'a> ApiRequest<'a> {
-    /// Reads `path` (`/api/v1/…`).
-    #[must_use]
-    pub fn get(path: &'a str) -> Self {
-        Self {
-            method: Method::GET,
-            path,
-            body: None,
-            key: None,
-            wait: Duration::ZERO,
-            patience: Duration::ZERO,
-            without_timeout: false,
-            may_be_stale: false,
-        }
-    }
-
-    /// A POST request with an idempotency key, which stays the same when the request is repeated.
-    #[must_use]
-    pub fn post(path: &'a str, key: &'a str) -> Self {
-        Self { method: Method::POST, key: Some(key), ..Self::get(path) }
-    }
-
-    /// A PUT request. Repeating it has no further effect.
-    #[must_use]
-    pub fn put(path: &'a str) -> Self {
-        Self { method: Method::PUT, ..Self::get(path) }
-    }
-
-    /// A DELETE request. Repeating it has no further effect.
-    #[must_use]
-    pub fn delete(path: &'a str) -> Self {
-        Self { method: Method::DELETE, ..Self::get(path) }
-    }
-
-    /// Adds a JSON body.
-    #[must_use]
-    pub fn body(self, body: &'a Value) -> Self {
-        Self { body: Some(body), ..self }
-    }
-
-    /// Extends the time limit by the wait that the request asks the server for.
-    #[must_use]
-    pub fn with_wait(self, wait: Duration) -> Self {
-        Self { wait, ..self }
-    }
-
-    /// Retries for this long while no server answers, or one refuses only for now.
-    #[must_use]
-    pub fn with_patience(self, patience: Duration) -> Self {
-        Self { patience, ..self }
-    }
-
-    /// Sets no time limit for the answer, for streams.
-    #[must_use]
-    pub fn without_timeout(self) -> Self {
-        Self { without_timeout: true, ..self }
-    }
-
-    /// Takes a list at once, even if the node is behind the others.
-    #[must_use]
-    pub fn stale(self) -> Self {
-        Self { may_be_stale: true, ..self }
-    }
-
-    /// How long the request is retried after these answers.
-    fn patience_after(&self, answers: &Answers) -> Duration {
-        let is_extended =
-            self.patience.is_zero() && answers.has_gateway_error() && !self.path.starts_with(READINESS);
-        if is_extended { GATEWAY_PATIENCE } else { self.patience }
-    }
-
-    /// The path after these answers. A proxy may give up before a wait is over, every time. So the repeat does not wait, and its caller
-    /// asks again.
-    fn path_after(&self, answers: &Answers) -> String {
-        let only_reads = self.method == Method::GET || self.path.starts_with("/api/v1/jobs/wait?");
-        match self.path.split_once("?wait=") {
-            Some((path, wait)) if only_reads && answers.has_gateway_error() && !wait.contains('&') => {
-                format!("{path}?wait=1ms")
-            }
-            _ => self.path.to_string(),
-        }
-    }
-}
-
 /// What the servers have answered to one request so far.
 #[derive(Default)]
 struct Answers {
     first_refusal: OnceLock<String>,
     gateway_error: AtomicBool,
+    outcome: UnknownOutcome,
 }
 
 impl Answers {
@@ -355,7 +258,7 @@ impl ApiClient {
             };
             let patience = request.patience_after(&answers);
             if is_final || began.elapsed() + ROUND_PAUSE >= patience {
-                return Err(failure);
+                return Err(if request.only_reads() { failure } else { answers.outcome.correct(failure) });
             }
             if matches!(failure, ApiError::NoAnswer { .. }) || began.elapsed() >= NOTICE_AFTER {
                 let advice = if failure.is_absent_here() { self.advice_if_absent } else { "" };
@@ -403,7 +306,7 @@ impl ApiClient {
         let (mut tried, mut without_leader) = (Vec::new(), None);
         for at in (first..first + self.servers.len()).map(|at| at % self.servers.len()) {
             let server = &self.servers[at];
-            match self.send_to(request, server, &request.path_after(answers)).await {
+            match self.send_to(request, server, answers).await {
                 Ok(answer) if answer.status().is_success() => {
                     self.preferred.store(at, Ordering::Relaxed);
                     return Ok(answer);
@@ -412,6 +315,7 @@ impl ApiClient {
                     let problem = Box::new(problem_of(answer).await);
                     let at = server.as_str().trim_end_matches('/');
                     answers.first_refusal.get_or_init(|| format!("{at} answered: {}", sentence(&problem)));
+                    answers.outcome.add_answer(&problem);
                     match problem.kind() {
                         Some(ProblemKind::Stopped) => tried
                             .push((server.clone(), format!("{}{}", error::STOPPED, safe(&problem.detail)))),
@@ -430,8 +334,13 @@ impl ApiClient {
     }
 
     /// Sends a request to one server. The error says why there is no answer.
-    async fn send_to(&self, request: &ApiRequest<'_>, server: &Url, path: &str) -> Result<Response, String> {
-        let mut builder = self.request_to(server, request.method.clone(), path);
+    async fn send_to(
+        &self,
+        request: &ApiRequest<'_>,
+        server: &Url,
+        answers: &Answers,
+    ) -> Result<Response, String> {
+        let mut builder = self.request_to(server, request.method.clone(), &request.path_after(answers));
         if let Some(key) = request.key {
             builder = builder.header("idempotency-key", key);
         }
@@ -442,8 +351,12 @@ impl ApiClient {
             builder = builder.json(body);
         }
         builder = builder.header(header::ACCEPT, "application/json, text/plain;q=0.9, */*;q=0.1");
-        let explain =
-            |cause| self.proxy.as_ref().map_or_else(|| root_cause(&cause), |proxy| proxy.explain(&cause));
+        let explain = |cause: reqwest::Error| {
+            if !cause.is_connect() && !cause.is_builder() {
+                answers.outcome.add_unanswered();
+            }
+            self.proxy.as_ref().map_or_else(|| root_cause(&cause), |proxy| proxy.explain(&cause))
+        };
         if request.without_timeout {
             return builder.send().await.map_err(explain);
         }
@@ -453,7 +366,10 @@ impl ApiClient {
         let answer = progress::wait_for_answer(self.http.execute(built), body_bytes, timeout, || {
             self.has_progress(server)
         });
-        let answer = answer.await.ok_or(TIMED_OUT)?;
+        let Some(answer) = answer.await else {
+            answers.outcome.add_unanswered();
+            return Err(TIMED_OUT.to_string());
+        };
         Ok(progress::with_idle_timeout(answer.map_err(explain)?, timeout))
     }
 
@@ -484,6 +400,8 @@ mod direct;
 mod error;
 mod forward_proxy;
 mod refusal;
+mod request;
 mod stopping;
 #[cfg(test)]
 mod tests;
+mod unknown_outcome;

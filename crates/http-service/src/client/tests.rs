@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use axum::Router;
 use axum::http::{HeaderMap, StatusCode as Status};
 use axum::routing::any;
+use serde_json::Value;
 
 use super::*;
 
@@ -71,6 +72,40 @@ async fn a_patient_request_outlives_a_lost_quorum_and_keeps_its_key() {
         .await
         .unwrap();
     assert_eq!(*keys.lock().unwrap(), ["k2", "k2", "k2"]);
+}
+
+#[tokio::test]
+async fn a_write_that_a_node_may_have_got_ends_with_an_unknown_outcome_whatever_comes_later() {
+    const UNKNOWN: &str = r#"{"type":"/problems/outcome-unknown","status":503,"detail":"maybe","id":"J"}"#;
+    let write = async |servers: Vec<String>, timeout: Duration| {
+        let request = ApiRequest::post("/api/v1/jobs", "k").with_patience(timeout);
+        ApiClient::new(servers).unwrap().send(request).await.unwrap_err()
+    };
+    let (unsure, _) = server(&[(503, UNKNOWN), (503, NO_QUORUM)]).await;
+    assert_eq!(
+        write(vec![unsure], 4 * ROUND_PAUSE).await.to_string(),
+        "maybe (503 outcome-unknown)\n  job J"
+    );
+
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let cutting = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        while let Ok((connection, _)) = listener.accept().await {
+            connection.readable().await.unwrap();
+        }
+    });
+    let (without_leader, _) = server(&[(503, NO_QUORUM)]).await;
+    let closed = closed_address().await;
+    for (servers, kind) in [
+        (vec![cutting.clone()], Some(ProblemKind::OutcomeUnknown)),
+        (vec![cutting.clone(), without_leader.clone()], Some(ProblemKind::OutcomeUnknown)),
+        (vec![closed.clone(), without_leader], Some(ProblemKind::NoQuorum)),
+        (vec![closed], None),
+    ] {
+        assert_eq!(write(servers.clone(), Duration::ZERO).await.kind(), kind, "{servers:?}");
+    }
+    let read = ApiClient::new(vec![cutting]).unwrap().send(ApiRequest::get("/x")).await.unwrap_err();
+    assert!(matches!(read, ApiError::NoAnswer { .. }), "{read}");
 }
 
 #[tokio::test]
