@@ -43,6 +43,7 @@ pub fn app(client_web: ClientWeb) -> Result<GuardedService, String> {
     let log_store = logdb.map(|url| LogStoreClient::new(&url, &security, stop_switch.watch())).transpose()?;
     let proxy = ApiProxy::new(&servers, &security, log.clone(), port, Arc::clone(&stop_switch))?;
     tokio::spawn(proxy.clone().follow_leader());
+    tokio::spawn(proxy.clone().follow_names());
     tokio::spawn(security.clone().follow_people(move || servers.clone(), stop_switch.watch()));
     // Subscribes before the task starts, so that no change is missed.
     tokio::spawn(follow_stop_switch(stop_switch.watch(), Arc::clone(&stop_switch), log.clone()));
@@ -50,13 +51,15 @@ pub fn app(client_web: ClientWeb) -> Result<GuardedService, String> {
     let metrics =
         move |State(proxy): State<ApiProxy>| std::future::ready(security.add_metrics(proxy.metrics()));
     let api = proxy.api();
+    let (for_peers, store_peer) = (proxy.clone(), log_store.as_ref().map(LogStoreClient::peer));
+    let peers = Arc::new(move || for_peers.peers().into_iter().chain(store_peer.clone()).collect::<Vec<_>>());
     let routes = crate::router(access.guard_calls(api.clone()))
         .merge(api)
         // `self` means this container, not the node that receives forwarded requests.
         .merge(access.stop_routes())
         .merge(log_store.map_or_else(Router::new, |store| store.router()))
         .merge(Router::new().route("/readyz", get(readyz)).route("/metrics", get(metrics)).with_state(proxy))
-        .merge(logdb::logging_router(log, None));
+        .merge(logdb::logging_router(log, None, peers));
     Ok(access.guard(routes))
 }
 

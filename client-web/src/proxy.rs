@@ -4,6 +4,7 @@
 mod job_lines;
 mod leader;
 mod limits;
+mod peers;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -14,8 +15,9 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use http_service::proxy::{CONNECT_PATIENCE, CallResult, Forwarder, ProxiedCall, READ_PATIENCE};
 use http_service::{CLIENT_PORT_HEADER, ClusterClient, HttpSecurity, MetricsText, Origin, StopSwitch};
-use logdb::Log;
 use logdb::record::now_ms;
+use logdb::{Log, Peer};
+use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use job_lines::AwaitedJobs;
@@ -40,6 +42,8 @@ struct ProxyState {
     /// Index of the server that is asked first.
     preferred: AtomicUsize,
     names: ServerNames,
+    /// The servers as they have last named themselves, also those that no longer answer.
+    peers: Mutex<Vec<Peer>>,
     awaited: AwaitedJobs,
     /// The HTTP port of this container, for log lines of the nodes.
     port: u16,
@@ -76,6 +80,7 @@ impl ApiProxy {
         Ok(Self(Arc::new(ProxyState {
             forwarder: Forwarder::new(client.clone(), Arc::clone(&stop_switch)),
             names: ServerNames::new(servers.len()),
+            peers: Mutex::new(servers.iter().map(peers::unnamed).collect()),
             awaited: AwaitedJobs::default(),
             port,
             servers,

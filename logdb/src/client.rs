@@ -16,6 +16,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::limits;
+use crate::peers::Peer;
 use crate::record::Record;
 
 /// Client of a log store. Clones share their connections.
@@ -49,6 +50,12 @@ impl LogStoreClient {
     #[must_use]
     pub fn of_member(http: &str, client: ClusterClient, stopped: watch::Receiver<bool>) -> Self {
         Self { base: http.to_string(), client, stopped }
+    }
+
+    /// The store, for links to it.
+    #[must_use]
+    pub fn peer(&self) -> Peer {
+        Peer { name: Some("log store".to_string()), number: None, url: self.base.clone() }
     }
 
     /// Routes `GET /api/v1/logs`, which forwards requests to the store.

@@ -30,6 +30,10 @@ pub const FILES: usize = 16;
 pub const PAGE_LINES: usize = 1_000;
 /// Maximum number of lines per response.
 pub const PAGE_LINES_MOST: usize = 10_000;
+/// Maximum number of changes of the leader that the page of a log marks.
+pub const PAGE_LEADERS: usize = 200;
+/// Maximum number of other logs that it links to.
+pub const PAGE_LOG_LINKS: usize = 12;
 /// Maximum number of readers that follow one log.
 pub const FOLLOWERS: usize = 64;
 /// How often a reader that follows `source=cluster` checks for new facts.

@@ -14,6 +14,7 @@ use tokio::sync::{Semaphore, watch};
 
 use crate::limits;
 use crate::line::{Line, LineKind};
+use crate::peers::{LeaderChange, SeenLeader};
 use crate::record::{Level, Record, now_ms, safe_name};
 use crate::writer::{Console, LogWriter, NO_NUMBER, files};
 
@@ -52,6 +53,7 @@ pub(crate) struct LogShared {
     ring: Mutex<RingBuffer>,
     new_lines: watch::Sender<NewLineSignal>,
     followers: Arc<Semaphore>,
+    leaders: watch::Sender<VecDeque<SeenLeader>>,
     earlier_runs: OnceLock<Vec<EarlierRun>>,
 }
 
@@ -157,6 +159,28 @@ impl Log {
         if let Some(writer) = &self.writer {
             writer.wake();
         }
+    }
+
+    /// Notes who leads in this term, for a mark on the log's page. That makes no line. A leader that is known already is ignored,
+    /// because a node that is behind may name it again.
+    pub fn note_leader(&self, name: &str, term: u64) {
+        self.shared.leaders.send_if_modified(|leaders| {
+            if leaders.iter().rev().any(|seen| seen.term == term && &*seen.change.name == name) {
+                return false;
+            }
+            let number = leaders.back().map_or(0, |seen| seen.number) + 1;
+            let change = LeaderChange { name: safe_name(name), time_ms: now_ms() };
+            leaders.push_back(SeenLeader { change, term, number, after_seq: self.last() });
+            if leaders.len() > limits::PAGE_LEADERS {
+                leaders.pop_front();
+            }
+            true
+        });
+    }
+
+    /// The newest leaders that were noted, oldest first.
+    pub(crate) fn leaders(&self) -> watch::Receiver<VecDeque<SeenLeader>> {
+        self.shared.leaders.subscribe()
     }
 
     /// Sets the container's number on consoles. The founding node has 1 and client-web 0.
@@ -311,6 +335,7 @@ impl LogShared {
             ring: Mutex::default(),
             new_lines: watch::Sender::new(NewLineSignal { last: 0, closed: false }),
             followers: Arc::new(Semaphore::new(limits::FOLLOWERS)),
+            leaders: watch::Sender::default(),
             earlier_runs,
         }
     }

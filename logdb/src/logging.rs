@@ -1,7 +1,10 @@
 //! `GET /logging`: a container's own log for people, browsers and programs. It depends on no other process.
 
+mod filter;
+mod own_page;
 pub(crate) mod page;
 pub(crate) mod query;
+pub(crate) mod rows;
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -19,10 +22,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::line::Line;
 use crate::log::{EarlierRun, Log};
+use crate::peers::PeerSource;
 use crate::record::{CLUSTER, Record, json_line};
+use crate::store::search_text::LineMatch;
 use crate::{block, limits};
-use http_service::wants_html;
-use page::PageLine;
+use own_page::keep_matching;
 use query::{Format, LogQuery, LogSource};
 
 /// Reads facts of the ledger as lines. The arguments are `(after, limit, wording)`: the result is the oldest `limit` facts above
@@ -76,15 +80,17 @@ pub struct LogHead {
 }
 
 /// Creates the routes `/logging`, `/logging/live.js` and `/logging/live.css`. `cluster` answers `?source=cluster`; if it is
-/// `None`, the answer is 404.
-pub fn logging_router(log: Log, cluster: Option<ClusterFacts>) -> Router {
-    Router::new().route("/logging", get(logging)).with_state(LineView { log, cluster }).merge(page::assets())
+/// `None`, the answer is 404. The page names `peers`, and links to their logs.
+pub fn logging_router(log: Log, cluster: Option<ClusterFacts>, peers: PeerSource) -> Router {
+    let view = LineView { log, cluster, peers };
+    Router::new().route("/logging", get(logging)).with_state(view).merge(page::assets())
 }
 
 #[derive(Clone)]
 struct LineView {
     log: Log,
     cluster: Option<ClusterFacts>,
+    peers: PeerSource,
 }
 
 async fn logging(
@@ -104,44 +110,50 @@ async fn logging(
     match (query.source, on_disk) {
         (LogSource::Cluster, _) => view.cluster_lines(&query).await,
         (LogSource::Own, Some(incarnation)) => view.earlier_lines(incarnation, &query).await,
-        (LogSource::Own, None) if query.format.is_none() && !query.follow && wants_html(&headers) => {
-            let lines: Vec<PageLine> = view.select(&query).iter().map(|record| line(record)).collect();
-            let has_ledger = view.cluster.is_some();
-            let body = page::page(view.log.name(), view.log.incarnation(), &lines, has_ledger);
-            with_safe_headers(([(header::CONTENT_TYPE, "text/html; charset=utf-8")], body))
-        }
-        (LogSource::Own, None) => view.own_lines(&query),
+        (LogSource::Own, None) if query.is_page(&headers) => view.page(&query),
+        (LogSource::Own, None) => match query.filter.conditions() {
+            Ok(conditions) if query.format == Some(Format::Rows) => view.live_rows(&query, conditions),
+            Ok(conditions) => view.own_lines(&query, conditions),
+            Err(error) => error_response(StatusCode::BAD_REQUEST, &error),
+        },
     }
 }
 
 impl LineView {
-    fn select(&self, query: &LogQuery) -> Vec<Arc<Record>> {
-        match query.after {
-            Some(seq) => self.log.after(seq, query.limit),
-            None => self.log.newest(query.limit),
+    /// The first matching lines after the query's number, or the newest ones.
+    fn select(&self, query: &LogQuery, conditions: &LineMatch) -> Vec<Arc<Record>> {
+        if conditions.is_empty() {
+            return match query.after {
+                Some(seq) => self.log.after(seq, query.limit),
+                None => self.log.newest(query.limit),
+            };
         }
+        let mut lines = self.log.lines_after(query.after.unwrap_or(0), limits::RING_LINES);
+        lines.retain(|line| conditions.fits(line, false));
+        let older = if query.after.is_some() { 0 } else { lines.len().saturating_sub(query.limit) };
+        let selected = lines.iter().skip(older).take(query.limit);
+        selected.map(|line| Arc::new(line.record(self.log.source()))).collect()
     }
 
-    fn own_lines(&self, query: &LogQuery) -> Response {
+    fn own_lines(&self, query: &LogQuery, conditions: LineMatch) -> Response {
         if let (Some(Format::Block), Some(after)) = (query.format, query.after) {
             let lines = self.log.lines_after(after, query.limit);
             return block_response(query, &self.head(), self.log.source(), &lines);
         }
-        let lines = self.select(query);
+        let lines = self.select(query, &conditions);
         if !query.follow {
             return page_response(query, &self.head(), &lines);
         }
         let first = render(query, &self.head(), &lines);
         let seen = lines.last().map_or(query.after.unwrap_or(0).min(self.log.last()), |record| record.seq);
-        let Some(follower) = self.log.follow(seen) else {
-            let detail = format!("{} readers follow this log already", limits::FOLLOWERS);
-            return error_response(StatusCode::SERVICE_UNAVAILABLE, &detail);
-        };
+        let Some(follower) = self.log.follow(seen) else { return too_many_followers() };
         let format = query.format;
-        let new_lines = stream::unfold(follower, move |mut follower| async move {
-            let lines = follower.next().await?;
-            Some((formatted(format, &lines), follower))
-        });
+        let new_lines =
+            stream::unfold((follower, conditions), move |(mut follower, conditions)| async move {
+                let mut lines = follower.next().await?;
+                keep_matching(&mut lines, &conditions);
+                Some((formatted(format, &lines), (follower, conditions)))
+            });
         as_stream(query, first, new_lines)
     }
 
@@ -233,10 +245,6 @@ fn fact_records(lines: &[Line]) -> Vec<Arc<Record>> {
     lines.iter().map(|line| Arc::new(line.record(&source))).collect()
 }
 
-fn line(record: &Record) -> PageLine {
-    PageLine { seq: record.seq, level: record.level, time_ms: None, text: record.text() }
-}
-
 /// Answers with these lines, which are of one source.
 fn page_response(query: &LogQuery, head: &LogHead, records: &[Arc<Record>]) -> Response {
     if query.format == Some(Format::Block) {
@@ -278,6 +286,8 @@ pub(crate) fn as_stream(
     first: String,
     new_lines: impl Stream<Item = String> + Send + 'static,
 ) -> Response {
+    // A filter may leave nothing of new lines.
+    let new_lines = new_lines.filter(|part| std::future::ready(!part.is_empty()));
     let all = stream::iter([first]).chain(new_lines).map(|part| Ok::<_, Infallible>(Bytes::from(part)));
     lines_response(query, Body::from_stream(all))
 }
@@ -287,7 +297,7 @@ pub(crate) fn lines_response(query: &LogQuery, body: Body) -> Response {
     let kind = match query.format {
         Some(Format::Jsonl) => "application/x-ndjson",
         Some(Format::Block) => "application/octet-stream",
-        Some(Format::Text) | None => "text/plain; charset=utf-8",
+        Some(Format::Text | Format::Rows) | None => "text/plain; charset=utf-8",
     };
     with_safe_headers(([(header::CONTENT_TYPE, kind)], body))
 }
@@ -295,6 +305,12 @@ pub(crate) fn lines_response(query: &LogQuery, body: Body) -> Response {
 /// Creates a plain-text error response.
 pub(crate) fn error_response(status: StatusCode, detail: &str) -> Response {
     with_safe_headers((status, [(header::CONTENT_TYPE, "text/plain; charset=utf-8")], format!("{detail}\n")))
+}
+
+/// The refusal of a further reader that follows the log.
+pub(crate) fn too_many_followers() -> Response {
+    let detail = format!("{} readers follow this log already", limits::FOLLOWERS);
+    error_response(StatusCode::SERVICE_UNAVAILABLE, &detail)
 }
 
 /// Adds headers that keep browsers from running or storing anything of a log.

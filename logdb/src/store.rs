@@ -12,11 +12,12 @@ mod embedded;
 mod fetch;
 mod held_lines;
 pub(crate) mod input;
+mod logging;
 mod merged;
 pub(crate) mod port;
 mod routes;
 mod search_routes;
-mod search_text;
+pub(crate) mod search_text;
 pub(crate) mod tables;
 mod writer;
 

@@ -38,6 +38,10 @@ impl ApiProxy {
         let mut names = self.0.names.lock();
         names[at] = text("x-understudy-node").map(str::to_string);
         let leader = text("x-understudy-leader");
+        let term = text("x-understudy-term").and_then(|term| term.parse().ok());
+        if let (Some(leader), Some(term)) = (leader.filter(|name| !name.is_empty()), term) {
+            self.0.log.note_leader(leader, term);
+        }
         let leader = names.iter().position(|name| name.is_some() && name.as_deref() == leader);
         let next = leader.unwrap_or(at);
         if self.0.preferred.swap(next, Ordering::Relaxed) != next {

@@ -468,9 +468,9 @@ operations! {
     CheckLiveness: GET "/livez" "Ask whether the process lives"
         [] => 200: Text;
     /// With `format=jsonl`, the first line names what is kept: `first`, `last`, `incarnation` (this run) and
-    /// `earlier` runs. Errors are plain text.
+    /// `earlier` runs. `q`, `job`, `node` and `level` do not work with `incarnation` or `source`. Errors are plain text.
     GetOwnLog: GET "/logging" "Read the log of this process"
-        [AFTER_LINE, LINES, FORMAT, ORDER, FOLLOW, INCARNATION, SOURCE] => 200 400 404: Lines;
+        [SEARCH, JOB, NODE, LEVEL, AFTER_LINE, LINES, FORMAT, ORDER, FOLLOW, INCARNATION, SOURCE] => 200 400 404: Lines;
     /// Needs `--chaos`. Answers `True` or `False`.
     ToggleStop: GET "/stop" "Stop the service of this process, or resume it"
         [] => 200: Text, or [ChaosOff];

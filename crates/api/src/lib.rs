@@ -49,7 +49,8 @@ pub fn service(client: NodeClient, pages: impl FnOnce(Router) -> Router) -> Guar
     tokio::spawn(logs::store::watch(context.clone()));
     let api = router::router(context.clone());
     let cluster_log = logs::ClusterLog::new(context.clone());
-    let logging = logdb::logging_router(context.node.log.clone(), Some(cluster_log.source()));
+    let peers = logs::peers(context.clone());
+    let logging = logdb::logging_router(context.node.log.clone(), Some(cluster_log.source()), peers);
     let logging = logging.route_layer(from_fn_with_state(context.clone(), forwarding::cluster_log));
     let internal_api = api.clone().layer(from_fn_with_state(context.clone(), access::stamp_response));
     let routes = pages(context.state.access_rules.guard_calls(internal_api)).merge(api).merge(logging);

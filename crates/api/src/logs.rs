@@ -13,7 +13,9 @@ use api_types::{JOB_LOG_LINES, LogGap, LogLine, Logs};
 use axum::http::HeaderMap;
 use http_service::{Problem, ProblemKind};
 use logdb::record::{now_ms, time_text};
-use logdb::{CLUSTER, ClusterFactPage, ClusterFacts, FactWording, MergedSearch, Record, SkippedLines};
+use logdb::{
+    CLUSTER, ClusterFactPage, ClusterFacts, FactWording, MergedSearch, Peer, PeerSource, Record, SkippedLines,
+};
 use node::NodeView;
 use node::log_lines::FactLines;
 use node_services::problem;
@@ -138,6 +140,19 @@ pub(super) fn note_client(context: &ApiContext, headers: &HeaderMap, job: JobId)
     if let Some(port) = port {
         context.node.handle.client_ports.add(job, port);
     }
+}
+
+/// The members and the log store, for the page of this node's log. That needs no event loop either.
+pub(super) fn peers(context: ApiContext) -> PeerSource {
+    Arc::new(move || {
+        let mut peers = Vec::new();
+        for member in context.node.handle.members.present() {
+            let url = context.state.client.url_of(&member.http);
+            peers.push(Peer { name: Some(member.name), number: Some(member.number), url });
+        }
+        peers.extend(context.state.log_store.as_ref().map(logdb::LogStoreClient::peer));
+        peers
+    })
 }
 
 /// The newest facts so far, and access to the ledger and history for the others.

@@ -88,6 +88,18 @@ impl EventLogger {
         self.kinds.clear();
     }
 
+    /// Remembers who is a member now, for the links between the logs.
+    pub(crate) fn set_present(&self, members: &Arc<Vec<protocol::Member>>) {
+        self.known.set_present(members);
+    }
+
+    /// Marks a new leader on the page of the log.
+    pub(crate) fn leader_changed(&self, leader: NodeId, term: u64) {
+        if let Some(member) = self.known.all().get(&leader) {
+            self.log.note_leader(&member.name, term);
+        }
+    }
+
     /// Handles a fact of the ledger. Only the leader logs it (`leading`). Other nodes remember what later lines need.
     pub fn fact(&mut self, fact: &Fact, ledger: &Ledger, leading: bool) {
         if let FactKind::Joined { node, name } = &fact.kind {

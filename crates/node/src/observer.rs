@@ -154,6 +154,7 @@ impl Observer {
         match output {
             Output::Fact { fact, job } => self.fact(core, fact, job),
             Output::Promoted { term } => {
+                self.logger.leader_changed(node_id(core), term);
                 self.logger.promoted(term);
                 self.on_leader_changed(core, term, Some(node_id(core)));
             }
@@ -167,7 +168,7 @@ impl Observer {
             Output::Links => self.redial = true,
             Output::Members | Output::Forwarding => {
                 if core.summary().is_none() {
-                    self.members = Arc::new(core.ledger().members().cloned().collect());
+                    self.set_members(core.ledger().members().cloned().collect());
                 }
                 self.logger.remember(core.ledger());
                 self.redial = true;
@@ -202,11 +203,16 @@ impl Observer {
         }
     }
 
+    fn set_members(&mut self, members: Vec<Member>) {
+        self.members = Arc::new(members);
+        self.logger.set_present(&self.members);
+    }
+
     /// Takes from a summary what a replica takes from facts.
     fn on_summary(&mut self, core: &NodeCore) {
         let Some(summary) = core.summary() else { return };
         if !summary.members().eq(self.members.iter()) {
-            self.members = Arc::new(summary.members().cloned().collect());
+            self.set_members(summary.members().cloned().collect());
             self.logger.remember_members(&self.members);
         }
     }
@@ -275,8 +281,9 @@ impl Observer {
         self.leader = leader;
         let Some(leader) = leader else { return };
         if self.members.is_empty() {
-            self.members = Arc::new(core.ledger().members().cloned().collect());
+            self.set_members(core.ledger().members().cloned().collect());
         }
+        self.logger.leader_changed(leader, term);
         let _ = self.events.send(NodeEvent::Leader { term, leader, previous: before, gap_ms });
         let unsent = std::mem::take(&mut self.unsent);
         match self.known_leader() {

@@ -1,56 +1,88 @@
-// Adds new lines to the page as text, never as markup. The log may be of a later start of the container when a cut
-// connection comes back: then its numbers begin anew.
+// Adds new rows to the page. The server has filtered and escaped them, as it has those that the page began with. The log may be of
+// a later start of the container when a cut connection comes back: then its numbers begin anew.
 "use strict";
 (() => {
   const list = document.getElementById("log");
   const conn = document.getElementById("conn");
-  const most = 5000;
+  const form = document.getElementById("filter");
+  const MOST_ROWS = 10000;
+  const FILTERS = ["q", "node", "level", "job"];
+
+  // Only the fields that are set go into the address.
+  function filterOf(fields) {
+    const query = new URLSearchParams();
+    for (const name of FILTERS) if (fields.get(name)) query.set(name, fields.get(name));
+    return query;
+  }
+
+  function applyFilter(event) {
+    event.preventDefault();
+    const query = filterOf(new FormData(form)).toString();
+    location.assign(query ? `/logging?${query}` : "/logging");
+  }
+
+  // The names of containers are known only among themselves, and their ports are published on the reader's machine. A port that
+  // comes a second time is that of another machine.
+  function correctHosts() {
+    const isLoopback = (host) => host === "localhost" || host === "[::1]" || host.startsWith("127.");
+    const hosts = new Map([[location.port, location.hostname]]);
+    for (const link of document.querySelectorAll("header a")) {
+      if (!hosts.has(link.port)) hosts.set(link.port, link.hostname);
+      const isPublished = isLoopback(location.hostname) && hosts.get(link.port) === link.hostname;
+      if (isPublished || isLoopback(link.hostname)) link.hostname = location.hostname;
+    }
+  }
+
+  form.addEventListener("submit", applyFilter);
+  for (const select of form.querySelectorAll("select")) select.addEventListener("change", applyFilter);
+  // After "back", a browser shows the fields as they were left, beside the lines of the address.
+  window.addEventListener("pageshow", (event) => { if (event.persisted) form.reset(); });
+  correctHosts();
+  if (!list) return;
+
   let last = Number(list.dataset.last);
   let incarnation = list.dataset.incarnation;
 
   const atEnd = () => window.innerHeight + window.scrollY >= document.body.scrollHeight - 40;
+  // These times sort as texts.
+  const timeOf = (row) => row.querySelector("time").textContent;
 
-  // A line that arrives late stands where it happened. These times sort as texts. A client's lines come before those that nodes have
-  // about its job in the same millisecond.
-  function lineBefore(record, isOfClient) {
-    const timeOf = (line) => line.firstElementChild.textContent;
+  // In the log store, a line that arrives late stands where it happened. A new leader comes first in its millisecond, and a client's
+  // lines come before those that nodes have about its job.
+  function rowBefore(row) {
+    const time = timeOf(row);
+    const isLater = (other) => timeOf(other) > time || (timeOf(other) === time && row.matches(".leader"));
     let before = list.lastElementChild;
-    while (before && timeOf(before) > record.time) before = before.previousElementSibling;
-    for (let other = before; isOfClient && other && timeOf(other) === record.time; other = other.previousElementSibling) {
-      if (!other.textContent.includes(record.job)) continue;
-      if ("client" in other.dataset || other.textContent.includes(": Created payload")) break;
+    while (before && isLater(before)) before = before.previousElementSibling;
+    if (!("client" in row.dataset)) return before;
+    for (let other = before; other && timeOf(other) === time; other = other.previousElementSibling) {
+      if (other.dataset.job !== row.dataset.job) continue;
+      if ("client" in other.dataset) break;
       before = other.previousElementSibling;
     }
     return before;
   }
 
-  function add(record) {
+  function add(html) {
     const stay = atEnd();
-    const line = document.createElement("li");
-    // The log store has its own numbers (n), and so has a container (seq).
-    const number = record.n ?? record.seq;
-    line.dataset.seq = number;
-    line.dataset.level = record.level;
-    if (record.n === undefined) {
-      line.textContent = `${record.seq} ${record.time} ${record.level} ${record.node} ${record.message}`;
-      list.append(line);
-    } else {
-      const time = document.createElement("time");
-      time.textContent = record.time;
-      line.append(time, ` <Log ${record.n}, Container ${record.container ?? "-"}: ${record.message}>`);
-      if (record.event === "forwarded" || record.message.startsWith("Created payload")) line.dataset.client = "";
-      const before = lineBefore(record, "client" in line.dataset);
-      if (before) before.after(line); else list.prepend(line);
+    const template = document.createElement("template");
+    template.innerHTML = html;
+    for (const row of [...template.content.children]) {
+      if (row.id && document.getElementById(row.id)) continue;
+      const before = list.dataset.order === "time" ? rowBefore(row) : list.lastElementChild;
+      if (before) before.after(row); else list.prepend(row);
+      if (!row.dataset.seq) continue;
+      last = Number(row.dataset.seq);
+      document.getElementById("empty")?.remove();
     }
-    while (list.children.length > most) list.firstElementChild.remove();
-    last = number;
+    while (list.children.length > MOST_ROWS) list.firstElementChild.remove();
     if (stay) window.scrollTo(0, document.body.scrollHeight);
   }
 
   // True when the lines belong to the start of the container that this page shows.
-  function head(bounds) {
-    if (bounds.incarnation === incarnation) return true;
-    incarnation = bounds.incarnation;
+  function isSameRun(head) {
+    if (head.incarnation === incarnation) return true;
+    incarnation = head.incarnation;
     last = 0;
     return false;
   }
@@ -65,7 +97,8 @@
   async function follow() {
     connection = new AbortController();
     const { signal } = connection;
-    const answer = await fetch(`/logging?follow=1&format=jsonl&after=${last}`, { cache: "no-store", signal });
+    const filter = filterOf(new URLSearchParams(location.search));
+    const answer = await fetch(`/logging?follow=1&format=rows&after=${last}&${filter}`, { cache: "no-store", signal });
     if (!answer.ok) throw new Error(`HTTP ${answer.status}`);
     conn.textContent = "live";
     const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
@@ -76,12 +109,11 @@
       if (done) return;
       const lines = (rest + value).split("\n");
       rest = lines.pop();
-      for (const line of lines) {
-        const record = JSON.parse(line);
-        if (begun) add(record);
-        else if (head(record)) begun = true;
-        else return reader.cancel();
+      if (!begun && lines.length > 0) {
+        if (!isSameRun(JSON.parse(lines.shift()))) return reader.cancel();
+        begun = true;
       }
+      if (lines.length > 0) add(lines.join(""));
     }
   }
 

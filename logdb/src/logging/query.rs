@@ -1,5 +1,8 @@
 //! The query parameters of `/logging`.
 
+use axum::http::HeaderMap;
+
+use super::filter::Filter;
 use crate::limits;
 
 /// Output formats.
@@ -9,6 +12,8 @@ pub(crate) enum Format {
     Jsonl,
     /// A head as in JSON lines, then one block. For the log store.
     Block,
+    /// A head as in JSON lines, then new lines as HTML. For the page's script.
+    Rows,
 }
 
 /// The log to read: the container's own lines or the facts of the cluster's ledger.
@@ -31,6 +36,7 @@ pub(crate) struct LogQuery {
     pub(crate) source: LogSource,
     /// Whether lines are sorted by their time, and not by their number.
     pub(crate) is_by_time: bool,
+    pub(crate) filter: Filter,
 }
 
 impl LogQuery {
@@ -44,6 +50,7 @@ impl LogQuery {
             incarnation: None,
             source: LogSource::Own,
             is_by_time: false,
+            filter: Filter::default(),
         };
         let excerpt = |text: &str| text.chars().take(64).collect::<String>();
         let bad = |name: &str, detail: &str, value: &str| {
@@ -55,7 +62,22 @@ impl LogQuery {
         if query.follow && query.format == Some(Format::Block) {
             return Err(bad("format", "must be text or jsonl with follow", "block"));
         }
+        let is_present_run = query.source == LogSource::Own && query.incarnation.is_none();
+        if query.format == Some(Format::Rows) && !(query.follow && is_present_run) {
+            return Err(bad("format", "must be text or jsonl", "rows"));
+        }
+        let can_filter = is_present_run && query.format != Some(Format::Block);
+        if !query.filter.is_empty() && !can_filter {
+            return Err(
+                "parameters q, node, level and job: cannot be used with source or incarnation".to_string()
+            );
+        }
         Ok(query)
+    }
+
+    /// Whether a browser asks for the page.
+    pub(crate) fn is_page(&self, headers: &HeaderMap) -> bool {
+        self.format.is_none() && !self.follow && http_service::wants_html(headers)
     }
 
     fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
@@ -73,6 +95,7 @@ impl LogQuery {
                     "text" => Format::Text,
                     "jsonl" => Format::Jsonl,
                     "block" => Format::Block,
+                    "rows" => Format::Rows,
                     _ => return Err("must be text or jsonl".to_string()),
                 });
             }
@@ -88,8 +111,13 @@ impl LogQuery {
             "source" => return Err("must be cluster".to_string()),
             "order" if value == "time" => self.is_by_time = true,
             "order" => return Err("must be time".to_string()),
+            "q" => self.filter.text = value.trim().to_string(),
+            "node" => self.filter.node = value.to_string(),
+            "level" => self.filter.level = value.to_string(),
+            "job" => self.filter.job = value.to_string(),
             _ => {
-                let known = "after, limit, format, follow, incarnation, source and order";
+                let known =
+                    "q, node, level, job, after, limit, format, follow, incarnation, source and order";
                 return Err(format!("is not known (known are {known})"));
             }
         }

@@ -1,9 +1,11 @@
 //! What readers of `/logging` get.
 
 use axum::http::Request;
+use protocol::JobId;
 use tower::ServiceExt as _;
 
 use super::*;
+use crate::peers::Peer;
 use crate::record::Level;
 
 async fn fetch(router: &Router, uri: &str, accept: &str) -> Response {
@@ -26,7 +28,7 @@ fn log_of(lines: &[&str]) -> Log {
 
 #[tokio::test]
 async fn plain_text_unless_html_is_asked_for_newest_at_the_end() {
-    let router = logging_router(log_of(&["one", "two", "three"]), None);
+    let router = logging_router(log_of(&["one", "two", "three"]), None, Arc::new(Vec::new));
     let answer = fetch(&router, "/logging?limit=2", "*/*").await;
     assert_eq!(answer.headers()[header::CONTENT_TYPE], "text/plain; charset=utf-8");
     let body = text(answer).await;
@@ -40,8 +42,11 @@ async fn plain_text_unless_html_is_asked_for_newest_at_the_end() {
 
 #[tokio::test]
 async fn a_browser_gets_a_page_in_which_lines_are_only_text() {
-    let router =
-        logging_router(log_of(&["<script>window.__x=1</script>", "\"><img src=x onerror=alert(1)>"]), None);
+    let router = logging_router(
+        log_of(&["<script>window.__x=1</script>", "\"><img src=x onerror=alert(1)>"]),
+        None,
+        Arc::new(Vec::new),
+    );
     let answer = fetch(&router, "/logging", "text/html,application/xhtml+xml,*/*;q=0.8").await;
     assert_eq!(answer.headers()[header::CONTENT_SECURITY_POLICY], "default-src 'self'");
     assert_eq!(answer.headers()[header::X_CONTENT_TYPE_OPTIONS], "nosniff");
@@ -50,20 +55,123 @@ async fn a_browser_gets_a_page_in_which_lines_are_only_text() {
     assert_eq!(body.matches("<li data-seq=").count(), 2);
     assert_eq!(body.matches("<script").count(), 1, "only our own script");
     assert!(!body.contains("<img") && body.contains("&lt;script&gt;window.__x=1"));
-    for markup in ["innerHTML", "outerHTML", "insertAdjacentHTML", "document.write"] {
-        assert!(!page::LIVE_JS.contains(markup), "the script must add text, not {markup}");
-    }
     let plain = fetch(&router, "/logging", "text/html;q=0, text/plain").await;
     assert_eq!(plain.headers()[header::CONTENT_TYPE], "text/plain; charset=utf-8");
     let script = fetch(&router, "/logging/live.js", "*/*").await;
     assert_eq!(script.headers()[header::CONTENT_TYPE], "text/javascript; charset=utf-8");
 }
 
+/// What a reader can copy of these rows, a line for each.
+fn text_of_rows(html: &str) -> Vec<String> {
+    let mut lines = Vec::new();
+    for row in html.lines().filter(|line| line.starts_with("<li")) {
+        let text: String = row.split('<').skip(1).map(|part| part.split_once('>').unwrap().1).collect();
+        let text = text.replace("&lt;", "<").replace("&gt;", ">").replace("&quot;", "\"");
+        lines.push(text.replace("&#39;", "'").replace("&amp;", "&"));
+    }
+    lines
+}
+
+fn peer(name: &str, number: u32, url: &str) -> Peer {
+    Peer { name: Some(name.to_string()), number: Some(number), url: url.to_string() }
+}
+
+#[tokio::test]
+async fn the_page_names_ports_and_links_jobs_without_changing_the_text_of_a_line() {
+    let (log, job) = (log_of(&["a <b> & 'c' to port: 3004"]), JobId(7));
+    for port in ["3004", "3005", "3006", "?"] {
+        log.record(
+            Level::Info,
+            "test",
+            Some(job),
+            format!("Sent payload: {job} for execution to port: {port}"),
+        );
+    }
+    let peers = vec![
+        peer("n1", 1, "http://a:3002"),
+        peer("<i>\"w", 2, "http://b:3004"),
+        peer("twin1", 3, "http://c:3005"),
+        peer("twin2", 4, "http://d:3005"),
+    ];
+    let router = logging_router(log, None, Arc::new(move || peers.clone()));
+    let page = text(fetch(&router, "/logging?level=info", "text/html").await).await;
+    let plain = text(fetch(&router, "/logging", "*/*").await).await;
+    assert_eq!(text_of_rows(&page), plain.lines().collect::<Vec<_>>());
+    assert_eq!(page.matches("data-name=").count(), 1, "only one port has exactly one process");
+    assert!(page.contains("data-name=\"&lt;i&gt;&quot;w\">3004</a>") && !page.contains("<i>"), "{page}");
+    assert_eq!(page.matches(&format!("href=\"/logging?job={job}\"")).count(), 4);
+    assert!(page.contains("href=\"http://d:3005/logging?level=info\">twin2</a>"), "{page}");
+}
+
+#[tokio::test]
+async fn a_filter_searches_all_lines_in_memory_and_stays_in_the_form() {
+    let log = log_of(&[]);
+    log.record(Level::Warn, "test", Some(JobId(7)), "Lost it");
+    log.record(Level::Info, "test", Some(JobId(8)), "lost too");
+    log.record_of("n2", Level::Error, "test", "broken");
+    for _ in 0..limits::PAGE_LINES {
+        log.record(Level::Info, "test", None, "noise");
+    }
+    let router = logging_router(log, None, Arc::new(Vec::new));
+    let job = format!("job={}", JobId(8));
+    for (query, wanted) in [
+        ("q=LOST&node=&level=&job=", &[1, 2][..]),
+        ("q=lost&limit=1", &[2]),
+        ("q=lost&after=0&limit=1", &[1]),
+        ("level=warn", &[1, 3]),
+        ("level=warn&node=n2", &[3]),
+        (&job, &[2]),
+        ("q=absent", &[]),
+    ] {
+        let plain = text(fetch(&router, &format!("/logging?{query}"), "*/*").await).await;
+        let numbers: Vec<u64> = plain.lines().map(|line| line[..1].parse().unwrap()).collect();
+        assert_eq!(numbers, wanted, "{query}");
+        let page = text(fetch(&router, &format!("/logging?{query}"), "text/html").await).await;
+        assert_eq!(text_of_rows(&page), plain.lines().collect::<Vec<_>>(), "{query}");
+    }
+    let answer = fetch(&router, "/logging?q=%22%3E%3Cb&node=n2", "text/html").await;
+    assert_eq!(answer.status(), StatusCode::BAD_REQUEST);
+    let page = text(answer).await;
+    for part in ["value=\"&quot;&gt;&lt;b\"", "\"n2\" selected", "there is no end of the quote"] {
+        assert!(page.contains(part), "{part}: {page}");
+    }
+    let unfiltered = fetch(&router, "/logging?q=lost&incarnation=earlier", "*/*").await;
+    assert_eq!(unfiltered.status(), StatusCode::BAD_REQUEST);
+}
+
+#[tokio::test]
+async fn each_new_leader_is_marked_once_among_the_lines_that_a_filter_leaves() {
+    let log = log_of(&["wanted 1", "other"]);
+    log.note_leader("anna", 2);
+    log.record(Level::Info, "test", None, "wanted 3");
+    log.note_leader("anna", 2);
+    log.record(Level::Info, "test", None, "wanted 4");
+    let router = logging_router(log.clone(), None, Arc::new(Vec::new));
+    let assert_rows = |html: &str, ends: &[&str]| {
+        let rows = text_of_rows(html);
+        assert_eq!(rows.len(), ends.len(), "{rows:?}");
+        assert!(rows.iter().zip(ends).all(|(row, end)| row.ends_with(end)), "{rows:?}");
+    };
+    let page = text(fetch(&router, "/logging?q=wanted", "text/html").await).await;
+    assert_rows(&page, &["wanted 1", "anna is the leader from here on", "wanted 3", "wanted 4"]);
+    assert_eq!(text(fetch(&router, "/logging", "*/*").await).await.lines().count(), 4, "a mark is no line");
+
+    let live = fetch(&router, "/logging?q=wanted&follow=1&format=rows&after=4", "*/*").await;
+    let mut live = live.into_body().into_data_stream();
+    let mut next = async || String::from_utf8(live.next().await.unwrap().unwrap().to_vec()).unwrap();
+    assert!(next().await.contains("\"incarnation\""));
+    log.note_leader("bert", 3);
+    assert_rows(&next().await, &["bert is the leader from here on"]);
+    log.record(Level::Info, "test", None, "other");
+    log.record(Level::Info, "test", None, "wanted <b>");
+    assert_rows(&next().await, &["wanted <b>"]);
+}
+
 #[tokio::test]
 async fn jsonl_begins_with_what_is_kept() {
     let log = log_of(&["one", "two"]);
     let incarnation = log.incarnation().to_string();
-    let router = logging_router(log, None);
+    let router = logging_router(log, None, Arc::new(Vec::new));
     let body = text(fetch(&router, "/logging?format=jsonl&after=1", "text/html").await).await;
     let lines: Vec<serde_json::Value> =
         body.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
@@ -77,7 +185,7 @@ async fn jsonl_begins_with_what_is_kept() {
 #[tokio::test]
 async fn a_follower_gets_the_lines_so_far_and_then_each_new_one() {
     let log = log_of(&["one"]);
-    let router = logging_router(log.clone(), None);
+    let router = logging_router(log.clone(), None, Arc::new(Vec::new));
     let mut body = fetch(&router, "/logging?follow=1", "*/*").await.into_body().into_data_stream();
     let first = body.next().await.unwrap().unwrap();
     assert!(first.ends_with(b" one\n"));
@@ -90,7 +198,7 @@ async fn a_follower_gets_the_lines_so_far_and_then_each_new_one() {
 
 #[tokio::test]
 async fn bad_parameters_are_400_in_words() {
-    let router = logging_router(log_of(&[]), None);
+    let router = logging_router(log_of(&[]), None, Arc::new(Vec::new));
     for (uri, name) in [("/logging?limit=0", "limit"), ("/logging?after=x", "after"), ("/logging?x=1", "x")] {
         let answer = fetch(&router, uri, "text/html").await;
         assert_eq!(answer.status(), StatusCode::BAD_REQUEST);
@@ -115,7 +223,7 @@ async fn the_ledgers_facts_are_a_source_of_their_own() {
         };
         Box::pin(async move { ClusterFactPage { first: 4, last: 6, lines, ledger: None } })
     });
-    let router = logging_router(log_of(&["own"]), Some(source));
+    let router = logging_router(log_of(&["own"]), Some(source), Arc::new(Vec::new));
     let body = text(fetch(&router, "/logging?source=cluster&format=jsonl&limit=1", "").await).await;
     let lines: Vec<&str> = body.lines().collect();
     assert_eq!(lines[0], r#"{"first":4,"last":6,"incarnation":null}"#);

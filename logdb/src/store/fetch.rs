@@ -213,7 +213,7 @@ impl Fetcher {
             return None;
         };
         let source = Arc::from(page.head.source.as_deref().filter(|source| source.contains('/'))?);
-        self.context.directory.add_found(&source, base);
+        self.context.directory.add_found(&source, page.head.number, base);
         Some((source, Container { base, head: page.head }))
     }
 

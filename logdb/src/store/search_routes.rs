@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use system::clock::parse_moment;
 
 use crate::limits;
-use crate::record::{Level, now_ms, time_text};
+use crate::record::{now_ms, time_text};
 use crate::store::routes::StoreReader;
 use crate::store::search_text::LineMatch;
 use crate::store::tables::{FoundLines, LineFilter, MissingLines, Place, StoreError};
@@ -61,7 +61,7 @@ impl LogSearch {
                 }
             }
         }
-        search.filter.matches = matches(pairs)?;
+        search.filter.matches = LineMatch::from_parameters(pairs)?;
         search.filter.place = match (before, after, around) {
             (None, None, None) => Place::Newest,
             (Some(n), None, None) => Place::Before(n),
@@ -74,31 +74,6 @@ impl LogSearch {
 }
 
 const TIME: &str = "a time such as 2026-01-31T12:00:00Z, or one before now such as -15m";
-
-/// Reads the conditions that lines must meet.
-fn matches(pairs: &[(String, String)]) -> Result<LineMatch, String> {
-    let text = pairs.iter().rev().find(|(name, _)| name == "q").map_or("", |(_, text)| text);
-    let mut matches = LineMatch::parse(text).map_err(|error| format!("parameter q: {error}"))?;
-    for (name, value) in pairs {
-        let excerpt: String = value.chars().take(64).collect();
-        let bad = |must: &str| format!("parameter {name}: must be {must}, this is {excerpt:?}");
-        match name.as_str() {
-            "job" => {
-                let job = value.parse().map_err(|_| bad("the id of a job"))?;
-                if matches.job.is_some_and(|other| other != job) {
-                    return Err(bad("the job that q names"));
-                }
-                matches.job = Some(job);
-            }
-            "node" => matches.of_node(value),
-            "level" => {
-                matches.of_level(Level::of_word(value).ok_or_else(|| bad("debug, info, warn or error"))?)
-            }
-            _ => {}
-        }
-    }
-    Ok(matches)
-}
 
 /// Answers a search.
 pub(super) async fn logs(

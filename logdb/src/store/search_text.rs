@@ -160,6 +160,36 @@ impl LineMatch {
         Ok(found)
     }
 
+    /// Reads the parameters `q`, `job`, `node` and `level`, and ignores others.
+    pub(crate) fn from_parameters(pairs: &[(String, String)]) -> Result<Self, String> {
+        let text = pairs.iter().rev().find(|(name, _)| name == "q").map_or("", |(_, text)| text);
+        let mut matches = Self::parse(text).map_err(|error| format!("parameter q: {error}"))?;
+        for (name, value) in pairs {
+            let excerpt: String = value.chars().take(64).collect();
+            let bad = |must: &str| format!("parameter {name}: must be {must}, this is {excerpt:?}");
+            match name.as_str() {
+                "job" => {
+                    let job = value.parse().map_err(|_| bad("the id of a job"))?;
+                    if matches.job.is_some_and(|other| other != job) {
+                        return Err(bad("the job that q names"));
+                    }
+                    matches.job = Some(job);
+                }
+                "node" => matches.of_node(value),
+                "level" => {
+                    matches.of_level(Level::of_word(value).ok_or_else(|| bad("debug, info, warn or error"))?)
+                }
+                _ => {}
+            }
+        }
+        Ok(matches)
+    }
+
+    /// Returns true if every line matches.
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
     /// Adds a condition: lines are of this node.
     pub(crate) fn of_node(&mut self, node: &str) {
         self.require(&mut vec![Condition::Tag(node_tag(node))]);

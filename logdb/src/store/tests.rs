@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use axum::body::{Body, to_bytes};
 use axum::http::{Request, StatusCode};
+use futures_util::StreamExt as _;
 use serde_json::Value;
 use tower::ServiceExt as _;
 
@@ -92,8 +93,9 @@ async fn a_line_goes_from_a_container_to_the_page_the_file_and_over_a_restart() 
     let text = until_stored(&store, 10, "master").await;
     assert_eq!(text, "<Log 1, Container 1: Is <b>master</b> container>\n");
     let (_, page) = get_as(&store, "/logging", "text/html").await;
-    let escaped = "Z</time> &lt;Log 1, Container 1: Is &lt;b&gt;master";
-    assert!(page.contains(escaped) && page.contains("/logging/live.js"), "{page}");
+    for part in ["data-name=\"master\">Container 1</a>: ", ">Is &lt;b&gt;master", "/logging/live.js"] {
+        assert!(page.contains(part), "{part}: {page}");
+    }
     let jsonl = get(&store, "/logging?format=jsonl").await;
     let lines: Vec<Value> = jsonl.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert_eq!((lines[0]["last"].as_u64(), lines[1]["n"].as_u64()), (Some(1), Some(1)));
@@ -262,6 +264,47 @@ async fn a_stopped_container_says_so_and_then_sends_nothing_until_it_is_back() {
     }
     assert!(by_time.lines().all(|line| line[23..].starts_with("Z <Log ")), "{by_time}");
     assert!(page.contains("data-last=\"4\""), "{page}");
+    store.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_page_of_one_job_has_its_lines_and_the_leaders_between_them_also_live() {
+    let store_folder = StoreFolder::new();
+    let store = store_folder.open("tcp://127.0.0.1:*").await;
+    let (log, _shipper, _stop) = container("worker1", 2, store.pull_address());
+    let (job, began_ms) = (JOB.parse().ok(), now_ms() - 100);
+    let lead = |time_ms, term: u64| {
+        log.record_at(time_ms, Level::Info, "promoted", None, "Is master container");
+        log.record_at(time_ms, Level::Debug, "promoted", None, format!("Leads in term {term}"));
+        log.record_at(time_ms, Level::Info, "promoted", None, format!("worker1 leads in term {term}"));
+    };
+    lead(began_ms, 1);
+    log.record_at(began_ms + 1, Level::Info, "test", job, format!("first of {JOB}"));
+    lead(began_ms + 2, 2);
+    log.record_at(began_ms + 3, Level::Info, "test", job, format!("second of {JOB}"));
+    until_stored(&store, 10, "second of").await;
+    let kinds = |html: &str| -> Vec<bool> {
+        html.lines()
+            .filter(|line| line.starts_with("<li"))
+            .map(|row| row.contains("<b>worker1</b>"))
+            .collect()
+    };
+    let (_, page) = get_as(&store, &format!("/logging?job={JOB}"), "text/html").await;
+    assert_eq!(kinds(&page), [false, true, false], "{page}");
+    assert_eq!(get(&store, &format!("/logging?job={JOB}")).await.lines().count(), 2);
+
+    let live =
+        Request::get(format!("/logging?job={JOB}&follow=1&format=rows&after=8")).header("host", "localhost");
+    let live = store.router().oneshot(live.body(Body::empty()).unwrap()).await.unwrap();
+    let mut live = live.into_body().into_data_stream();
+    lead(began_ms + 4, 3);
+    log.record_at(began_ms + 5, Level::Info, "test", job, format!("third of {JOB}"));
+    let mut rows = String::new();
+    while !rows.contains("third of") {
+        rows.push_str(str::from_utf8(&live.next().await.unwrap().unwrap()).unwrap());
+    }
+    assert_eq!(kinds(&rows), [true, false], "{rows}");
+    drop(live);
     store.end().await;
 }
 

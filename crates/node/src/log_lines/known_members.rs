@@ -12,13 +12,32 @@ const KNOWN: usize = 4 * MEMBERS;
 
 /// Present and former members. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct KnownMembers(Arc<Mutex<Arc<BTreeMap<NodeId, Member>>>>);
+pub struct KnownMembers {
+    all: Arc<Mutex<Arc<BTreeMap<NodeId, Member>>>>,
+    present: Arc<Mutex<Arc<Vec<Member>>>>,
+}
 
 impl KnownMembers {
     /// All that are known now.
     #[must_use]
     pub fn all(&self) -> Arc<BTreeMap<NodeId, Member>> {
-        Arc::clone(&self.0.lock())
+        Arc::clone(&self.all.lock())
+    }
+
+    /// The members as this process knew them last, in the order of joining. Until it has heard of a leader, former ones may be
+    /// among them.
+    #[must_use]
+    pub fn present(&self) -> Vec<Member> {
+        let mut members = self.present.lock().to_vec();
+        if members.is_empty() {
+            members = self.all().values().filter(|member| member.number > 0).cloned().collect();
+        }
+        members.sort_by_key(|member| member.number);
+        members
+    }
+
+    pub(super) fn set_present(&self, members: &Arc<Vec<Member>>) {
+        *self.present.lock() = Arc::clone(members);
     }
 
     /// All that are known after these are added.
@@ -29,7 +48,7 @@ impl KnownMembers {
     }
 
     pub(crate) fn add(&self, member: &Member) {
-        let mut known = self.0.lock();
+        let mut known = self.all.lock();
         if known.get(&member.id) == Some(member) {
             return;
         }

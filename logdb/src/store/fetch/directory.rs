@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::limits;
+use crate::peers::Peer;
 
 /// Most sources that are remembered in each respect. Then the store begins anew, and fetches some lines twice.
 const REMEMBERED: usize = 16 * limits::FETCH_SOURCES;
@@ -26,6 +27,8 @@ struct DirectoryState {
     bases: BTreeSet<String>,
     /// Those of them that have not answered when they were asked last.
     silent: BTreeSet<String>,
+    /// Who has answered last at each of them.
+    peers: BTreeMap<String, Peer>,
     /// The address of each source that has answered.
     found: HashMap<Arc<str>, String>,
     /// Sources that have sent lines about facts and have not answered yet, with the time of the first.
@@ -62,6 +65,7 @@ impl Directory {
     pub(super) fn set_bases(&self, bases: BTreeSet<String>) {
         let mut state = self.state.lock();
         state.silent.retain(|base| bases.contains(base));
+        state.peers.retain(|base, _| bases.contains(base));
         state.bases = bases;
     }
 
@@ -77,9 +81,31 @@ impl Directory {
         self.state.lock().bases.clone()
     }
 
-    /// Notes that a source answers at this address.
-    pub(super) fn add_found(&self, source: &Arc<str>, base: &str) {
+    /// The processes at all addresses, each once, in the order of their numbers.
+    pub(crate) fn peers(&self) -> Vec<Peer> {
+        let state = self.state.lock();
+        let mut peers = Vec::new();
+        for base in &state.bases {
+            let unknown = || Peer { name: None, number: None, url: base.clone() };
+            peers.push(state.peers.get(base).cloned().unwrap_or_else(unknown));
+        }
+        peers.sort_by_key(|peer| peer.number.unwrap_or(u32::MAX));
+        peers.dedup_by(|a, b| a.number.is_some() && a.number == b.number && a.name == b.name);
+        peers
+    }
+
+    /// The address of a process that has the pages, if possible one that answers.
+    pub(crate) fn pages(&self) -> Option<String> {
+        let peers = self.peers();
+        let answering = peers.iter().find(|peer| !self.is_silent(&peer.url));
+        answering.or(peers.first()).map(|peer| peer.url.clone())
+    }
+
+    /// Notes that a source with this number answers at this address.
+    pub(super) fn add_found(&self, source: &Arc<str>, number: Option<u32>, base: &str) {
         let mut state = self.state.lock();
+        let name = source.split_once('/').map(|(name, _)| name.to_string());
+        state.peers.insert(base.to_string(), Peer { name, number, url: base.to_string() });
         insert(&mut state.found, source, base.to_string());
         state.silent.remove(base);
         if state.sought.remove(source).is_some() {

@@ -35,7 +35,7 @@ impl Source {
     async fn start(address: &str, log: &Log, facts: Option<ClusterFacts>) -> Self {
         let listener = tokio::net::TcpListener::bind(address).await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let app: Router = logging_router(log.clone(), facts).layer(map_response(close));
+        let app: Router = logging_router(log.clone(), facts, Arc::new(Vec::new)).layer(map_response(close));
         Self { url, serving: tokio::spawn(async move { axum::serve(listener, app).await.unwrap() }) }
     }
 

@@ -15,7 +15,7 @@ const JOB: JobId = JobId(7);
 async fn serve(log: &Log) -> NodeAddress {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
-    let app = logging_router(log.clone(), None);
+    let app = logging_router(log.clone(), None, Arc::new(Vec::new));
     tokio::spawn(async move { axum::serve(listener, app).await.unwrap() });
     NodeAddress { name: log.name().to_string(), url, is_alive: true }
 }
