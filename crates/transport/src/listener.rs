@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use broker::SessionKey;
@@ -26,6 +27,8 @@ use crate::session_keys::{ListenerMessage, ReceivedMessage, SessionKeyMessage};
 const MAX_HANDSHAKES: usize = 256;
 /// Maximum number of received keys that are not confirmed yet. A peer that exceeds it is disconnected.
 const MAX_UNCONFIRMED_KEYS: usize = 8;
+/// So many handshakes in a row may time out unreported, as they do while either node is busy or paused.
+const QUIET_TIMEOUTS: u64 = 3;
 /// Pause after the operating system could not provide a socket.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
@@ -104,7 +107,7 @@ async fn serve_files(
 /// What a machine sends that only checks whether it reaches the port, before it joins. No refusal is logged for that.
 pub const PORT_CHECK: &[u8; 10] = b"port check";
 
-/// Returns `None` after a [`PORT_CHECK`].
+/// Returns `None` after a [`PORT_CHECK`], and if the caller hangs up or is late for once.
 async fn read_hello(
     table: &Arc<PeerTable>,
     stream: TcpStream,
@@ -115,9 +118,12 @@ async fn read_hello(
         if is_check { Ok(None) } else { read_handshake(table, stream).await.map(Some) }
     };
     match timeout(table.handshake_timeout(), read).await {
+        Err(_) if table.late_hellos.fetch_add(1, Ordering::Relaxed) < QUIET_TIMEOUTS => Ok(None),
         Err(_) => Err("no hello came in time".to_owned()),
         Ok(Err(HandshakeError::Ended(ConnectionEnd::Gone))) => {
-            Err("it was closed before its hello".to_owned())
+            // Nothing was refused: a node hangs up when it stops, when its peers change, or when this one is slow.
+            tracing::debug!("consensus link: a connection was closed before its hello");
+            Ok(None)
         }
         Ok(Err(HandshakeError::Refused(text) | HandshakeError::Ended(ConnectionEnd::Ours(text)))) => {
             Err(text)
@@ -135,6 +141,7 @@ async fn serve(
 ) -> Result<(), String> {
     stream.set_nodelay(true).map_err(|error| error.to_string())?;
     let Some((connection, hello)) = read_hello(table, stream).await? else { return Ok(()) };
+    table.late_hellos.store(0, Ordering::Relaxed);
     let admission = match (hello.rejection_reason(&table.identity, None), hello.purpose) {
         (Some(text), _) => Err(NotAdmitted::Refused(text)),
         (None, ConnectionPurpose::Messages) => table.admit(&hello, source),

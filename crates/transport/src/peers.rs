@@ -50,6 +50,8 @@ pub(super) struct PeerTable {
     /// See [`crate::ConsensusLink::set_slow`].
     pub(super) is_slow: Arc<AtomicBool>,
     refusals: Mutex<RefusalLog>,
+    /// Incoming handshakes that have timed out since the last complete one.
+    pub(super) late_hellos: AtomicU64,
 }
 
 #[derive(Default)]
@@ -122,6 +124,7 @@ impl PeerTable {
             next_connection_id,
             is_slow: Arc::default(),
             refusals,
+            late_hellos: AtomicU64::new(0),
         }
     }
 

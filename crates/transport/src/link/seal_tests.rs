@@ -5,6 +5,7 @@ use std::sync::Mutex;
 use broker::SessionKey;
 use bytes::BytesMut;
 use snow::{Builder, HandshakeState};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener as Listener, TcpStream};
 use tokio::time::timeout;
 
@@ -143,7 +144,6 @@ async fn pass(
     mut to: tokio::net::tcp::OwnedWriteHalf,
     recorded_bytes: Arc<Mutex<Vec<u8>>>,
 ) {
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let mut buffer = [0; 4096];
     while let Ok(bytes @ 1..) = from.read(&mut buffer).await {
         recorded_bytes.lock().unwrap().extend_from_slice(&buffer[..bytes]);
@@ -194,6 +194,27 @@ async fn a_key_that_differs_or_is_missing_is_refused_and_named_at_both_ends() {
         assert!(refusal.contains(there) && refusal.contains("node-1"), "{refusal}");
         assert!(!one.link.send(NodeId(2), vec![message(1, Vec::new())]));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_caller_that_hangs_up_or_is_late_for_once_is_not_reported_as_refused() {
+    let mut node = TestNode::with_key(1, None, no_services());
+    let mut silent = TcpStream::connect(node.link.address()).await.unwrap();
+    assert_eq!(silent.read(&mut [0; 8]).await.unwrap(), 0, "the handshake has timed out");
+    for sent in [b"".as_slice(), b"UNDRLINK", b"GET / HTTP/1"] {
+        let mut stream = TcpStream::connect(node.link.address()).await.unwrap();
+        stream.write_all(sent).await.unwrap();
+        stream.shutdown().await.unwrap();
+        assert_eq!(stream.read(&mut [0; 8]).await.unwrap(), 0, "the listener has closed it too");
+    }
+    let first = refusal(&mut node).await;
+    assert!(first.ends_with("this is no consensus link"), "{first}");
+    let mut silent = Vec::new();
+    for _ in 0..3 {
+        silent.push(TcpStream::connect(node.link.address()).await.unwrap());
+    }
+    let second = refusal(&mut node).await;
+    assert!(second.ends_with("no hello came in time"), "{second}");
 }
 
 /// Records which keys are reported.
