@@ -7,12 +7,15 @@ use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use protocol::{AttemptState, Job};
+use protocol::{AttemptState, Job, JobId};
 use serde::{Deserialize, Serialize};
 use text::month_of;
 
 use super::{Ledger, is_recorded};
 use crate::limits::{USAGE_MONTHS, USAGE_NAMES};
+
+/// From this level on, an attempt that was given back before its start does not count as lost.
+const NOT_STARTED_LEVEL: u16 = 5;
 
 /// Sums over attempts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -142,6 +145,18 @@ impl Ledger {
                 months.pop_first();
             }
         }
+    }
+
+    /// Takes back the loss that was just counted for an attempt that has not started. Its record says only `lost`, and never
+    /// changes again.
+    pub(super) fn uncount_loss(&mut self, id: JobId) {
+        if self.level < NOT_STARTED_LEVEL {
+            return;
+        }
+        let Some(spec) = self.spec(id).cloned() else { return };
+        let Some(month) = Arc::make_mut(&mut self.usage).get_mut(&month_of(self.wall_ms)) else { return };
+        let loss = UsageSums { lost: 1, ..UsageSums::default() };
+        Arc::make_mut(month).combine(spec.turn(), &loss, u64::saturating_sub);
     }
 
     /// Restores a month from a snapshot. Returns false if it comes twice.

@@ -53,6 +53,18 @@ fn an_attempt_counts_once_in_the_month_of_its_end_also_if_its_result_is_late() {
 }
 
 #[test]
+fn an_attempt_that_has_not_started_is_not_lost_from_level_5_on() {
+    for (level, lost) in [(4, 2), (5, 1)] {
+        let mut book = three_ends(level);
+        book.assign(2, 2, CARL);
+        book.requeue(2, 2, LossCause::NotStarted);
+        book.assign(2, 3, ANNA);
+        book.finish(2, 3, ANNA, success(""));
+        assert_eq!(months(&book), [sums(5, lost, 14, 3_000)], "level {level}");
+    }
+}
+
+#[test]
 fn level_2_has_the_digest_and_the_snapshot_of_a_program_without_sums() {
     let mut book = three_ends(2);
     assert_eq!(

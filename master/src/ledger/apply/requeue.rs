@@ -38,6 +38,9 @@ impl EntryApplier<'_> {
                 _ => job.state = JobState::Queued,
             }
         });
+        if cause == LossCause::NotStarted && decision.state != JobState::Failed {
+            self.ledger.uncount_loss(id);
+        }
         self.add_end_callback(id);
         Some(())
     }
