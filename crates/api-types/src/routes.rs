@@ -71,6 +71,8 @@ parameters! {
     RANGE "range" Text, "How far back from now, from `1m` to `7d`; `1h` if it is not given"
     MONTH "month" Text, "Such as `2027-03`; this one if it is not given"
     UNTIL "until" Text, "When the schedule resumes by itself: RFC 3339, a duration such as `2h`, or a time in its zone such as `mon 08:00`"
+    STARTED_BY "user" Text, "Who starts the job, for its label `understudy.started_by`. The name of the token goes first"
+    DEFINITIONS "definitions" Flag, "Also show `job` or `pipeline` of each schedule"
     ONLY "only" Text, "`failed`: schedules whose last job has failed; `paused`: those that are paused"
     CRON "cron" Text, "Times as in a crontab: `30 2 * * *`, `@hourly`"
     TIMEZONE "timezone" Text, "The time zone; UTC if it is not given"
@@ -332,7 +334,7 @@ operations! {
     CreateSchedule: POST "/api/v1/schedules" "Make a schedule"
         [] ScheduleFields => 201: Schedule, or [NameTaken];
     ListSchedules: GET "/api/v1/schedules" "List schedules by name"
-        [SCHEDULE_LIMIT, AFTER] => 200: Page<Schedule>;
+        [DEFINITIONS, SCHEDULE_LIMIT, AFTER] => 200: Page<Schedule>;
     GetSchedule: GET "/api/v1/schedules/{name}" "Read a schedule"
         [] => 200: Schedule;
     PutSchedule: PUT "/api/v1/schedules/{name}" "Make or change a schedule; also takes one as it was read"
@@ -342,7 +344,7 @@ operations! {
     /// Works during a pause too. For a pipeline, the answer is a job of the first step, whose `batch` names
     /// the run, and `wait` is refused.
     RunSchedule: POST "/api/v1/schedules/{name}/run" "Make the job of a schedule now"
-        [WAIT] => 201 200: Job;
+        [WAIT, STARTED_BY] => 201 200: Job;
     PauseSchedule: POST "/api/v1/schedules/{name}/pause" "Pause a schedule"
         [UNTIL] => 200: Schedule;
     ResumeSchedule: POST "/api/v1/schedules/{name}/resume" "Resume a schedule"

@@ -18,7 +18,7 @@ use calendar::{TimeError, Zone, parse_typed_time};
 use http_service::{Caller, Problem, ProblemKind};
 use node::NodeView;
 use node_services::{admission, problem};
-use protocol::schedule::PAUSE_END_LEVEL;
+use protocol::schedule::{PAUSE_END_LEVEL, STARTED_BY_LEVEL};
 use protocol::submit::fingerprint;
 use protocol::{JobId, Refusal, Request, Schedule, ScheduleOrder, ScheduleSpec, limits};
 use serde_json::{Map, Value, json};
@@ -39,6 +39,7 @@ const LEVEL: u16 = 1;
 /// `GET /schedules`: sorted by name, in pages.
 pub(super) async fn list(context: ApiContext, call: Call) -> Reply {
     let limit = call.number("limit")?.unwrap_or(PAGE_SCHEDULES) as usize;
+    let has_definitions = call.flag("definitions")?;
     let view = list_view(&context, &call).await?;
     let after = call.get("after").unwrap_or_default();
     let rest = view.ledger.schedules().into_iter().filter(|schedule| schedule.spec.name.as_str() > after);
@@ -48,7 +49,11 @@ pub(super) async fn list(context: ApiContext, call: Call) -> Reply {
     let next = next.map(|schedule| schedule.spec.name.clone());
     let mut items = Vec::with_capacity(page.len());
     for schedule in &page {
-        items.push(schedule_json::listed(&context, &view, schedule).await);
+        let mut shown = schedule_json::listed(&context, &view, schedule).await;
+        if has_definitions {
+            schedule_json::add_definition(&mut shown, call.caller(), schedule);
+        }
+        items.push(shown);
     }
     let page = response::sorted_json(&Page { items, next, rev: view.ledger.rev().to_string() });
     Ok(response::with_age(page, Some(view.leaderless_ms).filter(|age_ms| *age_ms > 0)))
@@ -190,6 +195,7 @@ pub(super) async fn run(context: ApiContext, call: Call) -> Reply {
     let name = call.name().to_string();
     let mode = ReplyMode::of(&call)?;
     let key = call.key()?;
+    let started_by = started_by(&call)?;
     let view = context.newest_view(CONFIRM_PATIENCE).await?;
     check_level(&view)?;
     let schedule = view.ledger.schedule(&name).ok_or_else(|| unknown(&context, &view.ledger, &name))?;
@@ -204,9 +210,15 @@ pub(super) async fn run(context: ApiContext, call: Call) -> Reply {
         .not_accepted());
     }
     let first = run.as_ref().map_or(&schedule.spec.job, |run| &run.jobs.specs[0]);
-    let (job, spec) = (JobId(batch.0.wrapping_add(1)), Arc::new(schedule.spec.for_slot(first, wall_ms())));
+    let job = JobId(batch.0.wrapping_add(1));
+    let mut spec = schedule.spec.for_slot(first, wall_ms());
     let fingerprint = fingerprint("schedule", &json!(name));
-    let order = ScheduleOrder::Run { name: name.clone(), job, key, fingerprint };
+    let order = if view.ledger.level() >= STARTED_BY_LEVEL {
+        spec.set_started_by(&started_by);
+        ScheduleOrder::RunBy { name: name.clone(), job, key, fingerprint, started_by }
+    } else {
+        ScheduleOrder::Run { name: name.clone(), job, key, fingerprint }
+    };
     let accepted = submit::accept(&context, Request::Schedule(order), job, mode).await;
     let mut accepted = accepted.map_err(|problem| about_schedule(&context, problem, &view, &name))?;
     // The answer shows only the first job of a pipeline.
@@ -222,7 +234,17 @@ pub(super) async fn run(context: ApiContext, call: Call) -> Reply {
         );
         accepted.warnings.push(protocol::WarningCode::ScheduleOverlap.with(text).into());
     }
-    submit::reply(&context, accepted, spec, mode).await
+    submit::reply(&context, accepted, Arc::new(spec), mode).await
+}
+
+/// Who starts a run by hand. The jobs keep the submitter and the user of the schedule, which may be those of somebody else.
+fn started_by(call: &Call) -> Result<String, Problem> {
+    let user = call.get("user").unwrap_or_default();
+    if user.len() > limits::SUBMITTER_BYTES {
+        let detail = format!("must be a name of at most {} bytes", limits::SUBMITTER_BYTES);
+        return Err(Problem::invalid("user", detail).not_accepted());
+    }
+    Ok(call.caller().name().unwrap_or(user).to_string())
 }
 
 /// Reads the fields of a body.

@@ -67,6 +67,11 @@ fn schedules_and_their_commands_keep_their_bytes() {
     let order = ScheduleOrder::PauseUntil { name: "a".into(), until_ms: 7 };
     let timed = Command::Schedule { order, origin };
     assert_eq!((codec::encode(&timed), timed.level()), (vec![15, 5, 1, b'a', 7, 3, 2, 9, 4], 2));
+    let (name, started_by) = ("a".into(), "b".into());
+    let order = ScheduleOrder::RunBy { name, job: JobId(8), key: None, fingerprint: [1; 32], started_by };
+    let by_hand = Command::Schedule { order, origin };
+    let bytes = [&[15, 6, 1, b'a', 8, 0][..], &[1; 32], &[1, b'b', 3, 2, 9, 4]].concat();
+    assert_eq!((codec::encode(&by_hand), by_hand.level()), (bytes, 5));
     let fire = Fire { name: "a".into(), change: 5, after_ms: 6, upto_ms: 7, slots: vec![7], missed: 0 };
     assert_eq!(codec::encode(&Command::Fire(fire)), [16, 1, b'a', 5, 6, 7, 1, 7, 0]);
 

@@ -380,7 +380,10 @@ pub(crate) fn verdict_on(attempt: &Attempt) -> ResultVerdict {
 fn adds_data(command: &Command) -> bool {
     match command {
         Command::Schedule { order, .. } => {
-            matches!(order, ScheduleOrder::Put { .. } | ScheduleOrder::Run { .. })
+            matches!(
+                order,
+                ScheduleOrder::Put { .. } | ScheduleOrder::Run { .. } | ScheduleOrder::RunBy { .. }
+            )
         }
         Command::CancelBatch { .. }
         | Command::Recodex { .. }
@@ -397,9 +400,11 @@ fn adds_data(command: &Command) -> bool {
 /// Returns whether the idempotency key of a submission belongs to jobs that the ledger holds.
 fn repeats_accepted(ledger: &Ledger, command: &Command) -> bool {
     let key = match command {
-        Command::Submit { key, .. } | Command::Schedule { order: ScheduleOrder::Run { key, .. }, .. } => {
-            key.as_ref()
-        }
+        Command::Submit { key, .. }
+        | Command::Schedule {
+            order: ScheduleOrder::Run { key, .. } | ScheduleOrder::RunBy { key, .. },
+            ..
+        } => key.as_ref(),
         _ => command.batch().and_then(|batch| batch.key.as_ref()),
     };
     key.is_some_and(|key| ledger.job_of_key(key).is_some())

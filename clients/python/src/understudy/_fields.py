@@ -157,7 +157,7 @@ def _are_names(value: object) -> bool:
 
 def converted(given: Mapping[str, object]) -> dict[str, Any]:
     """The fields for the API, with the defaults of this client. `class_`, `key` and the inputs stay as given."""
-    fields: dict[str, Any] = {"whole_output": True, **_of_user()}
+    fields: dict[str, Any] = {"whole_output": True, **of_user()}
     # The job does not run in the environment of this program, so that must not count for the cache either.
     if given.get("packages"):
         fields.pop("client_env", None)
@@ -240,7 +240,7 @@ def _sources(given: Any) -> list[dict[str, str]]:
     return [source for one in given for source in _sources(one)]
 
 
-def _of_user() -> dict[str, Any]:
+def of_user() -> dict[str, Any]:
     """Who submits, and from which environment: a node that has the same one uses its Python and its packages."""
     fields: dict[str, Any] = {}
     if sys.prefix != sys.base_prefix:

@@ -8,7 +8,8 @@ from datetime import datetime, timedelta
 from typing import Any, Generic, TypeVar
 from urllib.parse import quote, urlencode
 
-from ._fields import time_text
+from ._errors import Invalid
+from ._fields import of_user, time_text
 from ._http import Nodes
 from ._job import Job
 
@@ -30,7 +31,13 @@ class Schedule(Generic[T]):
 
     def run(self) -> Job[T]:
         """Makes its job now."""
-        return self._follow(self._nodes.json("POST", f"{self._path}/run"))
+        query = urlencode({"user": of_user().get("user", "")})
+        try:
+            job = self._nodes.json("POST", f"{self._path}/run?{query}")
+        except Invalid:
+            # Nodes before 0.6.0 refuse the parameter. Any other refusal comes again.
+            job = self._nodes.json("POST", f"{self._path}/run")
+        return self._follow(job)
 
     def pause(self, until: datetime | timedelta | float | str | None = None) -> None:
         """Makes no jobs until `resume`, or until a time or the end of a duration."""

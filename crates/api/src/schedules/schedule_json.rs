@@ -35,14 +35,23 @@ pub(super) async fn whole(
     };
     let lack_of_room = || view.ledger.lack_of_room(schedule.spec.jobs());
     let warning = warning.or_else(|| lack_of_room().map(|why| format!("it can make no job now: {why}")));
+    let warnings = warnings(view, schedule, warning.as_deref());
+    let mut shown = api::Schedule { warning, warnings, ..with_runs(context, view, schedule).await };
+    add_definition(&mut shown, caller, schedule);
+    shown
+}
+
+/// Adds the job or the pipeline, as far as the caller may see it.
+pub(super) fn add_definition(shown: &mut api::Schedule, caller: &Caller, schedule: &Schedule) {
+    let pipeline = schedule.spec.pipeline();
     let mut job = pipeline.is_none().then(|| fields_of(&schedule.spec.job));
     let mut pipeline = pipeline.as_ref().map(pipeline_fields);
     let steps = pipeline.as_mut().and_then(|fields| fields.get_mut("steps")?.as_array_mut());
     for fields in steps.into_iter().flatten().filter_map(Value::as_object_mut).chain(&mut job) {
         owners::hide_from(caller, fields);
     }
-    let warnings = warnings(view, schedule, warning.as_deref());
-    api::Schedule { job, pipeline, warning, warnings, ..with_runs(context, view, schedule).await }
+    shown.job = job;
+    shown.pipeline = pipeline;
 }
 
 /// Empty until all nodes know the field, because an older one refuses a schedule that is sent back with it.

@@ -5,7 +5,7 @@ use protocol::{Command, FailureReason, Fire, Outcome};
 use serde_json::{Value, json};
 
 use super::{JSON, call, get};
-use crate::tests::fake_node::{start, start_with_history};
+use crate::tests::fake_node::{start, start_at_level, start_with_history};
 
 fn backup() -> Value {
     json!({"name": "backup", "cron": "30 2 * * *", "timezone": "Europe/Prague", "job": {"class": "echo", "payload": "x"}})
@@ -71,7 +71,25 @@ async fn a_slot_is_shown_with_its_job() {
     let shown = get(&app, "/api/v1/schedules/often").await.json();
     assert_eq!((&shown["last_job"]["state"], &shown["missed"]), (&json!("queued"), &json!(2)), "{shown}");
     let job = get(&app, &format!("/api/v1/jobs/{}", shown["last_job"]["id"].as_str().unwrap())).await.json();
-    assert_eq!(job["labels"]["schedule"], "often");
+    assert_eq!(job["labels"], json!({"schedule": "often"}), "nobody has started it");
+}
+
+#[tokio::test]
+async fn a_run_by_hand_names_who_started_it_once_all_nodes_know_that() {
+    for (level, started_by) in [(4, Value::Null), (5, json!("bert"))] {
+        let (app, _node) = start_at_level(level);
+        let mut schedule = backup();
+        schedule["job"]["user"] = json!("anna");
+        call(&app, "POST /api/v1/schedules", &[JSON], schedule.to_string()).await;
+        let run = call(&app, "POST /api/v1/schedules/backup/run?user=bert", &[], "").await.json();
+        let listed = get(&app, "/api/v1/jobs").await.json();
+        for job in [&run, &listed["items"][0]] {
+            assert_eq!(
+                (&job["labels"]["understudy.started_by"], &job["user"]),
+                (&started_by, &json!("anna"))
+            );
+        }
+    }
 }
 
 #[tokio::test]

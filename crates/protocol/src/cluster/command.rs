@@ -422,6 +422,7 @@ impl Command {
             Self::Schedule { order: ScheduleOrder::PauseUntil { .. }, .. } => {
                 crate::schedule::PAUSE_END_LEVEL
             }
+            Self::Schedule { order: ScheduleOrder::RunBy { .. }, .. } => crate::schedule::STARTED_BY_LEVEL,
             Self::Ready { .. }
             | Self::Schedule { .. }
             | Self::Fire(_)

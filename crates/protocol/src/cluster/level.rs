@@ -45,6 +45,7 @@
 //! | 4 | the leader lets a job wait for the processes of a cancelled parent |
 //! | 5 | [`crate::flow`]: messages in parts, [`crate::ToMaster::Hearing`], [`crate::ToNode::Pending`], [`crate::ToNode::Transferring`] |
 //! | 5 | [`crate::Outcome::lasting_files`] |
+//! | 5 | [`crate::ScheduleOrder::RunBy`] |
 //! | 5 | [`crate::hung_folders`]: the header with the folders that do not answer on a node |
 //! | 5 | [`crate::failed_nodes`]: `failed_on` of a retry; [`crate::leader_headers`] |
 //! | 5 | the header `understudy.reserved` in the roster: what the attempts of a node hold of its resources |

@@ -13,12 +13,15 @@ use sha2::{Digest, Sha256};
 
 use crate::ids::JobId;
 use crate::job::JobSpec;
-use crate::limits::{RECENT_SLOTS, WAITING_SLOTS};
+use crate::limits::{LABELS, RECENT_SLOTS, WAITING_SLOTS};
 use crate::pipeline::Pipeline;
 use text::text_of_time;
 
 /// The label that names the schedule of a job.
 pub const LABEL: &str = "schedule";
+/// The label that names who has started a job of a schedule by hand: the name of the token, or else the user. It is empty if neither
+/// is known.
+pub const STARTED_BY_LABEL: &str = "understudy.started_by";
 /// The environment variable with the slot of a job.
 pub const TIME_VARIABLE: &str = "UNDERSTUDY_TIME";
 
@@ -31,6 +34,9 @@ pub const PAUSE_END_LEVEL: u16 = 2;
 /// From this level on, a submitter with limits or the role `own` gets only a share of all schedules, and only a retry of the same
 /// submitter takes the place of a schedule's job.
 pub const OWNER_LEVEL: u16 = 4;
+
+/// The level of the cluster from which on a run by hand records who has started it ([`ScheduleOrder::RunBy`]).
+pub const STARTED_BY_LEVEL: u16 = 5;
 
 /// A schedule as a user defines it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -149,6 +155,19 @@ pub enum ScheduleOrder {
         /// The end, in milliseconds since 1970. A slot at this moment gets its job.
         until_ms: u64,
     },
+    /// Like `Run`, and the jobs get [`STARTED_BY_LABEL`].
+    RunBy {
+        /// The schedule.
+        name: String,
+        /// The id of the job, chosen by the gateway.
+        job: JobId,
+        /// The user's idempotency key.
+        key: Option<String>,
+        /// SHA-256 of the request.
+        fingerprint: [u8; 32],
+        /// The value of the label.
+        started_by: String,
+    },
 }
 
 impl ScheduleOrder {
@@ -161,7 +180,8 @@ impl ScheduleOrder {
             | Self::PauseUntil { name, .. }
             | Self::Resume { name }
             | Self::Remove { name }
-            | Self::Run { name, .. } => name,
+            | Self::Run { name, .. }
+            | Self::RunBy { name, .. } => name,
         }
     }
 
@@ -169,7 +189,7 @@ impl ScheduleOrder {
     #[must_use]
     pub fn job(&self) -> Option<JobId> {
         match self {
-            Self::Run { job, .. } => Some(*job),
+            Self::Run { job, .. } | Self::RunBy { job, .. } => Some(*job),
             _ => None,
         }
     }
@@ -180,6 +200,9 @@ impl ScheduleOrder {
         match self {
             Self::Put { schedule, .. } => schedule.weight_bytes(),
             Self::Run { name, key, .. } => 256 + (name.len() + key.as_ref().map_or(0, String::len)) as u64,
+            Self::RunBy { name, key, started_by, .. } => {
+                256 + (name.len() + key.as_ref().map_or(0, String::len) + started_by.len()) as u64
+            }
             Self::Pause { name }
             | Self::PauseUntil { name, .. }
             | Self::Resume { name }
@@ -198,6 +221,13 @@ impl JobSpec {
             .get(LABEL)
             .filter(|_| self.env.contains_key(TIME_VARIABLE) || self.extensions.step.is_some());
         name.map(String::as_str)
+    }
+
+    /// Records who has started this job of a schedule by hand, if its labels leave room for that and for the item of a step.
+    pub fn set_started_by(&mut self, name: &str) {
+        if self.labels.len() + 1 < LABELS {
+            self.labels.insert(STARTED_BY_LABEL.to_string(), name.to_string());
+        }
     }
 }
 

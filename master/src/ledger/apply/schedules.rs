@@ -43,7 +43,11 @@ impl EntryApplier<'_> {
                 self.schedule_changed(name, ScheduleChange::Removed);
             }
             ScheduleOrder::Run { job, key, fingerprint, .. } => {
-                return self.run_schedule(name, *job, (key.as_deref(), fingerprint), origin);
+                return self.run_schedule(name, *job, (key.as_deref(), fingerprint), None, origin);
+            }
+            ScheduleOrder::RunBy { job, key, fingerprint, started_by, .. } => {
+                let started_by = Some(started_by.as_str());
+                return self.run_schedule(name, *job, (key.as_deref(), fingerprint), started_by, origin);
             }
         }
         Ok(Answer::Done)
@@ -158,6 +162,7 @@ impl EntryApplier<'_> {
         name: &str,
         job: JobId,
         (key, fingerprint): (Option<&str>, &[u8; 32]),
+        started_by: Option<&str>,
         origin: &ForwardId,
     ) -> Result<Answer, Refusal> {
         let key: Option<Arc<str>> = key.map(Arc::from);
@@ -172,7 +177,7 @@ impl EntryApplier<'_> {
         if let Some(why) = self.ledger.lack_of_room(schedule.spec.jobs()) {
             return Err(Refusal::Short(why));
         }
-        self.start_run(&schedule.spec, (job, self.wall_ms), (key, fingerprint), origin.gateway);
+        self.start_run(&schedule.spec, (job, self.wall_ms), (key, fingerprint), started_by, origin.gateway);
         self.add_run(&schedule, job);
         self.slot_decided(name, self.wall_ms, SlotOutcome::ByHand(job));
         Ok(Answer::Accepted { job, replayed: false })
@@ -184,6 +189,7 @@ impl EntryApplier<'_> {
         schedule: &ScheduleSpec,
         (first, at_ms): (JobId, u64),
         (mut key, fingerprint): (Option<Arc<str>>, &[u8; 32]),
+        started_by: Option<&str>,
         gateway: NodeId,
     ) {
         let run = schedule.pipeline().map(|pipeline| pipeline.run(JobId(first.0.wrapping_sub(1))));
@@ -192,7 +198,11 @@ impl EntryApplier<'_> {
         }
         let jobs = run.as_ref().map_or(schedule.jobs(), |run| &run.jobs.specs);
         for (id, job) in first.following(jobs.len()).zip(jobs) {
-            self.accept(id, &Arc::new(schedule.for_slot(job, at_ms)), key.take(), fingerprint, gateway);
+            let mut job = schedule.for_slot(job, at_ms);
+            if let Some(name) = started_by {
+                job.set_started_by(name);
+            }
+            self.accept(id, &Arc::new(job), key.take(), fingerprint, gateway);
         }
     }
 
@@ -316,7 +326,7 @@ impl EntryApplier<'_> {
         } else {
             id
         };
-        self.start_run(&schedule.spec, (id, slot_ms), (None, &[0; 32]), NO_GATEWAY);
+        self.start_run(&schedule.spec, (id, slot_ms), (None, &[0; 32]), None, NO_GATEWAY);
         if let Some(schedule) = self.ledger.schedules.get_mut(name) {
             schedule.last_job = Some(id);
         }
