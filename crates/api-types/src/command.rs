@@ -5,6 +5,9 @@ use protocol::item::{PathPart, VARIABLE};
 
 /// Characters of the payload shown with a job.
 const EXCERPT_CHARS: usize = 200;
+/// The Python client begins the payload of a function with one of these lines. What follows is its own code.
+const FUNCTION_LINES: [&str; 2] =
+    ["# understudy: shared inputs", "__import__('sys').path.insert(0, __import__('os').getcwd())"];
 
 /// The first line of the payload that is neither empty nor a comment, and the arguments. `None` if there is neither.
 #[must_use]
@@ -12,6 +15,9 @@ pub fn command_of(spec: &JobSpec) -> Option<String> {
     let args =
         spec.args.iter().map(|arg| if arg.contains([' ', '\n']) { format!("{arg:?}") } else { arg.clone() });
     let mut head = excerpt(&spec.payload);
+    if spec.class == "python" && head.lines().any(|line| FUNCTION_LINES.contains(&line)) {
+        return Some("Python function".to_string());
+    }
     // Long items would leave no room for the command behind them.
     if head.contains(VARIABLE) || head.starts_with(crate::BASH_FIRST_LINE) {
         head = String::from_utf8_lossy(&spec.payload[..spec.payload.len().min(EXCERPT_CHARS * 4)]).into();
@@ -95,6 +101,18 @@ mod tests {
         );
         assert_eq!(of(protocol::EXEC_SCRIPT.as_bytes(), &["sort", "-r"]).unwrap(), "sort -r");
         assert_eq!(of(b"", &[]), None);
+    }
+
+    #[test]
+    fn a_function_of_the_python_client_is_not_shown_by_the_code_around_it() {
+        let of = |payload: &'static [u8]| {
+            command_of(&JobSpec { payload: payload.into(), ..protocol::submit::defaults("python") }).unwrap()
+        };
+        assert_eq!(
+            of(b"\n# understudy: shared inputs\nfrom __future__ import annotations\n"),
+            "Python function"
+        );
+        assert_eq!(of(b"# understudy: preload\nprint(1)\n"), "print(1)");
     }
 
     #[test]
