@@ -8,6 +8,7 @@ mod line_as_code;
 mod odd_rows;
 mod per_item;
 mod placeholders;
+mod positions;
 mod python;
 mod script;
 mod shell;

@@ -157,7 +157,7 @@ fn check_braces(job: &Map<String, Value>, names: &[String], is_passed: bool) -> 
 }
 
 /// Each text in braces, with all that stands before its opening brace.
-fn in_braces(text: &str) -> impl Iterator<Item = (&str, &str)> {
+pub(super) fn in_braces(text: &str) -> impl Iterator<Item = (&str, &str)> {
     text.match_indices('{').filter_map(|(at, _)| {
         let rest = &text[at + 1..];
         let end = rest.find(['{', '}']).filter(|end| *end <= NAME_BYTES && rest[*end..].starts_with('}'))?;

@@ -10,7 +10,8 @@ use super::columns::{self, ColumnLabels};
 use super::per_item::{self, OwnInputs};
 use super::placeholders::Placeholders;
 use super::{
-    Items, PlaceholderFlags, add_line_argument, are_in, line_as_code, replaced_in, script, unreplaced_part,
+    Items, PlaceholderFlags, add_line_argument, are_in, line_as_code, positions, replaced_in, script,
+    unreplaced_part,
 };
 use crate::client::Client;
 use crate::exit::Failure;
@@ -86,6 +87,7 @@ impl<'a> Jobs<'a> {
         }
         let placeholders = items.placeholders(flags);
         let line_warning = line_as_code::warning(&job, items, &placeholders);
+        let position_warning = positions::warning(&job, &placeholders);
         let mut columns = None;
         match items {
             Items::Lines(lines) => add_line_argument(&mut job, lines, &placeholders, script.is_some())?,
@@ -93,6 +95,7 @@ impl<'a> Jobs<'a> {
                 columns = Some(columns::prepare(&mut job, table, &placeholders, script.is_some())?)
             }
         }
+        position_warning.inspect(|warning| warnings::warn(WarningCode::Placeholder, warning));
         line_warning.inspect(|warning| warnings::warn(WarningCode::LineAsCode, warning));
         let payload = match (script, job.remove("payload")) {
             (Some(script), _) => Payload::File(script),
