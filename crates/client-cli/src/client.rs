@@ -28,6 +28,11 @@ const NO_CLUSTER: &str = "\nif no cluster runs on this machine, start one: under
 const NO_TOKEN: &str = "\nname the file with the cluster's token: --token-file FILE, or UNDERSTUDY_TOKEN_FILE; or ask an admin for an invitation to `understudy login`";
 /// The same if the token is that of a login.
 const STALE_LOGIN: &str = "\nthe cluster does not know the token of your login (see `understudy login`): you may have been removed. Ask an admin for an invitation";
+/// How `http_service` explains a certificate from an unknown authority, and what helps then, without and with a login.
+const UNTRUSTED: &str = "no trusted authority has signed it";
+const NO_AUTHORITY: &str =
+    "\nfor a cluster from `understudy init`, ask an admin for an invitation to `understudy login`";
+const STALE_AUTHORITY: &str = "\nthe cluster may have a new certificate authority, as after a restore: ask an admin for a new invitation to `understudy login`";
 /// What helps if the files of a job are over a limit.
 pub(crate) const LARGE_FILES: &str =
     "\ninstead of --input, --here runs the job in the current folder, with files of any size";
@@ -237,6 +242,11 @@ pub(crate) fn lacks_route(error: &ApiError) -> bool {
     problem.status == 405 || problem.is_unknown_route()
 }
 
+/// Returns true if the node is too old for a parameter of a request.
+pub(crate) fn lacks_parameter(error: &ApiError) -> bool {
+    matches!(error, ApiError::Refused(problem) if problem.errors_with(ErrorCode::UnknownParameter).count() > 0)
+}
+
 /// Converts the error of a POST request that nodes of earlier versions do not know.
 pub(crate) fn of_newer_route(error: ApiError) -> Failure {
     if lacks_route(&error) {
@@ -264,11 +274,12 @@ impl From<ApiError> for Failure {
                 USES_LOGIN.get().map_or(NO_TOKEN, |()| STALE_LOGIN)
             }
             ApiError::Refused(problem) if problem.errors.iter().any(is_large_file) => LARGE_FILES,
-            ApiError::Refused(problem) if problem.errors_with(ErrorCode::UnknownParameter).count() > 0 => {
-                OLDER_NODE
-            }
+            _ if lacks_parameter(&error) => OLDER_NODE,
             _ if error.is_absent_here() => NO_CLUSTER,
             _ if error.is_only_server_stopped() => ONLY_SERVER,
+            ApiError::NoAnswer { tried } if tried.iter().any(|(_, why)| why.contains(UNTRUSTED)) => {
+                USES_LOGIN.get().map_or(NO_AUTHORITY, |()| STALE_AUTHORITY)
+            }
             ApiError::NoAnswer { .. } if ignores_proxy() => UNUSED_PROXY,
             _ => "",
         };

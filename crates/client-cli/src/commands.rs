@@ -153,7 +153,7 @@ async fn run_with(client: &Client, command: ClientCommand, servers: Vec<String>)
         ClientCommand::Exec(flags) => exec::run(client, flags).await,
         ClientCommand::Submit(flags) => submit::run(client, flags).await,
         ClientCommand::Jobs(flags) => jobs::list(client, &flags).await,
-        ClientCommand::Job(jobs) => job::show(client, &jobs).await,
+        ClientCommand::Job(jobs) => job::show(client, &jobs.without_names(client).await?).await,
         ClientCommand::Wait(flags) => wait::run(client, &flags).await,
         ClientCommand::Cancel(jobs) => jobs::cancel(client, &jobs).await,
         ClientCommand::Retry(flags) => retry::run(client, *flags).await,

@@ -9,7 +9,7 @@ pub(crate) mod follow;
 pub(crate) mod items;
 pub mod job;
 pub(crate) mod other_users;
-pub(crate) mod pipeline;
+pub mod pipeline;
 pub(crate) mod results;
 pub(crate) mod retry;
 pub(crate) mod run;
@@ -35,6 +35,7 @@ use self::batch::JobOrBatch;
 use self::selection::{Filters, SomeJobs};
 use crate::client::{self, Client, with_query};
 use crate::exit::{Exit, Failure, Outcome};
+use crate::lookup::names::Word;
 use crate::lookup::short_name;
 use crate::output::{self, cell, row, safe};
 use crate::terminal::list::{self, PageFlags};
@@ -48,6 +49,9 @@ const COMMAND_CHARS: usize = 40;
 /// Which jobs are listed.
 #[derive(Debug, Args)]
 pub struct JobsFlags {
+    /// Only the jobs with this name, or those of the batch, pipeline or schedule that has it
+    #[arg(value_name = "NAME", conflicts_with = "batch")]
+    word: Option<Word>,
     #[command(flatten, next_help_heading = "Filters")]
     filters: Filters,
     #[command(flatten, next_help_heading = "List")]
@@ -66,7 +70,11 @@ pub struct ChangeFlags {
 
 /// Lists jobs.
 pub(crate) async fn list(client: &Client, flags: &JobsFlags) -> Outcome {
-    let path = flags.filters.with_batch_id(client).await?.path("/api/v1/jobs");
+    let filters = match &flags.word {
+        Some(word) => flags.filters.with_word(client, word).await?,
+        None => flags.filters.with_batch_id(client).await?,
+    };
+    let path = filters.path("/api/v1/jobs");
     let is_terminal = std::io::stdout().is_terminal();
     let table = |jobs: &[Job], is_whole| rows(jobs, Timestamp::now(), is_terminal, is_whole);
     list::print(client, &path, &flags.page, STATE_COLUMN, table).await

@@ -1,11 +1,12 @@
 //! Finds the job or batch that a user names by a part of its id, its number, its name, or as `latest`.
 
 pub(crate) mod batch;
+pub(crate) mod names;
 
 use std::str::FromStr;
 
 use api_types::{Batch, Job};
-use protocol::schedule::LABEL;
+use protocol::schedule::{LABEL, STARTED_BY_LABEL};
 use protocol::{JobId, WarningCode};
 use slurm::record::Record;
 
@@ -97,24 +98,73 @@ impl JobRef {
     }
 }
 
-/// Returns the job that was submitted last under the token's name. If there is none, or no name, that of this user or of somebody
-/// without a name. Jobs that a schedule made do not count.
-async fn latest(client: &Client) -> Result<Job, Failure> {
-    if let Some(name) = client.token_name().await?
-        && let Some(job) = latest_of(client, Some(&name)).await?
-    {
-        return Ok(job);
-    }
-    latest_of(client, None).await?.ok_or_else(|| Failure::error("there is no job of yours yet"))
+/// Who has typed the command.
+struct Person {
+    /// The name of the token, if it has one.
+    name: Option<String>,
+    user: Option<String>,
 }
 
-async fn latest_of(client: &Client, submitter: Option<&str>) -> Result<Option<Job>, Failure> {
-    let path = with_query("/api/v1/jobs", [("submitter", submitter)]);
-    let (user, mut found) = (client_fields::user(), None);
+impl Person {
+    async fn of(client: &Client) -> Result<Self, Failure> {
+        Ok(Self { name: client.token_name().await?, user: client_fields::user() })
+    }
+
+    /// Without a name, the jobs of this user and of those without a user are one's own.
+    fn owns(&self, job: &Job) -> bool {
+        match &self.name {
+            Some(name) => job.submitter == *name,
+            None => self.may_be(&job.user),
+        }
+    }
+
+    fn may_be(&self, user: &str) -> bool {
+        user.is_empty() || Some(user) == self.user.as_deref()
+    }
+
+    /// Whether this person has started a job of a schedule by hand, or the job that it repeats.
+    fn has_started(&self, job: &Job) -> bool {
+        let Some(started_by) = job.labels.get(STARTED_BY_LABEL) else { return false };
+        match &self.name {
+            Some(name) => started_by == name,
+            None => self.may_be(started_by),
+        }
+    }
+
+    /// Whether a job counts for `latest`. Those that the clock has started do not.
+    fn has_typed(&self, job: &Job) -> bool {
+        let is_submitted = !job.labels.contains_key(LABEL) || job.retry_of.is_some();
+        self.has_started(job) || (is_submitted && self.owns(job))
+    }
+}
+
+/// Returns the job that was submitted or started last under the token's name. If there is none, or no name, that of this user or of
+/// somebody without a name.
+async fn latest(client: &Client) -> Result<Job, Failure> {
+    let mut me = Person::of(client).await?;
+    if let Some(name) = &me.name {
+        let own = latest_of(client, &me, [("submitter", Some(name.as_str()))]).await?;
+        // A run of another's schedule has that one as its submitter. Only those after the own job matter.
+        let label = format!("{STARTED_BY_LABEL}={name}");
+        let since = own.as_ref().map(|job| job.submitted_at.as_str());
+        let started = latest_of(client, &me, [("label", Some(label.as_str())), ("from", since)]).await?;
+        if let Some(job) = started.into_iter().chain(own).max_by_key(|job| job.number) {
+            return Ok(job);
+        }
+    }
+    me.name = None;
+    latest_of(client, &me, []).await?.ok_or_else(|| Failure::error("there is no job of yours yet"))
+}
+
+async fn latest_of<const N: usize>(
+    client: &Client,
+    me: &Person,
+    filters: [(&str, Option<&str>); N],
+) -> Result<Option<Job>, Failure> {
+    let path = with_query("/api/v1/jobs", filters);
+    let mut found = None;
     let mut is_it = |job: Job| {
-        let is_mine = submitter.is_some() || job.user.is_empty() || Some(&job.user) == user.as_ref();
-        let is_typed = !job.labels.contains_key(LABEL) || job.retry_of.is_some();
-        found = (is_mine && is_typed).then_some(job);
+        found = Some(job).filter(|job| me.has_typed(job));
         found.is_some()
     };
     // Usually the first job is the one.
@@ -194,7 +244,31 @@ pub(crate) fn short_id(id: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+
+    #[test]
+    fn a_job_of_a_schedule_is_the_latest_only_of_who_has_started_or_retried_it() {
+        let person = |name: Option<&str>, user: &str| Person {
+            name: name.map(String::from),
+            user: Some(user.to_string()),
+        };
+        for (labels, retry_of, counts_for) in [
+            (json!({}), None, [true, false]),
+            (json!({LABEL: "dump"}), None, [false, false]),
+            (json!({LABEL: "dump"}), Some("x"), [true, false]),
+            (json!({LABEL: "dump", STARTED_BY_LABEL: "anna"}), None, [true, false]),
+            (json!({LABEL: "dump", STARTED_BY_LABEL: "bert"}), None, [false, true]),
+            (json!({LABEL: "dump", STARTED_BY_LABEL: "bert"}), Some("x"), [true, true]),
+        ] {
+            let job = json!({"submitter": "anna", "user": "anna", "labels": labels, "retry_of": retry_of});
+            let job: Job = serde_json::from_value(job).unwrap();
+            let by_token = ["anna", "bert"].map(|name| person(Some(name), "root").has_typed(&job));
+            let by_user = ["anna", "bert"].map(|user| person(None, user).has_typed(&job));
+            assert_eq!((by_token, by_user), (counts_for, counts_for), "{labels} {retry_of:?}");
+        }
+    }
 
     #[test]
     fn a_job_is_named_by_a_part_of_its_id_or_as_the_latest() {

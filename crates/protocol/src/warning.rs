@@ -108,8 +108,10 @@ codes! {
     TableCell "table-cell",
     /// A name selects jobs of several batches.
     SeveralBatches "several-batches",
-    /// A script cancels jobs of other users by a filter.
+    /// A script cancels jobs of other users by a filter, or a name means only their jobs.
     OtherUsers "other-users",
+    /// A name is also a part of an id, and is read as that.
+    AmbiguousName "ambiguous-name",
     /// A list has more items than are printed.
     ListCut "list-cut",
     /// A result, or a part of it, is not there.

@@ -55,7 +55,9 @@ async fn commands_prefer_what_the_token_owns_and_find_the_schedules_of_who_has_l
         let made = visitor.may("POST", "/jobs/batch?name=sweep", json!([{"class": "echo"}])).await;
         batches.push(made["batch"].as_str().expect("an id").to_string());
     }
-    for line in ["--json job latest", "--json batch show latest", "--json batch show sweep"] {
+    for line in
+        ["--json job latest", "--json batch show latest", "--json batch show sweep", "--json wait sweep"]
+    {
         for (name, batch) in [("anna", 1), ("jiří", 2), ("grafana", 2)] {
             assert!(typed(name, line).contains(&batches[batch]), "{name}: {line}");
         }
@@ -73,7 +75,46 @@ async fn commands_prefer_what_the_token_owns_and_find_the_schedules_of_who_has_l
     assert_eq!(typed("jiří", &format!("schedule pause --submitter {decomposed}")), "d: paused\n");
     assert!(typed("ops", &format!("--json jobs --submitter {decomposed}")).contains(&batches[2]));
     let of_anna = typed("ops", "schedule list --submitter anna");
-    assert!(of_anna.trim_end().ends_with("anna") && !of_anna.contains("paused"), "{of_anna}");
+    assert!(of_anna.trim_end().ends_with("  echo: hi") && !of_anna.contains("paused"), "{of_anna}");
+    assert!(of_anna.contains(" anna "), "{of_anna}");
+
+    let by_admin = typed("ops", "schedule run a");
+    assert!(typed("ops", "job latest").contains(&by_admin));
+    assert!(typed("anna", "job latest").contains(&batches[1]), "the owner has not started it");
+    let by_owner = typed("anna", "schedule run a");
+    assert!(
+        typed("anna", "job latest").contains(&by_owner) && typed("ops", "job latest").contains(&by_admin)
+    );
+    let own = typed("ops", "submit echo later");
+    assert!(typed("ops", "job latest").contains(&own));
+    names_select_jobs_only_for_reading(&team);
+}
+
+fn names_select_jobs_only_for_reading(team: &Team) {
+    team.shell("jiří", "understudy submit echo other --name twice");
+    let script = r#"
+        exits() { code=$1; shift; understudy "$@" >said 2>&1 && found=0 || found=$?; cat said >&2; test $found = $code; }
+        seq 3 | understudy submit --each - --chunk 2 --name items -- test {} != 3 >/dev/null
+        exits 3 wait items
+        seq 3 | understudy submit --each - --chunk 2 --name items -- echo {} >/dev/null
+        first=$(understudy submit --name twice -- false)
+        understudy submit --name twice echo 4 >/dev/null
+        exits 3 wait twice
+        understudy retry $first -- echo 5 >/dev/null
+        exits 0 wait items twice
+        understudy output items twice
+        understudy schedule add @yearly --timezone UTC --name nightly-dump -- false >/dev/null
+        exits 2 wait nightly-dump; grep -q 'has no job yet' said
+        understudy schedule run nightly-dump >/dev/null
+        exits 3 wait nightly-dump
+        exits 0 why nightly-dump; grep -q failed said
+        test $(understudy jobs items | wc -l) = 3
+        exits 1 cancel items; grep -q -e '--batch items' said
+        understudy submit --name items echo single >/dev/null
+        exits 2 wait items; grep -q -e '--batch items' said; grep -q -e '--name items' said
+    "#;
+    assert_eq!(team.shell("anna", script), "1\n2\n3\n45\n");
+    assert!(team.shell("ops", "understudy job twice 2>&1").contains("so it means those of anna, jiří"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

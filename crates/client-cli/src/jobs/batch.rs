@@ -139,10 +139,18 @@ pub(crate) async fn of_job_or_batch<B: DeserializeOwned>(
     match client.api.json(request(&of_job)).await {
         Err(error) if is_unknown(&error) => match client.api.json(request(&of_batch)).await {
             Err(other) if is_unknown(&other) => Err(error),
-            answered => answered.map(JobOrBatch::Batch),
+            answered => answered.map(JobOrBatch::Batch).map_err(|error| without_id(error, id)),
         },
         answered => answered.map(JobOrBatch::Job),
     }
+}
+
+/// Takes the id of a batch out of its refusal, where it would be shown as that of a job.
+pub(crate) fn without_id(mut error: ApiError, batch: JobId) -> ApiError {
+    if let ApiError::Refused(problem) = &mut error {
+        problem.id.take_if(|id| *id == batch.to_string());
+    }
+    error
 }
 
 /// Returns true if no node knows the job or batch.

@@ -16,6 +16,17 @@ use clap::Subcommand;
 use crate::client::Client;
 use crate::exit::Outcome;
 
+/// The file that the help of `pipeline run` shows.
+pub const EXAMPLE_FILE: &str = "\
+steps:
+  count:
+    run: seq 3 > numbers.txt
+    outputs: numbers.txt
+  report:
+    needs: count
+    run: sort -r numbers.txt > report.txt
+    outputs: report.txt";
+
 /// Subcommands of `pipeline`.
 #[derive(Debug, Subcommand)]
 pub enum PipelineCommand {

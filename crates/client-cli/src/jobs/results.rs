@@ -89,7 +89,7 @@ pub(crate) async fn run(client: &Client, flags: &ResultFlags, jobs: &SomeJobs, f
     if flags.csv && client.json {
         return Err(Failure::usage("--csv and --json are two forms of the output: choose one"));
     }
-    let mut items = selected(client, jobs, follow).await?;
+    let mut items = selected(client, &jobs.without_names(client).await?, follow).await?;
     (items.output, items.follow) = (ItemOutput::Whole, follow);
     match &flags.files {
         Some(folder) => folder::write(client, items, folder, flags).await,

@@ -276,19 +276,23 @@ pub(crate) async fn of_batch(
     repeats_final: bool,
 ) -> Outcome {
     let batch: Batch = client.api.json(ApiRequest::get(path).with_patience(client::PATIENCE)).await?;
-    let jobs = SomeJobs::of_id(crate::lookup::parse_id(&batch.id)?);
+    let id = crate::lookup::parse_id(&batch.id)?;
+    let jobs = SomeJobs::of_id(id);
     let mut changes = changes.fields(client, &jobs, !batch.steps.is_empty()).await?;
     super::edited_inputs::warn(client, &jobs, &changes).await;
     let query = if repeats_final { "?final=1" } else { "" };
     let answer: Answer<AcceptedBatch> = if changes.is_empty() {
-        client.post(&format!("{path}/retry{query}")).await?
+        let (path, key) = (format!("{path}/retry{query}"), client::new_key()?);
+        let sent = client.api.json(ApiRequest::post(&path, &key).with_patience(client::PATIENCE)).await;
+        sent.map_err(|error| batch::without_id(error, id))?
     } else {
         if pipeline::retry::change_results(&changes) {
             let selected = pipeline::retry::unsuccessful(client, &batch).await?;
             pipeline::retry::prepare(client, &selected, &mut changes).await?;
         }
         let (path, key) = (format!("{path}/resubmit{query}"), client::new_key()?);
-        post(client, &path, &key, &Value::Object(changes)).await.map_err(client::of_newer_route)?
+        let sent = post(client, &path, &key, &Value::Object(changes)).await;
+        sent.map_err(|error| client::of_newer_route(batch::without_id(error, id)))?
     };
     warnings::print(&answer.warnings);
     client.print(&answer, |answer| output::line(&batch::retried(answer)))

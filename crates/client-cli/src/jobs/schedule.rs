@@ -3,18 +3,21 @@
 mod add_command;
 mod edit;
 mod import;
+mod list;
 
 use std::path::{Path, PathBuf};
 
-use api_types::{Answer, Job, Page, ProblemKind, RemovedSchedule, Schedule, ScheduleFields};
+use api_types::{Answer, Job, ProblemKind, RemovedSchedule, Schedule, ScheduleFields};
 use calendar::{Zone, split_zone};
 use clap::{Args, Subcommand};
 use http_service::ApiRequest;
 use protocol::WarningCode;
 use protocol::limits::SCHEDULE_NAME_BYTES;
+use protocol::schedule::STARTED_BY_LABEL;
 use serde_json::json;
 use system::clock::wall_ms;
 
+pub(crate) use self::list::read_all;
 use crate::client::{self, Client, encoded, with_query};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::jobs::exec;
@@ -27,7 +30,7 @@ use crate::submission::{client_fields, environment, shell_text};
 use crate::warnings;
 
 /// Path of all schedules.
-pub(super) const SCHEDULES: &str = "/api/v1/schedules";
+pub(crate) const SCHEDULES: &str = "/api/v1/schedules";
 
 /// Subcommands of `schedule`.
 #[derive(Debug, Subcommand)]
@@ -38,7 +41,7 @@ pub enum ScheduleCommand {
     Edit(Box<edit::EditFlags>),
     /// Make a schedule of each line of a crontab
     Import(import::ImportFlags),
-    /// List schedules with their next time, last job and submitter
+    /// List schedules with their next time, last job, submitter and command
     List {
         /// Only the schedules of this submitter
         #[arg(long, value_name = "NAME")]
@@ -114,15 +117,11 @@ pub(crate) async fn run(client: &Client, command: ScheduleCommand) -> Outcome {
         ScheduleCommand::Add(flags) => add(client, *flags).await,
         ScheduleCommand::Edit(flags) => edit::run(client, *flags).await,
         ScheduleCommand::Import(flags) => import::run(client, &flags).await,
-        ScheduleCommand::List { submitter } => list(client, submitter.as_deref()).await,
+        ScheduleCommand::List { submitter } => list::run(client, submitter.as_deref()).await,
         ScheduleCommand::Show(ScheduleName { name }) => {
             print_with_warning(client, &client.get(&path(&name, "")).await?, show)
         }
-        ScheduleCommand::Run(ScheduleName { name }) => {
-            let job: Answer<Job> = client.post(&path(&name, "/run")).await?;
-            warnings::print_with_older(&job.warnings, job.warning.as_ref());
-            client.print(&job, |job| output::line(&safe(job.batch.as_ref().unwrap_or(&job.id))))
-        }
+        ScheduleCommand::Run(ScheduleName { name }) => run_now(client, &path(&name, "/run")).await,
         ScheduleCommand::Pause(flags) => pause(client, flags).await,
         ScheduleCommand::Resume(ScheduleName { name }) => {
             print_with_warning(client, &client.post(&path(&name, "/resume")).await?, print_times)
@@ -132,6 +131,22 @@ pub(crate) async fn run(client: &Client, command: ScheduleCommand) -> Outcome {
             client.print(&answer, |_: &RemovedSchedule| output::line(&format!("{}: removed", safe(&name))))
         }
     }
+}
+
+async fn run_now(client: &Client, path: &str) -> Outcome {
+    let key = client::new_key()?;
+    let post = async |path: &str| {
+        client.api.json::<Answer<Job>>(ApiRequest::post(path, &key).with_patience(client::PATIENCE)).await
+    };
+    let job = match post(&with_query(path, [("user", client_fields::user().as_deref())])).await {
+        Err(error) if client::lacks_parameter(&error) => post(path).await?,
+        answered => answered?,
+    };
+    warnings::print_with_older(&job.warnings, job.warning.as_ref());
+    if !job.labels.contains_key(STARTED_BY_LABEL) {
+        crate::notes::print("`latest` means such a job only after all nodes are updated; use its id");
+    }
+    client.print(&job, |job| output::line(&safe(job.batch.as_ref().unwrap_or(&job.id))))
 }
 
 async fn add(client: &Client, mut flags: AddFlags) -> Outcome {
@@ -181,8 +196,7 @@ fn print_with_warning(
 ) -> Outcome {
     let exit = client.print(schedule, print)?;
     warnings::print_with_older(&schedule.warnings, schedule.warning.as_ref());
-    let lacks_folder = schedule.warning.as_ref().is_some_and(|warning| warning.contains("has the folder"));
-    if lacks_folder && !warnings::is_silenced(WarningCode::Unsatisfiable.name()) {
+    if schedule.lacks_folder() && !warnings::is_silenced(WarningCode::Unsatisfiable.name()) {
         let edit = format!("understudy schedule edit {}", safe(&output::quoted(&schedule.name)));
         output::print_notice(&format!("  to run it in a folder of the nodes: {edit} --workdir DIR"));
         output::print_notice(&format!("  to send its files along: {edit} --unset workdir --input PATH"));
@@ -363,59 +377,6 @@ async fn pause(client: &Client, PauseFlags { name, submitter, until }: PauseFlag
     }
     if client.json {
         output::json(&json!({ "items": all }))?;
-    }
-    Ok(Exit::Ok)
-}
-
-/// All schedules, or those of one submitter.
-pub(crate) async fn read_all(
-    client: &Client,
-    submitter: Option<&str>,
-) -> Result<Vec<Answer<Schedule>>, Failure> {
-    let is_same = |stored: &str, typed| {
-        stored == typed || http_service::parse_name(typed).is_ok_and(|name| name == stored)
-    };
-    let (mut all, mut after) = (Vec::new(), None);
-    loop {
-        let page: Page<Answer<Schedule>> =
-            client.get(&with_query(SCHEDULES, [("after", after.as_deref())])).await?;
-        all.extend(
-            page.items.into_iter().filter(|one| submitter.is_none_or(|name| is_same(&one.submitter, name))),
-        );
-        after = page.next;
-        if after.is_none() {
-            return Ok(all);
-        }
-    }
-}
-
-async fn list(client: &Client, submitter: Option<&str>) -> Outcome {
-    let all = read_all(client, submitter).await?;
-    if client.json {
-        output::json(&json!({ "items": all }))?;
-        return Ok(Exit::Ok);
-    }
-    let mut rows = vec![row!["NAME", "NEXT", "ZONE", "LAST JOB", "STATE", "MISSED"]];
-    for schedule in &all {
-        let next =
-            pause_text(schedule).unwrap_or_else(|| cell(schedule.next.first().map(|slot| &slot.local)));
-        let last = schedule.last_job.as_ref();
-        let (job, state) = (
-            cell(last.map(|job| job.batch.as_ref().unwrap_or(&job.id))),
-            cell(last.and_then(|job| job.state.as_ref())),
-        );
-        rows.push(row![schedule.name, next, schedule.timezone, job, state, schedule.missed]);
-    }
-    if all.iter().any(|schedule| !schedule.submitter.is_empty()) {
-        rows[0].extend(row!["SUBMITTER"]);
-        for (row, schedule) in rows[1..].iter_mut().zip(&all) {
-            let name = cell(Some(&schedule.submitter).filter(|name| !name.is_empty()));
-            row.extend(row![name + if schedule.submitter_lacks_token { " (no token)" } else { "" }]);
-        }
-    }
-    output::table_with_states(&rows, 4)?;
-    if all.is_empty() && submitter.is_none() {
-        crate::notes::print("no schedules; try: understudy schedule add '30 2 * * *' -- ./backup");
     }
     Ok(Exit::Ok)
 }

@@ -9,15 +9,18 @@ use protocol::WarningCode;
 
 use crate::client::{Client, MAX_ITEMS, with_query};
 use crate::exit::Failure;
-use crate::jobs::results::Run;
+use crate::jobs::results::{self, Run};
 use crate::jobs::since::parse_since;
 use crate::jobs::{batch, chunks};
+use crate::lookup::names::{self, Meaning, Named, Word};
 use crate::lookup::{self, JobRef};
 use crate::output;
 use crate::warnings;
 
 /// Most jobs that one command waits for.
 const MAX_WAITED_JOBS: usize = 1_000_000;
+/// Most single jobs of one name among which a command chooses the one that it shows.
+const COMPARED_JOBS: usize = 20;
 
 /// Filters for jobs. A job must match all of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
@@ -63,9 +66,9 @@ pub(crate) struct Filters {
 /// One job.
 #[derive(Debug, Args)]
 pub struct OneJob {
-    /// Id of the job, its beginning or end, its number (%42), or `latest`, your last one
+    /// Id of the job, its beginning or end, its number (%42), a name, or `latest`, your last one
     #[arg(value_name = "ID")]
-    id: JobRef,
+    id: Word,
 }
 
 /// Some jobs.
@@ -73,7 +76,7 @@ pub struct OneJob {
 pub struct SomeJobs {
     /// Ids of jobs, their beginnings or ends, numbers (%42), or `latest`: what you submitted last
     #[arg(value_name = "ID", conflicts_with = "Filters", required_unless_present = "Filters")]
-    ids: Vec<JobRef>,
+    ids: Vec<Word>,
     #[command(flatten, next_help_heading = "Filters, instead of ids")]
     pub(crate) filters: Filters,
 }
@@ -90,13 +93,85 @@ pub(crate) struct SelectedJob {
 
 impl OneJob {
     pub(crate) async fn id(&self, client: &Client) -> Result<JobId, Failure> {
-        self.id.resolve_job(client).await
+        one_job(client, &self.id).await
     }
+}
+
+/// The job that a word means to a command that reads a single one.
+pub(crate) async fn one_job(client: &Client, word: &Word) -> Result<JobId, Failure> {
+    let jobs = match word.meaning(client).await? {
+        Meaning::Reference(word) => return word.reference()?.resolve_job(client).await,
+        Meaning::Name(named) => SomeJobs::of_name(word, named),
+    };
+    if !jobs.are_named() {
+        return names::most_notable(word, &results::newest_jobs(client, &jobs.filters).await?);
+    }
+    // Of single jobs, the newest are of interest.
+    let mut newest = Vec::new();
+    for id in jobs.ids.iter().rev().take(COMPARED_JOBS) {
+        newest.push(client.get::<Job>(&format!("/api/v1/jobs/{}", id.text())).await?);
+    }
+    names::most_notable(word, &newest)
 }
 
 impl SomeJobs {
     pub(crate) fn of_id(id: JobId) -> Self {
-        Self { ids: vec![JobRef::Part(id.to_string())], filters: Filters::default() }
+        Self::of_words(vec![Word::of_id(id)])
+    }
+
+    fn of_words(ids: Vec<Word>) -> Self {
+        Self { ids, filters: Filters::default() }
+    }
+
+    fn of_name(word: &Word, named: Named) -> Self {
+        let filters = match named {
+            Named::Jobs(ids) => return Self::of_words(ids.into_iter().map(Word::of_id).collect()),
+            Named::Schedule { newest, is_batch: false, .. } => return Self::of_id(newest),
+            Named::Batch(id) | Named::Schedule { newest: id, .. } => Filters::of_batch(id),
+            Named::InBatch(id) => Filters { name: Some(word.text().to_string()), ..Filters::of_batch(id) },
+        };
+        Self { ids: Vec::new(), filters }
+    }
+
+    /// For a command that reads jobs: the selections that the words mean, in their order. They have ids or filters in place of names.
+    pub(crate) async fn parts(&self, client: &Client) -> Result<Vec<Self>, Failure> {
+        if !self.are_named() {
+            return Ok(vec![Self { ids: Vec::new(), filters: self.filters.clone() }]);
+        }
+        let mut parts: Vec<Self> = Vec::new();
+        for word in &self.ids {
+            let part = match word.meaning(client).await? {
+                Meaning::Reference(word) => Self::of_words(vec![word]),
+                Meaning::Name(named) => Self::of_name(word, named),
+            };
+            match parts.last_mut() {
+                Some(last) if last.are_named() && part.are_named() => last.ids.extend(part.ids),
+                _ => parts.push(part),
+            }
+        }
+        Ok(parts)
+    }
+
+    /// The same as one selection, for a command that takes the id of a batch.
+    pub(crate) async fn without_names(&self, client: &Client) -> Result<Self, Failure> {
+        let parts = self.parts(client).await?;
+        let is_single = parts.len() == 1;
+        let mut ids = Vec::new();
+        for part in parts {
+            match part.filters.batch_id() {
+                _ if !self.are_named() => return Ok(part),
+                None => ids.extend(part.ids),
+                Some(id) if part.filters.is_only_batch() => ids.push(Word::of_id(id)),
+                Some(_) if is_single => return Ok(part),
+                Some(_) => {
+                    part.filters.wait_for_items(client).await?;
+                    for job in results::newest_jobs(client, &part.filters).await? {
+                        ids.push(Word::of_id(lookup::parse_id(&job.id)?));
+                    }
+                }
+            }
+        }
+        Ok(Self::of_words(ids))
     }
 
     /// Returns true if the jobs are named by id.
@@ -111,7 +186,8 @@ impl SomeJobs {
 
     /// Warns of numbers that `sbatch` has printed for whole arrays.
     pub(crate) async fn warn_of_arrays(&self, client: &Client) {
-        lookup::warn_of_arrays(client, &self.ids).await;
+        let named: Vec<JobRef> = self.ids.iter().filter_map(|word| word.reference().ok()).collect();
+        lookup::warn_of_arrays(client, &named).await;
     }
 
     /// The ids of the selected jobs and batches: in the given order, or for filters the oldest first.
@@ -130,7 +206,7 @@ impl SomeJobs {
     pub(crate) async fn job_ids(&self, client: &Client) -> Result<Vec<JobId>, Failure> {
         let mut ids = Vec::new();
         for id in &self.ids {
-            ids.push(id.resolve_job(client).await?);
+            ids.push(id.reference()?.resolve_job(client).await?);
         }
         Ok(ids)
     }
@@ -183,6 +259,33 @@ impl Filters {
             id => id.clone(),
         };
         Ok(Self { batch, ..self.clone() })
+    }
+
+    /// These filters, narrowed to what a word means in a list. A list shows all jobs of a schedule, and each run of a retried job.
+    pub(crate) async fn with_word(&self, client: &Client, word: &Word) -> Result<Self, Failure> {
+        let mut filters = self.clone();
+        let name = format!("name={}", word.text());
+        let batch = match word.meaning(client).await? {
+            Meaning::Reference(_) => {
+                let word = output::safe(word.text());
+                return Err(Failure::usage(format!("{word} means one job or batch: understudy job {word}")));
+            }
+            Meaning::Name(Named::Schedule { name, .. }) => {
+                filters.label.push(format!("{}={name}", protocol::schedule::LABEL));
+                None
+            }
+            Meaning::Name(Named::Jobs(_)) => {
+                filters.label.push(name);
+                None
+            }
+            Meaning::Name(Named::InBatch(id)) => {
+                filters.label.push(name);
+                Some(id)
+            }
+            Meaning::Name(Named::Batch(id)) => Some(id),
+        };
+        filters.batch = batch.map(|id| id.to_string());
+        Ok(filters)
     }
 
     /// Splits these into the filters that only jobs can match, and those that tell the items of a batch apart.

@@ -64,7 +64,7 @@ pub(crate) async fn run(client: &Client, flags: &WaitFlags) -> Outcome {
     let exit = if ends.has_failure || ends.tally.unsuccessful() > 0 { Exit::JobFailed } else { Exit::Ok };
     let kept: Vec<JobOrBatch> = ends.kept.into_values().collect();
     if client.json {
-        output::json_of(&kept, flags.jobs.is_one())?;
+        output::json_of(&kept, ends.is_one)?;
     } else {
         ends.tally.print()?;
     }
@@ -78,7 +78,7 @@ pub(crate) async fn run(client: &Client, flags: &WaitFlags) -> Outcome {
         let id = safe(&job.id);
         notes::print(&format!("its files are kept until {until}: understudy output {id} --files DIR"));
     }
-    if flags.jobs.are_named() {
+    if ends.are_named {
         name_retries(client, &kept).await;
     }
     Ok(exit)
@@ -98,6 +98,8 @@ async fn name_retries(client: &Client, ended: &[JobOrBatch]) {
 struct Ends<'a> {
     client: &'a Client,
     are_named: bool,
+    /// A single job or batch is named.
+    is_one: bool,
     /// What to say if the time is over.
     not_ended: String,
     /// The jobs whose ends count, with their places in the selection. A job that was retried is not among them.
@@ -128,6 +130,7 @@ impl<'a> Ends<'a> {
         Self {
             client,
             are_named,
+            is_one: false,
             not_ended: "the jobs have not all ended yet".to_string(),
             places: BTreeSet::new(),
             earlier: BTreeMap::new(),
@@ -142,6 +145,9 @@ impl<'a> Ends<'a> {
 
     async fn wait(&mut self, jobs: &SomeJobs) -> Result<(), Failure> {
         let client = self.client;
+        let jobs = jobs.without_names(client).await?;
+        self.are_named = jobs.are_named();
+        self.is_one = jobs.is_one();
         let selected = if jobs.are_named() {
             let ids = jobs.ids(client).await?;
             jobs.warn_of_arrays(client).await;

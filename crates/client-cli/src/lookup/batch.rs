@@ -11,7 +11,7 @@ use crate::output::safe;
 /// Path of all batches.
 pub(crate) const BATCHES: &str = "/api/v1/batches";
 /// Most ids in one query.
-const QUERY_IDS: usize = 100;
+pub(super) const QUERY_IDS: usize = 100;
 
 /// A name goes before a part of an id, because a short name may be the end of any id.
 pub(crate) async fn resolve(client: &Client, typed: &str) -> Result<JobId, Failure> {
@@ -82,7 +82,11 @@ pub(crate) async fn newest(client: &Client, name: Option<&str>) -> Result<Option
     Ok(first.pop())
 }
 
-async fn newest_ids(client: &Client, name: Option<&str>, most: usize) -> Result<Vec<String>, Failure> {
+pub(super) async fn newest_ids(
+    client: &Client,
+    name: Option<&str>,
+    most: usize,
+) -> Result<Vec<String>, Failure> {
     let mut ids = Vec::new();
     let is_enough = |batch: Batch| {
         ids.extend(name.is_none_or(|name| batch.name == name).then_some(batch.id));
@@ -92,14 +96,17 @@ async fn newest_ids(client: &Client, name: Option<&str>, most: usize) -> Result<
     Ok(ids)
 }
 
-/// A batch belongs to the submitter of its first job, whose id follows its own.
+/// The id of the first job of a batch, which follows its own. The batch belongs to the owner of that job.
+pub(super) fn first_job(batch: &str) -> Result<String, Failure> {
+    Ok(JobId(parse_id(batch)?.0.wrapping_add(1)).to_string())
+}
+
 async fn newest_of_submitter(
     client: &Client,
     batches: &[String],
     submitter: &str,
 ) -> Result<Option<String>, Failure> {
-    let first_job = |batch: &String| Ok(JobId(parse_id(batch)?.0.wrapping_add(1)).to_string());
-    let ids = batches.iter().map(first_job).collect::<Result<Vec<_>, Failure>>()?.join(",");
+    let ids = batches.iter().map(|batch| first_job(batch)).collect::<Result<Vec<_>, Failure>>()?.join(",");
     let path = client::with_query("/api/v1/jobs", [("id", Some(&*ids)), ("submitter", Some(submitter))]);
     let mut found = None;
     let take = |job: Job| {

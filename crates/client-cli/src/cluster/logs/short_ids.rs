@@ -4,12 +4,13 @@ use std::ops::Range;
 
 use crate::client::Client;
 use crate::exit::Failure;
+use crate::jobs::selection::one_job;
 use crate::lookup::JobRef;
 
 /// Lengths of a word that may be a part of an id. The pages show five characters.
 const PART_CHARS: Range<usize> = 5..26;
 
-/// Returns the text with the whole id for `job:PART` and `%42`, and for a word that is the beginning or end of one job's id.
+/// Returns the text with the whole id for `job:PART`, `job:NAME` and `%42`, and for a word that is the beginning or end of one job's id.
 pub(super) async fn expand(client: &Client, query: &str) -> Result<String, Failure> {
     let mut pieces = Vec::new();
     for (index, piece) in query.split('"').enumerate() {
@@ -18,12 +19,15 @@ pub(super) async fn expand(client: &Client, query: &str) -> Result<String, Failu
         for word in piece.split(' ') {
             let named = word.strip_prefix("job:").or(Some(word).filter(|word| is_number(word)));
             let part = named.or(Some(word).filter(|word| may_be_part(word))).filter(|_| !is_quoted);
-            let id = match part.and_then(|part| part.parse::<JobRef>().ok()) {
-                Some(job) if word.starts_with("job:") => Some(job.resolve_job(client).await?),
+            let mut id = None;
+            if word.starts_with("job:") {
+                if let Some(Ok(job)) = part.map(str::parse) {
+                    id = Some(one_job(client, &job).await?);
+                }
+            } else if let Some(Ok(job)) = part.map(str::parse::<JobRef>) {
                 // If no job has it, it is a word like any other.
-                Some(job) => job.resolve_job(client).await.ok(),
-                None => None,
-            };
+                id = job.resolve_job(client).await.ok();
+            }
             words.push(id.map_or_else(|| word.to_string(), |id| id.to_string()));
         }
         pieces.push(words.join(" "));

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use api_types::{AcceptedBatch, Answer, Batch, PipelineStep, is_final};
 use clap::Args;
-use protocol::{JobId, WarningCode};
+use protocol::JobId;
 
 use super::file::PipelineFile;
 use super::step::Step;
@@ -113,12 +113,7 @@ pub(super) async fn run(client: &Client, flags: RunFlags) -> Outcome {
 
 async fn print_warnings(client: &Client, run: &Batch) {
     let mut all = batch::read_summary(client, &run.id).await.warnings;
-    for warning in all.iter_mut().filter(|warning| warning.code == WarningCode::FilesDiscarded.name()) {
-        // A node advises the flags of a single job.
-        if let Some((what, _)) = warning.text.split_once("; --output") {
-            warning.text = format!("{what}; the key outputs keeps files");
-        }
-    }
+    all.iter_mut().for_each(api_types::Warning::adapt_to_step);
     warnings::print(&all);
 }
 

@@ -30,6 +30,13 @@ pub(crate) struct Streams {
 
 /// Prints the output of the selected jobs. With `follows`, also of those that the run of a pipeline gets meanwhile.
 pub(crate) async fn print(client: &Client, selection: &SomeJobs, streams: Streams) -> Outcome {
+    for part in selection.parts(client).await? {
+        print_part(client, &part, streams).await?;
+    }
+    Ok(Exit::Ok)
+}
+
+async fn print_part(client: &Client, selection: &SomeJobs, streams: Streams) -> Result<(), Failure> {
     let jobs = selection.pinned(client).await?;
     let mut printer = Printer { client, streams, are_named: jobs.are_named(), printed: Printed::default() };
     let mut seen = BTreeSet::new();
@@ -67,7 +74,7 @@ pub(crate) async fn print(client: &Client, selection: &SomeJobs, streams: Stream
         printer.printed.warn_of_gaps();
     }
     warnings::print(&printer.printed.warnings.finish());
-    Ok(Exit::Ok)
+    Ok(())
 }
 
 /// The items in the given order, or for filters the oldest first. In a batch, a retry takes the place of its first run.

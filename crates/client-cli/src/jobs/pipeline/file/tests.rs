@@ -14,6 +14,13 @@ fn step(lines: &str) -> Value {
 }
 
 #[test]
+fn the_file_in_the_help_is_a_valid_pipeline() {
+    let submission = parse(crate::jobs::pipeline::EXAMPLE_FILE).unwrap().submission();
+    let pipeline = protocol::submit::parse_pipeline(&submission, 0).unwrap();
+    assert_eq!((pipeline.steps.len(), &submission["steps"][1]["needs"]), (2, &json!(["count"])));
+}
+
+#[test]
 fn a_value_is_text_unless_its_key_needs_another_type() {
     let step = step(
         "run: true\nenv:\n  V: 1.10\n  C: no\n  N: null\n  E:\nargs: [007, ~]\ncache: yes\nnice: 3\nneeds: a\nretry: {not_exit_codes: 2}",
