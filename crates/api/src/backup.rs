@@ -39,6 +39,8 @@ pub(super) async fn get(context: ApiContext, call: Call) -> Reply {
         .ok_or_else(|| problem::unavailable("the history of this node is not up to date; ask another one"))?;
     let store = context.node.handle.files.now().filter(|_| has_files);
     let (ledger, node) = (view.ledger, context.node.settings.name.clone());
+    let key_file = context.node.settings.secrets_key_file.as_deref();
+    let key_file = key_file.and_then(|file| std::path::absolute(file).ok());
     let source = BackupSource {
         ledger,
         history,
@@ -48,6 +50,7 @@ pub(super) async fn get(context: ApiContext, call: Call) -> Reply {
         term: view.term,
         files: files.into_iter().collect(),
         store,
+        secrets_key_file: key_file.map(|file| file.display().to_string()),
     };
     let ((out, parts), (report, outcome)) = (mpsc::channel(BACKUP_BACKLOG), oneshot::channel());
     let runtime = Handle::current();

@@ -59,6 +59,10 @@ async fn a_value_is_in_no_answer_log_data_folder_or_backup() {
     // A backup may be compressed, so what it restores is searched too.
     let restored = team.cluster.folder().join("restored");
     team.shell("ops", &format!("understudy backup copy; understudy restore copy --data {restored:?}"));
+    let lack =
+        format!("lacks the key for its 1 secret: a restore also needs a copy of {}", key.path().display());
+    let said = team.shell("ops", "exec 2>&1; understudy backup copy --verbose; understudy restore copy");
+    assert!(said.matches(&lack).count() == 2 && said.contains("copy is whole: "), "{said}");
     let files_with = |text: &str| {
         let found =
             Command::new("grep").args(["-rlF", "-D", "skip", text]).arg(team.cluster.folder()).output();

@@ -136,5 +136,7 @@ fn read(
     let named = reader.files().clone();
     let mut summary = reader.finish()?;
     summary.totals.missing_files = files.complete(&named, beside)?;
-    Ok((summary, builder.finish()?))
+    let ledger = builder.finish()?;
+    summary.head.secrets = ledger.secrets().count() as u64;
+    Ok((summary, ledger))
 }

@@ -43,6 +43,8 @@ pub struct BackupSource {
     pub files: Vec<(FileSum, u64)>,
     /// Where their content is read. `None` leaves it out.
     pub store: Option<FileStore>,
+    /// The node's file with the key of secrets. Only its path is written.
+    pub secrets_key_file: Option<String>,
 }
 
 /// Sends the bytes of a backup to `out`. Encodes the whole ledger, so it needs a thread of its own. With `may_be_partial`,
@@ -55,7 +57,8 @@ pub async fn write_backup(
     may_be_partial: bool,
     out: mpsc::Sender<Bytes>,
 ) -> Result<(), BackupError> {
-    let BackupSource { ledger, history, cluster, node, index, term, files, store } = source;
+    let BackupSource { ledger, history, cluster, node, index, term, files, store, secrets_key_file } = source;
+    let secrets = ledger.secrets().count() as u64;
     let send = |bytes| send(&out, bytes);
     let (mut encoder, first) = BackupEncoder::new(&BackupHead {
         format: if files.is_empty() { FORMAT - 1 } else { FORMAT },
@@ -69,6 +72,8 @@ pub async fn write_backup(
         schedules: ledger.schedules().len() as u64,
         files: files.len() as u64,
         files_bytes: files.iter().map(|(_, bytes)| bytes).sum(),
+        secrets,
+        secrets_key_file: secrets_key_file.filter(|_| secrets > 0),
     });
     send(first).await?;
     for piece in ledger.pieces() {

@@ -21,7 +21,7 @@ use tempfile::NamedTempFile;
 use text::counted;
 use tokio::time::timeout;
 
-use super::restore::{describe, print_json};
+use super::restore::{describe, missing_key, print_json};
 
 /// How often a backup to a file is begun, if its transfer breaks off.
 const TRIES: u32 = 3;
@@ -88,7 +88,7 @@ pub(crate) async fn run(client: &Client, flags: &BackupFlags) -> Outcome {
         };
         return Err(Failure::usage(format!("{why}; name a file: understudy backup FILE")));
     }
-    let (file, summary) = if is_stdout {
+    let (file, mut summary) = if is_stdout {
         (target.to_path_buf(), transfer(client, flags, !flags.no_files, &mut io::stdout()).await?.0)
     } else if is_stream {
         let mut stream = File::options().write(true).open(target).map_err(unwritten(target))?;
@@ -99,11 +99,20 @@ pub(crate) async fn run(client: &Client, flags: &BackupFlags) -> Outcome {
     if summary.totals.missing_jobs > 0 {
         output::print_notice(&format!("the backup lacks {} finished jobs", summary.totals.missing_jobs));
     }
+    // Older nodes do not count the secrets. The backup is good without that number.
+    if summary.head.level < protocol::LEVEL
+        && summary.head.secrets == 0
+        && let Ok(secrets) = client.get::<api_types::Secrets>("/api/v1/secrets").await
+    {
+        summary.head.secrets = secrets.items.len() as u64;
+    }
     if client.json {
         print_json(&summary, "file", &file)?;
     } else {
         notes::print(&format!("wrote {}: {}", file.display(), describe(&summary)));
     }
+    // No warning, because cron would mail it every night, also to those who have a copy.
+    missing_key(&summary).inspect(|text| notes::print(text));
     if summary.totals.missing_files > 0 && !flags.no_files && !flags.partial {
         let missing = counted(summary.totals.missing_files, "stored file");
         return Err(Failure::error(format!(

@@ -17,6 +17,8 @@ use crate::commands::setup::machine;
 
 /// Most jobs, schedules, people or invitations that a message lists.
 const LISTED: usize = 20;
+/// What people must do after their cluster has got another certificate authority.
+pub(crate) const NEW_LOGINS: &str = "each person logs in again with the line that `understudy invite --user NAME` prints, and keeps role and jobs";
 
 /// The backup, and where it goes.
 #[derive(Clone, Debug, Args)]
@@ -40,6 +42,7 @@ pub(crate) fn run(flags: &RestoreFlags, json: bool) -> Outcome {
         return print_json(&summary, "data", data).map(|()| Exit::Ok);
     }
     output::line(&format!("restored into {}: {}", data.display(), describe(&summary)))?;
+    missing_key(&summary).inspect(|text| output::print_notice(text));
     output::print_notice(&next_steps(&summary, data));
     Ok(Exit::Ok)
 }
@@ -54,6 +57,7 @@ fn check(backup: &Path, may_be_partial: bool, json: bool) -> Outcome {
         let verdict = if gaps.is_empty() { "whole" } else { "incomplete" };
         output::line(&format!("{} is {verdict}: {}", shown(backup), describe(&summary)))?;
     }
+    missing_key(&summary).inspect(|text| output::print_notice(text));
     if !gaps.is_empty() && !may_be_partial {
         return Err(Failure::error(format!(
             "{}\nThe rest can be restored. If the backup was made with --no-files or --partial, check it with --partial",
@@ -69,6 +73,20 @@ fn check(backup: &Path, may_be_partial: bool, json: bool) -> Outcome {
         ));
     }
     Ok(Exit::Ok)
+}
+
+/// Says that the secrets in a backup need a key that it lacks. `None` if it has no secrets.
+pub(crate) fn missing_key(summary: &BackupSummary) -> Option<String> {
+    let head = &summary.head;
+    if head.secrets == 0 {
+        return None;
+    }
+    let file = head.secrets_key_file.as_deref().unwrap_or("the file of secrets.key_file");
+    Some(output::safe(&format!(
+        "the backup lacks the key for its {}: a restore also needs a copy of {file} from the node {}",
+        counted(head.secrets, "secret"),
+        head.node
+    )))
 }
 
 /// A message for each kind of data that a backup lacks.
@@ -100,7 +118,7 @@ fn report_access(summary: &BackupSummary) {
         summary.people.iter().map(|(name, person)| format!("{name} ({})", person.role)).collect();
     if !people.is_empty() {
         output::print_notice(&format!(
-            "warning: the people of the backup have access again, also those who were removed since:{}\n\
+            "warning: the people of the backup and their tokens are valid again, also those who were removed since:{}\n\
              to see all: understudy people list; to remove one: understudy people remove NAME",
             listed(&people)
         ));
@@ -247,6 +265,11 @@ fn next_steps(summary: &BackupSummary, data: &Path) -> String {
             word(data)
         ),
     };
+    if file.is_none() && !summary.people.is_empty() {
+        text += &format!(
+            "\nsaved logins work only if the node has the old ca.pem and ca.key. Otherwise, {NEW_LOGINS}"
+        );
+    }
     if let Some(work) = continuing_work(summary) {
         let how = match &file {
             Some(file) => format!("set worker.slots = 0 and remove webhooks.allow in {}", file.display()),

@@ -1,7 +1,7 @@
 //! `init`: sets up the first machine of a cluster, and runs its node.
 
 use std::net::{IpAddr, Ipv4Addr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use client_cli::exit::{Failure, Outcome};
@@ -13,6 +13,7 @@ use transport::ClusterKey;
 use super::first_start::SetUp;
 use super::node_files::{NodeFiles, Secrets, SetupFlags};
 use super::takeover;
+use crate::commands::maintenance::restore::NEW_LOGINS;
 use crate::commands::maintenance::secrets_key;
 use crate::settings::host_name;
 
@@ -61,7 +62,7 @@ pub(crate) fn run(flags: &InitFlags) -> Outcome {
         node.fill_data(|data| {
             takeover::copy(source, data)?;
             old_key = secrets_key::find(source, data, named_key.as_deref())?;
-            Ok(())
+            report_logins(data)
         })?;
     }
     let authority = Authority::generate(system::clock::wall_ms()).map_err(Failure::error)?;
@@ -80,6 +81,18 @@ pub(crate) fn run(flags: &InitFlags) -> Outcome {
         authority_key: Some(authority.key_pem()),
     };
     node.finish(&secrets, SetUp::Founded)
+}
+
+/// Says what the people of the old cluster have to do. Its authority is not taken from beside the old data, because whoever
+/// can put a file there could then pose as the cluster.
+fn report_logins(data: &Path) -> Result<(), Failure> {
+    let ledger = storage::read_ledger(data).map_err(|error| Failure::error(error.to_string()))?;
+    if !ledger.people().persons.is_empty() {
+        client_cli::output::print_notice(&format!(
+            "saved logins and earlier invitations fail, because the new cluster has a new certificate authority: {NEW_LOGINS}"
+        ));
+    }
+    Ok(())
 }
 
 /// The host name if it leads to this machine from outside, and otherwise its address. The second value is that address.
