@@ -3,11 +3,12 @@
 mod examples;
 mod help;
 mod quick;
+mod short_help;
 mod variables;
 
 use std::ffi::OsString;
 
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use client_cli::ClientCommand;
@@ -42,6 +43,7 @@ impl Cli {
         let words: Vec<OsString> = std::env::args_os().collect();
         let parsed = quick::parse(&words).unwrap_or_else(|| parse_in_full(&words));
         let matches = parsed.unwrap_or_else(|error| {
+            let error = short_help::instead_of(error, &words);
             let typed: Vec<String> =
                 words.iter().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
             if let Some(hint) = command_hint(&error, &typed) {
@@ -109,8 +111,13 @@ fn parse_in_full(typed: &[OsString]) -> clap::error::Result<ArgMatches> {
     command.try_get_matches_from(words)
 }
 
-/// The hint for users who typed a whole command after `run sh` or `run python`.
+/// The hint for users who typed a flag of GNU parallel, or a whole command after `run sh` or `run python`.
 fn command_hint(error: &clap::Error, typed: &[String]) -> Option<String> {
+    if error.get(ContextKind::InvalidArg).is_some_and(|flag| flag.to_string() == "--colsep") {
+        let hint = "\nfor columns, begin the file with a line of their names, add --header, and write {NAME} for a cell; \
+                    commas, semicolons and tabs are recognised";
+        return Some(hint.to_string());
+    }
     let [verb, class, rest @ ..] = typed else { return None };
     let is_python = class == "python" && rest.first().is_some_and(|file| file.ends_with(".py"));
     let is_command =
@@ -193,7 +200,7 @@ mod tests {
     use super::*;
 
     /// Full names of all commands that are shown, such as `schedule add`.
-    fn names(outer: &clap::Command, path: &str) -> Vec<String> {
+    pub(super) fn names(outer: &clap::Command, path: &str) -> Vec<String> {
         let mut shown: Vec<_> = outer.get_subcommands().filter(|command| !command.is_hide_set()).collect();
         shown.sort_by_key(|command| command.get_display_order());
         let with_inner = shown.into_iter().flat_map(|command| {
@@ -217,9 +224,7 @@ mod tests {
     fn the_help_of_every_command_is_as_it_was_reviewed() {
         let mut all = help_of("", "--help");
         for name in names(&Cli::for_help(), "") {
-            let help = help_of(&name, "--help");
-            all.push_str(&format!("\n=== {name}\n{help}"));
-            assert_eq!(help, help_of(&name, "-h"), "both flags print all flags in the same form");
+            all.push_str(&format!("\n=== {name}\n{}", help_of(&name, "--help")));
         }
         insta::assert_snapshot!("help", all);
     }
@@ -292,6 +297,14 @@ mod tests {
     }
 
     #[test]
+    fn colsep_of_gnu_parallel_points_to_header() {
+        for flag in ["--colsep", "--colsep=,"] {
+            let error = Cli::try_parse_from([NAME, "submit", "--each", "x", flag, ","]).unwrap_err();
+            assert!(command_hint(&error, &[]).unwrap().contains("--header"), "{flag}");
+        }
+    }
+
+    #[test]
     fn the_words_are_consistent() {
         Cli::command().debug_assert();
     }
@@ -315,7 +328,7 @@ mod tests {
         let id = "01ARZ3NDEKTSV4RRFFQ69G5FAV";
         assert!(is_valid(&[id]) && is_valid(&["--state", "failed", "--label", "a=b", "--label", "c=d"]));
         assert!(!is_valid(&[]) && !is_valid(&[id, "--state", "failed"]), "one job or a filter");
-        assert_eq!(Cli::try_parse_from(["understudy", "job", "not-an-id"]).unwrap_err().exit_code(), 2);
+        assert_eq!(Cli::try_parse_from(["understudy", "job", ""]).unwrap_err().exit_code(), 2);
     }
 
     /// The words after joining, as one text.

@@ -37,7 +37,7 @@ pub(super) const EXAMPLES: &[(&str, &[&str])] = &[
     ("secret list", &["understudy secret list"]),
     ("secret remove", &["understudy secret remove DB_PASSWORD"]),
     ("job", &["understudy job latest"]),
-    ("wait", &["understudy wait latest --timeout 1m", "understudy wait --batch count"]),
+    ("wait", &["understudy wait latest --timeout 1m", "understudy wait count"]),
     (
         "output",
         &[

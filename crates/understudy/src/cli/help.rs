@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use clap::{Arg, ArgAction, Command};
+use client_cli::jobs::pipeline::EXAMPLE_FILE;
 
 use super::examples::EXAMPLES;
 use crate::settings::ACCESS_TITLE;
@@ -45,7 +46,7 @@ pub(super) const COMMANDS: [(&str, &[&str]); 5] = [
 ];
 
 /// Heading of the flags for requests to a cluster.
-const CONNECTION: &str = "Connection";
+pub(super) const CONNECTION: &str = "Connection";
 
 /// Commands that send no requests to a running cluster, and what they use of the flags for that.
 const LOCAL_COMMANDS: [(&str, &[&str]); 21] = [
@@ -80,8 +81,14 @@ const VARIABLES: &str = "Each flag has an environment variable: UNDERSTUDY_LISTE
 /// What `--token-file` means in a command that starts servers or describes them.
 const SERVER_TOKEN: &str = "File with the HTTP tokens that clients must send";
 
+/// What the commands that only read jobs take in place of an id.
+const READ_IDS: &str = "Ids of jobs, their beginnings or ends, numbers (%42), names of jobs, batches or schedules, or `latest`: what you submitted last";
+
 /// Texts of flags that mean something special in one command: the command, the flag and its text.
-const SPECIAL_TEXTS: [(&str, &str, &str); 15] = [
+const SPECIAL_TEXTS: [(&str, &str, &str); 18] = [
+    ("job", "ids", READ_IDS),
+    ("wait", "ids", READ_IDS),
+    ("output", "ids", READ_IDS),
     ("login", "login", "Name under which the login is saved [default: PERSON@HOST]"),
     ("init", "listen", "Address for HTTP; all ports use its host [default: 0.0.0.0:3002]"),
     ("join", "listen", "Address for HTTP; all ports use its host [default: 0.0.0.0:3002]"),
@@ -113,7 +120,11 @@ pub(super) fn uses_server(command: &str) -> bool {
 
 /// The command line with its help arranged. What it accepts stays the same.
 pub(super) fn arranged(command: Command) -> Command {
-    let help = Arg::new("help").short('h').long("help").help("Print help").help_heading(CONNECTION);
+    let help = Arg::new("help")
+        .short('h')
+        .long("help")
+        .help("Print this help; -h prints a summary")
+        .help_heading(CONNECTION);
     let command = command.disable_help_flag(true).arg(help.action(ArgAction::Help).global(true));
     let globals: Vec<Arg> = command.get_arguments().filter(|flag| flag.is_global_set()).cloned().collect();
     let command = command.mut_subcommands(|subcommand| {
@@ -239,6 +250,15 @@ const EXIT_CODES: &str = concat!(
     "understudy COMMAND --help explains a command.",
 );
 
+/// The file that the examples of a command use, below a heading. Empty for most commands.
+pub(super) fn example_file(command: &Command, path: &str) -> String {
+    if path != "pipeline run" {
+        return String::new();
+    }
+    let header = command.get_styles().get_header();
+    format!("\n\n{header}report.yaml:{header:#}\n  {}", EXAMPLE_FILE.replace('\n', "\n  "))
+}
+
 /// What follows the flags of a command.
 fn examples(command: &Command, path: &str) -> String {
     let header = command.get_styles().get_header();
@@ -247,6 +267,7 @@ fn examples(command: &Command, path: &str) -> String {
         text.push_str("\n  ");
         text.push_str(example);
     }
+    text += &example_file(command, path);
     if path.is_empty() {
         let _ = write!(text, "\n\n{header}Exit codes:{header:#}\n{EXIT_CODES}");
     }
