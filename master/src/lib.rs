@@ -31,8 +31,8 @@ pub use leader::batch_health::FailureStreak;
 pub use leader::disk_shortage::{DiskThresholds, Shortage};
 pub use leader::due_slots::SlotFunctions;
 pub use leader::placement::{
-    self, ClusterView, NodeVerdict, PlacementReport, Policy, ReasonLine, ResourceUse, RunsJobs, explain,
-    placement_warning,
+    self, ClusterView, Explanation, NodeVerdict, PlacementReport, Policy, ReasonLine, ResourceUse, RunsJobs,
+    explain, placement_warning,
 };
 pub use leader::retention::{MemberRetentions, Retention};
 pub use leader::settings::MasterSettings;

@@ -39,6 +39,8 @@ pub(super) struct Bar {
     pub(super) trouble: String,
     /// Why it ran there, who sent it, and what it used.
     pub(super) note: String,
+    /// The loads of its node and of the runner-up when it was given out.
+    pub(super) loads: Vec<String>,
 }
 
 impl Bar {
@@ -86,6 +88,7 @@ impl Timeline {
                 took: text::duration(finished_ms.saturating_sub(started_ms)),
                 trouble: trouble.join("; "),
                 note: note(attempt, job.usage.as_ref().filter(|_| attempt.state == "running"), leaders),
+                loads: loads(attempt),
             }
         };
         let started_ms = time(job.started_at.as_ref()).unwrap_or(first_ms);
@@ -102,6 +105,12 @@ impl Timeline {
             is_short: end_ms - begin_ms < EXACT_MS,
         }
     }
+}
+
+fn loads(attempt: &Attempt) -> Vec<String> {
+    let Some(placement) = &attempt.placement else { return Vec::new() };
+    let nodes = placement.labelled(&attempt.node);
+    nodes.iter().map(|(label, load)| format!("{label}: {}", load.text())).collect()
 }
 
 fn word(attempt: &Attempt) -> String {

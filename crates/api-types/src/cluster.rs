@@ -162,6 +162,10 @@ objects! {
         /// status. Absent for an ephemeral node, until both have reported theirs, and until all nodes run 0.5.0.
         #[serde(skip_serializing_if = "is_default")]
         pub other_settings: Option<Vec<String>>,
+        /// Whether the leader has its whole report. Until then its size, slots, classes and settings may be missing. Nodes before 0.6.0
+        /// do not send it.
+        #[serde(skip_serializing_if = "is_default")]
+        pub reported: Option<bool>,
     }
 
     /// What the loss of each node would mean now.

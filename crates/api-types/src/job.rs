@@ -1,11 +1,14 @@
 //! Jobs. Times are RFC 3339 in UTC, and nodes are named.
 
+mod placement;
+
 use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Number, Value};
 
+pub use self::placement::{NodeLoad, Placement};
 use crate::is_default;
 
 objects! {
@@ -117,6 +120,12 @@ objects! {
         pub code: String,
         /// Names the thing and the remedy.
         pub text: String,
+        /// How many jobs it stands for, if more than one. Nodes before 0.6.0 have that only in the text.
+        #[serde(skip_serializing_if = "is_default")]
+        pub jobs: Option<u64>,
+        /// For `unsatisfiable`: what the nodes lack, as in the `code` of a `Why`.
+        #[serde(skip_serializing_if = "is_default")]
+        pub cause: Option<String>,
     }
 
     /// What all processes of a running job use together.
@@ -151,6 +160,9 @@ objects! {
         /// From 0 to 1.
         pub value: Option<f64>,
         pub text: Option<String>,
+        /// If the text is the node's, and says what the job waits for: the `code` of a `Why`.
+        #[serde(skip_serializing_if = "is_default")]
+        pub code: Option<String>,
     }
 
     /// One run of a job on a node.
@@ -177,6 +189,9 @@ objects! {
         /// Why its result was not used. The codes: `late-failure` (it failed after it had been given up),
         /// `job-ended`, `job-cancelled`.
         pub refused: Option<Reason>,
+        /// The loads behind `why`. Not in lists and events, for `ahead` and `turn`, and until all nodes run 0.6.0.
+        #[serde(skip_serializing_if = "is_default")]
+        pub placement: Option<crate::Placement>,
     }
 
     /// A reason: `code` for programs, `text` for people.
@@ -214,6 +229,9 @@ objects! {
         /// Whether the result has anything from standard error. Not in lists, and not for a job that ended without a result.
         #[serde(skip_serializing_if = "is_default")]
         pub has_stderr: Option<bool>,
+        /// If the node's account lacked the rights for the job's folder: which, and how to give them.
+        #[serde(skip_serializing_if = "is_default")]
+        pub folder_advice: Option<String>,
     }
 
     /// A file of a result. Its content is at `/api/v1/jobs/{id}/files/{name}`.
@@ -250,6 +268,22 @@ objects! {
         pub losses: Vec<AttemptLoss>,
         #[serde(skip_serializing_if = "is_default")]
         pub suggested_memory_bytes: Option<u64>,
+        /// The text in a word. Nodes before 0.6.0 do not send it.
+        ///
+        /// Before the start: `held`, `scheduled`, `retry-pause`, `blocked`, `limit`, `no-leader`, `turn` (other jobs go first), `busy`
+        /// (no node has room now), `unreported` (not all nodes have said what they offer).
+        /// If no present node could run it: `no-folder`, `other-folder`, `folder-closed`, `folder-hangs`, `file-missing`,
+        /// `file-no-room`, or else `unsatisfiable`.
+        /// On a node: `running`, `silent`, `installing` (its packages), `result-no-room`, `result-copying`, `result-not-copied`.
+        /// After that: `ended`, `cached`.
+        #[serde(skip_serializing_if = "is_default")]
+        pub code: Option<String>,
+        /// The loads when the node of the last attempt was chosen.
+        #[serde(skip_serializing_if = "is_default")]
+        pub placement: Option<crate::Placement>,
+        /// If the node's account lacks the rights for the job's folder: which, and how to give them.
+        #[serde(skip_serializing_if = "is_default")]
+        pub folder_advice: Option<String>,
     }
 
     /// Why an attempt was lost.
@@ -302,7 +336,11 @@ objects! {
         pub name: String,
         pub fits: bool,
         pub reasons: Vec<Reason>,
+        /// All kinds of its load in one number. The lowest is chosen.
         pub score: u64,
+        /// Its load now. Absent for a node that is silent or has not reported.
+        #[serde(skip_serializing_if = "is_default")]
+        pub load: Option<crate::NodeLoad>,
     }
 
     /// The jobs that a call has changed, or made as retries.
@@ -313,7 +351,7 @@ objects! {
         /// How many of the last `ids` run again only because they had failed with one of the others.
         #[serde(skip_serializing_if = "is_default")]
         pub dependents: usize,
-        /// One for each code, with the number of its jobs in the text.
+        /// One for each code.
         #[serde(skip_serializing_if = "is_default")]
         pub warnings: Vec<crate::Warning>,
     }

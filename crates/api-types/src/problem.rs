@@ -128,7 +128,7 @@ objects! {
         /// The limit that it exceeds.
         #[serde(skip_serializing_if = "is_default")]
         pub limit: Option<u64>,
-        /// `unknown-parameter`, `shortened-address` or `address-not-allowed`, for these errors.
+        /// `unknown-parameter`, `shortened-address`, `address-not-allowed` or `file-missing`, for these errors.
         #[serde(skip_serializing_if = "is_default")]
         pub code: Option<String>,
     }

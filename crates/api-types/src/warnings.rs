@@ -2,24 +2,44 @@
 
 use std::collections::BTreeMap;
 
+use protocol::WarningCode;
+use protocol::why::WhyCode;
+
 use crate::Warning;
 
 impl From<protocol::Warning> for Warning {
     fn from(warning: protocol::Warning) -> Self {
-        Self { code: warning.code, text: warning.text }
+        Self { code: warning.code, text: warning.text, ..Self::default() }
     }
 }
 
-/// The first text of each code, and the number of jobs that have that code.
+impl Warning {
+    /// Says that no present node could run a job.
+    #[must_use]
+    pub fn unsatisfiable(cause: WhyCode, text: String) -> Self {
+        Self { cause: Some(cause.name().into()), ..WarningCode::Unsatisfiable.with(text).into() }
+    }
+
+    /// Whether it has this cause.
+    #[must_use]
+    pub fn is_caused_by(&self, cause: WhyCode) -> bool {
+        self.cause.as_deref() == Some(cause.name())
+    }
+}
+
+/// The first warning of each code, and the number of further jobs that have that code.
 #[derive(Clone, Debug, Default)]
-pub struct WarningCounts(BTreeMap<String, (String, usize)>);
+pub struct WarningCounts(BTreeMap<String, (Warning, u64)>);
 
 impl WarningCounts {
     /// Adds the warnings of one job.
     pub fn add(&mut self, warnings: impl IntoIterator<Item = impl Into<Warning>>) {
         for warning in warnings {
-            let Warning { code, text } = warning.into();
-            self.0.entry(code).or_insert((text, 0)).1 += 1;
+            let warning: Warning = warning.into();
+            match self.0.get_mut(&warning.code) {
+                Some((_, further)) => *further += 1,
+                None => drop(self.0.insert(warning.code.clone(), (warning, 0))),
+            }
         }
     }
 
@@ -27,9 +47,13 @@ impl WarningCounts {
     #[must_use]
     pub fn finish(self) -> Vec<Warning> {
         let mut warnings = Vec::new();
-        for (code, (first, jobs)) in self.0 {
-            let text = if jobs > 1 { format!("{jobs} jobs: {first}") } else { first };
-            warnings.push(Warning { code, text });
+        for (mut warning, further) in self.0.into_values() {
+            if further > 0 {
+                let jobs = further + 1;
+                warning.text = format!("{jobs} jobs: {}", warning.text);
+                warning.jobs = Some(jobs);
+            }
+            warnings.push(warning);
         }
         warnings
     }
@@ -46,6 +70,7 @@ mod tests {
         let mut counts = WarningCounts::default();
         counts.add([CacheWorkdir.with("a"), FilesIgnored.with("b")]);
         counts.add([CacheWorkdir.with("c")]);
-        assert_eq!(counts.finish(), [CacheWorkdir.with("2 jobs: a").into(), FilesIgnored.with("b").into()]);
+        let counted = Warning { jobs: Some(2), ..CacheWorkdir.with("2 jobs: a").into() };
+        assert_eq!(counts.finish(), [counted, FilesIgnored.with("b").into()]);
     }
 }

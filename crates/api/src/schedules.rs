@@ -223,10 +223,7 @@ pub(super) async fn run(context: ApiContext, call: Call) -> Reply {
     let mut accepted = accepted.map_err(|problem| about_schedule(&context, problem, &view, &name))?;
     // The answer shows only the first job of a pipeline.
     if let Some(run) = &run {
-        let unsatisfiable = admission::feasibility::of_batch(&context, &run.jobs.specs).await;
-        accepted
-            .warnings
-            .extend(unsatisfiable.map(|text| protocol::WarningCode::Unsatisfiable.with(text).into()));
+        accepted.warnings.extend(admission::feasibility::of_batch(&context, &run.jobs.specs).await);
     }
     if let Some(open) = view.ledger.open_job_of(schedule).filter(|open| *open != accepted.id) {
         let text = format!(

@@ -16,9 +16,7 @@ use node::{JobSnapshot, NodeView};
 use node_services::admission::{self, Admitted, feasibility};
 use node_services::problem;
 use protocol::submit::{self};
-use protocol::{
-    Answer, FailureReason, Job, JobId, JobSpec, JobState, Refusal, Request, Revision, WarningCode, limits,
-};
+use protocol::{Answer, FailureReason, Job, JobId, JobSpec, JobState, Refusal, Request, Revision, limits};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use system::clock::wall_ms;
@@ -159,8 +157,8 @@ pub(super) async fn reply(
             shown.warnings.push(of_request);
         }
     }
-    shown.warnings.extend(warning.iter().map(|text| WarningCode::Unsatisfiable.with(text).into()));
-    shown.warning = warning;
+    shown.warning = warning.as_ref().map(|warning| warning.text.clone());
+    shown.warnings.extend(warning);
     Ok(with_location(response::json(&shown), snapshot.job.id, replayed))
 }
 

@@ -15,6 +15,7 @@ mod logs;
 mod losses;
 mod packages;
 mod parents;
+mod reports;
 mod retries;
 mod retry_graphs;
 mod runs;

@@ -46,3 +46,9 @@ pub(crate) const LATE_RESULT_LOOKS: usize = 3;
 pub(crate) const LATE_RESULT_PAUSE: Duration = Duration::from_secs(1);
 /// How long after its `kill_grace` that result is still expected. The node stores the result files first.
 pub(crate) const LATE_RESULT_MARGIN_MS: u64 = 30_000;
+/// How long an answer waits for the rest of a node's report. That takes two intervals between reports.
+pub(crate) const PARTIAL_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long it waits for a member that a new leader has not heard. It is short, because the last leader is usually down.
+pub const UNHEARD_TIMEOUT: Duration = Duration::from_millis(500);
+/// Time between two looks at the reports.
+pub(crate) const REPORT_PAUSE: Duration = Duration::from_millis(25);

@@ -1,6 +1,7 @@
 //! Sends requests to the event loop of this node, each with a time limit.
 
 pub(crate) mod cached_view;
+mod reports;
 mod scope;
 
 use std::sync::Arc;
@@ -43,6 +44,7 @@ pub struct SharedState {
     pub(crate) level: AtomicU16,
     cached_view: Mutex<Option<(Instant, Arc<CachedView>)>>,
     known_nodes: Mutex<Option<(Instant, Arc<KnownNodes>)>>,
+    awaited_reports: Mutex<reports::AwaitedSince>,
     id_generator: Mutex<system::IdGenerator>,
 }
 
@@ -73,6 +75,7 @@ impl NodeClient {
             level: AtomicU16::new(0),
             cached_view: Mutex::default(),
             known_nodes: Mutex::default(),
+            awaited_reports: Mutex::default(),
             id_generator: Mutex::default(),
         };
         Self { shared: Arc::new(shared), scope: None }

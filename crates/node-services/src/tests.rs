@@ -311,6 +311,7 @@ fn node_load(id: NodeId) -> NodeLoad {
     let classes: BTreeSet<String> = ["echo".to_string(), "sleep".to_string()].into();
     let mut offer = Offer { slots: 4, classes, ..Offer::default() };
     offer.set_uv(true);
+    offer.set_name(format!("n{}", id.0));
     let load = Load {
         cpu_used_milli: 500,
         cpu_total_milli: 2_000,

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use api_types::{self as api, Reason, ResultFile};
 use base64::Engine as _;
 use master::Ledger;
+use protocol::closed_folders::advice_in;
 use protocol::{Attempt, AttemptEnd, AttemptRef, Job, JobSpec, JobState, NodeId, NodeLoad, Outcome, Parent};
 use serde_json::Number;
 use storage::{Cause, ListedJob};
@@ -88,6 +89,9 @@ pub fn progress(job: &Job, roster: &[NodeLoad]) -> api::Progress {
     api::Progress {
         value: reported.map(|progress| fraction(progress.permille)),
         text: reported.map(|progress| progress.text.clone()),
+        code: reported
+            .and_then(|progress| api::Progress::code_of(&progress.text))
+            .map(|code| code.name().into()),
     }
 }
 
@@ -172,7 +176,7 @@ pub(crate) fn job_named(
         started_at: job.started_wall_ms.map(time),
         finished_at: job.finished_wall_ms.map(time),
         progress: api::Progress::default(),
-        attempts: job.attempts.iter().map(|a| attempt(a, name)).collect(),
+        attempts: job.attempts.iter().map(|a| attempt(a, name, detail)).collect(),
         result: job.state.is_terminal().then(|| result(job, detail)),
         rev: job.rev.to_string(),
         warning: None,
@@ -225,7 +229,8 @@ fn end_error(job: &Job) -> Option<String> {
     job.dependency_error().or_else(|| job.command_error())
 }
 
-fn attempt(attempt: &Attempt, name: &dyn Fn(NodeId) -> String) -> api::Attempt {
+fn attempt(attempt: &Attempt, name: &dyn Fn(NodeId) -> String, detail: JobDetail) -> api::Attempt {
+    let why = attempt.details.placement;
     api::Attempt {
         number: attempt.number,
         node: name(attempt.node),
@@ -238,7 +243,8 @@ fn attempt(attempt: &Attempt, name: &dyn Fn(NodeId) -> String) -> api::Attempt {
         finished_at: attempt.finished_wall_ms.map(time),
         cpu_ms: attempt.cpu_ms,
         memory_peak_bytes: attempt.details.memory_peak_bytes,
-        why: attempt.details.placement.map(|why| Reason { code: why.name().into(), text: why.text() }),
+        why: why.map(|why| Reason { code: why.name().into(), text: why.text(name) }),
+        placement: why.filter(|_| detail == JobDetail::Whole).and_then(|why| api::Placement::of(why, name)),
         refused: attempt
             .rejection()
             .map(|why| Reason { code: why.name().into(), text: why.text().to_string() }),
@@ -273,6 +279,7 @@ fn result(job: &Job, detail: JobDetail) -> api::Outcome {
         output_bytes: outcome.output_bytes,
         truncated: outcome.truncated,
         exit_code: outcome.exit_code,
+        folder_advice: error.as_deref().and_then(advice_in).map(String::from),
         error,
         stderr_tail: if job.state == JobState::Failed { stderr_tail(&outcome.stderr, detail) } else { None },
         stderr: None,

@@ -29,10 +29,12 @@ pub mod packages;
 pub mod prefer;
 pub mod submit;
 pub mod warning;
+pub mod why;
 pub mod workdir_id;
 
 pub use absence::{LostAfter, Silence};
 pub use adjustment::Adjustment;
+pub use attempt_details::figures::{self, Advantage, Comparison, NodeFigures};
 pub use attempt_details::{AttemptDetails, PlacementReason, ResultRejection};
 pub use batch::{Batch, BatchRecord, BatchRound, FinalJob, RoundStart};
 pub use cluster::cluster_change::ClusterChange;

@@ -62,6 +62,8 @@ pub enum ErrorCode {
     ShortenedAddress,
     /// The settings do not allow a webhook's host.
     AddressNotAllowed,
+    /// No node has a stored file that the job names.
+    FileMissing,
 }
 
 impl ErrorCode {
@@ -73,6 +75,7 @@ impl ErrorCode {
             Self::UnknownParameter => "unknown-parameter",
             Self::ShortenedAddress => "shortened-address",
             Self::AddressNotAllowed => "address-not-allowed",
+            Self::FileMissing => "file-missing",
         }
     }
 }

@@ -176,7 +176,7 @@ impl<'a> Choice<'a> {
 
     /// Refuses more than any node has. While the size of one is unknown, as that of a silent one can be, the job may wait for it.
     pub(crate) fn check(&self, needs: &Needs) -> Result<()> {
-        if self.nodes.iter().any(|node| node.cpu_total_milli == 0) {
+        if self.nodes.iter().any(|node| !node.has_reported()) {
             return Ok(());
         }
         let check =

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use jiff::ZonedDateTime;
 use protocol::WarningCode;
-use protocol::closed_folders::advice_in;
 
 use crate::array::MAX_TASKS;
 use crate::format::printable;
@@ -129,8 +128,8 @@ pub fn job(job: &Record, is_one_line: bool, now: &ZonedDateTime) -> String {
     ];
     let mut warnings = ignored::of_label(&job.label(label::IGNORED, ""));
     warnings.extend(job.job.warnings.iter().cloned());
-    let error = job.job.result.as_ref().and_then(|result| result.error.as_deref());
-    if let Some(advice) = job.folder_advice.as_deref().or(error.and_then(advice_in)) {
+    let of_failure = job.job.result.as_ref().and_then(|result| result.folder_advice.as_deref());
+    if let Some(advice) = job.folder_advice.as_deref().or(of_failure) {
         warnings.push(WarningCode::Unsatisfiable.with(advice).into());
     } else if job.lacks_folder {
         warnings.push(folder_warning(folder));

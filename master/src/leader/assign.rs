@@ -325,18 +325,15 @@ impl Master {
         let rules = (self.settings.runs_jobs, self.settings.policy);
         let starts_now = limit == PrefetchLimit::None && self.settings.policy == Policy::Single;
         let preferences = if starts_now { waiting.preferences } else { Preferences::default() };
-        let (node, why) = choose(spec, candidates, rules, others_could, self.last_chosen, preferences)?;
-        let why = match (limit, why) {
-            (PrefetchLimit::Quick, PlacementReason::LeastLoaded { candidates: of, .. }) => {
-                PlacementReason::Prefetched { candidates: of }
-            }
-            (PrefetchLimit::Quick, _) => PlacementReason::Prefetched { candidates: 1 },
-            (PrefetchLimit::Queue, PlacementReason::LeastLoaded { candidates: of, .. }) => {
-                PlacementReason::RoundRobin { candidates: of }
-            }
-            (_, why) => why,
+        let chosen = choose(spec, candidates, rules, others_could, self.last_chosen, preferences)?;
+        let candidates = chosen.candidates;
+        let why = match limit {
+            PrefetchLimit::Quick => PlacementReason::Prefetched { candidates },
+            PrefetchLimit::Queue if candidates > 1 => PlacementReason::RoundRobin { candidates },
+            _ if starts_now && waiting.records_figures => chosen.reason_with_figures(),
+            _ => chosen.reason(),
         };
-        Some((node, why))
+        Some((chosen.best.node.id, why))
     }
 
     pub(crate) fn assign(

@@ -31,7 +31,9 @@
 //! Placement and its explanation share their tests: [`find_obstacles`] lists what keeps a node from running a job, a [`NodeFilter`]
 //! adds what depends on the other nodes, and [`explain`] puts both into words.
 
+mod choice;
 mod explain;
+mod explain_choice;
 mod explain_closed;
 mod explain_failures;
 mod explain_lifetime;
@@ -41,18 +43,17 @@ mod node_filter;
 mod preference;
 mod resource_use;
 
-use alloc::vec::Vec;
-
 use crate::leader::reserved::ReservedResources;
-use crate::limits::{
-    CPU_PRESSURE_PERMILLE, MEMORY_PRESSURE_PERMILLE, OVERFLOW_AFTER_MS, SENT_CPU_MILLI, SLOTS_PERMILLE,
-};
+use crate::limits::OVERFLOW_AFTER_MS;
 use protocol::placement_hints::Lifetime;
 use protocol::recodex::pool_class;
 use protocol::requires::satisfies;
-use protocol::{BUILT_IN_CLASSES, JobId, JobSpec, LAB_HEADER, NodeId, NodeLoad, Offer, PlacementReason};
+use protocol::{BUILT_IN_CLASSES, JobId, JobSpec, LAB_HEADER, NodeId, NodeLoad, Offer};
 
-pub use explain::{ClusterView, NodeVerdict, PlacementReport, ReasonLine, explain, placement_warning};
+pub(crate) use choice::{choose, score};
+pub use explain::{
+    ClusterView, Explanation, NodeVerdict, PlacementReport, ReasonLine, explain, placement_warning,
+};
 pub(crate) use lifetime::{TimeNeeded, nodes_that_lost};
 pub(crate) use node_filter::{ClusterFacts, FailingNodes, JobFacts, NodeFilter};
 pub(crate) use preference::{Preferences, large_inputs};
@@ -357,69 +358,4 @@ pub(crate) fn overflow_after_ms(spec: &JobSpec, rules: (RunsJobs, Policy)) -> Op
         (RunsJobs::WhenFull, Policy::Single) => Some(0),
         _ => None,
     }
-}
-
-/// The load of a candidate: the sum of all kinds, each per mille of its capacity. The lowest score gets the job.
-pub(crate) fn score(candidate: &Candidate<'_>) -> u64 {
-    let load = &candidate.node.load;
-    let memory = per_mille(load.memory_used_bytes, load.memory_total_bytes) / 2;
-    let slots = per_mille(u64::from(candidate.own_used), u64::from(candidate.node.offer.slots))
-        * SLOTS_PERMILLE
-        / 1_000;
-    let pressure = u64::from(load.cpu_pressure_permille) * CPU_PRESSURE_PERMILLE / 1_000
-        + u64::from(load.memory_pressure_permille) * MEMORY_PRESSURE_PERMILLE / 1_000;
-    cpu_score(candidate) + memory + slots + pressure
-}
-
-fn cpu_score(candidate: &Candidate<'_>) -> u64 {
-    let load = &candidate.node.load;
-    let sent_milli = u64::from(candidate.sent) * SENT_CPU_MILLI;
-    per_mille(u64::from(load.cpu_used_milli) + sent_milli, u64::from(load.cpu_total_milli))
-}
-
-fn per_mille(used: u64, total: u64) -> u64 {
-    used.saturating_mul(1_000).checked_div(total).unwrap_or(0)
-}
-
-/// Chooses the node for a job and returns the reason. `last` is the node that was chosen last.
-pub(crate) fn choose<'a>(
-    spec: &JobSpec,
-    candidates: impl Iterator<Item = Candidate<'a>>,
-    (runs_jobs, policy): (RunsJobs, Policy),
-    others_could: bool,
-    last: NodeId,
-    preferences: Preferences,
-) -> Option<(NodeId, PlacementReason)> {
-    let mut count = 0;
-    let suitable = candidates.filter(|candidate| {
-        let mut fits = true;
-        find_obstacles(spec, candidate, runs_jobs, others_could, |_| fits = false);
-        count += u32::from(fits);
-        fits
-    });
-    let rank = |candidate: &Candidate<'_>| {
-        let busy = match policy {
-            Policy::Single => (score(candidate), candidate.node.running),
-            Policy::Multi => (0, 0),
-        };
-        (busy, candidate.node.id <= last, candidate.node.id)
-    };
-    let candidate = if preferences.is_none() {
-        suitable.min_by_key(rank)?
-    } else {
-        let mut nodes: Vec<Candidate<'_>> = suitable.collect();
-        nodes.sort_by_cached_key(rank);
-        let reason = preferences.narrow(spec, &mut nodes);
-        let first = *nodes.first()?;
-        if let Some(reason) = reason {
-            return Some((first.node.id, reason));
-        }
-        first
-    };
-    let why = if count == 1 {
-        PlacementReason::Only
-    } else {
-        PlacementReason::LeastLoaded { candidates: count, score: score(&candidate) }
-    };
-    Some((candidate.node.id, why))
 }

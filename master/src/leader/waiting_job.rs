@@ -18,6 +18,8 @@ pub(crate) struct WaitingJob {
     pub(crate) spec: Arc<JobSpec>,
     pub(crate) filter: NodeFilter,
     pub(crate) preferences: Preferences,
+    /// Whether all nodes can read a reason with figures.
+    pub(crate) records_figures: bool,
     /// Cluster time at which it entered the queue.
     pub(crate) since_ms: u64,
     /// Its rank among the priorities, with ageing. The lowest goes first.
@@ -70,7 +72,8 @@ impl Master {
             preferences.inputs = large_inputs(&spec).next().is_some();
             preferences.most_time = !filter.needed.is_unknown() && !filter.needs_lasting;
         }
-        WaitingJob { job, spec, filter, preferences, since_ms, rank_ms }
+        let records_figures = ledger.level() >= protocol::figures::LEVEL;
+        WaitingJob { job, spec, filter, preferences, records_figures, since_ms, rank_ms }
     }
 
     /// Begins the wait of a queued job for a node on which it has not failed, unless that has begun.

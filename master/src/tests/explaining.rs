@@ -1,11 +1,13 @@
 //! Explanations of where a job stands, one for each situation.
 
+use super::reservations::cluster_at;
 use super::scene::*;
 use crate::{ClusterView, PlacementReport, Policy, RunsJobs, explain, placement_warning};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use protocol::limits::{LIVENESS_MS, REPORT_MS};
-use protocol::{JobExtensions, JobId, JobSpec, NodeId, Offer, StartTime};
+use protocol::why::WhyCode;
+use protocol::{Advantage, JobExtensions, JobId, JobSpec, Load, NodeId, Offer, PlacementReason, StartTime};
 
 const NAMES: [&str; 5] = ["nobody", "anna", "bert", "carl", "dora"];
 
@@ -80,7 +82,11 @@ fn every_choice_and_every_refusal_is_explained() {
     assert!(unknown.nodes.iter().all(|node| !node.fits));
     let (node, attempt): (NodeId, _) = scene.holder(first).unwrap();
     scene.finish(node, attempt, success("x"));
-    assert_eq!(text(&scene, first), "is succeeded");
+    assert_eq!(text(&scene, first), "finished on anna");
+    let kinds = [running.code, waiting.code, unknown.code, explained(&scene, first).code];
+    assert_eq!(kinds, [WhyCode::Running, WhyCode::Busy, WhyCode::Unsatisfiable, WhyCode::Ended]);
+    let now = running.nodes[0].figures.unwrap();
+    assert_eq!((now.slots_used, now.slots, running.nodes[2].figures.unwrap().cpu_percent), (1, 1, 50));
 }
 
 #[test]
@@ -124,7 +130,10 @@ fn a_job_in_each_situation_gets_its_own_true_sentence() {
         let warned = with_cluster(&scene, Some(NodeId(9)), |cluster| placement_warning(&spec, cluster));
         let job = scene.submit(spec);
         assert_eq!(text(&scene, job), alloc::format!("waits: {sentence}"));
-        assert_eq!(warned, Some(alloc::format!("no present node could ever run this job: {sentence}")));
+        assert_eq!(
+            warned.unwrap().text,
+            alloc::format!("no present node could ever run this job: {sentence}")
+        );
     }
 }
 
@@ -158,8 +167,7 @@ fn what_only_has_to_become_free_is_named_and_changes_to_where_it_runs() {
     assert_eq!(now.chosen, Some(BERT));
     assert_eq!(
         now.text,
-        "runs on bert because only it had room when attempt 1 was given out; 2 nodes could run \
-         it, scores now: bert 62, anna 262"
+        "runs on bert because only it had room when attempt 1 was given out; 2 nodes could run it"
     );
     let rest: Vec<JobId> = (0..3).map(|_| scene.submit(spec("echo"))).collect();
     assert_eq!(text(&scene, rest[2]), "waits: all 4 slots of the 2 nodes that could run it are in use");
@@ -222,4 +230,75 @@ fn of_a_member_that_has_not_spoken_nothing_is_claimed() {
         None
     );
     assert_eq!(codes(&explained(&scene, job))[1], ["unknown", "class", "slots"]);
+}
+
+#[test]
+fn a_silent_member_of_which_the_leader_knows_nothing_is_named() {
+    let mut scene = Scene::with_slots(&[1, 1]);
+    scene.workers.get_mut(&BERT).unwrap().cut = true;
+    scene.promote();
+    scene.advance(2 * LIVENESS_MS);
+    let warning = |nodes: &[&str]| {
+        let mut job = spec("knit");
+        job.extensions.nodes = nodes.iter().map(ToString::to_string).collect();
+        with_cluster(&scene, Some(NodeId(9)), |cluster| placement_warning(&job, cluster)).unwrap().text
+    };
+    let hint = "; bert is silent, and may be able to run it when it is back";
+    assert!(warning(&[]).ends_with(&alloc::format!("serves class knit{hint}")), "{}", warning(&[]));
+    assert!(warning(&["bert"]).ends_with(hint));
+    assert!(!warning(&["carl"]).contains("silent"));
+}
+
+fn recorded(scene: &Scene, job: JobId) -> PlacementReason {
+    scene.ledger.job(job).unwrap().attempts[0].details.placement.unwrap()
+}
+
+#[test]
+fn the_record_says_what_spoke_for_a_node_that_uses_more_cpu() {
+    let idle = Load { cpu_used_milli: 0, memory_used_bytes: 0, ..Worker::new(0).load };
+    let table = [
+        (Load { cpu_used_milli: 2_000, ..idle }, Advantage::Cpu),
+        (Load { memory_used_bytes: idle.memory_total_bytes / 2, ..idle }, Advantage::Memory),
+        (Load { cpu_pressure_permille: 800, ..idle }, Advantage::CpuPressure),
+        (Load { memory_pressure_permille: 200, ..idle }, Advantage::MemoryPressure),
+        (Load { cpu_used_milli: 420, ..idle }, Advantage::Slight),
+        (Load { cpu_used_milli: 400, ..idle }, Advantage::Turn),
+    ];
+    for (of_bert, advantage) in table {
+        let mut scene = cluster_at(2, protocol::figures::LEVEL);
+        scene.workers.get_mut(&ANNA).unwrap().load = Load { cpu_used_milli: 400, ..idle };
+        scene.workers.get_mut(&BERT).unwrap().load = of_bert;
+        scene.advance(REPORT_MS);
+        let job = scene.submit(spec("sleep"));
+        let PlacementReason::Compared(found) = recorded(&scene, job) else { panic!("{advantage:?}") };
+        assert_eq!((found.advantage, found.runner_up, found.chosen.cpu_percent), (advantage, BERT, 10));
+    }
+}
+
+#[test]
+fn jobs_on_their_way_and_then_slots_outweigh_a_lower_cpu() {
+    let mut scene = cluster_at(2, protocol::figures::LEVEL);
+    scene.workers.get_mut(&BERT).unwrap().load.cpu_used_milli += 80;
+    scene.advance(REPORT_MS);
+    scene.submit(spec("sleep"));
+    let second = scene.submit(spec("sleep"));
+    let PlacementReason::Compared(found) = recorded(&scene, second) else { panic!("no figures") };
+    assert_eq!((found.advantage, found.runner_up_figures.sent), (Advantage::Sent, 1));
+    scene.end(second);
+    scene.advance(5_000);
+    let third = scene.submit(spec("sleep"));
+    assert_eq!(
+        text(&scene, third),
+        "runs on bert because it was the least busy of 2 with room when attempt 1 was given out; anna had a larger share of \
+         its slots in use"
+    );
+}
+
+#[test]
+fn figures_are_recorded_only_when_all_nodes_can_read_them() {
+    for (nodes, level) in [(1, 4), (2, 4), (1, 5), (2, 5)] {
+        let mut scene = cluster_at(nodes, level);
+        let job = scene.submit(spec("sleep"));
+        assert_eq!(recorded(&scene, job).level() == 5, level == 5, "{nodes} nodes");
+    }
 }

@@ -278,7 +278,7 @@ fn a_hung_share_holds_up_only_the_jobs_that_use_it_and_is_named() {
     headers.insert(protocol::hung_folders::HEADER.into(), ["/share".into()].into());
     scene.advance(REPORT_MS);
     let warning = with_cluster(&scene, None, |cluster| crate::placement_warning(&uses_share, cluster));
-    assert_eq!(warning.unwrap(), "this job waits, because /share/bin does not answer on anna");
+    assert_eq!(warning.unwrap().text, "this job waits, because /share/bin does not answer on anna");
     let jobs = [uses_share, attempts(1)].map(|spec| scene.submit(spec));
     assert_eq!(jobs.map(|job| scene.state(job)), [JobState::Queued, JobState::Running]);
     for job in [running, jobs[0]] {

@@ -125,19 +125,29 @@ proptest! {
                 leads: false,
             })
             .collect();
-        let chosen = choose(&spec, candidates.iter().copied(), RULES, true, NodeId(last), Preferences::default());
+        let choice = |candidates: &[Candidate<'_>]| {
+            let chosen = choose(&spec, candidates.iter().copied(), RULES, true, NodeId(last), Preferences::default())?;
+            Some((chosen.best.node.id, (chosen.reason(), chosen.reason_with_figures())))
+        };
+        let chosen = choice(&candidates);
         let could: Vec<NodeId> =
             nodes.iter().filter(|(node, held)| fits(&spec, node, held)).map(|(node, _)| node.id).collect();
         prop_assert_eq!(chosen.is_some(), !could.is_empty());
         prop_assert!(chosen.is_none_or(|(chosen, _)| could.contains(&chosen)));
         let busy: BTreeMap<NodeId, (u64, u32)> =
             candidates.iter().map(|candidate| (candidate.node.id, (score(candidate), candidate.node.running))).collect();
-        if let Some((chosen, why)) = chosen {
+        if let Some((chosen, (why, with_figures))) = chosen {
             let expected = match could.len() {
                 1 => PlacementReason::Only,
                 of => PlacementReason::LeastLoaded { candidates: of as u32, score: busy[&chosen].0 },
             };
             prop_assert_eq!(why, expected);
+            let second = could.iter().filter(|id| **id != chosen).map(|id| busy[id]).min();
+            let recorded = match with_figures {
+                PlacementReason::Compared(comparison) => Some(busy[&comparison.runner_up]),
+                _ => None,
+            };
+            prop_assert_eq!(recorded, second, "the runner-up is the least busy of the others");
             let least = could.iter().map(|id| busy[id]).min().unwrap();
             prop_assert_eq!(busy[&chosen], least, "the least busy one");
             let ties: Vec<NodeId> = could.iter().copied().filter(|id| busy[id] == least).collect();
@@ -146,9 +156,9 @@ proptest! {
         }
         let count = candidates.len().max(1);
         candidates.rotate_left(rotation % count);
-        prop_assert_eq!(choose(&spec, candidates.iter().copied(), RULES, true, NodeId(last), Preferences::default()), chosen);
+        prop_assert_eq!(choice(&candidates), chosen);
         candidates.reverse();
-        prop_assert_eq!(choose(&spec, candidates.iter().copied(), RULES, true, NodeId(last), Preferences::default()), chosen);
+        prop_assert_eq!(choice(&candidates), chosen);
     }
 
     #[test]

@@ -359,7 +359,7 @@ fn why_an_evaluation_waits_is_said_in_words() {
     };
     let text = crate::placement_warning(&evaluation("r", &[("env", "rust"), ("threads", "8")]), &cluster);
     let wanted = "no present node could ever run this job: no worker of ReCodEx that is there has env=rust and threads=8";
-    assert_eq!(text.as_deref(), Some(wanted));
+    assert_eq!(text.unwrap().text, wanted);
     assert_eq!(crate::placement_warning(&evaluation("r", &[("env", "go")]), &cluster), None);
 }
 

@@ -39,8 +39,7 @@ fn is_known_alive(view: &NodeView, id: NodeId) -> bool {
 
 /// Returns true if the present leader has had a report of the member. A new leader takes members for alive before that.
 pub(crate) fn has_answered(view: &NodeView, id: NodeId) -> bool {
-    let has_reported = |entry: &NodeLoad| entry.level.is_some() || entry.load.cpu_total_milli > 0;
-    let is_heard = |entry: &NodeLoad| entry.id == id && entry.alive && has_reported(entry);
+    let is_heard = |entry: &NodeLoad| entry.id == id && entry.alive && entry.has_reported();
     view.has_quorum() && view.roster_is_new && view.roster.iter().any(is_heard)
 }
 

@@ -41,10 +41,8 @@ impl PresentNodes<'_> {
     fn obstacle(&self, spec: &JobSpec, roster: &[NodeLoad]) -> Option<String> {
         let name = |id| json::node_name(&self.view.ledger, id);
         let (runs_jobs, policy) = self.rules;
-        master::placement_warning(
-            spec,
-            &ClusterView { roster, leader: self.view.leader, runs_jobs, policy, name: &name },
-        )
+        let cluster = ClusterView { roster, leader: self.view.leader, runs_jobs, policy, name: &name };
+        master::placement_warning(spec, &cluster).map(|reason| reason.text)
     }
 
     /// Up to two nodes that could run the job: whether there are more makes no difference to the loss of one.

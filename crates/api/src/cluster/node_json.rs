@@ -77,6 +77,7 @@ pub(crate) fn node(context: &ApiContext, member: &Member, view: &NodeView) -> No
         unconfirmed: alive && view.has_quorum() && !contacts::has_answered(view, member.id),
         drained: Some(is_drained(view, member.id)),
         other_settings: other_settings(view, member.id),
+        reported: Some(entry.is_some_and(|entry| entry.is_complete(view.ledger.level()))),
     }
 }
 
@@ -112,8 +113,8 @@ fn is_drained(view: &NodeView, id: NodeId) -> bool {
 
 /// The settings that would change if the node became the leader.
 fn other_settings(view: &NodeView, id: NodeId) -> Option<Vec<String>> {
-    // Without a level, the offer is that of an earlier run.
-    let reported = |id: NodeId| view.roster.iter().find(|entry| entry.id == id && entry.level.is_some());
+    let level = view.ledger.level();
+    let reported = |id: NodeId| view.roster.iter().find(|entry| entry.id == id && entry.is_complete(level));
     let mut keys = reported(id)?.offer.settings_unlike(&reported(view.leader?)?.offer)?;
     keys.retain(|key| *key != shared_settings::EXPECT_KEY || !view.ledger.is_open());
     Some(keys.into_iter().map(String::from).collect())

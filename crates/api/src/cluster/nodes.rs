@@ -1,12 +1,14 @@
 //! The cluster and its nodes: shows their state; stops, resumes, drains and removes nodes.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use api_types::{Leader, Node, NodeChange, Nodes, Status};
 use http_service::progress::{BODY_PROGRESS, REPORTED_FOR};
 use http_service::{Problem, ProblemKind};
 use master::{PlacementReport, Shortage};
 use node::{NodeView, json};
+use node_services::limits::UNHEARD_TIMEOUT;
 use protocol::{Job, LeaderTerm, Member, NodeId};
 use text::text_of_time;
 
@@ -28,7 +30,8 @@ pub(crate) fn leaders(view: &NodeView) -> Vec<Leader> {
 }
 
 pub(crate) async fn status(context: ApiContext, call: Call) -> Reply {
-    let view = context.view().await?;
+    // Whoever watches an election must not wait for the last leader. It is shown as unconfirmed.
+    let view = context.view_with_reports(Duration::ZERO).await?;
     let outdated = protocol::outdated_nodes(view.roster.iter(), view.ledger.level());
     let stuck = skipped::all(&view.ledger, |schedule| context.sees_schedule(schedule));
     let unusable = unusable_secrets::find(&context, &view.ledger, call.caller().scope()).await;
@@ -72,7 +75,7 @@ pub(crate) async fn status(context: ApiContext, call: Call) -> Reply {
 /// The nodes that would change the limits of submitters if they became the leader.
 fn with_other_limits(view: &NodeView) -> Vec<String> {
     let in_force = view.ledger.quotas().checksum();
-    let has_reported = view.roster.iter().filter(|node| node.alive && node.level.is_some());
+    let has_reported = view.roster.iter().filter(|node| node.alive && node.is_complete(view.ledger.level()));
     has_reported
         .filter(|node| Some(node.id) != view.leader && !view.ledger.is_ephemeral(node.id))
         .filter(|node| {
@@ -98,7 +101,7 @@ pub(crate) async fn all(context: &ApiContext, view: &NodeView) -> Vec<Node> {
 }
 
 pub(crate) async fn list(context: ApiContext) -> Reply {
-    let view = context.view().await?;
+    let view = context.view_with_reports(UNHEARD_TIMEOUT).await?;
     let mut nodes = all(&context, &view).await;
     let recent = context.state.recent.lock();
     for node in &mut nodes {

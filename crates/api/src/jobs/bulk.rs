@@ -23,7 +23,7 @@ use node_services::admission::{Admitted, feasibility};
 use node_services::retry::wait_for_late_results;
 use node_services::{admission, problem};
 use protocol::submit::fingerprint;
-use protocol::{Answer, FailureReason, Job, JobId, JobSpec, JobState, Request, WarningCode};
+use protocol::{Answer, FailureReason, Job, JobId, JobSpec, JobState, Request};
 use serde_json::json;
 use storage::{History, JobFilter, ListedJob, retry_key};
 
@@ -320,8 +320,7 @@ pub(crate) async fn retry_once(
         Ok(Admitted { answer: Answer::Accepted { job, replayed }, warnings, .. }) => {
             // What was true of the batch when the job was made may not be true of it now.
             let mut warnings = if replayed { Vec::new() } else { warnings.all };
-            let unsatisfiable = feasibility::of_one(context, &spec).await;
-            warnings.extend(unsatisfiable.map(|text| WarningCode::Unsatisfiable.with(text).into()));
+            warnings.extend(feasibility::of_one(context, &spec).await);
             Ok(Some(RetryResult { old: id, id: job, is_new: !replayed, warnings }))
         }
         Ok(_) => Err(problem::outcome_unknown(Some(job))),

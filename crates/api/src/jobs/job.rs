@@ -7,17 +7,20 @@ pub(crate) mod streams;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_types::{Candidate, Reason, Retries, Why};
+use api_types::{Candidate, Placement, Reason, Retries, Why};
 use axum::body::Body;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http_service::{Problem, ProblemKind};
+use master::Explanation;
 use node::NodeView;
 use node::json::{self, JobDetail};
 use node_services::problem;
 use node_services::retry::{Lineage, add_runs};
+use protocol::closed_folders::advice_in;
 use protocol::submit::fields_of;
+use protocol::why::WhyCode;
 use protocol::{AttemptRef, AttemptState, Job, JobId, limits};
 use tokio::time::Instant;
 
@@ -281,11 +284,18 @@ pub(crate) async fn why(context: ApiContext, call: Call) -> Reply {
             .map(|reason| Reason { code: reason.code.into(), text: reason.text })
             .collect(),
         score: candidate.score,
+        load: candidate.figures.map(Into::into),
     });
     let losses = losses::of(&context, &found).await;
-    let text = node::silence::wait_text(&found.job, &found.view.ledger)
-        .unwrap_or_else(|| with_files(why.text, &found));
+    let Explanation { code, text } = match node::silence::wait_text(&found.job, &found.view.ledger) {
+        Some(text) => Explanation::new(WhyCode::Silent, text),
+        None => with_progress(Explanation::new(why.code, why.text), &found),
+    };
+    let reason = found.job.attempts.last().and_then(|attempt| attempt.details.placement);
     let placement = Why {
+        code: Some(code.name().into()),
+        placement: reason.and_then(|reason| Placement::of(reason, &name)),
+        folder_advice: advice_in(&text).map(String::from),
         state: why.state.name().into(),
         text: match losses::advice(&found.job, &losses) {
             Some(advice) => format!("{text}; {advice}"),
@@ -299,13 +309,14 @@ pub(crate) async fn why(context: ApiContext, call: Call) -> Reply {
     Ok(found.answer(response::json(&placement)))
 }
 
-/// Adds what the node of a running job says about its files, if it waits for them.
-fn with_files(text: String, found: &FoundJob) -> String {
-    match json::progress(&found.job, &found.view.roster)
-        .text
-        .filter(|progress| progress.starts_with("waits for "))
-    {
-        Some(progress) => format!("{progress}; {text}"),
-        None => text,
+/// Adds what the node of a running job says it waits for.
+fn with_progress(why: Explanation, found: &FoundJob) -> Explanation {
+    let progress = json::progress(&found.job, &found.view.roster);
+    let said = progress.text.unwrap_or_default();
+    match progress.code.as_deref().and_then(WhyCode::named) {
+        Some(code) => Explanation::new(code, format!("{said}; {}", why.text)),
+        // A program can say so too.
+        None if said.starts_with("waits for ") => Explanation::new(why.code, format!("{said}; {}", why.text)),
+        None => why,
     }
 }

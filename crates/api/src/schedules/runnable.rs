@@ -4,6 +4,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use api_types::Warning;
 use axum::extract::{RawQuery, State};
 use axum::response::Response;
 use futures_util::StreamExt as _;
@@ -12,6 +13,7 @@ use node::NodeView;
 use node_services::admission::feasibility;
 use node_services::admission::workdir::survey::Question;
 use protocol::closed_folders::ClosedFolder;
+use protocol::why::WhyCode;
 use protocol::{JobSpec, NodeId};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
@@ -57,11 +59,11 @@ struct Needs {
 }
 
 /// Why no present node could run this job. `None` if one could, or does not answer.
-pub(super) async fn warning(context: &ApiContext, view: &NodeView, spec: &JobSpec) -> Option<String> {
+pub(super) async fn warning(context: &ApiContext, view: &NodeView, spec: &JobSpec) -> Option<Warning> {
     if view.ledger.level() < LEVEL {
         return None;
     }
-    let nodes = match feasibility::able_nodes(context, view, spec) {
+    let nodes = match feasibility::able_nodes(context, spec).await {
         Ok(nodes) => nodes,
         Err(warning) => return Some(warning),
     };
@@ -74,7 +76,8 @@ pub(super) async fn warning(context: &ApiContext, view: &NodeView, spec: &JobSpe
     if nodes.is_empty() || (needs.folder.is_none() && needs.program.is_none() && needs.token_file.is_none()) {
         return None;
     }
-    let missing = match timeout(ANSWER_TIMEOUT, best_of(context, view, &nodes, &needs)).await.ok()?? {
+    let found = timeout(ANSWER_TIMEOUT, best_of(context, view, &nodes, &needs)).await.ok()??;
+    let missing = match found {
         Found::NotShared => {
             let folder = needs.folder?;
             let cause = context.node.settings.isolation.lack_of_name(&needs.submitter, folder.as_ref());
@@ -87,7 +90,8 @@ pub(super) async fn warning(context: &ApiContext, view: &NodeView, spec: &JobSpe
                 && let Ok(Some(closed)) = timeout(ANSWER_TIMEOUT, closed_here(folder.clone())).await
             {
                 let advice = closed.advice(spec);
-                return Some(format!("no present node can use the folder {folder}: {advice}"));
+                let text = format!("no present node can use the folder {folder}: {advice}");
+                return Some(Warning::unsatisfiable(WhyCode::FolderClosed, text));
             }
             format!("the folder {folder}")
         }
@@ -98,12 +102,14 @@ pub(super) async fn warning(context: &ApiContext, view: &NodeView, spec: &JobSpe
         ),
         Found::All => return None,
     };
-    Some(match nodes.len() {
+    let text = match nodes.len() {
         ..=ASKED_NODES => format!("no present node that could run this job has {missing}"),
         all => {
             format!("none of the first {ASKED_NODES} of {all} nodes that could run this job has {missing}")
         }
-    })
+    };
+    let lacks_folder = matches!(found, Found::NotShared | Found::NoFolder);
+    Some(Warning::unsatisfiable(if lacks_folder { WhyCode::NoFolder } else { WhyCode::Unsatisfiable }, text))
 }
 
 /// The program of a typed command. `None` for a script, and if the job brings the program or has an image, packages or a `PATH` of its own.

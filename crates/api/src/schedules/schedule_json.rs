@@ -7,6 +7,7 @@ use calendar::{Cron, Slot, Zone};
 use http_service::Caller;
 use node::{NodeView, json};
 use protocol::submit::{fields_of, pipeline_fields};
+use protocol::why::WhyCode;
 use protocol::{Job, JobId, JobState, RecentSlot, Schedule, SlotOutcome};
 use serde_json::Value;
 use system::clock::wall_ms;
@@ -28,14 +29,17 @@ pub(super) async fn whole(
 ) -> api::Schedule {
     let pipeline = schedule.spec.pipeline();
     let lacking = node_services::admission::secrets::missing(&view.ledger, schedule.spec.jobs());
-    let warning = match &pipeline {
-        _ if lacking.is_some() => lacking,
+    let unsatisfiable = |text: String| api::Warning::unsatisfiable(WhyCode::Unsatisfiable, text);
+    let cannot_run = match &pipeline {
+        _ if lacking.is_some() => lacking.map(unsatisfiable),
         Some(pipeline) => node_services::admission::feasibility::of_batch(context, &pipeline.steps).await,
         None => runnable::warning(context, view, &schedule.spec.job).await,
     };
     let lack_of_room = || view.ledger.lack_of_room(schedule.spec.jobs());
-    let warning = warning.or_else(|| lack_of_room().map(|why| format!("it can make no job now: {why}")));
-    let warnings = warnings(view, schedule, warning.as_deref());
+    let cannot_run = cannot_run
+        .or_else(|| lack_of_room().map(|why| unsatisfiable(format!("it can make no job now: {why}"))));
+    let warning = cannot_run.as_ref().map(|warning| warning.text.clone());
+    let warnings = warnings(view, schedule, cannot_run);
     let mut shown = api::Schedule { warning, warnings, ..with_runs(context, view, schedule).await };
     add_definition(&mut shown, caller, schedule);
     shown
@@ -55,13 +59,13 @@ pub(super) fn add_definition(shown: &mut api::Schedule, caller: &Caller, schedul
 }
 
 /// Empty until all nodes know the field, because an older one refuses a schedule that is sent back with it.
-fn warnings(view: &NodeView, schedule: &Schedule, cannot_run: Option<&str>) -> Vec<api::Warning> {
+fn warnings(view: &NodeView, schedule: &Schedule, cannot_run: Option<api::Warning>) -> Vec<api::Warning> {
     let mut counts = api::WarningCounts::default();
     if view.ledger.level() >= protocol::warning::LEVEL {
         for job in schedule.spec.jobs() {
             counts.add(job.extensions.warnings.iter().cloned());
         }
-        counts.add(cannot_run.map(|text| protocol::WarningCode::Unsatisfiable.with(text)));
+        counts.add(cannot_run);
         counts.add(crate::cluster::skipped::warning(&view.ledger, schedule));
     }
     counts.finish()

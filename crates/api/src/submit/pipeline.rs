@@ -7,7 +7,7 @@ use node_services::admission;
 use node_services::problem;
 use protocol::pipeline::RUN_IDS;
 use protocol::submit::{FieldError, fingerprint, parse_pipeline, remove_client_fields};
-use protocol::{Answer, JobId, Pipeline, Request, WarningCode, inputs, limits};
+use protocol::{Answer, JobId, Pipeline, Request, inputs, limits};
 use serde_json::Value;
 use system::clock::wall_ms;
 
@@ -54,10 +54,10 @@ async fn dry_run(context: &ApiContext, pipeline: &Pipeline) -> Reply {
     if !errors.is_empty() {
         return Err(Problem::fields(ProblemKind::Invalid, errors));
     }
-    let warning = admission::feasibility::of_batch(context, &pipeline.steps).await;
-    let mut warnings = admission::packages::warnings(context, &pipeline.steps, false).await;
-    warnings.extend(warning.iter().map(|text| WarningCode::Unsatisfiable.with(text)));
-    let warnings = warnings.into_iter().map(Into::into).collect();
+    let unsatisfiable = admission::feasibility::of_batch(context, &pipeline.steps).await;
+    let warning = unsatisfiable.as_ref().map(|warning| warning.text.clone());
+    let of_packages = admission::packages::warnings(context, &pipeline.steps, false).await;
+    let warnings = of_packages.into_iter().map(Into::into).chain(unsatisfiable).collect();
     Ok(response::json(&AcceptedBatch { warning, warnings, ..AcceptedBatch::default() }))
 }
 

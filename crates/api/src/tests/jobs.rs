@@ -179,6 +179,9 @@ async fn why_names_each_node_with_its_reasons() {
     assert_eq!((why["state"].as_str(), &why["chosen"]), (Some("queued"), &().into()));
     assert_eq!(why["nodes"][1]["name"], "n2");
     assert_eq!(why["nodes"][1]["reasons"][0]["code"], "class");
+    assert_eq!(why["code"], "unsatisfiable");
+    let load = serde_json::json!({"cpu_percent": 25, "memory_percent": 25, "slots_used": 0, "slots": 4});
+    assert_eq!(why["nodes"][1]["load"], load);
 }
 
 #[tokio::test]
@@ -194,6 +197,8 @@ async fn a_job_that_no_present_node_could_ever_run_is_taken_with_a_warning() {
     let batch = call(&app, "POST /api/v1/jobs/batch", &[JSON], jobs).await.json();
     let more = "; and 1 more jobs of this batch that none could";
     assert_eq!(batch["warning"], format!("[1]: {warning}{more}"));
+    let counted = &batch["warnings"][0];
+    assert_eq!((counted["jobs"].as_u64(), counted["cause"].as_str()), (Some(2), Some("unsatisfiable")));
     let bad = r#"{"class":"echo","requires":{"env":">=x"},"resources":{"gpu":-1}}"#;
     let refused = submit(&app, bad).await;
     assert_eq!(refused.status, 422);

@@ -27,14 +27,14 @@ pub(crate) async fn list(client: &Client) -> Outcome {
     client.print(&client.get("/api/v1/nodes").await?, |nodes: &Nodes| print(&nodes.items))
 }
 
-/// The nodes, once those that are alive have reported what they offer, or as they are after some seconds. For a moment after a
-/// start or an election, a node is listed without size, slots and classes.
+/// The nodes, once those that are alive have reported what they offer, or as they are after some seconds. A node waits for that only briefly,
+/// and before 0.6.0 not at all.
 pub async fn reported(client: &Client) -> Result<Vec<Node>, ApiError> {
     let deadline = Instant::now() + REPORT_TIMEOUT;
     loop {
         let request = ApiRequest::get("/api/v1/nodes").with_patience(client::PATIENCE);
         let nodes: Nodes = client.api.json(request).await?;
-        let is_complete = nodes.items.iter().all(|node| !node.alive || node.cpu_total_milli > 0);
+        let is_complete = nodes.items.iter().all(|node| !node.alive || node.has_reported());
         if is_complete || Instant::now() >= deadline {
             return Ok(nodes.items);
         }

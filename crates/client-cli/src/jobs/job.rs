@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api_types::{Answer, Job, Outcome as JobOutcome, Why};
+use api_types::{Answer, Attempt, Job, NodeLoad, Outcome as JobOutcome, Placement, Why};
 use clap::Args;
 use text::{plain_text, text_of_bytes};
 
@@ -13,6 +13,7 @@ use crate::jobs::results::plain::{self, Streams};
 use crate::jobs::results::{self, ResultFlags};
 use crate::jobs::selection::{OneJob, SomeJobs};
 use crate::output::{self, cell, local_time, row, safe};
+use crate::terminal::table::aligned;
 use crate::warnings;
 
 /// Jobs whose output is wanted.
@@ -62,7 +63,7 @@ pub(crate) async fn why(client: &Client, job: &OneJob) -> Outcome {
     let id = job.id(client).await?;
     let answer: Answer<Why> = client.get(&format!("/api/v1/jobs/{id}/why")).await?;
     let mut ended = None;
-    if !client.json && ["succeeded", "failed", "cancelled"].contains(&answer.state.as_str()) {
+    if !client.json && api_types::is_final(&answer.state) {
         ended = Some(client.get::<Job>(&format!("/api/v1/jobs/{id}")).await?);
     }
     client.print(&answer, |why: &Why| {
@@ -70,24 +71,75 @@ pub(crate) async fn why(client: &Client, job: &OneJob) -> Outcome {
         why.suggested_memory_bytes
             .iter()
             .try_for_each(|bytes| output::line(&format!("try {}", memory_flag(*bytes))))?;
-        // Which nodes are free now says nothing about a job that has run.
-        if let Some(job) = ended.as_ref().filter(|job| !job.attempts.is_empty()) {
-            return print_placements(job);
-        }
-        why.nodes.iter().try_for_each(|node| {
-            let fits = if node.fits { "fits" } else { "does not fit" };
-            let reasons: Vec<&str> = node.reasons.iter().map(|reason| reason.text.as_str()).collect();
-            output::line(&safe(&format!("  {} {fits}  {}", node.name, reasons.join("; "))))
-        })
+        let lines = match &ended {
+            // Which nodes are free now says nothing about a job that has ended.
+            Some(job) if !job.attempts.is_empty() || job.state != "failed" => attempt_lines(job, why),
+            _ => node_lines(why),
+        };
+        lines.iter().try_for_each(|line| output::line(&safe(line)))
     })
 }
 
-fn print_placements(job: &Job) -> Result<(), Failure> {
+/// Where each attempt went, and why.
+fn attempt_lines(job: &Job, why: &Why) -> Vec<String> {
+    let mut lines = Vec::new();
     for attempt in &job.attempts {
+        let verb = if has_run(attempt) { "ran on" } else { "was given to" };
         let reason = attempt.why.as_ref().map(|why| format!(": {}", why.text)).unwrap_or_default();
-        output::line(&safe(&format!("  attempt {} ran on {}{reason}", attempt.number, attempt.node)))?;
+        lines.push(format!("  attempt {} {verb} {}{reason}", attempt.number, attempt.node));
+        if let Some(placement) = &attempt.placement {
+            lines.extend(placement_lines(placement, &attempt.node));
+        }
+        let losses = why.losses.iter().filter(|loss| loss.attempt == attempt.number);
+        lines.extend(losses.map(|loss| format!("    then {}", loss.text)));
     }
-    Ok(())
+    lines
+}
+
+/// Whether the attempt is known to have started.
+fn has_run(attempt: &Attempt) -> bool {
+    let has_program = attempt.exit_code.is_some() || attempt.signal.is_some() || attempt.cpu_ms.is_some();
+    has_program || attempt.state == "succeeded"
+}
+
+/// The loads of the chosen node and the runner-up.
+fn placement_lines(placement: &Placement, chosen: &str) -> Vec<String> {
+    let mut rows = Vec::new();
+    for (label, load) in placement.labelled(chosen) {
+        let [cpu, memory, slots] = load.main_texts();
+        rows.push(vec![label, cpu, memory, slots, load.further_texts().join(", ")]);
+    }
+    indented("    ", &rows)
+}
+
+/// The loads at the choice of a running job's node, and what each node could do now.
+fn node_lines(why: &Why) -> Vec<String> {
+    let mut lines = Vec::new();
+    let mut indent = "  ";
+    if let (Some(placement), Some(chosen), "running") = (&why.placement, &why.chosen, why.state.as_str()) {
+        lines.push("  when it was given out:".to_string());
+        lines.extend(placement_lines(placement, chosen));
+        lines.push("  now:".to_string());
+        indent = "    ";
+    }
+    let has_loads = why.nodes.iter().any(|node| node.load.is_some());
+    let mut rows = Vec::new();
+    for node in &why.nodes {
+        let fits = if node.fits { "fits" } else { "does not fit" };
+        let reasons: Vec<&str> = node.reasons.iter().map(|reason| reason.text.as_str()).collect();
+        let mut row = vec![format!("{} {fits}", node.name)];
+        if has_loads {
+            row.extend(node.load.as_ref().map(NodeLoad::main_texts).unwrap_or_default());
+        }
+        row.push(reasons.join("; "));
+        rows.push(row);
+    }
+    lines.extend(indented(indent, &rows));
+    lines
+}
+
+fn indented(indent: &str, rows: &[Vec<String>]) -> Vec<String> {
+    aligned(rows).lines().map(|line| format!("{indent}{line}")).collect()
 }
 
 /// Runs `output ID…`.
@@ -212,4 +264,36 @@ fn print_tail(title: &str, text: Option<&str>) -> Result<(), Failure> {
     output::line(title)?;
     let tail = &lines[lines.len().saturating_sub(OUTPUT_LINES)..];
     tail.iter().try_for_each(|line| output::line(&format!("  {}", output::safe(line))))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn an_ended_job_shows_the_loads_of_each_choice_and_only_what_has_started_ran() {
+        let placement = json!({
+            "load": {"cpu_percent": 30, "memory_percent": 9, "slots_used": 0, "slots": 4},
+            "runner_up": "b",
+            "runner_up_load": {"cpu_percent": 5, "memory_percent": 10, "slots_used": 2, "slots": 4, "jobs_sent": 2},
+        });
+        let attempts = json!([
+            {"number": 1, "node": "c", "state": "lost"},
+            {"number": 2, "node": "a", "state": "succeeded", "why": {"text": "the least loaded"}, "placement": placement},
+        ]);
+        let job = from_value(json!({"attempts": attempts})).unwrap();
+        let why = from_value(json!({"losses": [{"attempt": 1, "text": "c gave it back"}]})).unwrap();
+        assert_eq!(
+            attempt_lines(&job, &why),
+            [
+                "  attempt 1 was given to c",
+                "    then c gave it back",
+                "  attempt 2 ran on a: the least loaded",
+                "    a (chosen)     CPU 30%  RAM 9%   0/4 slots in use",
+                "    b (runner-up)  CPU 5%   RAM 10%  2/4 slots in use  2 jobs on their way",
+            ]
+        );
+    }
 }

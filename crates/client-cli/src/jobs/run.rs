@@ -8,7 +8,7 @@ use std::time::Duration;
 use api_types::{Job, Why};
 use protocol::JobId;
 use protocol::WarningCode;
-use protocol::closed_folders::advice_in;
+use protocol::why::WhyCode;
 
 use crate::client::Client;
 use crate::exit::{Exit, Outcome};
@@ -20,12 +20,11 @@ use crate::{interrupt, notes, output};
 
 /// Time after which the user is told why a job has not started.
 const WAIT_REASON_AFTER: Duration = Duration::from_secs(2);
-/// Time between later questions about a job with files, and the words of the reasons that are told, each once.
+/// Time between later questions about a job with files, and the reasons that are told, each once.
 const FILE_REASON_EVERY: Duration = Duration::from_secs(5);
-const FILE_REASONS: [&str; 2] = ["room for", "no present node has"];
-/// Time between two questions whether the node of a job installs its packages, and the progress by which it says so.
+const FILE_REASONS: [WhyCode; 3] = [WhyCode::FileMissing, WhyCode::FileNoRoom, WhyCode::ResultNoRoom];
+/// Time between two questions whether the node of a job installs its packages.
 const INSTALLING_EVERY: Duration = Duration::from_secs(2);
-const INSTALLING: &str = "installing packages";
 
 /// Runs a job like a local program.
 pub(crate) async fn run(client: &Client, flags: &JobFlags) -> Outcome {
@@ -37,7 +36,8 @@ pub(crate) async fn run(client: &Client, flags: &JobFlags) -> Outcome {
     notes::print(&format!("job {id}"));
     print_start(&submitted);
     let follows_output = !client.json && std::io::stdout().is_terminal();
-    let knows_of_rights = submitted.warning.as_deref().and_then(advice_in).is_some();
+    let knows_of_rights =
+        submitted.warnings.iter().any(|warning| warning.is_caused_by(WhyCode::FolderClosed));
     let has_files = flags.options.files.has_files() || flags.options.after.has_inputs();
     let ending = async {
         let followed = if follows_output { Some(follow::both_streams(client, id).await) } else { None };
@@ -94,22 +94,17 @@ async fn print_wait_reason(client: &Client, id: JobId, has_files: bool, knows_of
     let (mut pause, mut said) = (WAIT_REASON_AFTER, Vec::new());
     loop {
         tokio::time::sleep(pause).await;
-        let why = client
-            .get::<Why>(&format!("/api/v1/jobs/{id}/why"))
-            .await
-            .map(|why| why.text)
-            .unwrap_or_default();
-        let about_files =
-            FILE_REASONS.into_iter().find(|reason| why.contains(reason) && !said.contains(reason));
-        if why.starts_with("waits") && advice_in(&why).is_some() {
+        let why = client.get::<Why>(&format!("/api/v1/jobs/{id}/why")).await.unwrap_or_default();
+        let kind = why.kind();
+        let about_files = kind.filter(|kind| FILE_REASONS.contains(kind) && !said.contains(kind));
+        let text = format!("the job {}", output::safe(&why.text));
+        if kind == Some(WhyCode::FolderClosed) {
             // Not a note, because only the user can end this wait.
             if !knows_of_rights {
-                warnings::warn(WarningCode::Unsatisfiable, format!("the job {}", output::safe(&why)));
+                warnings::warn(WarningCode::Unsatisfiable, text);
             }
-        } else if about_files.is_some()
-            || (pause == WAIT_REASON_AFTER && why.starts_with("waits") && !why.contains("is fetching it"))
-        {
-            notes::print(&format!("the job {}", output::safe(&why)));
+        } else if about_files.is_some() || (pause == WAIT_REASON_AFTER && kind.is_some_and(is_delay)) {
+            notes::print(&text);
         }
         said.extend(about_files);
         if !has_files {
@@ -119,12 +114,19 @@ async fn print_wait_reason(client: &Client, id: JobId, has_files: bool, knows_of
     }
 }
 
+/// Whether a job is held up, and not going ahead or waiting as the user has asked.
+fn is_delay(kind: WhyCode) -> bool {
+    use WhyCode::{Cached, Ended, Held, Installing, ResultCopying, Running, Scheduled, Silent, Turn};
+
+    !matches!(kind, Held | Scheduled | Turn | Running | Silent | Installing | ResultCopying | Cached | Ended)
+}
+
 /// Says once that the job waits for its packages, if it does. Never returns.
 async fn print_installing(client: &Client, id: JobId) -> Infallible {
     loop {
         tokio::time::sleep(INSTALLING_EVERY).await;
         let Ok(job) = client.get::<Job>(&format!("/api/v1/jobs/{id}")).await else { continue };
-        if job.progress.text.as_deref() == Some(INSTALLING) {
+        if job.progress.code.as_deref() == Some(WhyCode::Installing.name()) {
             notes::print("the job's node is installing its packages, and keeps them for later jobs");
             return std::future::pending().await;
         }

@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 use api_types::{Job, Page, Warning, Why};
 use futures_util::{StreamExt as _, stream};
 use protocol::WarningCode;
-use protocol::closed_folders::advice_in;
 use serde_json::Value;
 use slurm::record::{Details, Record};
 
@@ -74,8 +73,7 @@ async fn add_reasons(client: &Client, records: &mut [Record]) {
         let kind = (job.workdir.clone(), job.requires.clone());
         if known.len() < EXPLAINED_KINDS && !known.contains_key(&kind) {
             let Some(why) = why(client, &job.id).await else { return };
-            let advice = advice_in(&why.text).map(String::from);
-            known.insert(kind.clone(), (lacks_folder(client, &why).await, advice));
+            known.insert(kind.clone(), (lacks_folder(client, &why).await, why.folder_advice));
         }
         (record.lacks_folder, record.folder_advice) = known.get(&kind).cloned().unwrap_or_default();
     }
@@ -106,7 +104,7 @@ pub(super) async fn folder_warning(client: &Client, number: u64, folder: &str) -
     let is_first = jobs.iter().all(|job| job.number >= Some(number) || was_denied(job));
     let began = Instant::now();
     while let Some(why) = why(client, &newest.id).await {
-        if advice_in(&why.text).is_some() {
+        if why.folder_advice.is_some() {
             return Some(WarningCode::Unsatisfiable.with(format!("the job {}", why.text)).into());
         }
         if lacks_folder(client, &why).await {
@@ -123,6 +121,5 @@ pub(super) async fn folder_warning(client: &Client, number: u64, folder: &str) -
 
 /// Whether a job has failed because the node lacked the rights for its folder.
 fn was_denied(job: &Job) -> bool {
-    let error = job.result.as_ref().and_then(|result| result.error.as_deref());
-    error.and_then(advice_in).is_some()
+    job.result.as_ref().is_some_and(|result| result.folder_advice.is_some())
 }

@@ -167,7 +167,7 @@ async fn submit(
 
 async fn warn_of_folder(client: &Client, command: &str, options: &Options, submitted: &Submitted) {
     let code = WarningCode::Unsatisfiable.name();
-    let is_told = submitted.warnings.iter().any(|warning| warning.text.contains(&submitted.folder));
+    let is_told = submitted.warnings.iter().any(|warning| warning.is_about_folder(&submitted.folder));
     if shows_warnings(options)
         && !is_told
         && !warnings::is_silenced(code)

@@ -27,7 +27,7 @@ use crate::shares::WatchedPaths;
 const FAILURE_REMEMBERED: Duration = Duration::from_secs(60);
 /// Time between two checks of the limit of environments.
 const LIMIT_INTERVAL: Duration = Duration::from_secs(60);
-/// The progress of a waiting attempt. `run` knows these words.
+/// The progress of a waiting attempt. `api_types::Progress::code_of` knows these words.
 const INSTALLING: &str = "installing packages";
 
 type BuildResult = Result<Arc<Environment>, BuildError>;

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use api_types::Warning;
 use master::ClusterView;
-use node::NodeView;
 use protocol::{JobExtensions, JobSpec, NodeId, NodeLoad, submit};
 
 use crate::NodeClient;
+use crate::limits::UNHEARD_TIMEOUT;
 use crate::node_client::cached_view::KnownNodes;
 
 /// Most kinds of jobs that are checked in one batch.
@@ -24,15 +25,15 @@ pub fn kind(spec: &JobSpec) -> impl Ord {
 }
 
 /// Returns why no present node could ever run this job. `None` if one could, or if the nodes are unknown.
-pub async fn of_one(client: &NodeClient, spec: &JobSpec) -> Option<String> {
-    let view = client.recent_view().await?;
-    let last = || view.nodes.last.lock();
+pub async fn of_one(client: &NodeClient, spec: &JobSpec) -> Option<Warning> {
+    let nodes = known_nodes(client, &[spec]).await?;
+    let last = || nodes.last.lock();
     if let Some((known, warning)) = &*last()
         && kind(known) == kind(spec)
     {
         return warning.clone();
     }
-    let warning = warn(client, &view.nodes, spec);
+    let warning = warn(client, &nodes, spec);
     let checked = JobSpec {
         requires: spec.requires.clone(),
         cpu_milli: spec.cpu_milli,
@@ -58,8 +59,9 @@ pub async fn of_one(client: &NodeClient, spec: &JobSpec) -> Option<String> {
 }
 
 /// Returns the first job of a batch that no present node could ever run, the reason, and how many more there are.
-pub async fn of_batch(client: &NodeClient, specs: &[Arc<JobSpec>]) -> Option<String> {
-    let view = client.recent_view().await?;
+pub async fn of_batch(client: &NodeClient, specs: &[Arc<JobSpec>]) -> Option<Warning> {
+    let first_jobs: Vec<&JobSpec> = specs.iter().take(KINDS).map(Arc::as_ref).collect();
+    let nodes = known_nodes(client, &first_jobs).await?;
     let mut known = BTreeMap::new();
     let mut warned = Vec::new();
     for (position, spec) in specs.iter().enumerate() {
@@ -67,32 +69,52 @@ pub async fn of_batch(client: &NodeClient, specs: &[Arc<JobSpec>]) -> Option<Str
         if known.len() >= KINDS && !known.contains_key(&kind) {
             continue;
         }
-        let warning = known.entry(kind).or_insert_with(|| warn(client, &view.nodes, spec));
+        let warning = known.entry(kind).or_insert_with(|| warn(client, &nodes, spec));
         warned.extend(warning.as_ref().map(|warning| (position, warning.clone())));
     }
     let (position, first) = warned.first()?;
     let step = specs[*position].extensions.step.as_ref();
     let place = step.map_or_else(|| format!("[{position}]"), |step| format!("step {}", step.name));
-    Some(match warned.len() - 1 {
-        0 => format!("{place}: {first}"),
-        more => format!("{place}: {first}; and {more} more jobs of this batch that none could"),
-    })
+    let mut warning = Warning { text: format!("{place}: {}", first.text), ..first.clone() };
+    if warned.len() > 1 {
+        warning.text += &format!("; and {} more jobs of this batch that none could", warned.len() - 1);
+        warning.jobs = Some(warned.len() as u64);
+    }
+    Some(warning)
+}
+
+/// The nodes, after a short wait for missing reports if these decide whether any node could run the jobs.
+async fn known_nodes(client: &NodeClient, specs: &[&JobSpec]) -> Option<Arc<KnownNodes>> {
+    let nodes = Arc::clone(&client.recent_view().await?.nodes);
+    if nodes.is_complete() || all_have_a_node(client, &nodes, specs) {
+        return Some(nodes);
+    }
+    // Boxed to keep the future of every submission small; this branch is rare.
+    let view = Box::pin(client.view_with_reports(UNHEARD_TIMEOUT)).await.ok()?;
+    Some(Arc::new(KnownNodes::of(&view)))
+}
+
+fn all_have_a_node(client: &NodeClient, nodes: &KnownNodes, specs: &[&JobSpec]) -> bool {
+    specs.iter().all(|spec| nodes.roster.iter().any(|node| is_able(client, nodes, node, spec)))
+}
+
+fn is_able(client: &NodeClient, nodes: &KnownNodes, node: &NodeLoad, spec: &JobSpec) -> bool {
+    node.alive && node.has_reported() && warn_among(client, nodes, std::slice::from_ref(node), spec).is_none()
 }
 
 /// The present nodes that could run this job by what they have reported, or why there is none. Empty if the nodes are unknown.
-pub fn able_nodes(client: &NodeClient, view: &NodeView, spec: &JobSpec) -> Result<Vec<NodeId>, String> {
-    let nodes = KnownNodes::of(view);
+pub async fn able_nodes(client: &NodeClient, spec: &JobSpec) -> Result<Vec<NodeId>, Warning> {
+    let Ok(view) = client.view_with_reports(UNHEARD_TIMEOUT).await else { return Ok(Vec::new()) };
+    let nodes = KnownNodes::of(&view);
     if !nodes.is_complete() {
         return Ok(Vec::new());
     }
     warn(client, &nodes, spec).map_or(Ok(()), Err)?;
-    let is_able = |node: &&NodeLoad| {
-        node.alive && warn_among(client, &nodes, std::slice::from_ref(node), spec).is_none()
-    };
-    Ok(nodes.roster.iter().filter(is_able).map(|node| node.id).collect())
+    let able = nodes.roster.iter().filter(|node| is_able(client, &nodes, node, spec));
+    Ok(able.map(|node| node.id).collect())
 }
 
-fn warn(client: &NodeClient, nodes: &KnownNodes, spec: &JobSpec) -> Option<String> {
+fn warn(client: &NodeClient, nodes: &KnownNodes, spec: &JobSpec) -> Option<Warning> {
     warn_among(client, nodes, &nodes.roster, spec)
 }
 
@@ -101,7 +123,7 @@ fn warn_among(
     nodes: &KnownNodes,
     roster: &[NodeLoad],
     spec: &JobSpec,
-) -> Option<String> {
+) -> Option<Warning> {
     let settings = &client.node.settings;
     let name = |id: NodeId| nodes.names.get(&id).cloned().unwrap_or_else(|| id.to_string());
     let cluster = ClusterView {
@@ -111,5 +133,6 @@ fn warn_among(
         policy: settings.policy,
         name: &name,
     };
-    master::placement_warning(spec, &cluster)
+    let reason = master::placement_warning(spec, &cluster)?;
+    Some(Warning::unsatisfiable(reason.code, reason.text))
 }

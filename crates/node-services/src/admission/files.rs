@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use file_store::{FileStore, PlaceError};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use http_service::Problem;
+use http_service::{Problem, ProblemKind};
 use parking_lot::Mutex;
+use protocol::submit::{ErrorCode, FieldError};
 use protocol::{FileKind, FileSum, Request, StoredFile};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -68,7 +69,8 @@ async fn place_one(
                         "is on no node: {} was never sent, or its retention is over. Send it again",
                         file.sum
                     );
-                    return Err(Problem::invalid(&field, detail).not_accepted());
+                    let error = FieldError::new(field, detail).with_code(ErrorCode::FileMissing);
+                    return Err(Problem::fields(ProblemKind::Invalid, vec![error]).not_accepted());
                 }
                 Err(error @ PlaceError::TooFew { lacks_room: true, .. }) => {
                     return Err(place_problem(name, &error));

@@ -50,8 +50,9 @@ pub(super) async fn collect(client: &NodeClient, request: &mut Request) -> Reque
     counts.add(packages::warnings(client, request.jobs(), matches!(request, Request::Schedule(_))).await);
     let mut unsatisfiable = None;
     if matches!(request, Request::SubmitAll(_) | Request::SubmitBatch(_)) {
-        unsatisfiable = feasibility::of_batch(client, request.jobs()).await;
-        counts.add(unsatisfiable.iter().map(|text| WarningCode::Unsatisfiable.with(text)));
+        let warning = feasibility::of_batch(client, request.jobs()).await;
+        unsatisfiable = warning.as_ref().map(|warning| warning.text.clone());
+        counts.add(warning);
     }
     let has_stored = request.jobs().iter().any(|job| !job.extensions.warnings.is_empty());
     if has_stored && !client.allows(protocol::warning::LEVEL).await {

@@ -15,15 +15,13 @@ use protocol::{JobSpec, Member, NodeLoad, Request, Warning, WarningCode};
 use self::survey::{Question, Wait};
 use super::feasibility;
 use crate::NodeClient;
-use crate::node_client::cached_view::KnownNodes;
 
 /// Most folders and kinds of jobs in one request for which nodes are asked. Further jobs keep their id as it is.
 const SURVEYS: usize = 8;
 /// Most bytes that the names of excluded nodes may add to a request. Without the names, the first jobs go to those nodes and come back.
 const EXCLUDED_BYTES: usize = 256 << 10;
-/// After a change of the leader, the nodes report again. Their state is read so often until all have.
-const ROSTER_READS: usize = 30;
-const ROSTER_PAUSE: Duration = Duration::from_millis(100);
+/// After a change of the leader, the nodes report again. A binding lasts, so it waits until they have, or count as silent.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A member that fits the job.
 #[derive(Debug)]
@@ -63,7 +61,7 @@ pub(super) async fn bind(client: &NodeClient, request: &mut Request) {
         }
         return;
     }
-    let Some(view) = view_with_reports(client).await else { return };
+    let Ok(view) = client.view_with_reports(REPORT_TIMEOUT).await else { return };
     let is_schedule = matches!(request, Request::Schedule(_));
     for positions in groups(request.jobs()) {
         let spec = Arc::clone(&request.jobs()[positions[0]]);
@@ -105,18 +103,6 @@ fn groups(jobs: &[Arc<JobSpec>]) -> Vec<Vec<usize>> {
         }
     }
     groups.into_values().collect()
-}
-
-async fn view_with_reports(client: &NodeClient) -> Option<NodeView> {
-    let mut view = client.view().await.ok()?;
-    for _ in 0..ROSTER_READS {
-        if KnownNodes::of(&view).is_complete() {
-            break;
-        }
-        tokio::time::sleep(ROSTER_PAUSE).await;
-        view = client.view().await.ok()?;
-    }
-    Some(view)
 }
 
 /// The members that fit the job, with their answers. Those that are silent or beside a local folder are not asked.

@@ -25,19 +25,21 @@ pub(crate) struct KnownNodes {
     pub(crate) roster: Arc<[NodeLoad]>,
     pub(crate) names: BTreeMap<NodeId, String>,
     pub(crate) leader: Option<NodeId>,
+    is_complete: bool,
     /// The last job that was checked, and its warning. Most jobs demand the same as the one before.
-    pub(crate) last: Mutex<Option<(JobSpec, Option<String>)>>,
+    pub(crate) last: Mutex<Option<(JobSpec, Option<api_types::Warning>)>>,
 }
 
 impl KnownNodes {
     pub(crate) fn of(view: &NodeView) -> Self {
         let names = view.ledger.members().map(|member| (member.id, member.name.clone())).collect();
-        Self { roster: view.roster.clone(), names, leader: view.leader, last: Mutex::default() }
+        let is_complete = !view.roster.is_empty() && super::reports::missing(view).is_empty();
+        Self { roster: view.roster.clone(), names, leader: view.leader, is_complete, last: Mutex::default() }
     }
 
     /// Whether every live node has reported what it can run.
     pub(crate) fn is_complete(&self) -> bool {
-        !self.roster.is_empty() && self.roster.iter().all(|node| !node.alive || node.has_reported())
+        self.is_complete
     }
 }
 

@@ -13,7 +13,11 @@ pub fn warnings(job: &Job) -> Vec<Warning> {
     all.retain(|warning| !warning.code.starts_with("cache-"));
     all.extend(job.result.iter().flat_map(|result| result.warnings.iter().cloned()));
     all.extend(repeated_in_workdir(job));
-    all.into_iter().map(Warning::from).collect()
+    let mut shown: Vec<Warning> = all.into_iter().map(Warning::from).collect();
+    if job.spec.extensions.step.is_some() {
+        shown.iter_mut().for_each(Warning::adapt_to_step);
+    }
+    shown
 }
 
 /// Whoever has chosen the attempts or the rule of retries knows that the program may run again.

@@ -314,7 +314,15 @@ impl NodeLoad {
     /// Whether the node has reported its capabilities. A member that is only known from the ledger has not.
     #[must_use]
     pub fn has_reported(&self) -> bool {
-        self.load.cpu_total_milli > 0 || self.offer != Offer::default()
+        self.load.cpu_total_milli > 0 || self.level.is_some()
+    }
+
+    /// Whether the present run of the node has reported all that it does in a cluster of this level. A new node reports before it has
+    /// the log, and so the level: those reports lack its name, its settings and its isolation.
+    #[must_use]
+    pub fn is_complete(&self, level: u16) -> bool {
+        let knows_level = level < crate::node_names::LEVEL || self.offer.name().is_some();
+        knows_level && self.level.is_some() && self.load.cpu_total_milli > 0
     }
 }
 

@@ -10,11 +10,15 @@
 //!   2 n note…    anything else
 //! ```
 
+pub mod figures;
+
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize, Serializer};
 
+use self::figures::{Advantage, Comparison, NodeFigures};
+use crate::NodeId;
 use crate::chunk_rounds::ItemCounts;
 
 /// Fields of an attempt that were added after the first version.
@@ -70,6 +74,10 @@ pub enum PlacementReason {
         /// Number of nodes that could take the attempt.
         candidates: u32,
     },
+    /// [`Self::Only`] with the node's load.
+    OnlyWithFigures(NodeFigures),
+    /// Another choice among nodes with a free slot, with the loads behind it.
+    Compared(Comparison),
 }
 
 impl PlacementReason {
@@ -81,6 +89,7 @@ impl PlacementReason {
             Self::Fullest { .. } | Self::HasInputs { .. } | Self::MostTime { .. } => {
                 crate::placement_hints::LEVEL
             }
+            Self::OnlyWithFigures(_) | Self::Compared(_) => figures::LEVEL,
         }
     }
 
@@ -88,23 +97,28 @@ impl PlacementReason {
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
-            Self::Only => "only",
+            Self::Only | Self::OnlyWithFigures(_) => "only",
             Self::LeastLoaded { .. } => "least-loaded",
             Self::Prefetched { .. } => "ahead",
             Self::RoundRobin { .. } => "turn",
             Self::Fullest { .. } => "fullest",
             Self::HasInputs { .. } => "has-inputs",
             Self::MostTime { .. } => "most-time",
+            Self::Compared(comparison) => comparison.rule().name(),
         }
     }
 
-    /// A sentence about the node for display.
+    /// A sentence about the node for display. `name` returns the names of nodes.
     #[must_use]
-    pub fn text(self) -> String {
+    pub fn text(self, name: &dyn Fn(NodeId) -> String) -> String {
         match self {
-            Self::Only => "the only node that could take it then".to_string(),
-            Self::LeastLoaded { candidates, score } => {
-                format!("the least loaded of {candidates} nodes that could take it, score {score}")
+            Self::Only | Self::OnlyWithFigures(_) => "the only node that could take it then".to_string(),
+            Self::Compared(comparison) => {
+                let difference = comparison.advantage.text(&name(comparison.runner_up));
+                format!("{}; {difference}", comparison.rule().text(name))
+            }
+            Self::LeastLoaded { candidates, .. } => {
+                format!("the least loaded of {candidates} nodes that could take it")
             }
             Self::Prefetched { .. } => "no slot was free: it was sent ahead of the next one here".to_string(),
             Self::RoundRobin { candidates } => {
@@ -119,6 +133,20 @@ impl PlacementReason {
             Self::MostTime { candidates } => {
                 format!("the one with the most time left of {candidates} nodes that could take it")
             }
+        }
+    }
+}
+
+impl Comparison {
+    /// The same reason without figures.
+    #[must_use]
+    pub fn rule(self) -> PlacementReason {
+        let candidates = self.candidates.into();
+        match self.advantage {
+            Advantage::Fullest => PlacementReason::Fullest { candidates },
+            Advantage::HasInputs => PlacementReason::HasInputs { candidates },
+            Advantage::MostTime => PlacementReason::MostTime { candidates },
+            _ => PlacementReason::LeastLoaded { candidates, score: 0 },
         }
     }
 }
@@ -216,7 +244,7 @@ impl From<AttemptDetailsWire> for AttemptDetails {
 mod tests {
     use super::*;
     use crate::codec;
-    use crate::ids::{Boot, NodeId};
+    use crate::ids::Boot;
     use crate::job::Attempt;
     use crate::job::states::{AttemptState, FailureReason};
 
@@ -229,6 +257,41 @@ mod tests {
             PlacementReason::MostTime { candidates },
         ];
         assert_eq!(reasons.map(|reason| codec::encode(&reason)), [[4, 3], [5, 3], [6, 3]]);
+    }
+
+    #[test]
+    fn the_reasons_with_figures_are_small_and_stay_as_they_are() {
+        use Advantage::{
+            Cpu, CpuPressure, FewerJobs, Fullest, HasInputs, Memory, MemoryPressure, MostTime, Sent, Slight,
+            Slots, Turn,
+        };
+
+        let chosen = NodeFigures {
+            cpu_percent: 200,
+            memory_percent: 40,
+            slots_used: 1,
+            slots: 300,
+            sent: 2,
+            cpu_pressure_percent: 3,
+            memory_pressure_percent: 4,
+        };
+        let only = PlacementReason::OnlyWithFigures(chosen);
+        assert_eq!((codec::encode(&only), only.level()), ([7, 200, 40, 1, 172, 2, 2, 3, 4].into(), 5));
+        let loads = [Cpu, Memory, Slots, Sent, CpuPressure, MemoryPressure];
+        let others = [Slight, FewerJobs, Turn, Fullest, HasInputs, MostTime];
+        for (advantage, number) in loads.into_iter().chain(others).zip(0..) {
+            let reason = PlacementReason::Compared(Comparison {
+                advantage,
+                candidates: 3,
+                chosen,
+                runner_up: NodeId(9),
+                runner_up_figures: NodeFigures { slots: 8, ..NodeFigures::default() },
+            });
+            let bytes = [8, number, 3, 200, 40, 1, 172, 2, 2, 3, 4, 9, 0, 0, 0, 8, 0, 0, 0];
+            assert_eq!((codec::encode(&reason), reason.level()), (bytes.into(), 5));
+            assert_eq!(codec::decode(&bytes), Ok(reason));
+        }
+        assert!(size_of::<Option<PlacementReason>>() <= 32, "each attempt in the ledger has one");
     }
 
     #[test]

@@ -12,13 +12,16 @@ use super::{
     choose, could_after_hangs, could_ever, find_obstacles, others_could, overflow_after_ms, reservations,
     score,
 };
-use super::{explain_failures, explain_lifetime, explain_text};
+use super::{choice, explain_choice, explain_failures, explain_lifetime, explain_text};
 use crate::leader::reserved::ReservedResources;
 use crate::leader::roster::{attached_free, pools_free};
 use crate::leader::stopping::unsuccessful_parents;
 use crate::ledger::Ledger;
 use crate::ledger::key_usage::held_back_text;
-use protocol::{Job, JobId, JobSpec, JobState, NodeId, NodeLoad, RESERVED_FOR_HEADER, Unprotected};
+use protocol::why::WhyCode;
+use protocol::{
+    Job, JobId, JobSpec, JobState, NodeFigures, NodeId, NodeLoad, RESERVED_FOR_HEADER, Unprotected,
+};
 use text::text_of_time;
 
 /// The nodes, as the explaining node knows them.
@@ -47,6 +50,8 @@ impl core::fmt::Debug for ClusterView<'_> {
 pub struct PlacementReport {
     /// The job's state.
     pub state: JobState,
+    /// The explanation in a word.
+    pub code: WhyCode,
     /// The explanation in one sentence.
     pub text: String,
     /// The node that runs the job, or would get it now.
@@ -66,6 +71,24 @@ pub struct NodeVerdict {
     pub reasons: Vec<ReasonLine>,
     /// The node's load, per mille, all kinds added. The lowest is chosen.
     pub score: u64,
+    /// The kinds of its load. `None` for a node that is silent or has not reported.
+    pub figures: Option<NodeFigures>,
+}
+
+/// Where a job stands, for programs and for people.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Explanation {
+    /// Identifier for programs.
+    pub code: WhyCode,
+    /// Sentence for people.
+    pub text: String,
+}
+
+impl Explanation {
+    /// An explanation with this code.
+    pub fn new(code: WhyCode, text: impl Into<String>) -> Self {
+        Self { code, text: text.into() }
+    }
 }
 
 /// One reason, for programs and for people.
@@ -82,7 +105,8 @@ pub struct ReasonLine {
 pub(super) struct NodeAssessment<'a> {
     pub(super) node: &'a NodeLoad,
     pub(super) obstacles: Vec<Obstacle<'a>>,
-    pub(super) score: u64,
+    score: u64,
+    figures: NodeFigures,
 }
 
 /// Explains where a job stands. `wall_ms` is in milliseconds since 1970.
@@ -100,7 +124,8 @@ pub fn explain(job: &Job, ledger: &Ledger, cluster: &ClusterView<'_>, wall_ms: u
             find_obstacles(spec, candidate, cluster.runs_jobs, others, |obstacle| found.push(obstacle));
             add_passing_over(&mut found, &filter, job, candidate.node);
             found.extend(kept_out(job, candidate.node, ledger).filter(|_| found.is_empty()));
-            NodeAssessment { node: candidate.node, obstacles: found, score: score(candidate) }
+            let figures = choice::figures(candidate);
+            NodeAssessment { node: candidate.node, obstacles: found, score: score(candidate), figures }
         });
         assessed.collect()
     };
@@ -121,12 +146,14 @@ pub fn explain(job: &Job, ledger: &Ledger, cluster: &ClusterView<'_>, wall_ms: u
             let rules = (cluster.runs_jobs, cluster.policy);
             let open = candidates.iter().zip(&assessments).filter(|(_, one)| one.obstacles.is_empty());
             let open = open.map(|(candidate, _)| *candidate);
-            choose(spec, open, rules, others, NodeId(0), Preferences::default()).map(|(node, _)| node)
+            choose(spec, open, rules, others, NodeId(0), Preferences::default())
+                .map(|chosen| chosen.best.node.id)
         }
         _ => None,
     };
-    let text = match held_back.filter(|_| job.state == JobState::Queued && !spec.extensions.held) {
-        Some(text) => text,
+    let held_back = held_back.filter(|_| job.state == JobState::Queued && !spec.extensions.held);
+    let Explanation { code, text } = match held_back {
+        Some(text) => Explanation::new(WhyCode::Limit, text),
         None => state_text(job, ledger, cluster, (chosen, &assessments), wall_ms),
     };
     let text = match job.state {
@@ -146,7 +173,7 @@ pub fn explain(job: &Job, ledger: &Ledger, cluster: &ClusterView<'_>, wall_ms: u
     };
     let runs_on = chosen.filter(|_| job.state == JobState::Running);
     let nodes = assessments.iter().map(|assessment| verdict(spec, assessment, runs_on)).collect();
-    PlacementReport { state: job.state, text, chosen, nodes }
+    PlacementReport { state: job.state, code, text, chosen, nodes }
 }
 
 /// Returns true if the job has waited so long that the leader takes it unless another node has room.
@@ -188,10 +215,11 @@ fn state_text(
     cluster: &ClusterView<'_>,
     (chosen, assessments): (Option<NodeId>, &[NodeAssessment<'_>]),
     wall_ms: u64,
-) -> String {
-    match (job.state, chosen) {
-        _ if job.spec.extensions.held => explain_text::held_text(job, ledger, wall_ms),
-        (JobState::Running, Some(node)) => explain_text::running_text(job, node, assessments, cluster),
+) -> Explanation {
+    let (code, text) = match (job.state, chosen) {
+        _ if job.spec.extensions.held => (WhyCode::Held, explain_text::held_text(job, ledger, wall_ms)),
+        (JobState::Running, Some(node)) => return explain_choice::running(job, node, assessments, cluster),
+        (JobState::Running, None) => (WhyCode::Running, "runs".to_string()),
         (JobState::Queued, Some(node)) => {
             // The ledger no longer counts a cancelled attempt, but it keeps its resources until it has stopped.
             let is_stopping =
@@ -204,23 +232,30 @@ fn state_text(
                 _ if stopping.contains(&node) => ", or for a job that is being stopped there",
                 _ => "",
             };
-            format!("could start on {} now, and waits for its turn{or}", (cluster.name)(node))
+            let name = (cluster.name)(node);
+            (WhyCode::Turn, format!("could start on {name} now, and waits for its turn{or}"))
         }
         (JobState::Queued, None) if cluster.leader.is_none() => {
-            "waits: the cluster has no leader now".to_string()
+            (WhyCode::NoLeader, "waits: the cluster has no leader now".to_string())
         }
         (JobState::Queued, None) => {
-            let text = explain_text::queued_text(&job.spec, assessments, cluster);
-            format!("waits: {text}{}", prospect(job, assessments, cluster).unwrap_or_default())
+            let Explanation { code, text } = explain_text::queued_text(&job.spec, assessments, cluster);
+            (code, format!("waits: {text}{}", prospect(job, assessments, cluster).unwrap_or_default()))
         }
-        (JobState::Scheduled, _) => explain_text::delayed_text(job, wall_ms),
-        (JobState::Blocked, _) => explain_text::blocked_text(job, ledger),
-        (JobState::Failed, _) => explain_text::failed_text(job),
+        (JobState::Scheduled, _) => {
+            let code = if job.attempts.is_empty() { WhyCode::Scheduled } else { WhyCode::RetryPause };
+            (code, explain_text::delayed_text(job, wall_ms))
+        }
+        (JobState::Blocked, _) => (WhyCode::Blocked, explain_text::blocked_text(job, ledger)),
+        (JobState::Failed, _) => (WhyCode::Ended, explain_text::failed_text(job)),
         (JobState::Succeeded, _) if let Some(by) = job.answered_by() => {
-            format!("never ran: it has the result of job {by}, which does the same")
+            (WhyCode::Cached, format!("never ran: it has the result of job {by}, which does the same"))
         }
-        (state, _) => format!("is {}", state.name()),
-    }
+        (JobState::Succeeded | JobState::Cancelled, _) => {
+            (WhyCode::Ended, explain_choice::ended_text(job, cluster))
+        }
+    };
+    Explanation { code, text }
 }
 
 /// Says what will let a job start that fits nowhere now: its reservation, or the leader's own slots.
@@ -249,21 +284,21 @@ fn kept_out(job: &Job, node: &NodeLoad, ledger: &Ledger) -> Option<Obstacle<'sta
 
 /// Returns a warning if no present node could ever run the job, however idle it were.
 #[must_use]
-pub fn placement_warning(spec: &JobSpec, cluster: &ClusterView<'_>) -> Option<String> {
-    let reason = explain_text::unservable_text(spec, cluster)?;
+pub fn placement_warning(spec: &JobSpec, cluster: &ClusterView<'_>) -> Option<Explanation> {
+    let Explanation { code, text } = explain_text::unservable_text(spec, cluster)?;
     for node in cluster.roster.iter().filter(|node| node.alive && could_after_hangs(spec, node)) {
         if let Some(folder) = node.offer.hung_folder(spec) {
-            return Some(format!(
-                "this job waits, because {folder} does not answer on {}",
-                (cluster.name)(node.id)
-            ));
+            let text =
+                format!("this job waits, because {folder} does not answer on {}", (cluster.name)(node.id));
+            return Some(Explanation::new(WhyCode::FolderHangs, text));
         }
     }
-    Some(format!("no present node could ever run this job: {reason}"))
+    Some(Explanation::new(code, format!("no present node could ever run this job: {text}")))
 }
 
 fn verdict(spec: &JobSpec, assessment: &NodeAssessment<'_>, runs_on: Option<NodeId>) -> NodeVerdict {
-    let NodeAssessment { node, obstacles, score } = assessment;
+    let NodeAssessment { node, obstacles, score, .. } = assessment;
+    let mut figures = assessment.figures;
     let line = |obstacle: &Obstacle<'_>| match (obstacle, node.offer.missing_resource()) {
         (Obstacle::Draining, Some(lacks)) => {
             ReasonLine { code: "lacks", text: format!("can start no programs: it lacks {lacks}") }
@@ -277,10 +312,17 @@ fn verdict(spec: &JobSpec, assessment: &NodeAssessment<'_>, runs_on: Option<Node
     let fits = reasons.is_empty();
     if runs_on == Some(node.id) {
         reasons = vec![ReasonLine { code: "runs", text: "runs it".to_string() }];
+        // The node was assessed without this job.
+        if node.offer.workers_for(&spec.class) == 0 {
+            figures.slots_used = figures.slots_used.saturating_add(1);
+        }
     } else if fits {
-        reasons.push(ReasonLine { code: "fits", text: format!("could take it, score {score}") });
+        reasons.push(ReasonLine { code: "fits", text: "could take it".to_string() });
     }
-    NodeVerdict { node: node.id, fits: fits || runs_on == Some(node.id), reasons, score: *score }
+    // Prefetched attempts wait for a slot.
+    figures.slots_used = figures.slots_used.min(figures.slots);
+    let figures = (node.alive && node.has_reported()).then_some(figures);
+    NodeVerdict { node: node.id, fits: fits || runs_on == Some(node.id), reasons, score: *score, figures }
 }
 
 /// Resources held by a node's attempts, without those of the job in question.
@@ -331,7 +373,7 @@ impl HeldResources {
 impl Obstacle<'_> {
     pub(super) fn line(&self) -> ReasonLine {
         let (code, text) = match self {
-            Self::Silent => ("silent", "has not been heard within the liveness".to_string()),
+            Self::Silent => ("silent", "does not answer".to_string()),
             Self::NotAdmitted => ("not-admitted", explain_failures::NOT_ADMITTED.to_string()),
             Self::Paused => {
                 ("paused", "keeps failing the jobs of this batch, and is paused for it".to_string())

@@ -6,89 +6,24 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use protocol::recodex::{CLASS, Evaluation};
+use protocol::why::WhyCode;
 use protocol::{
-    AttemptState, FailureReason, Job, JobSpec, JobState, NodeId, NodeLoad, Outcome, PlacementReason,
-    RetryRule, Unprotected,
+    AttemptState, FailureReason, Job, JobSpec, JobState, NodeId, NodeLoad, Outcome, RetryRule, Unprotected,
 };
 use text::{text_of_milli, text_of_time};
 
-use super::explain::{ClusterView, NodeAssessment};
+use super::explain::{ClusterView, Explanation, NodeAssessment};
 use super::explain_closed;
-use super::explain_failures::very_folder_text;
+use super::explain_failures::{silent_remark, very_folder_text};
 use super::explain_lifetime::is_avoided;
-use super::{
-    Obstacle, Policy, Resource, RunsJobs, Shortage, could_ever, has_header, reservations, suits_offer,
-};
+use super::{Obstacle, Resource, RunsJobs, Shortage, could_ever, has_header, reservations, suits_offer};
 use crate::ledger::Ledger;
 
 /// Most nodes that one sentence names.
 const NAMED: usize = 3;
 
-/// Explains why a running job is on its node. Which nodes could run the job, and how busy they are, is the current
-/// state; the recorded reason is from the time of the assignment.
-pub(super) fn running_text(
-    job: &Job,
-    node: NodeId,
-    assessments: &[NodeAssessment<'_>],
-    cluster: &ClusterView<'_>,
-) -> String {
-    let name = (cluster.name)(node);
-    if assessments.iter().any(|one| one.node.id == node && !one.node.alive) {
-        return format!("was given to {name}, which has not been heard within the liveness");
-    }
-    let able: Vec<&NodeAssessment<'_>> = assessments
-        .iter()
-        .filter(|one| one.node.id == node || (one.node.alive && could_ever(&job.spec, one.node)))
-        .filter(|one| one.node.id == node || !is_ruled_out(one))
-        .collect();
-    let others: Vec<String> = able
-        .iter()
-        .filter(|one| one.node.id != node)
-        .map(|one| format!("{} {}", (cluster.name)(one.node.id), one.score))
-        .collect();
-    if others.is_empty() {
-        return format!("runs on {name} because it is the only present node that could run it");
-    }
-    if cluster.policy == Policy::Multi {
-        return format!(
-            "runs on {name} because it was its turn among the {} nodes that could run it (policy multi)",
-            able.len()
-        );
-    }
-    let score = able.iter().find(|one| one.node.id == node).map_or(0, |one| one.score);
-    format!(
-        "runs on {name} because {} when attempt {} was given out; {} nodes could run it, scores now: {name} {score}, {}",
-        placement_reason(job),
-        job.attempts.len(),
-        able.len(),
-        listed(&others)
-    )
-}
-
-/// The recorded reason for the placement. Without one, the general rule.
-fn placement_reason(job: &Job) -> String {
-    match job.current().and_then(|attempt| attempt.details.placement) {
-        None => "it was the least busy of those with room".to_string(),
-        Some(PlacementReason::Only) => "only it had room".to_string(),
-        Some(PlacementReason::LeastLoaded { candidates: count, score }) => {
-            format!("it was the least busy of {count} with room, score {score},")
-        }
-        Some(PlacementReason::Prefetched { .. }) => {
-            "none had room, and here it would begin the soonest".to_string()
-        }
-        Some(PlacementReason::RoundRobin { .. }) => "its turn had come".to_string(),
-        Some(PlacementReason::Fullest { candidates }) => {
-            format!("large jobs needed empty nodes, and it was the fullest of {candidates} with room")
-        }
-        Some(PlacementReason::HasInputs { .. }) => "it had the job's large input files".to_string(),
-        Some(PlacementReason::MostTime { candidates }) => {
-            format!("it had the most time left of {candidates} with room")
-        }
-    }
-}
-
 /// Returns true if the node does not get the job, whatever slots are free.
-fn is_ruled_out(assessment: &NodeAssessment<'_>) -> bool {
+pub(super) fn is_ruled_out(assessment: &NodeAssessment<'_>) -> bool {
     assessment.obstacles.contains(&Obstacle::Leads)
         || is_without_command(assessment)
         || is_avoided(assessment)
@@ -138,7 +73,7 @@ pub(super) fn queued_text(
     spec: &JobSpec,
     assessments: &[NodeAssessment<'_>],
     cluster: &ClusterView<'_>,
-) -> String {
+) -> Explanation {
     if let Some(reason) = unservable_text(spec, cluster) {
         return reason;
     }
@@ -147,19 +82,26 @@ pub(super) fn queued_text(
         .filter(|one| one.node.alive && !one.node.offer.draining && could_ever(spec, one.node))
         .filter(|one| !is_ruled_out(one))
         .collect();
-    let name = |one: &&NodeAssessment<'_>| (cluster.name)(one.node.id);
     if able.is_empty() && assessments.iter().any(is_without_command) {
-        return "no other node is there that could run it".to_string();
+        return unmet("no other node is there that could run it");
     }
     if able.is_empty() {
         let unknown = cluster.roster.iter().filter(|node| node.alive && !node.has_reported());
         let names: Vec<String> = unknown.map(|node| (cluster.name)(node.id)).collect();
-        if names.is_empty() {
-            return "what the nodes can do has not been heard yet".to_string();
-        }
-        return format!("no other node could run it, and not heard yet is what {} can do", listed(&names));
+        let text = if names.is_empty() {
+            "what the nodes can do has not been heard yet".to_string()
+        } else {
+            format!("no other node could run it, and not heard yet is what {} can do", listed(&names))
+        };
+        return Explanation::new(WhyCode::Unreported, text);
     }
-    if let [one] = able.as_slice() {
+    Explanation::new(WhyCode::Busy, busy_text(&able, cluster))
+}
+
+/// Says what keeps the nodes that could run a job from taking it now.
+fn busy_text(able: &[&NodeAssessment<'_>], cluster: &ClusterView<'_>) -> String {
+    let name = |one: &&NodeAssessment<'_>| (cluster.name)(one.node.id);
+    if let [one] = able {
         let lines: Vec<String> = one.obstacles.iter().map(|obstacle| obstacle.line().text).collect();
         return format!("only {} could run it, and there {}", name(one), lines.join("; "));
     }
@@ -204,7 +146,7 @@ fn first_shortage<'a>(assessment: &NodeAssessment<'a>) -> Option<Shortage<'a>> {
 }
 
 /// Explains why no present node could ever run the job. Returns `None` if one could, or if this is not known.
-pub(super) fn unservable_text(spec: &JobSpec, cluster: &ClusterView<'_>) -> Option<String> {
+pub(super) fn unservable_text(spec: &JobSpec, cluster: &ClusterView<'_>) -> Option<Explanation> {
     let takes = |node: &&NodeLoad| {
         let leads = cluster.runs_jobs == RunsJobs::Never && Some(node.id) == cluster.leader;
         !leads || node.offer.workers_for(&spec.class) > 0 || node.offer.can_run(spec)
@@ -226,80 +168,101 @@ pub(super) fn unservable_text(spec: &JobSpec, cluster: &ClusterView<'_>) -> Opti
         };
         let names: Vec<String> =
             able.iter().map(|node| format!("{} ({})", (cluster.name)(node.id), how(node))).collect();
-        return Some(format!("only {} could run it", listed(&names)));
+        return Some(unmet(format!("only {} could run it", listed(&names))));
     }
     let present: Vec<&NodeLoad> = nodes.into_iter().filter(|node| node.alive).collect();
-    explain_closed::waiting_text(spec, &present, cluster).or_else(|| Some(unmet_requirement(spec, &present)))
+    if let Some(text) = explain_closed::waiting_text(spec, &present, cluster) {
+        return Some(Explanation::new(WhyCode::FolderClosed, text));
+    }
+    let mut reason = unmet_requirement(spec, &present);
+    reason.text += &silent_remark(spec, cluster);
+    Some(reason)
+}
+
+fn unmet(text: impl Into<String>) -> Explanation {
+    Explanation::new(WhyCode::Unsatisfiable, text)
 }
 
 /// The requirement that no present node meets.
-fn unmet_requirement(spec: &JobSpec, present: &[&NodeLoad]) -> String {
+fn unmet_requirement(spec: &JobSpec, present: &[&NodeLoad]) -> Explanation {
     if present.is_empty() {
-        return "no node that runs jobs is present".to_string();
+        return unmet("no node that runs jobs is present");
     }
     if let Some(evaluation) = &spec.extensions.recodex {
         return match present.iter().any(|node| !node.offer.pools.is_empty()) {
-            true => format!("no worker of ReCodEx that is there has {}", headers(evaluation)),
-            false => "no worker of ReCodEx is there".to_string(),
+            true => unmet(format!("no worker of ReCodEx that is there has {}", headers(evaluation))),
+            false => unmet("no worker of ReCodEx is there"),
         };
     }
     let allowed: Vec<&NodeLoad> =
         present.iter().copied().filter(|node| spec.allows_node(&node.offer)).collect();
     let names = &spec.extensions.nodes;
     if allowed.is_empty() {
-        return match names.iter().all(|name| spec.extensions.exclude_nodes.contains(name)) {
-            true => "it excludes every node that it could run on".to_string(),
-            false => {
-                format!("no present node is named {}; `understudy nodes` lists them", names.join(" or "))
-            }
-        };
+        if names.iter().all(|name| spec.extensions.exclude_nodes.contains(name)) {
+            return unmet("it excludes every node that it could run on");
+        }
+        return unmet(format!(
+            "no present node is named {}; `understudy nodes` lists them",
+            names.join(" or ")
+        ));
     }
-    let text = unmet_among(spec, &allowed);
-    if allowed.len() < present.len() { format!("of the nodes that it allows, {text}") } else { text }
+    let mut reason = unmet_among(spec, &allowed);
+    if allowed.len() < present.len() {
+        reason.text.insert_str(0, "of the nodes that it allows, ");
+    }
+    reason
 }
 
 /// The requirement that none of these nodes meets, all of which the job allows.
-fn unmet_among(spec: &JobSpec, present: &[&NodeLoad]) -> String {
+fn unmet_among(spec: &JobSpec, present: &[&NodeLoad]) -> Explanation {
     let class = &spec.class;
     let serving: Vec<&NodeLoad> = present.iter().copied().filter(|node| node.offer.serves(class)).collect();
     if serving.is_empty() {
         let is_recodex = class == CLASS && present.iter().any(|node| !node.offer.pools.is_empty());
         if is_recodex {
-            return format!("jobs of class {class} come from front ends of ReCodEx alone");
+            return unmet(format!("jobs of class {class} come from front ends of ReCodEx alone"));
         }
         let same = |known: &&str| known.eq_ignore_ascii_case(class.trim());
         let suggestion = present.iter().flat_map(|node| node.offer.served_classes()).find(same);
         let suggestion = suggestion.map_or_else(String::new, |known| format!("; did you mean {known}?"));
-        return format!("no present node serves class {class}{suggestion}");
+        return unmet(format!("no present node serves class {class}{suggestion}"));
     }
     let lacking =
         |(name, wanted): &(&String, &String)| !serving.iter().any(|n| has_header(&n.offer, name, wanted));
     if let Some((name, wanted)) = spec.requires.iter().find(lacking) {
         let header =
             if wanted == "*" { format!("any header {name}") } else { format!("the header {name}={wanted}") };
-        return format!("no present node that serves class {class} carries {header}");
+        return unmet(format!("no present node that serves class {class} carries {header}"));
     }
     if let Some(folder) = &spec.extensions.workdir
         && serving.iter().all(|node| node.offer.lacks_folder(folder))
     {
-        return format!("no present node that serves class {class} has the folder {folder}");
+        let text = format!("no present node that serves class {class} has the folder {folder}");
+        return Explanation::new(WhyCode::NoFolder, text);
     }
     if let Some(text) = very_folder_text(spec, &serving) {
-        return text;
+        return Explanation::new(WhyCode::OtherFolder, text);
     }
     if let Some(folder) = serving.iter().find_map(|node| node.offer.hung_folder(spec))
         && serving.iter().all(|node| !suits_offer(spec, node))
     {
-        return format!("no present node that serves class {class} can use {folder} now");
+        let text = format!("no present node that serves class {class} can use {folder} now");
+        return Explanation::new(WhyCode::FolderHangs, text);
     }
     if serving.iter().all(|node| node.offer.lacking_secret(spec).is_some()) {
-        return format!(
+        return unmet(format!(
             "no present node that serves class {class} has the key of its secrets (secrets.key_file)"
-        );
+        ));
     }
-    if let Some(text) = unprotected_text(spec, &serving).or_else(|| lacking_file_text(spec, &serving)) {
-        return text;
+    if let Some(text) = unprotected_text(spec, &serving) {
+        return unmet(text);
     }
+    lacking_file(spec, &serving).unwrap_or_else(|| unmet(too_small_text(spec, serving)))
+}
+
+/// Says which slot or resource the nodes lack that serve the job's class.
+fn too_small_text(spec: &JobSpec, serving: Vec<&NodeLoad>) -> String {
+    let class = &spec.class;
     let suited: Vec<&NodeLoad> = serving.into_iter().filter(|node| suits_offer(spec, node)).collect();
     let required = if spec.requires.is_empty() { "" } else { " and carries what it requires" };
     let subject = format!("no present node that serves class {class}{required}");
@@ -476,13 +439,18 @@ impl Shortage<'_> {
 }
 
 /// Names a stored input that none of these nodes can get.
-fn lacking_file_text(spec: &JobSpec, serving: &[&NodeLoad]) -> Option<String> {
+fn lacking_file(spec: &JobSpec, serving: &[&NodeLoad]) -> Option<Explanation> {
     spec.extensions.needed_files().find_map(|file| {
         let lacks: Option<Vec<_>> = serving.iter().map(|node| node.offer.file_lack(file.sum)).collect();
         let name = file.shown_name();
-        Some(match lacks?.contains(&protocol::FileLack::Missing) {
-            true => format!("no present node has {name}; the job starts when one returns, or when the same content is sent again"),
-            false => format!("no present node that serves class {} has room for {name}", spec.class),
-        })
+        if lacks?.contains(&protocol::FileLack::Missing) {
+            let advice = "the job starts when one returns, or when the same content is sent again";
+            return Some(Explanation::new(
+                WhyCode::FileMissing,
+                format!("no present node has {name}; {advice}"),
+            ));
+        }
+        let text = format!("no present node that serves class {} has room for {name}", spec.class);
+        Some(Explanation::new(WhyCode::FileNoRoom, text))
     })
 }

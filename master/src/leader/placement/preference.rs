@@ -9,9 +9,10 @@
 use alloc::vec::Vec;
 
 use protocol::placement_hints::LARGE_FILE_BYTES;
-use protocol::{JobSpec, PlacementReason, StoredFile};
+use protocol::{Advantage, JobSpec, StoredFile};
 
-use super::{Candidate, Resource, cpu_score, score};
+use super::choice::cpu_score;
+use super::{Candidate, Resource, score};
 use crate::limits::{
     EQUAL_SCORE, OVERLOAD_CPU_PRESSURE_PERMILLE, OVERLOAD_MEMORY_PRESSURE_PERMILLE, SENT_CPU_MILLI,
 };
@@ -30,18 +31,17 @@ impl Preferences {
     }
 
     /// Keeps the preferred ones of `nodes`, which all fit and are sorted by load. Returns the reason if the first is another one now.
-    pub(super) fn narrow(self, spec: &JobSpec, nodes: &mut Vec<Candidate<'_>>) -> Option<PlacementReason> {
-        let candidates = u32::try_from(nodes.len()).unwrap_or(u32::MAX);
+    pub(super) fn narrow(self, spec: &JobSpec, nodes: &mut Vec<Candidate<'_>>) -> Option<Advantage> {
         let is_usable = |node: &Candidate<'_>| !is_saturated(spec, node) && !is_stalling(node);
         let mut reason = None;
         if self.most_time && keep_greatest(nodes, |node| is_usable(node).then(|| node.node.offer.lifetime()))
         {
-            reason = Some(PlacementReason::MostTime { candidates });
+            reason = Some(Advantage::MostTime);
         }
         let fullness =
             |node: &Candidate<'_>| is_usable(node).then(|| core::cmp::Reverse(free_cpu_milli(node)));
         if self.fullest && keep_greatest(nodes, fullness) {
-            reason = reason.or(Some(PlacementReason::Fullest { candidates }));
+            reason = reason.or(Some(Advantage::Fullest));
         }
         let most_score = score(nodes.first()?) + EQUAL_SCORE;
         // Stalls count through the score here: nodes of one machine all have the same.
@@ -50,7 +50,7 @@ impl Preferences {
             Some(input_bytes(spec, node)).filter(|bytes| is_equal && *bytes > 0)
         };
         if self.inputs && keep_greatest(nodes, held) {
-            reason = reason.or(Some(PlacementReason::HasInputs { candidates }));
+            reason = reason.or(Some(Advantage::HasInputs));
         }
         reason
     }
