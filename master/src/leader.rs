@@ -58,7 +58,7 @@ use protocol::{
 use crate::ledger::Ledger;
 use crate::limits::{REPEAT_MS, WAITING_PER_ENTRY};
 use batch_health::BatchHealth;
-use calendar::CalendarClock;
+use calendar::{CalendarClock, OwnClock};
 use calls::CallState;
 use command_size::{jobs_of, weight_bytes};
 use delayed_jobs::DelayedJobs;
@@ -153,6 +153,7 @@ pub struct Master {
     /// The queued jobs that have failed before, with the cluster time until which they wait for another node.
     pub(crate) retry_waits: BTreeMap<JobId, u64>,
     pub(crate) calendar: CalendarClock,
+    pub(crate) own_clock: OwnClock,
     pub(crate) delayed_jobs: DelayedJobs,
     pub(crate) due_slots: DueSlots,
     pub(crate) stopping: StoppingParents,
@@ -243,6 +244,7 @@ impl Master {
             batch_health: BatchHealth::default(),
             retry_waits: BTreeMap::new(),
             calendar: CalendarClock::default(),
+            own_clock: OwnClock::new(now_ms),
             delayed_jobs: DelayedJobs::default(),
             due_slots: DueSlots::default(),
             stopping: StoppingParents::default(),
@@ -376,12 +378,15 @@ impl Master {
     }
 
     /// Returns the next log entry: waiting commands and new assignments. `own_wall_ms` is this node's clock, in milliseconds
-    /// since 1970. Returns `None` if there is nothing to propose.
+    /// since 1970. Returns `None` if there is nothing to propose, or its calendar time is in doubt.
     ///
     /// # Panics
     /// If a command is not allowed at the ledger's level: some node may run a program that cannot apply it.
     pub fn proposal(&mut self, ledger: &Ledger, own_wall_ms: u64) -> Option<CommandBatch> {
         let wall_ms = self.entry_wall_ms(ledger, own_wall_ms);
+        if self.awaits_clocks(own_wall_ms, wall_ms) {
+            return None;
+        }
         if let Some(entry) = self.returned.pop_front() {
             return Some(CommandBatch { clock_ms: self.now_ms, wall_ms, ..entry });
         }

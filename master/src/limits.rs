@@ -142,6 +142,10 @@ pub const SCHEDULE_AHEAD_MS: u64 = 10 * 60 * 1000;
 pub const CLOCK_STEP_MS: i64 = 10_000;
 /// See [`CLOCK_STEP_MS`].
 pub const CLOCK_STEP_WAIT_MS: u64 = 60_000;
+/// If the leader's clock is further ahead of the time that it knows, it has stalled or taken over after a pause, or the clock is wrong.
+pub const CLOCK_AHEAD_MS: u64 = 1_000;
+/// Longest time for which entries then wait for the voters' clocks.
+pub const CLOCK_REPORTS_WAIT_MS: u64 = 2 * protocol::limits::IDLE_REPORT_MS;
 /// Jobs that are checked each second for whether they must fail because no node can run them.
 pub const UNDECIDED_CHECKS: usize = 256;
 /// Expected wait of a prefetched attempt. A node gets as many in advance as it completes in this time, which hides the

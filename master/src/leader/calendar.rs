@@ -3,6 +3,9 @@
 //! Every node reports its clock. The leader keeps each as an offset from cluster time, because its own clock may jump between
 //! two reports. Of an even number of clocks the lower middle one counts: late rather than early. Until a majority of the voters
 //! has reported to a new leader, nothing becomes due.
+//!
+//! Cluster time stands still without a leader and while the leader stalls, and a new leader goes on from the last entry. Its own
+//! clock is then far ahead of all that it knows, just as a wrong one would be. So entries wait briefly for the voters' reports.
 
 use alloc::vec::Vec;
 
@@ -12,7 +15,7 @@ use protocol::{Command, Mutant};
 use crate::leader::Master;
 use crate::leader::roster::RosterNode;
 use crate::ledger::Ledger;
-use crate::limits::{CLOCK_STEP_MS, CLOCK_STEP_WAIT_MS};
+use crate::limits::{CLOCK_AHEAD_MS, CLOCK_REPORTS_WAIT_MS, CLOCK_STEP_MS, CLOCK_STEP_WAIT_MS};
 
 /// Voters below this number have no median that a single wrong clock cannot change.
 const SAFE_VOTERS: usize = 3;
@@ -63,6 +66,31 @@ impl CalendarClock {
     /// The calendar time up to which jobs are due. `None`: not known yet.
     pub(crate) fn due_ms(&self, now_ms: u64) -> Option<u64> {
         self.offset_ms.map(|offset_ms| now_ms.saturating_add_signed(offset_ms))
+    }
+}
+
+/// The leader's own clock, as the last proposal saw it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct OwnClock {
+    /// Its offset from cluster time. `None` before the first proposal.
+    offset_ms: Option<i64>,
+    /// Cluster time at which this node began to lead.
+    led_since_ms: u64,
+    /// Cluster time at which it last jumped ahead of cluster time.
+    jumped_ms: Option<u64>,
+}
+
+impl OwnClock {
+    pub(crate) fn new(now_ms: u64) -> Self {
+        Self { offset_ms: None, led_since_ms: now_ms, jumped_ms: None }
+    }
+
+    fn follow(&mut self, own_ms: u64, now_ms: u64) {
+        let offset_ms = i64::try_from(own_ms).unwrap_or(i64::MAX).saturating_sub_unsigned(now_ms);
+        let before_ms = self.offset_ms.replace(offset_ms).unwrap_or(offset_ms);
+        if offset_ms > before_ms.saturating_add_unsigned(CLOCK_AHEAD_MS) {
+            self.jumped_ms = Some(now_ms);
+        }
     }
 }
 
@@ -129,6 +157,18 @@ impl Master {
                 own_ms.clamp(ledger.wall_ms(), latest_ms)
             }
         }
+    }
+
+    /// Returns true while entries wait, because they would get the time `entry_ms` and reports may soon confirm `own_ms`.
+    pub(crate) fn awaits_clocks(&mut self, own_ms: u64, entry_ms: u64) -> bool {
+        self.own_clock.follow(own_ms, self.now_ms);
+        if own_ms <= entry_ms.saturating_add(CLOCK_AHEAD_MS) {
+            return false;
+        }
+        let is_recent = |since_ms: u64| self.now_ms.saturating_sub(since_ms) < CLOCK_REPORTS_WAIT_MS;
+        // All reports to a new leader are fresh, so their median decides. After a stall, old ones can still arrive.
+        let lacks_reports = is_recent(self.own_clock.led_since_ms) && self.median_offset_ms().is_none();
+        lacks_reports || self.own_clock.jumped_ms.is_some_and(is_recent)
     }
 
     /// Returns true if this command needs calendar time before it is known. Its gateway repeats it. The times of a job count from

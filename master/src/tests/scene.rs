@@ -262,6 +262,8 @@ pub(super) struct Scene {
     /// The right time. It stands still unless `clocks_run`, so that most tests can compare times.
     pub(super) wall_ms: u64,
     pub(super) clocks_run: bool,
+    /// How far the leader's clock is ahead of the right time.
+    pub(super) leader_ahead_ms: u64,
     term: u64,
     next_job: u128,
 }
@@ -293,6 +295,7 @@ impl Scene {
             settings,
             wall_ms: WALL_MS,
             clocks_run: false,
+            leader_ahead_ms: 0,
             term: 5,
             next_job: 0,
         };
@@ -311,7 +314,8 @@ impl Scene {
     pub(super) fn process(&mut self) {
         loop {
             self.deliver();
-            let Some(entry) = self.master.proposal(&self.ledger, self.wall_ms) else { break };
+            let own_ms = self.wall_ms + self.leader_ahead_ms;
+            let Some(entry) = self.master.proposal(&self.ledger, own_ms) else { break };
             self.apply(&entry);
         }
     }

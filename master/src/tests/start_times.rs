@@ -2,7 +2,7 @@
 
 use super::electing::config_with;
 use super::scene::*;
-use crate::limits::DUE_JOBS;
+use crate::limits::{CLOCK_REPORTS_WAIT_MS, DUE_JOBS};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use protocol::limits::{LIVENESS_MS, REPORT_MS};
@@ -161,11 +161,11 @@ fn one_wrong_clock_starts_no_job_and_is_not_shown() {
     scene.advance(10_000);
     assert_eq!(scene.state(job), JobState::Scheduled);
     // The leader's own clock is wrong.
-    let own_ms = scene.wall_ms + 3_600_000;
-    scene.forward_job(spec("echo"));
-    let entry = scene.master.proposal(&scene.ledger, own_ms).unwrap();
-    assert!(entry.wall_ms.abs_diff(scene.wall_ms) <= REPORT_MS, "{} at {}", entry.wall_ms, scene.wall_ms);
-    scene.apply(&entry);
+    scene.leader_ahead_ms = 3_600_000;
+    let other = scene.submit(spec("echo"));
+    scene.advance(CLOCK_REPORTS_WAIT_MS);
+    let submitted_ms = scene.ledger.job(other).unwrap().submitted_wall_ms;
+    assert!(submitted_ms.abs_diff(scene.wall_ms) <= REPORT_MS, "{submitted_ms} at {}", scene.wall_ms);
     // Of two clocks the earlier one counts.
     scene.workers.get_mut(&CARL).unwrap().cut = true;
     scene.advance(2 * LIVENESS_MS);
@@ -175,10 +175,53 @@ fn one_wrong_clock_starts_no_job_and_is_not_shown() {
 #[test]
 fn a_node_that_has_just_taken_over_does_not_put_a_wrong_clock_into_the_ledger() {
     let mut scene = scene(1);
+    scene.leader_ahead_ms = 3_600_000;
     scene.promote();
-    scene.forward_job(spec("echo"));
-    let entry = scene.master.proposal(&scene.ledger, scene.wall_ms + 3_600_000).unwrap();
-    assert!(entry.wall_ms <= scene.wall_ms + 11_000);
+    set_voters(&mut scene);
+    let job = scene.submit(spec("echo"));
+    scene.report_all();
+    assert!(scene.ledger.job(job).unwrap().submitted_wall_ms <= scene.wall_ms + REPORT_MS);
+    // If no voter reports, the leader goes on without them.
+    scene.promote();
+    set_voters(&mut scene);
+    scene.workers.values_mut().for_each(|worker| worker.cut = true);
+    let job = scene.submit(spec("echo"));
+    scene.advance(CLOCK_REPORTS_WAIT_MS);
+    assert!(scene.ledger.job(job).unwrap().submitted_wall_ms <= scene.wall_ms + 11_000);
+}
+
+#[test]
+fn the_first_entries_after_an_outage_have_the_present_time() {
+    let mut scene = scene(1);
+    let level = Command::Configure(ClusterChange::Level(2));
+    scene.apply(&CommandBatch { clock_ms: 0, wall_ms: WALL_MS, term: 5, commands: [level].into() });
+    let running = scene.submit(spec("echo"));
+    let (node, attempt) = scene.holder(running).unwrap();
+    scene.wall_ms += 60_000;
+    scene.settings.me = ANNA;
+    scene.promote();
+    scene.master.announce(&scene.ledger, None);
+    set_voters(&mut scene);
+    scene.finish(node, attempt, success(""));
+    let new = scene.submit(spec("echo"));
+    scene.report_all();
+    let new = scene.ledger.job(new).unwrap();
+    let times = [
+        scene.ledger.leaders().last().map(|leader| leader.since_ms),
+        scene.ledger.job(running).unwrap().finished_wall_ms,
+        Some(new.submitted_wall_ms),
+        new.started_wall_ms,
+    ];
+    assert_eq!(times, [Some(scene.wall_ms); 4]);
+}
+
+#[test]
+fn the_first_entries_after_a_stall_of_all_nodes_have_the_present_time() {
+    let mut scene = scene(1);
+    scene.wall_ms += 60_000;
+    let job = scene.submit(spec("echo"));
+    scene.report_all();
+    assert_eq!(scene.ledger.job(job).unwrap().submitted_wall_ms, scene.wall_ms);
 }
 
 #[test]
