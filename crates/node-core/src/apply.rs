@@ -50,6 +50,8 @@ impl NodeCore {
                 self.proposed.clear();
                 self.batch_target.reset();
                 if self.master.take().is_some() {
+                    // If this node is elected again, it is itself the leader before.
+                    self.unled_ms = Some(0);
                     self.links.mark_changed();
                     self.outputs.push(Output::Demoted);
                 }

@@ -70,7 +70,7 @@ pub struct NodeCore {
     pub(crate) leaderless_ms: u64,
     /// Time since the leader's last answer, or data that answers wait behind. A leader without a majority answers nobody.
     pub(crate) leader_silent_ms: u64,
-    /// Time since the last message of any other leader. `None`: this run has heard none.
+    /// Time since the last message of a leader, or since this node stopped leading. `None`: this run has known no leader.
     pub(crate) unled_ms: Option<u64>,
     /// The queue of unwritten job history is too long.
     pub(crate) overloaded: bool,
