@@ -27,7 +27,7 @@ use protocol::{Fact, FactKind, JobId, JobState, Load, NodeId};
 
 pub use client_ports::ClientPorts;
 pub use fact_lines::FactLines;
-use fact_text::{line_of, lost_sentence};
+use fact_text::{line_of, loss_level, lost_sentence};
 pub use known_members::KnownMembers;
 use steps::{Members, Step};
 
@@ -166,7 +166,7 @@ impl EventLogger {
         {
             // The cause has the time of the fact, because it stands before it.
             let lost = lost_sentence(attempt, &name_of(node, &members), cause);
-            self.log.record_at(fact.wall_ms, Level::Warn, "lost", Some(attempt.job), lost);
+            self.log.record_at(fact.wall_ms, loss_level(cause), "lost", Some(attempt.job), lost);
         }
         let line = line_of(&fact.kind, &members);
         let event =

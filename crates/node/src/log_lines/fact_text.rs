@@ -43,9 +43,10 @@ pub(super) fn line_of(what: &FactKind, members: &Members) -> LogLine {
         FactKind::Requeued { attempt, node, cause: cause @ LossCause::Requested, .. } => {
             info("requeued", Some(*node), lost_sentence(*attempt, &name_of(*node, members), *cause))
         }
-        FactKind::Requeued { attempt, node, .. } => {
+        FactKind::Requeued { attempt, node, cause, .. } => {
             let (job, name) = (attempt.job, name_of(*node, members));
-            warn("requeued", Some(*node), format!("Requeued {job}: {name} is not counted on for it any more"))
+            let message = format!("Requeued {job}: {name} is not counted on for it any more");
+            LogLine { level: loss_level(*cause), event: "requeued", node: Some(*node), message }
         }
         FactKind::Superseded { attempt, node } => {
             let (name, AttemptRef { job, attempt }) = (name_of(*node, members), attempt);
@@ -217,6 +218,11 @@ fn ending(state: JobState, reason: Option<FailureReason>) -> String {
         (_, Some(reason)) => format!(" ({}: {})", state.name(), reason.name()),
         (_, None) => format!(" ({})", state.name()),
     }
+}
+
+/// Giving back an attempt before its start is part of normal work.
+pub(super) fn loss_level(cause: LossCause) -> Level {
+    if cause == LossCause::NotStarted { Level::Info } else { Level::Warn }
 }
 
 pub(super) fn lost_sentence(attempt: AttemptRef, name: &str, cause: LossCause) -> String {

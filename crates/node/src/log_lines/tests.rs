@@ -89,6 +89,18 @@ fn a_later_leader_knows_the_gateway_from_facts_it_did_not_tell() {
 }
 
 #[test]
+fn an_attempt_that_has_not_started_causes_no_warning() {
+    for (cause, level) in [(LossCause::NotStarted, Level::Info), (LossCause::Silent, Level::Warn)] {
+        let log = Log::in_memory("w1");
+        let requeued =
+            FactKind::Requeued { attempt: attempt(), node: WORKER, cause, state: JobState::Queued };
+        logger(LEADER, &log).process_fact(&fact(requeued), true);
+        let levels: Vec<_> = log.after(0, 9).iter().map(|record| record.level).collect();
+        assert_eq!(levels, [level; 2], "{cause:?}");
+    }
+}
+
+#[test]
 fn gateway_worker_and_crash_use_the_seeds_words() {
     let log = Log::in_memory("w1");
     let mut logger = logger(WORKER, &log);
