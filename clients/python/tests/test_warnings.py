@@ -268,9 +268,10 @@ def test_the_warning_of_an_older_node_has_a_code_and_fits_older_filters():
 
 def test_the_counts_of_a_batch_of_several_requests_are_added():
     answers = [{"warnings": [{"code": "files-ignored", "text": text}]} for text in ("10000 jobs: a", "b")]
+    counted = {"warnings": [{"code": "files-ignored", "text": "in other words", "jobs": 5}]}
     with recorded() as found:
-        Warner(frozenset()).warn_of_answers(*answers)
-    assert [warning.text for warning in found] == ["10001 jobs: a"]
+        Warner(frozenset()).warn_of_answers(*answers, counted)
+    assert [warning.text for warning in found] == ["10006 jobs: a"]
 
 
 def test_a_node_that_is_not_there_is_named(cluster):

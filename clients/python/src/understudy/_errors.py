@@ -22,6 +22,8 @@ class Refused(UnderstudyError):
 
     #: The job or batch that the refusal is about.
     _about = ""
+    #: The codes of the errors in single fields.
+    _codes: tuple[str, ...] = ()
 
     def __init__(self, message: str, type: str = "", status: int = 0) -> None:
         super().__init__(message)
@@ -79,6 +81,7 @@ def refusal(status: int, problem: dict[str, Any]) -> Refused:
     kinds = {400: Invalid, 413: Invalid, 422: Invalid, 404: NotFound, 410: NotFound}
     refused = (Unauthorized if word == "forbidden" else kinds.get(status, Refused))(message, word, status)
     refused._about = str(problem.get("id") or "")
+    refused._codes = tuple(error["code"] for error in problem.get("errors") or () if "code" in error)
     return refused
 
 

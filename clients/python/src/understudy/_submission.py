@@ -8,7 +8,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from . import _caller, _packages
+from . import _caller, _older_nodes, _packages
 from ._capture import Capture, is_stable, originals
 from ._earlier_top import has_top, with_earlier_top
 from ._errors import Invalid, Refused
@@ -37,8 +37,6 @@ EXCLUDE_BYTES = 16 << 10
 #: Files up to this size are part of their job. Those of a batch would be repeated in each job.
 JOB_INLINE_BYTES = 256 << 10
 BATCH_INLINE_BYTES = 1 << 10
-#: How older nodes refuse the field `packages`.
-PACKAGES_REFUSAL = re.compile(r"\bpackages\W+is not a field|\bcommon\W+(is not supported|works only after)")
 #: The SHA-256 of the runner in the jobs of the client 0.4.0.
 OLD_RUNNER_SUM = "0c42b4d75a0a5d4dafae4ecdde4ea030e22c4e45b496a6e441823f616fbb9919"
 
@@ -166,7 +164,7 @@ class Submission:
         try:
             return self._send(method, path, self.packages.added_to(body), key)
         except Invalid as refused:
-            if PACKAGES_REFUSAL.search(str(refused)):
+            if _older_nodes.refuses_packages(refused):
                 said = "packages works only after all nodes are updated to version 0.6.0"
                 raise Invalid(said, refused.type, refused.status) from None
             if refused.type != "key-reused" or not self.packages.installed:
@@ -199,9 +197,9 @@ class Submission:
             try:
                 return self._nodes.json(method, path, body, key=key)
             except Invalid as error:
-                if "is on no node" in str(error) and self._sender.store_again():
+                if _older_nodes.lacks_file(error) and self._sender.store_again():
                     continue
-                refused = [name for name in ("file_metadata", "exclude") if name in str(error)]
+                refused = _older_nodes.refused_fields(error)
                 if not any(name in job for job in jobs for name in refused):
                     raise
             for job in jobs:

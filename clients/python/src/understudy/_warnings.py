@@ -5,17 +5,16 @@ from __future__ import annotations
 import collections
 import inspect
 import os
-import re
 import threading
 import warnings
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
+from ._older_nodes import jobs_of
+
 #: A warning points at the line that has called these.
 SKIPPED_PACKAGES = (__name__.partition(".")[0], "joblib", "dask", "contextlib")
-#: How the cluster begins a text that stands for several jobs.
-COUNTED = re.compile(r"(\d+) jobs: (.*)", re.DOTALL)
 
 
 # Filters that were written for version 0.4 name either base.
@@ -91,13 +90,15 @@ class Warner:
 
     def warn_of_answers(self, *answers: Mapping[str, Any]) -> None:
         """Raises what the answers to one call say. A large batch takes several requests."""
-        by_code: dict[str, list[str]] = {}
+        first: dict[str, Mapping[str, Any]] = {}
+        jobs: collections.Counter[str] = collections.Counter()
         for answer in answers:
-            for code, text in self._found_in(answer).items():
-                by_code.setdefault(code, []).append(text)
-        for code, texts in by_code.items():
+            for code, warning in self._found_in(answer).items():
+                first.setdefault(code, warning)
+                jobs[code] += jobs_of(warning)
+        for code, warning in first.items():
             # The text of `unsatisfiable` counts its jobs in its own words.
-            self.warn_once(code, texts[0] if code == "unsatisfiable" else _summed(texts))
+            self.warn_once(code, warning["text"] if code == "unsatisfiable" else _text_for(warning, jobs[code]))
 
     def record_start(self) -> None:
         with self._lock:
@@ -108,8 +109,8 @@ class Warner:
         found = self._found_in(info)
         with self._lock:
             self._open_jobs -= 1
-            for code, text in found.items():
-                self._texts.setdefault(code, text)
+            for code, warning in found.items():
+                self._texts.setdefault(code, warning["text"])
                 self._counts[code] += 1
         return tuple(found)
 
@@ -126,28 +127,25 @@ class Warner:
             codes = sorted(self._texts)
         self.warn_of_results(codes)
 
-    def _found_in(self, answer: Mapping[str, Any]) -> dict[str, str]:
-        """The texts by their codes."""
-        found = {warning["code"]: warning["text"] for warning in answer.get("warnings") or ()}
+    def _found_in(self, answer: Mapping[str, Any]) -> dict[str, Mapping[str, Any]]:
+        """The warnings by their codes."""
+        found = {warning["code"]: warning for warning in answer.get("warnings") or ()}
         # A node of version 0.4 has only this field.
         if answer.get("warning"):
-            found.setdefault("unsatisfiable", answer["warning"])
+            found.setdefault("unsatisfiable", {"text": answer["warning"]})
         if answer.get("answered_by") and self.outside_link:
-            found["cache-link"] = (
+            text = (
                 f"this is the result of the earlier job {answer['answered_by']}, and what the link "
                 f'{self.outside_link} leads to was not compared; cache="0s" runs the job again'
             )
+            found["cache-link"] = {"text": text}
         return found
 
 
-def _summed(texts: list[str]) -> str:
-    """The first text, with the number of jobs that all stand for."""
-    first, jobs = "", 0
-    for text in texts:
-        counted = COUNTED.fullmatch(text)
-        first = first or (counted[2] if counted else text)
-        jobs += int(counted[1]) if counted else 1
-    return f"{jobs} jobs: {first}" if jobs > 1 else first
+def _text_for(warning: Mapping[str, Any], jobs: int) -> str:
+    """The text of a warning, with this number of jobs in place of its own."""
+    text = str(warning["text"]).removeprefix(f"{jobs_of(warning)} jobs: ")
+    return f"{jobs} jobs: {text}" if jobs > 1 else text
 
 
 def level_of_user() -> int:
