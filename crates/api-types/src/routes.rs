@@ -102,6 +102,7 @@ parameters! {
     ATTEMPT "attempt" Number(1, u32::MAX as u64), "Number of an attempt; the last one if it is not given"
     FOLLOW "follow" Flag, "Keep the answer open, and send what is written later"
     SKIP "from" Number(0, u64::MAX), "With `follow` or `whole`: bytes to skip of the first attempt that is sent"
+    RAW "raw" Flag, "With `follow`: leave out the lines `::attempt …` that announce further attempts"
     TAIL "tail" Number(1, u64::MAX), "Without `follow`: only so many bytes of the end"
     WHOLE "whole" Flag, "After the end: all that the attempt printed, from its node"
     INDEX "index" Number(1, u64::MAX), "Index of the log; the last applied one if it is not given"
@@ -257,7 +258,7 @@ operations! {
     /// the job, and that of `whole`, comes from its node: 404 if the node no longer has it, 503 if the node
     /// does not answer.
     GetOutput: GET "/api/v1/jobs/{id}/output" "Read what a job has printed"
-        [STREAM, ATTEMPT, STALE, FOLLOW, SKIP, TAIL, WHOLE] => 200: Bytes, or [Forgotten];
+        [STREAM, ATTEMPT, STALE, FOLLOW, SKIP, RAW, TAIL, WHOLE] => 200: Bytes, or [Forgotten];
     GetStreams: GET "/api/v1/jobs/{id}/streams" "Read standard output and standard error in the order in which they were printed"
         [ATTEMPT, STALE] => 200: Streams, or [Forgotten];
     GetDependencies: GET "/api/v1/jobs/{id}/dependencies" "List what a job waits for, and the jobs that wait for it"

@@ -5,6 +5,7 @@ pub(crate) mod bulk;
 pub(crate) mod dependents;
 pub(crate) mod failures;
 pub(crate) mod job;
+mod loss_causes;
 pub(crate) mod output;
 pub(crate) mod retry;
 pub(crate) mod summary;

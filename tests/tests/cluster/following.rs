@@ -117,6 +117,18 @@ async fn a_stream_is_opened_before_the_job_begins_and_follows_it_to_the_node_tha
     }
     stream.until("first of 1\nhalf").await;
     first.until("first of 1\nhalf").await;
+    let (stdout, stderr) = (cluster.folder().join("stdout"), cluster.folder().join("stderr"));
+    let mut piped = understudy();
+    piped.args(["--server", &cluster.node(door).url(), "output", "--follow", &id]);
+    piped.stdout(fs::File::create(&stdout).expect("a file"));
+    piped.stderr(fs::File::create(&stderr).expect("a file"));
+    let mut piped =
+        tokio::process::Command::from(piped).kill_on_drop(true).spawn().expect("the program runs");
+    let printed = || [&stdout, &stderr].map(|path| fs::read_to_string(path).expect("text"));
+    eventually("the command line has both streams", async || {
+        (printed() == ["first of 1\nhalf", "warning\n"]).then_some(())
+    })
+    .await;
     let (at, _) = cluster.runner(&client, &id, 1).await;
     assert_ne!(at, door, "a leader runs nothing that others can");
     cluster.kill(at);
@@ -129,6 +141,9 @@ async fn a_stream_is_opened_before_the_job_begins_and_follows_it_to_the_node_tha
     fs::write(cluster.folder().join("go"), "").expect("a word");
     stream.until(&format!("{both} done\n")).await;
     stream.ends().await;
+    assert!(piped.wait().await.expect("it ends").success());
+    let notice = format!("warning\n::attempt 2 on {name}; attempt 1 is lost\nwarning\n");
+    assert_eq!(printed(), ["first of 1\nhalffirst of 2\nhalf done\n", &notice], "only standard error has it");
     assert_eq!(client.ended(&id).await["result"]["output"], "first of 2\nhalf done\n");
     let why = cluster.get(door, &format!("/api/v1/jobs/{id}/why")).await.expect("an answer").1;
     assert_eq!(json!([&why["losses"][0]["attempt"], &why["losses"][0]["code"]]), json!([1, "silent"]));

@@ -186,9 +186,10 @@ pub(crate) async fn output(context: ApiContext, call: Call) -> Reply {
             // Checks that the job exists before the stream begins, because afterwards no error status can be sent.
             named(&context, &call).await?;
         }
+        let is_raw = call.flag("raw")?;
         return output::answer(
             context,
-            OutputQuery { job: id, is_stderr, attempt: wanted, from, is_forwarded, is_exact: false },
+            OutputQuery { job: id, is_stderr, attempt: wanted, from, is_forwarded, is_exact: false, is_raw },
         );
     }
     let tail = call.number("tail")?.map_or(usize::MAX, |tail| tail as usize);

@@ -8,6 +8,7 @@
 //!        └────────────────────────────────────────────────────────────────┘
 //! ```
 //! Output is sent from one attempt at a time. A line announces each further attempt: `::attempt 2 on NODE; attempt 1 is lost`.
+//! Attempts that were given back before the first one that starts need none.
 //! The program never waits for a client. A client that reads too slowly misses the middle, which long recorded outputs lack too.
 
 use std::io;
@@ -20,12 +21,13 @@ use bytes::Bytes;
 use http_service::{Problem, ProblemKind};
 use node::{NodeEvent, NodeView, OutputFollower, json};
 use protocol::limits::OUTPUT_HEAD_BYTES;
-use protocol::{Attempt, AttemptRef, AttemptState, Job, JobId, Member, Outcome};
+use protocol::{Attempt, AttemptRef, AttemptState, Job, JobId, LossCause, Member, Outcome};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{OwnedSemaphorePermit, broadcast, watch};
 use tokio::time::{Instant, sleep_until};
 
 use super::job::decides;
+use super::loss_causes;
 use crate::context::ApiContext;
 use crate::http::peers;
 use crate::http::response::Reply;
@@ -44,6 +46,8 @@ pub(crate) struct OutputQuery {
     pub(crate) is_forwarded: bool,
     /// Only what one attempt prints while it runs: the stream ends with the job, or before the output of another attempt.
     pub(crate) is_exact: bool,
+    /// No line announces further attempts.
+    pub(crate) is_raw: bool,
 }
 
 /// Takes one of the streams that may be open.
@@ -91,6 +95,8 @@ pub(crate) struct OutputReader {
     sent: u64,
     /// Whether this attempt's output was read to its end.
     is_over: bool,
+    /// Whether an attempt was announced.
+    has_announced: bool,
     /// Whether the last bytes sent do not end with a newline.
     line_open: bool,
     /// Whether the stream has ended because the node gave no view, as while it restarts.
@@ -133,6 +139,7 @@ impl OutputReader {
             attempt: query.attempt.unwrap_or(0),
             sent: query.from,
             is_over: false,
+            has_announced: false,
             line_open: false,
             is_cut: false,
             _permit: permit,
@@ -236,7 +243,7 @@ impl OutputReader {
             return self.query.is_forwarded.then_some(ReadStep::Wait(None));
         };
         if job.state.is_terminal() && !self.query.is_forwarded {
-            return (!self.query.is_exact).then(|| self.remaining_output(&job, &view));
+            return if self.query.is_exact { None } else { Some(self.remaining_output(&job, &view).await) };
         }
         let wanted = match self.query.attempt {
             Some(number) => job.attempts.iter().find(|attempt| attempt.number == number),
@@ -246,7 +253,7 @@ impl OutputReader {
         if self.query.is_exact && self.sent > 0 && self.attempt != attempt.number {
             return None;
         }
-        if let Some(line) = self.switch_attempt(&job, attempt, &view).filter(|_| !self.query.is_exact) {
+        if let Some(line) = self.switch_attempt(&job, attempt, &view).await {
             return Some(ReadStep::Announce(line));
         }
         if attempt.state != AttemptState::Running {
@@ -274,8 +281,8 @@ impl OutputReader {
         })
     }
 
-    /// Switches to `attempt`. Returns the line that announces it, or `None` if it is the first one or is being read already.
-    fn switch_attempt(&mut self, job: &Job, attempt: &Attempt, view: &NodeView) -> Option<Bytes> {
+    /// Switches to `attempt`. Returns the line that announces it, if it needs one.
+    async fn switch_attempt(&mut self, job: &Job, attempt: &Attempt, view: &NodeView) -> Option<Bytes> {
         if self.attempt == attempt.number {
             return None;
         }
@@ -285,10 +292,19 @@ impl OutputReader {
             return None;
         }
         (self.sent, self.is_over) = (0, false);
+        if self.query.is_raw {
+            return None;
+        }
         let earlier = job.attempts.iter().find(|earlier| earlier.number == previous)?;
+        let losses = loss_causes::of(&self.context, job, view).await;
+        let has_started = losses.get(&previous).is_none_or(|loss| loss.cause != LossCause::NotStarted);
+        if !has_started && !self.has_announced {
+            return None;
+        }
+        self.has_announced = true;
         let newline = if std::mem::take(&mut self.line_open) { "\n" } else { "" };
         let node = json::node_name(&view.ledger, attempt.node);
-        let state = earlier.state.name();
+        let state = if has_started { earlier.state.name() } else { "not started" };
         Some(Bytes::from(format!(
             "{newline}::attempt {} on {node}; attempt {previous} is {state}\n",
             attempt.number
@@ -296,7 +312,7 @@ impl OutputReader {
     }
 
     /// Returns the part of an ended job's result that was not sent yet.
-    fn remaining_output(&mut self, job: &Job, view: &NodeView) -> ReadStep {
+    async fn remaining_output(&mut self, job: &Job, view: &NodeView) -> ReadStep {
         if let Some(outcome) =
             job.result.as_ref().filter(|_| self.query.attempt.is_none() && job.answered_by().is_some())
         {
@@ -309,7 +325,7 @@ impl OutputReader {
         if self.query.attempt.is_some_and(|wanted| wanted != decisive.number) {
             return ReadStep::End(Bytes::new());
         }
-        match self.switch_attempt(job, decisive, view) {
+        match self.switch_attempt(job, decisive, view).await {
             Some(line) => ReadStep::Announce(line),
             None => ReadStep::End(rest(outcome, self.query.is_stderr, self.sent)),
         }

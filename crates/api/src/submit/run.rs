@@ -45,8 +45,15 @@ pub(crate) async fn run(context: ApiContext, call: Call, body: Body) -> Reply {
             .await?
             .id;
     context.applied_snapshot(job).await.ok_or_else(|| problem::outcome_unknown(Some(job)))?;
-    let query =
-        OutputQuery { job, is_stderr: false, attempt: None, from: 0, is_forwarded: false, is_exact: true };
+    let query = OutputQuery {
+        job,
+        is_stderr: false,
+        attempt: None,
+        from: 0,
+        is_forwarded: false,
+        is_exact: true,
+        is_raw: true,
+    };
     let (reader, (sender, receiver)) = (OutputReader::new(context.clone(), query, permit), mpsc::channel(1));
     tokio::spawn(Transfer { context, job, sender, sent_bytes: 0, is_line_open: false }.serve(reader));
     let headers = [(header::CONTENT_TYPE.as_str(), "application/octet-stream"), ("x-accel-buffering", "no")];

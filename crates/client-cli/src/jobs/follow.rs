@@ -1,10 +1,14 @@
 //! Prints the output of a job as a node sends it. A stream that is followed goes on when that node restarts or fails.
+//!
+//! A node announces a further attempt in both streams, unless it is asked for the raw bytes. Only one stream is read with these lines:
+//! standard output at a terminal, where they then stand exactly between the attempts, and otherwise standard error.
 
+use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use api_types::Job;
 use futures_util::StreamExt as _;
-use http_service::ApiRequest;
+use http_service::{ApiError, ApiRequest};
 use protocol::JobId;
 
 use crate::client::{Client, PATIENCE};
@@ -29,9 +33,10 @@ pub(crate) struct Stream {
 pub(crate) async fn both_streams(client: &Client, job: JobId) -> Result<(), Failure> {
     crate::interrupt::waits_for(&[job]);
     let stream = |is_stderr| Stream { job, is_stderr, attempt: None, follows: true };
+    let is_terminal = std::io::stdout().is_terminal();
     let printed = tokio::join!(
-        stream(false).print(client, output::bytes),
-        stream(true).print(client, output::error_bytes)
+        stream(false).print_as(client, output::bytes, !is_terminal),
+        stream(true).print_as(client, output::error_bytes, is_terminal)
     );
     printed.0.and(printed.1)
 }
@@ -42,14 +47,29 @@ impl Stream {
         client: &Client,
         print: fn(&[u8]) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
+        self.print_as(client, print, false).await
+    }
+
+    /// `is_raw`: without the lines that announce further attempts.
+    async fn print_as(
+        self,
+        client: &Client,
+        print: fn(&[u8]) -> Result<(), Failure>,
+        mut is_raw: bool,
+    ) -> Result<(), Failure> {
         let mut printed = None;
         loop {
-            let path = self.path(printed);
+            let path = self.path(printed, is_raw);
             let request = ApiRequest::get(&path).without_timeout();
-            let response = client
-                .api
-                .send(if printed.is_some() { request.with_patience(PATIENCE) } else { request })
-                .await?;
+            let request = if printed.is_some() { request.with_patience(PATIENCE) } else { request };
+            let response = match client.api.send(request).await {
+                // Nodes of earlier versions do not know the parameter.
+                Err(ApiError::Refused(problem)) if is_raw && problem.is_invalid_request() => {
+                    is_raw = false;
+                    continue;
+                }
+                response => response?,
+            };
             if response.headers().contains_key("x-understudy-unreachable") {
                 return Err(Failure::error(
                     "cannot read the output: the node that runs the job does not answer",
@@ -76,10 +96,11 @@ impl Stream {
         }
     }
 
-    fn path(self, from: Option<u64>) -> String {
+    fn path(self, from: Option<u64>, is_raw: bool) -> String {
         let mut query = vec![format!("stream={}", if self.is_stderr { "stderr" } else { "stdout" })];
         query.extend(self.attempt.map(|attempt| format!("attempt={attempt}")));
         query.extend(self.follows.then(|| "follow=1".to_string()));
+        query.extend(is_raw.then(|| "raw=1".to_string()));
         query.extend(from.map(|from| format!("from={from}")));
         format!("/api/v1/jobs/{}/output?{}", self.job, query.join("&"))
     }

@@ -1,41 +1,37 @@
-//! Why attempts of a job were lost. The job records only that they were; the cause is in its facts.
-
-use std::collections::BTreeMap;
+//! Describes why attempts of a job were lost.
 
 use api_types::AttemptLoss;
 use node::json;
-use protocol::limits::ATTEMPTS_KEPT;
-use protocol::{AttemptState, FactKind, Job, LossCause};
+use protocol::{Job, LossCause, NodeId};
 
 use super::FoundJob;
 use crate::context::ApiContext;
+use crate::jobs::loss_causes::{self, Loss};
 
-/// An attempt has at most four facts: assigned, lost, released and a late result.
-const JOB_FACTS: usize = 4 * ATTEMPTS_KEPT;
 /// The code of [`LossCause::Silent`].
 const SILENT: &str = "silent";
 
 /// The losses whose facts this node has, in the order of the attempts.
 pub(super) async fn of(context: &ApiContext, found: &FoundJob) -> Vec<AttemptLoss> {
-    let job = &found.job;
-    if !job.attempts.iter().any(|attempt| attempt.state == AttemptState::Lost || attempt.details.is_requeued)
-    {
-        return Vec::new();
-    }
-    let older = match context.node.handle.history.now() {
-        Some(history) => history.facts_of(job.id, Some(job), JOB_FACTS).await.unwrap_or_default(),
-        None => Vec::new(),
-    };
-    let ledger = &found.view.ledger;
-    let facts = ledger.facts_after(0).map(|fact| &**fact).chain(&older);
-    let losses = facts.filter_map(|fact| match fact.kind {
-        FactKind::Requeued { attempt, node, cause, .. } if attempt.job == job.id => {
-            let (code, text) = words(cause, &json::node_name(ledger, node));
-            Some((attempt.attempt, AttemptLoss { attempt: attempt.attempt, code: code.into(), text }))
+    let mut losses = Vec::new();
+    for (attempt, Loss { node, cause }) in loss_causes::of(context, &found.job, &found.view).await {
+        let (code, mut text) = words(cause, &json::node_name(&found.view.ledger, node));
+        if cause == LossCause::NotStarted
+            && let Some(folder) = lacked_folder(found, node)
+        {
+            text = format!("{text}: it lacks the folder {folder}");
         }
-        _ => None,
-    });
-    losses.collect::<BTreeMap<_, _>>().into_values().collect()
+        losses.push(AttemptLoss { attempt, code: code.into(), text });
+    }
+    losses
+}
+
+/// The job's folder, as long as the node reports that it lacks it. The fact does not say why an attempt was given back.
+fn lacked_folder(found: &FoundJob, node: NodeId) -> Option<&str> {
+    let spec = &found.job.spec;
+    let folder = spec.extensions.workdir.as_deref()?;
+    let offer = &found.view.roster.iter().find(|known| known.id == node)?.offer;
+    (offer.lacks_folder(folder) || offer.lacks_very_folder(spec).is_some()).then_some(folder)
 }
 
 /// The advice for the last long attempt that was lost to silence.
