@@ -75,14 +75,15 @@ impl Timeline {
             let started_ms = parse_time(&attempt.started_at).unwrap_or(begin_ms);
             let finished_ms = time(attempt.finished_at.as_ref()).unwrap_or(end_ms);
             let x = place(started_ms).min(WIDTH - LEAST_WIDTH);
-            let loss = losses.iter().find(|loss| loss.attempt == attempt.number).map(|loss| &*loss.text);
-            let trouble: Vec<&str> =
-                loss.into_iter().chain(attempt.refused.as_ref().map(|why| &*why.text)).collect();
+            let loss = losses.iter().find(|loss| loss.attempt == attempt.number);
+            let has_started = loss.is_none_or(|loss| loss.code != "not-started");
+            let mut trouble = Vec::from_iter(loss.map(|loss| &*loss.text));
+            trouble.extend(attempt.refused.as_ref().map(|why| &*why.text));
             Bar {
                 number: attempt.number,
                 node: attempt.node.clone(),
-                state: attempt.state.clone(),
-                word: word(attempt),
+                state: if has_started { attempt.state.clone() } else { "not-started".into() },
+                word: if has_started { word(attempt) } else { "not started".into() },
                 x,
                 width: place(finished_ms).saturating_sub(x).max(LEAST_WIDTH),
                 took: text::duration(finished_ms.saturating_sub(started_ms)),
@@ -155,6 +156,16 @@ mod tests {
         let attempts = attempts.iter().map(attempt).collect();
         let job = Job { submitted_at: time(0), finished_at: Some(time(end)), attempts, ..Job::default() };
         Timeline::new(&job, (&[], &[]), 10, 0).bars.iter().map(|bar| (bar.x, bar.width)).collect()
+    }
+
+    #[test]
+    fn an_attempt_that_was_given_back_is_not_shown_as_lost() {
+        let attempts = [1, 2].map(|number| Attempt { number, state: "lost".into(), ..Attempt::default() });
+        let job = Job { attempts: attempts.into(), ..Job::default() };
+        let losses = [AttemptLoss { attempt: 1, code: "not-started".into(), ..AttemptLoss::default() }];
+        let bars = Timeline::new(&job, (&losses, &[]), 10, 0).bars;
+        let shown: Vec<_> = bars.iter().map(|bar| [&*bar.state, &*bar.word]).collect();
+        assert_eq!(shown, [["not-started", "not started"], ["lost", "lost"]]);
     }
 
     #[test]

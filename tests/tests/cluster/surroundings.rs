@@ -79,8 +79,16 @@ async fn a_job_for_a_folder_waits_until_a_node_has_it() {
         why["text"].as_str()?.contains(&format!("has the folder {}", place.display())).then_some(())
     })
     .await;
+    let (_, why) = cluster.get(1, &path).await.expect("an answer");
+    let cause = format!("gave it back before it started: it lacks the folder {}", place.display());
+    assert!(why["losses"][0]["text"].as_str().is_some_and(|text| text.ends_with(&cause)), "{why}");
+    let follow = cluster.request(reqwest::Method::GET, 1, &format!("/api/v1/jobs/{id}/output?follow=1"));
+    let followed = follow.send().await.expect("an answer");
     fs::create_dir(&place).expect("a folder");
     let ended = client.ended(&id).await;
+    assert_eq!(ended["result"]["output"], followed.text().await.expect("text"), "nothing is announced");
+    let shown = typed(&cluster, folder.path(), &["job", &id]).1;
+    assert!(shown.contains(" not started ") && !shown.contains(" lost "), "{shown}");
     assert_eq!((&ended["state"], &ended["workdir"]), (&json!("succeeded"), &json!(place)), "{ended}");
     // A job that may run at most once is not moved to another node, so it fails here.
     asked["workdir"] = json!(folder.path().join("never"));

@@ -48,7 +48,7 @@ pub(crate) async fn show(client: &Client, jobs: &SomeJobs) -> Outcome {
         }
         match found {
             found if client.json => all.push(found),
-            JobOrBatch::Job(job) => print(&job)?,
+            JobOrBatch::Job(job) => print(&job, &not_started(client, &job).await)?,
             JobOrBatch::Batch(batch) => batch::show(client, &batch).await?,
         }
     }
@@ -156,7 +156,16 @@ const DEFAULT_PRIORITY: u8 = 4;
 /// Number of output lines shown with a job.
 const OUTPUT_LINES: usize = 10;
 
-fn print(job: &Job) -> Result<(), Failure> {
+/// The numbers of the attempts that were given back before their start. The job itself says only `lost`.
+async fn not_started(client: &Client, job: &Job) -> Vec<u32> {
+    if job.attempts.iter().all(|attempt| attempt.state != "lost") {
+        return Vec::new();
+    }
+    let why = client.get::<Why>(&format!("/api/v1/jobs/{}/why", job.id)).await.unwrap_or_default();
+    why.losses.iter().filter(|loss| loss.code == "not-started").map(|loss| loss.attempt).collect()
+}
+
+fn print(job: &Job, not_started: &[u32]) -> Result<(), Failure> {
     let result = job.result.as_ref();
     let labels =
         job.labels.iter().filter(|(name, _)| *name != "name").map(|(name, value)| format!("{name}={value}"));
@@ -197,16 +206,8 @@ fn print(job: &Job) -> Result<(), Failure> {
         let (reason, why) = (cell(attempt.reason.as_ref()), cell(attempt.why.as_ref().map(|why| &why.text)));
         let (started, finished) =
             (local_time(Some(&attempt.started_at)), local_time(attempt.finished_at.as_ref()));
-        rows.push(row![
-            attempt.number,
-            attempt.node,
-            attempt.term,
-            attempt.state,
-            reason,
-            started,
-            finished,
-            why
-        ]);
+        let state = if not_started.contains(&attempt.number) { "not started" } else { &attempt.state };
+        rows.push(row![attempt.number, attempt.node, attempt.term, state, reason, started, finished, why]);
     }
     if rows.len() > 1 {
         output::table(&rows)?;
