@@ -24,6 +24,16 @@ async fn the_status_waits_for_the_whole_report_of_a_new_node() {
     let (app, node) = start_at_level(protocol::LEVEL);
     let status = before_the_name(&node, async { get(&app, "/api/v1/status").await.json() }).await;
     assert_eq!(status["nodes"][1]["reported"], true);
+
+    let (app, node) = start_at_level(protocol::LEVEL);
+    let whole = node.view().roster[1].clone();
+    node.change_other(|other| (other.alive, other.level, other.load) = (false, None, Load::default()));
+    let first_report = async {
+        sleep(Duration::from_millis(protocol::limits::REPORT_MS)).await;
+        node.change_other(|other| *other = whole);
+    };
+    let (status, ()) = tokio::join!(get(&app, "/api/v1/status"), first_report);
+    assert_eq!(status.json()["nodes"][1]["reported"], true, "before its first report, it is not alive");
 }
 
 #[tokio::test(start_paused = true)]

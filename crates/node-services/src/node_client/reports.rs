@@ -5,11 +5,14 @@ use std::time::Duration;
 
 use http_service::Problem;
 use node::NodeView;
-use protocol::{Boot, NodeId, NodeLoad};
+use protocol::{Boot, FactKind, NodeId, NodeLoad};
 use tokio::time::{Instant, sleep};
 
 use super::NodeClient;
 use crate::limits::{PARTIAL_REPORT_TIMEOUT, REPORT_PAUSE};
+
+/// How many of the last facts are searched for the join of a member.
+const RECENT_FACTS: u64 = 256;
 
 /// Since when a report is waited for. A node that stays without one delays answers only for a moment.
 pub(super) type AwaitedSince = BTreeMap<MissingReport, Instant>;
@@ -20,11 +23,11 @@ pub(super) struct MissingReport {
     node: NodeId,
     boot: Boot,
     term: u64,
-    /// The leader has heard the node, so the rest is about to come. Otherwise the node may be down.
+    /// The node has joined or reported, so the rest is about to come. Otherwise the node may be down.
     is_partial: bool,
 }
 
-/// The members that count as alive, and whose whole report this node does not have.
+/// The members that count as alive or have just joined, and whose whole report this node does not have.
 pub(super) fn missing(view: &NodeView) -> Vec<MissingReport> {
     let roster: BTreeMap<NodeId, &NodeLoad> = view.roster.iter().map(|entry| (entry.id, entry)).collect();
     let is_outdated = view.has_quorum() && !view.roster_is_new;
@@ -32,6 +35,8 @@ pub(super) fn missing(view: &NodeView) -> Vec<MissingReport> {
     for member in view.ledger.members() {
         let is_partial = match roster.get(&member.id) {
             _ if is_outdated => false,
+            // The leader counts a new member as alive only after its first report.
+            Some(entry) if !entry.alive && !entry.has_reported() && has_just_joined(view, member.id) => true,
             Some(entry) if !entry.alive || entry.is_complete(view.ledger.level()) => continue,
             Some(entry) => entry.has_reported(),
             // It has joined since the leader sent the roster.
@@ -40,6 +45,19 @@ pub(super) fn missing(view: &NodeView) -> Vec<MissingReport> {
         found.push(MissingReport { node: member.id, boot: member.boot, term: view.term, is_partial });
     }
     found
+}
+
+/// Whether the node has joined under the present leader, among the last facts.
+fn has_just_joined(view: &NodeView, id: NodeId) -> bool {
+    let mut has_joined = false;
+    for fact in view.ledger.facts_after(view.ledger.last_fact().saturating_sub(RECENT_FACTS)) {
+        match fact.kind {
+            FactKind::Joined { node, .. } if node == id => has_joined = true,
+            FactKind::Led { .. } => has_joined = false,
+            _ => {}
+        }
+    }
+    has_joined
 }
 
 impl NodeClient {
