@@ -43,11 +43,7 @@ pub(super) fn line_of(what: &FactKind, members: &Members) -> LogLine {
         FactKind::Requeued { attempt, node, cause: cause @ LossCause::Requested, .. } => {
             info("requeued", Some(*node), lost_sentence(*attempt, &name_of(*node, members), *cause))
         }
-        FactKind::Requeued { attempt, node, cause, .. } => {
-            let (job, name) = (attempt.job, name_of(*node, members));
-            let message = format!("Requeued {job}: {name} is not counted on for it any more");
-            LogLine { level: loss_level(*cause), event: "requeued", node: Some(*node), message }
-        }
+        FactKind::Requeued { attempt, node, cause, .. } => requeued(attempt.job, *node, *cause, members),
         FactKind::Superseded { attempt, node } => {
             let (name, AttemptRef { job, attempt }) = (name_of(*node, members), attempt);
             let message = format!("Late result of attempt {attempt} of {job} from {name} changes nothing");
@@ -218,6 +214,11 @@ fn ending(state: JobState, reason: Option<FailureReason>) -> String {
         (_, Some(reason)) => format!(" ({}: {})", state.name(), reason.name()),
         (_, None) => format!(" ({})", state.name()),
     }
+}
+
+fn requeued(job: JobId, node: NodeId, cause: LossCause, members: &Members) -> LogLine {
+    let message = format!("Requeued {job}: {} is not counted on for it any more", name_of(node, members));
+    LogLine { level: loss_level(cause), event: "requeued", node: Some(node), message }
 }
 
 /// Giving back an attempt before its start is part of normal work.
