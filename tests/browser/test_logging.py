@@ -50,9 +50,17 @@ class Logging(BrowserTest):
         expect(lines).to_have_text(live)
 
     def test_late_lines_of_a_client_stand_before_those_of_the_same_millisecond(self):
-        steps = [("Received", "J1", ""), ("other", "J2", ""), ("Created", "J1", "data-client"), ("Sent", "J1", "data-client")]
+        steps = [
+            ("Received", "J1", ""),
+            ("other", "J2", ""),
+            ("Created", "J1", "data-client"),
+            ("Sent", "J1", "data-client"),
+        ]
         time = "<time>2099-01-01T00:00:00.000Z</time>"
-        rows = [f'<li data-seq="{n}" data-job="{job}" {mark}>{time} {text}</li>' for n, (text, job, mark) in enumerate(steps)]
+        rows = [
+            f'<li data-seq="{n}" data-job="{job}" {mark}>{time} {text}</li>'
+            for n, (text, job, mark) in enumerate(steps)
+        ]
         page = self.context().new_page()
 
         def follow(route):
@@ -61,7 +69,9 @@ class Logging(BrowserTest):
 
         page.route(re.compile("follow=1"), follow, times=1)
         page.goto(f"{store_of(self.url)}/logging")
-        expect(page.locator("#log li", has_text="2099-")).to_contain_text(["Created", "Sent", "Received", "other"], timeout=PATIENCE_MS)
+        expect(page.locator("#log li", has_text="2099-")).to_contain_text(
+            ["Created", "Sent", "Received", "other"], timeout=PATIENCE_MS
+        )
 
     def test_one_click_follows_a_job_through_a_change_of_the_leader(self):
         cluster = Cluster(workers=3)
@@ -104,7 +114,9 @@ class Logging(BrowserTest):
         self.job(**{"class": "echo"})
         push_line(self.url, EVIL)
         for _ in range(2):
-            expect(page.locator("#log li:not(.leader)")).to_have_text([re.compile(re.escape(EVIL))], timeout=PATIENCE_MS)
+            expect(page.locator("#log li:not(.leader)")).to_have_text(
+                [re.compile(re.escape(EVIL))], timeout=PATIENCE_MS
+            )
             expect(page.locator("#empty, #log img, #log script")).to_have_count(0)
             self.assertEqual(page.evaluate("document.documentElement.scrollWidth"), 360)
             page.reload()

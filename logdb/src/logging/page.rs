@@ -163,7 +163,7 @@ impl LogPage<'_> {
         let (text, job) = (escape_html(text), escape_html(job));
         format!(
             "<form id=\"filter\" action=\"/logging\" role=\"search\">\
-             <input type=\"search\" name=\"q\" value=\"{text}\" placeholder=\"Words or a job's id\" aria-label=\"Text\" \
+             <input type=\"search\" name=\"q\" value=\"{text}\" placeholder=\"Search\" aria-label=\"Text\" \
              maxlength=\"1000\" spellcheck=\"false\" autocapitalize=\"off\"> \
              <select name=\"node\" aria-label=\"Node\">{node_options}</select> \
              <select name=\"level\" aria-label=\"Level\">{level_options}</select>\

@@ -65,7 +65,7 @@ impl<'a> Rows<'a> {
         let (time, name) = (time_html(change.time_ms), escape_html(&change.name));
         let _ = writeln!(
             self.html,
-            "<li class=\"leader\" id=\"leader-{}\">{time} <b>{name}</b> is the leader from here on</li>",
+            "<li class=\"leader\" id=\"leader-{}\">{time} <b>{name}</b> is the leader now</li>",
             change.time_ms
         );
     }

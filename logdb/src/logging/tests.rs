@@ -153,7 +153,7 @@ async fn each_new_leader_is_marked_once_among_the_lines_that_a_filter_leaves() {
         assert!(rows.iter().zip(ends).all(|(row, end)| row.ends_with(end)), "{rows:?}");
     };
     let page = text(fetch(&router, "/logging?q=wanted", "text/html").await).await;
-    assert_rows(&page, &["wanted 1", "anna is the leader from here on", "wanted 3", "wanted 4"]);
+    assert_rows(&page, &["wanted 1", "anna is the leader now", "wanted 3", "wanted 4"]);
     assert_eq!(text(fetch(&router, "/logging", "*/*").await).await.lines().count(), 4, "a mark is no line");
 
     let live = fetch(&router, "/logging?q=wanted&follow=1&format=rows&after=4", "*/*").await;
@@ -161,7 +161,7 @@ async fn each_new_leader_is_marked_once_among_the_lines_that_a_filter_leaves() {
     let mut next = async || String::from_utf8(live.next().await.unwrap().unwrap().to_vec()).unwrap();
     assert!(next().await.contains("\"incarnation\""));
     log.note_leader("bert", 3);
-    assert_rows(&next().await, &["bert is the leader from here on"]);
+    assert_rows(&next().await, &["bert is the leader now"]);
     log.record(Level::Info, "test", None, "other");
     log.record(Level::Info, "test", None, "wanted <b>");
     assert_rows(&next().await, &["wanted <b>"]);
