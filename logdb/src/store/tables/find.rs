@@ -190,7 +190,7 @@ impl LogTables {
         limit: usize,
     ) -> sqlx::Result<Vec<StoredLine>> {
         let mut lines = Vec::new();
-        let first_part = self.sizes.part_of(after + 1);
+        let first_part = self.sizes.part_of(after.saturating_add(1));
         for part in Part::all(read).await?.iter().filter(|part| part.number >= first_part) {
             if lines.len() >= limit {
                 break;
