@@ -142,8 +142,7 @@ async fn a_stream_is_opened_before_the_job_begins_and_follows_it_to_the_node_tha
     stream.until(&format!("{both} done\n")).await;
     stream.ends().await;
     assert!(piped.wait().await.expect("it ends").success());
-    let notice = format!("warning\n::attempt 2 on {name}; attempt 1 is lost\nwarning\n");
-    assert_eq!(printed(), ["first of 1\nhalffirst of 2\nhalf done\n", &notice], "only standard error has it");
+    assert_eq!(printed(), [&format!("{both} done\n"), "warning\nwarning\n"], "the attempt is announced once");
     assert_eq!(client.ended(&id).await["result"]["output"], "first of 2\nhalf done\n");
     let why = cluster.get(door, &format!("/api/v1/jobs/{id}/why")).await.expect("an answer").1;
     assert_eq!(json!([&why["losses"][0]["attempt"], &why["losses"][0]["code"]]), json!([1, "silent"]));

@@ -1,9 +1,8 @@
 //! Prints the output of a job as a node sends it. A stream that is followed goes on when that node restarts or fails.
 //!
-//! A node announces a further attempt in both streams, unless it is asked for the raw bytes. Only one stream is read with these lines:
-//! standard output at a terminal, where they then stand exactly between the attempts, and otherwise standard error.
+//! A node announces a further attempt in both streams, unless it is asked for the raw bytes. Of two streams, only standard output is read
+//! with these lines: a reader of it must see where the output of a failed attempt ends.
 
-use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use api_types::Job;
@@ -33,10 +32,9 @@ pub(crate) struct Stream {
 pub(crate) async fn both_streams(client: &Client, job: JobId) -> Result<(), Failure> {
     crate::interrupt::waits_for(&[job]);
     let stream = |is_stderr| Stream { job, is_stderr, attempt: None, follows: true };
-    let is_terminal = std::io::stdout().is_terminal();
     let printed = tokio::join!(
-        stream(false).print_as(client, output::bytes, !is_terminal),
-        stream(true).print_as(client, output::error_bytes, is_terminal)
+        stream(false).print(client, output::bytes),
+        stream(true).print_as(client, output::error_bytes, true)
     );
     printed.0.and(printed.1)
 }
