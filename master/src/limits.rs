@@ -146,6 +146,8 @@ pub const CLOCK_STEP_WAIT_MS: u64 = 60_000;
 pub const CLOCK_AHEAD_MS: u64 = 1_000;
 /// Longest time for which entries then wait for the voters' clocks.
 pub const CLOCK_REPORTS_WAIT_MS: u64 = 2 * protocol::limits::IDLE_REPORT_MS;
+/// Shortest time between two such waits of one leader. With a wrong clock each lasts its full time, and stalls can follow each other.
+pub const CLOCK_WAITS_APART_MS: u64 = 10 * CLOCK_REPORTS_WAIT_MS;
 /// Jobs that are checked each second for whether they must fail because no node can run them.
 pub const UNDECIDED_CHECKS: usize = 256;
 /// Expected wait of a prefetched attempt. A node gets as many in advance as it completes in this time, which hides the

@@ -15,7 +15,9 @@ use protocol::{Command, Mutant};
 use crate::leader::Master;
 use crate::leader::roster::RosterNode;
 use crate::ledger::Ledger;
-use crate::limits::{CLOCK_AHEAD_MS, CLOCK_REPORTS_WAIT_MS, CLOCK_STEP_MS, CLOCK_STEP_WAIT_MS};
+use crate::limits::{
+    CLOCK_AHEAD_MS, CLOCK_REPORTS_WAIT_MS, CLOCK_STEP_MS, CLOCK_STEP_WAIT_MS, CLOCK_WAITS_APART_MS,
+};
 
 /// Voters below this number have no median that a single wrong clock cannot change.
 const SAFE_VOTERS: usize = 3;
@@ -76,7 +78,7 @@ pub(crate) struct OwnClock {
     offset_ms: Option<i64>,
     /// Cluster time at which this node began to lead.
     led_since_ms: u64,
-    /// Cluster time at which it last jumped ahead of cluster time.
+    /// Cluster time at which a jump of it ahead of cluster time last made entries wait.
     jumped_ms: Option<u64>,
 }
 
@@ -88,7 +90,9 @@ impl OwnClock {
     fn follow(&mut self, own_ms: u64, now_ms: u64) {
         let offset_ms = i64::try_from(own_ms).unwrap_or(i64::MAX).saturating_sub_unsigned(now_ms);
         let before_ms = self.offset_ms.replace(offset_ms).unwrap_or(offset_ms);
-        if offset_ms > before_ms.saturating_add_unsigned(CLOCK_AHEAD_MS) {
+        let has_just_waited =
+            self.jumped_ms.is_some_and(|jumped_ms| now_ms.saturating_sub(jumped_ms) < CLOCK_WAITS_APART_MS);
+        if offset_ms > before_ms.saturating_add_unsigned(CLOCK_AHEAD_MS) && !has_just_waited {
             self.jumped_ms = Some(now_ms);
         }
     }

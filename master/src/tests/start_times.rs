@@ -216,6 +216,18 @@ fn the_first_entries_after_an_outage_have_the_present_time() {
 }
 
 #[test]
+fn a_leader_whose_clock_keeps_jumping_ahead_still_accepts_jobs() {
+    let mut scene = scene(1);
+    scene.leader_ahead_ms = 5_000;
+    let job = scene.submit(spec("echo"));
+    for _ in 0..4 {
+        scene.leader_ahead_ms += 5_000;
+        scene.advance(CLOCK_REPORTS_WAIT_MS / 2);
+    }
+    assert!(scene.ledger.job(job).is_some());
+}
+
+#[test]
 fn the_first_entries_after_a_stall_of_all_nodes_have_the_present_time() {
     let mut scene = scene(1);
     scene.wall_ms += 60_000;
