@@ -107,6 +107,8 @@ impl<'a> ApiRequest<'a> {
     }
 
     pub(super) fn only_reads(&self) -> bool {
-        self.method == Method::GET || self.path.starts_with("/api/v1/jobs/wait?")
+        let (path, query) = self.path.split_once('?').unwrap_or((self.path, ""));
+        let is_dry_run = query.split('&').any(|parameter| parameter == "dry_run=1");
+        self.method == Method::GET || path == "/api/v1/jobs/wait" || is_dry_run
     }
 }

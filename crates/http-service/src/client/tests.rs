@@ -104,8 +104,12 @@ async fn a_write_that_a_node_may_have_got_ends_with_an_unknown_outcome_whatever_
     ] {
         assert_eq!(write(servers.clone(), Duration::ZERO).await.kind(), kind, "{servers:?}");
     }
-    let read = ApiClient::new(vec![cutting]).unwrap().send(ApiRequest::get("/x")).await.unwrap_err();
-    assert!(matches!(read, ApiError::NoAnswer { .. }), "{read}");
+    let api = ApiClient::new(vec![cutting]).unwrap();
+    let post = |path| ApiRequest::post(path, "k");
+    for read in [ApiRequest::get("/x"), post("/api/v1/jobs/wait"), post("/api/v1/pipelines?dry_run=1")] {
+        let error = api.send(read).await.unwrap_err();
+        assert!(matches!(error, ApiError::NoAnswer { .. }), "{error}");
+    }
 }
 
 #[tokio::test]
