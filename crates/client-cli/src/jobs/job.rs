@@ -67,7 +67,9 @@ pub(crate) async fn why(client: &Client, job: &OneJob) -> Outcome {
         ended = Some(client.get::<Job>(&format!("/api/v1/jobs/{id}")).await?);
     }
     client.print(&answer, |why: &Why| {
-        output::line(&output::with_commands(&format!("{}: {}", why.state, why.text)))?;
+        // The text is worded to follow "the job", and would repeat the state here.
+        let text = why.text.strip_prefix("has failed: ").unwrap_or(&why.text);
+        output::line(&output::with_commands(&format!("{}: {text}", why.state)))?;
         why.suggested_memory_bytes
             .iter()
             .try_for_each(|bytes| output::line(&format!("try {}", memory_flag(*bytes))))?;
