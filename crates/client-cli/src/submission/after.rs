@@ -7,7 +7,7 @@ use clap::Args;
 use protocol::{JobId, WantedEnd};
 
 use crate::client::Client;
-use crate::exit::Failure;
+use crate::exit::{Exit, Failure};
 use crate::jobs::chunks;
 use crate::lookup::{self, JobRef, batch};
 
@@ -48,6 +48,17 @@ struct ParentRef {
     on: WantedEnd,
 }
 
+impl ParentRef {
+    /// A name is not taken, because it could mean a job of an earlier day, after which the new one would start at once.
+    fn explain(&self, failure: Failure) -> Failure {
+        if !matches!(self.job, JobRef::Part(_)) || failure.exit != Exit::Error {
+            return failure;
+        }
+        let hint = "--after takes no names; use the id that `submit` has printed, or `latest`";
+        Failure { message: format!("{}\n  {hint}", failure.message), ..failure }
+    }
+}
+
 impl FromStr for ParentRef {
     type Err = String;
 
@@ -71,7 +82,7 @@ impl AfterFlags {
         named.extend(self.input_from.iter().filter_map(|(source, _)| source.parse().ok()));
         lookup::warn_of_arrays(client, &named).await;
         for parent in &self.after {
-            let id = parent.job.resolve(client).await?;
+            let id = parent.job.resolve(client).await.map_err(|failure| parent.explain(failure))?;
             job.after.push(ParentFields { job: id.to_string(), on: Some(parent.on.name().into()) });
         }
         for (source, pattern) in &self.input_from {
