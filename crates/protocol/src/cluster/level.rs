@@ -54,6 +54,7 @@
 //! | 5 | [`crate::workdir_id`]: that field of a job, and the header with the folders of which a node has another copy |
 //! | 5 | [`crate::packages`]: that field of a job, and the header that says that a node has uv |
 //! | 5 | [`crate::figures`]: the two reasons of a placement that have the loads of nodes |
+//! | 5 | an attempt that was given back before its start does not count as lost in the usage |
 //!
 //! The ledger holds the level of its cluster. The leader raises it when all members know the next one. **Whatever is new is
 //! used only after that:** a command, a field of a job, a kind of fact, a piece of a snapshot, a message or a request. So
