@@ -122,7 +122,7 @@ impl Person {
         user.is_empty() || Some(user) == self.user.as_deref()
     }
 
-    /// Whether this person has started a job of a schedule by hand, or the job that it repeats.
+    /// Whether this person has started a job of a schedule by hand.
     fn has_started(&self, job: &Job) -> bool {
         let Some(started_by) = job.labels.get(STARTED_BY_LABEL) else { return false };
         match &self.name {
@@ -260,7 +260,6 @@ mod tests {
             (json!({LABEL: "dump"}), Some("x"), [true, false]),
             (json!({LABEL: "dump", STARTED_BY_LABEL: "anna"}), None, [true, false]),
             (json!({LABEL: "dump", STARTED_BY_LABEL: "bert"}), None, [false, true]),
-            (json!({LABEL: "dump", STARTED_BY_LABEL: "bert"}), Some("x"), [true, true]),
         ] {
             let job = json!({"submitter": "anna", "user": "anna", "labels": labels, "retry_of": retry_of});
             let job: Job = serde_json::from_value(job).unwrap();

@@ -10,9 +10,12 @@ pub mod secrets;
 pub mod warnings;
 pub mod workdir;
 
+use std::sync::Arc;
+
 use http_service::{Problem, ProblemKind};
 use node::JobSnapshot;
-use protocol::{Answer, Refusal, Request};
+use protocol::schedule::STARTED_BY_LABEL;
+use protocol::{Answer, JobSpec, Refusal, Request};
 
 use self::warnings::RequestWarnings;
 use crate::NodeClient;
@@ -38,6 +41,7 @@ pub struct Admitted {
 pub async fn submit(client: &NodeClient, mut request: Request, with_job: bool) -> Result<Admitted, Problem> {
     packages::check_size(request.jobs())?;
     client.confine(request.jobs_mut());
+    remove_started_by(request.jobs_mut());
     if workdir::has_ids(&request) {
         Box::pin(workdir::bind(client, &mut request)).await;
     }
@@ -78,4 +82,13 @@ pub async fn submit(client: &NodeClient, mut request: Request, with_job: bool) -
     }
     let detail = "the jobs in after ended faster than they could be looked up; repeating is safe";
     Err(Problem::new(ProblemKind::NoQuorum, detail).not_accepted())
+}
+
+/// Only the ledger says who has started a schedule. A retry or a copy would inherit the label, and become that person's `latest`.
+fn remove_started_by(jobs: &mut [Arc<JobSpec>]) {
+    for job in jobs {
+        if job.labels.contains_key(STARTED_BY_LABEL) {
+            Arc::make_mut(job).labels.remove(STARTED_BY_LABEL);
+        }
+    }
 }

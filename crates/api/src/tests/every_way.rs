@@ -10,6 +10,7 @@ use node::NodeContext;
 use node::settings::Settings;
 use node_services::NodeClient;
 use node_services::tests::OTHER;
+use protocol::schedule::STARTED_BY_LABEL;
 use protocol::secret::{SecretChange, SecretName};
 use protocol::{Boot, ClusterChange, Command, FactKind, Fire, ForwardId, JobId, JobSpec, Quota, Quotas};
 use serde_json::{Value, json};
@@ -82,7 +83,12 @@ fn cases() -> Vec<Case> {
     let is_isolated: fn(&JobSpec) -> bool = |job| job.extensions.isolated;
     let is_limited: fn(&JobSpec) -> bool = |job| job.timeout_ms == Some(60_000) && job.priority <= 5;
     let is_bounded: fn(&JobSpec) -> bool = |job| job.extensions.kill_after_ms == Some(90_000);
-    let mut cases = vec![case(json!({}), Nothing, "bert", Some(403), is_plain)];
+    let is_not_of_bert: fn(&JobSpec) -> bool =
+        |job| job.labels.get(STARTED_BY_LABEL).is_none_or(|name| name != "bert");
+    let mut cases = vec![
+        case(json!({}), Nothing, "bert", Some(403), is_plain),
+        case(json!({"labels": {STARTED_BY_LABEL: "bert"}}), Nothing, "anna", None, is_not_of_bert),
+    ];
     for caller in ["anna", "ops", NAMELESS] {
         cases.extend([
             case(json!({}), Nothing, caller, None, is_plain),
@@ -120,7 +126,7 @@ impl Way {
     fn can_express(self, case: &Case) -> bool {
         let has = |field| case.fields.get(field).is_some();
         match self {
-            Run => case.caller == "anna" && !has("secrets") && !has("kill_grace"),
+            Run => case.caller == "anna" && !has("secrets") && !has("kill_grace") && !has("labels"),
             Priority => case.caller == "bert" || has("priority"),
             DueSchedule | DuePipeline => case.caller == "anna",
             _ => true,
