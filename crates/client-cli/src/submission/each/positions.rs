@@ -10,6 +10,9 @@ use crate::output::quoted;
 
 /// Fields whose texts a program gets as single words.
 const WORD_FIELDS: [&str; 3] = ["args", "env", "outputs"];
+/// What takes regular expressions or programs with braces, beside the variants of awk and grep.
+const PATTERN_WORDS: [&str; 10] =
+    ["sed", "rg", "perl", "python", "python3", "ruby", "jq", "rename", "-regex", "=~"];
 
 pub(super) fn warning(job: &Map<String, Value>, placeholders: &Placeholders) -> Option<String> {
     // `--replace` is the way to keep braces.
@@ -54,21 +57,29 @@ fn is_position(before: &str, word: &str) -> bool {
         return false;
     }
     // Variables of the shell, and the syntax of curl, git, TeX and templates.
-    if before.ends_with(['$', '%', '@', '\\', '{']) || is_in_awk_program(before) {
+    if before.ends_with(['$', '%', '@', '\\', '{']) {
         return false;
     }
     // No regular expression has these forms.
     if !mark.is_empty() || number.starts_with('-') {
         return true;
     }
-    // A repetition follows what it repeats. Nobody repeats a blank or a slash once, but twice they do.
-    if number == "1" {
-        return !before.ends_with(|c: char| c.is_alphanumeric() || "]).}".contains(c));
+    // A repetition follows what it repeats.
+    let quote = open_quote(before);
+    let starts_word = before.is_empty() || before.ends_with([' ', '\n', '<', '>']);
+    if before.ends_with('^') || (starts_word && quote.is_none()) {
+        return true;
     }
-    match open_quote(before) {
-        Some(at) => at + 1 == before.len(),
-        None => before.is_empty() || before.ends_with([' ', '\n', '=', '<', '>', '/', '_', '-']),
+    let mut words = before.split([' ', '\n', '\'', '"', '|', ';', '(', '/']);
+    if quote.is_some_and(|at| at + 1 == before.len()) {
+        return !words.any(|word| word.ends_with("awk"));
     }
+    if words.any(|word| word.ends_with("awk") || word.ends_with("grep") || PATTERN_WORDS.contains(&word)) {
+        return false;
+    }
+    // Other programs may take patterns too, but hardly anybody repeats a letter once.
+    let follows_letter = before.ends_with(char::is_alphanumeric);
+    starts_word || before.ends_with(['=', '/', '_', '-']) || (follows_letter && number == "1")
 }
 
 /// The place of the quote that is open at the end of this part of a command.
@@ -82,12 +93,6 @@ fn open_quote(command: &str) -> Option<usize> {
         }
     }
     open.map(|(at, _)| at)
-}
-
-/// Whether the end of this part of a command is within the first quoted program behind `awk`.
-fn is_in_awk_program(command: &str) -> bool {
-    let Some(at) = open_quote(command) else { return false };
-    command[..at].rsplit_once("awk ").is_some_and(|(_, options)| !options.contains(['{', '$', '/', '\n']))
 }
 
 #[cfg(test)]
@@ -109,7 +114,16 @@ mod tests {
             ("wc \"{2}\"", "{2}"),
             ("lame {} out{1/.}.mp3", "{1/.}"),
             ("echo {-1}", "{-1}"),
-            ("awk '{print $1}' '{1}'", "{1}"),
+            ("awk '{print $1}' {1}", "{1}"),
+            ("grep -c x '{1}'", "{1}"),
+            ("convert {} out{1}.png", "{1}"),
+            ("echo \"file {2}\"", "{2}"),
+            ("awk -F/ '{1}' {}", ""),
+            ("awk -v f={} '{1}' x", ""),
+            ("sed -E 's/ {1}/_/' {}", ""),
+            ("rg '[a-z]-{1}' {}", ""),
+            ("grep -E -e -{3} {}", ""),
+            ("./match 'a{2}[0-9]{1}' {}", ""),
             ("awk '{1}' {}", ""),
             ("gawk -F, 'NR > 1 {1}; {2}' {}", ""),
             (r"grep -E 'x{1}|[0-9]{2}|(ab){1}|\d{1}|.{1}|y{1,2}' {}", ""),
@@ -130,6 +144,8 @@ mod tests {
             (json!(["sh", "-c", "echo 'a' {1}"]), true),
             (json!(["awk", "-F", "\t", "{1}"]), false),
             (json!(["grep", "-E", "a {2}"]), false),
+            (json!(["grep", "-E", "-e", "-{3}", "{}"]), false),
+            (json!(["convert", "{}", "out{1}.png"]), true),
         ] {
             let job = json!({"class": "sh", "payload": protocol::EXEC_SCRIPT, "args": args});
             assert_eq!(!warning_of(&job, &Placeholders::default()).is_empty(), warns, "{args}");
