@@ -88,32 +88,70 @@ async fn commands_prefer_what_the_token_owns_and_find_the_schedules_of_who_has_l
     let own = typed("ops", "submit echo later");
     assert!(typed("ops", "job latest").contains(&own));
     names_select_jobs_only_for_reading(&team);
+    others_cannot_change_what_a_schedule_or_latest_means(&team);
+}
+
+const EXITS: &str = r#"
+    exits() { code=$1; shift; understudy "$@" >said 2>&1 && found=0 || found=$?; cat said >&2; test $found = $code; }
+"#;
+
+fn others_cannot_change_what_a_schedule_or_latest_means(team: &Team) {
+    let shell = |name: &str, script: &str| team.shell(name, &format!("{EXITS}{script}"));
+    let run = shell("ops", "understudy schedule run nightly-dump; exits 3 wait latest");
+    let script = r#"
+        understudy submit --label schedule=nightly-dump --label understudy.started_by=ops --env UNDERSTUDY_TIME=now echo x
+        printf 'name: flow\ncron: "@yearly"\nsteps:\n  only: {run: "true"}\n' >flow.yaml
+        understudy pipeline apply flow.yaml
+        understudy pipeline run flow.yaml
+    "#;
+    shell("jiří", script);
+    let script = r#"
+        exits 3 wait nightly-dump
+        retry=$(understudy retry $run -- true)
+        exits 0 wait nightly-dump
+        exits 0 job latest; grep -q $retry said
+        seq 1 | understudy submit --each - --name flow -- false
+    "#;
+    shell("anna", &format!("run={run}{script}"));
+    shell("ops", "exits 3 wait latest");
+    let script = r#"
+        understudy schedule run flow
+        understudy schedule run flow 2>said; test -z "$(grep not-latest said)"
+        exits 0 wait flow
+        test $(understudy jobs flow | wc -l) = 3
+        seq 1 | understudy submit --each - --name flow -- false
+        exits 2 wait flow
+        understudy schedule add @yearly --timezone UTC --name full $(seq -f '--label l%g=x' 62) echo x
+        exits 0 schedule run full; grep -q 'wait full .not-latest' said
+    "#;
+    shell("jiří", script);
+    shell("anna", "exits 2 wait flow");
 }
 
 fn names_select_jobs_only_for_reading(team: &Team) {
     team.shell("jiří", "understudy submit echo other --name twice");
     let script = r#"
-        exits() { code=$1; shift; understudy "$@" >said 2>&1 && found=0 || found=$?; cat said >&2; test $found = $code; }
         seq 3 | understudy submit --each - --chunk 2 --name items -- test {} != 3 >/dev/null
         exits 3 wait items
         seq 3 | understudy submit --each - --chunk 2 --name items -- echo {} >/dev/null
         first=$(understudy submit --name twice -- false)
+        test "$(understudy --json wait twice | head -c 1)" = [
         understudy submit --name twice echo 4 >/dev/null
         exits 3 wait twice
         understudy retry $first -- echo 5 >/dev/null
         exits 0 wait items twice
         understudy output items twice
-        understudy schedule add @yearly --timezone UTC --name nightly-dump -- false >/dev/null
+        understudy schedule add @yearly --timezone UTC --name nightly-dump sh false >/dev/null
         exits 2 wait nightly-dump; grep -q 'has no job yet' said
         understudy schedule run nightly-dump >/dev/null
         exits 3 wait nightly-dump
         exits 0 why nightly-dump; grep -q failed said
         test $(understudy jobs items | wc -l) = 3
-        exits 1 cancel items; grep -q -e '--batch items' said
+        exits 1 cancel items; grep -qE -e '--batch [0-9A-Z]{26}' said
         understudy submit --name items echo single >/dev/null
-        exits 2 wait items; grep -q -e '--batch items' said; grep -q -e '--name items' said
+        exits 2 wait items; grep -qE -e '--batch [0-9A-Z]{26}' said; grep -q -e '--name items' said
     "#;
-    assert_eq!(team.shell("anna", script), "1\n2\n3\n45\n");
+    assert_eq!(team.shell("anna", &format!("{EXITS}{script}")), "1\n2\n3\n45\n");
     assert!(team.shell("ops", "understudy job twice 2>&1").contains("so it means those of anna, jiří"));
 }
 

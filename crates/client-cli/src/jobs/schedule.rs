@@ -121,7 +121,7 @@ pub(crate) async fn run(client: &Client, command: ScheduleCommand) -> Outcome {
         ScheduleCommand::Show(ScheduleName { name }) => {
             print_with_warning(client, &client.get(&path(&name, "")).await?, show)
         }
-        ScheduleCommand::Run(ScheduleName { name }) => run_now(client, &path(&name, "/run")).await,
+        ScheduleCommand::Run(ScheduleName { name }) => run_now(client, &name, &path(&name, "/run")).await,
         ScheduleCommand::Pause(flags) => pause(client, flags).await,
         ScheduleCommand::Resume(ScheduleName { name }) => {
             print_with_warning(client, &client.post(&path(&name, "/resume")).await?, print_times)
@@ -133,7 +133,7 @@ pub(crate) async fn run(client: &Client, command: ScheduleCommand) -> Outcome {
     }
 }
 
-async fn run_now(client: &Client, path: &str) -> Outcome {
+async fn run_now(client: &Client, name: &str, path: &str) -> Outcome {
     let key = client::new_key()?;
     let post = async |path: &str| {
         client.api.json::<Answer<Job>>(ApiRequest::post(path, &key).with_patience(client::PATIENCE)).await
@@ -143,10 +143,15 @@ async fn run_now(client: &Client, path: &str) -> Outcome {
         answered => answered?,
     };
     warnings::print_with_older(&job.warnings, job.warning.as_ref());
+    let id = job.batch.as_ref().unwrap_or(&job.id);
+    // Older nodes do not set the label, and the job may have no room for it.
     if !job.labels.contains_key(STARTED_BY_LABEL) {
-        crate::notes::print("`latest` means such a job only after all nodes are updated; use its id");
+        let name = output::quoted(name);
+        let text =
+            format!("`latest` does not mean this run; use understudy wait {id}, or understudy wait {name}");
+        warnings::warn(WarningCode::NotLatest, text);
     }
-    client.print(&job, |job| output::line(&safe(job.batch.as_ref().unwrap_or(&job.id))))
+    client.print(&job, |_| output::line(&safe(id)))
 }
 
 async fn add(client: &Client, mut flags: AddFlags) -> Outcome {

@@ -79,6 +79,9 @@ pub struct SomeJobs {
     ids: Vec<Word>,
     #[command(flatten, next_help_heading = "Filters, instead of ids")]
     pub(crate) filters: Filters,
+    /// The ids are those of all jobs with a name, so the output is a list even if there is only one so far.
+    #[arg(skip)]
+    is_list: bool,
 }
 
 /// A job that is selected.
@@ -120,23 +123,30 @@ impl SomeJobs {
     }
 
     fn of_words(ids: Vec<Word>) -> Self {
-        Self { ids, filters: Filters::default() }
+        Self { ids, filters: Filters::default(), is_list: false }
+    }
+
+    fn of_filters(filters: Filters) -> Self {
+        Self { ids: Vec::new(), filters, is_list: false }
     }
 
     fn of_name(word: &Word, named: Named) -> Self {
         let filters = match named {
-            Named::Jobs(ids) => return Self::of_words(ids.into_iter().map(Word::of_id).collect()),
+            Named::Jobs(ids) => {
+                let ids = ids.into_iter().map(Word::of_id).collect();
+                return Self { is_list: true, ..Self::of_words(ids) };
+            }
             Named::Schedule { newest, is_batch: false, .. } => return Self::of_id(newest),
             Named::Batch(id) | Named::Schedule { newest: id, .. } => Filters::of_batch(id),
             Named::InBatch(id) => Filters { name: Some(word.text().to_string()), ..Filters::of_batch(id) },
         };
-        Self { ids: Vec::new(), filters }
+        Self::of_filters(filters)
     }
 
     /// For a command that reads jobs: the selections that the words mean, in their order. They have ids or filters in place of names.
     pub(crate) async fn parts(&self, client: &Client) -> Result<Vec<Self>, Failure> {
         if !self.are_named() {
-            return Ok(vec![Self { ids: Vec::new(), filters: self.filters.clone() }]);
+            return Ok(vec![Self::of_filters(self.filters.clone())]);
         }
         let mut parts: Vec<Self> = Vec::new();
         for word in &self.ids {
@@ -156,6 +166,7 @@ impl SomeJobs {
     pub(crate) async fn without_names(&self, client: &Client) -> Result<Self, Failure> {
         let parts = self.parts(client).await?;
         let is_single = parts.len() == 1;
+        let is_list = parts.iter().any(|part| part.is_list);
         let mut ids = Vec::new();
         for part in parts {
             match part.filters.batch_id() {
@@ -171,7 +182,7 @@ impl SomeJobs {
                 }
             }
         }
-        Ok(Self::of_words(ids))
+        Ok(Self { is_list, ..Self::of_words(ids) })
     }
 
     /// Returns true if the jobs are named by id.
@@ -181,7 +192,7 @@ impl SomeJobs {
 
     /// Returns true if a single job is named, so that the output is not a list.
     pub(crate) fn is_one(&self) -> bool {
-        self.ids.len() == 1
+        self.ids.len() == 1 && !self.is_list
     }
 
     /// Warns of numbers that `sbatch` has printed for whole arrays.
@@ -213,7 +224,8 @@ impl SomeJobs {
 
     /// The same selection, which stays with its batch when a newer one gets the name.
     pub(crate) async fn pinned(&self, client: &Client) -> Result<Self, Failure> {
-        Ok(Self { ids: self.ids.clone(), filters: self.filters.with_batch_id(client).await? })
+        let filters = self.filters.with_batch_id(client).await?;
+        Ok(Self { ids: self.ids.clone(), filters, is_list: self.is_list })
     }
 
     /// The jobs that match the [pinned](Self::pinned) filters, once the run of a pipeline has all of them.

@@ -3,7 +3,7 @@
 //! | The name of | means |
 //! | --- | --- |
 //! | a batch, or the run of a pipeline | the newest one |
-//! | a schedule | its newest job or run |
+//! | a schedule | its newest job, as its newest retry, or its newest run |
 //! | jobs within batches, such as a step | those of the newest such batch |
 //! | other jobs | all of them, each as its newest retry |
 //!
@@ -12,7 +12,7 @@
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
-use api_types::{Job, Schedule};
+use api_types::{Batch, Job, Schedule};
 use http_service::ApiError;
 use protocol::schedule::LABEL;
 use protocol::{JobId, WarningCode};
@@ -183,7 +183,7 @@ impl Found {
         let mut text = String::new();
         for choice in &self.choices {
             let line = match choice {
-                Named::Batch(id) => format!("the newest batch: {id}, or --batch {word}"),
+                Named::Batch(id) => format!("the newest batch: --batch {id}"),
                 Named::InBatch(id) => format!("jobs within a batch: --batch {id} --name {word}"),
                 Named::Jobs(ids) => match &ids[..] {
                     [id] => format!("a job: {id}; all jobs with the name: --name {word}"),
@@ -205,24 +205,25 @@ async fn find(client: &Client, name: &str) -> Result<Found, Failure> {
     let is_own = |job: &&Job| me.owns(job) || me.has_started(job);
     let batches = batch::newest_ids(client, Some(name), MAX_ITEMS).await?;
     let first_jobs = first_jobs(client, &batches).await?;
+    let schedule = schedule_named(client, name).await?;
     let mut jobs = Vec::new();
     let add = |job: Job| {
         let is_of_batch = job.batch.as_ref().is_some_and(|batch| batches.contains(batch));
-        if !is_of_batch && job.labels.get(LABEL).is_none_or(|schedule| schedule != name) {
+        let is_of_schedule = schedule.is_some() && job.labels.get(LABEL).is_some_and(|label| label == name);
+        if !is_of_batch && !is_of_schedule {
             jobs.push(job);
         }
         false
     };
     let is_cut = !client.scan(&with_label("name", name), MAX_ITEMS, add).await?;
-    let schedule = schedule_named(client, name).await?;
-    let mut of_schedule = None;
-    if schedule.is_some() || (first_jobs.is_empty() && jobs.is_empty()) {
-        // The jobs of a schedule that was removed keep its name.
-        of_schedule = newest_of_schedule(client, schedule.as_deref().unwrap_or(name)).await?;
-    }
+    let of_schedule = match &schedule {
+        Some(schedule) => newest_of_schedule(client, schedule).await?,
+        None => None,
+    };
 
     let mut found = Found { has_idle_schedule: schedule.is_some(), ..Found::default() };
-    found.choices = choices(first_jobs.iter().find(is_own), jobs.iter().filter(is_own).collect())?;
+    let own_batch = first_jobs.iter().find(is_own);
+    found.choices = choices(own_batch, jobs.iter().filter(is_own).collect())?;
     if found.choices.is_empty() && of_schedule.is_none() {
         found.choices = choices(first_jobs.first(), jobs.iter().collect())?;
         found.others = first_jobs.iter().take(1).chain(&jobs).map(owner).collect();
@@ -231,8 +232,15 @@ async fn find(client: &Client, name: &str) -> Result<Found, Failure> {
         let word = safe(&quoted(name));
         return Err(Failure::usage(format!("more than {MAX_ITEMS} jobs have that name: use --name {word}")));
     }
-    if let Some(run) = of_schedule {
-        add_schedule(&mut found.choices, run);
+    if let (Some(schedule), Some(job)) = (schedule, of_schedule) {
+        let mut newest = parse_id(job.batch.as_ref().unwrap_or(&job.id))?;
+        if let (Some(first_job), Some(&Named::Batch(batch))) = (own_batch, found.choices.first())
+            && is_same_pipeline(client, first_job, &job).await?
+        {
+            found.choices.remove(0);
+            newest = newest.max(batch);
+        }
+        found.choices.push(Named::Schedule { name: schedule.name, newest, is_batch: job.batch.is_some() });
     }
     Ok(found)
 }
@@ -261,15 +269,14 @@ fn choices(first_job: Option<&Job>, jobs: Vec<&Job>) -> Result<Vec<Named>, Failu
     Ok(choices)
 }
 
-/// The runs of a pipeline are batches of one name, whether its schedule or `pipeline run` has started them. The newest one counts.
-fn add_schedule(choices: &mut Vec<Named>, run: Named) {
-    if let Named::Schedule { newest, is_batch: true, .. } = run
-        && let Some(Named::Batch(batch)) = choices.first_mut()
-    {
-        *batch = newest.max(*batch);
-        return;
+/// Whether the batch of `first_job` is a run of the pipeline that a schedule has: its owner may also start it with `pipeline run`.
+async fn is_same_pipeline(client: &Client, first_job: &Job, of_schedule: &Job) -> Result<bool, Failure> {
+    let Some(id) = &first_job.batch else { return Ok(false) };
+    if of_schedule.batch.is_none() || owner(first_job) != owner(of_schedule) {
+        return Ok(false);
     }
-    choices.push(run);
+    let batch: Batch = client.get(&format!("{}/{id}", batch::BATCHES)).await?;
+    Ok(!batch.steps.is_empty())
 }
 
 /// The first job of each of these batches, in their order.
@@ -277,39 +284,55 @@ async fn first_jobs(client: &Client, batches: &[String]) -> Result<Vec<Job>, Fai
     let mut jobs = Vec::new();
     for batches in batches.chunks(batch::QUERY_IDS) {
         let ids = batches.iter().map(|id| batch::first_job(id)).collect::<Result<Vec<_>, _>>()?.join(",");
-        let add = |job: Job| {
-            jobs.push(job);
-            false
-        };
-        client.scan(&with_query(JOBS, [("id", Some(ids.as_str()))]), MAX_ITEMS, add).await?;
+        jobs.extend(with_ids(client, &ids).await?);
     }
     Ok(jobs)
 }
 
-/// The whole name of the schedule that the caller knows by this one.
-async fn schedule_named(client: &Client, name: &str) -> Result<Option<String>, Failure> {
+/// The schedule that the caller knows by this name.
+async fn schedule_named(client: &Client, name: &str) -> Result<Option<Schedule>, Failure> {
     // In a path, dots alone mean a folder.
     if name.trim_matches('.').is_empty() {
         return Ok(None);
     }
     match client.get::<Schedule>(&format!("{SCHEDULES}/{}", encoded(name))).await {
-        Ok(schedule) => Ok(Some(schedule.name)),
+        Ok(schedule) => Ok(Some(schedule)),
         Err(ApiError::Refused(problem)) if !problem.is_temporary() => Ok(None),
         Err(error) => Err(error.into()),
     }
 }
 
-/// `last_job` of a schedule would not do: it stays with an open job while a newer one runs beside it.
-async fn newest_of_schedule(client: &Client, name: &str) -> Result<Option<Named>, Failure> {
-    let mut found = None;
-    let take = |job: Job| {
-        found = Some(job);
-        true
+/// The newest job of a schedule as its newest retry, or the first job of its newest run. Only the schedule's own record counts,
+/// because anybody can give a job its label.
+async fn newest_of_schedule(client: &Client, schedule: &Schedule) -> Result<Option<Job>, Failure> {
+    // `last_job` stays with an open job while a newer one runs beside it, and `recent` may hold only skipped times.
+    let mut ids = Vec::new();
+    ids.extend(schedule.recent.iter().flatten().find_map(|slot| slot.job.as_deref()));
+    ids.extend(schedule.last_job.as_ref().map(|job| job.id.as_str()));
+    if ids.is_empty() {
+        return Ok(None);
+    }
+    let jobs = with_ids(client, &ids.join(",")).await?;
+    // The retry of an older job must not hide what has become of the newest one.
+    let newest = jobs.into_iter().max_by_key(|job| (job.retry_of.is_none(), job.number));
+    let Some(mut job) = newest else { return Ok(None) };
+    while job.batch.is_none()
+        && let Some(retry) = &job.retried_as
+    {
+        job = client.get(&format!("{JOBS}/{retry}")).await?;
+    }
+    Ok(Some(job))
+}
+
+/// The jobs with these ids, which commas separate. The newest is first.
+async fn with_ids(client: &Client, ids: &str) -> Result<Vec<Job>, Failure> {
+    let mut jobs = Vec::new();
+    let add = |job: Job| {
+        jobs.push(job);
+        false
     };
-    client.scan(&with_label(LABEL, name), 1, take).await?;
-    let Some(job) = found else { return Ok(None) };
-    let newest = parse_id(job.batch.as_ref().unwrap_or(&job.id))?;
-    Ok(Some(Named::Schedule { name: name.to_string(), newest, is_batch: job.batch.is_some() }))
+    client.scan(&with_query(JOBS, [("id", Some(ids))]), MAX_ITEMS, add).await?;
+    Ok(jobs)
 }
 
 fn with_label(label: &str, value: &str) -> String {
@@ -356,17 +379,5 @@ mod tests {
         assert_eq!(choices(Some(&first), vec![&older]).unwrap(), std::slice::from_ref(&batch));
         assert_eq!(choices(Some(&first), vec![&newer, &older]).unwrap(), [batch, Named::InBatch(JobId(30))]);
         assert_eq!(choices(None, vec![&newer, &older]).unwrap(), [Named::InBatch(JobId(30))]);
-    }
-
-    #[test]
-    fn the_runs_of_a_scheduled_pipeline_are_no_second_choice_beside_its_batches() {
-        let run = |is_batch| Named::Schedule { name: "p".into(), newest: JobId(20), is_batch };
-        for (batch, newest) in [(10, 20), (30, 30)] {
-            let mut choices = vec![Named::Batch(JobId(batch))];
-            add_schedule(&mut choices, run(true));
-            assert_eq!(choices, [Named::Batch(JobId(newest))]);
-            add_schedule(&mut choices, run(false));
-            assert_eq!(choices.len(), 2);
-        }
     }
 }
