@@ -59,7 +59,7 @@ pub enum ClientCommand {
     /// List, add or remove the people who may use the cluster
     #[command(subcommand)]
     People(accounts::PeopleCommand),
-    /// Store passwords and keys that jobs get as variables
+    /// Store passwords and keys that jobs ask for with --secret
     #[command(subcommand)]
     Secret(secret::SecretCommand),
     /// Show the leader, the nodes and the number of jobs by state

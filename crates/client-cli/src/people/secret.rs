@@ -73,8 +73,10 @@ pub(crate) async fn run(client: &Client, command: SecretCommand) -> Outcome {
             let path = secret.path()?;
             let value = read_value(&secret.name)
                 .map_err(|error| Failure::usage(format!("reading the value: {error}")))?;
-            change(client, ApiRequest::put(&path).body(&api_types::to_json(&SecretFields { value })), "set")
-                .await
+            let body = api_types::to_json(&SecretFields { value });
+            let exit = change(client, ApiRequest::put(&path).body(&body), "set").await?;
+            crate::notes::print(&format!("a job gets it with --secret {}", output::safe(&secret.name)));
+            Ok(exit)
         }
         SecretCommand::Remove(secret) => change(client, ApiRequest::delete(&secret.path()?), "removed").await,
     }

@@ -16,7 +16,9 @@ const COLUMNS: usize = 80;
 /// Most examples that are shown.
 const SHOWN_EXAMPLES: usize = 2;
 
-const COMMANDS: &str = "up init login status run submit jobs wait output why cancel schedule pipeline";
+const COMMANDS: &str = "up init login status run submit jobs wait output why schedule pipeline";
+/// Further commands that new users look for. They are only named.
+const MORE_COMMANDS: &str = "exec, cancel, retry, logs, secret, invite, join, backup";
 
 /// The common flags of commands that have many, the most common first. They are shown as far as the screen has room.
 const COMMON_FLAGS: [(&[&str], &str); 16] = [
@@ -160,6 +162,9 @@ fn table(command: &Command, rows: &[Row]) -> String {
         let text = wrapped(text, COLUMNS.saturating_sub(width + 4)).join(&indentation);
         table += &format!("  {literal}{name:<width$}{literal:#}  {text}\n");
     }
+    if command.get_name() == NAME {
+        table += &format!("  and {MORE_COMMANDS}, …\n");
+    }
     if rows.is_empty() { table } else { table + "\n" }
 }
 
@@ -244,7 +249,8 @@ mod tests {
         let mut cli = Cli::for_help();
         cli.build();
         let all = commands(&cli);
-        assert!(COMMANDS.split(' ').all(|name| cli.find_subcommand(name).is_some()));
+        let mut named = COMMANDS.split(' ').chain(MORE_COMMANDS.split(", "));
+        assert!(named.all(|name| cli.find_subcommand(name).is_some()));
         for (paths, names) in COMMON_FLAGS {
             let commands = all.iter().filter(|(path, _)| paths.contains(&path.as_str()));
             assert_eq!(commands.clone().count(), paths.len(), "{paths:?}");
