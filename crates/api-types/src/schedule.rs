@@ -23,11 +23,11 @@ objects! {
         /// The last times, newest first. Not in lists.
         #[serde(skip_serializing_if = "is_default")]
         pub recent: Option<Vec<RecentSlot>>,
-        /// The job as it is submitted. Not in lists.
+        /// The job as it is submitted. In lists only with `definitions`.
         #[serde(skip_serializing_if = "is_default")]
         #[cfg_attr(test, schemars(with = "Option<crate::JobFields>"))]
         pub job: Option<Map<String, Value>>,
-        /// The pipeline that runs instead of a job. Not in lists.
+        /// The pipeline that runs instead of a job. In lists only with `definitions`.
         #[serde(skip_serializing_if = "is_default")]
         #[cfg_attr(test, schemars(with = "Option<crate::PipelineFields>"))]
         pub pipeline: Option<Map<String, Value>>,
