@@ -25,7 +25,7 @@ const TOPICS: [(&str, &[&str]); 4] = [
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct DocsAddress {
-    /// `objects` shows these instead of the operations.
+    /// `requests` or `objects` shows these instead of the operations.
     show: String,
 }
 
@@ -33,6 +33,8 @@ pub(crate) struct DocsAddress {
 #[template(path = "docs.html")]
 struct DocsPage {
     frame: Frame,
+    /// The tab that is shown. Empty for the operations.
+    show: String,
     operations: Vec<OperationView>,
     /// Each object with its description and its fields: name, type and description.
     objects: Vec<(String, String, Vec<[String; 3]>)>,
@@ -51,7 +53,8 @@ pub(crate) async fn description() -> impl IntoResponse {
 }
 
 pub(crate) async fn page(State(api): State<Api>, Query(address): Query<DocsAddress>) -> Shown {
-    let shows_objects = address.show == "objects";
+    let shows_objects = matches!(address.show.as_str(), "objects" | "requests");
+    let show = if shows_objects { address.show } else { String::new() };
     let document: Value = serde_json::from_str(OPENAPI).unwrap_or_default();
     let origin = crate::visit::Visit::current().origin;
     let operation = |route: &'static Route| {
@@ -91,9 +94,16 @@ pub(crate) async fn page(State(api): State<Api>, Query(address): Query<DocsAddre
         )
     };
     let schemas = document["components"]["schemas"].as_object().filter(|_| shows_objects);
-    let objects = schemas.into_iter().flatten().map(object).collect();
+    let objects =
+        schemas.into_iter().flatten().filter(|(name, _)| tab_of(name) == show).map(object).collect();
     let operations = ROUTES.iter().filter(|_| !shows_objects).map(operation).collect();
-    Ok(rendered(&DocsPage { frame: Frame::load(&api, "").await, operations, objects }))
+    Ok(rendered(&DocsPage { frame: Frame::load(&api, "").await, show, operations, objects }))
+}
+
+/// The tab that describes an object. All of them would be too much for one page.
+fn tab_of(object: &str) -> &'static str {
+    let is_request = object.ends_with("Fields") || matches!(object, "JobIds" | "RetryChanges");
+    if is_request { "requests" } else { "objects" }
 }
 
 fn is_about(route: &Route, topic: &str) -> bool {
