@@ -61,11 +61,15 @@ pub struct BackupHead {
     #[serde(default)]
     pub files_bytes: u64,
     /// Secrets of jobs, which are encrypted. Nodes before 0.6.0 do not write it, so a check counts them in the ledger.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "is_zero")]
     pub secrets: u64,
     /// If there are secrets: where the node has their key, which the backup lacks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secrets_key_file: Option<String>,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 /// What is known only when the job history has been read.
