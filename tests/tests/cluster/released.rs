@@ -163,11 +163,16 @@ async fn check_schedules(cluster: &Cluster, schedules: &Value) {
             assert!(status.is_success(), "{again}");
         }
         // A warning is not stored. The node can give it only after it has heard which classes the members serve.
-        let found = eventually("a schedule has its warning", async || {
+        let mut found = eventually("a schedule has its warning", async || {
             let found = schedule(cluster, shown["name"].as_str().expect("a name")).await;
             (shown["warning"].is_null() || found["warning"].is_string()).then_some(found)
         })
         .await;
+        // The other members of the recorded cluster do not run here, and the warning goes on to name them.
+        if let Some(earlier) = shown["warning"].as_str() {
+            assert!(found["warning"].as_str().is_some_and(|text| text.starts_with(earlier)), "{found}");
+            found["warning"] = earlier.into();
+        }
         assert!(holds(&found, shown), "{found}\n is not as it was: {shown}");
     }
 }

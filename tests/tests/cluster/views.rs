@@ -308,7 +308,10 @@ async fn every_change_of_a_job_and_of_the_lead_is_told() {
         states.push(told["state"].as_str().expect("a state").to_string());
         if told["state"] == "succeeded" {
             assert_eq!(told["rev"], ended["rev"]);
-            assert_eq!(told["attempts"], ended["attempts"]);
+            // Events leave out the loads of the nodes.
+            let mut attempts = ended["attempts"].clone();
+            attempts[0].as_object_mut().expect("an attempt").remove("placement");
+            assert_eq!(told["attempts"], attempts);
         }
     }
     assert_eq!(states.last().map(String::as_str), Some("succeeded"), "{states:?}");
