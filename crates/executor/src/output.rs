@@ -17,7 +17,6 @@ pub(crate) mod whole_stream;
 pub(crate) mod workdir;
 
 use std::collections::BTreeMap;
-use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -125,11 +124,11 @@ impl AttemptOutputs {
             let output = capture.read();
             self.unsuccessful.lock().add(attempt, output);
         }
-        self.open.lock().remove(&attempt);
         if capture.is_kept() {
             self.ended.lock().insert(attempt, Arc::clone(&capture));
             tokio::spawn(remove_when_unused(Arc::clone(&self.ended), attempt));
         }
+        self.open.lock().remove(&attempt);
         capture.updates.send_replace(true);
     }
 }
@@ -172,18 +171,11 @@ impl OutputFollower {
             // Marked as seen before the read, so that output that arrives after the read wakes this loop again.
             let has_ended = *self.updates.borrow_and_update();
             let stream = if self.is_stderr { &self.capture.stderr } else { &self.capture.stdout };
-            let (end, piece) = match stream.read_file(self.at).await {
-                Some(Ok(piece)) => (self.at + piece.len() as u64, piece),
-                filed => {
-                    self.has_gap |= filed.is_some();
-                    let memory = stream.memory.lock();
-                    self.has_gap |= memory.lacks(self.at);
-                    memory.after(self.at, PIECE_BYTES)
-                }
-            };
-            if !piece.is_empty() {
+            let Piece { end, bytes, follows_gap } = stream.read(self.at).await;
+            self.has_gap |= follows_gap;
+            if !bytes.is_empty() {
                 self.at = end;
-                return Some((end, piece));
+                return Some((end, bytes));
             }
             if has_ended || self.updates.changed().await.is_err() {
                 return None;
@@ -242,15 +234,31 @@ impl Stream {
         let _ = spawn_blocking(move || file.append(at, &bytes)).await;
     }
 
-    /// Reads from the file what memory does not hold any more. `None` if memory holds it, or there is no file.
-    async fn read_file(&self, at: u64) -> Option<io::Result<Bytes>> {
-        let file = self.file.clone().filter(|_| self.memory.lock().lacks(at))?;
-        Some(
-            spawn_blocking(move || file.read(at, PIECE_BYTES))
-                .await
-                .unwrap_or_else(|error| Err(error.into())),
-        )
+    /// Reads from offset `at` on: from memory, or from the file what memory does not hold any more.
+    async fn read(&self, at: u64) -> Piece {
+        // Memory is read first, under one lock: between a check and a read, new output could push the bytes out.
+        let kept = self.read_memory(at);
+        let Some(file) = self.file.clone().filter(|_| kept.follows_gap) else { return kept };
+        match spawn_blocking(move || file.read(at, PIECE_BYTES)).await {
+            Ok(Ok(bytes)) => Piece { end: at + bytes.len() as u64, bytes, follows_gap: false },
+            _ => kept,
+        }
     }
+
+    fn read_memory(&self, at: u64) -> Piece {
+        let memory = self.memory.lock();
+        let (end, bytes) = memory.after(at, PIECE_BYTES);
+        Piece { end, bytes, follows_gap: memory.lacks(at) }
+    }
+}
+
+/// A part of a stream.
+struct Piece {
+    /// The offset of its end in the stream.
+    end: u64,
+    bytes: Bytes,
+    /// Whether it begins later than was asked, because the bytes before it are not kept.
+    follows_gap: bool,
 }
 
 impl OutputCapture {
@@ -400,6 +408,27 @@ mod tests {
             assert_eq!(running.stderr_runs, [protocol::StderrRun { after_output_bytes: 4, bytes: 3 }]);
             outputs.close(attempt, has_succeeded);
             assert_eq!(outputs.read(attempt), Some(running).filter(|_| !has_succeeded));
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn a_follower_misses_nothing_of_a_whole_output_that_is_just_leaving_the_memory() {
+        let folder = tempfile::tempdir().unwrap();
+        let outputs = AttemptOutputs::default();
+        let attempt = AttemptRef { job: protocol::JobId(1), attempt: 1 };
+        let capture = outputs.open(attempt, Some(folder.path().to_path_buf()));
+        capture.append(&vec![b'x'; OUTPUT_HEAD_BYTES + 2 * OUTPUT_TAIL_BYTES], false).await;
+        let printing = tokio::spawn(async move {
+            for _ in 0..10_000 {
+                capture.append(b"x", false).await;
+            }
+        });
+        while !printing.is_finished() {
+            let mut follower = outputs.follow(attempt, false, 0).unwrap();
+            let oldest = follower.total_bytes() - OUTPUT_TAIL_BYTES as u64;
+            follower.at = oldest;
+            let (end, piece) = follower.next().await.unwrap();
+            assert_eq!((end - piece.len() as u64, follower.has_gap()), (oldest, false));
         }
     }
 

@@ -49,7 +49,9 @@ async fn curl_gets_the_exact_output_and_fails_unless_the_job_succeeds() {
         );
         assert_eq!(printed, (Some(0), "a b|$(id)|ü|".to_string()));
         let long: String = (1..=600_000).map(|number| format!("{number}\n")).collect();
-        assert!(run("sh", "seq 600000") == (Some(0), long.clone()), "a long output is whole at {url}");
+        let (code, output) = run("sh", "seq 600000");
+        let end = &output[output.len().saturating_sub(200)..];
+        assert!(code == Some(0) && output == long, "at {url}: {code:?}, {} bytes, {end}", output.len());
         let (code, failed) = run("sh", "seq 600000; printf $UNDERSTUDY_ATTEMPT; echo why >&2; exit 3");
         assert!(
             code == CUT
