@@ -41,7 +41,8 @@ class Schedules(BrowserTest):
         page.get_by_role("button", name="Run now").click()
         page.wait_for_url(re.compile("/jobs/"))
         job = self.api(f"/jobs/{page.url.rsplit('/', 1)[1]}?wait=20s")
-        self.assertEqual((job["state"], len(job["attempts"]), job["labels"]), ("failed", 1, {"schedule": "night&day"}))
+        labels = {"schedule": "night&day", "understudy.started_by": ""}
+        self.assertEqual((job["state"], len(job["attempts"]), job["labels"]), ("failed", 1, labels))
         self.assertRegex(job["result"]["output"], r"^--all for 20\d\d-")
 
         self.live(page, "/schedules")
