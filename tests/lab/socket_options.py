@@ -77,6 +77,8 @@ class Peer:
             options["routing_id"] = (name + routing_id)[:255]
         if kind == zmq.ROUTER:
             options["connect_routing_id"] = b"broker"
+            # Wait at `sndhwm` instead of dropping: libzmq may still count a message that has been answered.
+            options["router_mandatory"] = 1
         for option, value in options.items():
             setattr(self.socket, option, value)
         self.socket.connect(url)
