@@ -80,6 +80,7 @@ pub struct Gateway {
     /// Number of this node's last report in this session.
     last_report: u64,
     is_transferring: bool,
+    has_late_answer: bool,
     outputs: Vec<GatewayAction>,
     mutant: Option<Mutant>,
 }
@@ -164,8 +165,15 @@ impl Gateway {
             open.sent_to = None;
             return;
         }
+        self.has_late_answer |= open.timer.is_late();
         self.close(number, RequestOutcome::Answer(answer));
         self.send_admitted();
+    }
+
+    /// Whether a request was answered late since the last call, and others still wait. Then they are in a long queue that moves.
+    pub fn take_queue_progress(&mut self) -> bool {
+        let has_late_answer = core::mem::take(&mut self.has_late_answer);
+        has_late_answer && self.is_open()
     }
 
     /// Notes that this node has sent a report.

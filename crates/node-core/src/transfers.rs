@@ -69,6 +69,10 @@ impl NodeCore {
 
     pub(crate) fn tick_transfers(&mut self, tick_ms: u64) {
         self.transfers.left_ms = self.transfers.left_ms.saturating_sub(tick_ms);
+        // Entries that each arrive quickly give no sign of a transfer, however many of them wait.
+        if self.gateway.take_queue_progress() {
+            self.note_transfer();
+        }
         self.gateway.set_transferring(self.is_transferring());
     }
 

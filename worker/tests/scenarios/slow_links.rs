@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use protocol::flow::WINDOW_BYTES;
 use protocol::limits::{RESEND_MS, WRITE_TIMEOUT_MS};
-use protocol::{JobId, JobSpec, NodeId, Outcome, Request, ResultVerdict, ToMaster, ToNode, submit};
+use protocol::{
+    Answer, JobId, JobSpec, NodeId, Outcome, Refusal, Request, ResultVerdict, ToMaster, ToNode, submit,
+};
 use worker::{Action, Gateway, GatewayAction, RequestOutcome};
 
 use crate::minds::{answered, attempt, dispatch, results, runs, sent, worker};
@@ -75,4 +77,24 @@ fn large_requests_wait_while_data_travels_and_one_that_was_never_sent_says_so() 
         outcome: RequestOutcome::NoQuorum { handed_over },
     };
     assert_eq!(gateway.drain(), [reply(1, true), reply(2, false)]);
+}
+
+#[test]
+fn only_a_late_answer_before_waiting_requests_shows_that_a_long_queue_moves() {
+    let mut gateway = Gateway::new();
+    gateway.set_leader(Some(NodeId(1)));
+    for request_id in 1..=3 {
+        gateway.forward(request_id, Request::Restart).unwrap();
+    }
+    gateway.tick(WRITE_TIMEOUT_MS / 2 - 1);
+    gateway.on_answer(1, Answer::Done);
+    assert!(!gateway.take_queue_progress(), "an answer in good time");
+    gateway.tick(1);
+    gateway.on_answer(2, Answer::Refused(Refusal::NotLeader));
+    assert!(!gateway.take_queue_progress(), "no leader has answered");
+    gateway.on_answer(2, Answer::Done);
+    assert!(gateway.take_queue_progress());
+    assert!(!gateway.take_queue_progress(), "an answer counts once");
+    gateway.on_answer(3, Answer::Done);
+    assert!(!gateway.take_queue_progress(), "nothing waits");
 }

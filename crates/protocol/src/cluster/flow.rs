@@ -127,6 +127,12 @@ impl RequestTimer {
         self.idle_ms >= WRITE_TIMEOUT_MS || self.transfer_ms >= TRANSFER_WAIT_MS
     }
 
+    /// Whether the request has used half of its time outside transfers.
+    #[must_use]
+    pub fn is_late(self) -> bool {
+        self.idle_ms >= WRITE_TIMEOUT_MS / 2
+    }
+
     /// The time that it has waited during transfers.
     #[must_use]
     pub fn transfer_ms(self) -> u64 {
