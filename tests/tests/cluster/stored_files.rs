@@ -13,6 +13,8 @@ use crate::backup::{fails, succeeds, typed};
 
 /// A promise lasts 2 s, and the files are compared every 12 s.
 const SHORT_MINUTE: &str = "--file-minute-ms=200";
+/// The files are first compared after five minutes, and not after 5 s.
+const LONG_MINUTE: &str = "--file-minute-ms=3600000";
 
 /// Makes a file with content of its own in the cluster's folder, and returns its sum.
 pub(crate) async fn make(cluster: &Cluster, name: &str, mib: usize) -> String {
@@ -402,7 +404,8 @@ async fn a_backup_has_every_file_that_a_job_names_and_a_folder_of_backups_has_ea
 
 #[tokio::test]
 async fn jobs_go_to_the_nodes_that_have_their_large_input() {
-    let cluster = Cluster::start(Plan::of(5).flag("--replicas=3")).await;
+    // A comparison copies the file to the replicas that rank first for it, whether or not a job has run there.
+    let cluster = Cluster::start(Plan::of(5).flag("--replicas=3").flag(LONG_MINUTE)).await;
     let sum = make(&cluster, "scene", 16).await;
     // Nodes name their files with their next measurement of the load, which a job of a second outlasts.
     succeeds(&cluster, "understudy run --input scene -- sleep 1").await;
