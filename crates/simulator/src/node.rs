@@ -288,10 +288,11 @@ pub(crate) fn level(config: ClusterConfig, node: &Node) -> u16 {
     if !is_old {
         return protocol::LEVEL;
     }
-    match config.seed % 32 {
-        2 => protocol::LEVEL - 1,
+    match config.seed % 64 {
+        2 | 34 => protocol::LEVEL - 1,
+        50 => 4,
         18 => 3,
-        10 | 26 => 2,
+        10 | 26 | 42 | 58 => 2,
         _ => 1,
     }
 }

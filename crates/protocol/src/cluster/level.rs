@@ -55,6 +55,7 @@
 //! | 5 | [`crate::packages`]: that field of a job, and the header that says that a node has uv |
 //! | 5 | [`crate::figures`]: the two reasons of a placement that have the loads of nodes |
 //! | 5 | an attempt that was given back before its start does not count as lost in the usage |
+//! | 6 | all that 0.7.0 adds |
 //!
 //! The ledger holds the level of its cluster. The leader raises it when all members know the next one. **Whatever is new is
 //! used only after that:** a command, a field of a job, a kind of fact, a piece of a snapshot, a message or a request. So
@@ -66,7 +67,7 @@
 //! [`crate::job_extensions`], and no change of anything that earlier levels write.
 
 /// The newest level that this program knows.
-pub const LEVEL: u16 = if cfg!(feature = "next-level") { 6 } else { 5 };
+pub const LEVEL: u16 = if cfg!(feature = "next-level") { 7 } else { 6 };
 
 /// The version that brought a level. Messages name it, because users know versions and no levels.
 #[must_use]
@@ -78,6 +79,7 @@ pub fn version(level: u16) -> &'static str {
         3 => "0.4",
         4 => "0.5",
         5 => "0.6",
+        6 => "0.7",
         _ => "unknown",
     }
 }
