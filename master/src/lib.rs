@@ -27,7 +27,7 @@ pub mod leader;
 pub mod ledger;
 pub mod limits;
 
-pub use leader::batch_health::FailureStreak;
+pub use leader::batch_health::{FailureStreak, pause_advice};
 pub use leader::disk_shortage::{DiskThresholds, Shortage};
 pub use leader::due_slots::SlotFunctions;
 pub use leader::placement::{

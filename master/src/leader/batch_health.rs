@@ -12,6 +12,8 @@
 //! The records live in the leader's memory, until the batch ends. The next leader starts without them.
 
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use protocol::chunk_rounds::ItemCounts;
@@ -29,6 +31,15 @@ use crate::limits::{
     BATCH_PAUSE_FACTOR, BATCH_PAUSE_MOST_MS, BATCH_PAUSE_MS, FAILURES_AFTER_SUCCESS, FAILURES_BEFORE_SUCCESS,
     HEALTH_RECORDS, OUTLAST_MARGIN_MS, PAUSES_SHOWN, REVIEWED_BATCHES,
 };
+
+/// Names both possible causes of a node's pause, and says how to end it.
+#[must_use]
+pub fn pause_advice(node: &str) -> String {
+    format!(
+        "the inputs or the node may be at fault; a pause ends when a job succeeds there, \
+         and `understudy drain {node} && understudy undrain {node}` tries the next one now"
+    )
+}
 
 /// How the latest attempts of one batch have ended on one node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

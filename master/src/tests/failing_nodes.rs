@@ -139,7 +139,9 @@ fn a_pause_holds_up_no_other_job_and_is_explained() {
     let single = scene.submit(attempts(1));
     assert_eq!(scene.held_by(BERT).iter().map(|held| held.job).collect::<Vec<_>>(), [single, JobId(2_001)]);
     scene.end(single);
-    let why = "waits: only anna could run it, and there 2 of 2 slots are in use; its batch is paused on bert, where its jobs keep failing";
+    let why = "waits: only anna could run it, and there 2 of 2 slots are in use; its batch is paused on bert, where its jobs keep failing; \
+               the inputs or the node may be at fault; a pause ends when a job succeeds there, \
+               and `understudy drain bert && understudy undrain bert` tries the next one now";
     assert_eq!(text(&scene, JobId(1_700)), why);
     scene.call(ANNA, Request::Cancel { job: JobId(1_007) });
     scene.end(scene.held_by(ANNA)[0].job);
@@ -180,6 +182,20 @@ fn a_trial_that_outlasts_the_failures_ends_the_pause_and_a_drain_makes_it_due() 
     assert_eq!(scene.held(), [2, 1]);
     scene.advance(OUTLAST_MARGIN_MS + 1_000);
     assert_eq!(scene.held(), [2, 2]);
+}
+
+#[test]
+fn bad_inputs_beside_a_long_job_pause_two_nodes_until_a_trial_after_a_drain_succeeds() {
+    let mut scene = cluster(3, protocol::LEVEL);
+    scene.submit_batch(BATCH, 30, attempts(1));
+    scene.fail_all(BERT);
+    scene.fail_all(CARL);
+    assert_eq!(scene.held(), [2, 0, 0]);
+    scene.drain_and_undrain(BERT);
+    assert_eq!(scene.fail_all(BERT), 1, "one more bad input renews the pause");
+    scene.drain_and_undrain(BERT);
+    scene.end(scene.held_by(BERT)[0].job);
+    assert_eq!(scene.held(), [2, 2, 0]);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use master::FailureStreak;
+use master::{FailureStreak, pause_advice};
 use node::{NodeView, json};
 use node_services::batch_items::{Failure, Item};
 use protocol::{BatchRecord, JobState, NodeId, Warning, WarningCode};
@@ -18,30 +18,47 @@ struct AttemptEnd {
     is_success: bool,
 }
 
+/// A node on which the jobs of a batch keep failing.
+struct FailingNode {
+    id: NodeId,
+    /// The jobs that it has failed in a row.
+    failures: u32,
+    is_paused: bool,
+    /// Jobs like the failed ones succeed on another node. Without that, bad inputs are as likely a cause.
+    has_success_elsewhere: bool,
+}
+
 pub(super) fn warning(items: &[Item], record: &BatchRecord, view: &NodeView) -> Option<Warning> {
     let is_paused = |id: NodeId| {
         record.end().is_none()
             && view.roster.iter().any(|node| node.id == id && node.offer.pause(record.id).is_some())
     };
     let failing = failing(items, record.started_wall_ms, is_paused);
-    let first = json::node_name(&view.ledger, *failing.keys().next()?);
+    let text = warning_text(&failing, |id| json::node_name(&view.ledger, id))?;
+    Some(WarningCode::FailingNode.with(text))
+}
+
+fn warning_text(failing: &[FailingNode], name: impl Fn(NodeId) -> String) -> Option<String> {
+    let first = name(failing.first()?.id);
     let mut parts = Vec::new();
-    for (node, failures) in failing.iter().take(NAMED) {
-        let name = json::node_name(&view.ledger, *node);
-        let pause = if is_paused(*node) { " and is paused for the batch" } else { "" };
-        parts.push(format!("{name} failed {failures} jobs in a row{pause}"));
+    for node in failing.iter().take(NAMED) {
+        let pause = if node.is_paused { " and is paused for the batch" } else { "" };
+        parts.push(format!("{} failed {} jobs in a row{pause}", name(node.id), node.failures));
     }
     if failing.len() > NAMED {
         parts.push(format!("so did {} more nodes", failing.len() - NAMED));
     }
-    Some(WarningCode::FailingNode.with(format!(
-        "{}, unlike other nodes; if the machine is the cause, `understudy drain {first}` keeps all jobs away until it is repaired",
-        parts.join(", ")
-    )))
+    let facts = parts.join(", ");
+    if let Some(node) = failing.iter().find(|node| !node.has_success_elsewhere) {
+        return Some(format!("{facts}; {}", pause_advice(&name(node.id))));
+    }
+    Some(format!(
+        "{facts}, unlike other nodes; if the machine is the cause, `understudy drain {first}` keeps all jobs away until it is repaired"
+    ))
 }
 
-/// The nodes that keep failing since `from_ms` while another one does not, each with the jobs that it has failed in a row.
-fn failing(items: &[Item], from_ms: u64, is_paused: impl Fn(NodeId) -> bool) -> BTreeMap<NodeId, u32> {
+/// The nodes that keep failing since `from_ms`, if they are paused or another one succeeds.
+fn failing(items: &[Item], from_ms: u64, is_paused: impl Fn(NodeId) -> bool) -> Vec<FailingNode> {
     let mut ends: Vec<AttemptEnd> = items.iter().flat_map(|item| ends_of(item, from_ms)).collect();
     ends.sort_by_key(|end| end.at_ms);
     let mut streaks: BTreeMap<NodeId, FailureStreak> = BTreeMap::new();
@@ -53,10 +70,15 @@ fn failing(items: &[Item], from_ms: u64, is_paused: impl Fn(NodeId) -> bool) -> 
     // A step that only one node can run fails only there.
     let elsewhere = ends.iter().filter(|end| end.is_success && streaks[&end.node].is_succeeding());
     let good_steps: BTreeSet<Option<usize>> = elsewhere.map(|end| end.step).collect();
-    streaks.retain(|node, streak| {
-        streak.is_failing() && (good_steps.contains(&last_steps[node]) || is_paused(*node))
-    });
-    streaks.into_iter().map(|(node, streak)| (node, streak.failures)).collect()
+    let mut failing = Vec::new();
+    for (id, streak) in streaks {
+        let is_paused = is_paused(id);
+        let has_success_elsewhere = good_steps.contains(&last_steps[&id]);
+        if streak.is_failing() && (has_success_elsewhere || is_paused) {
+            failing.push(FailingNode { id, failures: streak.failures, is_paused, has_success_elsewhere });
+        }
+    }
+    failing
 }
 
 /// The successes of a job, and its worst failure on each node since `from_ms`. The items of a chunk count like jobs.
@@ -107,7 +129,27 @@ mod tests {
 
     fn named(groups: &[(usize, Item)], from_ms: u64) -> Vec<(u64, u32)> {
         let items: Vec<Item> = groups.iter().flat_map(|(jobs, item)| vec![item.clone(); *jobs]).collect();
-        failing(&items, from_ms, |_| false).into_iter().map(|(node, failures)| (node.0, failures)).collect()
+        failing(&items, from_ms, |_| false).into_iter().map(|node| (node.id.0, node.failures)).collect()
+    }
+
+    #[test]
+    fn the_inputs_are_named_as_a_cause_until_a_job_has_succeeded_elsewhere() {
+        let text = |items: &[Item]| {
+            let failing = failing(items, 0, |id| id == NodeId(1));
+            warning_text(&failing, |id| format!("n{}", id.0)).unwrap()
+        };
+        let facts = "n1 failed 16 jobs in a row and is paused for the batch";
+        let undecided = format!("{facts}; {}", pause_advice("n1"));
+        let mut items = vec![job(&[1], None, 5); 16];
+        assert_eq!(text(&items), undecided);
+        items.push(job(&[], Some(1), 4));
+        assert_eq!(text(&items), undecided, "an earlier success on the same node");
+        items.push(Item { step: Some(1), ..job(&[], Some(2), 6) });
+        assert_eq!(text(&items), undecided, "a success of another step");
+        items.push(job(&[], Some(2), 7));
+        assert!(
+            text(&items).starts_with(&format!("{facts}, unlike other nodes; if the machine is the cause"))
+        );
     }
 
     #[test]

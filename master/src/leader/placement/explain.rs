@@ -376,7 +376,7 @@ impl Obstacle<'_> {
             Self::Silent => ("silent", "does not answer".to_string()),
             Self::NotAdmitted => ("not-admitted", explain_failures::NOT_ADMITTED.to_string()),
             Self::Paused => {
-                ("paused", "keeps failing the jobs of this batch, and is paused for it".to_string())
+                ("paused", "is paused for this batch, whose jobs keep failing there".to_string())
             }
             Self::Failed => ("failed", "has failed this job, which waits for another node".to_string()),
             Self::Draining => ("draining", "takes no new jobs".to_string()),

@@ -9,6 +9,7 @@ use protocol::{Job, JobSpec, NodeLoad};
 use super::explain::{ClusterView, NodeAssessment};
 use super::explain_text::listed;
 use super::{Obstacle, fits_apart_from_files};
+use crate::leader::batch_health::pause_advice;
 use crate::limits::RETRY_WAIT_MS;
 
 pub(super) const NOT_ADMITTED: &str =
@@ -29,8 +30,10 @@ pub(super) fn remark(job: &Job, assessments: &[NodeAssessment<'_>], cluster: &Cl
         text += &format!("; {folder} does not answer on {}", listed(&names(Obstacle::Hung(folder))));
     }
     let paused = names(Obstacle::Paused);
-    if !paused.is_empty() {
+    if let Some(first) = paused.first() {
         text += &format!("; its batch is paused on {}, where its jobs keep failing", listed(&paused));
+        // The ledger does not tell on which nodes the jobs of a batch have succeeded.
+        text += &format!("; {}", pause_advice(first));
     }
     let failed = names(Obstacle::Failed);
     if !failed.is_empty() {
