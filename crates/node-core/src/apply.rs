@@ -326,7 +326,7 @@ impl NodeCore {
     }
 
     /// Transfers leadership to the candidate with the most complete log.
-    fn transfer_to_best(&mut self, to: &[NodeId]) {
+    pub(crate) fn transfer_to_best(&mut self, to: &[NodeId]) {
         let status = self.consensus.status();
         let candidates = status.progress.iter().filter(|(peer, _, _)| to.contains(&NodeId(peer.0)));
         if let Some((candidate, _, _)) = candidates.max_by_key(|(_, matched, _)| *matched) {

@@ -5,7 +5,10 @@
 //!
 //! Leadership check. A leader that was late (its process was paused, its event loop lagged) may have been replaced
 //! without noticing. Until a majority confirms it, it sends nothing as a leader: it proposes nothing, answers
-//! nothing, and counts no silence of others. It still applies committed entries.
+//! nothing, and counts no silence of others. It still applies committed entries, and transfers leadership if its
+//! disk hangs.
+
+use protocol::NodeId;
 
 use crate::core::NodeCore;
 
@@ -113,9 +116,15 @@ impl NodeCore {
         }
     }
 
-    /// Asks the master to transfer leadership to any suitable voter.
+    /// Transfers leadership to any suitable voter, because the disk hangs.
     pub(crate) fn transfer_leadership(&mut self) {
-        if let Some(master) = &mut self.master {
+        if self.checking_leadership {
+            // The master is suspended until the check ends, and the check waits for the disk like every read.
+            // If this node has been replaced already, its old term makes the transfer harmless.
+            let voters = self.status().voters.into_iter().map(|peer| NodeId(peer.0));
+            let alive: Vec<NodeId> = voters.filter(|node| self.links.is_alive(*node)).collect();
+            self.transfer_to_best(&alive);
+        } else if let Some(master) = &mut self.master {
             master.transfer_leadership();
         }
     }

@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::NodeId;
+use protocol::limits::LIVENESS_MS;
 
 use crate::Output;
 use crate::core::NodeCore;
@@ -32,6 +33,11 @@ impl Links {
 
     pub(crate) fn on_message(&mut self, from: NodeId) {
         self.is_current &= self.senders.insert(from, 0).is_some();
+    }
+
+    /// Whether another node has sent a message within [`LIVENESS_MS`].
+    pub(crate) fn is_alive(&self, node: NodeId) -> bool {
+        self.senders.get(&node).is_some_and(|silent_ms| *silent_ms < LIVENESS_MS)
     }
 
     pub(crate) fn tick(&mut self, passed_ms: u64) {

@@ -11,6 +11,8 @@ use tests::{Cluster, Load, LoopDisk, Plan, eventually};
 const DISK_MIB: u64 = 192;
 /// Time limit for replacing a leader whose disk fails: three times the intended value, for busy machines.
 const REPLACED: Duration = Duration::from_secs(9);
+/// Longer than an election timeout, so that a leader has to check whether it still leads.
+const STALL: Duration = Duration::from_millis(700);
 
 /// A cluster of three whose leader, node 1, has its own disk.
 async fn with_disk(plan: Plan) -> (Cluster, LoopDisk) {
@@ -187,6 +189,25 @@ async fn a_leader_whose_disk_stands_still_hands_over_and_goes_on_when_it_moves()
         "{} jobs, each once; {gap:?} without an acknowledgement at most",
         load.all_succeeded_once().await
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_whose_disk_stands_still_hands_over_after_a_stall_of_the_machine() {
+    if !can_run() {
+        return;
+    }
+    let (cluster, disk) = with_disk(Plan::of(3)).await;
+    let client = cluster.client_of([2, 3]);
+    disk.freeze();
+    let frozen = Instant::now();
+    client.submit(&job("echo", "only on the other disks")).await;
+    // All nodes stall, as on an overloaded machine, so the followers do not miss their leader.
+    cluster.all().for_each(|k| cluster.pause(k));
+    tokio::time::sleep(STALL).await;
+    cluster.all().for_each(|k| cluster.unpause(k));
+    let second = another_leads(&cluster).await;
+    client.submit(&job("echo", "next")).await;
+    println!("node {second} accepts a job {:?} after the disk of node 1 stood still", frozen.elapsed());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

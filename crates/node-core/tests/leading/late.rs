@@ -208,6 +208,25 @@ fn a_leader_that_was_late_and_is_replaced_says_nothing_any_more() {
 }
 
 #[test]
+fn a_leader_whose_disk_hangs_hands_over_although_it_was_late() {
+    let mut cluster = Cluster::new();
+    cluster.slow.insert(FOUNDER);
+    // The others commit an entry that the leader cannot apply, so its leadership check cannot end.
+    cluster.submit(2, 10);
+    cluster.run_until(|cluster| cluster.outcome(2, 10).is_some());
+    cluster.handle(1, Input::LoopLate);
+    cluster.handle(1, Input::DiskHangs(true));
+    cluster.leader_messages.clear();
+    cluster.tick();
+    assert!(cluster.core(2).is_master() || cluster.core(3).is_master(), "no other node leads");
+    assert!(!cluster.leader_messages.contains(&FOUNDER), "it said something as a leader");
+    cluster.submit(2, 11);
+    cluster.run_until(|cluster| cluster.outcome(2, 11).is_some());
+    let accepted = Answer::Accepted { job: JobId(11), replayed: false };
+    assert_eq!(cluster.outcome(2, 11), Some(&RequestOutcome::Answer(accepted)));
+}
+
+#[test]
 fn a_leader_that_leaves_hands_over_and_may_go_when_nothing_more_comes() {
     let mut cluster = Cluster::new();
     assert!(!cluster.core(1).may_exit(), "nobody said that it should");
