@@ -93,6 +93,8 @@ pub(crate) struct Driver {
     has_noted_home: bool,
     /// How long each member has refused this node as a copy.
     link_refusals: crate::membership::Refusals,
+    /// The addresses at which another cluster has answered while this run was being announced.
+    foreign: BTreeMap<String, system::StepError>,
     history_feed: HistoryFeed,
     /// `None` without a front end to tell.
     callbacks: Option<CallbackFeed>,
@@ -151,7 +153,6 @@ impl Driver {
         let observer = Observer::new(context.handle.events.clone(), logger);
         // One of them may be the node that this one replaces, which its ledger will never have.
         members.iter().for_each(|member| context.handle.members.add(member));
-        let announced = members.into_iter().map(|member| (member.id, member.into())).collect();
         let lab = ports::open_lab(context, handle, &senders)?;
         let recodex = ports::open_recodex(context, handle, &senders)?;
         let driver = Self {
@@ -181,12 +182,13 @@ impl Driver {
             last_request_id: 0,
             led_term: 0,
             disk_low: false,
-            announced,
+            announced: members.into_iter().map(|member| (member.id, member.into())).collect(),
             route: RouteState::new(context.handle.routing.clone(), is_worker),
             is_idle,
             joining: None,
             has_noted_home: false,
             link_refusals: crate::membership::Refusals::default(),
+            foreign: BTreeMap::new(),
             callbacks: ports::open_callbacks(context, handle),
             webhooks: WebhookFeed::new(handle, context),
             numbering: context.handle.numbering.clone(),

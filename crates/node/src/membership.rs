@@ -331,12 +331,14 @@ pub(crate) enum JoinNews {
     Joined(Vec<Member>),
     /// Another node says that these members have new addresses.
     Moved(Vec<Member>),
+    /// The node at `address` belongs to another cluster.
+    Foreign { address: String, error: StepError },
 }
 
 /// Announces this run through the given addresses, until the leader knows it. Returns the members.
 ///
 /// # Errors
-/// The cluster is another one, or it refuses this node's name or its folder.
+/// The cluster was recovered without this node, or it refuses this node's name or its folder.
 pub(crate) async fn join(
     returning: ReturningMember<'_>,
     addresses: &[String],
@@ -361,7 +363,12 @@ pub(crate) async fn join(
                 continue;
             }
             if let Some(error) = returning.cluster_mismatch(address, &info) {
-                return Err(error);
+                if info.had_id(returning.identity.cluster) {
+                    return Err(error);
+                }
+                // An error means that the event loop has ended.
+                let _ = news.send(Ok(JoinNews::Foreign { address: address.clone(), error })).await;
+                continue;
             }
             if info.ids().is_some_and(|(cluster, _)| cluster != returning.identity.cluster) {
                 warn(&format!(

@@ -152,3 +152,19 @@ async fn the_lead_is_not_handed_to_nobody() {
     let (status, body) = cluster.post(1, "/api/v1/leader/transfer", &json!({})).await.expect("it answers");
     assert_eq!((status.as_u16(), problem(&body)), (503, "no-quorum"), "{body}");
 }
+
+#[tokio::test]
+async fn a_member_skips_the_address_of_another_cluster() {
+    let (mut cluster, other) = tokio::join!(Cluster::start(Plan::of(3)), Cluster::start(Plan::of(1)));
+    for k in cluster.all() {
+        cluster.kill(k);
+    }
+    // Without a leader, the node cannot be admitted before it has asked that address.
+    cluster.node_mut(1).words.push(format!("--join={}", other.node(1).address));
+    cluster.restart(1);
+    let has_warned = || cluster.node(1).printed().contains("skipping this address");
+    eventually("the node warns", async || has_warned().then_some(())).await;
+    cluster.restart(2);
+    serves(&cluster.client(1), 3).await;
+    assert!(cluster.node_mut(1).runs());
+}

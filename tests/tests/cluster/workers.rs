@@ -200,3 +200,21 @@ async fn surplus_replicas_become_workers_after_their_open_requests_and_delete_jo
     eventually("it is a worker again", has_left).await;
     assert!(!holds(&cluster.node(standby).data.join("archive"), "basalt-0815"));
 }
+
+#[tokio::test]
+async fn a_worker_without_a_leader_forwards_no_job_to_another_cluster() {
+    let (mut cluster, workers) = with_workers(1, &[]).await;
+    let worker = workers[0];
+    for k in cluster.all() {
+        cluster.kill(k);
+    }
+    std::fs::remove_dir_all(&cluster.node(1).data).expect("its disk is gone");
+    cluster.node_mut(1).words.retain(|word| !word.starts_with("--expect"));
+    cluster.restart(1);
+    cluster.restart(worker);
+    let has_warned = || cluster.node(worker).printed().contains("skipping this address");
+    eventually("the worker warns", async || has_warned().then_some(())).await;
+    let (status, body) =
+        cluster.post(worker, "/api/v1/jobs", &job("echo", "astray")).await.expect("an answer");
+    assert!(status.is_server_error(), "{status}: {body}");
+}

@@ -43,6 +43,12 @@ impl Driver {
                     self.announced.entry(member.id).or_insert(member.into());
                 }
             }
+            JoinNews::Foreign { address, error } => {
+                if !self.foreign.contains_key(&address) {
+                    tracing::warn!(name: "join-refused", "{error}; skipping this address");
+                }
+                self.foreign.insert(address, error);
+            }
             JoinNews::Moved(members) => {
                 let links = self.link.peers();
                 for member in members {
@@ -75,6 +81,13 @@ impl Driver {
             self.has_noted_home = true;
             let (settings, identity) = (Arc::clone(&self.settings), self.identity);
             self.handle.spawn_blocking(move || crate::home::remember(&settings, identity));
+        }
+        // A node without peers was meant to join the other cluster. Only now is the ledger new enough to tell.
+        if let Some((_, error)) = std::mem::take(&mut self.foreign).pop_first()
+            && !has_peers()
+        {
+            let results = self.senders.joined.clone();
+            self.handle.spawn(async move { results.send(Err(error)).await });
         }
     }
 

@@ -69,7 +69,8 @@ impl Driver {
             Some(summary) => summary.cluster.replicas.iter().map(|member| member.http.clone()).collect(),
             // A replica among these can at least say that there is no leader.
             None if forwards && !is_starting => {
-                self.settings.join.iter().take(SUMMARY_REPLICAS).cloned().collect()
+                let ours = self.settings.join.iter().filter(|address| !self.foreign.contains_key(*address));
+                ours.take(SUMMARY_REPLICAS).cloned().collect()
             }
             None => Vec::new(),
         };
