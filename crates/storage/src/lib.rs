@@ -48,7 +48,7 @@ pub use machine_file::{MachineNote, folder_stamp};
 pub use recovery::{
     RecoveryError, RecoveryPlan, RecoveryResult, RecoverySource, read_ledger, recover, would_recover,
 };
-pub use replace::{ADDRESS_FILE, is_set_aside, set_aside, would_set_aside};
+pub use replace::{ADDRESS_FILE, has_no_node, is_set_aside, set_aside, would_set_aside};
 pub use snapshot_files::{PendingSnapshot, SnapshotDir};
 pub use wal::closing::ClosingWal;
 pub use wal::{DiskEvent, LOG_SYNCS, WalWriter};

@@ -193,10 +193,23 @@ pub fn would_set_aside(data: &Path) -> Result<SetAside, DiskError> {
     Ok(SetAside { to: next_aside(data), names })
 }
 
+/// Returns true if a node would begin as a new one in this folder, which need not exist. That does not hold for
+/// a folder that is unreadable, damaged or half recovered.
+#[must_use]
+pub fn has_no_node(data: &Path) -> bool {
+    let lacks_identity = matches!(data.join("identity").try_exists(), Ok(false));
+    lacks_identity && !is_begun(data) && !has_segments(data)
+}
+
+fn has_segments(data: &Path) -> bool {
+    let mut files = fs::read_dir(segments::folder(data)).into_iter().flatten().flatten();
+    files.any(|file| file.file_name().to_string_lossy().ends_with(".seg"))
+}
+
 /// Returns true if [`set_aside`] has left this folder without a node, and none has begun in it since.
 #[must_use]
 pub fn is_set_aside(data: &Path) -> bool {
-    if data.join("identity").exists() || data.join(BEGUN).exists() {
+    if !has_no_node(data) {
         return false;
     }
     let mut entries = fs::read_dir(data).into_iter().flatten().flatten();
@@ -263,6 +276,18 @@ mod repair_tests {
 
         let again = set_aside(dir.path()).unwrap_err().to_string();
         assert!(again.contains("nobody's"), "{again}");
+    }
+
+    #[test]
+    fn a_damaged_or_half_recovered_folder_still_has_a_node() {
+        for name in ["identity", BEGUN, "log/0000000001.seg"] {
+            let dir = tempfile::tempdir().unwrap();
+            assert!(has_no_node(&dir.path().join("missing")));
+            drop(DataDir::lock(dir.path()).unwrap());
+            assert!(has_no_node(dir.path()));
+            fs::write(dir.path().join(name), "").unwrap();
+            assert!(!has_no_node(dir.path()), "{name}");
+        }
     }
 
     #[test]

@@ -34,7 +34,7 @@ pub(crate) use self::origin::{Origin, ValueWithOrigin};
 pub(crate) use self::replaced::replaced_by_flags;
 pub(crate) use self::row::{ACCESS_TITLE, invalid, is_service_link};
 pub(crate) use self::services::{ClientWebFlags, ClientWebSettings, LogdbFlags};
-pub(crate) use self::written::{HEADER, SettingsFile, flags_of_file, read_file};
+pub(crate) use self::written::{HEADER, SettingsFile, flags_of_file, is_set_up, read_file};
 
 #[cfg(test)]
 mod reference_tests;

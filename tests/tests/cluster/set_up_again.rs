@@ -1,6 +1,7 @@
-//! A machine after its first start: its settings, a killed `join`, `repair`, and what a restore says.
+//! A machine after its first start: its settings, a killed `join`, `repair`, an empty disk, a new name,
+//! folder or address, and what a restore says.
 
-use tests::account::{Account, flags};
+use tests::account::{Account, flags, join_line};
 use tests::eventually;
 use tests::ports::Ports;
 
@@ -122,4 +123,80 @@ async fn a_restore_names_who_and_what_returns_and_up_asks_before_jobs_run() {
         assert!(shown.contains(&text), "{text}: {shown}");
     }
     interrupt(looking).await;
+}
+
+#[tokio::test]
+async fn with_an_empty_disk_only_init_founds_a_cluster_and_the_old_disk_can_return() {
+    let ports = Ports::take();
+    let admin = Account::default();
+    let mut first = admin.start("init", &ports, 1).await;
+    let job = admin.must("submit echo kept");
+    admin.must(&format!("wait {job}"));
+    first.kill();
+    let data = first.data.clone();
+    std::fs::rename(&data, admin.path("unmounted")).unwrap();
+    std::fs::create_dir(&data).unwrap();
+
+    // As typed, as the service starts it, and as a restart in place repeats the first start.
+    let master = "master --config node/node.toml";
+    for start in ["join --dir=node", master, &format!("{master} --set-up=init")] {
+        let refused = admin.run(start);
+        assert_eq!(refused.status.code(), Some(2), "{refused:?}");
+        for way in ["mount it", "understudy join HOST:PORT --dir", "understudy init --dir"] {
+            assert!(refused.err.contains(way), "{refused:?}");
+        }
+    }
+    let new = type_in(&admin, "init --dir=node");
+    assert!(new.shows("until Ctrl-C").await.contains("was empty, so this is a new cluster"));
+    interrupt(new).await;
+
+    std::fs::remove_dir_all(&data).unwrap();
+    std::fs::rename(admin.path("unmounted"), &data).unwrap();
+    let old = type_in(&admin, "init --dir=node");
+    assert!(!old.shows("until Ctrl-C").await.contains("new cluster"));
+    assert_eq!(admin.must(&format!("output {job}")), "kept");
+    interrupt(old).await;
+}
+
+#[tokio::test]
+async fn a_folder_under_another_host_name_is_named_and_starts_where_it_was_moved() {
+    let ports = Ports::take();
+    let admin = Account::default();
+    let first = type_in(&admin, &format!("init {}", flags(&ports, 1)));
+    let folder = after(&first.shows("until Ctrl-C").await, "Settings: ").replace("/node.toml", "");
+    admin.must("run echo kept");
+    interrupt(first).await;
+
+    let moved = admin.path("state/understudy/former-name");
+    std::fs::rename(&folder, &moved).unwrap();
+    let start = format!("join --dir {}", moved.display());
+    admin.must_fail("join", &start);
+    let again = type_in(&admin, &start);
+    again.shows("n1 is ready").await;
+    assert_eq!(admin.must("output latest"), "kept");
+    assert!(!std::path::Path::new(&folder).exists());
+    interrupt(again).await;
+}
+
+#[tokio::test]
+async fn join_with_an_address_reunites_running_nodes_that_have_all_moved() {
+    let ports = Ports::take();
+    let [admin, second] = <[Account; 2]>::default();
+    let mut first = admin.start("init", &ports, 1).await;
+    second.start(&join_line(&first), &ports, 2).await.kill();
+    first.kill();
+    for account in [&admin, &second] {
+        let mut text = account.read("node/node.toml");
+        for key in ["listen", "advertise"] {
+            text = text.replace(&format!("{key} = \"127.0.0.1"), &format!("{key} = \"127.0.0.2"));
+        }
+        std::fs::write(account.path("node/node.toml"), text).unwrap();
+    }
+    let _first = type_in(&admin, "join --dir=node");
+    let waiting = type_in(&second, "join --dir=node");
+    waiting.shows("set up already").await;
+    let names_remedy = || second.run("status").out.contains("understudy join HOST:PORT");
+    eventually("status names the remedy", async || names_remedy().then_some(())).await;
+    second.must(&format!("join 127.0.0.2:{} --dir=node", ports.http(1)));
+    assert_eq!(second.must("run --node n2 echo found"), "found");
 }

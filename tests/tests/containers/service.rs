@@ -149,6 +149,18 @@ if understudy init --service 2>/tmp/said; then exit 1; fi
 grep '/var/lib/understudy exists and belongs to another node' /tmp/said
 rm -r /var/lib/understudy /etc/systemd/system/understudy.service.d
 set_up understudy
+
+# With an empty disk, the service ends for good, and only `init` begins another cluster.
+systemctl stop understudy
+rm -r /var/lib/understudy
+systemctl start understudy
+timeout 60 sh -c 'until systemctl --quiet is-failed understudy; do sleep 0.1; done'
+[ "$(systemctl show --value -p ExecMainStatus understudy)" = 2 ]
+rmdir /var/lib/understudy
+understudy init --service 2>/tmp/said
+grep 'this is a new cluster' /tmp/said
+[ "$(understudy run sh 'id -un')" = understudy ]
+
 cp /usr/bin/understudy /root
 dpkg --purge understudy
 rm -r /etc/understudy

@@ -90,6 +90,10 @@ pub(crate) fn lines(status: &Status) -> Vec<String> {
         if !status.warnings.iter().any(|warning| warning.code == protocol::WarningCode::AddressMissing.name())
         {
             lines.push(
+                "if all machines have new addresses, tell them the address of one voter with `understudy join HOST:PORT` or in cluster.join"
+                    .into(),
+            );
+            lines.push(
                 "start the voters that are down, or check the network of this node; if they are lost for good: understudy recover --help"
                     .into(),
             );

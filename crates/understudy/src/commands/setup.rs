@@ -4,10 +4,12 @@
 //! a running node has the invitation.
 
 pub(crate) mod first_start;
+pub(crate) mod founding;
 mod gpu_count;
 pub(crate) mod init;
 pub(crate) mod join;
 pub(crate) mod machine;
+mod moved_folder;
 mod new_address;
 mod node_files;
 mod reach;

@@ -136,7 +136,7 @@ fn is_shared(key: &str) -> bool {
 }
 
 /// Returns true if `init` or `join` has started the node, or has written its settings file.
-pub(super) fn is_set_up(flags: &NodeFlags) -> bool {
+pub(crate) fn is_set_up(flags: &NodeFlags) -> bool {
     let text = flags.file().and_then(|file| text_of(&file).ok()).unwrap_or_default();
     flags.set_up().is_some() || text.lines().any(|line| line == HEADER.trim_end())
 }

@@ -11,7 +11,7 @@ use node::own_address::MissingAddress;
 use node::settings::Settings;
 use node_services::{NodeClient, resolver};
 
-use crate::commands::setup::{first_start, machine};
+use crate::commands::setup::{first_start, founding};
 use crate::local_disk;
 use crate::settings::{self, NodeFlags, Role};
 
@@ -28,9 +28,7 @@ pub(crate) fn run(flags: &NodeFlags, role: Role) -> Outcome {
         return output::json(&plan.map_err(|error| Failure::usage(error.to_string()))?).map(|()| Exit::Ok);
     }
     let mut settings = settings::read_to_start(flags, role)?;
-    if let Some(file) = flags.file() {
-        machine::prevent_second_cluster(&file, &mut settings)?;
-    }
+    founding::prevent_second_cluster(flags, &mut settings)?;
     settings::probe_isolation(&settings)?;
     settings::limit_gpus(&mut settings);
     for missing in settings.missing_beyond_loopback() {

@@ -32,6 +32,8 @@ const SHOWN_EVENTS: [&str; 6] = ["address", "quorum", "disk-low", "disk-well", "
 pub(crate) enum SetUp {
     /// By `init`.
     Founded,
+    /// By `init`, over settings whose data is gone.
+    FoundedAgain,
     /// By `join`.
     Joined,
     /// By `join`, in a folder that goes when the node ends.
@@ -44,6 +46,7 @@ impl SetUp {
     pub(super) fn word(self) -> &'static str {
         match self {
             Self::Founded => "init",
+            Self::FoundedAgain => "init-again",
             Self::Joined => "join",
             Self::Temporary => "temporary",
             Self::Again => "again",
@@ -65,7 +68,7 @@ impl Drop for TemporaryFolder {
 /// Begins these steps in a node that `init` or `join` has executed.
 pub(crate) fn begin(flags: &NodeFlags, settings: &Settings) -> Option<TemporaryFolder> {
     let (word, file) = flags.set_up().zip(flags.file())?;
-    let set_up = [SetUp::Founded, SetUp::Joined, SetUp::Temporary, SetUp::Again]
+    let set_up = [SetUp::Founded, SetUp::FoundedAgain, SetUp::Joined, SetUp::Temporary, SetUp::Again]
         .into_iter()
         .find(|known| known.word() == word)?;
     if std::io::stdout().is_terminal() {
@@ -103,6 +106,7 @@ pub(super) async fn tell(
     let _ = nodes::reported(&client).await;
     let done = match set_up {
         SetUp::Founded => "has begun a new cluster",
+        SetUp::FoundedAgain => "is ready. It has begun a new, empty cluster",
         SetUp::Joined | SetUp::Temporary => "has joined the cluster",
         SetUp::Again => "is ready",
     };

@@ -11,7 +11,7 @@ use system::network::{host_of, main_address, own_addresses, resolve};
 use transport::ClusterKey;
 
 use super::first_start::SetUp;
-use super::node_files::{NodeFiles, Secrets, SetupFlags};
+use super::node_files::{NodeFiles, Secrets, SetupFlags, Typed};
 use super::takeover;
 use crate::commands::maintenance::restore::NEW_LOGINS;
 use crate::commands::maintenance::secrets_key;
@@ -36,7 +36,7 @@ pub(crate) fn run(flags: &InitFlags) -> Outcome {
         ));
     }
     match (node.is_set_up()?, &flags.from) {
-        (true, None) => return node.start_again(),
+        (true, None) => return node.start_again(Typed::Init),
         (true, Some(_)) => {
             return Err(Failure::error(format!(
                 "this machine is set up already ({}), and jobs are never merged into a cluster; leave out --from to start its node",

@@ -16,7 +16,8 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::first_start::SetUp;
-use super::node_files::{NodeFiles, PEER_PORTS, Secrets, SetupFlags};
+use super::machine;
+use super::node_files::{NodeFiles, PEER_PORTS, Secrets, SetupFlags, Typed};
 use super::reach::{OwnPorts, Probe};
 use crate::settings::host_name;
 
@@ -53,7 +54,7 @@ pub(crate) fn run(flags: &JoinFlags) -> Outcome {
     let mut node = NodeFiles::plan(&flags.setup, code.kind == InvitationKind::Ephemeral)?;
     if node.is_set_up()? {
         if Authority::fingerprint_in(&node.file("ca.pem")) == Some(code.authority) {
-            return node.join_again(Some(&address));
+            return node.start_again(Typed::Join(Some(&address)));
         }
         return Err(Failure::error(format!(
             "this machine is set up for another cluster ({}); name another folder with --dir, or remove that node's files",
@@ -106,12 +107,20 @@ fn run_without_invitation(flags: &JoinFlags) -> Outcome {
     let node = NodeFiles::plan(&flags.setup, false)?;
     let file = node.file("node.toml");
     if file.exists() && node.is_set_up()? {
-        return node.join_again(address.as_deref());
+        return node.start_again(Typed::Join(address.as_deref()));
+    }
+    let folder = file.parent().unwrap_or(&file);
+    if let Some(advice) = machine::advice_after_rename(folder) {
+        return Err(Failure::usage(format!(
+            "no node is set up in {}; {advice}\n\
+             To set up a new one: understudy join HOST:PORT INVITATION, as `understudy invite` prints it",
+            folder.display()
+        )));
     }
     Err(Failure::usage(format!(
         "no node is set up in {}. To set one up: understudy join HOST:PORT INVITATION, as `understudy invite` prints it. \
          A node that was set up with --dir or --service needs that flag again",
-        file.parent().unwrap_or(&file).display()
+        folder.display()
     )))
 }
 

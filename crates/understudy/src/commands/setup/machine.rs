@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use client_cli::exit::Failure;
 use client_cli::logins;
 use client_cli::output::quoted;
-use node::settings::Settings;
 
 use super::service;
 use crate::settings::{Role, SettingsFile, host_name};
@@ -40,13 +39,13 @@ pub(crate) fn role_in(file: &Path) -> Result<Role, Failure> {
     Ok(role_of(&SettingsFile::read(file)?))
 }
 
-/// Only the first machine may ever found a cluster.
+/// A `worker` needs an address to join. In neither role does the node [found a cluster](super::founding).
 pub(super) fn role_of(settings: &SettingsFile) -> Role {
     if settings.get("cluster.join").is_some() { Role::Worker } else { Role::Master }
 }
 
 /// The settings in this file, if `init` or `join` has written it.
-fn set_up_settings(file: &Path) -> Option<SettingsFile> {
+pub(super) fn set_up_settings(file: &Path) -> Option<SettingsFile> {
     if !file.ends_with(FILE) {
         return None;
     }
@@ -67,7 +66,7 @@ pub(crate) fn file_of_data(data: &Path) -> Option<PathBuf> {
     None
 }
 
-/// The command that starts the node of this file. `words` are `join` and its arguments.
+/// The command that starts the node of this file. `words` are the subcommand and its arguments.
 pub(crate) fn command(file: &Path, words: &str) -> String {
     let folder = file.parent().unwrap_or(file);
     if file == service_file() {
@@ -79,35 +78,34 @@ pub(crate) fn command(file: &Path, words: &str) -> String {
     }
 }
 
-/// After `repair`, the first machine would found a second, empty cluster with the keys of the first. It must join instead.
-pub(crate) fn prevent_second_cluster(file: &Path, settings: &mut Settings) -> Result<(), Failure> {
-    let may_found = settings.founds && !settings.waits_for_all;
-    if !may_found || !storage::is_set_aside(&settings.data) || set_up_settings(file).is_none() {
-        return Ok(());
+/// Names the nodes under other host names, if `folder` is the default one. None is started unasked, because it
+/// may be that of another machine with the same home folder.
+pub(super) fn advice_after_rename(folder: &Path) -> Option<String> {
+    if default_folder().ok()? != folder {
+        return None;
     }
-    settings.founds = false;
-    if !settings.join.is_empty() {
-        return Ok(());
+    let state = folder.parent()?;
+    let mut files = Vec::new();
+    for entry in fs::read_dir(state).ok()?.flatten() {
+        let file = entry.path().join(FILE);
+        if set_up_settings(&file).is_some() {
+            files.push(file);
+        }
     }
-    let data = quoted(&settings.data.to_string_lossy());
-    Err(Failure::usage(format!(
-        "`repair` has set the data of this node aside, so it would begin a second, empty cluster\n\
-         To join the other machines, name one of them: {}\n\
-         To continue from a backup: understudy restore FILE --data {data}\n\
-         To begin an empty cluster, move the folders set-aside-N out of {data}",
-        command(file, "join HOST:PORT")
-    )))
+    let file = if files.len() > 1 { state.join("OLD_NAME").join(FILE) } else { files.pop()? };
+    Some(format!("if this machine was renamed, start its old node instead: {}", command(&file, "join")))
 }
 
-/// Adds an address to `cluster.join`.
-pub(super) fn add_to_join(file: &Path, address: &str) -> Result<(), Failure> {
+/// Adds an address to `cluster.join`. Returns false if it was there before.
+pub(super) fn add_to_join(file: &Path, address: &str) -> Result<bool, Failure> {
     let settings = SettingsFile::read(file)?;
     let mut list = settings.get("cluster.join").and_then(toml::Value::as_array).cloned().unwrap_or_default();
     if list.contains(&address.into()) {
-        return Ok(());
+        return Ok(false);
     }
     list.insert(0, address.into());
-    change_setting(file, "cluster", "join", list.into())
+    change_setting(file, "cluster", "join", list.into())?;
+    Ok(true)
 }
 
 /// Changes one setting, and keeps the rest of the file as the admin has written it.
@@ -139,8 +137,12 @@ fn with_setting(text: &str, table: &str, name: &str, value: &toml::Value) -> Opt
     let mut wanted: toml::Table = text.parse().ok()?;
     wanted.get_mut(table)?.as_table_mut()?.insert(name.to_string(), value.clone());
     let mut changed = String::new();
+    let mut is_in_table = false;
     for line in text.split_inclusive('\n') {
-        if line.split_once('=').is_none_or(|(key, _)| key.trim() != name) {
+        if line.trim_start().starts_with('[') {
+            is_in_table = line.trim() == format!("[{table}]");
+        }
+        if !is_in_table || line.split_once('=').is_none_or(|(key, _)| key.trim() != name) {
             changed.push_str(line);
         }
         if line.trim() == format!("[{table}]") {

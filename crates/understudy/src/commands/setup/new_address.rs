@@ -37,8 +37,8 @@ pub(super) fn set(file: &Path, host: &str) -> Result<bool, Failure> {
     Ok(is_new || was_guessed)
 }
 
-/// Has the running node of this machine restart in place, with its new address.
-pub(super) fn restart(settings: &Settings) -> Outcome {
+/// Has the running node of this machine restart in place. `how` ends the sentence that says so.
+pub(super) fn restart(settings: &Settings, how: &str) -> Outcome {
     let ask = async {
         let client = first_start::local_client(settings)?;
         client.post::<NodeChange>("/api/v1/nodes/self/restart").await
@@ -48,6 +48,6 @@ pub(super) fn restart(settings: &Settings) -> Outcome {
             "the address is saved, but the node was not restarted: {message}; stop it and start it again"
         )));
     }
-    output::line(&format!("{} restarts with the address {}.", settings.name, settings.advertise))?;
+    output::line(&format!("{} restarts {how}.", settings.name))?;
     Ok(Exit::Ok)
 }

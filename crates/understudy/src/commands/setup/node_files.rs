@@ -1,5 +1,7 @@
 //! The files of a node that `init` or `join` sets up, and its start. Until then a failure removes all that was written.
 
+mod again;
+
 use std::fs;
 use std::io;
 use std::net::{IpAddr, TcpListener};
@@ -18,9 +20,10 @@ use node::own_address::Guess;
 use node::settings::Settings;
 use system::folders::{keep_private, write_private};
 
+pub(super) use self::again::Typed;
 use super::first_start::SetUp;
 use super::machine::{self, role_of};
-use super::{gpu_count, new_address, service};
+use super::{founding, gpu_count, service};
 use crate::settings::{self, HEADER, NodeFlags, Role, SET_UP_FLAG, SettingsFile, host_and_port, host_name};
 
 /// The ports beside HTTP, with their defaults. Other nodes need the first three.
@@ -93,6 +96,11 @@ pub(super) struct NodeFiles {
 
 fn failed(path: &Path) -> impl Fn(io::Error) -> Failure {
     move |error| Failure::error(format!("writing {}: {error}", path.display()))
+}
+
+fn entries_of(folder: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    entries.map(|entry| entry.path()).filter(|path| !path.ends_with("lost+found")).collect()
 }
 
 impl NodeFiles {
@@ -224,19 +232,20 @@ impl NodeFiles {
     ) -> Result<(), Failure> {
         let data = self.data();
         self.make_folder(&data)?;
-        let entries = || {
-            fs::read_dir(&data)
-                .into_iter()
-                .flatten()
-                .flatten()
-                .filter(|entry| entry.file_name() != "lost+found")
-        };
-        if entries().next().is_some() {
+        if !entries_of(&data).is_empty() {
             return Err(Failure::error(format!("the data folder {} is not empty", data.display())));
         }
         let filled = fill(&data);
-        self.made.extend(entries().map(|entry| entry.path()));
+        self.made.extend(entries_of(&data));
         filled
+    }
+
+    fn found_cluster(&mut self) -> Result<(), Failure> {
+        let data = self.data();
+        let before = entries_of(&data);
+        let founded = founding::found(&data);
+        self.made.extend(entries_of(&data).into_iter().filter(|path| !before.contains(path)));
+        founded
     }
 
     fn write_file(&mut self, name: &str, text: &str) -> Result<String, Failure> {
@@ -289,6 +298,9 @@ impl NodeFiles {
 
     /// Writes secrets and settings, checks them, and starts the node.
     pub(super) fn finish(mut self, secrets: &Secrets, set_up: SetUp) -> Outcome {
+        if let Some(advice) = machine::advice_after_rename(&self.folder) {
+            output::print_notice(&format!("note: setting up a new node; {advice}"));
+        }
         gpu_count::add_to(&mut self.settings);
         self.make_folder(&self.folder.clone())?;
         self.make_folder(&self.data())?;
@@ -324,6 +336,9 @@ impl NodeFiles {
         self.write_file("node.toml", &format!("{HEADER}{note}\n{}", self.settings.to_toml()))?;
         let settings = settings::read_file(&file, role_of(&self.settings))?;
         settings::probe_isolation(&settings)?;
+        if set_up == SetUp::Founded && storage::has_no_node(&settings.data) {
+            self.found_cluster()?;
+        }
         if self.is_service {
             service::install(role_of(&self.settings), &self.folder, &self.made, &settings)?;
         }
@@ -368,77 +383,6 @@ impl NodeFiles {
             }
         }
         Ok(())
-    }
-
-    /// Starts a node that was set up before. If it has no data, it looks for its cluster at `address` too.
-    pub(super) fn join_again(self, address: Option<&str>) -> Outcome {
-        let file = self.file("node.toml");
-        let data = PathBuf::from(SettingsFile::read(&file)?.text("node.data").unwrap_or_default());
-        if let Some(address) = address.filter(|_| !data.join("identity").exists()) {
-            machine::add_to_join(&file, address)?;
-        }
-        self.start_again()
-    }
-
-    /// Writes what flags may change on a node that was set up before: its address, and its name while it has no data. Returns true if
-    /// the address has changed.
-    fn apply_flags(&self) -> Result<bool, Failure> {
-        let file = self.file("node.toml");
-        let data = PathBuf::from(SettingsFile::read(&file)?.text("node.data").unwrap_or_default());
-        let name = self.given_name.clone().filter(|_| !data.join("identity").exists());
-        let host = self.settings.text("node.advertise");
-        let has_flags = std::env::args_os().any(|word| word.as_encoded_bytes().starts_with(b"--"));
-        let ignored = match (&name, host) {
-            (Some(_), Some(_)) => ", so flags other than --name and --advertise are ignored",
-            (Some(_), None) => ", so flags other than --name are ignored",
-            (None, Some(_)) => ", so flags other than --advertise are ignored",
-            (None, None) if has_flags => ", so flags are ignored",
-            (None, None) => "",
-        };
-        output::print_notice(&format!(
-            "this machine is set up already{ignored}; its settings are in {}",
-            file.display()
-        ));
-        if let Some(name) = name {
-            machine::change_setting(&file, "node", "name", settings::name(name)?.into())?;
-        }
-        host.map_or(Ok(false), |host| new_address::set(&file, host))
-    }
-
-    /// Starts a node that was set up before.
-    pub(super) fn start_again(self) -> Outcome {
-        let file = self.file("node.toml");
-        let has_new_address = self.apply_flags()?;
-        let role = role_of(&SettingsFile::read(&file)?);
-        let mut settings = settings::read_file(&file, role)?;
-        machine::prevent_second_cluster(&file, &mut settings)?;
-        let was_killed = self.file(UNFINISHED).exists();
-        if was_killed && self.is_service {
-            let mut written = KEY_FILES.map(|name| self.file(name)).to_vec();
-            written.retain(|key| key.exists());
-            written.push(file.clone());
-            service::install(role, &self.folder, &written, &settings)?;
-        }
-        self.log_in(&settings, was_killed);
-        if was_killed {
-            self.end_writing()?;
-        }
-        let address = format!("{}:{}", settings.listen_host, settings.http_port);
-        let is_running =
-            TcpListener::bind(&address).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse);
-        if is_running && has_new_address {
-            return new_address::restart(&settings);
-        }
-        if self.is_service {
-            return service::start().and_then(|_| service::wait_for_start(&settings, SetUp::Again));
-        }
-        if is_running {
-            return Err(Failure::error(format!(
-                "its node runs already, or another program listens on {address}; `understudy status` shows the cluster, \
-                 and `understudy invite` prints a line for further machines"
-            )));
-        }
-        self.execute(role, SetUp::Again)
     }
 
     /// Returns only with an error.

@@ -54,6 +54,11 @@ fn call(command: &mut Command) -> Result<(), Failure> {
     }
 }
 
+/// Makes the service's user the owner of these files and folders.
+pub(super) fn give_to_user<'a>(paths: impl IntoIterator<Item = &'a PathBuf>) -> Result<(), Failure> {
+    call(Command::new("chown").args(["-R", &format!("{USER}:{USER}"), "--"]).args(paths))
+}
+
 /// Gives the files that were `made` in `folder` to the service's user, and starts the service.
 pub(super) fn install(
     role: Role,
@@ -68,9 +73,7 @@ pub(super) fn install(
         call(Command::new("useradd").args(account).args([DATA, USER]))?;
     }
     let files = made.iter().filter(|path| path.parent() == Some(folder));
-    call(
-        Command::new("chown").args(["-R", &format!("{USER}:{USER}"), "--"]).args(files).arg(&settings.data),
-    )?;
+    give_to_user(files.chain([&settings.data]))?;
     fs::set_permissions(folder, fs::Permissions::from_mode(0o755)).map_err(failed)?;
     let program = std::env::current_exe().map_err(failed)?;
     if program != Path::new(PACKAGED) || !Path::new(PACKAGED_UNIT).exists() {
