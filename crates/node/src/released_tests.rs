@@ -4,7 +4,7 @@ use std::fmt::Debug;
 
 use bytes::Bytes;
 use file_policy::{CopyState, FileNode, FileNodes, FileOwner, Purpose, Question, Reply, Room};
-use fixtures::{V0_1_0, V0_2_0, V0_3_0, V0_4_0};
+use fixtures::{V0_1_0, V0_2_0, V0_3_0, V0_4_0, V0_6_0};
 use http_service::invitation::{
     Admission, Applicant, Application, InvitationCode, InvitationKind, NewNode, NodeAdmission, Replica,
     invitation_id,
@@ -158,6 +158,37 @@ fn applications_with_an_invitation_and_their_answers_are_read() {
     let request = json!({"public_key": "a5".repeat(32), "hosts": ["node.example", "10.0.0.7"]});
     let request: CertificateRequest = serde_json::from_value(request).unwrap();
     check_json_of_setup("request for a certificate", &request);
+}
+
+/// Checks that JSON of 0.6.0 and later releases is read with all the values of `sent`.
+fn check_json_of_moves<T: Serialize + DeserializeOwned>(name: &str, sent: &Value) {
+    let value: T = serde_json::from_value(sent.clone()).unwrap();
+    let text = serde_json::to_string(&value).unwrap();
+    for release in V0_6_0.and_later() {
+        let read: T = serde_json::from_slice(&release.message(name, &text, text.as_bytes())).unwrap();
+        for (member, expected) in sent.as_object().unwrap() {
+            assert_eq!(json!(read)[member], *expected, "{member} in {name} of {release:?}");
+        }
+    }
+}
+
+#[test]
+fn messages_about_new_addresses_are_read() {
+    let member = json!({
+        "id": "7", "boot": 3, "name": "master", "http": "10.0.0.8:3002", "link": "10.0.0.8:9991",
+        "broker": "10.0.0.8:9990",
+    });
+    let moved = json!({"members": [member], "proof": "a5".repeat(32)});
+    let answer = json!({"cluster": "fe", "founder": "7", "members": [], "moved": moved});
+    check_json_of_moves::<ClusterInfo>("join: answer with moved members", &answer);
+    let node = json!({
+        "name": "worker1", "is_ephemeral": false, "hosts": ["10.0.0.7"], "ports": [3002], "greeting": "a5",
+        "working_address": "10.0.0.8",
+    });
+    check_json_of_moves::<NewNode>("admission: node with a working address", &node);
+    let admission =
+        json!({"host": "10.0.0.7", "cluster_key": "", "token": "", "settings": "", "is_moving": true});
+    check_json_of_moves::<NodeAdmission>("admission: answer of a moving node", &admission);
 }
 
 #[test]

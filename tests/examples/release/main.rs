@@ -5,6 +5,7 @@ mod clock;
 mod holds;
 mod jobs;
 mod level_4;
+mod level_5;
 mod log_blocks;
 mod log_store;
 mod node;
@@ -29,6 +30,7 @@ async fn main() {
     std::fs::create_dir_all(&folder).expect("the folder can be made");
     log_store::write(&folder).await;
     setup::write(&folder).await;
+    setup::write_guessed(&folder).await;
     node::write(&folder).await;
 }
 

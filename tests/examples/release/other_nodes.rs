@@ -50,6 +50,8 @@ impl Writer {
         job["payload"] = json!(format!("echo běží; {LOST_ONCE}"));
         job["requires"] = json!({"at": "worker2"});
         job["resources"] = json!({"gpu": 1});
+        // The worker may count as silent for a while after its restart.
+        job["lost_after"] = json!("10m");
         let id = self.begin(vec![(RESTARTED, job)]).await.remove(0);
         eventually("the program has started", async || {
             let (_, output) = self.cluster().get(1, &format!("/api/v1/jobs/{id}/output")).await?;

@@ -4,10 +4,11 @@ use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
-use tests::account::Account;
+use tests::account::{Account, join_line};
 use tests::client::{answer, http};
 use tests::eventually;
 use tests::ports::Ports;
+use tests::process::Node;
 
 /// The last word of the line that `invite` prints.
 fn code_of(line: &str) -> String {
@@ -71,4 +72,33 @@ pub async fn write(release: &Path) {
     files.extend(["n1/boot", "n1/identity", "n1/archive", "n1/log", "n1/people.json", "n1/snap"]);
     files.extend(["n1/logging/store.sqlite", "n1/logging/store.sqlite-wal"]);
     crate::keep(release, "setup", &account.path(""), &files, &expected);
+}
+
+/// The data folder after an `init` that had to guess the address of its machine.
+pub async fn write_guessed(release: &Path) {
+    let ports = Ports::take();
+    let accounts = [Account::default(), Account::default()];
+    let mut node = start_without_address(&accounts[0], "understudy init", &ports, 1);
+    eventually("the node invites others", async || node.printed().contains("understudy join ").then_some(()))
+        .await;
+    // The only member of a cluster does not note its machine.
+    let mut second = start_without_address(&accounts[1], &join_line(&node), &ports, 2);
+    eventually("the node has noted its machine", async || {
+        assert!(second.runs(), "{}", second.last_lines(10));
+        node.data.join("machine").exists().then_some(())
+    })
+    .await;
+    node.kill();
+    crate::pack(release, "guessed", &node.data, &["address.json", "boot", "identity", "log", "machine"]);
+}
+
+fn start_without_address(account: &Account, line: &str, ports: &Ports, k: usize) -> Node {
+    let home = account.path("");
+    let address = format!("0.0.0.0:{}", ports.http(k));
+    let line = format!("{line} --name=n{k} --listen={address} --dir={}", account.path("node").display());
+    let words = line.split_whitespace().skip(1).map(String::from).chain(ports.flags(k));
+    let mut node = Node::new(&format!("n{k}"), &address, &home, words.collect());
+    node.environment.push(("HOME".to_string(), home.display().to_string()));
+    node.start();
+    node
 }

@@ -2,6 +2,7 @@
 
 mod level_3;
 mod level_4;
+mod level_5;
 
 use fixtures::{Release, V0_1_0, V0_2_0, V0_3_0};
 use reqwest::Method;
@@ -49,6 +50,8 @@ async fn check_kept(cluster: &Cluster, jobs: &[Value]) {
         let (name, path) = (&expected["name"], format!("/api/v1/jobs/{}", id(&expected["job"])));
         let (_, found) = cluster.get(1, &path).await.expect("an answer");
         let mut shown = expected["job"].clone();
+        // This is not stored: it describes the nodes that are alive.
+        shown.as_object_mut().expect("a job").remove("resources_free");
         // Of a job that never ran, the error is such a text too.
         if shown["attempts"] == json!([])
             && let Some(result) = shown["result"].as_object_mut()
@@ -58,15 +61,19 @@ async fn check_kept(cluster: &Cluster, jobs: &[Value]) {
         assert!(holds(&found, &shown), "{name}: {found}\n is not as it was: {shown}");
         assert_eq!(found["number"], shown["number"], "{name}");
         assert_eq!(text(cluster, &format!("{path}/payload")).await, expected["payload"], "{name}");
+        if expected["fields"].is_object() {
+            let (_, fields) = cluster.get(1, &format!("{path}/fields")).await.expect("an answer");
+            assert!(holds(&fields, &expected["fields"]), "{name}: {fields} were {}", expected["fields"]);
+        }
+        // Only the node of a failed attempt shows its output, and that node is away.
+        if shown["state"] == "queued" && attempts(&shown, "failed") > 0 {
+            continue;
+        }
         assert_eq!(
             text(cluster, &format!("{path}/output?stream=stderr")).await,
             expected["stderr"],
             "{name}"
         );
-        if expected["fields"].is_object() {
-            let (_, fields) = cluster.get(1, &format!("{path}/fields")).await.expect("an answer");
-            assert!(holds(&fields, &expected["fields"]), "{name}: {fields} were {}", expected["fields"]);
-        }
         if expected["streams"].is_object() {
             let (_, streams) = cluster.get(1, &format!("{path}/streams")).await.expect("an answer");
             assert!(holds(&streams, &expected["streams"]), "{name}: {streams} were {}", expected["streams"]);
@@ -337,6 +344,9 @@ async fn check_node(release: Release) {
     }
     if expected["level"].as_u64() >= Some(4) {
         level_4::check(&cluster, &expected).await;
+    }
+    if expected["level"].as_u64() >= Some(5) {
+        level_5::check(&cluster, &expected).await;
     }
     if let Some(recorded_s) = recorded_s {
         check_times(&mut cluster, &clocks, recorded_s, jobs).await;

@@ -53,6 +53,9 @@ held="$(u submit --after "$delayed" --submitter anna --kill-grace 10m sh true)"
 u hold "$held"
 seq 2 | u submit --each - --after "$delayed" -- echo {}
 u submit --max-attempts 2 --retry-base 1h --retry-max 1h sh 'exit 1'
+echo six==1.17.0 >requirements.txt
+u submit --after "$delayed" --packages requirements.txt sh true
+seq 2 | u submit --each - --chunk 2 --retry-base 1h --retry-max 1h sh 'test {} = 1'
 
 # Batches that fail in part: a job for each item, and chunks.
 for chunk in '' --chunk=2; do
@@ -65,7 +68,7 @@ for chunk in '' --chunk=2; do
   expect '1/3 2/3 3/3 4/4' "$(cat "$batch"/*.txt | xargs)"
 done
 
-# The automatic retries of items, which move between nodes only once all are updated. The patterns are stored only then, too.
+# The automatic retries of items, which move between nodes, and stored patterns.
 seq 4 | u submit --each - --chunk 2 --name "$round-items" --retry-base 10ms --input in --exclude numbers --output 'r{}' \
   sh "echo {} | tee r{}; test \$UNDERSTUDY_ATTEMPT -gt \$(({} % 2))"
 expect '4 succeeded, 0 did not' "$(u wait --batch "$round-items")"
@@ -93,6 +96,7 @@ until u jobs --label "schedule=$round" --state succeeded --json | grep -q '"id"'
   sleep 0.1
 done
 u schedule pause "$round"
+u schedule run "$round"
 u schedule list | grep "$round"
 
 u status

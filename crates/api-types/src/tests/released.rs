@@ -81,6 +81,8 @@ fn answers_of_every_release_are_read_with_all_their_values() {
                 "People" => read::<People>(sent),
                 "Invitation" => read::<Invitation>(sent),
                 "Invitations" => read::<Invitations>(sent),
+                "ItemPage" => read::<ItemPage>(sent),
+                "TransferProgress" => read::<TransferProgress>(sent),
                 "Problem" => read::<Problem>(sent),
                 other => panic!("{other} is no type of an answer"),
             };

@@ -122,4 +122,16 @@ mod tests {
     fn the_format_of_a_part_stays() {
         assert_eq!(split(300, &[7; PART_BYTES + 2])[1], [0, 0xac, 0x02, 0x80, 0x80, 0x01, 1, 7, 7]);
     }
+
+    #[test]
+    fn the_parts_of_a_released_version_are_joined() {
+        let whole: Vec<u8> = (1..=251).cycle().take(PART_BYTES + 2).collect();
+        let written = split(300, &whole);
+        for release in fixtures::V0_6_0.and_later() {
+            let first = release.message("broker: first part", &written[0].len(), &written[0]);
+            let last = release.message("broker: last part", &written[1].len(), &written[1]);
+            assert_eq!(joined([&first, &last]).concat(), whole, "{release:?}");
+            assert_eq!(written, [first, last], "{release:?}");
+        }
+    }
 }

@@ -200,3 +200,34 @@ pub(crate) fn end_all(job: &SupervisedJob, program: ProgramEnd, timeout: Duratio
     }
     ended
 }
+
+#[cfg(test)]
+mod tests {
+    use std::ffi::OsStr;
+
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_record_of_a_released_version_is_read_with_its_daemon_and_its_label() {
+        let client = json!({
+            "program": OsStr::new("/usr/bin/docker"), "options": [OsStr::new("--tls")],
+            "env": {"DOCKER_HOST": OsStr::new("tcp://node.example:2376")}, "folder": OsStr::new("/srv/dílna"),
+        });
+        let client = serde_json::from_value(client).unwrap();
+        let record = Record { name: "a5".repeat(16), client, is_temporary: true, has_job_limit: false };
+        let folder = tempfile::tempdir().unwrap();
+        record.write(folder.path()).unwrap();
+        let path = folder.path().join(&record.name);
+        let written = fs::read(&path).unwrap();
+        for release in fixtures::V0_6_0.and_later() {
+            let recorded = release.message("record of containers", &record, &written);
+            assert_eq!(written, recorded, "a node may go back to {release:?}");
+            fs::write(&path, recorded).unwrap();
+            let read = Record::read(&path).unwrap().expect("a record");
+            assert_eq!(json!(read), json!(record));
+            assert_eq!(read.label(), format!("understudy.record={}", record.name));
+        }
+    }
+}

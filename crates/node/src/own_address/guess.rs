@@ -170,4 +170,15 @@ mod tests {
         assert_eq!(std::fs::read_to_string(data.path().join("address.json")).unwrap(), recorded.trim_end());
         assert_eq!(Guess::read(data.path()), Some(guess("gamma")));
     }
+
+    #[test]
+    fn the_guess_of_a_released_init_follows_its_machine() {
+        for release in fixtures::V0_6_0.and_later() {
+            let guess = Guess::read(release.unpack("guessed").path()).expect("a record");
+            assert_eq!(guess.host, "alpha");
+            assert_eq!(guess.after_move(&machine("eth0=10.9.0.3"), |_| Vec::new()), None);
+            let moved = guess.after_move(&machine("eth0=10.8.0.13 wlan0=10.9.0.14"), |_| Vec::new()).unwrap();
+            assert_eq!([moved.setting, moved.host], ["alpha", "10.8.0.13"]);
+        }
+    }
 }

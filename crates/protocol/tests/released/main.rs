@@ -6,6 +6,7 @@ mod level_1;
 mod level_2;
 mod level_3;
 mod level_4;
+mod level_5;
 mod links;
 
 use protocol::{Boot, JobId, NodeId};

@@ -1,5 +1,7 @@
 //! Reads the data folder of a killed node of a released version: identity, snapshot, log and history.
 
+mod level_5_tests;
+
 use std::collections::BTreeMap;
 
 use fixtures::{Release, V0_1_0, V0_3_0, V0_4_0, V0_5_0};

@@ -1,12 +1,14 @@
 //! Checks that rows and messages of released versions can still be read: job rows, and answers to other nodes.
 
-use fixtures::{Release, V0_1_0, V0_2_0, V0_3_0, V0_4_0, V0_5_0};
+use fixtures::{Release, V0_1_0, V0_2_0, V0_3_0, V0_4_0, V0_5_0, V0_6_0};
+use protocol::chunk_rounds::ItemCounts;
 use protocol::inputs::{InputSource, Section};
 use protocol::step::{ListedItem, Step};
+use protocol::workdir_id::{FileSystem, SeenFolder, WorkdirId};
 use protocol::{
     Attempt, AttemptDetails, AttemptState, CacheRule, EarlierResult, EndRecord, FileKind, FileMetadata,
-    FileSum, JobExtensions, LostAfter, Parent, PlacementReason, Revision, StartTime, StderrRun, StoredFile,
-    WantedEnd, WarningCode, Webhook, codec,
+    FileSum, JobExtensions, LostAfter, NodeFigures, Packages, Parent, PlacementReason, Revision, StartTime,
+    StderrRun, StoredFile, WantedEnd, WarningCode, Webhook, codec,
 };
 
 use super::*;
@@ -258,6 +260,39 @@ fn rows_of_jobs_with_fields_of_level_4_are_read() {
     check_row(V0_5_0, "a job of level 4", &job);
     add_files(&mut job);
     check_row(V0_5_0, "a job of level 4 with files", &job);
+}
+
+#[test]
+fn rows_of_jobs_with_fields_of_level_5_are_read() {
+    let mut job = full_job_of_level_3();
+    job.attempts[0].details.items = Some(ItemCounts { succeeded: 300, failed_in_a_row: 2 });
+    check_row(V0_6_0, "a job with an attempt of level 5", &job);
+    assert_eq!(JobRow::of(&job).head[0], 9, "the format");
+    let figures = NodeFigures { cpu_percent: 200, slots: 300, ..NodeFigures::default() };
+    job.attempts[0].details.placement = Some(PlacementReason::OnlyWithFigures(figures));
+    Arc::make_mut(job.result.as_mut().unwrap()).lasting_files = ["snímky".to_owned()].into();
+    let seen = SeenFolder {
+        machine: "a5".repeat(8),
+        file_system: FileSystem::Shared,
+        inode: 70_000,
+        kernel_stamp: 9,
+    };
+    let extensions = &mut Arc::make_mut(&mut job.spec).extensions;
+    extensions.failed_on = vec![job.attempts[0].node];
+    extensions.exclude = vec!["*.tmp".to_owned()];
+    extensions.workdir_id = Some(Arc::new(WorkdirId::new("/srv/dílna", "node.example".to_owned(), seen)));
+    extensions.packages = Some(Arc::new(Packages {
+        requirements: "--no-index\nsix==1.17.0\n".to_owned(),
+        python: Some(">=3.11".to_owned()),
+        preferred_python: Some("3.12".to_owned()),
+    }));
+    check_row(V0_6_0, "a job of level 5", &job);
+    add_files(&mut job);
+    // In the body, the requirements lie between the files and these variables.
+    let fields = serde_json::json!({"class": "sh", "private_env": {"SKRYTA": "žlutá"}});
+    let private_env = submit::parse(fields.as_object().unwrap(), 0).unwrap().extensions.private_env;
+    Arc::make_mut(&mut job.spec).extensions.private_env = private_env;
+    check_row(V0_6_0, "a job of level 5 with private variables and files", &job);
 }
 
 #[test]
